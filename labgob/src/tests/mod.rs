@@ -1,4 +1,5 @@
 //! Property tests that reset the private caches of this crate, and so cannot live in `tests/`.
 
+mod dynamic;
 mod random_forms;
 mod random_types;

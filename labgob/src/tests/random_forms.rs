@@ -1,8 +1,10 @@
 //! A property test over serde's attributes: either `check_type` rejects a type, or all its values
 //! round-trip.
 //!
-//! Each generated type nests three of the [`Layer`]s around one of the [`Leaf`]s. All of them use
-//! serde's real derives; only the choice among them is made at run time.
+//! Each generated type has four levels: three [`Layer`]s around a [`Leaf`]. Each level takes one of
+//! about twenty *forms*, such as `Option<T>` or a struct with a skipped field. All forms use serde's
+//! real derives; only the choice among them is made at run time.
+//!
 //! `LABGOB_TYPES=10000 cargo test -p labgob --lib random_forms` tries more types than usual.
 
 #![expect(clippy::disallowed_types, reason = "the check must not depend on a `HashMap`'s order")]
@@ -10,6 +12,7 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Debug;
+use std::iter::zip;
 use std::net::IpAddr;
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -25,17 +28,25 @@ use serde_json::{Value, json};
 use crate::type_info::forget_type;
 use crate::{Coverage, NO_LIMIT, RoundTrip as _, check_type, decode, encode};
 
-macro_rules! derived {
+/// The levels are numbered from the outside, starting at 0.
+const LEAF_LEVEL: usize = 3;
+
+const VALUES_PER_TYPE: usize = 4;
+
+/// Declares each of these types with the usual derives.
+macro_rules! with_serde_derives {
     ($($item:item)*) => { $(#[derive(PartialEq, Debug, Serialize, Deserialize)] $item)* };
 }
 
-derived! {
-    // Like a `Uuid`, it accepts one of the made-up values. `Sku` accepts none.
+with_serde_derives! {
+    // Keys that check their input. Like a `Uuid`, `Id` accepts one of the values that `check_type`
+    // makes up. `Sku` accepts none.
     #[derive(Eq, PartialOrd, Ord)]
     struct Id(#[serde(deserialize_with = "sixteen_bytes")] ByteBuf);
     #[derive(Eq, PartialOrd, Ord)]
     struct Sku(#[serde(deserialize_with = "sku")] String);
 
+    // Sound layers.
     struct Newtype<T>(T);
     #[serde(transparent)]
     struct Transparent<T> { inner: T }
@@ -44,6 +55,8 @@ derived! {
     struct Cached<T> { #[serde(skip)] cache: u8, inner: T }
     enum Choice<T> { #[serde(alias = "Nil")] None, One(T), Keyed(Id, T), Named { inner: T } }
     enum Tree<T> { Fork(Box<Tree<T>>, Box<Tree<T>>), Leaf(T) }
+
+    // Flawed layers, whose `Serialize` and `Deserialize` disagree.
     struct Unwritten<T> { #[serde(default, skip_serializing)] secret: u8, inner: T }
     struct Unread<T> { inner: T, #[serde(skip_deserializing)] total: u8 }
     struct Sparse<T> {
@@ -52,14 +65,20 @@ derived! {
     }
     enum Shifted<T> { #[serde(skip)] #[expect(dead_code)] Draft, Paid(T), Refunded(T) }
 
+    // Leaves that look suspicious, but are sound.
     enum Open { Known, #[serde(other)] Unknown }
     enum SkippedLast { Done, #[serde(skip)] #[expect(dead_code)] Draft }
+    struct AsWider(#[serde(serialize_with = "as_wider")] u32);
+    struct Document { #[serde(with = "labgob_json")] body: Value }
+
+    // Leaves whose `Serialize` and `Deserialize` disagree.
     enum ShiftedToOther { #[serde(skip)] #[expect(dead_code)] Draft, Paid, #[serde(other)] Unknown }
     struct Swapped { #[serde(skip_serializing)] secret: u8, #[serde(skip_deserializing)] total: u8 }
     struct AsText(#[serde(serialize_with = "as_text")] u8);
     struct AsSigned(#[serde(serialize_with = "as_signed")] u32);
-    struct AsWider(#[serde(serialize_with = "as_wider")] u32);
     struct Nonzero { #[serde(default, skip_serializing_if = "is_zero")] count: u32 }
+
+    // Leaves that need a self-describing format.
     #[serde(untagged)]
     enum Untagged { Number(u8) }
     #[serde(tag = "kind")]
@@ -67,27 +86,28 @@ derived! {
     #[serde(tag = "kind", content = "content")]
     enum Adjacent { Number(u8) }
     struct Flat { #[serde(flatten)] rest: BTreeMap<String, u8> }
-    struct Document { #[serde(with = "labgob_json")] body: Value }
 }
 
-fn sixteen_bytes<'de, D: Deserializer<'de>>(from: D) -> Result<ByteBuf, D::Error> {
-    Some(ByteBuf::deserialize(from)?).filter(|it| it.len() == 16).ok_or(D::Error::custom("no id"))
+fn sixteen_bytes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ByteBuf, D::Error> {
+    let bytes = ByteBuf::deserialize(deserializer)?;
+    if bytes.len() == 16 { Ok(bytes) } else { Err(D::Error::custom("no id")) }
 }
 
-fn sku<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
-    Some(String::deserialize(from)?).filter(|it| it == "SKU").ok_or(D::Error::custom("no SKU"))
+fn sku<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    if text == "SKU" { Ok(text) } else { Err(D::Error::custom("no SKU")) }
 }
 
-fn as_text<S: Serializer>(number: &u8, to: S) -> Result<S::Ok, S::Error> {
-    to.collect_str(number)
+fn as_text<S: Serializer>(number: &u8, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(number)
 }
 
-fn as_signed<S: Serializer>(number: &u32, to: S) -> Result<S::Ok, S::Error> {
-    to.serialize_i64((*number).into())
+fn as_signed<S: Serializer>(number: &u32, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_i64((*number).into())
 }
 
-fn as_wider<S: Serializer>(number: &u32, to: S) -> Result<S::Ok, S::Error> {
-    to.serialize_u64((*number).into())
+fn as_wider<S: Serializer>(number: &u32, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_u64((*number).into())
 }
 
 fn is_zero(number: &u32) -> bool {
@@ -95,28 +115,42 @@ fn is_zero(number: &u32) -> bool {
 }
 
 thread_local! {
-    /// The form of each level of the current type, outermost first.
-    static SHAPE: Cell<[usize; 4]> = const { Cell::new([0; 4]) };
+    /// The index of the form at each level of the current type. `Deserialize` takes no arguments,
+    /// so it finds its form here.
+    static SHAPE: Cell<[usize; LEAF_LEVEL + 1]> = const { Cell::new([0; LEAF_LEVEL + 1]) };
 }
 
+/// What `check_type` should find out about a form.
 #[derive(Clone, Copy, PartialEq)]
 enum Kind {
+    /// All its values survive a round trip.
     Sound,
     /// The form is sound, but it rejects all made-up values, which hides whatever follows it.
     Opaque,
+    /// Some of its values do not survive a round trip.
     Flawed,
 }
 
-trait Form: Sized {
+/// One level of the generated type.
+trait Level: Sized {
     /// The name and the kind of each form of this level, by number.
-    const KINDS: &[(&str, Kind)];
+    const FORMS: &[(&str, Kind)];
+
+    /// The name of the form that the current type has at this `level`.
+    fn current_form(level: usize) -> &'static str {
+        let (name, _) = Self::FORMS[SHAPE.get()[level]];
+        name
+    }
 
     /// Builds a random value without using `Deserialize`.
     fn make(rng: &mut SmallRng) -> Self;
 }
 
-/// Defines a type that behaves as one of its variants, according to [`SHAPE`]. `$n` is a random
-/// number below 4.
+/// Defines a [`Level`]: an enum with a variant for each form, which serde sees only as the content
+/// of the variant that [`SHAPE`] selects.
+///
+/// Each line has the pattern `Kind Name(Type) = a random value;`. The expression may use the
+/// generator `$rng`, and `$n`, which is a random number below 4.
 macro_rules! forms {
     ($name:ident$(<$level:ident, $inner:ident>)? at $at:expr, |$rng:ident, $n:ident| {
         $($kind:ident $form:ident($type:ty) = $make:expr;)*
@@ -125,24 +159,24 @@ macro_rules! forms {
         #[serde(untagged)]
         enum $name$(<const $level: usize, $inner>)? { $($form($type)),* }
 
-        impl$(<const $level: usize, $inner: Form>)? Form for $name$(<$level, $inner>)? {
-            const KINDS: &[(&str, Kind)] = &[$((stringify!($form), Kind::$kind)),*];
+        impl$(<const $level: usize, $inner: Level>)? Level for $name$(<$level, $inner>)? {
+            const FORMS: &[(&str, Kind)] = &[$((stringify!($form), Kind::$kind)),*];
 
             fn make($rng: &mut SmallRng) -> Self {
                 let $n: u8 = $rng.random_range(0..4);
-                match Self::KINDS[SHAPE.get()[$at]].0 {
+                match Self::current_form($at) {
                     $(stringify!($form) => Self::$form($make),)*
                     _ => unreachable!(),
                 }
             }
         }
 
-        impl<'de $(, const $level: usize, $inner: Form + Deserialize<'de>)?> Deserialize<'de>
+        impl<'de $(, const $level: usize, $inner: Level + Deserialize<'de>)?> Deserialize<'de>
             for $name$(<$level, $inner>)?
         {
-            fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-                match Self::KINDS[SHAPE.get()[$at]].0 {
-                    $(stringify!($form) => Deserialize::deserialize(from).map(Self::$form),)*
+            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                match Self::current_form($at) {
+                    $(stringify!($form) => Deserialize::deserialize(deserializer).map(Self::$form),)*
                     _ => unreachable!(),
                 }
             }
@@ -182,7 +216,7 @@ forms!(Layer<LEVEL, T> at LEVEL, |rng, n| {
     Flawed Shifted(Shifted<T>) = [Shifted::Paid, Shifted::Refunded][n as usize % 2](T::make(rng));
 });
 
-forms!(Leaf at 3, |rng, n| {
+forms!(Leaf at LEAF_LEVEL, |rng, n| {
     Sound Unit(()) = ();
     Sound Number(i64) = rng.random();
     Sound Text(String) = "x".repeat(n.into());
@@ -208,40 +242,78 @@ forms!(Leaf at 3, |rng, n| {
 
 type Root = Layer<0, Layer<1, Layer<2, Leaf>>>;
 
-/// Tests one type. Returns whether it was accepted.
-fn try_type(seed: u64) -> bool {
-    let mut rng = SmallRng::seed_from_u64(seed);
-    let levels = [Root::KINDS, Root::KINDS, Root::KINDS, Leaf::KINDS];
-    let shape = levels.map(|forms| rng.random_range(0..forms.len()));
-    SHAPE.set(shape);
-    forget_type::<Root>();
-    let (names, kinds): (Vec<&str>, Vec<Kind>) = (0..4).map(|at| levels[at][shape[at]]).unzip();
-    let verdict = check_type::<Root>();
-    let context = format!("seed {seed}: {names:?}: {verdict:?}");
+/// The forms of the type that [`Root`] currently stands for, outermost first.
+struct DrawnType {
+    names: Vec<&'static str>,
+    kinds: Vec<Kind>,
+}
 
-    let (is_flawed, is_opaque) = (kinds.contains(&Kind::Flawed), kinds.contains(&Kind::Opaque));
+impl DrawnType {
+    /// Draws a form for each level, and makes the result the definition of [`Root`].
+    fn install(rng: &mut SmallRng) -> DrawnType {
+        let levels = [Root::FORMS, Root::FORMS, Root::FORMS, Leaf::FORMS];
+        let shape = levels.map(|forms| rng.random_range(0..forms.len()));
+        SHAPE.set(shape);
+        forget_type::<Root>();
+
+        let (names, kinds) = zip(levels, shape).map(|(forms, index)| forms[index]).unzip();
+        DrawnType { names, kinds }
+    }
+
+    fn has(&self, kind: Kind) -> bool {
+        self.kinds.contains(&kind)
+    }
+
+    /// Whether its flaw changes a value only on the first round trip. That is indistinguishable
+    /// from a type that normalises its input.
+    fn looks_like_normalisation(&self) -> bool {
+        let uses = |name| self.names.contains(&name);
+        let flaws_cancel_out = uses("Unwritten") && uses("Unread");
+        uses("Swapped") || uses("ShiftedToOther") || flaws_cancel_out
+    }
+}
+
+/// Checks the verdict on one random type. Returns whether the type was accepted.
+fn check_random_type(seed: u64) -> bool {
+    let mut rng = SmallRng::seed_from_u64(seed);
+    let drawn = DrawnType::install(&mut rng);
+    let is_flawed = drawn.has(Kind::Flawed);
+
+    let verdict = check_type::<Root>();
+    let context = format!("seed {seed}: {:?}: {verdict:?}", drawn.names);
     match verdict {
-        Err(_) => assert!(is_flawed, "a sound type is refused: {context}"),
+        Err(_) => {
+            assert!(is_flawed, "a sound type is refused: {context}");
+            return false;
+        }
         Ok(Coverage::Complete) => assert!(!is_flawed, "a flaw is missed: {context}"),
-        Ok(Coverage::Partial) => assert!(is_opaque, "the check gives up: {context}"),
+        Ok(Coverage::Partial) => assert!(drawn.has(Kind::Opaque), "the check gives up: {context}"),
     }
-    for _ in 0..if verdict.is_ok() { 4 } else { 0 } {
+
+    // Behind an opaque part, a flaw shows only in real values, so `check_value` must find it.
+    for _ in 0..VALUES_PER_TYPE {
         let value = Root::make(&mut rng);
-        let is_exact = encode(&value).and_then(|bytes| decode(&bytes)).as_ref() == Ok(&value);
-        let passes = value.check_value(NO_LIMIT).is_ok();
-        assert!(is_flawed || is_exact && passes, "{value:?} is not stored: {context}");
-        // Behind an opaque part, a flaw shows only in real values. A flaw whose value stabilises
-        // after one round trip is indistinguishable from a type that normalises its input.
-        let settles = ["Swapped", "ShiftedToOther"].contains(&names[3])
-            || names.contains(&"Unwritten") && names.contains(&"Unread");
-        assert!(is_exact || !passes || settles, "{value:?} is damaged unnoticed: {context}");
+        let survives = encode(&value).and_then(|bytes| decode(&bytes)).as_ref() == Ok(&value);
+        let passes_check = value.check_value(NO_LIMIT).is_ok();
+        if !is_flawed {
+            assert!(survives && passes_check, "{value:?} is not stored: {context}");
+        } else if !survives && !drawn.looks_like_normalisation() {
+            assert!(!passes_check, "{value:?} is damaged unnoticed: {context}");
+        }
     }
-    verdict.is_ok()
+    true
 }
 
 #[test]
 fn a_type_is_refused_or_all_its_values_round_trip() {
     let types = std::env::var("LABGOB_TYPES").map_or(500, |types| types.parse().unwrap());
-    let accepted = (0..types).filter(|seed| try_type(*seed)).count() as u64;
+    let mut accepted = 0;
+    for seed in 0..types {
+        if check_random_type(seed) {
+            accepted += 1;
+        }
+    }
+
+    // The test proves little unless both verdicts are common.
     assert!((types / 10..types * 9 / 10).contains(&accepted), "{accepted} of {types} are accepted");
 }

@@ -1,38 +1,44 @@
 //! Type fingerprints: the differences that they must show, and types that must not stop their
 //! computation.
+//!
+//! labgob computes a fingerprint by running a type's `Deserialize` on made-up values. So the hard
+//! cases are enums, of which each run sees one variant, recursive types, and types that reject the
+//! made-up values.
 
 #![expect(dead_code, reason = "most types here are only walked over")]
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
 use std::sync::Arc;
 
 use labgob::Fingerprint;
-use serde::de::{Deserializer, SeqAccess, Visitor};
+use serde::de::{Deserializer, Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 
 use crate::samples::samples;
 
-/// Declares the same types in two modules `a` and `b`, except for the type `T`, and checks that the
-/// fingerprints of `Root` differ. If `T` is the same in both, they must be equal.
-macro_rules! differ {
-    ($t:ty, $u:ty; $($types:tt)*) => {{
-        mod a { use super::*; type T = $t; $($types)* }
-        mod same { use super::*; type T = $t; $($types)* }
-        mod b { use super::*; type T = $u; $($types)* }
-        assert_eq!(Fingerprint::of::<a::Root>(), Fingerprint::of::<same::Root>());
-        assert_ne!(Fingerprint::of::<a::Root>(), Fingerprint::of::<b::Root>());
+/// Takes the declaration of a type `Root` that contains a `T` somewhere, and checks that its
+/// fingerprint covers this `T`: it differs between `u32` and `u64`, but not between two modules
+/// with the same `T`.
+macro_rules! assert_notices_change {
+    ($($types:tt)*) => {{
+        mod original { use super::*; type T = u32; $($types)* }
+        mod copy { use super::*; type T = u32; $($types)* }
+        mod changed { use super::*; type T = u64; $($types)* }
+        assert_eq!(Fingerprint::of::<original::Root>(), Fingerprint::of::<copy::Root>());
+        assert_ne!(Fingerprint::of::<original::Root>(), Fingerprint::of::<changed::Root>());
     }};
 }
 
-/// Refuses the number that the walk makes up.
+/// Rejects the made-up number, which is 1.
 #[derive(Deserialize)]
 #[serde(try_from = "u16")]
 struct Even;
 
 impl TryFrom<u16> for Even {
     type Error = String;
-    fn try_from(n: u16) -> Result<Even, String> {
-        if n.is_multiple_of(2) { Ok(Even) } else { Err(format!("{n} is odd")) }
+    fn try_from(number: u16) -> Result<Even, String> {
+        if number.is_multiple_of(2) { Ok(Even) } else { Err(format!("{number} is odd")) }
     }
 }
 
@@ -45,11 +51,10 @@ impl<'de> Deserialize<'de> for ByPosition {
         struct Fields;
         impl<'de> Visitor<'de> for Fields {
             type Value = ByPosition;
-            fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("two fields")
             }
             fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<ByPosition, A::Error> {
-                use serde::de::Error;
                 let missing = || A::Error::custom("missing");
                 let text: String = fields.next_element()?.ok_or_else(missing)?;
                 if text != "the password" {
@@ -65,63 +70,64 @@ impl<'de> Deserialize<'de> for ByPosition {
 #[test]
 fn every_pair_of_sample_types_differs() {
     let samples = samples();
-    for (i, encoded) in samples.iter().enumerate() {
-        for (j, decoded) in samples.iter().enumerate() {
-            let result = (decoded.decode)(&encoded.bytes, 1 << 20);
-            if i == j {
-                assert_eq!(result.as_ref(), Ok(&encoded.bytes), "{}", encoded.name);
+    for written in &samples {
+        for reader in &samples {
+            let result = reader.recode(&written.bytes, 1 << 20);
+            if reader.name == written.name {
+                assert_eq!(result.as_ref(), Ok(&written.bytes), "{}", written.name);
             } else {
-                let wrong = matches!(result, Err(labgob::Error::WrongType { offset: 0, .. }));
-                assert!(wrong, "{} as {}: {result:?}", encoded.name, decoded.name);
+                let is_refused = matches!(result, Err(labgob::Error::WrongType { offset: 0, .. }));
+                assert!(is_refused, "{} as {}: {result:?}", written.name, reader.name);
             }
         }
     }
 }
 
 #[test]
-fn names_count() {
-    mod a {
+fn a_different_name_makes_a_different_type() {
+    mod one {
         use super::*;
         #[derive(Deserialize)]
         pub(super) struct S {
-            _x: u8,
+            x: u8,
         }
         #[derive(Deserialize)]
         pub(super) enum E {
-            _A,
-            _B,
+            A,
+            B,
         }
         #[derive(Deserialize)]
         pub(super) struct N(u8);
         #[derive(Deserialize)]
         pub(super) struct U;
     }
-    mod b {
+    mod other {
         use super::*;
         #[derive(Deserialize)]
         pub(super) struct S {
-            _y: u8,
+            y: u8,
         }
         #[derive(Deserialize)]
         pub(super) enum E {
-            _A,
-            _C,
+            A,
+            C,
         }
         #[derive(Deserialize)]
         pub(super) struct M(u8);
         #[derive(Deserialize)]
         pub(super) struct V;
     }
-    assert_ne!(Fingerprint::of::<a::S>(), Fingerprint::of::<b::S>(), "field");
-    assert_ne!(Fingerprint::of::<a::E>(), Fingerprint::of::<b::E>(), "variant");
-    assert_ne!(Fingerprint::of::<a::N>(), Fingerprint::of::<b::M>(), "newtype");
-    assert_ne!(Fingerprint::of::<a::N>(), Fingerprint::of::<u8>(), "newtype and its content");
-    assert_ne!(Fingerprint::of::<a::U>(), Fingerprint::of::<b::V>(), "unit struct");
-    assert_ne!(Fingerprint::of::<a::U>(), Fingerprint::of::<()>(), "unit struct and unit");
+
+    assert_ne!(Fingerprint::of::<one::S>(), Fingerprint::of::<other::S>(), "field");
+    assert_ne!(Fingerprint::of::<one::E>(), Fingerprint::of::<other::E>(), "variant");
+    assert_ne!(Fingerprint::of::<one::N>(), Fingerprint::of::<other::M>(), "newtype");
+    assert_ne!(Fingerprint::of::<one::N>(), Fingerprint::of::<u8>(), "newtype and its content");
+    assert_ne!(Fingerprint::of::<one::U>(), Fingerprint::of::<other::V>(), "unit struct");
+    assert_ne!(Fingerprint::of::<one::U>(), Fingerprint::of::<()>(), "unit struct and unit");
 }
 
 #[test]
-fn containers_differ_unless_serde_sees_none() {
+fn primitives_and_containers_all_differ() {
     let different = [
         Fingerprint::of::<u8>(),
         Fingerprint::of::<i8>(),
@@ -141,9 +147,9 @@ fn containers_differ_unless_serde_sees_none() {
         Fingerprint::of::<(u8, u8)>(),
         Fingerprint::of::<(u8, u16)>(),
         Fingerprint::of::<(u16, u8)>(),
-        Fingerprint::of::<std::collections::BTreeMap<u8, u8>>(),
-        Fingerprint::of::<std::collections::BTreeMap<u8, u16>>(),
-        Fingerprint::of::<std::collections::BTreeMap<u16, u8>>(),
+        Fingerprint::of::<BTreeMap<u8, u8>>(),
+        Fingerprint::of::<BTreeMap<u8, u16>>(),
+        Fingerprint::of::<BTreeMap<u16, u8>>(),
         Fingerprint::of::<Result<u8, u8>>(),
         Fingerprint::of::<Result<u8, u16>>(),
         Fingerprint::of::<Result<u16, u8>>(),
@@ -153,7 +159,10 @@ fn containers_differ_unless_serde_sees_none() {
     ];
     let distinct: BTreeSet<Fingerprint> = different.into();
     assert_eq!(distinct.len(), different.len());
+}
 
+#[test]
+fn types_that_serde_does_not_distinguish_are_equal() {
     assert_eq!(Fingerprint::of::<Vec<u8>>(), Fingerprint::of::<VecDeque<u8>>());
     assert_eq!(Fingerprint::of::<String>(), Fingerprint::of::<Arc<str>>());
     assert_eq!(Fingerprint::of::<u64>(), Fingerprint::of::<usize>());
@@ -162,53 +171,53 @@ fn containers_differ_unless_serde_sees_none() {
 
 #[test]
 fn every_field_and_every_variant_is_seen() {
-    differ! { u32, u64;
-        #[derive(Deserialize)] pub(super) struct Root { _a: u8, _b: Vec<Option<T>> }
+    assert_notices_change! {
+        #[derive(Deserialize)] pub(super) struct Root { a: u8, b: Vec<Option<T>> }
     }
-    differ! { u32, u64;
+    assert_notices_change! {
         #[derive(Deserialize)] pub(super) struct Root(u8, (u8, T));
     }
-    differ! { u32, u64;
-        #[derive(Deserialize)] pub(super) enum Root { _A, _B(u8), _C { _x: u8, _y: T } }
+    assert_notices_change! {
+        #[derive(Deserialize)] pub(super) enum Root { A, B(u8), C { x: u8, y: T } }
     }
-    differ! { u32, u64;
-        #[derive(Deserialize)] pub(super) enum Root { _A(u8, String), _B(T), _C }
+    assert_notices_change! {
+        #[derive(Deserialize)] pub(super) enum Root { A(u8, String), B(T), C }
     }
-    differ! { u32, u64;
-        #[derive(Deserialize)] pub(super) enum Inner { _X, _Y(u8), _Z(T) }
-        #[derive(Deserialize)] pub(super) enum Root { _A, _B(Inner) }
+    assert_notices_change! {
+        #[derive(Deserialize)] pub(super) enum Inner { X, Y(u8), Z(T) }
+        #[derive(Deserialize)] pub(super) enum Root { A, B(Inner) }
     }
-    differ! { u32, u64;
-        #[derive(Deserialize)] pub(super) enum Inner { _X, _Y(u8), _Z(T) }
-        #[derive(Deserialize)] pub(super) struct Root { _many: Vec<(Inner, Inner)>, _b: Inner }
+    assert_notices_change! {
+        #[derive(Deserialize)] pub(super) enum Inner { X, Y(u8), Z(T) }
+        #[derive(Deserialize)] pub(super) struct Root { many: Vec<(Inner, Inner)>, b: Inner }
     }
 }
 
 #[test]
 fn recursion_ends_and_hides_nothing() {
-    differ! { u32, u64;
-        #[derive(Deserialize)] pub(super) struct Root { _next: Option<Box<Root>>, _x: T }
+    assert_notices_change! {
+        #[derive(Deserialize)] pub(super) struct Root { next: Option<Box<Root>>, x: T }
     }
-    differ! { u32, u64;
+    assert_notices_change! {
         #[derive(Deserialize)]
-        pub(super) struct Root { _children: Vec<Root>, _more: Vec<Root>, _x: T }
+        pub(super) struct Root { children: Vec<Root>, more: Vec<Root>, x: T }
     }
     // The variant that ends the recursion is the last one.
-    differ! { u32, u64;
+    assert_notices_change! {
         #[derive(Deserialize)]
-        pub(super) enum Root { _Add(Box<Root>, Box<Root>), _Neg(Box<Root>), _Leaf(T) }
+        pub(super) enum Root { Add(Box<Root>, Box<Root>), Neg(Box<Root>), Leaf(T) }
     }
     // The difference is behind the recursive fields.
-    differ! { u32, u64;
+    assert_notices_change! {
         #[derive(Deserialize)]
-        pub(super) enum Root { _Add(Box<Root>, Box<Root>, T), _Leaf }
+        pub(super) enum Root { Add(Box<Root>, Box<Root>, T), Leaf }
     }
     // Two types, each inside the other.
-    differ! { u32, u64;
+    assert_notices_change! {
         #[derive(Deserialize)]
-        pub(super) enum Statement { _If(Expression, Vec<Statement>), _Empty(T) }
+        pub(super) enum Statement { If(Expression, Vec<Statement>), Empty(T) }
         #[derive(Deserialize)]
-        pub(super) enum Expression { _Block(Box<Root>), _Not(Box<Expression>), _True }
+        pub(super) enum Expression { Block(Box<Root>), Not(Box<Expression>), True }
         #[derive(Deserialize)]
         pub(super) struct Root(Statement, Expression);
     }
@@ -219,9 +228,10 @@ fn recursion_ends_and_hides_nothing() {
 fn a_generic_type_inside_itself_is_not_recursion() {
     #[derive(Deserialize)]
     struct Pair<T> {
-        _first: T,
-        _second: T,
+        first: T,
+        second: T,
     }
+
     assert_ne!(Fingerprint::of::<Pair<u8>>(), Fingerprint::of::<Pair<u16>>());
     assert_ne!(Fingerprint::of::<Pair<Pair<u8>>>(), Fingerprint::of::<Pair<Pair<u16>>>());
     assert_ne!(Fingerprint::of::<Pair<Pair<u8>>>(), Fingerprint::of::<Pair<u8>>());
@@ -229,30 +239,37 @@ fn a_generic_type_inside_itself_is_not_recursion() {
 
 #[test]
 fn types_that_refuse_made_up_values_do_not_hide_the_rest() {
-    differ! { u32, u64;
-        #[derive(Deserialize)] pub(super) struct Root { _port: Even, _x: T }
+    // The fields of a struct can be visited in another order.
+    assert_notices_change! {
+        #[derive(Deserialize)] pub(super) struct Root { port: Even, x: T }
     }
-    differ! { u32, u64;
-        #[derive(Deserialize)] pub(super) struct Root { _a: (Even, u8), _x: T, _b: Even }
+    assert_notices_change! {
+        #[derive(Deserialize)] pub(super) struct Root { a: (Even, u8), x: T, b: Even }
     }
-    differ! { u32, u64;
+
+    // An option or a collection can be left empty.
+    assert_notices_change! {
         #[derive(Deserialize)] pub(super) struct Root(Option<Even>, T);
     }
-    differ! { u32, u64;
+    assert_notices_change! {
         #[derive(Deserialize)] pub(super) struct Root(Vec<Even>, T);
     }
-    differ! { u32, u64;
-        #[derive(Deserialize)] pub(super) struct Root(std::collections::BTreeMap<u8, Even>, T);
+    assert_notices_change! {
+        #[derive(Deserialize)] pub(super) struct Root(BTreeMap<u8, Even>, T);
     }
-    differ! { u32, u64;
-        #[derive(Deserialize)] pub(super) enum Root { _A(Even), _B { _p: Even, _x: T } }
+
+    // An enum has other variants.
+    assert_notices_change! {
+        #[derive(Deserialize)] pub(super) enum Root { A(Even), B { p: Even, x: T } }
     }
-    differ! { u32, u64;
-        #[derive(Deserialize)] pub(super) enum Inner { _X(Even), _Y(T) }
-        #[derive(Deserialize)] pub(super) enum Root { _A(Inner), _B }
+    assert_notices_change! {
+        #[derive(Deserialize)] pub(super) enum Inner { X(Even), Y(T) }
+        #[derive(Deserialize)] pub(super) enum Root { A(Inner), B }
     }
-    differ! { u32, u64;
-        #[derive(Deserialize)] pub(super) struct Root { _p: ByPosition, _x: T }
+
+    // A struct whose own fields cannot be reordered still does not hide its neighbour.
+    assert_notices_change! {
+        #[derive(Deserialize)] pub(super) struct Root { p: ByPosition, x: T }
     }
 }
 
@@ -262,19 +279,19 @@ fn types_that_refuse_made_up_values_do_not_hide_the_rest() {
 fn wide_and_deep_types_take_no_time() {
     #[derive(Deserialize)]
     enum Wide {
-        _A(Box<(Wide, Wide, Wide, Wide)>),
-        _B(Box<(Wide, Wide, Wide, Wide)>),
-        _C(Box<(Wide, Wide, Wide, Wide)>),
-        _D(Box<(Wide, Wide, Wide, Wide)>),
-        _E(Box<(Wide, Wide, Wide, Wide)>),
-        _F(Box<(Wide, Wide, Wide, Wide)>),
-        _G(Box<(Wide, Wide, Wide, Wide)>),
-        _End,
+        A(Box<(Wide, Wide, Wide, Wide)>),
+        B(Box<(Wide, Wide, Wide, Wide)>),
+        C(Box<(Wide, Wide, Wide, Wide)>),
+        D(Box<(Wide, Wide, Wide, Wide)>),
+        E(Box<(Wide, Wide, Wide, Wide)>),
+        F(Box<(Wide, Wide, Wide, Wide)>),
+        G(Box<(Wide, Wide, Wide, Wide)>),
+        End,
     }
     #[derive(Deserialize)]
     struct Two<T> {
-        _a: T,
-        _b: T,
+        a: T,
+        b: T,
     }
     type Deep4<T> = Two<Two<Two<Two<T>>>>;
     type Deep = Deep4<Deep4<Deep4<Wide>>>;
@@ -286,16 +303,17 @@ fn wide_and_deep_types_take_no_time() {
 fn impossible_types_have_a_fingerprint() {
     #[derive(Deserialize)]
     struct Endless {
-        _next: Box<Endless>,
-        _x: u8,
+        next: Box<Endless>,
+        x: u8,
     }
     #[derive(Deserialize)]
     enum Empty {}
     #[derive(Deserialize)]
     enum Only {
-        _A(Even, Box<Only>),
-        _B(Box<Only>),
+        A(Even, Box<Only>),
+        B(Box<Only>),
     }
+
     let distinct = BTreeSet::from([
         Fingerprint::of::<Endless>(),
         Fingerprint::of::<Empty>(),
@@ -320,6 +338,7 @@ fn a_type_may_use_labgob_inside() {
             labgob::decode(&bytes).map(Nested).map_err(serde::de::Error::custom)
         }
     }
+
     let bytes = labgob::encode(&Nested(5)).unwrap();
     assert_eq!(labgob::decode(&bytes), Ok(Nested(5)));
 }

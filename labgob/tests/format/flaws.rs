@@ -1,4 +1,7 @@
 //! `check_type` names the part that does not round-trip, and accepts unusual types that do.
+//!
+//! It tests values that it makes up itself. Of the imported keys, `Uuid` accepts one of those and
+//! `Name` accepts none, so a flaw behind them is harder to reach.
 
 #![allow(dead_code, reason = "the check makes up its own values")]
 
@@ -11,12 +14,14 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::checked::{Name, Uuid};
+use crate::accounts::{Name, Uuid};
 
-macro_rules! derived {
+/// Declares each of these types with the usual derives.
+macro_rules! with_serde_derives {
     ($($item:item)*) => { $(#[derive(Clone, Serialize, Deserialize)] $item)* };
 }
 
+/// Checks that `T` is refused with a message that blames `place` and mentions `remedy`.
 #[track_caller]
 fn assert_flaw<T: Serialize + DeserializeOwned + 'static>(place: &str, remedy: &str) {
     let flaw = check_type::<T>().expect_err("the type is accepted").to_string();
@@ -24,40 +29,62 @@ fn assert_flaw<T: Serialize + DeserializeOwned + 'static>(place: &str, remedy: &
 }
 
 #[test]
-fn a_flaw_names_its_field_and_the_remedy() {
-    derived! {
+fn a_field_that_needs_a_self_describing_format_is_named() {
+    with_serde_derives! {
         struct Document { id: u8, body: Option<Value> }
-        struct Cached { count: u8, #[serde(default, skip_serializing)] cache: Vec<u8>, last: u8 }
-        struct Derived { #[serde(skip_deserializing)] total: u8, count: u8 }
-        struct Both { #[serde(skip_serializing)] pin: u8, #[serde(skip_deserializing)] total: u8 }
-        enum Request { Get, Put { #[serde(skip_serializing_if = "Vec::is_empty")] tags: Vec<u8> } }
-        enum Status { New, #[serde(skip)] Draft, Paid, Refunded }
         struct Flat { #[serde(flatten)] rest: BTreeMap<String, u8> }
         struct Outer { flat: Flat }
-        struct Nested { #[serde(skip_serializing)] pin: u8, total: Total }
-        struct Total { #[serde(skip_deserializing)] sum: u8 }
-        struct Price { #[serde(serialize_with = "as_text")] cents: u8 }
-    }
-    fn as_text<S: serde::Serializer>(number: &u8, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_str(number)
     }
     assert_flaw::<Document>("Document.body", "labgob_json");
     assert_flaw::<BTreeMap<Uuid, Document>>("Document.body", "labgob_json");
     assert_flaw::<BTreeMap<Name, Document>>("Document.body", "labgob_json");
+    assert_flaw::<Outer>("Outer.flat", "`flatten`");
+}
+
+#[test]
+fn a_field_that_only_one_side_skips_is_named() {
+    with_serde_derives! {
+        struct Cached { count: u8, #[serde(default, skip_serializing)] cache: Vec<u8>, last: u8 }
+        struct Derived { #[serde(skip_deserializing)] total: u8, count: u8 }
+        enum Request { Get, Put { #[serde(skip_serializing_if = "Vec::is_empty")] tags: Vec<u8> } }
+    }
     assert_flaw::<Vec<Cached>>("Cached.cache", "`skip_serializing` with `skip`");
     assert_flaw::<Derived>("Derived.total", "`skip_deserializing` with `skip`");
-    assert_flaw::<Both>("Both.total", "`skip_deserializing` with `skip`");
     assert_flaw::<Request>("Request::Put.tags", "remove its `skip_serializing_if`");
-    assert_flaw::<(Uuid, Status)>("Status::Paid", "to the end of the enum");
+}
+
+/// These types write one byte and read one byte, so decoding succeeds, but into the wrong field.
+#[test]
+fn two_skipped_fields_that_cancel_out_are_noticed() {
+    with_serde_derives! {
+        struct Both { #[serde(skip_serializing)] pin: u8, #[serde(skip_deserializing)] total: u8 }
+        struct Nested { #[serde(skip_serializing)] pin: u8, total: Total }
+        struct Total { #[serde(skip_deserializing)] sum: u8 }
+    }
+    assert_flaw::<Both>("Both.total", "`skip_deserializing` with `skip`");
     assert_flaw::<Nested>("Total.sum", "`skip_deserializing` with `skip`");
-    assert_flaw::<Outer>("Outer.flat", "`flatten`");
+}
+
+/// `Serialize` counts the skipped variant and `Deserialize` does not, so `Paid` becomes `Refunded`.
+#[test]
+fn the_variant_after_a_skipped_one_is_named() {
+    with_serde_derives! { enum Status { New, #[serde(skip)] Draft, Paid, Refunded } }
+    assert_flaw::<(Uuid, Status)>("Status::Paid", "to the end of the enum");
+}
+
+#[test]
+fn a_field_that_is_written_as_another_type_is_named() {
+    with_serde_derives! { struct Price { #[serde(serialize_with = "as_text")] cents: u8 } }
+    fn as_text<S: serde::Serializer>(number: &u8, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(number)
+    }
     assert_flaw::<Price>("Price.cents", "written as a string but read as u8");
 }
 
 /// The message must not name serde's kind of the type, or a type of the standard library.
 #[test]
 fn a_flaw_outside_any_field_names_the_checked_type() {
-    derived! {
+    with_serde_derives! {
         #[serde(tag = "type")]
         enum Event { Noted { text: String } }
         struct Flat { #[serde(flatten)] rest: BTreeMap<String, u8> }
@@ -70,9 +97,11 @@ fn a_flaw_outside_any_field_names_the_checked_type() {
     assert_flaw::<Job>("Job.outcome", "by marking the field");
 }
 
+/// These types normalise their input, panic at some of it, validate two numbers together, or use
+/// other names for writing than for reading. None of that is a flaw.
 #[test]
 fn unusual_types_that_round_trip_are_accepted() {
-    derived! {
+    with_serde_derives! {
         #[serde(from = "String")]
         struct Lower(String);
         #[serde(from = "String")]
@@ -99,17 +128,25 @@ fn unusual_types_that_round_trip_are_accepted() {
             if start < end { Ok(Span(start, end)) } else { Err("empty") }
         }
     }
+
     assert_eq!(check_type::<(Marked, Initial, Json<Value>)>(), Ok(Coverage::Complete));
+
+    // A variant that cannot be written cannot be tested.
     assert_eq!(check_type::<Retired>(), Ok(Coverage::Partial));
+
+    // `Name` leaves the type partly untested, so the value is compared, and may change once.
     assert_eq!((None::<Name>, Lower("ANNA".into())).check_value(NO_LIMIT), Ok(()));
 }
 
+/// `check_type` obtains its values from `Deserialize`, so it never meets `Draft`.
 #[test]
 fn a_value_shows_what_its_type_does_not() {
-    derived! { enum Status { Paid, #[serde(skip_deserializing)] Draft } }
+    with_serde_derives! { enum Status { Paid, #[serde(skip_deserializing)] Draft } }
     assert_eq!(check_type::<Status>(), Ok(Coverage::Complete));
     assert_eq!(Status::Paid.check_value(NO_LIMIT), Ok(()));
     assert!(matches!(Status::Draft.check_value(NO_LIMIT), Err(Error::Corrupt { .. })));
+
+    // A value over the limit is not checked.
     assert_eq!(vec![Status::Draft; 9].check_value(8), Err(Error::TooLarge { limit: 8 }));
 }
 
@@ -124,7 +161,7 @@ fn json_is_text_only_in_a_binary_format() {
 /// serde does not reveal the name of a tagged enum, or of a struct with a flattened field.
 #[test]
 fn the_codec_names_an_unsupported_type_as_the_program_does() {
-    derived! {
+    with_serde_derives! {
         #[serde(tag = "type")]
         enum Event<T> { Noted { note: T } }
         struct Flat { #[serde(flatten)] rest: BTreeMap<String, u8> }

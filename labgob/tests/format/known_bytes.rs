@@ -4,44 +4,62 @@ use labgob::{Fingerprint, encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::frames::{FINGERPRINT_BYTES, HEADER_BYTES, SINGLE_BYTE_MAX};
 use crate::samples::{AppendEntries, Entry, Everything, Op, everything};
 
 /// The bytes after the fingerprint and the length.
 fn body<T: Serialize + DeserializeOwned + 'static>(value: &T) -> Vec<u8> {
     let bytes = encode(value).unwrap();
-    let prefix = match bytes[4] {
+    // The first byte of the length is the length itself, or announces two or four more bytes.
+    let length_width = match bytes[FINGERPRINT_BYTES] {
         0..=250 => 1,
         251 => 3,
         252 => 5,
         other => panic!("length starts with {other}"),
     };
-    bytes[4 + prefix..].to_vec()
+    bytes[FINGERPRINT_BYTES + length_width..].to_vec()
+}
+
+/// Checks that labgob's body for `value` is what bincode's own serde layer writes.
+#[track_caller]
+fn assert_same_as_bincode<T: Serialize + DeserializeOwned + 'static>(value: &T) {
+    let expected = bincode::serde::encode_to_vec(value, bincode::config::standard()).unwrap();
+    assert_eq!(body(value), expected);
 }
 
 #[test]
 fn a_frame_is_fingerprint_length_body() {
-    assert_eq!(encode(&300u16).unwrap(), [0x6a, 0xca, 0x63, 0xd7, 3, 251, 44, 1]);
-    assert_eq!(encode(&()).unwrap().len(), 5);
+    let fingerprint = [0x6a, 0xca, 0x63, 0xd7];
+    let length = [3];
+    let body = [251, 44, 1]; // Two bytes follow, and 44 + 256 is 300.
+    assert_eq!(encode(&300u16).unwrap(), [&fingerprint[..], &length, &body].concat());
+
+    assert_eq!(encode(&()).unwrap().len(), HEADER_BYTES);
 }
 
 #[test]
-fn bodies_are_bincodes() {
-    fn check<T: Serialize + DeserializeOwned + 'static>(value: &T) {
-        let expected = bincode::serde::encode_to_vec(value, bincode::config::standard()).unwrap();
-        assert_eq!(body(value), expected);
-    }
-    check(&everything());
-    check(&Op::Batch(vec![Op::Nothing, Op::Put("k".into(), "ä".repeat(200), 1)]));
-    check(&"x".repeat(100_000));
-    check(&Ok::<Vec<i64>, String>(vec![0, -1, 1, i64::MIN]));
-    let ends = [0, u64::from(u8::MAX), u64::from(u16::MAX), u64::from(u32::MAX), u64::MAX];
-    let near = ends.into_iter().flat_map(|end| (0..8).map(move |less| end.wrapping_sub(less)));
-    let near: Vec<u64> = near.flat_map(|number| [number, number.wrapping_add(8)]).collect();
-    check(&near);
-    check(&near.iter().map(|number| *number as u32).collect::<Vec<_>>());
-    check(&near.iter().map(|number| *number as u16).collect::<Vec<_>>());
+fn bodies_are_those_of_bincode() {
+    assert_same_as_bincode(&everything());
+    assert_same_as_bincode(&Op::Batch(vec![Op::Nothing, Op::Put("k".into(), "ä".repeat(200), 1)]));
+    assert_same_as_bincode(&"x".repeat(100_000));
+    assert_same_as_bincode(&Ok::<Vec<i64>, String>(vec![0, -1, 1, i64::MIN]));
 }
 
+/// labgob encodes some unsigned integers itself, so try those on both sides of each width's limit.
+#[test]
+fn integers_change_their_width_where_those_of_bincode_do() {
+    let boundaries = [0, u64::from(u8::MAX), u64::from(u16::MAX), u64::from(u32::MAX), u64::MAX];
+    let mut numbers = Vec::new();
+    for boundary in boundaries {
+        numbers.extend((-7..=8).map(|distance| boundary.wrapping_add_signed(distance)));
+    }
+
+    assert_same_as_bincode(&numbers);
+    assert_same_as_bincode(&numbers.iter().map(|&number| number as u32).collect::<Vec<_>>());
+    assert_same_as_bincode(&numbers.iter().map(|&number| number as u16).collect::<Vec<_>>());
+}
+
+/// These are examples of the table on the crate's front page.
 #[test]
 fn values_look_as_the_guide_says() {
     assert_eq!(body(&250u64), [250]);
@@ -62,17 +80,24 @@ fn values_look_as_the_guide_says() {
 /// and the result must not depend on the guess.
 #[test]
 fn the_length_takes_as_little_as_it_can() {
+    // The order makes the guess too narrow and too wide, and crosses both limits below.
     for length in [0, 1000, 10, 70_000, 249, 250, 251, 252, 65_532, 65_533, 5] {
-        let bytes = encode(&"y".repeat(length)).unwrap();
-        let body = body(&"y".repeat(length)).len();
-        let prefix = if body < 251 {
+        let text = "y".repeat(length);
+        let bytes = encode(&text).unwrap();
+
+        let body_bytes = body(&text).len();
+        let length_width = if body_bytes <= SINGLE_BYTE_MAX {
             1
-        } else if body <= 65_535 {
+        } else if body_bytes <= usize::from(u16::MAX) {
             3
         } else {
             5
         };
-        assert_eq!(bytes.len(), 4 + prefix + body, "string of {length}");
+        assert_eq!(
+            bytes.len(),
+            FINGERPRINT_BYTES + length_width + body_bytes,
+            "string of {length}"
+        );
         assert_eq!(labgob::decode::<String>(&bytes).unwrap().len(), length);
     }
 }
@@ -81,14 +106,10 @@ fn the_length_takes_as_little_as_it_can() {
 /// meaning.
 #[test]
 fn fingerprints_are_the_same_everywhere() {
-    let found = [
-        Fingerprint::of::<u64>(),
-        Fingerprint::of::<Vec<Option<String>>>(),
-        Fingerprint::of::<Entry>(),
-        Fingerprint::of::<AppendEntries>(),
-        Fingerprint::of::<Op>(),
-        Fingerprint::of::<Everything>(),
-    ];
-    let expected = ["a72273cb", "023a3858", "cc0d710e", "026b72c3", "b7747e0c", "0fb5a115"];
-    assert_eq!(found.map(|f| f.to_string()), expected);
+    assert_eq!(Fingerprint::of::<u64>().to_string(), "a72273cb");
+    assert_eq!(Fingerprint::of::<Vec<Option<String>>>().to_string(), "023a3858");
+    assert_eq!(Fingerprint::of::<Entry>().to_string(), "cc0d710e");
+    assert_eq!(Fingerprint::of::<AppendEntries>().to_string(), "026b72c3");
+    assert_eq!(Fingerprint::of::<Op>().to_string(), "b7747e0c");
+    assert_eq!(Fingerprint::of::<Everything>().to_string(), "0fb5a115");
 }

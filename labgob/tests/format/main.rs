@@ -1,14 +1,26 @@
-//! The format: round trips, exact bytes, types that must not be confused, and damaged input.
+//! Tests of labgob through its public interface.
 
-mod checked;
-mod fingerprints;
-mod flaws;
+// Values come back unchanged, with exactly the documented bytes.
 mod known_bytes;
+mod roundtrip;
+mod stream;
+
+// Damaged or oversized input is an error.
 mod limits;
 mod malformed;
 mod nesting;
+
+// Different types are told apart, and unsuitable ones are refused.
+mod checked;
+mod fingerprints;
+mod flaws;
+
+// Stored values stay readable when their type grows.
 mod older;
-mod roundtrip;
 mod same_name;
+mod shallow;
+
+// Types and helpers that several tests share.
+mod accounts;
+mod frames;
 mod samples;
-mod stream;

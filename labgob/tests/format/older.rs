@@ -1,4 +1,10 @@
 //! Values that were encoded with an older definition of their type.
+//!
+//! A type may *grow*: variants, or fields with defaults, may be appended to it. A later build must
+//! then read the old values, and write them with `encode_as`. Any other change must be refused.
+//!
+//! Fingerprints ignore modules, so each module here stands for one build of a program. `first`,
+//! `second` and `third` are releases of one service, and some tests have an `old` build of their own.
 
 #![allow(dead_code, reason = "some types are only described")]
 
@@ -7,6 +13,8 @@ use std::collections::BTreeMap;
 use labgob::{Description, Error, Fingerprint, NewFields, decode, encode, encode_as};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+
+use crate::frames::FINGERPRINT_BYTES;
 
 /// A service in its first release.
 mod first {
@@ -40,7 +48,7 @@ mod first {
     }
 }
 
-/// A variant, a field of a variant, and fields at the top and in a map are new.
+/// The second release adds a variant, a field of a variant, and fields at the top and in a map.
 mod second {
     use super::*;
     pub use first::Operation;
@@ -76,7 +84,7 @@ mod second {
     }
 }
 
-/// One more variant and one more field everywhere.
+/// The third release adds one more variant, and one more field everywhere.
 mod third {
     use super::*;
     pub use first::Operation;
@@ -115,15 +123,32 @@ mod third {
     }
 }
 
+/// Encodes `value` for the build that has written `old_bytes`.
+fn encode_like<T: Serialize + DeserializeOwned + 'static>(
+    value: &T,
+    old_bytes: &[u8],
+    new_fields: NewFields,
+) -> Result<Vec<u8>, Error> {
+    encode_as(value, Fingerprint::of_value(old_bytes).unwrap(), new_fields, labgob::LIMIT)
+}
+
+/// The description of `T`, as a later build reads it from disk.
+fn stored_description<T: DeserializeOwned + 'static>() -> Description {
+    decode(&encode(&Description::of::<T>()).unwrap()).unwrap()
+}
+
 #[test]
-fn a_request_with_new_variants_and_fields_reads_old_entries() {
+fn a_request_with_new_variants_reads_old_entries() {
     let old = first::Operation { id: 7, request: first::Request::Read("x".into()) };
     let bytes = encode(&old).unwrap();
     let read: second::Operation<second::Request> = decode(&bytes).unwrap();
     assert_eq!(read, second::Operation { id: 7, request: second::Request::Read("x".into()) });
     let read: third::Operation<third::Request> = decode(&bytes).unwrap();
     assert_eq!(read, third::Operation { id: 7, request: third::Request::Read("x".into()) });
+}
 
+#[test]
+fn a_variant_with_new_fields_reads_old_entries() {
     let old = first::Request::Add { name: "x".into(), amount: 5 };
     let read: third::Request = decode(&encode(&old).unwrap()).unwrap();
     let new = third::Request::Add { name: "x".into(), amount: 5, urgent: false, by: None };
@@ -141,14 +166,17 @@ fn a_state_with_new_fields_at_the_top_and_in_a_map_reads_old_snapshots() {
     let read: second::State = decode(&bytes).unwrap();
     let counts: Vec<_> = read.counts.into_values().collect();
     let expected: Vec<_> = (0..3).map(|amount| second::Count { amount, changes: 1 }).collect();
-    assert_eq!((counts, read.taken), (expected, Vec::new()));
+    assert_eq!(counts, expected);
+    assert!(read.taken.is_empty());
 
     let read: third::State = decode(&bytes).unwrap();
-    assert_eq!((read.counts.len(), read.taken.len(), read.resets), (3, 0, 0));
+    assert_eq!(read.counts.len(), 3);
+    assert!(read.taken.is_empty());
+    assert_eq!(read.resets, 0);
 }
 
 #[test]
-fn a_state_of_two_releases_ago_and_of_the_last_one_are_both_read() {
+fn fields_that_the_previous_release_added_keep_their_values() {
     let counts = BTreeMap::from([("x".into(), second::Count { amount: 4, changes: 2 })]);
     let taken = vec![second::Request::Take("x".into(), 1)];
     let read: third::State = decode(&encode(&second::State { counts, taken }).unwrap()).unwrap();
@@ -180,39 +208,79 @@ fn a_new_field_without_a_default_is_named() {
         size: u64,
         colour: String,
     }
+
     let bytes = encode(&old::Item(vec![old::Part { size: 1 }])).unwrap();
     let error = decode::<Item>(&bytes).unwrap_err();
     assert!(matches!(error, Error::NoDefault { name: "Part", field: "colour", .. }), "{error}");
 }
 
-/// Encodes a value of a definition and decodes it as another one, which must be refused. The
-/// description of the old definition names the change.
-macro_rules! refused {
-    ($value:expr; $old:item => $new:item; $change:literal) => {{
+/// Checks that the `new` definition of `T` refuses a `value` of the `old` one, and that their
+/// descriptions name the `change`.
+macro_rules! assert_refused {
+    (old: $old:item new: $new:item value: $value:expr, change: $change:literal) => {{
         mod old { use super::*; #[derive(Serialize, Deserialize)] $old }
         mod new { use super::*; #[derive(Debug, Serialize, Deserialize)] $new }
-        let bytes = { use old::*; encode(&$value).unwrap() };
+
+        let bytes = { use old::T; encode(&$value).unwrap() };
         let error = decode::<new::T>(&bytes).unwrap_err();
         assert!(matches!(error, Error::WrongType { .. }), "{error}");
-        let then = decode(&encode(&Description::of::<old::T>()).unwrap()).unwrap();
-        let change = Description::of::<new::T>().check(&then).unwrap_err();
+
+        let stored = stored_description::<old::T>();
+        let change = Description::of::<new::T>().check(&stored).unwrap_err();
         assert_eq!(change.to_string(), $change);
     }};
 }
 
 #[test]
-fn other_changes_are_refused_and_named() {
-    refused!(T::A; pub enum T { A, B, C } => pub enum T { A, B }; "T has no `C`");
-    refused!(T::B; pub enum T { A, B, C } => pub enum T { B, C }; "`A` is missing in T");
-    refused!(T { a: 1, b: 2 }; pub struct T { pub a: u8, pub b: u8 } => pub struct T { a: u8 };
-        "T has no `b`");
-    refused!(T::A; pub enum T { A, B } => pub enum T { B, A }; "`A` of T has moved");
-    refused!(T::A; pub enum T { A, B } => pub enum T { A, New, B }; "`B` of T has moved");
-    refused!(T::A; pub enum T { A, B } => pub enum T { A, Other, C }; "`B` is missing in T");
-    refused!(T { a: 1 }; pub struct T { pub a: u8 } => pub struct T { a: u16 };
-        "`a` of T was u8 and is u16");
-    refused!(T::A; pub enum T { A, B(Vec<u8>) } => pub enum T { A, B(Vec<char>) };
-        "`B` of T was [u8] and is [char]");
+fn a_removed_or_renamed_part_is_refused_and_named() {
+    assert_refused! {
+        old: pub enum T { A, B, C }
+        new: pub enum T { A, B }
+        value: T::A, change: "T has no `C`"
+    }
+    assert_refused! {
+        old: pub enum T { A, B, C }
+        new: pub enum T { B, C }
+        value: T::B, change: "`A` is missing in T"
+    }
+    assert_refused! {
+        old: pub struct T { pub a: u8, pub b: u8 }
+        new: pub struct T { a: u8 }
+        value: T { a: 1, b: 2 }, change: "T has no `b`"
+    }
+    assert_refused! {
+        old: pub enum T { A, B }
+        new: pub enum T { A, Other, C }
+        value: T::A, change: "`B` is missing in T"
+    }
+}
+
+#[test]
+fn a_moved_part_is_refused_and_named() {
+    assert_refused! {
+        old: pub enum T { A, B }
+        new: pub enum T { B, A }
+        value: T::A, change: "`A` of T has moved"
+    }
+    assert_refused! {
+        old: pub enum T { A, B }
+        new: pub enum T { A, New, B }
+        value: T::A, change: "`B` of T has moved"
+    }
+}
+
+#[test]
+fn a_part_of_another_type_is_refused_and_named() {
+    assert_refused! {
+        old: pub struct T { pub a: u8 }
+        new: pub struct T { a: u16 }
+        value: T { a: 1 }, change: "`a` of T was u8 and is u16"
+    }
+    assert_refused! {
+        old: pub enum T { A, B(Vec<u8>) }
+        new: pub enum T { A, B(Vec<char>) }
+        value: T::A, change: "`B` of T was [u8] and is [char]"
+    }
 }
 
 #[test]
@@ -231,40 +299,41 @@ fn a_type_with_another_name_is_refused() {
     assert!(matches!(decode::<T>(&encode(&U::A).unwrap()), Err(Error::WrongType { .. })));
 }
 
-/// Encodes with the definition that `sample` has.
-fn encode_like<T: Serialize + DeserializeOwned + 'static>(
-    value: &T,
-    sample: &[u8],
-    new_fields: NewFields,
-) -> Result<Vec<u8>, Error> {
-    encode_as(value, Fingerprint::of_value(sample).unwrap(), new_fields, labgob::LIMIT)
-}
-
 #[test]
 fn values_are_encoded_for_older_builds() {
     let old = first::Request::Add { name: "x".into(), amount: 5 };
-    let sample = encode(&old).unwrap();
+    let old_bytes = encode(&old).unwrap();
+
+    // New fields that have their defaults can always be left out.
     let new = third::Request::Add { name: "x".into(), amount: 5, urgent: false, by: None };
-    assert_eq!(encode_like(&new, &sample, NewFields::Refuse).unwrap(), sample);
+    assert_eq!(encode_like(&new, &old_bytes, NewFields::Refuse).unwrap(), old_bytes);
 
+    // Any other value of a new field is dropped only on request.
     let urgent = third::Request::Add { name: "x".into(), amount: 5, urgent: true, by: None };
-    let refused = encode_like(&urgent, &sample, NewFields::Refuse);
+    let refused = encode_like(&urgent, &old_bytes, NewFields::Refuse);
     assert!(matches!(refused, Err(Error::New { .. })), "{refused:?}");
-    assert_eq!(encode_like(&urgent, &sample, NewFields::Drop).unwrap(), sample);
-    let take = third::Request::Take("x".into(), 1);
-    let refused = encode_like(&take, &sample, NewFields::Drop).unwrap_err();
-    assert_eq!(refused.to_string(), "`Take` of Request does not exist in the older definition");
+    assert_eq!(encode_like(&urgent, &old_bytes, NewFields::Drop).unwrap(), old_bytes);
 
-    // New fields in the middle of a value, with others inside.
-    let sample = encode(&first::state()).unwrap();
+    // A new variant cannot be written at all.
+    let take = third::Request::Take("x".into(), 1);
+    let refused = encode_like(&take, &old_bytes, NewFields::Drop).unwrap_err();
+    assert_eq!(refused.to_string(), "`Take` of Request does not exist in the older definition");
+}
+
+/// Each `note` is a new field in the middle of the value, and has more new fields inside.
+#[test]
+fn nested_new_fields_are_dropped_for_older_builds() {
+    let old_bytes = encode(&first::state()).unwrap();
     let note = Some(Box::new(third::Count { amount: 1, changes: 1, note: None }));
     let count = |amount| third::Count { amount, changes: 300, note: note.clone() };
     let counts = (0..3).map(|n| (n.to_string(), count(n))).collect();
-    let state = third::State { counts, taken: vec![take], resets: 1 };
-    assert_eq!(encode_like(&state, &sample, NewFields::Drop).unwrap(), sample);
+    let taken = vec![third::Request::Take("x".into(), 1)];
+    let state = third::State { counts, taken, resets: 1 };
+
+    assert_eq!(encode_like(&state, &old_bytes, NewFields::Drop).unwrap(), old_bytes);
 }
 
-/// A long body has a longer length field, and deep values have a limit in all definitions.
+/// A long body has a wider length field, and a recursive struct has grown at each of its levels.
 #[test]
 fn long_and_nested_values_of_older_definitions() {
     #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -282,22 +351,30 @@ fn long_and_nested_values_of_older_definitions() {
             pub next: Option<Box<List>>,
         }
     }
+
     let mut list = old::List { text: "x".repeat(1000), next: None };
     for _ in 0..10 {
         list = old::List { text: "y".repeat(1000), next: Some(Box::new(list)) };
     }
+
     let bytes = encode(&list).unwrap();
+
+    // The new build reads the value, and can write the same bytes again.
     let read: List = decode(&bytes).unwrap();
-    assert_eq!((read.text.len(), read.new), (1000, 0));
+    assert_eq!(read.text.len(), 1000);
+    assert_eq!(read.new, 0);
     assert_eq!(encode_like(&read, &bytes, NewFields::Refuse).unwrap(), bytes);
+
+    // Every truncation is an error.
     for length in 0..bytes.len() {
         assert!(decode::<List>(&bytes[..length]).is_err(), "{length} bytes");
     }
-    let mut damaged = bytes.clone();
-    for at in (4..bytes.len()).step_by(97) {
-        damaged[at] ^= 0xff;
-        let _ = decode::<List>(&damaged); // an error or another value
-        damaged[at] ^= 0xff;
+
+    // A damaged byte yields an error or another value, but no panic. A sample of bytes is enough.
+    for position in (FINGERPRINT_BYTES..bytes.len()).step_by(97) {
+        let mut damaged = bytes.clone();
+        damaged[position] ^= 0xff;
+        let _ = decode::<List>(&damaged);
     }
 }
 
@@ -316,13 +393,15 @@ fn all_instances_of_a_generic_type_grow_together() {
         #[serde(default)]
         b: u8,
     }
+
     let bytes = encode(&(old::Pair { a: 1_u8 }, old::Pair { a: "x".to_owned() })).unwrap();
     let read: (Pair<u8>, Pair<String>) = decode(&bytes).unwrap();
     assert_eq!(read, (Pair { a: 1, b: 0 }, Pair { a: "x".to_owned(), b: 0 }));
 }
 
-/// An enum in two builds.
-macro_rules! grows {
+/// Declares enums as `Name [old variants] [appended variants]`. `old::All` is a tuple of all of them
+/// before they have grown, and `All` is the same tuple afterwards.
+macro_rules! enums_in_two_builds {
     ($($name:ident [$($old:ident)*] [$($new:ident)*])*) => {
         mod old {
             use super::*;
@@ -335,30 +414,33 @@ macro_rules! grows {
     };
 }
 
+/// Without a stored description, the decoder has to search for the old numbers of variants.
 #[test]
 fn four_enums_grow_at_once() {
-    grows! {
+    enums_in_two_builds! {
         Kind [A B C D E F G H I J K] [L]
         Colour [A B C D E F] [G H]
         Size [A B C D] [E]
         Day [A B C D E F] [G]
     }
+
     let bytes = encode(&old::All::default()).unwrap();
     assert_eq!(decode::<All>(&bytes), Ok(All::default()));
 }
 
-/// These are 6^8 combinations, and the right one is the last.
+/// A search would give up here: there are 6^8 combinations, and the right one is the last.
 #[test]
 fn a_description_opens_any_growth() {
-    grows! {
+    enums_in_two_builds! {
         E1 [A] [B C D E F] E2 [A] [B C D E F] E3 [A] [B C D E F] E4 [A] [B C D E F]
         E5 [A] [B C D E F] E6 [A] [B C D E F] E7 [A] [B C D E F] E8 [A] [B C D E F]
     }
-    let then = decode(&encode(&Description::of::<old::All>()).unwrap()).unwrap();
-    assert_eq!(Description::of::<All>().check(&then), Ok(()));
+    assert_eq!(Description::of::<All>().check(&stored_description::<old::All>()), Ok(()));
+
     let bytes = encode(&old::All::default()).unwrap();
     assert_eq!(decode::<All>(&bytes), Ok(All::default()));
     assert_eq!(encode_like(&All::default(), &bytes, NewFields::Refuse), Ok(bytes));
+
     // A message around the type needs no description of its own.
     let message = encode(&Some(old::All::default())).unwrap();
     assert_eq!(decode::<Option<All>>(&message), Ok(Some(All::default())));
@@ -368,9 +450,12 @@ fn a_description_opens_any_growth() {
 fn a_new_variant_in_a_new_field_is_dropped_with_it() {
     let taken = vec![third::Request::Reset];
     let state = third::State { counts: BTreeMap::new(), taken, resets: 0 };
-    let sample = encode(&first::State { counts: BTreeMap::new() }).unwrap();
-    assert_eq!(encode_like(&state, &sample, NewFields::Drop), Ok(sample));
+    let old_bytes = encode(&first::State { counts: BTreeMap::new() }).unwrap();
+    assert_eq!(encode_like(&state, &old_bytes, NewFields::Drop), Ok(old_bytes));
+}
 
+#[test]
+fn dropping_a_new_field_does_not_excuse_a_new_variant_before_it() {
     mod old {
         use super::*;
         #[derive(Serialize, Deserialize)]
@@ -394,12 +479,15 @@ fn a_new_variant_in_a_new_field_is_dropped_with_it() {
         #[serde(default)]
         second: Mode,
     }
-    let sample = encode(&old::Engine { first: old::Mode::Slow }).unwrap();
-    let encode = |first, second| encode_like(&Engine { first, second }, &sample, NewFields::Drop);
-    assert_eq!(encode(Mode::Slow, Mode::Fast).as_ref(), Ok(&sample));
-    assert!(matches!(encode(Mode::Fast, Mode::Fast), Err(Error::New { .. })));
+
+    let old_bytes = encode(&old::Engine { first: old::Mode::Slow }).unwrap();
+    let write_old =
+        |first, second| encode_like(&Engine { first, second }, &old_bytes, NewFields::Drop);
+    assert_eq!(write_old(Mode::Slow, Mode::Fast).as_ref(), Ok(&old_bytes));
+    assert!(matches!(write_old(Mode::Fast, Mode::Fast), Err(Error::New { .. })));
 }
 
+/// serde lists aliases among the names of fields and variants, which must not confuse the count.
 #[test]
 fn types_with_aliases_grow() {
     mod old {
@@ -432,13 +520,17 @@ fn types_with_aliases_grow() {
         #[serde(default)]
         colour: u8,
     }
+
     let bytes = encode(&old::Tile { shape: old::Shape::Square, size: 3 }).unwrap();
     assert_eq!(decode(&bytes), Ok(Tile { shape: Shape::Square, size: 3, colour: 0 }));
-    let encode = |shape| encode_like(&Tile { shape, size: 3, colour: 9 }, &bytes, NewFields::Drop);
-    assert_eq!(encode(Shape::Square).as_ref(), Ok(&bytes));
-    assert!(matches!(encode(Shape::Star), Err(Error::New { .. })));
+    let write_old =
+        |shape| encode_like(&Tile { shape, size: 3, colour: 9 }, &bytes, NewFields::Drop);
+    assert_eq!(write_old(Shape::Square).as_ref(), Ok(&bytes));
+    assert!(matches!(write_old(Shape::Star), Err(Error::New { .. })));
 }
 
+/// `NewFields::Refuse` compares the value with a copy whose new fields have their defaults. That
+/// copy's `HashMap` has another order, which must not count as a difference.
 #[test]
 #[expect(clippy::disallowed_types, reason = "the order must not matter")]
 fn only_the_new_fields_decide_whether_a_value_fits_an_older_definition() {
@@ -460,6 +552,7 @@ fn only_the_new_fields_decide_whether_a_value_fits_an_older_definition() {
     fn one() -> u8 {
         1
     }
+
     let write = |last: Item| {
         let items = (0..50).map(|count| Item { count, zero: 0, one: 1 }).chain([last]);
         let items: HashMap<u8, Item> = items.map(|item| (item.count, item)).collect();
@@ -468,6 +561,8 @@ fn only_the_new_fields_decide_whether_a_value_fits_an_older_definition() {
     let written = write(Item { count: 50, zero: 0, one: 1 }).unwrap();
     let old: HashMap<u8, old::Item> = (0..=50).map(|count| (count, old::Item { count })).collect();
     assert_eq!(decode(&written), Ok(old));
+
+    // One item without the defaults is enough, even if it merely swaps their values.
     for (zero, one) in [(1, 1), (0, 0), (1, 0)] {
         assert!(matches!(write(Item { count: 50, zero, one }), Err(Error::New { .. })));
     }
@@ -476,7 +571,7 @@ fn only_the_new_fields_decide_whether_a_value_fits_an_older_definition() {
 #[test]
 fn a_stored_description_that_is_asked_to_check_says_so() {
     let own = Description::of::<u64>();
-    let stored: Description = decode(&encode(&own).unwrap()).unwrap();
+    let stored = stored_description::<u64>();
     assert_eq!(own.check(&stored), Ok(()));
     let problem = stored.check(&own).unwrap_err().to_string();
     assert!(problem.contains("use `Description::of`"), "{problem}");

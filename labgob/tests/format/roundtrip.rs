@@ -1,7 +1,14 @@
-//! A decoded value equals the encoded one.
+//! A decoded value equals the encoded one: first for chosen values, and then for random ones.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
+use std::marker::PhantomData;
+use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU32;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use labgob::{decode, encode};
@@ -12,56 +19,70 @@ use serde::de::DeserializeOwned;
 
 use crate::samples::{AppendEntries, Entry, Everything, Op};
 
-fn back<T: Serialize + DeserializeOwned + 'static>(value: &T) -> T {
+/// Encodes a value, and decodes it again.
+fn round_trip<T: Serialize + DeserializeOwned + 'static>(value: &T) -> T {
     decode(&encode(value).unwrap()).unwrap()
 }
 
-fn round_trip<T: Serialize + DeserializeOwned + PartialEq + Debug + 'static>(value: T) {
-    assert_eq!(back(&value), value);
+#[track_caller]
+fn assert_survives<T: Serialize + DeserializeOwned + PartialEq + Debug + 'static>(value: T) {
+    assert_eq!(round_trip(&value), value);
 }
 
 #[test]
-fn types_of_the_standard_library_travel() {
-    round_trip(Duration::new(5, 17));
-    round_trip(std::num::NonZeroU32::new(7).unwrap());
-    round_trip("127.0.0.1:80".parse::<std::net::SocketAddr>().unwrap());
-    round_trip("::1".parse::<std::net::IpAddr>().unwrap());
-    round_trip(std::path::PathBuf::from("a/b"));
-    round_trip(std::sync::Arc::new("shared".to_string()));
-    round_trip::<std::sync::Arc<[u8]>>(vec![1, 2, 3].into());
-    round_trip(std::cmp::Reverse(3));
-    round_trip(3..9u8);
-    round_trip(std::marker::PhantomData::<u8>);
-    round_trip([[1u8; 4]; 3]);
+fn types_of_the_standard_library_survive() {
+    assert_survives(Duration::new(5, 17));
+    assert_survives(NonZeroU32::new(7).unwrap());
+    assert_survives("127.0.0.1:80".parse::<SocketAddr>().unwrap());
+    assert_survives("::1".parse::<IpAddr>().unwrap());
+    assert_survives(PathBuf::from("a/b"));
+    assert_survives(Arc::new("shared".to_string()));
+    assert_survives::<Arc<[u8]>>(vec![1, 2, 3].into());
+    assert_survives(Reverse(3));
+    assert_survives(3..9u8);
+    assert_survives(PhantomData::<u8>);
+    assert_survives([[1u8; 4]; 3]);
 }
 
 #[test]
-fn large_values_travel() {
-    round_trip("ä".repeat(1_000_000));
-    round_trip(serde_bytes::ByteBuf::from(vec![7; 5_000_000]));
-    round_trip((0..300_000u64).collect::<Vec<_>>());
-    round_trip((0..20_000u32).map(|n| (n, n.to_string())).collect::<BTreeMap<_, _>>());
-    round_trip(vec![(); 100_000]);
+fn large_values_survive() {
+    assert_survives("ä".repeat(1_000_000));
+    assert_survives(serde_bytes::ByteBuf::from(vec![7; 5_000_000]));
+    assert_survives((0..300_000u64).collect::<Vec<_>>());
+    assert_survives(
+        (0..20_000u32).map(|version| (version, version.to_string())).collect::<BTreeMap<_, _>>(),
+    );
+    assert_survives(vec![(); 100_000]);
 }
 
+/// The receiver of a simulated RPC must not share memory with the sender, even through an `Arc`.
 #[test]
 fn values_are_copied() {
-    let shared = std::sync::Arc::new(std::sync::atomic::AtomicU32::new(1));
-    let copy = back(&shared);
-    shared.store(2, std::sync::atomic::Ordering::Relaxed);
-    assert_eq!(copy.load(std::sync::atomic::Ordering::Relaxed), 1);
+    let shared = Arc::new(AtomicU32::new(1));
+    let copy = round_trip(&shared);
+    shared.store(2, Ordering::Relaxed);
+    assert_eq!(copy.load(Ordering::Relaxed), 1);
 }
 
-fn op() -> impl Strategy<Value = Op> {
+/// Operations of every kind, including batches inside batches.
+fn any_op() -> impl Strategy<Value = Op> {
     let leaf = prop_oneof![
         any::<String>().prop_map(|key| Op::Get { key }),
-        (any::<String>(), any::<String>(), any::<u64>()).prop_map(|(k, v, n)| Op::Put(k, v, n)),
+        (any::<String>(), any::<String>(), any::<u64>())
+            .prop_map(|(key, value, version)| Op::Put(key, value, version)),
         Just(Op::Nothing),
     ];
-    leaf.prop_recursive(5, 40, 8, |inner| vec(inner, 0..8).prop_map(Op::Batch))
+
+    let max_depth = 5;
+    let desired_size = 40;
+    let batch_size = 8;
+    leaf.prop_recursive(max_depth, desired_size, batch_size, move |inner| {
+        vec(inner, 0..batch_size as usize).prop_map(Op::Batch)
+    })
 }
 
-fn append_entries() -> impl Strategy<Value = AppendEntries> {
+/// Messages whose commands lie on both sides of 250 bytes, where a length becomes wider.
+fn any_append_entries() -> impl Strategy<Value = AppendEntries> {
     let entry = (any::<u64>(), vec(any::<u8>(), 0..400))
         .prop_map(|(term, command)| Entry { term, command });
     let entries = vec(entry, 0..6);
@@ -70,7 +91,8 @@ fn append_entries() -> impl Strategy<Value = AppendEntries> {
 }
 
 prop_compose! {
-    fn flat_everything()(
+    /// A struct with every primitive type, but without a `next` one inside.
+    fn any_flat_everything()(
         small in any::<(bool, u8, i8, char)>(),
         numbers in any::<(u16, u32, u64, u128, i16, i32, i64, i128)>(),
         // Without NaN, which does not equal itself.
@@ -83,35 +105,42 @@ prop_compose! {
     }
 }
 
-fn everything() -> impl Strategy<Value = Everything> {
-    flat_everything().prop_recursive(4, 5, 1, |inner| {
-        (flat_everything(), inner)
+/// A short chain of such structs.
+fn any_everything() -> impl Strategy<Value = Everything> {
+    let max_depth = 4;
+    let children_per_struct = 1;
+    any_flat_everything().prop_recursive(max_depth, max_depth + 1, children_per_struct, |inner| {
+        (any_flat_everything(), inner)
             .prop_map(|(outer, inner)| Everything { next: Some(Box::new(inner)), ..outer })
     })
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 128, failure_persistence: None, ..Default::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 128,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
-    fn nested_enums(op in op()) {
-        prop_assert_eq!(back(&op), op);
+    fn nested_enums_survive(op in any_op()) {
+        prop_assert_eq!(round_trip(&op), op);
     }
 
     #[test]
-    fn messages(args in append_entries()) {
-        prop_assert_eq!(back(&args), args);
+    fn messages_survive(args in any_append_entries()) {
+        prop_assert_eq!(round_trip(&args), args);
     }
 
     #[test]
-    fn structs_with_everything(value in everything()) {
-        prop_assert_eq!(back(&value), value);
+    fn structs_with_everything_survive(value in any_everything()) {
+        prop_assert_eq!(round_trip(&value), value);
     }
 
     #[test]
-    fn maps_and_options(
+    fn maps_and_options_survive(
         value in vec(any::<Option<BTreeMap<u8, Result<String, (i64, char)>>>>(), 0..20)
     ) {
-        prop_assert_eq!(back(&value), value);
+        prop_assert_eq!(round_trip(&value), value);
     }
 }

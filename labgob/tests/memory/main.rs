@@ -7,12 +7,16 @@
 //! harness, because the allocations of other threads would disturb it. In the main thread, growth
 //! of the heap is visible.
 
+#[path = "../format/frames.rs"]
+mod frames;
 #[path = "../format/samples.rs"]
 mod samples;
 
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{Rng, RngExt, SeedableRng};
-use samples::{Sample, sample, samples};
+
+use frames::{FINGERPRINT_BYTES, HEADER_BYTES, SINGLE_BYTE_MAX, frame_like, wide_number};
+use samples::{Sample, samples};
 
 const INPUTS: usize = 100_000;
 
@@ -20,132 +24,148 @@ const INPUTS: usize = 100_000;
 const LIMIT: usize = 64 << 10;
 
 /// The largest element. A single byte of input may stand for it.
-type Fat = Option<[[u64; 16]; 16]>;
+type LargeElement = Option<[[u64; 16]; 16]>;
 
-/// The largest permitted growth: each byte of an input is an element of a vector, which needs its
-/// old and its new memory while it grows.
-const MOST: u64 = 250 * 3 * size_of::<Fat>() as u64;
+/// The growth that a short body can justify: each of its bytes is an element of a vector. While the
+/// vector doubles, it needs its old and its new memory, which is three times its size.
+const JUSTIFIED_BYTES: u64 = (SINGLE_BYTE_MAX * 3 * size_of::<LargeElement>()) as u64;
 
 /// The reserve for the test itself and for the allocator, in bytes.
-const SLACK: u64 = 384 << 10;
+const SLACK_BYTES: u64 = 384 << 10;
 
 /// Answers like a test harness, for `make test` and `cargo nextest run`.
 fn main() {
-    let has = |option: &str| std::env::args().any(|argument| argument == option);
-    if !has("--list") {
+    let has_option = |option: &str| std::env::args().any(|argument| argument == option);
+    if !has_option("--list") {
         damaged_inputs();
         println!("test result: ok. 1 passed; 0 failed; 0 ignored");
-    } else if !has("--ignored") {
+    } else if !has_option("--ignored") {
         println!("damaged_inputs: test");
     }
 }
 
 fn damaged_inputs() {
-    // Fixed: a failure is the same every time.
+    // The seed is fixed, so that a failure is the same every time.
     let mut rng = Xoshiro256PlusPlus::seed_from_u64(6_5840);
     let mut samples = samples();
-    samples.push(sample("Vec<Fat>", vec![Fat::Some([[7u64; 16]; 16]), None]));
-    // Without damage first, so that the usual memory is already allocated.
+    samples
+        .push(Sample::new("Vec<LargeElement>", vec![LargeElement::Some([[7u64; 16]; 16]), None]));
+
+    // Decode the intact samples first, so that the usual memory is already allocated.
     for sample in &samples {
-        assert_eq!((sample.decode)(&sample.bytes, LIMIT).as_ref(), Ok(&sample.bytes));
+        assert_eq!(sample.recode(&sample.bytes, LIMIT).as_ref(), Ok(&sample.bytes));
     }
 
-    let before = peak();
+    let before = peak_process_size();
     let mut decoded = 0;
     for _ in 0..INPUTS {
-        decoded += usize::from(try_one(&samples, &mut rng));
+        if decode_damaged_sample(&samples, &mut rng) {
+            decoded += 1;
+        }
     }
-    let after = peak();
+    let after = peak_process_size();
 
     // A flipped bit inside a string or a number still gives a value. If all inputs gave values, or
     // none, the test would prove nothing.
     assert!((INPUTS / 100..INPUTS / 2).contains(&decoded), "{decoded} of {INPUTS} were values");
-    if let (Some(before), Some(after)) = (before, after) {
-        let grown = after - before;
-        let most = MOST + SLACK;
-        assert!(grown <= most, "the process grew by {grown} bytes, more than {most}");
 
-        // Checks the measurement: reserved memory must show even if it is not used.
-        let room: Vec<u8> = std::hint::black_box(Vec::with_capacity(64 << 20));
-        let seen = peak().unwrap() - after;
-        assert!(seen >= 32 << 20, "only {seen} bytes seen of {}", room.capacity());
-        println!("memory: {INPUTS} inputs, {decoded} values, grew by {} KiB", grown >> 10);
-    }
+    let (Some(before), Some(after)) = (before, after) else { return };
+    let growth = after - before;
+    let max_growth = JUSTIFIED_BYTES + SLACK_BYTES;
+    assert!(growth <= max_growth, "the process grew by {growth} bytes, more than {max_growth}");
+
+    assert_reserved_memory_is_visible(after);
+    println!("memory: {INPUTS} inputs, {decoded} values, grew by {} KiB", growth >> 10);
+}
+
+/// Checks the measurement itself: at least half of a large, unused reservation must show.
+fn assert_reserved_memory_is_visible(peak_before: u64) {
+    let reserved: Vec<u8> = std::hint::black_box(Vec::with_capacity(64 << 20));
+    let seen = peak_process_size().unwrap() - peak_before;
+    assert!(seen >= 32 << 20, "only {seen} bytes seen of {}", reserved.capacity());
 }
 
 /// Damages a sample and decodes it as its own type and as another one. Returns whether its own type
 /// gave a value.
-fn try_one(samples: &[Sample], rng: &mut Xoshiro256PlusPlus) -> bool {
+fn decode_damaged_sample(samples: &[Sample], rng: &mut Xoshiro256PlusPlus) -> bool {
     let sample = &samples[rng.random_range(0..samples.len())];
     let bytes = damaged(&sample.bytes, rng);
 
     let other = &samples[rng.random_range(0..samples.len())];
     if other.name != sample.name {
-        let confused = (other.decode)(&bytes, LIMIT);
-        assert!(confused.is_err(), "{:02x?} of {} as {}", bytes, sample.name, other.name);
+        let as_other = other.recode(&bytes, LIMIT);
+        assert!(as_other.is_err(), "{:02x?} of {} as {}", bytes, sample.name, other.name);
     }
-    match (sample.decode)(&bytes, LIMIT) {
+    match sample.recode(&bytes, LIMIT) {
         // A value of the type: it can be encoded, and decoding the result gives the same value.
-        Ok(again) => {
-            assert_eq!((sample.decode)(&again, LIMIT), Ok(again));
+        Ok(recoded) => {
+            assert_eq!(sample.recode(&recoded, LIMIT), Ok(recoded));
             true
         }
         Err(_) => false,
     }
 }
 
+/// Derives an input from the encoded value `original`, in one of four ways.
 fn damaged(original: &[u8], rng: &mut Xoshiro256PlusPlus) -> Vec<u8> {
-    let mut bytes = original.to_vec();
     match rng.random_range(0..4) {
-        // Anything at all.
-        0 => {
-            bytes = vec![0; rng.random_range(0..200)];
-            rng.fill_bytes(&mut bytes);
+        0 => random_bytes(rng),
+        1 => frame_like(original, &random_body(rng)),
+        2 => with_flipped_bits(original, rng),
+        _ => with_huge_number(original, rng),
+    }
+}
+
+fn random_bytes(rng: &mut Xoshiro256PlusPlus) -> Vec<u8> {
+    let mut bytes = vec![0; rng.random_range(0..200)];
+    rng.fill_bytes(&mut bytes);
+    bytes
+}
+
+/// A short random body in which bytes with a special meaning are common.
+fn random_body(rng: &mut Xoshiro256PlusPlus) -> Vec<u8> {
+    let mut body = vec![0; rng.random_range(0..SINGLE_BYTE_MAX)];
+
+    // A length followed by zeros describes elements that are short in the message and large in
+    // memory.
+    let zeros = 1..rng.random_range(0..=body.len());
+    for (position, byte) in body.iter_mut().enumerate() {
+        if zeros.contains(&position) {
+            continue;
         }
-        // The right type and length, followed by random bytes, with many lengths and length
-        // markers.
-        1 => {
-            let mut body = vec![0; rng.random_range(0..250)];
-            // A length followed by zeros describes elements that are short in the message and large
-            // in memory.
-            let zeros = rng.random_range(0..=body.len());
-            for (at, byte) in body.iter_mut().enumerate() {
-                if (1..zeros).contains(&at) {
-                    continue;
-                }
-                *byte = match rng.random_range(0..4) {
-                    0 => rng.random_range(250..=255),
-                    1 => rng.random_range(0..4),
-                    _ => rng.random(),
-                };
-            }
-            bytes.truncate(4);
-            bytes.push(body.len() as u8);
-            bytes.extend(body);
-        }
-        // One to four flipped bits after the fingerprint.
-        2 => {
-            for _ in 0..rng.random_range(1..=4) {
-                let at = rng.random_range(4..bytes.len());
-                bytes[at] ^= 1 << rng.random_range(0..8);
-            }
-        }
-        // A huge number somewhere in the body, with a matching frame.
-        _ => {
-            let mut body = bytes.split_off(5);
-            let at = rng.random_range(0..=body.len());
-            let huge = rng.random_range(1..=u64::MAX) >> rng.random_range(0..40);
-            let huge: Vec<u8> = std::iter::once(253).chain(huge.to_le_bytes()).collect();
-            body.splice(at..(at + 1).min(body.len()), huge);
-            bytes[4] = body.len().min(250) as u8;
-            bytes.extend(&body[..body.len().min(250)]);
-        }
+        *byte = match rng.random_range(0..4) {
+            0 => rng.random_range(250..=255), // a long length, or the marker of a wider one
+            1 => rng.random_range(0..4),      // a tag, or a short length
+            _ => rng.random(),
+        };
+    }
+    body
+}
+
+/// Flips one to four bits after the fingerprint.
+fn with_flipped_bits(original: &[u8], rng: &mut Xoshiro256PlusPlus) -> Vec<u8> {
+    let mut bytes = original.to_vec();
+    for _ in 0..rng.random_range(1..=4) {
+        let position = rng.random_range(FINGERPRINT_BYTES..bytes.len());
+        bytes[position] ^= 1 << rng.random_range(0..8);
     }
     bytes
 }
 
+/// Replaces one byte of the body, which may be a length, with a huge number. The frame stays valid.
+fn with_huge_number(original: &[u8], rng: &mut Xoshiro256PlusPlus) -> Vec<u8> {
+    let mut body = original[HEADER_BYTES..].to_vec();
+    let start = rng.random_range(0..=body.len());
+    let end = (start + 1).min(body.len());
+    let huge = rng.random_range(1..=u64::MAX) >> rng.random_range(0..40);
+
+    body.splice(start..end, wide_number(huge));
+    body.truncate(SINGLE_BYTE_MAX);
+    frame_like(original, &body)
+}
+
 /// The largest size of the process so far, in bytes; `None` if the system does not report it.
-fn peak() -> Option<u64> {
+fn peak_process_size() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmPeak:"))?;
     Some(line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()? * 1024)

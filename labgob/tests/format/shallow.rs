@@ -1,0 +1,187 @@
+//! Values that early releases wrote with a *shallow* fingerprint.
+//!
+//! Such a fingerprint ends at the first type that rejects made-up input, here the key `Name`. It
+//! says nothing about the value behind the key, so the decoder has to find out from the bytes how
+//! many fields its structs had.
+//!
+//! `first::Account` has two fields, `grown::Account` three and `grown_twice::Account` four. `FIRST`
+//! and `GROWN` are the same account in two of these builds. Its first two fields are 101 and 7.
+
+use std::collections::BTreeMap;
+
+use labgob::{
+    Description, Error, Fingerprint, LIMIT, NO_LIMIT, NewFields, decode, decode_with_limit,
+    encode_as,
+};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::accounts::{FIRST, GROWN, Name, Request, anna, first, grown, grown_twice, map};
+use crate::frames::frame_like;
+
+/// The fingerprints that early releases gave `BTreeMap<Name, T>` and `Request<Name, T>`, for any
+/// `T`.
+const SHALLOW_MAP: [u8; 4] = [110, 164, 225, 243];
+const SHALLOW_REQUEST: [u8; 4] = [206, 71, 11, 26];
+
+/// What an early release wrote for the key "anna" and a value with these bytes. The leading 1 is
+/// the length of the map, or the index of the variant `Put`.
+fn early_frame(fingerprint: [u8; 4], value: &[u8]) -> Vec<u8> {
+    let start_and_key = [1, 4, b'a', b'n', b'n', b'a'];
+    frame_like(&fingerprint, &[&start_and_key, value].concat())
+}
+
+/// Decodes the bytes of `value` as a `T` twice: from an early map, and from an early `Put`.
+fn read_early<T: DeserializeOwned + 'static>(value: &[u8]) -> [Result<T, Error>; 2] {
+    let map = decode::<BTreeMap<Name, T>>(&early_frame(SHALLOW_MAP, value));
+    let from_map = map.map(|mut entries| entries.remove(&anna()).unwrap());
+
+    let request = decode::<Request<Name, T>>(&early_frame(SHALLOW_REQUEST, value));
+    let from_request = request.map(|request| match request {
+        Request::Put(_, value) => value,
+        Request::Clear => panic!("another variant"),
+    });
+    [from_map, from_request]
+}
+
+/// The bytes are those that earlier releases wrote.
+#[test]
+fn values_with_shallow_fingerprints_are_read_and_written() {
+    let in_map = [110, 164, 225, 243, 8, 1, 4, b'a', b'n', b'n', b'a', 101, 7];
+    assert_eq!(decode(&in_map), Ok(map(anna(), FIRST)));
+    assert_eq!(decode(&in_map), Ok(map(anna(), GROWN)));
+
+    let in_tuple = [206, 71, 11, 26, 8, 1, 4, b'a', b'n', b'n', b'a', 101, 7];
+    assert_eq!(decode(&in_tuple), Ok(Request::Put(anna(), FIRST)));
+
+    // The shallow and the full fingerprint can each be found from the type.
+    let shallow = Fingerprint::of_value(&in_tuple).unwrap();
+    assert_eq!(Fingerprint::shallow_of::<Request<Name, first::Account>>(), Some(shallow));
+    assert_eq!(Fingerprint::shallow_of::<u8>(), None);
+    let today = Description::of::<Request<Name, first::Account>>();
+    assert_eq!(today.in_full(shallow), today.fingerprint);
+
+    let written = encode_as(&Request::Put(anna(), FIRST), shallow, NewFields::Refuse, LIMIT);
+    assert_eq!(written.unwrap(), in_tuple);
+}
+
+/// A list of accounts and a list of bytes. Where the second list begins depends on how many fields
+/// an account has.
+type Ledger<A> = (Vec<A>, Vec<u8>);
+
+/// One account of two fields, and the list `[0]`. With three fields, the list would be empty.
+const AMBIGUOUS_LEDGER: &[u8] = &[1, 101, 7, 1, 0];
+
+/// One account of two fields, and the list `[9]`. With three fields, nine bytes would be missing.
+const UNAMBIGUOUS_LEDGER: &[u8] = &[1, 101, 7, 1, 9];
+
+#[test]
+fn a_shallow_value_is_read_with_todays_definition_if_that_fits() {
+    for read in read_early::<Ledger<first::Account>>(AMBIGUOUS_LEDGER) {
+        assert_eq!(read, Ok((vec![FIRST], vec![0])));
+    }
+
+    for read in read_early::<Ledger<grown::Account>>(AMBIGUOUS_LEDGER) {
+        assert_eq!(read, Ok((vec![grown::Account { limit: 1, ..GROWN }], vec![])));
+    }
+}
+
+#[test]
+fn a_shallow_value_is_read_with_the_only_older_definition_that_fits() {
+    for read in read_early::<Ledger<grown::Account>>(UNAMBIGUOUS_LEDGER) {
+        assert_eq!(read, Ok((vec![GROWN], vec![9])));
+    }
+}
+
+#[test]
+fn a_shallow_value_is_refused_if_only_two_older_definitions_fit() {
+    for read in read_early::<Ledger<grown_twice::Account>>(AMBIGUOUS_LEDGER) {
+        let error = read.expect_err("the value is misread").to_string();
+        assert!(error.contains("Account") && error.contains("serde(default)"), "{error}");
+    }
+}
+
+#[test]
+fn a_sender_can_tell_whether_a_value_is_ambiguous() {
+    let is_ambiguous = labgob::is_ambiguous::<BTreeMap<Name, Ledger<grown::Account>>>;
+    assert!(is_ambiguous(&early_frame(SHALLOW_MAP, AMBIGUOUS_LEDGER)));
+    assert!(!is_ambiguous(&early_frame(SHALLOW_MAP, UNAMBIGUOUS_LEDGER)));
+}
+
+/// Neither an alias nor a field without bytes changes how the value is split.
+#[test]
+fn definitions_that_read_a_shallow_value_alike_are_no_conflict() {
+    #[derive(PartialEq, Debug, Deserialize)]
+    struct Marked {
+        #[serde(alias = "count")]
+        number: u8,
+        #[serde(default)]
+        mark: (),
+    }
+
+    for read in read_early(&[3]) {
+        assert_eq!(read, Ok(Marked { number: 3, mark: () }));
+    }
+}
+
+#[test]
+fn many_structs_behind_a_shallow_fingerprint_grow_at_once() {
+    macro_rules! structs {
+        ($($name:ident)*) => {$(
+            #[derive(PartialEq, Debug, Default, Deserialize)]
+            struct $name {
+                old: u8,
+                #[serde(default)]
+                new: u8,
+            }
+        )*};
+    }
+    structs!(A B C D E F G H I J K L M N O);
+
+    // Eight bytes fit eight structs only if all of them have grown.
+    for read in read_early::<(A, B, C, D, E, F, G, H)>(&[0; 8]) {
+        assert_eq!(read, Ok(Default::default()));
+    }
+
+    // Fifteen structs take 30 bytes today. No version takes 31, and the search for one must end.
+    type Many = (A, B, C, D, E, F, G, H, I, J, K, L, M, N, O);
+    assert!(read_early::<Many>(&[0; 30]).iter().all(Result::is_ok), "no struct has grown");
+    for read in read_early::<Many>(&[0; 31]) {
+        let error = read.map(drop).expect_err("32,768 definitions are too many").to_string();
+        assert!(error.contains("serde(default)"), "{error}");
+    }
+}
+
+#[test]
+fn a_wrong_reading_makes_up_no_endless_list() {
+    #[derive(PartialEq, Debug, Default, Deserialize)]
+    #[serde(default)]
+    struct Optional {
+        number: u8,
+    }
+
+    // If the struct had no fields, 253 would announce a length of eight bytes: a huge list whose
+    // elements take no input.
+    let read = decode_with_limit::<BTreeMap<Name, (Optional, Vec<Optional>, [u8; 8])>>;
+    let value = [&[253, 0][..], &[0x7f; 8]].concat();
+    assert!(read(&early_frame(SHALLOW_MAP, &value), NO_LIMIT).is_ok());
+}
+
+/// As a `HashMap` does, this list has another order each time that it is read.
+#[test]
+fn a_value_without_a_fixed_order_can_be_written_for_early_releases() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(from = "Vec<u8>")]
+    struct Unordered(Vec<u8>);
+
+    impl From<Vec<u8>> for Unordered {
+        fn from(list: Vec<u8>) -> Unordered {
+            Unordered(list.into_iter().rev().collect())
+        }
+    }
+
+    let value = map(anna(), Unordered(vec![1, 2]));
+    let shallow = Fingerprint::of_value(&SHALLOW_MAP).unwrap();
+    let written = encode_as(&value, shallow, NewFields::Refuse, LIMIT);
+    assert_eq!(written, Ok(early_frame(SHALLOW_MAP, &[2, 1, 2])));
+}
