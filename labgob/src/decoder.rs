@@ -216,8 +216,8 @@ impl<'a> Decoder<'a> {
         Error::Truncated { offset: self.input.len(), missing }
     }
 
-    /// The error for a body whose decoding has ended at `offset`, either with `failure` or before the
-    /// `end` of its frame.
+    /// The error for a body whose decoding has ended at `offset`, either with `failure` or before
+    /// the `end` of its frame.
     #[cold]
     fn convert_error(
         &self,

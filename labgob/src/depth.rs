@@ -13,8 +13,8 @@ use crate::MAX_DEPTH;
 /// How much of the caller's stack a recursive type may use, in bytes. A simulated task has 1 MiB.
 const CALLER_STACK_MAX: usize = 192 << 10;
 
-/// One level of nesting takes about this many bytes of stack, plus room for [`COPIES_PER_LEVEL`] copies of
-/// the type's largest struct or enum.
+/// One level of nesting takes about this many bytes of stack, plus room for [`COPIES_PER_LEVEL`]
+/// copies of the type's largest struct or enum.
 const BASE_BYTES_PER_LEVEL: usize = 900;
 
 /// How many copies of a value are on the stack for each level, because the value is returned

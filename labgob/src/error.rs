@@ -39,7 +39,8 @@ pub enum Error {
     /// The encoded value is larger than the decoder accepts. Raise the limit if such values are
     /// expected ([`decode_with_limit`](crate::decode_with_limit)).
     #[error(
-        "byte {offset}: the value exceeds the decoder's limit of {limit} bytes; raise it or send less"
+        "byte {offset}: the value exceeds the decoder's limit of {limit} bytes; raise it or \
+         send less"
     )]
     OverLimit { offset: usize, limit: usize },
     /// The bytes are not the encoding of a value of this type. The error is at the offset, or just

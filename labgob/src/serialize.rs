@@ -1,7 +1,8 @@
 //! Encodes serde's data model as bytes. The crate's front page describes the format.
 //!
-//! [`Writer`] enforces the same limits as the decoder: on the size, on the nesting depth, and on the
-//! number of zero-sized elements. So a value that exceeds one is rejected before anyone stores it.
+//! [`Writer`] enforces the same limits as the decoder: on the size, on the nesting depth, and on
+//! the number of zero-sized elements. So a value that exceeds one is rejected before anyone stores
+//! it.
 
 use serde::ser::{self, Serialize, Serializer};
 

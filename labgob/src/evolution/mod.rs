@@ -118,9 +118,9 @@ impl Version {
         self.without_aliases(definition, self.name_count(definition))
     }
 
-    /// Converts a number of names to a number of fields or variants. All aliases belong to the older
-    /// definition, since a type cannot gain any as it grows. The full number of names is returned
-    /// unchanged, because a visitor stops by itself after its last part.
+    /// Converts a number of names to a number of fields or variants. All aliases belong to the
+    /// older definition, since a type cannot gain any as it grows. The full number of names is
+    /// returned unchanged, because a visitor stops by itself after its last part.
     pub(crate) fn without_aliases(&self, definition: Definition, name_count: usize) -> usize {
         let is_truncated = name_count < definition.parts.len();
         match self.aliases.iter().find(|(owner, _)| *owner == definition) {

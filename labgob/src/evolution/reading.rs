@@ -187,8 +187,9 @@ impl VersionState {
         }
     }
 
-    /// Checks that the variant `index` of an enum is not newer than this version. `position` is just
-    /// after the index in the input. An index that no version knows is left to the type's visitor.
+    /// Checks that the variant `index` of an enum is not newer than this version. `position` is
+    /// just after the index in the input. An index that no version knows is left to the type's
+    /// visitor.
     pub(crate) fn check_variant(
         &mut self,
         definition: Definition,

@@ -28,8 +28,8 @@ const SHORT_COMBINATIONS: usize = 500;
 /// enums each lose one part.
 const WEIGHT_MIN: usize = 2 * 2;
 
-/// The maximum length of [`DESCRIBED_VERSIONS`]. Each release adds one element for each type that has
-/// grown.
+/// The maximum length of [`DESCRIBED_VERSIONS`]. Each release adds one element for each type that
+/// has grown.
 const DESCRIBED_VERSIONS_MAX: usize = 256;
 
 #[expect(clippy::disallowed_types, reason = "never held across a switch point")]
@@ -104,8 +104,8 @@ impl TypeInfo {
             || self.find_version(fingerprint).is_some_and(|version| !version.lacks_default)
     }
 
-    /// Like [`can_read`](TypeInfo::can_read), but tries only `guesses` instead of searching. A match is
-    /// added to [`DESCRIBED_VERSIONS`], so that the searches for other types try it too.
+    /// Like [`can_read`](TypeInfo::can_read), but tries only `guesses` instead of searching. A
+    /// match is added to [`DESCRIBED_VERSIONS`], so that the searches for other types try it too.
     pub(super) fn can_read_with_guesses(
         &self,
         fingerprint: Fingerprint,
@@ -173,8 +173,8 @@ impl Progress {
         decodable
     }
 
-    /// Computes the fingerprints of the version `guess` and adds them to `versions`. Returns whether
-    /// all the fields that this version lacks have defaults.
+    /// Computes the fingerprints of the version `guess` and adds them to `versions`. Returns
+    /// whether all the fields that this version lacks have defaults.
     fn try_guess(&mut self, walk: Walk, guess: Version) -> bool {
         let guess = Version { aliases: self.aliases.clone(), shallow: None, ..guess };
         let traced = trace_version(walk, guess.clone());

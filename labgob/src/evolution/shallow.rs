@@ -189,7 +189,8 @@ fn find_ambiguous_struct(
 }
 
 impl Version {
-    /// Decodes the body of a value with a shallow fingerprint, by the rules at the top of this file.
+    /// Decodes the body of a value with a shallow fingerprint, by the rules at the top of this
+    /// file.
     pub(super) fn read_shallow(
         &self,
         shallow: &Arc<Shallow>,

@@ -1,7 +1,7 @@
 //! Finds the field or variant that does not survive a round trip, and words the advice for it.
 //!
-//! The evidence is a pair of [`Transcript`]s of one made-up value: what the type's `Deserialize` has
-//! read, and what its `Serialize` has then written.
+//! The evidence is a pair of [`Transcript`]s of one made-up value: what the type's `Deserialize`
+//! has read, and what its `Serialize` has then written.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::zip;

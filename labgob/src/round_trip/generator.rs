@@ -4,8 +4,9 @@
 //! has an element, which number. Option 0 is the smallest value (`None`, empty, zero, the first
 //! variant), because that is what `skip_serializing_if` usually tests for.
 //!
-//! The caller dictates the first choices, and gives defaults for the rest. Afterwards it can inspect
-//! the choices that were made and the part that the type has rejected, to plan the next value.
+//! The caller dictates the first choices, and gives defaults for the rest. Afterwards it can
+//! inspect the choices that were made and the part that the type has rejected, to plan the next
+//! value.
 
 use std::any::type_name;
 use std::collections::BTreeMap;
@@ -426,7 +427,8 @@ struct Collection<'m, 'p> {
     generator: &'m mut Generator<'p>,
     /// The frame of the element or key, until it is taken.
     element: Option<Frame>,
-    /// The choice that gave the map an entry ([`Frame::caused_by`]). The entry's value needs it, too.
+    /// The choice that gave the map an entry ([`Frame::caused_by`]). The entry's value needs it,
+    /// too.
     caused_by: Option<usize>,
 }
 

@@ -2,8 +2,8 @@
 //! round-trip.
 //!
 //! Each generated type has four levels: three [`Layer`]s around a [`Leaf`]. Each level takes one of
-//! about twenty *forms*, such as `Option<T>` or a struct with a skipped field. All forms use serde's
-//! real derives; only the choice among them is made at run time.
+//! about twenty *forms*, such as `Option<T>` or a struct with a skipped field. All forms use
+//! serde's real derives; only the choice among them is made at run time.
 //!
 //! `LABGOB_TYPES=10000 cargo test -p labgob --lib random_forms` tries more types than usual.
 
@@ -176,7 +176,7 @@ macro_rules! forms {
         {
             fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
                 match Self::current_form($at) {
-                    $(stringify!($form) => Deserialize::deserialize(deserializer).map(Self::$form),)*
+                    $(stringify!($form) => <$type>::deserialize(deserializer).map(Self::$form),)*
                     _ => unreachable!(),
                 }
             }

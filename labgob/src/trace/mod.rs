@@ -36,8 +36,8 @@
 //! The hash does not depend on anything that differs between processes or builds.
 //!
 //! The same walks can describe an earlier version of a type, by pretending that some of its structs
-//! and enums lack their last fields or variants ([`Version`]). That is how the decoder recognises the
-//! fingerprints of old data.
+//! and enums lack their last fields or variants ([`Version`]). That is how the decoder recognises
+//! the fingerprints of old data.
 
 mod deserializer;
 pub(crate) mod fillers;

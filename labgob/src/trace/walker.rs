@@ -4,8 +4,8 @@
 //! explains why a type needs several walks.
 //!
 //! This file decides what to record and what to answer, and [`deserializer`](super::deserializer)
-//! connects it to serde's traits. Both decisions shape the fingerprints of stored data, so they must
-//! never change.
+//! connects it to serde's traits. Both decisions shape the fingerprints of stored data, so they
+//! must never change.
 
 use super::hash::Hash;
 use super::state::{ContainerKey, Fact, Path, Step, TraceState};
@@ -39,8 +39,8 @@ pub(super) struct Attempt {
     /// A variant that was already known, before this attempt, to end the recursion of the enum,
     /// such as `Leaf` in a tree. `None` if no value of the enum had been built yet.
     finite_variant: Option<u32>,
-    /// The value of `TraceState::edits` before this attempt. If the counter is the same afterwards, the
-    /// attempt has discovered nothing.
+    /// The value of `TraceState::edits` before this attempt. If the counter is the same afterwards,
+    /// the attempt has discovered nothing.
     edits_before: u64,
 }
 
@@ -65,8 +65,8 @@ impl<'s, 'de> Walker<'s, 'de> {
         Walker { state: self.state, path, is_exploring: self.is_exploring, depth }
     }
 
-    /// Like [`walker_at`](Walker::walker_at), returns a walker for the part at `path`. Use it for parts that the
-    /// decoder counts as one more level of nesting.
+    /// Like [`walker_at`](Walker::walker_at), returns a walker for the part at `path`. Use it for
+    /// parts that the decoder counts as one more level of nesting.
     pub(super) fn walker_below(&mut self, path: Path) -> Walker<'_, 'de> {
         let depth = self.depth + 1;
         Walker { depth, ..self.walker_at(path) }

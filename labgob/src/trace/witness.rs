@@ -176,8 +176,8 @@ pub(crate) fn strip(body: &[u8]) -> Result<&[u8]> {
 
 /// Reads the witness from `body`, and checks it against the value that follows, which may have up
 /// to `limit` bytes. The witness reveals how many fields each struct had when the value was
-/// written. The result is a copy of `version` with these numbers filled in, which the caller needs in
-/// order to decode the value.
+/// written. The result is a copy of `version` with these numbers filled in, which the caller needs
+/// in order to decode the value.
 pub(crate) fn check(
     walk: Walk,
     version: &Version,

@@ -85,45 +85,65 @@ fn every_pair_of_sample_types_differs() {
 
 #[test]
 fn a_different_name_makes_a_different_type() {
-    mod one {
+    mod original {
         use super::*;
         #[derive(Deserialize)]
-        pub(super) struct S {
+        pub(super) struct Point {
             x: u8,
         }
         #[derive(Deserialize)]
-        pub(super) enum E {
+        pub(super) enum Choice {
             A,
             B,
         }
         #[derive(Deserialize)]
-        pub(super) struct N(u8);
+        pub(super) struct Metres(u8);
         #[derive(Deserialize)]
-        pub(super) struct U;
+        pub(super) struct Start;
     }
-    mod other {
+    mod renamed {
         use super::*;
         #[derive(Deserialize)]
-        pub(super) struct S {
+        pub(super) struct Point {
             y: u8,
         }
         #[derive(Deserialize)]
-        pub(super) enum E {
+        pub(super) enum Choice {
             A,
             C,
         }
         #[derive(Deserialize)]
-        pub(super) struct M(u8);
+        pub(super) struct Feet(u8);
         #[derive(Deserialize)]
-        pub(super) struct V;
+        pub(super) struct Stop;
     }
 
-    assert_ne!(Fingerprint::of::<one::S>(), Fingerprint::of::<other::S>(), "field");
-    assert_ne!(Fingerprint::of::<one::E>(), Fingerprint::of::<other::E>(), "variant");
-    assert_ne!(Fingerprint::of::<one::N>(), Fingerprint::of::<other::M>(), "newtype");
-    assert_ne!(Fingerprint::of::<one::N>(), Fingerprint::of::<u8>(), "newtype and its content");
-    assert_ne!(Fingerprint::of::<one::U>(), Fingerprint::of::<other::V>(), "unit struct");
-    assert_ne!(Fingerprint::of::<one::U>(), Fingerprint::of::<()>(), "unit struct and unit");
+    assert_ne!(Fingerprint::of::<original::Point>(), Fingerprint::of::<renamed::Point>(), "field");
+    assert_ne!(
+        Fingerprint::of::<original::Choice>(),
+        Fingerprint::of::<renamed::Choice>(),
+        "variant"
+    );
+    assert_ne!(
+        Fingerprint::of::<original::Metres>(),
+        Fingerprint::of::<renamed::Feet>(),
+        "newtype"
+    );
+    assert_ne!(
+        Fingerprint::of::<original::Metres>(),
+        Fingerprint::of::<u8>(),
+        "newtype and its content"
+    );
+    assert_ne!(
+        Fingerprint::of::<original::Start>(),
+        Fingerprint::of::<renamed::Stop>(),
+        "unit struct"
+    );
+    assert_ne!(
+        Fingerprint::of::<original::Start>(),
+        Fingerprint::of::<()>(),
+        "unit struct and unit"
+    );
 }
 
 #[test]
@@ -283,7 +303,7 @@ fn wide_and_deep_types_take_no_time() {
         B(Box<(Wide, Wide, Wide, Wide)>),
         C(Box<(Wide, Wide, Wide, Wide)>),
         D(Box<(Wide, Wide, Wide, Wide)>),
-        E(Box<(Wide, Wide, Wide, Wide)>),
+        Choice(Box<(Wide, Wide, Wide, Wide)>),
         F(Box<(Wide, Wide, Wide, Wide)>),
         G(Box<(Wide, Wide, Wide, Wide)>),
         End,
@@ -328,7 +348,10 @@ fn a_type_may_use_labgob_inside() {
     #[derive(Debug, PartialEq)]
     struct Nested(u64);
     impl Serialize for Nested {
-        fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        fn serialize<Point: serde::Serializer>(
+            &self,
+            serializer: Point,
+        ) -> Result<Point::Ok, Point::Error> {
             serializer.serialize_bytes(&labgob::encode(&self.0).unwrap())
         }
     }

@@ -4,7 +4,8 @@
 //! then read the old values, and write them with `encode_as`. Any other change must be refused.
 //!
 //! Fingerprints ignore modules, so each module here stands for one build of a program. `first`,
-//! `second` and `third` are releases of one service, and some tests have an `old` build of their own.
+//! `second` and `third` are releases of one service, and some tests have an `old` build of their
+//! own.
 
 #![allow(dead_code, reason = "some types are only described")]
 
@@ -399,8 +400,8 @@ fn all_instances_of_a_generic_type_grow_together() {
     assert_eq!(read, (Pair { a: 1, b: 0 }, Pair { a: "x".to_owned(), b: 0 }));
 }
 
-/// Declares enums as `Name [old variants] [appended variants]`. `old::All` is a tuple of all of them
-/// before they have grown, and `All` is the same tuple afterwards.
+/// Declares enums as `Name [old variants] [appended variants]`. `old::All` is a tuple of all of
+/// them before they have grown, and `All` is the same tuple afterwards.
 macro_rules! enums_in_two_builds {
     ($($name:ident [$($old:ident)*] [$($new:ident)*])*) => {
         mod old {
