@@ -1,4 +1,7 @@
-//! Applications: what a job computes.
+//! Applications, which define what a job computes.
+//!
+//! An [`App`] knows nothing about workers or failures. The framework calls its `map` for each input
+//! file, groups the resulting pairs by key, and calls its `reduce` for each group.
 
 use std::collections::BTreeSet;
 
@@ -18,10 +21,14 @@ pub trait App: Send + Sync {
 
 /// The words of a text: letters with their accents and other marks, in Unicode's composed form.
 fn words(text: &str) -> impl Iterator<Item = String> {
-    let is_in_word = |it: char| it.is_alphabetic() || !it.is_ascii() && is_combining_mark(it);
-    let words = text.split(move |it| !is_in_word(it));
-    let words = words.filter(|word| word.chars().any(char::is_alphabetic));
-    words.map(|word| if word.is_ascii() { word.to_owned() } else { word.nfc().collect() })
+    text.split(|character| !is_part_of_word(character))
+        .filter(|word| word.chars().any(char::is_alphabetic))
+        .map(|word| if word.is_ascii() { word.to_owned() } else { word.nfc().collect() })
+}
+
+/// Whether this is a letter, or a mark such as an accent. ASCII has no marks, which saves a lookup.
+fn is_part_of_word(character: char) -> bool {
+    character.is_alphabetic() || (!character.is_ascii() && is_combining_mark(character))
 }
 
 /// Counts how often each word occurs.
@@ -38,7 +45,7 @@ impl App for WordCount {
     }
 }
 
-/// Lists the files in which each word occurs, after their number.
+/// Lists the files in which each word occurs, after their number, as in `2 a.txt,b.txt`.
 #[derive(Clone, Copy, Debug)]
 pub struct Indexer;
 

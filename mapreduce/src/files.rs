@@ -1,8 +1,11 @@
-//! The folder that all workers share. The tests use a simulated one, `tests/lab/folder.rs`.
+//! The folder that all workers share, in place of the paper's distributed file system.
+//!
+//! Workers reach it only through [`Files`]. Real processes use a [`Directory`], and the tests use a
+//! simulated folder in which a worker can crash in the middle of a write (`tests/lab/folder.rs`).
 
 use std::fs;
 use std::io::{Error, ErrorKind, Result, Write as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Files that all workers can read and write. The functions return the errors of the device, and
 /// `NotFound` if there is no such file.
@@ -26,45 +29,61 @@ pub struct Directory(pub PathBuf);
 
 impl Files for Directory {
     fn read(&self, name: &str) -> Result<String> {
-        fs::read(self.0.join(name)).and_then(decode).map_err(|error| named(name, &error))
+        fs::read(self.0.join(name))
+            .and_then(decode_text)
+            .map_err(|error| with_file_name(name, &error))
     }
 
     fn write(&self, name: &str, content: &str) -> Result<()> {
-        let write = || {
-            let mut file = fs::File::create(self.0.join(name))?;
-            file.write_all(content.as_bytes())?;
-            file.sync_all()
-        };
-        write().map_err(|error| named(name, &error))
+        write_and_sync(&self.0.join(name), content).map_err(|error| with_file_name(name, &error))
     }
 
     fn rename(&self, from: &str, to: &str) -> Result<()> {
-        fs::rename(self.0.join(from), self.0.join(to)).map_err(|error| named(to, &error))
+        fs::rename(self.0.join(from), self.0.join(to)).map_err(|error| with_file_name(to, &error))
     }
 }
 
-fn decode(bytes: Vec<u8>) -> Result<String> {
-    let invalid = |problem: String| Error::new(ErrorKind::InvalidData, problem);
-    let (unit, units): (fn([u8; 2]) -> u16, _) = match &bytes[..] {
-        [0xff, 0xfe, rest @ ..] => (u16::from_le_bytes, rest),
-        [0xfe, 0xff, rest @ ..] => (u16::from_be_bytes, rest),
-        _ => {
-            return String::from_utf8(bytes).map_err(|error| {
-                let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-                let line = 1 + valid.iter().filter(|&&byte| byte == b'\n').count();
-                invalid(format!(
-                    "line {line} is not UTF-8: unpack the file, or convert it, for example with \
-                     iconv -f latin1 -t utf-8"
-                ))
-            });
-        }
-    };
-    let (pairs, odd) = units.as_chunks();
-    let text = char::decode_utf16(pairs.iter().copied().map(unit)).map(|letter| letter.ok());
-    let text = text.collect::<Option<String>>().filter(|_| odd.is_empty());
-    text.ok_or_else(|| invalid("it begins like UTF-16, but is damaged".to_owned()))
+fn write_and_sync(path: &Path, content: &str) -> Result<()> {
+    let mut file = fs::File::create(path)?;
+    file.write_all(content.as_bytes())?;
+    file.sync_all()
 }
 
-fn named(file: &str, error: &Error) -> Error {
+/// Decodes a file as UTF-16 if it begins with a byte order mark, and as UTF-8 otherwise.
+fn decode_text(bytes: Vec<u8>) -> Result<String> {
+    match &bytes[..] {
+        [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => decode_utf16(rest, u16::from_be_bytes),
+        _ => decode_utf8(bytes),
+    }
+}
+
+/// Decodes UTF-8. The error names the first invalid line.
+fn decode_utf8(bytes: Vec<u8>) -> Result<String> {
+    String::from_utf8(bytes).map_err(|error| {
+        let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+        let line = 1 + valid.iter().filter(|&&byte| byte == b'\n').count();
+        let problem = format!(
+            "line {line} is not UTF-8: unpack the file, or convert it, for example with \
+             iconv -f latin1 -t utf-8"
+        );
+        Error::new(ErrorKind::InvalidData, problem)
+    })
+}
+
+/// Decodes UTF-16 in the byte order that `to_code_unit` reads.
+fn decode_utf16(bytes: &[u8], to_code_unit: fn([u8; 2]) -> u16) -> Result<String> {
+    let damaged = || Error::new(ErrorKind::InvalidData, "it begins like UTF-16, but is damaged");
+
+    let (pairs, odd_byte) = bytes.as_chunks();
+    if !odd_byte.is_empty() {
+        return Err(damaged());
+    }
+    let code_units = pairs.iter().copied().map(to_code_unit);
+    char::decode_utf16(code_units).map(|character| character.map_err(|_| damaged())).collect()
+}
+
+/// Adds the name of the file to an error, which the operating system leaves out.
+fn with_file_name(file: &str, error: &Error) -> Error {
     Error::new(error.kind(), format!("{file}: {error}"))
 }

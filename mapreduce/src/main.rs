@@ -1,4 +1,7 @@
 //! A job as real processes: one coordinator, any number of workers, and a folder that they share.
+//!
+//! Both commands make that folder their current one, because the path of a Unix socket may have at
+//! most 107 bytes. From then on, the path that the user gave appears only in messages.
 
 mod job;
 mod socket;
@@ -14,13 +17,20 @@ use clap::Parser;
 use labrpc::{ClientEnd, Server};
 use mapreduce::{Coordinator, work};
 
-use job::Job;
+use job::{AppKind, Job, Progress};
 use socket::Socket;
 
 /// The coordinator's socket in the folder of the job.
 const SOCKET: &str = "mr-socket";
 /// The number of reduce tasks, and so of output files.
 const REDUCES: usize = 10;
+
+/// How often the coordinator's process checks whether the job is done.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The progress is printed about once a second.
+const POLLS_PER_REPORT: u64 = 10;
+/// How long the coordinator outlives its job, so that idle workers ask again and learn of the end.
+const EXIT_DELAY: Duration = Duration::from_secs(1);
 
 /// Run a MapReduce job on your own files
 #[derive(Parser)]
@@ -45,20 +55,26 @@ enum Command {
 
 fn main() -> Result<()> {
     match Command::parse() {
-        Command::Coordinator { folder, files } => coordinate(&folder, &files),
-        Command::Worker { folder, app } => execute(&folder, app == "wc"),
+        Command::Coordinator { folder, files } => run_coordinator(&folder, &files),
+        Command::Worker { folder, app } => {
+            let app_kind = if app == "wc" { AppKind::WordCount } else { AppKind::Indexer };
+            run_worker(&folder, app_kind)
+        }
     }
 }
 
-// Both commands work in the folder of the job, because the path of a socket has at most 107 bytes.
+/// Executes tasks of the job in `folder` until that job has ended.
+fn run_worker(folder: &Path, app_kind: AppKind) -> Result<()> {
+    // Check for a coordinator now, because `work` would take its silence for the end of the job.
+    let no_coordinator = || format!("no coordinator runs in {}", folder.display());
+    std::env::set_current_dir(folder).with_context(no_coordinator)?;
+    UnixStream::connect(SOCKET).with_context(no_coordinator)?;
+    let job = Job::find().with_context(no_coordinator)?;
 
-fn execute(folder: &Path, counts: bool) -> Result<()> {
-    let nobody = || format!("no coordinator runs in {}", folder.display());
-    std::env::set_current_dir(folder).with_context(nobody)?;
-    UnixStream::connect(SOCKET).with_context(nobody)?;
-    let job = Job::find().with_context(nobody)?;
     let socket = Socket { path: SOCKET.into(), job: job.name.clone() };
-    let outcome = work(&ClientEnd::new(Arc::new(socket)), &job, &job.app(counts)?);
+    let outcome = work(&ClientEnd::new(Arc::new(socket)), &job, &job.app(app_kind)?);
+
+    // A slow worker finds the job's files removed, which is not its fault.
     if outcome.is_err() && job.has_ended() {
         eprintln!("The job has ended while this worker had a task.");
         return Ok(());
@@ -66,39 +82,56 @@ fn execute(folder: &Path, counts: bool) -> Result<()> {
     outcome.with_context(|| folder.display().to_string())
 }
 
-fn coordinate(folder: &Path, files: &[PathBuf]) -> Result<()> {
+/// Runs a job on the input `files`, and leaves only its output in `folder`.
+fn run_coordinator(folder: &Path, files: &[PathBuf]) -> Result<()> {
+    // Resolve relative paths before the current folder changes.
     let files = files.iter().map(std::path::absolute).collect::<Result<Vec<PathBuf>, _>>()?;
-    let entered = fs::create_dir_all(folder).and_then(|()| std::env::set_current_dir(folder));
-    entered.with_context(|| folder.display().to_string())?;
+    let folder_name = || folder.display().to_string();
+    fs::create_dir_all(folder).with_context(folder_name)?;
+    std::env::set_current_dir(folder).with_context(folder_name)?;
+
     let job = Job::create(folder)?;
-    let outcome = job.split(&files).and_then(|pieces| run(&job, pieces, folder));
+    let outcome = job.split(&files).and_then(|pieces| serve_workers(&job, pieces, folder));
+
+    // Clean up after a failure, too.
     if let Err(error) = job.remove() {
         eprintln!("{} remains: {error}", folder.join(&job.name).display());
     }
     outcome
 }
 
-/// Serves the workers until the job is done, and prints its progress.
-fn run(job: &Job, pieces: Vec<String>, folder: &Path) -> Result<()> {
+/// Hands out a map task for each piece of the input, and the reduce tasks, until the job is done.
+fn serve_workers(job: &Job, pieces: Vec<String>, folder: &Path) -> Result<()> {
     let maps = pieces.len();
     let coordinator = Coordinator::new(pieces, REDUCES);
     socket::serve(Path::new(SOCKET), job.name.clone(), Server::new().add(coordinator.service()))
         .with_context(|| folder.join(SOCKET).display().to_string())?;
+
+    // The tests wait for this line, so it must not appear before the socket accepts connections.
     println!("Now start workers: cargo run -p mapreduce -- worker {} wc", folder.display());
-    let mut shown = (0, 0);
-    for round in 1_u64.. {
+    report_progress_until_done(&coordinator, job, maps)?;
+
+    labrt::sleep(EXIT_DELAY);
+    Ok(fs::remove_file(SOCKET)?)
+}
+
+/// Waits for the end of a job with `maps` map tasks, and prints its progress when that has changed.
+fn report_progress_until_done(coordinator: &Coordinator, job: &Job, maps: usize) -> Result<()> {
+    let mut last_reported = Progress::default();
+    for poll in 1_u64.. {
         let is_done = coordinator.done();
-        if is_done || round % 10 == 0 {
-            let (mapped, written) = job.progress()?;
-            if std::mem::replace(&mut shown, (mapped, written)) != (mapped, written) {
+        if is_done || poll % POLLS_PER_REPORT == 0 {
+            let progress = job.progress()?;
+            if progress != last_reported {
+                let Progress { mapped, written } = progress;
                 eprintln!("{mapped} of {maps} pieces mapped, {written} of {REDUCES} files written");
+                last_reported = progress;
             }
         }
         if is_done {
             break;
         }
-        labrt::sleep(Duration::from_millis(100));
+        labrt::sleep(POLL_INTERVAL);
     }
-    labrt::sleep(Duration::from_secs(1)); // until waiting workers have asked again
-    Ok(fs::remove_file(SOCKET)?)
+    Ok(())
 }

@@ -1,4 +1,7 @@
 //! The messages between workers and coordinator. The coordinator never calls a worker.
+//!
+//! A worker calls [`GetTask`], executes the task, reports it with [`Finish`], and starts over. Each
+//! method is an empty enum, because it only ties a name to the types of its arguments and reply.
 
 use labrpc::Method;
 use serde::{Deserialize, Serialize};
@@ -26,7 +29,7 @@ pub(crate) enum Task {
     Exit,
 }
 
-/// A worker reports that it has written the files of this task.
+/// A worker reports that it has written the files of this task. It is safe to repeat the call.
 pub(crate) enum Finish {}
 
 impl Method for Finish {

@@ -16,9 +16,10 @@ use labrpc::{Answer, CallError, Caller, Request, Server, Transport};
 const MAX_MESSAGE_BYTES: u64 = 1 << 20;
 
 /// The longest wait for the next bytes of a message.
-const READ_TIME: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A request: the job, the service, the method, and the arguments.
+/// A request: the job, the service, the method, and the arguments. Workers of other builds send
+/// this tuple too, and a struct would have another fingerprint.
 type Call = (String, String, String, Vec<u8>);
 
 /// Passes the calls of `job` that arrive at the socket `path` to `server`, until the process ends.
@@ -29,10 +30,10 @@ pub fn serve(path: &Path, job: String, server: Server) -> Result<()> {
             // A call that fails here gets no reply, and the worker repeats it.
             if let Ok((stream, _)) = listener.accept()
                 && let Ok(request) = receive(&stream)
-                && let Ok((named, service, method, args)) = labgob::decode::<Call>(&request)
-                && named == job
+                && let Ok((callers_job, service, method, args)) = labgob::decode::<Call>(&request)
+                && callers_job == job
             {
-                server.serve(&service, &method, args, Box::new(Waiting(stream)));
+                server.serve(&service, &method, args, Box::new(WaitingWorker { stream }));
             }
         }
     });
@@ -40,41 +41,52 @@ pub fn serve(path: &Path, job: String, server: Server) -> Result<()> {
 }
 
 /// A worker that waits for its reply.
-struct Waiting(UnixStream);
+struct WaitingWorker {
+    stream: UnixStream,
+}
 
-impl Caller for Waiting {
+impl Caller for WaitingWorker {
     fn is_awaited(&self) -> bool {
         true
     }
 
     fn answer(mut self: Box<Self>, outcome: std::result::Result<Vec<u8>, CallError>) {
-        let _ = self.0.write_all(&outcome.unwrap_or_default()); // the worker may have ended
+        // An error becomes an empty reply, which the worker cannot decode. The write fails if the
+        // worker has exited, and then nobody needs the reply.
+        let _ = self.stream.write_all(&outcome.unwrap_or_default());
     }
 }
 
 /// Calls the coordinator of a job.
 pub struct Socket {
     pub path: PathBuf,
+    /// The name of the job, which goes into each request.
     pub job: String,
 }
 
 impl Transport for Socket {
     fn send(&self, Request { service, method, args, .. }: Request, answer: Answer) {
-        let (path, job) = (self.path.clone(), self.job.clone());
-        let call = move || {
-            let request =
-                labgob::encode::<Call>(&(job, service.to_owned(), method.to_owned(), args));
-            let mut stream = UnixStream::connect(path)?;
-            stream.write_all(&request.map_err(Error::other)?)?;
-            stream.shutdown(Shutdown::Write)?;
-            receive(&stream)
-        };
-        labrt::spawn_named("call", || answer.give(call().map_err(|_| CallError::NoReply)));
+        let path = self.path.clone();
+        let call = (self.job.clone(), service.to_owned(), method.to_owned(), args);
+
+        // A transport must not block, so each call has a task of its own.
+        labrt::spawn_named("call", move || {
+            answer.give(exchange(&path, &call).map_err(|_| CallError::NoReply))
+        });
     }
 }
 
+/// Sends `call` over a new connection to the socket `path`, and waits for the reply.
+fn exchange(path: &Path, call: &Call) -> Result<Vec<u8>> {
+    let mut stream = UnixStream::connect(path)?;
+    stream.write_all(&labgob::encode(call).map_err(Error::other)?)?;
+    stream.shutdown(Shutdown::Write)?;
+    receive(&stream)
+}
+
+/// Reads one message. One that is too long is cut off, and then fails to decode.
 fn receive(stream: &UnixStream) -> Result<Vec<u8>> {
-    stream.set_read_timeout(Some(READ_TIME))?;
+    stream.set_read_timeout(Some(READ_TIMEOUT))?;
     let mut bytes = Vec::new();
     stream.take(MAX_MESSAGE_BYTES).read_to_end(&mut bytes)?;
     Ok(bytes)

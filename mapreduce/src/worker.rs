@@ -1,4 +1,8 @@
-//! The worker: executes one task after the other.
+//! The worker, which asks the coordinator for one task after another and executes it.
+//!
+//! A worker may crash at any point, and a slow one may still be at a task that another has taken
+//! over. So each file gets its final name only when it is complete, and a task is reported only
+//! when all its files have theirs.
 
 use std::collections::BTreeMap;
 use std::io::Result;
@@ -12,8 +16,8 @@ use crate::{App, Files};
 /// The pause before a worker asks again.
 const BETWEEN_CALLS: Duration = Duration::from_millis(100);
 
-/// A coordinator that gives no answer for this time has ended.
-const LONGEST_SILENCE: Duration = Duration::from_secs(10);
+/// If the coordinator does not answer for this long, the worker assumes that it has exited.
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Executes tasks until the job or the coordinator has ended.
 ///
@@ -30,6 +34,7 @@ pub fn work(coordinator: &ClientEnd, files: &dyn Files, app: &dyn App) -> Result
             }
             Task::Exit => break,
         }
+        // If the coordinator is gone, the next call for a task fails too, and ends the loop.
         call::<Finish>(coordinator, &task);
     }
     Ok(())
@@ -37,7 +42,7 @@ pub fn work(coordinator: &ClientEnd, files: &dyn Files, app: &dyn App) -> Result
 
 /// Repeats a call until there is an answer. `None` if the coordinator has ended.
 fn call<M: Method>(coordinator: &ClientEnd, args: &M::Args) -> Option<M::Reply> {
-    let deadline = labrt::now() + LONGEST_SILENCE;
+    let deadline = labrt::now() + COORDINATOR_TIMEOUT;
     while labrt::now() < deadline {
         match coordinator.call::<M>(args) {
             Ok(reply) => return Some(reply),
@@ -47,7 +52,8 @@ fn call<M: Method>(coordinator: &ClientEnd, args: &M::Args) -> Option<M::Reply> 
     None
 }
 
-/// Writes the pairs of an input file to `mr-<number>-<reduce task>`.
+/// Executes map task `number`. It divides the pairs of an input file into one part for each of the
+/// `reduces` reduce tasks, and writes them to `mr-<number>-<part>`.
 fn map(files: &dyn Files, app: &dyn App, number: usize, file: &str, reduces: usize) -> Result<()> {
     let mut parts = vec![Vec::new(); reduces];
     for (key, value) in app.map(file, &files.read(file)?) {
@@ -55,29 +61,34 @@ fn map(files: &dyn Files, app: &dyn App, number: usize, file: &str, reduces: usi
         let part = crc32fast::hash(key.as_bytes()) as usize % reduces;
         parts[part].push((key, value));
     }
+
+    // Empty parts are written too, so that a reduce task can treat a missing file as an error.
     for (part, pairs) in parts.iter().enumerate() {
         publish(files, &format!("mr-{number}-{part}"), &serde_json::to_string(pairs)?)?;
     }
     Ok(())
 }
 
-/// Writes the results of all keys of a reduce task to `mr-out-<number>`, sorted by key.
+/// Executes reduce task `number`. It collects its part from each of the `maps` map tasks, and
+/// writes the result for each key to `mr-out-<number>`, sorted by key.
 fn reduce(files: &dyn Files, app: &dyn App, number: usize, maps: usize) -> Result<()> {
     let mut values: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for map in 0..maps {
-        let text = files.read(&format!("mr-{map}-{number}"))?;
+    for map_number in 0..maps {
+        let text = files.read(&format!("mr-{map_number}-{number}"))?;
         for (key, value) in serde_json::from_str::<Vec<(String, String)>>(&text)? {
             values.entry(key).or_default().push(value);
         }
     }
-    let lines = values.into_iter().map(|(key, all)| format!("{key} {}\n", app.reduce(&key, all)));
+
+    let lines =
+        values.into_iter().map(|(key, group)| format!("{key} {}\n", app.reduce(&key, group)));
     publish(files, &format!("mr-out-{number}"), &lines.collect::<String>())
 }
 
 /// Writes a file that others see only when it is complete.
 fn publish(files: &dyn Files, name: &str, content: &str) -> Result<()> {
     // Two workers may have the same task, so each writes a file of its own.
-    let unfinished = format!("mr-tmp-{:016x}", labrt::random_u64());
-    files.write(&unfinished, content)?;
-    files.rename(&unfinished, name)
+    let temporary_name = format!("mr-tmp-{:016x}", labrt::random_u64());
+    files.write(&temporary_name, content)?;
+    files.rename(&temporary_name, name)
 }
