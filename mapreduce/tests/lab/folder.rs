@@ -1,4 +1,7 @@
 //! The folder that the workers of a test share. A worker can fail in the middle of a write.
+//!
+//! The folder enforces the rule that nobody may see a half-written file. It fails the test if a
+//! worker reads or renames one, or writes an output file under its final name.
 
 use std::collections::BTreeSet;
 use std::io::{Error, ErrorKind, Result};
@@ -11,25 +14,46 @@ use mapreduce::Files;
 use crate::failures::Failures;
 use crate::story::Event;
 
+const OUTPUT_PREFIX: &str = "mr-out-";
+
+/// A folder in memory that checks how the workers use it.
 pub struct SharedFolder {
+    /// The files themselves, which the test can access without any checks or failures.
     pub files: SimFolder,
-    /// Files that are not complete, each with the node of the worker that writes it.
-    unfinished: Mutex<BTreeSet<(String, String)>>,
+    open_writes: Mutex<BTreeSet<OpenWrite>>,
     failures: Arc<Failures>,
+}
+
+/// A write that has begun and not finished. It stays open if the worker crashes.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct OpenWrite {
+    file: String,
+    /// The name of the worker's node.
+    worker: String,
 }
 
 impl SharedFolder {
     pub fn new(failures: Arc<Failures>) -> SharedFolder {
-        SharedFolder { files: SimFolder::new(), unfinished: Mutex::default(), failures }
+        SharedFolder { files: SimFolder::new(), open_writes: Mutex::default(), failures }
     }
 
-    fn is_unfinished(&self, file: &str) -> bool {
-        self.unfinished.lock().iter().any(|(name, _)| name == file)
+    fn is_half_written(&self, file: &str) -> bool {
+        self.open_writes.lock().iter().any(|write| write.file == file)
+    }
+
+    /// Records that the calling worker begins to write `file`. That replaces whatever a crashed
+    /// worker has left in it, whereas a stalled worker will still continue its own write.
+    fn begin_write(&self, file: &str) -> OpenWrite {
+        let write = OpenWrite { file: file.to_owned(), worker: Node::current().name().to_owned() };
+        let mut open_writes = self.open_writes.lock();
+        open_writes.retain(|other| other.file != file || !self.failures.has_crashed(&other.worker));
+        open_writes.insert(write.clone());
+        write
     }
 
     /// Fails the test if `from` has the lines of the output file `to` in another order
-    /// (requirement 1).
-    fn check_order(&self, from: &str, to: &str) {
+    /// (requirement 1 of the lab's guide).
+    fn check_line_order(&self, from: &str, to: &str) {
         let (Some(old), Some(new)) = (self.files.read(to), self.files.read(from)) else { return };
         if old != new && sorted_lines(&old) == sorted_lines(&new) {
             self.failures.story.fatal(format!(
@@ -48,7 +72,7 @@ fn sorted_lines(text: &[u8]) -> Vec<&[u8]> {
 
 impl Files for SharedFolder {
     fn read(&self, name: &str) -> Result<String> {
-        if self.is_unfinished(name) {
+        if self.is_half_written(name) {
             self.failures.story.fatal_about(
                 name,
                 format!(
@@ -57,6 +81,7 @@ impl Files for SharedFolder {
                 ),
             );
         }
+
         let Some(bytes) = self.files.read(name) else {
             let problem =
                 format!("{name} does not exist: no worker has written it, or it was renamed");
@@ -67,36 +92,38 @@ impl Files for SharedFolder {
 
     fn write(&self, name: &str, content: &str) -> Result<()> {
         self.failures.story.record(Event::Writes(name.to_owned()));
-        if name.starts_with("mr-out-") {
+        if name.starts_with(OUTPUT_PREFIX) {
             self.failures.story.fatal_about(
                 name,
                 format!("others can see {name} half-written: write another file, then rename it"),
             );
         }
-        let me = (name.to_owned(), Node::current().name().to_owned());
-        let mut unfinished = self.unfinished.lock();
-        unfinished.retain(|(file, worker)| file != name || !self.failures.has_crashed(worker));
-        unfinished.insert(me.clone());
-        drop(unfinished);
+
+        let write = self.begin_write(name);
         let file = self.files.open(name).or_else(|_| self.files.create(name))?;
         file.truncate(0)?;
-        let (first, rest) = content.as_bytes().split_at(content.len() / 2);
-        file.write_at(0, first)?;
-        self.failures.point_in_write();
-        file.write_at(first.len() as u64, rest)?;
+
+        let (first_half, second_half) = content.as_bytes().split_at(content.len() / 2);
+        file.write_at(0, first_half)?;
+        self.failures.maybe_fail_in_write();
+        file.write_at(first_half.len() as u64, second_half)?;
         file.sync()?;
-        self.unfinished.lock().remove(&me);
+
+        self.open_writes.lock().remove(&write);
         Ok(())
     }
 
     fn rename(&self, from: &str, to: &str) -> Result<()> {
-        if self.is_unfinished(from) {
-            self.failures.story.fatal_about(from, format!(
-"{to} is half-written: it is renamed from {from} while a write to that file is open"));
+        if self.is_half_written(from) {
+            let problem = format!(
+                "{to} is half-written: it is renamed from {from} while a write to that file is open"
+            );
+            self.failures.story.fatal_about(from, problem);
         }
-        if to.starts_with("mr-out-") {
-            self.check_order(from, to);
+        if to.starts_with(OUTPUT_PREFIX) {
+            self.check_line_order(from, to);
         }
+
         self.files.rename(from, to)?;
         self.failures.story.record(Event::Publishes(to.to_owned()));
         Ok(())

@@ -1,23 +1,28 @@
 //! Lab 1 without failures.
+//!
+//! [`run_job`] runs your coordinator and workers on eight random texts. It checks that the output
+//! is that of a sequential run, and that the workers exit after the job and not before. It returns
+//! what it has observed of the calls of `map` and `reduce`, whose durations the [`Conditions`] set.
 
 use mapreduce::{Indexer, WordCount};
 use tester::lab_test;
 
-use crate::job::{Conditions, run};
+use crate::conditions::Conditions;
+use crate::job::run_job;
 
-/// The number of times that each word occurs in eight texts.
+/// A job counts how often each word occurs in eight texts.
 #[test]
 fn wc_1() {
     lab_test!(|| {
-        run("Test: word count", WordCount, Conditions::default());
+        run_job("Test: word count", WordCount, Conditions::default());
     });
 }
 
-/// The texts in which each word occurs.
+/// A job lists the texts in which each word occurs, so `map` must get the right name for each file.
 #[test]
 fn indexer_1() {
     lab_test!(|| {
-        run("Test: indexer", Indexer, Conditions::default());
+        run_job("Test: indexer", Indexer, Conditions::default());
     });
 }
 
@@ -25,9 +30,13 @@ fn indexer_1() {
 #[test]
 fn map_parallelism_1() {
     lab_test!(|| {
+        // A task takes long enough for the other worker to begin one meanwhile.
         let conditions = Conditions { workers: 2, map_ms: 900..=1000, ..Conditions::default() };
-        let seen = run("Test: map parallelism", WordCount, conditions);
-        assert_eq!(seen.most[0], 2, "the most map tasks that 2 workers execute at the same time");
+        let observed = run_job("Test: map parallelism", WordCount, conditions);
+        assert_eq!(
+            observed.max_parallel.map, 2,
+            "the most map tasks that 2 workers execute at the same time"
+        );
     });
 }
 
@@ -36,11 +45,15 @@ fn map_parallelism_1() {
 fn reduce_parallelism_1() {
     lab_test!(|| {
         // All words are slow, because the workers decide which task gets a word.
-        let (reduce_ms, all_are_slow) = (90..=100, true);
-        let conditions = Conditions { workers: 2, reduce_ms, all_are_slow, ..Default::default() };
-        let seen = run("Test: reduce parallelism", WordCount, conditions);
+        let conditions = Conditions {
+            workers: 2,
+            reduce_ms: 90..=100,
+            all_keys_are_slow: true,
+            ..Conditions::default()
+        };
+        let observed = run_job("Test: reduce parallelism", WordCount, conditions);
         assert_eq!(
-            seen.most[1], 2,
+            observed.max_parallel.reduce, 2,
             "the most reduce tasks that 2 workers execute at the same time"
         );
     });
@@ -50,12 +63,15 @@ fn reduce_parallelism_1() {
 #[test]
 fn job_count_1() {
     lab_test!(|| {
+        // The tasks are slow, but stay well below the coordinator's timeout of 10 s.
         let conditions = Conditions { workers: 4, map_ms: 2000..=5000, ..Conditions::default() };
-        let seen = run("Test: job count", WordCount, conditions);
-        for (file, (times, _)) in seen.maps {
+        let observed = run_job("Test: job count", WordCount, conditions);
+
+        for (file, calls) in observed.maps {
+            let times = calls.started;
             assert_eq!(times, 1, "{file} is mapped {times} times, though no worker has failed");
         }
-        for (key, times) in seen.reduces {
+        for (key, times) in observed.reduces {
             assert_eq!(times, 1, "{key} is reduced {times} times, though no worker has failed");
         }
     });
@@ -66,7 +82,8 @@ fn job_count_1() {
 #[test]
 fn early_exit_1() {
     lab_test!(|| {
+        // This duration applies to only four words, so most of the ten reduce tasks are quick.
         let conditions = Conditions { reduce_ms: 1500..=2000, ..Conditions::default() };
-        run("Test: early exit", WordCount, conditions);
+        run_job("Test: early exit", WordCount, conditions);
     });
 }

@@ -1,5 +1,5 @@
-//! Checks requirement 5 in every job: a task is handed out again only if it is not finished 10 s
-//! after it was handed out.
+//! Checks requirement 5 of the lab's guide in every job: a task is handed out again only if it is
+//! not finished 10 s after it was handed out.
 //!
 //! The tests do not see the solution's messages, only when a worker begins to execute a task. That
 //! is right after it got the task, unless the worker has stalled in between.
@@ -12,38 +12,59 @@ use crate::story::{Execution, Story};
 
 /// The shortest time between two executions of a task. It is less than 10 s, because the first
 /// worker may have been slower to begin than the second.
-const LEAST_INTERVAL: Duration = Duration::from_secs(9);
+const MIN_INTERVAL: Duration = Duration::from_secs(9);
 
 /// A worker begins a task at most this long after it got it: one stall, and a healthy worker's 5 s.
-const LONGEST_DELAY: Duration = Duration::from_secs(16 + 5);
+const MAX_START_DELAY: Duration = Duration::from_secs(16 + 5);
 
 /// Fails the test at the first task that was executed again without a reason.
 pub fn check(story: &Story) {
-    let all = story.executions();
-    let may_be_late = |it: &Execution| {
-        story.has_fault(&it.node, it.began.saturating_sub(LONGEST_DELAY)..it.began)
-    };
-    for (at, again) in all.iter().enumerate() {
-        let is_same_task = |it: &&Execution| (it.is_map, &it.input) == (again.is_map, &again.input);
-        let Some(before) = all[..at].iter().rfind(is_same_task) else { continue };
-        let has_failed = story.has_fault(&before.node, before.began..again.began);
-        let interval = again.began - before.began;
-        if may_be_late(before) || may_be_late(again) || has_failed && interval >= LEAST_INTERVAL {
-            continue;
+    let executions = story.executions();
+    for (index, execution) in executions.iter().enumerate() {
+        let previous = executions[..index].iter().rfind(|earlier| earlier.task == execution.task);
+        if let Some(previous) = previous
+            && let Some(objection) = find_objection(story, previous, execution)
+        {
+            report(previous, execution, objection);
         }
-        let (task, seconds) = (again.task(), interval.as_secs_f64());
-        let problem = if has_failed {
-            "but a worker has 10 s for a task\n\
-             hint: does the timer start again each time that a task is handed out?"
-        } else if interval >= LEAST_INTERVAL {
-            "though no worker has failed at it\nhint: does the timer free a finished task too?"
-        } else {
-            "though no worker has failed at it"
-        };
-        let step = |facts: Facts, it: &Execution| {
-            facts.step(it.began, [&it.node], format!("{} begins {task}{}", it.node, it.course))
-        };
-        let facts = [before, again].into_iter().fold(Facts::default(), step);
-        facts.fatal(format!("{task} is handed out again after {seconds:.1} s, {problem}"));
     }
+}
+
+/// Says why `repeat` should not have followed the `previous` execution of its task, as the end of a
+/// sentence. Returns `None` if the coordinator was right, or if we cannot tell.
+fn find_objection(story: &Story, previous: &Execution, repeat: &Execution) -> Option<&'static str> {
+    let worker_has_failed = story.has_fault(&previous.worker, previous.began..repeat.began);
+    if may_have_begun_late(story, previous) || may_have_begun_late(story, repeat) {
+        return None;
+    }
+
+    let has_timed_out = repeat.began - previous.began >= MIN_INTERVAL;
+    match (worker_has_failed, has_timed_out) {
+        (true, true) => None,
+        (true, false) => Some(
+            "but a worker has 10 s for a task\n\
+             hint: does the timer start again each time that a task is handed out?",
+        ),
+        (false, true) => Some(
+            "though no worker has failed at it\nhint: does the timer free a finished task too?",
+        ),
+        (false, false) => Some("though no worker has failed at it"),
+    }
+}
+
+/// Whether the worker has stalled so recently that it may have got the task long before it began.
+fn may_have_begun_late(story: &Story, execution: &Execution) -> bool {
+    let earliest_assignment = execution.began.saturating_sub(MAX_START_DELAY);
+    story.has_fault(&execution.worker, earliest_assignment..execution.began)
+}
+
+/// Fails the test with a report that shows both executions.
+fn report(previous: &Execution, repeat: &Execution, objection: &str) -> ! {
+    let mut facts = Facts::default();
+    for Execution { worker, task, began, details, .. } in [previous, repeat] {
+        facts = facts.step(*began, [worker], format!("{worker} begins {task}{details}"));
+    }
+
+    let seconds = (repeat.began - previous.began).as_secs_f64();
+    facts.fatal(format!("{} is handed out again after {seconds:.1} s, {objection}", repeat.task))
 }

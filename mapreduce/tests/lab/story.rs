@@ -1,20 +1,25 @@
 //! The story of a failed job: the tasks that were slow, repeated or never finished.
 //!
 //! The tests do not know the solution's messages or task numbers. They see only the calls of `map`
-//! and `reduce` and the files, so the story is told in those terms.
+//! and `reduce` and the files, so the story is told in those terms. A [`Story`] records these
+//! [`Event`]s, and groups them into [`Execution`]s. When a test fails, the most relevant executions
+//! become [`Facts`], which the test framework prints as numbered steps.
 
-use std::fmt::Display;
+use std::cmp::Reverse;
+use std::fmt::{self, Display};
 use std::ops::Range;
 use std::time::Duration;
 
 use labrt::Node;
-use tester::{Facts, GROUP_0, Journal, ServerName};
+use tester::{Facts, Journal};
+
+use crate::job::coordinator_name;
 
 /// The maximum number of steps that this module adds to a story. The report adds the workers' last
 /// RPCs.
-const STEPS: usize = 4;
+const STEPS_MAX: usize = 4;
 /// The minimum number of executions that a story shows, even if nothing is unusual about them.
-const USUAL: usize = 2;
+const STEPS_MIN: usize = 2;
 
 /// Something that a worker does.
 #[derive(Clone)]
@@ -34,61 +39,167 @@ pub enum Event {
     Crashes,
 }
 
-/// What the workers of a job have done. Clones are handles to the same record.
-#[derive(Clone, Default)]
-pub struct Story(Journal<(String, Event)>);
+impl Event {
+    fn is_fault(&self) -> bool {
+        matches!(self, Event::Stalls(_) | Event::StallsUntilReduce | Event::Crashes)
+    }
+}
 
-/// One worker's attempt at one task.
-#[derive(Default)]
+/// A task, identified by the input of its first call.
+#[derive(PartialEq)]
+pub enum Task {
+    Map { file: String },
+    Reduce { first_key: String },
+}
+
+impl Display for Task {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Task::Map { file } => write!(f, "the map task of {file}"),
+            Task::Reduce { first_key } => write!(f, "the reduce task with the key {first_key:?}"),
+        }
+    }
+}
+
+/// One worker's attempt at one task. Times count from the start of the test.
 pub struct Execution {
-    pub node: String,
+    pub worker: String,
+    pub task: Task,
     pub began: Duration,
-    pub is_map: bool,
-    /// The file of a map task, or the first key of a reduce task.
-    pub input: String,
-    /// Its stalls, its end and its crash, as the rest of a sentence.
-    pub course: String,
+    /// When `map` has returned, or the reduce task has renamed a file.
+    ended: Option<Duration>,
+    /// Its stalls, its end and its crash, as clauses that each begin with a semicolon.
+    pub details: String,
+    /// Whether the worker has stalled or crashed.
     has_faults: bool,
-    /// Whether `map` has returned, or the reduce task has renamed a file.
-    has_ended: bool,
-    /// The time at which that happened.
-    ended: Duration,
     has_crashed: bool,
 }
 
+/// How likely an execution is to explain a failure, in ascending order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Relevance {
+    Ordinary,
+    Unfinished,
+    FaultyOrRepeated,
+}
+
 impl Execution {
-    /// The name of its task in a report.
-    pub fn task(&self) -> String {
-        if self.is_map {
-            format!("the map task of {}", self.input)
-        } else {
-            format!("the reduce task with the key {:?}", self.input)
+    fn new(worker: String, task: Task, began: Duration) -> Execution {
+        Execution {
+            worker,
+            task,
+            began,
+            ended: None,
+            details: String::new(),
+            has_faults: false,
+            has_crashed: false,
         }
     }
+
+    /// Whether this is a reduce task that has not published its output yet.
+    fn is_reducing(&self) -> bool {
+        matches!(self.task, Task::Reduce { .. }) && self.ended.is_none()
+    }
+
+    /// Adds an event that the worker has caused at `time`, after this execution began.
+    fn add_event(&mut self, time: Duration, event: &Event) {
+        self.has_faults |= event.is_fault();
+
+        let when = format!("at {:.4} s", time.as_secs_f64());
+        match event {
+            Event::MapReturns => {
+                self.ended = Some(time);
+                self.details += &format!("; map returns {when}");
+            }
+            Event::Publishes(name) if self.is_reducing() => {
+                self.ended = Some(time);
+                self.details += &format!("; it renames its output to {name} {when}");
+            }
+            Event::Stalls(duration) => {
+                self.details += &format!("; it stalls for {:.1} s {when}", duration.as_secs_f64());
+            }
+            Event::StallsUntilReduce => self.details += "; it stalls until the reduce phase",
+            Event::Crashes => {
+                self.has_crashed = true;
+                self.details += &format!("; it crashes {when}");
+            }
+            Event::Maps(_) | Event::Reduces(_) | Event::Writes(_) | Event::Publishes(_) => {}
+        }
+    }
+
+    /// How many of the `executions` belong to the same task as this one.
+    fn count_same_task(&self, executions: &[Execution]) -> usize {
+        executions.iter().filter(|other| other.task == self.task).count()
+    }
+
+    fn relevance(&self, all: &[Execution]) -> Relevance {
+        if self.has_faults || self.count_same_task(all) > 1 {
+            Relevance::FaultyOrRepeated
+        } else if self.ended.is_none() {
+            Relevance::Unfinished
+        } else {
+            Relevance::Ordinary
+        }
+    }
+
+    /// Whether the worker has stalled but is alive, and its task has had another execution.
+    fn was_replaced(&self, all: &[Execution]) -> bool {
+        self.has_faults && !self.has_crashed && self.count_same_task(all) > 1
+    }
+
+    /// Describes this execution as a step of a report, given those that began `earlier`.
+    fn describe(&self, earlier: &[Execution]) -> String {
+        let repetition = match self.count_same_task(earlier) {
+            0 => String::new(),
+            count => format!(" (execution {} of this task)", count + 1),
+        };
+        let missing_end = match self.task {
+            _ if self.ended.is_some() => "",
+            Task::Map { .. } => "; map has not returned",
+            Task::Reduce { .. } => "; it has no output",
+        };
+        format!("{} begins {}{repetition}{}{missing_end}", self.worker, self.task, self.details)
+    }
+}
+
+/// What the workers of a job have done. Clones are handles to the same record.
+#[derive(Clone, Default)]
+pub struct Story {
+    /// The journal adds the time to each entry.
+    journal: Journal<Entry>,
+}
+
+#[derive(Clone)]
+struct Entry {
+    /// The name of the worker's node.
+    worker: String,
+    event: Event,
 }
 
 impl Story {
     /// Records an event of the calling worker.
     pub fn record(&self, event: Event) {
-        self.0.record((Node::current().name().to_owned(), event));
+        self.journal.record(Entry { worker: Node::current().name().to_owned(), event });
     }
 
     /// Fails the test with this message, and with the story so far.
     #[track_caller]
     pub fn fatal(&self, message: impl Display) -> ! {
-        self.facts(STEPS).fatal(message)
+        self.facts(STEPS_MAX).fatal(message)
     }
 
     /// Like [`fatal`](Story::fatal), for a failure that concerns a file. The story then includes
     /// the last two writes to it.
     #[track_caller]
     pub fn fatal_about(&self, file: &str, message: impl Display) -> ! {
-        let mut writes = self.0.entries();
-        writes.retain(|(_, (_, event))| matches!(event, Event::Writes(name) if name == file));
-        let writes = &writes[writes.len().saturating_sub(2)..];
-        let facts = writes.iter().fold(self.facts(STEPS - writes.len()), |facts, (time, entry)| {
-            facts.step(*time, [&entry.0], format!("{} begins to write {file}", entry.0))
-        });
+        let mut writes = self.journal.entries();
+        writes.retain(|(_, entry)| matches!(&entry.event, Event::Writes(name) if name == file));
+        let last_writes = &writes[writes.len().saturating_sub(2)..];
+
+        let mut facts = self.facts(STEPS_MAX - last_writes.len());
+        for (time, Entry { worker, .. }) in last_writes {
+            facts = facts.step(*time, [worker], format!("{worker} begins to write {file}"));
+        }
         facts.fatal(message)
     }
 
@@ -96,89 +207,72 @@ impl Story {
     /// includes the last reply that the coordinator gave it.
     #[track_caller]
     pub fn fatal_after_exit(&self, worker: &str, message: impl Display) -> ! {
-        self.facts(STEPS - 1).last_call(worker, ServerName::new(GROUP_0, 0)).fatal(message)
+        self.facts(STEPS_MAX - 1).last_call(worker, coordinator_name()).fatal(message)
     }
 
-    /// The last `count` executions that were disturbed, repeated or not finished, and the last
-    /// report of one that has ended although its task was handed out again.
-    pub fn facts(&self, count: usize) -> Facts {
+    /// Describes up to `max_steps` executions that were disturbed, repeated or not finished, and
+    /// the last report of one that has ended although its task was handed out again.
+    pub fn facts(&self, max_steps: usize) -> Facts {
         let all = self.executions();
-        let times = |among: &[Execution], one: &Execution| {
-            among.iter().filter(|it| (it.is_map, &it.input) == (one.is_map, &one.input)).count()
-        };
-        // A task that is still running matters less than one to which something has happened.
-        let weight = |it: &Execution| {
-            if it.has_faults || times(&all, it) > 1 { 2 } else { u8::from(!it.has_ended) }
-        };
-        let unusual = all.iter().filter(|it| weight(it) > 0).count();
-        let mut shown: Vec<usize> = (0..all.len()).collect();
-        shown.sort_by_key(|&at| weight(&all[at]));
-        let shown = shown.into_iter().rev().take(unusual.clamp(USUAL, count));
-        let is_late = |it: &&Execution| {
-            it.has_faults && it.has_ended && !it.has_crashed && times(&all, it) > 1
-        };
-        let late = shown.clone().map(|at| &all[at]).filter(is_late).max_by_key(|it| it.ended);
-        // Whatever the solution's messages are, a worker's next request after a task reports it.
-        let report = late.map(|it| Facts::default().next_call(it.ended, &it.node));
-        shown.fold(report.unwrap_or_default(), |facts, at| {
-            let Execution { node, began, is_map, course, has_ended, .. } = &all[at];
-            let task = all[at].task();
-            let unfinished = if *is_map { "; map has not returned" } else { "; it has no output" };
-            let again = match times(&all[..=at], &all[at]) {
-                1 => String::new(),
-                nth => format!(" (execution {nth} of this task)"),
-            };
-            let end = if *has_ended { "" } else { unfinished };
-            facts.step(*began, [node], format!("{node} begins {task}{again}{course}{end}"))
-        })
+        let shown = most_relevant(&all, max_steps);
+        let mut facts = Facts::default();
+
+        let last_replaced = shown
+            .iter()
+            .map(|&index| &all[index])
+            .filter(|execution| execution.was_replaced(&all))
+            .max_by_key(|execution| execution.ended);
+        if let Some(Execution { worker, ended: Some(ended), .. }) = last_replaced {
+            // Whatever the solution's messages are, a worker's next request reports its task.
+            facts = facts.next_call(*ended, worker);
+        }
+
+        for index in shown {
+            let execution = &all[index];
+            let text = execution.describe(&all[..index]);
+            facts = facts.step(execution.began, [&execution.worker], text);
+        }
+        facts
     }
 
     /// Whether this worker has crashed or begun to stall during this time.
     pub fn has_fault(&self, worker: &str, during: Range<Duration>) -> bool {
-        self.0.entries().iter().any(|(time, (node, event))| {
-            let is_fault =
-                matches!(event, Event::Stalls(_) | Event::StallsUntilReduce | Event::Crashes);
-            is_fault && node == worker && during.contains(time)
+        self.journal.entries().iter().any(|(time, entry)| {
+            entry.event.is_fault() && entry.worker == worker && during.contains(time)
         })
     }
 
-    /// All executions so far, in the order in which they began.
+    /// Groups the events so far into executions, in the order in which these began.
     pub fn executions(&self) -> Vec<Execution> {
         let mut all: Vec<Execution> = Vec::new();
-        for (time, (node, event)) in self.0.entries() {
-            let at = format!("at {:.4} s", time.as_secs_f64());
-            let is_map = matches!(event, Event::Maps(_));
-            match (event, all.iter_mut().rfind(|it| it.node == node)) {
+        for (time, Entry { worker, event }) in self.journal.entries() {
+            let current = all.iter_mut().rfind(|execution| execution.worker == worker);
+            match (event, current) {
                 // A crashed worker runs on until it next waits, but nobody sees what it does.
-                (_, Some(last)) if last.has_crashed => {}
-                (Event::Reduces(_), Some(last)) if !last.is_map && !last.has_ended => {}
-                (Event::Maps(input) | Event::Reduces(input), _) => {
-                    let begun = Execution { node, began: time, is_map, ..Execution::default() };
-                    all.push(Execution { input, ..begun });
+                (_, Some(current)) if current.has_crashed => {}
+                // A reduce task calls `reduce` for each of its keys.
+                (Event::Reduces(_), Some(current)) if current.is_reducing() => {}
+                (Event::Reduces(first_key), _) => {
+                    all.push(Execution::new(worker, Task::Reduce { first_key }, time));
                 }
-                (Event::MapReturns, Some(last)) => {
-                    (last.has_ended, last.ended) = (true, time);
-                    last.course += &format!("; map returns {at}");
+                (Event::Maps(file), _) => {
+                    all.push(Execution::new(worker, Task::Map { file }, time))
                 }
-                (Event::Publishes(name), Some(last)) if !last.is_map && !last.has_ended => {
-                    (last.has_ended, last.ended) = (true, time);
-                    last.course += &format!("; it renames its output to {name} {at}");
-                }
-                (Event::Stalls(time), Some(last)) => {
-                    last.has_faults = true;
-                    last.course += &format!("; it stalls for {:.1} s {at}", time.as_secs_f64());
-                }
-                (Event::StallsUntilReduce, Some(last)) => {
-                    last.has_faults = true;
-                    last.course += "; it stalls until the reduce phase";
-                }
-                (Event::Crashes, Some(last)) => {
-                    (last.has_faults, last.has_crashed) = (true, true);
-                    last.course += &format!("; it crashes {at}");
-                }
-                _ => {}
+                (event, Some(current)) => current.add_event(time, &event),
+                (_, None) => {}
             }
         }
         all
     }
+}
+
+/// The indexes of the executions to show: the most relevant first, and among equals the latest.
+fn most_relevant(all: &[Execution], max_steps: usize) -> Vec<usize> {
+    let unusual =
+        all.iter().filter(|execution| execution.relevance(all) != Relevance::Ordinary).count();
+
+    let mut indexes: Vec<usize> = (0..all.len()).collect();
+    indexes.sort_by_key(|&index| Reverse((all[index].relevance(all), index)));
+    indexes.truncate(unusual.clamp(STEPS_MIN, max_steps));
+    indexes
 }

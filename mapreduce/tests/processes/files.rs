@@ -1,23 +1,33 @@
-//! What the program does around the lab: encodings, large files, and one job after another.
+//! Tests of how the `mapreduce` program handles real files: their encodings, large ones that it
+//! cuts into *pieces* for the map tasks, and the leftovers of an interrupted job.
 
 use std::fs;
-use std::path::Path;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::process::{Process, folder, output, wait_until};
+use crate::process::{OUTPUT_FILES, Process, empty_folder, output_lines, wait_until};
 
-/// Runs a job with one worker. Returns the lines of its output, and the coordinator's messages.
-fn run(folder: &Path, out: &str, app: &str, files: &[&str]) -> (Vec<String>, String) {
-    let coordinator = Process::coordinator(folder, out, files);
-    Process::start(folder, &["worker", out, app]).succeeds();
-    let messages = coordinator.succeeds();
-    (output(folder, out), messages)
+/// The results of a job.
+struct Finished {
+    /// The lines of all output files, sorted.
+    lines: Vec<String>,
+    /// What the coordinator has printed about its progress.
+    messages: String,
 }
 
-/// The path of the folder is too long for a socket, too.
+/// Runs a job with one worker. The input `files` and the job's folder `out` are inside `folder`.
+fn run_job(folder: &Path, out: &str, app: &str, files: &[&str]) -> Finished {
+    let coordinator = Process::start_coordinator(folder, out, files);
+    Process::start(folder, &["worker", out, app]).expect_success();
+    let messages = coordinator.expect_success();
+    Finished { lines: output_lines(folder, out), messages }
+}
+
+/// The text begins with a byte order mark, and both of its words have accents or other marks.
 #[test]
 fn a_word_is_the_same_in_each_encoding() {
-    let folder = folder("encodings");
+    let folder = empty_folder("encodings");
     let text = "\u{feff}Köln हिन्दी\r\n";
     let utf16 = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
     let files: [(&str, Vec<u8>); 5] = [
@@ -27,15 +37,22 @@ fn a_word_is_the_same_in_each_encoding() {
         ("decomposed", "Ko\u{308}ln".into()),
         ("empty", Vec::new()),
     ];
-    files.iter().for_each(|(name, bytes)| fs::write(folder.join(name), bytes).unwrap());
-    let (lines, _) = run(&folder, &"o".repeat(120), "wc", &files.map(|(name, _)| name));
-    assert_eq!(lines, ["Köln 4", "हिन्दी 3"]);
+    for (name, bytes) in &files {
+        fs::write(folder.join(name), bytes).unwrap();
+    }
+
+    // The job must also work in a folder whose path exceeds the 107 bytes that a socket allows.
+    let long_name = "o".repeat(120);
+    let job = run_job(&folder, &long_name, "wc", &files.map(|(name, _)| name));
+    assert_eq!(job.lines, ["Köln 4", "हिन्दी 3"]);
     fs::remove_dir_all(&folder).unwrap();
 }
 
+/// The files are Latin-1, gzip, UTF-16 without a byte order mark, and truncated UTF-16. The failed
+/// job must leave nothing behind.
 #[test]
 fn a_file_that_is_no_text_is_rejected_by_name() {
-    let folder = folder("no-text");
+    let folder = empty_folder("no-text");
     let files: [(&str, &[u8], &str); 4] = [
         ("latin", b"a\nK\xf6ln", "latin: line 2 is not UTF-8"),
         ("packed", b"\x1f\x8b\x08\0", "packed: line 1 is not UTF-8"),
@@ -44,7 +61,7 @@ fn a_file_that_is_no_text_is_rejected_by_name() {
     ];
     for (name, bytes, expected) in files {
         fs::write(folder.join(name), bytes).unwrap();
-        let error = Process::start(&folder, &["coordinator", "out", name]).fails();
+        let error = Process::start(&folder, &["coordinator", "out", name]).expect_failure();
         assert!(error.contains(expected), "{error}");
         assert_eq!(fs::read_dir(folder.join("out")).unwrap().count(), 0);
     }
@@ -54,54 +71,75 @@ fn a_file_that_is_no_text_is_rejected_by_name() {
 /// 1 MiB is not a multiple of the line length, so splitting the file there would split a word.
 #[test]
 fn a_large_file_is_mapped_in_pieces_and_only_the_output_remains() {
-    let folder = folder("large");
+    let folder = empty_folder("large");
+    // These 2.5 MB make three pieces.
     let word = "w".repeat(999);
     fs::write(folder.join("large"), format!("{word}\n").repeat(2500)).unwrap();
-    let (lines, messages) = run(&folder, "counts", "wc", &["large"]);
+
+    // The counts of the pieces add up.
+    let Finished { lines, messages } = run_job(&folder, "counts", "wc", &["large"]);
     assert_eq!(lines, [format!("{word} 2500")]);
     assert!(messages.contains("3 of 3 pieces mapped, 10 of 10 files written"), "{messages}");
-    assert_eq!(fs::read_dir(folder.join("counts")).unwrap().count(), 10);
-    let (lines, _) = run(&folder, "index", "indexer", &["large"]);
+    assert_eq!(fs::read_dir(folder.join("counts")).unwrap().count(), OUTPUT_FILES);
+
+    // The index lists the original file once, and not its pieces.
+    let Finished { lines, .. } = run_job(&folder, "index", "indexer", &["large"]);
     let path = folder.canonicalize().unwrap().join("large");
     assert_eq!(lines, [format!("{word} 1 {}", path.display())]);
     fs::remove_dir_all(&folder).unwrap();
 }
 
+/// Replaces the first piece of the job in `job_folder` with a named pipe, and returns its path.
+fn replace_piece_with_pipe(job_folder: &Path) -> PathBuf {
+    let mut entries = fs::read_dir(job_folder).unwrap().map(|entry| entry.unwrap().path());
+    let hidden_folder = entries.find(|path| path.is_dir()).unwrap();
+
+    let piece = hidden_folder.join("input-0");
+    fs::remove_file(&piece).unwrap();
+    assert!(Command::new("mkfifo").arg(&piece).status().unwrap().success());
+    piece
+}
+
 /// The worker's piece is a named pipe, so the test decides how long its task takes.
 #[test]
 fn a_worker_of_an_interrupted_job_stays_out_of_the_next_one() {
-    let folder = folder("next-job");
+    let folder = empty_folder("next-job");
     fs::write(folder.join("old"), "old").unwrap();
     fs::write(folder.join("new"), "new").unwrap();
-    let first = Process::coordinator(&folder, "out", &["old"]);
-    let mut entries = fs::read_dir(folder.join("out")).unwrap().map(|it| it.unwrap().path());
-    let piece = entries.find(|path| path.is_dir()).unwrap().join("input-0");
-    fs::remove_file(&piece).unwrap();
-    assert!(Command::new("mkfifo").arg(&piece).status().unwrap().success());
-    let late = Process::start(&folder, &["worker", "out", "wc"]);
+
+    // Hold a worker in its map task. Opening the pipe blocks until the worker has opened it too.
+    let old_coordinator = Process::start_coordinator(&folder, "out", &["old"]);
+    let piece = replace_piece_with_pipe(&folder.join("out"));
+    let old_worker = Process::start(&folder, &["worker", "out", "wc"]);
     let opened = labrt::spawn(move || fs::OpenOptions::new().write(true).open(piece).unwrap());
     wait_until("the worker's task", || opened.is_finished());
     let mut pipe = opened.join().unwrap();
-    drop(first);
+
+    // Kill the coordinator, and start another job in the same folder.
+    drop(old_coordinator);
     fs::remove_file(folder.join("out/mr-socket")).unwrap();
-    let second = Process::coordinator(&folder, "out", &["new"]);
-    std::io::Write::write_all(&mut pipe, b"old").unwrap();
+    let new_coordinator = Process::start_coordinator(&folder, "out", &["new"]);
+
+    // Let the old worker continue. It must notice that its job is gone.
+    pipe.write_all(b"old").unwrap();
     drop(pipe);
-    assert!(late.succeeds().contains("The job has ended"));
-    Process::start(&folder, &["worker", "out", "wc"]).succeeds();
-    second.succeeds();
-    assert_eq!(output(&folder, "out"), ["new 1"]);
+    assert!(old_worker.expect_success().contains("The job has ended"));
+
+    // The new job's output has no trace of the old input.
+    Process::start(&folder, &["worker", "out", "wc"]).expect_success();
+    new_coordinator.expect_success();
+    assert_eq!(output_lines(&folder, "out"), ["new 1"]);
     fs::remove_dir_all(&folder).unwrap();
 }
 
 /// Nobody listens on the socket of an interrupted job. A new coordinator refuses to start, and
-/// [`Process::coordinator`] must not mistake the old file for a coordinator that is ready.
+/// [`Process::start_coordinator`] must not mistake the old file for a coordinator that is ready.
 #[test]
 #[should_panic(expected = "has files of another job")]
 fn a_socket_file_is_not_a_running_coordinator() {
-    let folder = folder("stale-socket");
+    let folder = empty_folder("stale-socket");
     fs::write(folder.join("input"), "word").unwrap();
-    drop(Process::coordinator(&folder, "out", &["input"]));
+    drop(Process::start_coordinator(&folder, "out", &["input"]));
 
-    Process::coordinator(&folder, "out", &["input"]);
+    Process::start_coordinator(&folder, "out", &["input"]);
 }

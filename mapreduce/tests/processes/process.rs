@@ -1,4 +1,5 @@
-//! Processes and folders of a test. No process outlives its test.
+//! Runs the `mapreduce` program in a test. Each test has a folder of its own, every wait has a
+//! timeout, and no process outlives its test.
 
 use std::fs;
 use std::io::Read as _;
@@ -7,38 +8,53 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 /// The longest wait for a process or a file.
-const LONGEST_WAIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// An empty folder.
-pub fn folder(name: &str) -> PathBuf {
+/// The program always runs this many reduce tasks, and each writes one file.
+pub const OUTPUT_FILES: usize = 10;
+
+/// Creates an empty folder. Tests run in parallel, so each must use another `name`.
+pub fn empty_folder(name: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("mapreduce-{name}"));
     let _ = fs::remove_dir_all(&folder); // it exists after a failed test
     fs::create_dir_all(&folder).unwrap();
     folder
 }
 
+/// Polls until the condition holds. `what` names it in the message after a timeout.
 #[track_caller]
 pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = labrt::now() + LONGEST_WAIT;
+    let deadline = labrt::now() + TIMEOUT;
     while !holds() {
-        assert!(labrt::now() < deadline, "waited {LONGEST_WAIT:?} for {what}");
-        labrt::sleep(Duration::from_millis(10));
+        assert!(labrt::now() < deadline, "waited {TIMEOUT:?} for {what}");
+        labrt::sleep(POLL_INTERVAL);
     }
 }
 
 /// The lines of all output files in the folder `out`, sorted.
-pub fn output(folder: &Path, out: &str) -> Vec<String> {
-    let read = |n| fs::read_to_string(folder.join(format!("{out}/mr-out-{n}"))).unwrap();
-    let all: String = (0..10).map(read).collect();
-    let mut lines: Vec<String> = all.lines().map(str::to_owned).collect();
+pub fn output_lines(folder: &Path, out: &str) -> Vec<String> {
+    let text: String = (0..OUTPUT_FILES)
+        .map(|number| fs::read_to_string(folder.join(format!("{out}/mr-out-{number}"))).unwrap())
+        .collect();
+    let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
     lines.sort_unstable();
     lines
 }
 
 /// A running `mapreduce`. It is killed when this is dropped.
-pub struct Process(Child);
+pub struct Process {
+    child: Child,
+}
+
+/// How a process has exited.
+pub struct Exit {
+    pub has_succeeded: bool,
+    pub stderr: String,
+}
 
 impl Process {
+    /// Starts the program with `folder` as its current one.
     pub fn start(folder: &Path, arguments: &[&str]) -> Process {
         Process::start_with_stdout(folder, arguments, Stdio::null())
     }
@@ -46,13 +62,13 @@ impl Process {
     fn start_with_stdout(folder: &Path, arguments: &[&str], stdout: Stdio) -> Process {
         let mut command = Command::new(env!("CARGO_BIN_EXE_mapreduce"));
         command.args(arguments).current_dir(folder).stdout(stdout).stderr(Stdio::piped());
-        Process(command.spawn().unwrap())
+        Process { child: command.spawn().unwrap() }
     }
 
     /// Starts a coordinator, and waits until it announces that workers can reach it. The socket's
     /// file would not prove that, because it appears before the socket accepts connections.
     #[track_caller]
-    pub fn coordinator(folder: &Path, out: &str, files: &[&str]) -> Process {
+    pub fn start_coordinator(folder: &Path, out: &str, files: &[&str]) -> Process {
         let stdout_path = folder.join("coordinator.stdout");
         let stdout = fs::File::create(&stdout_path).unwrap();
         let arguments = [&["coordinator", out], files].concat();
@@ -64,47 +80,50 @@ impl Process {
         };
         wait_until("the coordinator", || is_ready() || process.has_ended());
         if !is_ready() {
-            panic!("the coordinator has ended at once: {}", process.end().1);
+            panic!("the coordinator has ended at once: {}", process.wait().stderr);
         }
         process
     }
 
     fn has_ended(&mut self) -> bool {
-        self.0.try_wait().unwrap().is_some()
+        self.child.try_wait().unwrap().is_some()
     }
 
-    /// Waits for the process to exit. Returns whether it has succeeded, and its messages.
+    /// Waits for the process to exit.
     #[track_caller]
-    pub fn end(mut self) -> (bool, String) {
-        // A process that fills the pipe would wait for its reader.
-        let mut messages = self.0.stderr.take().unwrap();
+    pub fn wait(mut self) -> Exit {
+        // Read concurrently, because a process that fills the pipe would never exit.
+        let mut pipe = self.child.stderr.take().unwrap();
         let reader = labrt::spawn(move || {
             let mut text = String::new();
-            let _ = messages.read_to_string(&mut text);
+            let _ = pipe.read_to_string(&mut text);
             text
         });
+
         wait_until("the end of a process", || self.has_ended());
-        (self.0.wait().unwrap().success(), reader.join().unwrap())
+        Exit { has_succeeded: self.child.wait().unwrap().success(), stderr: reader.join().unwrap() }
     }
 
+    /// Waits for the process to exit without an error, and returns what it has written to stderr.
     #[track_caller]
-    pub fn succeeds(self) -> String {
-        let (has_succeeded, text) = self.end();
-        assert!(has_succeeded, "{text}");
-        text
+    pub fn expect_success(self) -> String {
+        let Exit { has_succeeded, stderr } = self.wait();
+        assert!(has_succeeded, "{stderr}");
+        stderr
     }
 
+    /// Waits for the process to exit with an error, and returns what it has written to stderr.
     #[track_caller]
-    pub fn fails(self) -> String {
-        let (has_succeeded, text) = self.end();
-        assert!(!has_succeeded, "{text}");
-        text
+    pub fn expect_failure(self) -> String {
+        let Exit { has_succeeded, stderr } = self.wait();
+        assert!(!has_succeeded, "{stderr}");
+        stderr
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+        let _ = self.child.kill();
+        let _ = self.child.wait();
     }
 }

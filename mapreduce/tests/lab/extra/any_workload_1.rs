@@ -1,30 +1,51 @@
 //! The seed chooses the application, the workers and the failures, and not only the timing.
+//!
+//! The other tests use plain words as keys and values. Here they are drawn from [`any_text`], and
+//! [`run_job`] checks that the output is still that of a sequential run.
 
 use mapreduce::App;
 use tester::{any_text, lab_test, require_simulator};
 
-use crate::failures::Failure::{Crash, StandStill};
-use crate::job::{Conditions, run};
+use crate::conditions::{Conditions, PerPhase};
+use crate::failures::Failure::{Crash, Stall};
+use crate::job::run_job;
 
-/// Emits one pair that names the file, and these random pairs for the first file.
-struct AnyPairs(Vec<(String, String)>);
+/// There are more pairs than keys, so that some keys have several values.
+const KEY_COUNT: usize = 20;
+const PAIR_COUNT: usize = 40;
+const TEXT_LENGTH_MAX: usize = 6;
+
+/// A map task stays just below the 5 s that the lab's guide allows a healthy worker.
+const MAP_MS_MAX: u64 = 4800;
+
+/// Emits one pair that names the file, and for the first file also some random pairs.
+struct AnyPairs {
+    /// These are drawn in advance, because `map` must return the same pairs each time.
+    random_pairs: Vec<(String, String)>,
+}
 
 impl AnyPairs {
     /// A value may be any text. A key has no white space, which separates it from its result in the
     /// output.
     fn new() -> AnyPairs {
-        let key = |_| any_text(6).replace(char::is_whitespace, "");
-        let keys: Vec<String> = (0..20).map(key).collect();
-        let pair = |_| (keys[labrt::random_range(0..keys.len())].clone(), any_text(6));
-        AnyPairs((0..40).map(pair).collect())
+        let keys: Vec<String> = (0..KEY_COUNT)
+            .map(|_| any_text(TEXT_LENGTH_MAX).replace(char::is_whitespace, ""))
+            .collect();
+
+        let mut random_pairs = Vec::new();
+        for _ in 0..PAIR_COUNT {
+            let key = keys[labrt::random_range(0..keys.len())].clone();
+            random_pairs.push((key, any_text(TEXT_LENGTH_MAX)));
+        }
+        AnyPairs { random_pairs }
     }
 }
 
 impl App for AnyPairs {
     fn map(&self, file: &str, _content: &str) -> Vec<(String, String)> {
-        let own = ("files".to_owned(), format!("the file {file}"));
-        let random = if file == "text-0" { &self.0[..] } else { &[] };
-        random.iter().cloned().chain([own]).collect()
+        let mut pairs = if file == "text-0" { self.random_pairs.clone() } else { Vec::new() };
+        pairs.push(("files".to_owned(), format!("the file {file}")));
+        pairs
     }
 
     /// Lists the values. The escapes of `{:?}` keep the result on one line.
@@ -41,14 +62,18 @@ impl App for AnyPairs {
 fn any_workload_1() {
     lab_test!(|| {
         require_simulator("run a job of a minute in no time");
-        // Only two crashes force a third execution, because a stalled worker finishes its task.
-        let any = || [Crash, StandStill][labrt::random_range(0..2)];
+
+        let any_failure = || [Crash, Stall][labrt::random_range(0..2)];
         let conditions = Conditions {
             workers: labrt::random_range(2..=4),
-            map_ms: labrt::random_range(1..=4800)..=4800,
-            first_task_failures: [vec![Crash, Crash], vec![any(), any()]],
+            map_ms: labrt::random_range(1..=MAP_MS_MAX)..=MAP_MS_MAX,
+            first_task_failures: PerPhase {
+                // Only two crashes force a third execution, since a stalled worker finishes.
+                map: vec![Crash, Crash],
+                reduce: vec![any_failure(), any_failure()],
+            },
             ..Conditions::default()
         };
-        run("Test: any workload", AnyPairs::new(), conditions);
+        run_job("Test: any workload", AnyPairs::new(), conditions);
     });
 }

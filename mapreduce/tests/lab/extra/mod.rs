@@ -1,12 +1,17 @@
 //! Tests beyond those of the course. Each creates a situation that the others meet only by chance.
+//!
+//! [`run_job`] runs a job with ten reduce tasks on the files `text-0` to `text-7`. It checks that
+//! the output is that of a sequential run, and that no task is repeated without a reason, so most
+//! tests here only set the [`Conditions`].
 
 mod any_workload_1;
 
 use mapreduce::{App, WordCount};
 use tester::lab_test;
 
+use crate::conditions::{Conditions, PerPhase, Phase};
 use crate::failures::Failure;
-use crate::job::{Conditions, run};
+use crate::job::run_job;
 
 /// Counts the files under a single key, except for one file, which yields no pair.
 struct FileCount;
@@ -27,7 +32,7 @@ impl App for FileCount {
 #[test]
 fn a_reduce_task_without_keys_writes_its_file_1() {
     lab_test!(|| {
-        run("Test: a single key", FileCount, Conditions::default());
+        run_job("Test: a single key", FileCount, Conditions::default());
     });
 }
 
@@ -38,15 +43,19 @@ fn a_reduce_task_without_keys_writes_its_file_1() {
 #[test]
 fn an_overdue_task_goes_to_one_worker_1() {
     lab_test!(|| {
-        let failures = [vec![Failure::Crash], Vec::new()];
         let conditions = Conditions {
             workers: 4,
+            // The repeated task takes long enough for each idle worker to ask meanwhile.
             map_ms: 1500..=2000,
-            failures,
-            stalls_in_output: labrt::is_simulated(), // it would cost ten real seconds
+            failures: PerPhase { map: vec![Failure::Crash], reduce: Vec::new() },
+            // On threads, the stall would cost ten real seconds.
+            stalls_in_output: labrt::is_simulated(),
             ..Conditions::default()
         };
-        for (file, (times, _)) in run("Test: an overdue task", WordCount, conditions).maps {
+        let observed = run_job("Test: an overdue task", WordCount, conditions);
+
+        for (file, calls) in observed.maps {
+            let times = calls.started;
             assert!(
                 times <= 2,
                 "{file} is mapped {times} times, though only one worker has failed in a map task"
@@ -60,8 +69,14 @@ fn an_overdue_task_goes_to_one_worker_1() {
 #[test]
 fn a_late_report_finishes_no_other_task_1() {
     lab_test!(|| {
-        let slow = Conditions { reduce_ms: 90..=100, all_are_slow: true, ..Conditions::default() };
-        run("Test: late report", WordCount, Conditions { late_file: Some("text-7"), ..slow });
+        let conditions = Conditions {
+            late_file: Some("text-7"),
+            // The reduce tasks are slow, so that the report arrives before number 7 is handed out.
+            reduce_ms: 90..=100,
+            all_keys_are_slow: true,
+            ..Conditions::default()
+        };
+        run_job("Test: late report", WordCount, conditions);
     });
 }
 
@@ -70,16 +85,20 @@ fn a_late_report_finishes_no_other_task_1() {
 #[test]
 fn a_map_task_reported_twice_counts_once_1() {
     lab_test!(|| {
-        let conditions = Conditions { workers: 4, stragglers: [true, false], ..Default::default() };
-        run("Test: two reports of a map task", WordCount, conditions);
+        // Two workers stall, and two more take over their tasks.
+        let conditions =
+            Conditions { workers: 4, stragglers: Some(Phase::Map), ..Conditions::default() };
+        run_job("Test: two reports of a map task", WordCount, conditions);
     });
 }
 
-/// The same for reduce tasks, where that mistake ends the job too early.
+/// Two workers report the same reduce task while another one is still running. A coordinator that
+/// counts reports ends the job too early.
 #[test]
 fn a_reduce_task_reported_twice_counts_once_1() {
     lab_test!(|| {
-        let conditions = Conditions { workers: 4, stragglers: [false, true], ..Default::default() };
-        run("Test: two reports of a reduce task", WordCount, conditions);
+        let conditions =
+            Conditions { workers: 4, stragglers: Some(Phase::Reduce), ..Conditions::default() };
+        run_job("Test: two reports of a reduce task", WordCount, conditions);
     });
 }
