@@ -11,7 +11,7 @@ use bincode::error::EncodeError;
 use serde::de::DeserializeOwned;
 use serde::ser::{self, Serialize, Serializer};
 
-use crate::error::{Cause, Name, Result, Stop};
+use crate::error::{Cause, Failure, Name, Result};
 use crate::trace::Hash;
 use crate::{Decoder, Fingerprint, MAX_DEPTH, NO_LIMIT, NewFields, decode_with_limit, encode_as};
 
@@ -38,10 +38,8 @@ where
 
 /// Whether the value is encoded as exactly the body of `frame`. This needs no memory for a copy.
 fn has_body(value: &impl Serialize, frame: &[u8]) -> bool {
-    let Ok((start, end)) = Decoder::with_limit(frame, NO_LIMIT).frame(Fingerprint::BYTES) else {
-        return false;
-    };
-    let mut expected = ExpectedBytes(&frame[start..end]);
+    let Ok(body) = Decoder::with_limit(frame, NO_LIMIT).body_range() else { return false };
+    let mut expected = ExpectedBytes(&frame[body]);
     let written =
         bincode::serde::encode_into_writer(value, &mut expected, bincode::config::standard());
     written.is_ok() && expected.0.is_empty()
@@ -108,7 +106,7 @@ macro_rules! numbers {
 
 impl Serializer for Digester {
     type Ok = u64;
-    type Error = Stop;
+    type Error = Failure;
     type SerializeSeq = Self;
     type SerializeTuple = Self;
     type SerializeTupleStruct = Self;
@@ -246,7 +244,7 @@ macro_rules! compounds {
     ($($trait:ident { $($method:ident($($name:ty)?)),* })*) => {
         $(impl ser::$trait for Digester {
             type Ok = u64;
-            type Error = Stop;
+            type Error = Failure;
 
             $(fn $method<T: Serialize + ?Sized>(&mut self, $(_: $name,)? part: &T) -> Result<()> {
                 self.add_part(part)
