@@ -1,5 +1,9 @@
 //! The clerk for applications. It finds the group that serves a key, also after the shard has
 //! moved.
+//!
+//! The clerk routes each request by a cached configuration. A stale cache costs time but does no
+//! harm, because a group rejects the keys of shards that it does not serve. After such a rejection,
+//! or when the group is silent, the clerk reads the configuration again and retries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,19 +30,44 @@ const MOVE_INTERVAL: Duration = Duration::from_millis(10);
 ///
 /// It keeps the configuration until a group rejects a request or does not answer.
 pub struct ShardClerk {
+    /// Used only to read the configuration.
     controller: ShardController,
     connect: Connect,
     /// The timeout of one attempt on a server of a group.
     timeout: Duration,
-    view: labrt::Mutex<View>,
+    /// Never locked during an RPC.
+    cache: labrt::Mutex<Cache>,
 }
 
 /// The clerk's copy of the configuration, which may be out of date.
 #[derive(Default)]
-struct View {
+struct Cache {
+    /// `None` until the first read. Its number never decreases.
     config: Option<ShardConfig>,
-    /// Clerks of the groups in `config`. They remember the leaders.
+    /// Clerks of the groups in `config`, made on first use. They remember the leaders.
     groups: BTreeMap<Gid, Arc<GroupClerk>>,
+}
+
+impl Cache {
+    /// Adopts `new`, unless another task has already cached this configuration or a later one.
+    fn update(&mut self, new: ShardConfig) {
+        if let Some(old) = &self.config {
+            if old.num() >= new.num() {
+                return;
+            }
+            // A group may have left, or returned with other servers.
+            self.groups.retain(|gid, _| old.groups().get(gid) == new.groups().get(gid));
+        }
+        self.config = Some(new);
+    }
+}
+
+/// Where the cache sends the requests for a shard.
+struct Route {
+    /// The number of the cached configuration, if there is one.
+    config_num: Option<ConfigNum>,
+    /// The clerk of the group that owns the shard in that configuration, if any does.
+    owner: Option<Arc<GroupClerk>>,
 }
 
 impl ShardClerk {
@@ -47,20 +76,20 @@ impl ShardClerk {
     #[track_caller]
     pub fn new(connect: Connect, store: &str) -> ShardClerk {
         let controller = ShardController::new(Arc::clone(&connect), store);
-        ShardClerk { controller, connect, timeout: TRY_TIME, view: labrt::Mutex::default() }
+        ShardClerk { controller, connect, timeout: TRY_TIME, cache: labrt::Mutex::default() }
     }
 
     /// Sets how long the clerk waits for one server of a group: see
     /// [`labrpc::Servers::with_timeout`].
     #[must_use]
     pub fn with_timeout(self, timeout: Duration) -> ShardClerk {
-        // The clerks of the groups in the view have the old timeout.
-        ShardClerk { timeout, view: labrt::Mutex::default(), ..self }
+        // The cached clerks of the groups have the old timeout.
+        ShardClerk { timeout, cache: labrt::Mutex::default(), ..self }
     }
 
     /// Sends a request to the group of the key's shard, and after a move to the next group, until
-    /// one of them decides.
-    fn ask<R>(
+    /// one of them gives a final answer. `call` makes one attempt at one group.
+    fn call_owner<R>(
         &self,
         deadline: Instant,
         key: &str,
@@ -68,38 +97,46 @@ impl ShardClerk {
     ) -> Result<R, Error> {
         let shard = ShardId::of_key(key);
         while labrt::now() < deadline {
-            let (num, group) = self.group_of(shard);
-            let answer = group.as_ref().map(|group| call(group));
-            match answer {
-                Some(Ok(Err(Error::WrongGroup))) | None => {
-                    if !self.look_up(deadline, num) {
-                        labrt::sleep(MOVE_INTERVAL);
+            let Route { config_num, owner } = self.route(shard);
+            if let Some(owner) = &owner {
+                match call(owner) {
+                    Ok(Err(Error::WrongGroup)) => {}
+                    Ok(outcome) => return outcome,
+                    Err(Unanswered) => {
+                        // The group may have left. The attempt took long enough to need no pause.
+                        self.refresh_config(deadline, config_num);
+                        continue;
                     }
                 }
-                Some(Ok(outcome)) => return outcome,
-                Some(Err(Unanswered)) => {
-                    self.look_up(deadline, num);
-                }
+            }
+
+            // The cache knows no group that serves the shard: it is stale, or the shard is moving.
+            let has_newer_config = self.refresh_config(deadline, config_num);
+            if !has_newer_config {
+                labrt::sleep(MOVE_INTERVAL);
             }
         }
         Err(Error::TimedOut)
     }
 
-    /// The group that has the shard in the clerk's copy of the configuration, and the number of
-    /// that configuration.
-    fn group_of(&self, shard: ShardId) -> (Option<ConfigNum>, Option<Arc<GroupClerk>>) {
-        let view = &mut *self.view.lock();
-        let Some(config) = &view.config else { return (None, None) };
-        let group = config.group_of(shard).map(|(gid, names)| {
-            let connect =
-                || Arc::new(GroupClerk::connect(&self.connect, names).with_timeout(self.timeout));
-            Arc::clone(view.groups.entry(gid).or_insert_with(connect))
+    /// Looks up the owner of a shard in the cache.
+    fn route(&self, shard: ShardId) -> Route {
+        let cache = &mut *self.cache.lock();
+        let Some(config) = &cache.config else { return Route { config_num: None, owner: None } };
+        let config_num = Some(config.num());
+        let Some((gid, servers)) = config.group_of(shard) else {
+            return Route { config_num, owner: None };
+        };
+
+        let clerk = cache.groups.entry(gid).or_insert_with(|| {
+            Arc::new(GroupClerk::connect(&self.connect, servers).with_timeout(self.timeout))
         });
-        (Some(config.num()), group)
+        Route { config_num, owner: Some(Arc::clone(clerk)) }
     }
 
-    /// Reads the configuration. Returns whether it is newer than `known`.
-    fn look_up(&self, deadline: Instant, known: Option<ConfigNum>) -> bool {
+    /// Reads the configuration into the cache. Returns whether it is newer than `tried`, the one
+    /// that the caller's last attempt used, even if another task has cached it in the meantime.
+    fn refresh_config(&self, deadline: Instant, tried: Option<ConfigNum>) -> bool {
         let config = match self.controller.query_until(deadline) {
             Ok(config) => config,
             Err(error) => {
@@ -108,12 +145,9 @@ impl ShardClerk {
                 return false;
             }
         };
-        let is_newer = known.is_none_or(|known| config.num() > known);
-        let View { config: old, groups } = &mut *self.view.lock();
-        if old.as_ref().is_none_or(|old| old.num() < config.num()) {
-            let old = old.replace(config.clone()).unwrap_or_default();
-            groups.retain(|gid, _| old.groups().get(gid) == config.groups().get(gid));
-        }
+
+        let is_newer = tried.is_none_or(|tried| config.num() > tried);
+        self.cache.lock().update(config);
         is_newer
     }
 }
@@ -122,7 +156,7 @@ impl kvapi::Clerk for ShardClerk {
     fn get_until(&self, deadline: Instant, key: &str) -> Result<(String, Version), Error> {
         check_sizes(key, "")?;
         let args = GetArgs { key: key.to_owned() };
-        self.ask(deadline, key, |group| group.get_until(GROUP_LIMIT, deadline, &args))
+        self.call_owner(deadline, key, |group| group.get_until(GROUP_LIMIT, deadline, &args))
     }
 
     fn put_until(
@@ -134,9 +168,11 @@ impl kvapi::Clerk for ShardClerk {
     ) -> Result<(), Error> {
         check_sizes(key, value)?;
         let args = PutArgs { key: key.to_owned(), value: value.to_owned(), version };
-        // Kept across groups: when a shard moves, the effects of an executed Put move with it.
+
+        // The flag is kept across groups, because the effect of an executed Put moves with the
+        // shard. If the new group rejects a retry, the old one may have executed the first try.
         let mut first_try = true;
-        let outcome = self.ask(deadline, key, |group| {
+        let outcome = self.call_owner(deadline, key, |group| {
             group.put_until(GROUP_LIMIT, deadline, &args, &mut first_try)
         });
         put_outcome(first_try, outcome)

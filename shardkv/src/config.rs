@@ -1,4 +1,9 @@
 //! Configurations: which group serves which shard, and which servers make up a group.
+//!
+//! A configuration is a plain value, and editing it affects no server. To change a running service,
+//! query the current configuration, apply one join or one leave, and pass the result to a
+//! controller. Each edit raises the number by one, which lets the controller tell whether the
+//! result was computed from the configuration that is still current.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -32,8 +37,8 @@ pub struct ShardConfig {
     /// All groups, including those without shards.
     #[serde(
         rename = "Groups",
-        serialize_with = "in_order_of_text",
-        deserialize_with = "without_repetition"
+        serialize_with = "serialize_in_text_order",
+        deserialize_with = "deserialize_unique_groups"
     )]
     groups: Groups,
     /// Belongs to this value in memory, so it is neither stored nor compared.
@@ -49,6 +54,7 @@ enum Edits {
     None,
     One,
     Several {
+        /// The groups to which the last edit was applied.
         groups_before_last: Groups,
     },
 }
@@ -71,14 +77,6 @@ impl fmt::Debug for ShardConfig {
             .field("groups", groups)
             .finish()
     }
-}
-
-/// Serializes the groups in the order of their numbers as text ("10" before "2"), as the course
-/// does.
-fn in_order_of_text<S: Serializer>(groups: &Groups, serializer: S) -> Result<S::Ok, S::Error> {
-    let by_text: BTreeMap<String, &Vec<String>> =
-        groups.iter().map(|(gid, names)| (gid.to_string(), names)).collect();
-    by_text.serialize(serializer)
 }
 
 /// The reason why groups cannot join or leave, or why a configuration cannot replace the current
@@ -119,60 +117,13 @@ pub enum ConfigError {
     ServersReplaced(Gid),
 }
 
-/// Checks a group that would stand beside `groups`.
-fn check_group(groups: &Groups, gid: Gid, names: &[String]) -> Result<(), ConfigError> {
-    if gid == Gid::NONE {
-        return Err(ConfigError::NotAGroup);
-    }
-    if names.is_empty() {
-        return Err(ConfigError::NoServers(gid));
-    }
-    for (at, name) in names.iter().enumerate() {
-        if name.is_empty() {
-            return Err(ConfigError::EmptyName(gid));
-        }
-        if names[..at].contains(name) {
-            return Err(ConfigError::RepeatedServer { gid, name: name.clone() });
-        }
-        if let Some((gid, _)) = groups.iter().find(|(_, others)| others.contains(name)) {
-            return Err(ConfigError::NameTaken { name: name.clone(), gid: *gid });
-        }
-    }
-    Ok(())
-}
-
-/// Reads the groups of a configuration, each once.
-fn without_repetition<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Groups, D::Error> {
-    struct Once;
-
-    impl<'de> Visitor<'de> for Once {
-        type Value = Groups;
-
-        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("groups by number, with the names of their servers")
-        }
-
-        fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Groups, A::Error> {
-            let mut groups = Groups::new();
-            while let Some((gid, names)) = map.next_entry::<Gid, Vec<String>>()? {
-                if groups.insert(gid, names).is_some() {
-                    return Err(serde::de::Error::custom(format!("group {gid} stands twice")));
-                }
-            }
-            Ok(groups)
-        }
-    }
-
-    deserializer.deserialize_map(Once)
-}
-
 impl ShardConfig {
-    /// Number 0: no groups, no shard assigned.
+    /// The empty configuration, which has the number 0, no groups, and no assigned shard.
     pub fn new() -> ShardConfig {
         ShardConfig::default()
     }
 
-    /// Its number.
+    /// The number of this configuration, which counts the changes since the empty one.
     pub fn num(&self) -> ConfigNum {
         self.num
     }
@@ -217,6 +168,7 @@ impl ShardConfig {
         if joining.is_empty() {
             return Err(ConfigError::NoGroups);
         }
+
         let mut groups = self.groups.clone();
         for (gid, names) in joining {
             if groups.contains_key(&gid) {
@@ -244,11 +196,11 @@ impl ShardConfig {
     /// The number alone does not show that. Two edits of configuration 4 have the number 6, and
     /// would undo the configuration 5 that another controller has made in the meantime.
     pub(crate) fn follows(&self, current: &ShardConfig) -> bool {
-        let is_based_on_it = match &self.edits {
+        let is_based_on_current = match &self.edits {
             Edits::None | Edits::One => true,
             Edits::Several { groups_before_last } => *groups_before_last == current.groups,
         };
-        is_based_on_it && self.num == current.num.next()
+        is_based_on_current && self.num == current.num.next()
     }
 
     /// Checks for mistakes that computing the change from `current` again would not correct. An
@@ -260,10 +212,12 @@ impl ShardConfig {
         if !self.follows(current) {
             return Ok(());
         }
+
         // A move is addressed by group number, so servers with data must keep their number.
         for (old_gid, old_names) in current.groups_with_shards() {
             for (gid, names) in self.groups_with_shards() {
-                match names.iter().find(|name| old_names.contains(name)) {
+                let shared_server = names.iter().find(|name| old_names.contains(name));
+                match shared_server {
                     None if gid == old_gid => return Err(ConfigError::ServersReplaced(gid)),
                     Some(name) if gid != old_gid => {
                         return Err(ConfigError::NameTaken { name: name.clone(), gid: old_gid });
@@ -275,6 +229,7 @@ impl ShardConfig {
         Ok(())
     }
 
+    /// The groups that own at least one shard, with the names of their servers.
     fn groups_with_shards(&self) -> impl Iterator<Item = (Gid, &Vec<String>)> {
         let groups = self.groups.iter().map(|(gid, names)| (*gid, names));
         groups.filter(|(gid, _)| self.is_member(*gid))
@@ -303,6 +258,7 @@ impl ShardConfig {
         if leaving.is_empty() {
             return Err(ConfigError::NoGroups);
         }
+
         let mut groups = self.groups.clone();
         for gid in leaving {
             groups.remove(gid).ok_or(ConfigError::Absent(*gid))?;
@@ -338,6 +294,31 @@ impl ShardConfig {
     }
 }
 
+/// Checks that group `gid` with the servers `names` is valid, and shares no server with `others`.
+fn check_group(others: &Groups, gid: Gid, names: &[String]) -> Result<(), ConfigError> {
+    if gid == Gid::NONE {
+        return Err(ConfigError::NotAGroup);
+    }
+    if names.is_empty() {
+        return Err(ConfigError::NoServers(gid));
+    }
+
+    for (position, name) in names.iter().enumerate() {
+        if name.is_empty() {
+            return Err(ConfigError::EmptyName(gid));
+        }
+        if names[..position].contains(name) {
+            return Err(ConfigError::RepeatedServer { gid, name: name.clone() });
+        }
+        if let Some((&other_gid, _)) = others.iter().find(|(_, servers)| servers.contains(name)) {
+            return Err(ConfigError::NameTaken { name: name.clone(), gid: other_gid });
+        }
+    }
+    Ok(())
+}
+
+// ---- the text form ----
+
 /// The JSON text.
 impl fmt::Display for ShardConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -346,7 +327,7 @@ impl fmt::Display for ShardConfig {
     }
 }
 
-/// A text that is no configuration.
+/// The reason why a text is not a configuration: it is malformed, or one of its groups is invalid.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ParseConfigError {
@@ -364,4 +345,43 @@ impl FromStr for ShardConfig {
         config.check()?;
         Ok(config)
     }
+}
+
+/// Serializes the groups in the order of their numbers as text ("10" before "2"), as the course
+/// does.
+fn serialize_in_text_order<S: Serializer>(
+    groups: &Groups,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    let by_text: BTreeMap<String, &Vec<String>> =
+        groups.iter().map(|(gid, names)| (gid.to_string(), names)).collect();
+    by_text.serialize(serializer)
+}
+
+/// Deserializes the groups, and rejects a number that appears twice. An ordinary map would silently
+/// keep the last entry.
+fn deserialize_unique_groups<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Groups, D::Error> {
+    struct UniqueGroups;
+
+    impl<'de> Visitor<'de> for UniqueGroups {
+        type Value = Groups;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("groups by number, with the names of their servers")
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Groups, A::Error> {
+            let mut groups = Groups::new();
+            while let Some((gid, names)) = map.next_entry::<Gid, Vec<String>>()? {
+                if groups.insert(gid, names).is_some() {
+                    return Err(serde::de::Error::custom(format!("group {gid} stands twice")));
+                }
+            }
+            Ok(groups)
+        }
+    }
+
+    deserializer.deserialize_map(UniqueGroups)
 }

@@ -8,12 +8,12 @@
 //!
 //! ```text
 //!               ┌────────────────────────────────┐        ┌───────────────┐
-//!  ShardClerk ──┤ 1. which group has the shard?  ├───────▶│ kvsrv         │   one versioned value:
-//!               │ 2. ask that group              │        │  current      │   all that controllers know
+//!  ShardClerk ──┤ 1. which group has the shard?  ├───────▶│ kvsrv         │  one versioned value
+//!               │ 2. ask that group              │        │  current      │  for all controllers
 //!               └───────────────┬────────────────┘   ┌───▶│  next, garbage│
 //!                               ▼                    │    └───────────────┘
 //!              ┌───────┐   ┌───────┐   ┌───────┐     │
-//!              │group 1│   │group 2│   │group 3│ ◀───┴── ShardController: a client, any number of them
+//!              │group 1│   │group 2│   │group 3│ ◀───┴── ShardController (any number of them)
 //!              │ rsm   │   │ rsm   │   │ rsm   │
 //!              └───────┘   └───────┘   └───────┘
 //! ```
@@ -23,7 +23,7 @@
 //! |---|---|---|
 //! | [`ShardClerk`] | the client for applications, which sends each request to the key's group | `clerk.rs` |
 //! | [`ShardConfig`], [`ShardId`], [`Gid`], [`ConfigNum`] | configurations, and how shards are balanced over groups (no I/O) | `config.rs`, `shard.rs`, `rebalance.rs` |
-//! | [`ShardController`] | changes the configuration and moves the shards | `controller/`: the steps in `mod.rs`, the stored record (no I/O) in `record.rs` |
+//! | [`ShardController`] | changes the configuration and moves the shards | `controller/`: the steps in `mod.rs`, their requests in `phases.rs`, the stored record (no I/O) in `record.rs` |
 //! | [`group`] | one replicated group, built on `rsm` | `group/`: the rules in `shard_state.rs`, then `machine.rs`, `server.rs` and `clerk.rs` |
 //! | [`messages`] | the requests that a group accepts | `messages.rs` |
 //!
@@ -33,11 +33,10 @@
 //! ```text
 //!              record in kvsrv            group 1                group 2
 //!              current n-1                serves (num < n)       absent
-//!   1. Put     … next n: asking           serves                 absent        a controller asks both
-//!                                                                              groups: are you there?
+//!   1. Put     … next n: asking           serves                 absent        are both groups up?
 //!   2. Put     … next n: freezing         serves                 absent
 //!      Freeze  n                          frozen at n            absent
-//!   3. Put     … next n: installing       frozen at n            absent        there is no way back
+//!   3. Put     … next n: installing       frozen at n            absent        no way back
 //!      Copy, Install n, in chunks         frozen                 serves (num n)
 //!   4. Put     current n, garbage         frozen                 serves        clerks find group 2
 //!   5. Delete  n                          absent                 serves

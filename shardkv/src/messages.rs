@@ -1,4 +1,11 @@
 //! Requests and replies between controllers and groups. Clerks use the types of [`kvapi`].
+//!
+//! To move a shard, a controller *freezes* it in the old group, *copies* it from there and
+//! *installs* it in the new group one [`Chunk`] at a time, and finally *deletes* the old copy. If
+//! the change is withdrawn before any install, the controller *thaws* the shard instead.
+//!
+//! Each request carries `num`, the number of its configuration, by which a group recognises late
+//! and repeated requests. A field named `number` is the position of a chunk within its shard.
 
 use kvapi::{Error, Version, VersionedStore};
 use labrpc::Method;
@@ -33,10 +40,16 @@ impl Chunk {
         Chunk { number: u64::MAX, ..Chunk::empty() }
     }
 
-    /// The entries of the store after this key, up to [`CHUNK_BYTES`].
-    pub(crate) fn of(store: &VersionedStore, number: u64, after: Option<&str>) -> Chunk {
+    /// Whether this chunk may be installed after `position` others. [`Chunk::lost`] fits anywhere.
+    pub(crate) fn fits_at(&self, position: u64) -> bool {
+        self.number == position || self.number == Chunk::lost().number
+    }
+
+    /// Makes chunk `number` from the entries that follow the key `after`, up to [`CHUNK_BYTES`].
+    pub(crate) fn from_store(store: &VersionedStore, number: u64, after: Option<&str>) -> Chunk {
         let mut rest = store.iter_after(after).peekable();
-        let (mut entries, mut bytes) = (Vec::new(), 0);
+        let mut entries = Vec::new();
+        let mut bytes = 0;
         while bytes < CHUNK_BYTES
             && let Some((key, value, version)) = rest.next()
         {
@@ -100,13 +113,14 @@ pub struct DeleteArgs {
     pub num: ConfigNum,
 }
 
-/// Answers all of these but [`CopyArgs`].
+/// Answers [`FreezeArgs`], [`ThawArgs`], [`InstallArgs`] and [`DeleteArgs`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ShardReply {
     /// Success, or `WrongGroup` if the request is out of date.
     pub outcome: Result<(), Error>,
 }
 
+/// Declares a marker type for each RPC, as a method of the service that also has Get and Put.
 macro_rules! methods {
     ($($(#[$doc:meta])* $name:ident($method:literal): $args:ty => $reply:ty;)+) => {$(
         $(#[$doc])*

@@ -1,4 +1,5 @@
-//! Distributes shards among groups. Pure.
+//! Distributes shards among groups. The result depends only on the arguments, so controllers that
+//! apply the same join or leave to a configuration arrive at the same assignment.
 
 use crate::shard::{Gid, SHARDS};
 
@@ -13,20 +14,38 @@ use crate::shard::{Gid, SHARDS};
 /// as emptiest. Without groups, no shard is assigned.
 pub(crate) fn rebalance(shards: &mut [Gid; SHARDS], groups: impl Iterator<Item = Gid>) {
     let groups: Vec<Gid> = groups.collect();
-    loop {
-        let load = |gid: &&Gid| shards.iter().filter(|of| of == gid).count();
-        // Of several equal elements, `min_by_key` returns the first one and `max_by_key` the last.
-        let emptiest = groups.iter().min_by_key(load);
-        let Some((to, from)) = emptiest.zip(groups.iter().rev().max_by_key(load)) else {
-            *shards = [Gid::NONE; SHARDS];
-            return;
-        };
-        let is_balanced = load(&from) - load(&to) <= 1;
-        let next = match shards.iter().position(|gid| !groups.contains(gid)) {
-            None if is_balanced => return,
-            None => shards.iter().position(|gid| gid == from),
-            homeless => homeless,
-        };
-        shards[next.expect("the fullest group has a shard")] = *to;
+    if groups.is_empty() {
+        *shards = [Gid::NONE; SHARDS];
+        return;
     }
+
+    while let Some(orphan) = shards.iter().position(|owner| !groups.contains(owner)) {
+        shards[orphan] = emptiest_group(shards, &groups);
+    }
+
+    loop {
+        let from = fullest_group(shards, &groups);
+        let to = emptiest_group(shards, &groups);
+        if shard_count(shards, from) - shard_count(shards, to) <= 1 {
+            return;
+        }
+        let lowest_shard = shards.iter().position(|&owner| owner == from);
+        shards[lowest_shard.expect("the fullest group has a shard")] = to;
+    }
+}
+
+/// The first of the groups that own the fewest shards.
+fn emptiest_group(shards: &[Gid], groups: &[Gid]) -> Gid {
+    *groups.iter().min_by_key(|&&gid| shard_count(shards, gid)).expect("there is a group")
+}
+
+/// The first of the groups that own the most shards.
+fn fullest_group(shards: &[Gid], groups: &[Gid]) -> Gid {
+    // Of several equal elements, `max_by_key` returns the last, so search backwards.
+    *groups.iter().rev().max_by_key(|&&gid| shard_count(shards, gid)).expect("there is a group")
+}
+
+/// How many shards group `gid` owns.
+fn shard_count(shards: &[Gid], gid: Gid) -> usize {
+    shards.iter().filter(|&&owner| owner == gid).count()
 }

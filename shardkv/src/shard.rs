@@ -1,4 +1,5 @@
-//! Shards, groups and configurations by number.
+//! The numbers of shards, groups and configurations. They often appear side by side in a request,
+//! so each has a type of its own. All three are displayed and stored as plain numbers.
 
 use std::fmt;
 
@@ -39,7 +40,6 @@ impl ShardId {
     }
 }
 
-/// The bare number.
 impl fmt::Display for ShardId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
@@ -53,7 +53,7 @@ impl fmt::Display for ShardId {
 pub struct Gid(u64);
 
 impl Gid {
-    /// Not assigned.
+    /// The owner of a shard that is not assigned. No group may have this number.
     pub const NONE: Gid = Gid(0);
     /// The group that gets all shards, still empty, when a service begins.
     pub const FIRST: Gid = Gid(1);
@@ -63,13 +63,12 @@ impl Gid {
         Gid(number)
     }
 
-    /// The number.
+    /// The group's number, which is 0 for [`Gid::NONE`].
     pub const fn get(self) -> u64 {
         self.0
     }
 }
 
-/// The bare number.
 impl fmt::Display for Gid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
@@ -83,15 +82,15 @@ impl fmt::Display for Gid {
 pub struct ConfigNum(u64);
 
 impl ConfigNum {
-    /// Before the first configuration.
+    /// The number of the empty configuration, which precedes the first join.
     pub const ZERO: ConfigNum = ConfigNum(0);
 
-    /// This number.
+    /// The number of the configuration after `number` changes.
     pub const fn new(number: u64) -> ConfigNum {
         ConfigNum(number)
     }
 
-    /// The bare number.
+    /// How many changes have led to the configuration.
     pub const fn get(self) -> u64 {
         self.0
     }
@@ -103,7 +102,6 @@ impl ConfigNum {
     }
 }
 
-/// The bare number.
 impl fmt::Display for ConfigNum {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

@@ -1,10 +1,11 @@
 //! The record of the controllers, which is one value in the store, and the functions that change
-//! it. The functions are pure.
+//! it. The functions are pure: each returns a changed copy for the controller to store, or `None`
+//! if its transition does not apply, for example because another controller has already made it.
 //!
 //! ```text
 //!                           begin(n)                    advance × 3
 //!    {current n-1}  ─────────────────▶  {current n-1,  ─────────────▶  {current n, garbage}
-//!       ▲     ▲                          next n}                              │ swept
+//!       ▲     ▲                          next n}                              │ remove_garbage
 //!       │     │       withdraw            │   │                               ▼
 //!       │     └─────── (Asking) ──────────┘   │ withdraw (Freezing)      {current n}
 //!       │                                     ▼
@@ -14,13 +15,17 @@
 //! The record is one value under one key, so each change is one Put with a version. If two
 //! controllers make a change at the same time, one of the Puts is rejected.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
-use crate::config::{Groups, ShardConfig};
-use crate::shard::{ConfigNum, Gid, SHARDS, ShardId};
+use crate::config::ShardConfig;
+use crate::shard::{ConfigNum, Gid, ShardId};
 
+/// The key under which the store keeps the record.
 pub(crate) const KEY: &str = "shard-configuration";
 
+/// All that controllers know. It is stored as JSON, so the names of its parts must not change.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Record {
     /// The configuration that clerks use.
@@ -34,8 +39,10 @@ pub(crate) struct Record {
     pub(crate) garbage: Vec<Garbage>,
 }
 
+/// A change in progress.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Next {
+    /// The configuration that becomes current when the change is complete.
     pub(crate) config: ShardConfig,
     pub(crate) phase: Phase,
     /// Groups that have lost their disks. Their shards start empty.
@@ -61,6 +68,7 @@ pub(crate) enum Phase {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Garbage {
     pub(crate) gid: Gid,
+    /// The group's servers, which no configuration lists any more if the group has left.
     pub(crate) servers: Vec<String>,
     pub(crate) shards: Vec<ShardId>,
     /// A configuration that assigns these shards to other groups. Data that was frozen for this
@@ -84,67 +92,63 @@ impl Record {
         Record { current, unassigned, next: None, garbage: Vec::new() }
     }
 
+    /// The record as the store keeps it.
+    pub(crate) fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("numbers and strings can be JSON")
+    }
+
     /// The record after the shards of the first configuration have been assigned. `None` if they
     /// already were.
-    pub(crate) fn assigned(&self) -> Option<Record> {
+    pub(crate) fn mark_assigned(&self) -> Option<Record> {
         self.unassigned.then(|| Record { unassigned: false, ..self.clone() })
     }
 
-    fn follows(&self, new: &ShardConfig) -> bool {
+    /// Whether `new` was computed from the current configuration, and that one is in effect.
+    fn can_change_to(&self, new: &ShardConfig) -> bool {
         !self.unassigned && new.follows(&self.current)
     }
 
+    /// The record with this change in this phase. Accepted losses last as long as their change.
     fn with_next(&self, config: ShardConfig, phase: Phase) -> Record {
-        let lost = self.next.as_ref().filter(|next| next.config == config).map(|next| &next.lost);
-        let lost = lost.cloned().unwrap_or_default();
+        let lost = match &self.next {
+            Some(next) if next.config == config => next.lost.clone(),
+            _ => Vec::new(),
+        };
         Record { next: Some(Next { config, phase, lost }), ..self.clone() }
     }
 
     /// The record with the change to `new` in progress. `None` if another change is in progress, or
     /// if `new` does not follow the current configuration.
     pub(crate) fn begin(&self, new: &ShardConfig) -> Option<Record> {
-        let begins = self.next.is_none() && self.follows(new);
-        begins.then(|| self.with_next(new.clone(), Phase::Asking))
+        let can_begin = self.next.is_none() && self.can_change_to(new);
+        can_begin.then(|| self.with_next(new.clone(), Phase::Asking))
     }
 
-    /// The record with `new` in place of `stuck`, a change that has not touched any shard.
+    /// The record with `new` in place of `stuck`, a change that has not touched any shard. `None`
+    /// if that change has moved on, or if `new` does not follow the current configuration.
     pub(crate) fn replace(&self, stuck: &Next, new: &ShardConfig) -> Option<Record> {
-        let is_stuck = self.next.as_ref() == Some(stuck) && stuck.phase == Phase::Asking;
-        (is_stuck && self.follows(new)).then(|| self.with_next(new.clone(), Phase::Asking))
+        let is_still_stuck = self.next.as_ref() == Some(stuck) && stuck.phase == Phase::Asking;
+        let can_replace = is_still_stuck && self.can_change_to(new);
+        can_replace.then(|| self.with_next(new.clone(), Phase::Asking))
     }
 
-    /// The record in the next phase, or with the change completed. `None` if `step` is no longer in
-    /// progress.
-    pub(crate) fn advance(&self, step: &Next) -> Option<Record> {
-        if self.next.as_ref() != Some(step) {
+    /// The record in the phase after that of `finished`, or with the change completed. `None` if
+    /// `finished` is no longer in progress.
+    pub(crate) fn advance(&self, finished: &Next) -> Option<Record> {
+        if self.next.as_ref() != Some(finished) {
             return None;
         }
-        let Next { config: new, phase, .. } = step;
-        match phase {
-            Phase::Asking => return Some(self.with_next(new.clone(), Phase::Freezing)),
-            Phase::Freezing => return Some(self.with_next(new.clone(), Phase::Installing)),
-            Phase::Installing | Phase::Withdrawing { .. } => {}
-        }
-        let mut garbage = self.garbage.clone();
-        let mut add = |gid: Gid, servers: &Vec<String>, shards: Vec<ShardId>| {
-            if !shards.is_empty() {
-                let servers = servers.clone();
-                garbage.push(Garbage { gid, servers, shards, num: new.num() });
+
+        let new = finished.config.clone();
+        Some(match finished.phase {
+            Phase::Asking => self.with_next(new, Phase::Freezing),
+            Phase::Freezing => self.with_next(new, Phase::Installing),
+            Phase::Installing | Phase::Withdrawing { .. } => {
+                let mut garbage = self.garbage.clone();
+                garbage.extend(garbage_of_change(&self.current, &new));
+                Record { current: new, unassigned: false, next: None, garbage }
             }
-        };
-        for (gid, servers) in self.current.groups() {
-            let gone = moves(&self.current, new).filter(|step| step.from == *gid);
-            add(*gid, servers, gone.map(|step| step.shard).collect());
-        }
-        for (gid, servers) in new.groups() {
-            if !self.current.groups().contains_key(gid) {
-                // The group may have been a member before, and may have left without answering the
-                // last Delete.
-                let others = ShardId::all().filter(|shard| new.gid_of(*shard) != *gid);
-                add(*gid, servers, others.collect());
-            }
-        }
-        Some(Record { current: new.clone(), unassigned: false, next: None, garbage })
+        })
     }
 
     /// The record after the change in progress was withdrawn, or while it is being withdrawn.
@@ -155,9 +159,8 @@ impl Record {
             Phase::Asking => Some(Record { next: None, ..self.clone() }),
             Phase::Freezing => {
                 // The number is higher, so that late requests of the withdrawn change are rejected.
-                let back = self.current.renumbered(config.num().next());
-                let change = config.clone();
-                Some(self.with_next(back, Phase::Withdrawing { change }))
+                let restored = self.current.renumbered(config.num().next());
+                Some(self.with_next(restored, Phase::Withdrawing { change: config.clone() }))
             }
             Phase::Installing | Phase::Withdrawing { .. } => None,
         }
@@ -168,39 +171,64 @@ impl Record {
     /// if the loss was already accepted.
     pub(crate) fn accept_loss(&self, gid: Gid) -> Option<Record> {
         let mut next = self.next.clone()?;
-        let gives = moves(&self.current, &next.config).any(|step| step.from == gid);
-        if !gives || next.lost.contains(&gid) || gid == Gid::NONE {
+        let gives_shards = moves(&self.current, &next.config).any(|moved| moved.from == gid);
+        if !gives_shards || next.lost.contains(&gid) || gid == Gid::NONE {
             return None;
         }
+
         next.lost.push(gid);
         Some(Record { next: Some(next), ..self.clone() })
     }
 
     /// The record without these copies; `None` if they are not in it.
-    pub(crate) fn swept(&self, done: &[Garbage]) -> Option<Record> {
+    pub(crate) fn remove_garbage(&self, settled: &[Garbage]) -> Option<Record> {
         let mut garbage = self.garbage.clone();
-        garbage.retain(|left| !done.contains(left));
+        garbage.retain(|entry| !settled.contains(entry));
         (garbage.len() < self.garbage.len()).then(|| Record { garbage, ..self.clone() })
     }
 }
 
 /// The shards whose group changes, in order.
 pub(crate) fn moves<'a>(
-    from: &'a ShardConfig,
-    to: &'a ShardConfig,
+    old: &'a ShardConfig,
+    new: &'a ShardConfig,
 ) -> impl Iterator<Item = Move> + use<'a> {
     ShardId::all()
-        .map(|shard| Move { shard, from: from.gid_of(shard), to: to.gid_of(shard) })
-        .filter(|step| step.from != step.to)
+        .map(|shard| Move { shard, from: old.gid_of(shard), to: new.gid_of(shard) })
+        .filter(|candidate| candidate.from != candidate.to)
 }
 
-/// The first shard that would have no group, because `config` assigns it to an unknown group, or to
-/// none although it is served now.
-pub(crate) fn homeless(config: &ShardConfig, served: impl Fn(ShardId) -> bool) -> Option<ShardId> {
-    let groups: &Groups = config.groups();
-    debug_assert_eq!(config.shards().len(), SHARDS);
-    ShardId::all().find(|shard| match config.gid_of(*shard) {
-        Gid::NONE => served(*shard),
-        gid => !groups.contains_key(&gid),
-    })
+/// The groups that give or take shards in a change, with the names of their servers.
+pub(crate) fn participants<'a>(
+    old: &'a ShardConfig,
+    new: &'a ShardConfig,
+) -> BTreeMap<Gid, &'a [String]> {
+    moves(old, new)
+        .flat_map(|moved| [old.group_of(moved.shard), new.group_of(moved.shard)])
+        .flatten()
+        .collect()
+}
+
+/// The copies that groups have to delete once the change from `old` to `new` is complete.
+fn garbage_of_change(old: &ShardConfig, new: &ShardConfig) -> Vec<Garbage> {
+    let num = new.num();
+    let mut garbage = Vec::new();
+
+    for (&gid, servers) in old.groups() {
+        let given_away = moves(old, new).filter(|moved| moved.from == gid);
+        let shards = given_away.map(|moved| moved.shard).collect();
+        garbage.push(Garbage { gid, servers: servers.clone(), shards, num });
+    }
+
+    // A group that joins may have been a member before, and may have left without answering the
+    // last Delete. So it may have a copy of any shard that it does not own.
+    for (&gid, servers) in new.groups() {
+        if !old.groups().contains_key(&gid) {
+            let shards = ShardId::all().filter(|&shard| new.gid_of(shard) != gid).collect();
+            garbage.push(Garbage { gid, servers: servers.clone(), shards, num });
+        }
+    }
+
+    garbage.retain(|entry| !entry.shards.is_empty());
+    garbage
 }

@@ -32,28 +32,30 @@
 use kvapi::{Error, VersionedStore};
 use serde::{Deserialize, Serialize};
 
-use crate::messages::Chunk;
+use crate::messages::{Chunk, CopyArgs};
 use crate::shard::ConfigNum;
 
 /// The state of one shard in one group.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ShardState {
-    /// Never decreases.
+    /// The configuration of the last Freeze, Thaw or Install. It never decreases, and it outlives
+    /// the data, so that a late Install cannot bring a deleted shard back.
     num: ConfigNum,
     phase: Phase,
 }
 
+/// What the group has of the shard. Clerks are served only in the phase `Serving`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 enum Phase {
+    /// The group has never had the shard, or has deleted it.
     #[default]
     Absent,
+    /// The group owns the shard.
     Serving(VersionedStore),
+    /// The shard is moving away, and its data is kept for controllers to copy.
     Frozen(VersionedStore),
-    /// The chunks before `next` have arrived.
-    Receiving {
-        store: VersionedStore,
-        next: u64,
-    },
+    /// The shard is moving here. `store` has the chunks with numbers below `next`.
+    Receiving { store: VersionedStore, next: u64 },
 }
 
 impl ShardState {
@@ -65,6 +67,7 @@ impl ShardState {
         }
     }
 
+    /// Stops serving the shard, because configuration `num` gives it to another group.
     pub(crate) fn freeze(&mut self, num: ConfigNum) -> Result<(), Error> {
         match &mut self.phase {
             Phase::Serving(store) if num > self.num => {
@@ -91,71 +94,85 @@ impl ShardState {
         }
     }
 
-    /// A chunk of the shard, beginning after the key `after`, if the shard is frozen at `num`.
-    /// `None` if it is not frozen, or not yet.
-    pub(crate) fn chunk(&self, num: ConfigNum, number: u64, after: Option<&str>) -> Option<Chunk> {
-        match &self.phase {
-            Phase::Frozen(store) if num == self.num => Some(Chunk::of(store, number, after)),
-            _ => None,
-        }
+    /// The requested chunk of the shard. `None` if the shard is not frozen for the request's
+    /// configuration, or not yet.
+    pub(crate) fn chunk(&self, args: &CopyArgs) -> Option<Chunk> {
+        let store = match &self.phase {
+            Phase::Frozen(store) if args.num == self.num => store,
+            _ => return None,
+        };
+        Some(Chunk::from_store(store, args.number, args.after.as_deref()))
     }
 
-    /// Adds a chunk. Returns the bytes of old data that the first one replaces.
+    /// Adds a chunk of the move in configuration `num`, and serves the shard after the last one.
+    /// Returns the bytes of old data that were dropped.
     pub(crate) fn install(&mut self, num: ConfigNum, chunk: Chunk) -> Result<usize, Error> {
-        let is_new = num > self.num || self.num == ConfigNum::ZERO;
-        let is_lost = chunk.number == Chunk::lost().number;
-        let mut freed = 0;
-        match &mut self.phase {
-            Phase::Serving(_) if num == self.num => return Ok(0),
-            Phase::Receiving { next, .. } if num == self.num && chunk.number < *next => {
-                return Ok(0);
-            }
-            Phase::Receiving { next, .. }
-                if num == self.num && (is_lost || chunk.number == *next) => {}
+        let is_same_move = num == self.num;
+        // The first configuration of a service may have the number 0, like an untouched shard.
+        let is_new_move = num > self.num || self.num == ConfigNum::ZERO;
+
+        let freed_bytes = match self.phase {
+            // A repeated chunk changes nothing.
+            Phase::Serving(_) if is_same_move => return Ok(0),
+            Phase::Receiving { next, .. } if is_same_move && chunk.number < next => return Ok(0),
+
+            // The expected chunk continues the move.
+            Phase::Receiving { next, .. } if is_same_move && chunk.fits_at(next) => 0,
+
+            // The first chunk of a new move replaces whatever an earlier move has left behind.
             Phase::Absent | Phase::Frozen(_) | Phase::Receiving { .. }
-                if is_new && (is_lost || chunk.number == 0) =>
+                if is_new_move && chunk.fits_at(0) =>
             {
-                freed = self.bytes();
+                let freed_bytes = self.bytes();
                 let phase = Phase::Receiving { store: VersionedStore::new(), next: 0 };
                 *self = ShardState { num, phase };
+                freed_bytes
             }
+
             _ => return Err(Error::WrongGroup),
-        }
+        };
+
+        self.append(chunk);
+        Ok(freed_bytes)
+    }
+
+    /// Adds the next chunk to a shard that is being received.
+    fn append(&mut self, chunk: Chunk) {
         let Phase::Receiving { store, next } = &mut self.phase else {
-            unreachable!("every other phase has returned");
+            unreachable!("install has returned in every other phase");
         };
         store.extend(chunk.entries);
         *next += 1;
         if chunk.is_last {
             self.phase = Phase::Serving(std::mem::take(store));
         }
-        Ok(freed)
     }
 
-    /// Returns the bytes of data dropped.
+    /// Drops the data, because another group owns the shard in configuration `num`, which is
+    /// complete. Returns the bytes of data dropped.
     pub(crate) fn delete(&mut self, num: ConfigNum) -> Result<usize, Error> {
-        match &self.phase {
-            Phase::Absent if num >= self.num => Ok(0),
-            Phase::Frozen(_) if num >= self.num => {
-                let freed = self.bytes();
-                self.phase = Phase::Absent;
-                Ok(freed)
-            }
-            Phase::Receiving { .. } if num > self.num => {
-                let freed = self.bytes();
-                self.phase = Phase::Absent;
-                Ok(freed)
-            }
-            _ => Err(Error::WrongGroup),
+        let is_obsolete = match self.phase {
+            Phase::Absent | Phase::Frozen(_) => num >= self.num,
+            // Configuration `self.num` brings the shard here, so only a later one can take it away.
+            Phase::Receiving { .. } => num > self.num,
+            Phase::Serving(_) => false,
+        };
+        if !is_obsolete {
+            return Err(Error::WrongGroup);
         }
+
+        let freed_bytes = self.bytes();
+        self.phase = Phase::Absent;
+        Ok(freed_bytes)
     }
 
     /// Bytes of all keys and values, whether they are served or not.
     pub(crate) fn bytes(&self) -> usize {
-        self.store()
-            .map_or(0, |store| store.iter().map(|(key, value, _)| key.len() + value.len()).sum())
+        let Some(store) = self.store() else { return 0 };
+        store.iter().map(|(key, value, _)| key.len() + value.len()).sum()
     }
 
+    /// The data that the group has of the shard, whether it is served or not.
     pub(crate) fn store(&self) -> Option<&VersionedStore> {
         match &self.phase {
             Phase::Absent => None,
