@@ -1,226 +1,129 @@
 //! Part 5C: several controllers at once, and controllers that return late.
+//!
+//! A controller that is cut off cannot be told from one that has crashed, so a *successor* finishes
+//! its change in `init_controller`. The first one is then *overtaken*: if it comes back, its call
+//! must return without doing harm. The fixture checks throughout that configuration numbers never
+//! fall, and that each number has only one configuration.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use labrt::channel::{self, TryRecvError};
-use shardkv::{Change, ConfigNum, Gid};
+use labrt::channel::{self, Receiver, TryRecvError};
+use shardkv::{Change, ConfigNum, Gid, ShardConfig};
 use tester::kv::TestClerk;
 use tester::{assert_eq, fatal, lab_test};
 
-use crate::harness::{BETWEEN_GROUPS, Sharded, Spread, background, group, without_error};
+use crate::dataset::Dataset;
+use crate::harness::Network::{self, Reliable, Unreliable};
+use crate::harness::{Fixture, PAUSE_AFTER_CHANGE, expect_no_error, group_entry, in_background};
 use crate::witness::Controller;
 use crate::writers::Writers;
 
-const FINISHES: &str = "a new controller finishes the change";
+const TAKEOVER_RULE: &str = "a new controller finishes the change";
 
-/// The change that a controller is about to make.
-#[derive(Clone, Copy)]
-struct Aim {
-    gid: u64,
-    joins: bool,
-    /// The number of the configuration from which the change starts.
-    from: ConfigNum,
+/// Long enough for a controller to get as far as it can, and for its requests to arrive.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
+
+// ---- concurrent controllers ----
+
+/// Controllers race for each configuration number, and no data may be lost.
+#[test]
+fn concurrent_reliable_5c() {
+    lab_test!(|| race_controllers(Reliable));
 }
 
-/// Joins and removes groups until the controller is cut off and notices it.
-fn join_and_leave(
-    s: &Sharded,
-    sck: &Controller,
-    aim: &labrt::Mutex<Option<Aim>>,
-    cut: &AtomicBool,
-) {
-    loop {
-        let gid = s.new_gid();
-        s.start_group(gid);
-        let mut config = sck.query().unwrap();
-        let from = config.num();
-        config.join_balance(group(gid)).unwrap();
-        if cut.load(Ordering::SeqCst) {
-            return;
-        }
-        *aim.lock() = Some(Aim { gid, joins: true, from });
-        let _ = sck.change_config_to(&config).unwrap();
-        if cut.load(Ordering::SeqCst) {
-            return;
-        }
-        if !s.is_member(sck, gid) {
-            // The join was superseded, because the previous round's controller began a change just
-            // before its client was removed (seed 31 of partition_recovery_unreliable_no_clerk_5c).
-            // The course's test fails in this case.
-            assert_eq!(sck.init_controller(), Ok(()));
-            continue;
-        }
-        labrt::sleep(BETWEEN_GROUPS);
-
-        let mut config = sck.query().unwrap();
-        let from = config.num();
-        if cut.load(Ordering::SeqCst) || config.leave_balance(&[Gid::new(gid)]).is_err() {
-            return; // the controller that takes over removes the group
-        }
-        *aim.lock() = Some(Aim { gid, joins: false, from });
-        let _ = sck.change_config_to(&config).unwrap();
-        if cut.load(Ordering::SeqCst) {
-            return;
-        }
-        if !s.is_member(sck, gid) {
-            s.kv.cluster().exit_group(gid);
-            labrt::sleep(BETWEEN_GROUPS);
-        }
-    }
+/// The same race, in which a controller may not learn whether its Put on the store has won.
+#[test]
+fn acquire_lock_concurrent_unreliable_5c() {
+    lab_test!(|| race_controllers(Unreliable));
 }
 
-/// A controller joins and removes groups until group 1 is shut down and its change cannot finish.
-/// Then the controller is cut off, and another one must finish the change. With `comes_back`, the
-/// first controller is connected again and must notice that it was *overtaken*, which means that
-/// another controller has taken over its work.
-pub fn partition_controller(s: &Sharded, ck: &TestClerk, spread: &Spread, comes_back: bool) {
-    const BLOCKED: u64 = 1;
-    let (sck, client) = s.controller();
-    assert_eq!(sck.init_controller(), Ok(()));
-    let num = s.sck.query().unwrap().num();
-
-    let (aim, cut) = (Arc::new(labrt::Mutex::new(None)), Arc::new(AtomicBool::new(false)));
-    let (its_aim, is_cut, at) = (Arc::clone(&aim), Arc::clone(&cut), s.clone());
-    tester::spawn(move || join_and_leave(&at, &sck, &its_aim, &is_cut));
-
-    labrt::sleep(Duration::from_millis(1000 + labrt::random_range(0..400)));
-    s.shutdown(BLOCKED);
-    labrt::sleep(Duration::from_secs(1));
-    cut.store(true, Ordering::SeqCst);
-    client.disconnect_all();
-    if comes_back {
-        labrt::sleep(Duration::from_secs(1));
-    }
-    s.start_servers(BLOCKED);
-
-    let (sck0, client0) = s.controller();
-    assert_eq!(sck0.init_controller(), Ok(()));
-    let config = sck0.query().unwrap();
-    if config.num() <= num {
-        fatal!(
-            "after init_controller, query returns configuration {}, although an earlier controller \
-             was set to make changes after configuration {num} and was cut off; this breaks the \
-             rule \"{FINISHES}\"",
-            config.num()
-        );
-    }
-    let Some(Aim { gid, joins, from }) = *aim.lock() else {
-        fatal!("the controller has not got as far as change_config_to")
-    };
-    // If the controller was cut off before its change was stored, there is nothing to finish (seed
-    // 274 of partition_recovery_unreliable_no_clerk_5c, in which a group was about to leave; the
-    // course's test fails in this case).
-    let expected = if config.num() == from { !joins } else { joins };
-    let present = config.is_member(Gid::new(gid));
-    if expected != present {
-        fatal!(
-            "after init_controller, G{gid} owns {} in configuration {}, although the last change \
-             that an earlier controller began was its {}; this breaks the rule \"{FINISHES}\"",
-            if present { "shards" } else { "no shard" },
-            config.num(),
-            if joins { "join" } else { "leave" }
-        );
-    }
-    if present {
-        s.leave_groups(&sck0, &[gid]);
-    }
-    if comes_back {
-        client.connect_all();
-        labrt::sleep(Duration::from_millis(100));
-    }
-    s.check_all(ck, spread);
-    s.kv.cluster().delete_client(&client);
-    s.kv.cluster().delete_client(&client0);
-}
-
-/// Four concurrent controllers. Each joins and removes its own groups.
-fn concurrent_controllers(reliable: bool) {
+/// Runs concurrent controllers, each of which joins and removes its own groups.
+fn race_controllers(network: Network) {
     const CONTROLLERS: usize = 4;
-    let s = Sharded::new("Test (5C): Concurrent ctrlers ...", reliable, None);
-    let ck = s.kv.make_clerk();
-    let spread = s.spread_puts(&ck);
-    let before = s.sck.query().unwrap().num();
-    let (stop, stopped) = channel::bounded::<()>(0);
-    let running: Vec<_> = (0..CONTROLLERS)
-        .map(|_| {
-            let (s, stopped) = (s.clone(), stopped.clone());
-            background(move || {
-                while stopped.try_recv() == Err(TryRecvError::Empty) {
-                    let gid = s.new_gid();
-                    let (sck, _client) = s.controller();
-                    without_error(sck.init_controller());
-                    s.join_groups(&sck, &[gid]);
-                    if s.is_member(&sck, gid) {
-                        s.leave_groups(&sck, &[gid]);
-                    }
-                }
-            })
-        })
-        .collect();
-    drop(stopped);
-    labrt::sleep(Duration::from_secs(2));
+    const RACE_TIME: Duration = Duration::from_secs(2);
+
+    let fixture = Fixture::with_network("Test (5C): Concurrent ctrlers ...", network);
+    let clerk = fixture.make_clerk();
+    let dataset = fixture.write_dataset(&clerk);
+    let first_num = fixture.config().num();
+
+    // Each task runs until it takes a token from the channel.
+    let (stop, stop_tokens) = channel::bounded::<()>(0);
+    let mut tasks = Vec::new();
+    for _ in 0..CONTROLLERS {
+        let stop_tokens = stop_tokens.clone();
+        tasks.push(fixture.spawn(move |fixture| compete_until_stopped(fixture, &stop_tokens)));
+    }
+    drop(stop_tokens);
+    labrt::sleep(RACE_TIME);
+
     for _ in 0..CONTROLLERS {
         stop.send(()).expect("the controllers still run");
     }
-    for controller in running {
-        controller.recv().expect("a controller has failed");
+    for task in tasks {
+        task.recv().expect("a controller has failed");
     }
-    assert!(
-        s.sck.query().unwrap().num() > before,
-        "query returns no later configuration than at first"
-    );
-    s.check_all(&ck, &spread);
-    s.finish();
+
+    let last_num = fixture.config().num();
+    assert!(last_num > first_num, "query returns no later configuration than at first");
+    fixture.check_dataset(&clerk, &dataset);
+    fixture.finish();
 }
 
-/// On a reliable network.
-#[test]
-fn concurrent_reliable_5c() {
-    lab_test!(|| concurrent_controllers(true));
+/// Again and again, lets a new controller add a group and remove it. Either change may lose a race.
+fn compete_until_stopped(fixture: &Fixture, stop_tokens: &Receiver<()>) {
+    while stop_tokens.try_recv() == Err(TryRecvError::Empty) {
+        let gid = fixture.new_gid();
+        let controller = fixture.make_controller();
+        expect_no_error(controller.init_controller());
+
+        fixture.try_add_group(&controller, gid);
+        if controller.is_member(gid) {
+            fixture.try_remove_group(&controller, gid);
+        }
+    }
 }
 
-/// On an unreliable network.
-#[test]
-fn acquire_lock_concurrent_unreliable_5c() {
-    lab_test!(|| concurrent_controllers(false));
-}
+// ---- a controller that is cut off once ----
 
 /// A controller is cut off in the middle of a join, and another one finishes the join. When the
 /// first controller is connected again, its call returns.
 #[test]
 fn partition_controller_join_5c() {
     lab_test!(|| {
-        let s = Sharded::new("Test (5C): partition controller in join...", true, None);
-        let ck = s.kv.make_clerk();
-        let spread = s.spread_puts(&ck);
-        let (sck2, client) = s.controller();
-        assert_eq!(sck2.init_controller(), Ok(()));
-        let gid = s.new_gid();
-        let joins = s.clone();
-        let joined = background(move || {
-            joins.start_group(gid);
-            joins.shutdown(gid);
-            joins.join(&sck2, gid)
+        let fixture = Fixture::new("Test (5C): partition controller in join...");
+        let clerk = fixture.make_clerk();
+        let dataset = fixture.write_dataset(&clerk);
+
+        // The join gets stuck, because its group is down, and then its controller is cut off.
+        let first = start_controller(&fixture);
+        let first_client = first.client().clone();
+        let gid = fixture.new_gid();
+        let join = fixture.spawn(move |fixture| {
+            fixture.start_group(gid);
+            fixture.group(gid).shutdown();
+            first.join(gid)
         });
-        labrt::sleep(Duration::from_secs(1));
-        client.disconnect_all();
-        labrt::sleep(Duration::from_secs(1));
-        s.start_servers(gid);
-        let (sck0, _client0) = s.controller();
-        assert_eq!(sck0.init_controller(), Ok(()));
+        labrt::sleep(SETTLE_TIME);
+        first_client.disconnect_all();
+        labrt::sleep(SETTLE_TIME);
+
+        fixture.group(gid).start_servers();
+        let successor = start_controller(&fixture);
         assert!(
-            s.is_member(&sck0, gid),
+            successor.is_member(gid),
             "after init_controller, G{gid} owns no shard, although an earlier controller was \
-             given a second for its join and then cut off; this breaks the rule \"{FINISHES}\""
+             given a second for its join and then cut off; this breaks the rule \"{TAKEOVER_RULE}\""
         );
-        client.connect_all();
-        // Another controller has finished the change, so `Done` and `Superseded` are both right.
-        let _: Change = joined.recv().expect("the first controller returns");
-        labrt::sleep(Duration::from_secs(1));
-        s.check_all(&ck, &spread);
-        s.finish();
+
+        // The successor has finished the change, so `Done` and `Superseded` are both right.
+        first_client.connect_all();
+        let _: Change = join.recv().expect("the first controller returns");
+        labrt::sleep(SETTLE_TIME);
+        fixture.check_dataset(&clerk, &dataset);
+        fixture.finish();
     });
 }
 
@@ -230,80 +133,268 @@ fn partition_controller_join_5c() {
 #[test]
 fn a_change_that_was_not_stored_5c() {
     lab_test!(|| {
-        let s = Sharded::new("Test (5C): a change that was not stored...", false, None);
-        let ck = s.kv.make_clerk();
-        let spread = s.spread_puts(&ck);
-        let gids = s.new_gids(2);
-        s.start_group(gids[0]);
-        let (sck, client) = s.controller();
-        let mut config = sck.query().unwrap();
-        config.join_balance(group(gids[0])).unwrap();
-        client.disconnect_all();
-        let joined = background(move || sck.change_config_to(&config));
-        labrt::sleep(Duration::from_secs(1));
-        let (other, _client) = s.controller();
-        let before = other.query().unwrap();
-        assert_eq!(other.init_controller(), Ok(()));
+        let fixture =
+            Fixture::with_network("Test (5C): a change that was not stored...", Unreliable);
+        let clerk = fixture.make_clerk();
+        let dataset = fixture.write_dataset(&clerk);
+        let losing_gid = fixture.new_gid();
+        let winning_gid = fixture.new_gid();
+
+        // The first controller computes its change, but cannot reach the store with it.
+        fixture.start_group(losing_gid);
+        let first = fixture.make_controller();
+        let first_client = first.client().clone();
+        let config = first.config_after_join(losing_gid);
+        first_client.disconnect_all();
+        let join = in_background(move || first.change_config_to(&config));
+        labrt::sleep(SETTLE_TIME);
+
+        // The successor finds nothing to finish, and uses the number for a change of its own.
+        let successor = fixture.make_controller();
+        let config_before = successor.config();
+        assert_eq!(successor.init_controller(), Ok(()));
         assert_eq!(
-            other.query().unwrap(),
-            before,
+            successor.config(),
+            config_before,
             "`init_controller` has changed the configuration, although the only earlier change \
              could not reach the store"
         );
-        assert!(s.join_groups(&other, &gids[1..]), "a group is no member after its join");
-        client.connect_all();
-        assert_eq!(joined.recv(), Ok(Ok(Change::Superseded)));
-        assert!(!s.is_member(&other, gids[0]));
-        s.check_all(&ck, &spread);
-        s.finish();
+        let has_joined = fixture.try_add_group(&successor, winning_gid);
+        assert!(has_joined, "a group is no member after its join");
+
+        first_client.connect_all();
+        assert_eq!(join.recv(), Ok(Ok(Change::Superseded)));
+        assert!(!successor.is_member(losing_gid));
+        fixture.check_dataset(&clerk, &dataset);
+        fixture.finish();
     });
 }
 
-/// In each round a controller is cut off, overtaken, and connected again. With `clients`, clients
-/// write during the whole time.
-fn partition_recovery(rounds: usize, clients: usize, reliable: bool) {
-    const TIME: Duration = Duration::from_secs(60);
-    let title = "Test (5C): a partitioned controller is superseded ...";
-    let s = Sharded::new(title, reliable, None);
-    let ck = s.kv.make_clerk();
-    let mut spread = Spread::default();
-    let mut writing = None;
-    if clients > 0 {
-        writing = Some(Writers::start(&s, clients, TIME));
-    } else {
-        spread = s.spread_puts(&ck);
-    }
-    for _ in 0..rounds {
-        partition_controller(&s, &ck, &spread, true);
-    }
-    if let Some(writing) = writing {
-        // The last controller that came back may have begun a change before it was removed.
-        assert_eq!(s.sck.init_controller(), Ok(()));
-        writing.finish();
-    }
-    s.finish();
+/// A new controller whose `init_controller` has returned.
+#[track_caller]
+fn start_controller(fixture: &Fixture) -> Controller {
+    let controller = fixture.make_controller();
+    assert_eq!(controller.init_controller(), Ok(()));
+    controller
 }
 
-/// Five rounds.
+// ---- controllers that are cut off in round after round ----
+
 #[test]
 fn partition_recovery_reliable_no_clerk_5c() {
-    lab_test!(|| partition_recovery(5, 0, true));
+    lab_test!(|| recover_without_writers(Reliable));
 }
 
-/// Three rounds on an unreliable network.
 #[test]
 fn partition_recovery_unreliable_no_clerk_5c() {
-    lab_test!(|| partition_recovery(3, 0, false));
+    lab_test!(|| recover_without_writers(Unreliable));
 }
 
-/// Five rounds with five writing clients.
 #[test]
 fn partition_recovery_reliable_clerks_5c() {
-    lab_test!(|| partition_recovery(5, 5, true));
+    lab_test!(|| recover_with_writers(Reliable));
 }
 
-/// Three rounds with five writing clients, on an unreliable network.
 #[test]
 fn partition_recovery_unreliable_clerks_5c() {
-    lab_test!(|| partition_recovery(3, 5, false));
+    lab_test!(|| recover_with_writers(Unreliable));
+}
+
+const RECOVERY_TITLE: &str = "Test (5C): a partitioned controller is superseded ...";
+
+/// How many controllers are cut off. A round takes longer on an unreliable network.
+fn recovery_rounds(network: Network) -> usize {
+    match network {
+        Reliable => 5,
+        Unreliable => 3,
+    }
+}
+
+/// In each round a controller is cut off, overtaken, and connected again. The data that was written
+/// before must survive.
+fn recover_without_writers(network: Network) {
+    let fixture = Fixture::with_network(RECOVERY_TITLE, network);
+    let clerk = fixture.make_clerk();
+    let dataset = fixture.write_dataset(&clerk);
+    for _ in 0..recovery_rounds(network) {
+        partition_controller(&fixture, &clerk, &dataset, Partition::Heals);
+    }
+    fixture.finish();
+}
+
+/// The same rounds, while clients write the whole time. Their history must be linearizable.
+fn recover_with_writers(network: Network) {
+    const CLIENTS: usize = 5;
+    const WRITE_TIME: Duration = Duration::from_secs(60);
+
+    let fixture = Fixture::with_network(RECOVERY_TITLE, network);
+    let clerk = fixture.make_clerk();
+    let writers = Writers::start(&fixture, CLIENTS, WRITE_TIME);
+    for _ in 0..recovery_rounds(network) {
+        partition_controller(&fixture, &clerk, &Dataset::default(), Partition::Heals);
+    }
+
+    // The last controller that came back may have begun a change before it was removed.
+    assert_eq!(fixture.controller.init_controller(), Ok(()));
+    writers.finish();
+    fixture.finish();
+}
+
+/// Whether a controller that was cut off is connected again after it has been overtaken.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Partition {
+    Heals,
+    Lasts,
+}
+
+/// The change that a controller is about to make.
+#[derive(Clone, Copy)]
+struct Attempt {
+    gid: u64,
+    /// Whether the group joins or leaves.
+    is_join: bool,
+    /// The number of the configuration from which the change starts.
+    base_num: ConfigNum,
+}
+
+/// What the test and the task of the controller that it cuts off tell each other.
+#[derive(Default)]
+struct Victim {
+    last_attempt: labrt::Mutex<Option<Attempt>>,
+    is_cut_off: AtomicBool,
+}
+
+/// One round: a controller is cut off in the middle of a change, and a successor must finish that
+/// change without losing any of `dataset`.
+pub fn partition_controller(
+    fixture: &Fixture,
+    clerk: &TestClerk,
+    dataset: &Dataset,
+    partition: Partition,
+) {
+    /// Varies the step at which the controller gets stuck.
+    const MAX_JITTER_MS: u64 = 400;
+    /// The time in which the reconnected controller can send its outdated requests.
+    const COMEBACK_TIME: Duration = Duration::from_millis(100);
+
+    // The first controller joins and removes groups in the background.
+    let first = start_controller(fixture);
+    let first_client = first.client().clone();
+    let start_num = fixture.config().num();
+    let victim = Arc::new(Victim::default());
+    tester::spawn({
+        let fixture = fixture.clone();
+        let victim = Arc::clone(&victim);
+        move || change_until_cut_off(&fixture, &first, &victim)
+    });
+    labrt::sleep(SETTLE_TIME + Duration::from_millis(labrt::random_range(0..MAX_JITTER_MS)));
+
+    // Its change gets stuck while group 1 is down, and then it is cut off.
+    fixture.group(1).shutdown();
+    labrt::sleep(SETTLE_TIME);
+    victim.is_cut_off.store(true, Ordering::SeqCst);
+    first_client.disconnect_all();
+    if partition == Partition::Heals {
+        labrt::sleep(SETTLE_TIME);
+    }
+    fixture.group(1).start_servers();
+
+    // The successor finishes the change, and removes the group for the next round.
+    let successor = start_controller(fixture);
+    let config = successor.config();
+    check_has_advanced(&config, start_num);
+    let Some(attempt) = *victim.last_attempt.lock() else {
+        fatal!("the controller has not got as far as change_config_to")
+    };
+    check_attempt_is_finished(&config, attempt);
+    if config.is_member(Gid::new(attempt.gid)) {
+        fixture.try_remove_group(&successor, attempt.gid);
+    }
+
+    if partition == Partition::Heals {
+        first_client.connect_all();
+        labrt::sleep(COMEBACK_TIME);
+    }
+    fixture.check_dataset(clerk, dataset);
+    fixture.cluster().delete_client(&first_client);
+    fixture.cluster().delete_client(successor.client());
+}
+
+/// Joins and removes groups, and begins no further change once the controller has been cut off.
+fn change_until_cut_off(fixture: &Fixture, controller: &Controller, victim: &Victim) {
+    let is_cut_off = || victim.is_cut_off.load(Ordering::SeqCst);
+    loop {
+        // A new group joins.
+        let gid = fixture.new_gid();
+        fixture.start_group(gid);
+        let mut config = controller.config();
+        let base_num = config.num();
+        config.join_balance(group_entry(gid)).unwrap();
+        if is_cut_off() {
+            return;
+        }
+        *victim.last_attempt.lock() = Some(Attempt { gid, is_join: true, base_num });
+        let _ = controller.change_config_to(&config).unwrap();
+        if is_cut_off() {
+            return;
+        }
+
+        // The join is superseded if the previous round's controller began a change just before its
+        // client was removed (seed 31 of partition_recovery_unreliable_no_clerk_5c). The course's
+        // test fails in this case.
+        if !controller.is_member(gid) {
+            assert_eq!(controller.init_controller(), Ok(()));
+            continue;
+        }
+        labrt::sleep(PAUSE_AFTER_CHANGE);
+
+        // The group leaves again.
+        let mut config = controller.config();
+        let base_num = config.num();
+        if is_cut_off() || config.leave_balance(&[Gid::new(gid)]).is_err() {
+            return; // the successor removes the group
+        }
+        *victim.last_attempt.lock() = Some(Attempt { gid, is_join: false, base_num });
+        let _ = controller.change_config_to(&config).unwrap();
+        if is_cut_off() {
+            return;
+        }
+
+        if !controller.is_member(gid) {
+            fixture.cluster().exit_group(gid);
+            labrt::sleep(PAUSE_AFTER_CHANGE);
+        }
+    }
+}
+
+/// Checks that the configuration after a takeover is later than the one at the start of the round.
+fn check_has_advanced(config: &ShardConfig, start_num: ConfigNum) {
+    if config.num() <= start_num {
+        fatal!(
+            "after init_controller, query returns configuration {}, although an earlier controller \
+             was set to make changes after configuration {start_num} and was cut off; this breaks \
+             the rule \"{TAKEOVER_RULE}\"",
+            config.num()
+        );
+    }
+}
+
+/// Checks that the configuration after a takeover shows the last change of the first controller.
+fn check_attempt_is_finished(config: &ShardConfig, Attempt { gid, is_join, base_num }: Attempt) {
+    // If the controller was cut off before its change was stored, there is nothing to finish (seed
+    // 274 of partition_recovery_unreliable_no_clerk_5c, in which a group was about to leave; the
+    // course's test fails in this case).
+    let was_stored = config.num() != base_num;
+    let should_be_member = if was_stored { is_join } else { !is_join };
+
+    let is_member = config.is_member(Gid::new(gid));
+    if is_member != should_be_member {
+        fatal!(
+            "after init_controller, G{gid} owns {} in configuration {}, although the last change \
+             that an earlier controller began was its {}; this breaks the rule \"{TAKEOVER_RULE}\"",
+            if is_member { "shards" } else { "no shard" },
+            config.num(),
+            if is_join { "join" } else { "leave" }
+        );
+    }
 }

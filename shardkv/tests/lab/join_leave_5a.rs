@@ -1,90 +1,113 @@
 //! Part 5A: groups join and leave.
+//!
+//! Each test starts with group 1, writes a dataset with keys in all shards, and checks it after the
+//! shards have moved. Correct answers alone would not show that any data has moved. So the tests
+//! also shut a group down for a while, and expect some Gets to wait (`check_outage_blocks_gets`).
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use shardkv::{Change, Gid, ShardId};
+use shardkv::{Change, Gid};
+use tester::kv::TestClerk;
 use tester::{assert_eq, fatal, lab_test};
 
-use crate::harness::{GROUPS, KEYS, Sharded, Spread, background, group, within};
-use crate::line::Line;
+use crate::dataset::{Dataset, KEYS};
+use crate::harness::{Fixture, GROUPS, Network, group_entry_as};
+use crate::proxy::Proxy;
 
-/// Half of the keys move to a second group, and no more.
+/// A second group joins. Some of the keys move to it, and the others stay.
 #[test]
 fn join_basic_5a() {
     lab_test!(|| {
-        let s = Sharded::new("Test (5A): a group joins...", true, None);
-        let ck = s.kv.make_clerk();
-        let spread = s.spread_puts(&ck);
-        let before = s.sck.query().unwrap();
-        let gid = s.new_gid();
-        assert!(s.join_groups(&s.sck, &[gid]), "a group is no member after its join");
-        let after = s.sck.query().unwrap();
-        assert_eq!(after.num(), before.num().next());
-        assert!(after.is_member(Gid::new(gid)));
-        s.check_shutdown_sharding(1, &spread);
-        s.check_all(&ck, &spread);
-        s.check_shutdown_sharding(gid, &spread);
-        s.check_all(&ck, &spread);
-        s.finish();
+        let fixture = Fixture::new("Test (5A): a group joins...");
+        let clerk = fixture.make_clerk();
+        let dataset = fixture.write_dataset(&clerk);
+
+        let old_config = fixture.config();
+        let new_gid = fixture.new_gid();
+        fixture.add_groups(&[new_gid]);
+        let new_config = fixture.config();
+        assert_eq!(new_config.num(), old_config.num().next());
+        assert!(new_config.is_member(Gid::new(new_gid)));
+
+        for gid in [1, new_gid] {
+            fixture.check_outage_blocks_gets(gid, &dataset);
+            fixture.check_dataset(&clerk, &dataset);
+        }
+        fixture.finish();
     });
 }
 
 /// Moved data disappears from the snapshots of its old group.
 #[test]
 fn delete_basic_5a() {
+    const MAX_RAFT_STATE: usize = 10_000;
+    /// About 30 such values move, so a copy that is left behind is well above the tolerance.
+    const VALUE_BYTES: usize = 1000;
+    /// How much larger two snapshots may be than the single one with the same data.
+    const TOLERANCE_BYTES: usize = MAX_RAFT_STATE;
+    /// A controller may delete in the background for this long.
+    const DELETE_TIME: Duration = Duration::from_secs(1);
+
     lab_test!(|| {
-        const MAX_RAFT_STATE: usize = 10_000;
-        const VALUE: usize = 1000;
-        let s = Sharded::new("Test (5A): delete ...", true, Some(MAX_RAFT_STATE));
-        let ck = s.kv.make_clerk();
-        let (keys, values) = s.kv.spread_puts_size(&ck, KEYS, VALUE);
-        let size = |gid| {
-            let config = s.sck.query().unwrap();
-            let owned = config.shards().iter().position(|owner| *owner == Gid::new(gid));
-            s.force_snapshots(&ck, &[owned.expect("each of two groups has shards")]);
-            s.kv.cluster().group(gid).snapshot_size()
-        };
-        let before = size(1);
-        let gid = s.new_gid();
-        assert!(s.join_groups(&s.sck, &[gid]), "a group is no member after its join");
-        labrt::sleep(Duration::from_secs(1)); // a controller may delete in the background
-        let (old, new) = (size(1), size(gid));
-        if old + new > before + MAX_RAFT_STATE {
-            let config = s.sck.query().unwrap();
-            let has_moved = |key: &&String| config.gid_of(ShardId::of_key(key)) != Gid::FIRST;
+        let fixture = Fixture::with_snapshots("Test (5A): delete ...", MAX_RAFT_STATE);
+        let clerk = fixture.make_clerk();
+        let dataset = fixture.write_sized_dataset(&clerk, KEYS, VALUE_BYTES);
+        let bytes_before = measure_fresh_snapshot(&fixture, &clerk, 1);
+
+        let gid = fixture.new_gid();
+        fixture.add_groups(&[gid]);
+        labrt::sleep(DELETE_TIME);
+
+        let old_owner_bytes = measure_fresh_snapshot(&fixture, &clerk, 1);
+        let new_owner_bytes = measure_fresh_snapshot(&fixture, &clerk, gid);
+        if old_owner_bytes + new_owner_bytes > bytes_before + TOLERANCE_BYTES {
+            let config = fixture.config();
+            let moved = dataset.in_shards(|shard| config.gid_of(shard) != Gid::FIRST).keys.len();
             fatal!(
-                "the snapshots of G1 and G{gid} have {old} and {new} bytes after {} of {KEYS} keys \
-                 moved to G{gid}, and that of G1 had {before} before; this breaks the rule \
-                 \"a former owner deletes the shard\"",
-                keys.iter().filter(has_moved).count()
+                "the snapshots of G1 and G{gid} have {old_owner_bytes} and {new_owner_bytes} bytes \
+                 after {moved} of {KEYS} keys moved to G{gid}, and that of G1 had {bytes_before} \
+                 before; this breaks the rule \"a former owner deletes the shard\""
             );
         }
-        s.check_all(&ck, &Spread { keys, values });
-        s.finish();
+
+        fixture.check_dataset(&clerk, &dataset);
+        fixture.finish();
     });
+}
+
+/// Makes a group take a snapshot of its present state, and returns the size in bytes.
+fn measure_fresh_snapshot(fixture: &Fixture, clerk: &TestClerk, gid: u64) -> usize {
+    let owned_shard = fixture.config().shards().iter().position(|owner| owner.get() == gid);
+    fixture.force_snapshots(clerk, &[owned_shard.expect("each of two groups has shards")]);
+    fixture.group(gid).snapshot_size()
 }
 
 /// The first group leaves, is shut down, and joins again with its old disks.
 #[test]
 fn join_leave_basic_5a() {
     lab_test!(|| {
-        let s = Sharded::new("Test (5A): basic groups join/leave ...", true, None);
-        let ck = s.kv.make_clerk();
-        let spread = s.spread_puts(&ck);
-        let gid = s.new_gid();
-        assert!(s.join_groups(&s.sck, &[gid]), "a group is no member after its join");
-        s.check_shutdown_sharding(1, &spread);
-        s.check_all(&ck, &spread);
-        assert_eq!(s.leave(&s.sck, 1), Change::Done);
-        assert!(!s.is_member(&s.sck, 1), "group 1 is a member after it left");
-        s.shutdown(1);
-        s.check_all(&ck, &spread);
-        s.start_servers(1);
-        assert_eq!(s.join(&s.sck, 1), Change::Done);
-        s.check_all(&ck, &spread);
-        s.check_shutdown_sharding(gid, &spread);
-        s.finish();
+        let fixture = Fixture::new("Test (5A): basic groups join/leave ...");
+        let clerk = fixture.make_clerk();
+        let dataset = fixture.write_dataset(&clerk);
+
+        // Two groups share the data.
+        let second_gid = fixture.new_gid();
+        fixture.add_groups(&[second_gid]);
+        fixture.check_outage_blocks_gets(1, &dataset);
+        fixture.check_dataset(&clerk, &dataset);
+
+        // Once group 1 has left, no key depends on it.
+        assert_eq!(fixture.controller.leave(1), Change::Done);
+        assert!(!fixture.controller.is_member(1), "group 1 is a member after it left");
+        fixture.group(1).shutdown();
+        fixture.check_dataset(&clerk, &dataset);
+
+        // It gets back shards that it has had before, but not all of them.
+        fixture.group(1).start_servers();
+        assert_eq!(fixture.controller.join(1), Change::Done);
+        fixture.check_dataset(&clerk, &dataset);
+        fixture.check_outage_blocks_gets(second_gid, &dataset);
+        fixture.finish();
     });
 }
 
@@ -93,76 +116,90 @@ fn join_leave_basic_5a() {
 #[test]
 fn a_group_returns_with_other_servers_5a() {
     lab_test!(|| {
-        let s = Sharded::new("Test (5A): a group returns with other servers ...", true, None);
-        let ck = s.kv.make_clerk();
-        let spread = s.spread_puts(&ck);
-        let gid = s.new_gid();
-        for servers in [gid, s.new_gid()] {
-            s.start_group_as(servers, Gid::new(gid));
-            let names = group(servers).into_values().next().unwrap();
-            let mut config = s.sck.query().unwrap();
-            config.join_balance(BTreeMap::from([(Gid::new(gid), names)])).unwrap();
-            assert_eq!(s.sck.change_config_to(&config), Ok(Change::Done));
-            let (s2, ck, spread) = (s.clone(), ck.clone(), spread.clone());
-            let reads = background(move || s2.check_all(&ck, &spread));
-            if within(Duration::from_secs(20), &reads).is_none() {
-                s.witness.check_waits(Duration::from_secs(10), Duration::ZERO, Line::is_free);
-                fatal!(
-                    "the Gets have not finished 20 s after group {gid} has joined\n\
-                     hint: if the group has returned with new servers, does the clerk still call \
-                     the old ones?"
-                );
-            }
-            assert_eq!(s.leave(&s.sck, gid), Change::Done);
+        let fixture = Fixture::new("Test (5A): a group returns with other servers ...");
+        let clerk = fixture.make_clerk();
+        let dataset = fixture.write_dataset(&clerk);
+        let gid = fixture.new_gid();
+
+        // The group joins first with its own servers, and then with those named for another number.
+        for server_group in [gid, fixture.new_gid()] {
+            fixture.start_group_as(server_group, Gid::new(gid));
+            let mut config = fixture.config();
+            config.join_balance(group_entry_as(server_group, Gid::new(gid))).unwrap();
+            assert_eq!(fixture.controller.change_config_to(&config), Ok(Change::Done));
+
+            check_clerk_finds_group(&fixture, clerk.clone(), dataset.clone(), gid);
+            assert_eq!(fixture.controller.leave(gid), Change::Done);
         }
-        s.finish();
+        fixture.finish();
     });
 }
 
-fn many_join_leave(reliable: bool) {
-    let s = Sharded::new("Test (5A): many groups join/leave ...", reliable, None);
-    let ck = s.kv.make_clerk();
-    let spread = s.spread_puts(&ck);
-    let gids = s.new_gids(GROUPS);
-    assert!(s.join_groups(&s.sck, &gids), "a group is no member after its join");
-    s.check_shutdown_sharding(gids[0], &spread);
-    s.check_all(&ck, &spread);
-    assert!(
-        s.leave_groups(&s.sck, &gids),
-        "a group is still a member after the change that removes it has returned\n\
-         hint: has it returned Superseded without a rival, perhaps after ErrMaybe from the store?"
-    );
-    s.check_all(&ck, &spread);
-    s.finish();
+/// Reads the dataset under a time limit, since a clerk that calls the wrong servers never returns.
+fn check_clerk_finds_group(fixture: &Fixture, clerk: TestClerk, dataset: Dataset, gid: u64) {
+    const TIME_LIMIT: Duration = Duration::from_secs(20);
+
+    let gets = fixture.spawn(move |fixture| fixture.check_dataset(&clerk, &dataset));
+    if gets.recv_timeout(TIME_LIMIT).is_err() {
+        // If a single Get has taken half of the time, the report shows which servers it calls.
+        fixture.witness.report_stuck_call(TIME_LIMIT / 2, Duration::ZERO, Proxy::is_unblocked);
+        fatal!(
+            "the Gets have not finished {} s after group {gid} has joined\n\
+             hint: if the group has returned with new servers, does the clerk still call the old \
+             ones?",
+            TIME_LIMIT.as_secs()
+        );
+    }
 }
 
-/// Eight groups join and leave.
+/// Eight groups join and leave, so that most shards move several times.
 #[test]
 fn many_join_leave_reliable_5a() {
-    lab_test!(|| many_join_leave(true));
+    lab_test!(|| join_and_remove_many_groups(Network::Reliable));
 }
 
-/// The same test on an unreliable network.
+/// The same changes, while any request or reply of a move may be lost.
 #[test]
 fn many_join_leave_unreliable_5a() {
-    lab_test!(|| many_join_leave(false));
+    lab_test!(|| join_and_remove_many_groups(Network::Unreliable));
 }
 
-/// All groups restart from their disks.
+fn join_and_remove_many_groups(network: Network) {
+    let fixture = Fixture::with_network("Test (5A): many groups join/leave ...", network);
+    let clerk = fixture.make_clerk();
+    let dataset = fixture.write_dataset(&clerk);
+
+    let gids = fixture.new_gids(GROUPS);
+    fixture.add_groups(&gids);
+    fixture.check_outage_blocks_gets(gids[0], &dataset);
+    fixture.check_dataset(&clerk, &dataset);
+
+    fixture.remove_groups(&gids);
+    fixture.check_dataset(&clerk, &dataset);
+    fixture.finish();
+}
+
+/// All groups restart from their disks, and must still have the shards that had moved to them.
 #[test]
 fn shutdown_5a() {
     lab_test!(|| {
-        let s = Sharded::new("Test (5A): shutdown ...", true, None);
-        let ck = s.kv.make_clerk();
-        let spread = s.spread_puts(&ck);
-        let gids = s.new_gids(2);
-        assert!(s.join_groups(&s.sck, &gids), "a group is no member after its join");
-        s.check_shutdown_sharding(gids[0], &spread);
-        s.check_all(&ck, &spread);
-        let all = [1, gids[0], gids[1]];
-        all.iter().for_each(|gid| s.shutdown(*gid));
-        all.iter().for_each(|gid| s.start_servers(*gid));
-        s.check_all(&ck, &spread);
-        s.finish();
+        let fixture = Fixture::new("Test (5A): shutdown ...");
+        let clerk = fixture.make_clerk();
+        let dataset = fixture.write_dataset(&clerk);
+
+        let new_gids = fixture.new_gids(2);
+        fixture.add_groups(&new_gids);
+        fixture.check_outage_blocks_gets(new_gids[0], &dataset);
+        fixture.check_dataset(&clerk, &dataset);
+
+        let all_gids = [1, new_gids[0], new_gids[1]];
+        for gid in all_gids {
+            fixture.group(gid).shutdown();
+        }
+        for gid in all_gids {
+            fixture.group(gid).start_servers();
+        }
+        fixture.check_dataset(&clerk, &dataset);
+        fixture.finish();
     });
 }

@@ -1,61 +1,79 @@
 //! Part 5B: groups that are down delay a change, and controllers crash in the middle of one.
+//!
+//! In both cases the change must be completed later, and the dataset, which is written to all
+//! shards of group 1 at the start, must arrive whole.
 
 use std::time::Duration;
 
 use tester::{assert_eq, lab_test};
 
-use crate::controllers_5c::partition_controller;
-use crate::harness::{Sharded, background, within};
+use crate::controllers_5c::{Partition, partition_controller};
+use crate::harness::Fixture;
 
 /// A change waits for a group that is down, and continues when the group is back.
 #[test]
 fn join_leave_5b() {
-    lab_test!(|| {
-        const WAIT: Duration = Duration::from_secs(2);
-        let s = Sharded::new("Test (5B): Join/leave while a shardgrp is down...", true, None);
-        let ck = s.kv.make_clerk();
-        let spread = s.spread_puts(&ck);
-        let before = s.sck.query().unwrap();
+    /// The time that a change may take once its groups are up, including their elections. A change
+    /// that has not returned after this time is therefore waiting.
+    const CHANGE_TIME: Duration = Duration::from_secs(2);
 
-        s.shutdown(1);
-        let (joins, gid) = (s.clone(), s.new_gid());
-        let joined = background(move || joins.join_groups(&joins.sck, &[gid]));
+    lab_test!(|| {
+        let fixture = Fixture::new("Test (5B): Join/leave while a shardgrp is down...");
+        let clerk = fixture.make_clerk();
+        let dataset = fixture.write_dataset(&clerk);
+        let first_num = fixture.config().num();
+
+        // A join waits for the old owner of its shards.
+        fixture.group(1).shutdown();
+        let gid = fixture.new_gid();
+        let join = fixture.spawn(move |fixture| fixture.try_add_group(&fixture.controller, gid));
         assert_eq!(
-            within(WAIT, &joined),
+            join.recv_timeout(CHANGE_TIME).ok(),
             None,
             "a join has returned while the old owner of its shards is down"
         );
-        s.start_servers(1);
-        let is_member = within(WAIT, &joined).expect("the join has not ended within 2 s");
-        assert!(is_member, "the join has ended, but G{gid} owns no shard");
-        assert_eq!(s.sck.query().unwrap().num(), before.num().next());
 
-        s.shutdown(gid);
-        let leaves = s.clone();
-        let left = background(move || leaves.leave_groups(&leaves.sck, &[1]));
+        fixture.group(1).start_servers();
+        let Ok(has_joined) = join.recv_timeout(CHANGE_TIME) else {
+            panic!("the join has not ended within {} s", CHANGE_TIME.as_secs());
+        };
+        assert!(has_joined, "the join has ended, but G{gid} owns no shard");
+        assert_eq!(fixture.config().num(), first_num.next());
+
+        // A leave waits for the new owner.
+        fixture.group(gid).shutdown();
+        let leave = fixture.spawn(|fixture| fixture.try_remove_group(&fixture.controller, 1));
         assert_eq!(
-            within(WAIT, &left),
+            leave.recv_timeout(CHANGE_TIME).ok(),
             None,
             "a leave has returned while the new owner of its shards is down"
         );
-        s.start_servers(gid);
-        let has_left = within(WAIT, &left).expect("the leave has not ended within 2 s");
+
+        fixture.group(gid).start_servers();
+        let Ok(has_left) = leave.recv_timeout(CHANGE_TIME) else {
+            panic!("the leave has not ended within {} s", CHANGE_TIME.as_secs());
+        };
         assert!(has_left, "the leave has ended, but G1 still owns shards");
-        s.check_all(&ck, &spread);
-        s.finish();
+
+        fixture.check_dataset(&clerk, &dataset);
+        fixture.finish();
     });
 }
 
-/// A new controller finishes the change of a controller that never returns.
+/// A new controller finishes the change of a controller that never returns. To everybody else, a
+/// lasting partition looks like a crash.
 #[test]
 fn recover_ctrler_5b() {
+    /// Each round cuts a controller off at a random point of a join or a leave.
+    const ROUNDS: usize = 5;
+
     lab_test!(|| {
-        let s = Sharded::new("Test (5B): recover controller ...", true, None);
-        let ck = s.kv.make_clerk();
-        let spread = s.spread_puts(&ck);
-        for _ in 0..5 {
-            partition_controller(&s, &ck, &spread, false);
+        let fixture = Fixture::new("Test (5B): recover controller ...");
+        let clerk = fixture.make_clerk();
+        let dataset = fixture.write_dataset(&clerk);
+        for _ in 0..ROUNDS {
+            partition_controller(&fixture, &clerk, &dataset, Partition::Lasts);
         }
-        s.finish();
+        fixture.finish();
     });
 }

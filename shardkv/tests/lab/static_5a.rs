@@ -1,33 +1,39 @@
-//! Part 5A: the configuration alone, and one group.
+//! Part 5A: the configuration alone, and one group. No shard moves yet, so these are the first
+//! tests that a solution can pass.
 
 use std::time::Duration;
 
-use shardkv::{ConfigNum, Gid, ShardConfig, ShardId};
+use shardkv::{ConfigNum, Gid, ShardId};
 use tester::{assert_eq, lab_test};
 
-use crate::harness::{Sharded, background, group, within};
+use crate::harness::{Fixture, Setup, first_config};
 
-/// The first configuration can be stored and read.
+/// The first configuration, which gives all shards to group 1, can be stored and read.
 #[test]
 fn init_query_5a() {
+    /// An `init_config` that calls only the store has returned long before this time.
+    const STORE_TIME: Duration = Duration::from_secs(1);
+
     lab_test!(|| {
-        let s = Sharded::bare("Test (5A): Init and Query ...", true);
-        let mut config = ShardConfig::new();
-        config.join_balance(group(1)).unwrap();
-        let (sck, first) = (s.sck.clone(), config.clone());
-        let storing = background(move || sck.init_config(&first));
+        let fixture = Fixture::without_groups("Test (5A): Init and Query ...", Setup::default());
+        let init = fixture.spawn(|fixture| fixture.controller.init_config(&first_config()));
+
         // Start group 1 only if `init_config` waits for it. A solution whose `init_config` calls no
         // group can then pass this test before its servers are written.
-        let stored = within(Duration::from_secs(1), &storing).unwrap_or_else(|| {
-            s.start_group(1);
-            storing.recv().expect("init_config returns")
-        });
+        let stored = match init.recv_timeout(STORE_TIME) {
+            Ok(result) => result,
+            Err(_) => {
+                fixture.start_group(1);
+                init.recv().expect("init_config returns")
+            }
+        };
         assert_eq!(stored, Ok(()));
-        let got = s.sck.query().unwrap();
-        assert_eq!(got.num(), ConfigNum::new(1));
-        assert_eq!(got.gid_of(ShardId::new(0).unwrap()), Gid::FIRST);
-        assert_eq!(got, config);
-        s.finish();
+
+        let config = fixture.controller.query().unwrap();
+        assert_eq!(config.num(), ConfigNum::new(1));
+        assert_eq!(config.gid_of(ShardId::new(0).unwrap()), Gid::FIRST);
+        assert_eq!(config, first_config());
+        fixture.finish();
     });
 }
 
@@ -35,12 +41,14 @@ fn init_query_5a() {
 #[test]
 fn static_one_shard_group_5a() {
     lab_test!(|| {
-        let s = Sharded::new("Test (5A): one shard group ...", true, None);
-        let ck = s.kv.make_clerk();
-        let spread = s.spread_puts(&ck);
-        s.check_all(&ck, &spread);
-        s.shutdown_leader(1);
-        s.check_all(&ck, &spread);
-        s.finish();
+        let fixture = Fixture::new("Test (5A): one shard group ...");
+        let clerk = fixture.make_clerk();
+        let dataset = fixture.write_dataset(&clerk);
+        fixture.check_dataset(&clerk, &dataset);
+
+        // The clerk remembers the old leader, and has to find the new one.
+        fixture.shutdown_leader(Gid::FIRST.get());
+        fixture.check_dataset(&clerk, &dataset);
+        fixture.finish();
     });
 }

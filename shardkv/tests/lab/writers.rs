@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvapi::Version;
-use labrt::channel::TryRecvError;
+use labrt::channel::{Receiver, TryRecvError};
 use labrt::{Condvar, Mutex, oneshot};
-use tester::kv::full_load;
+use tester::kv::{KvHarness, TestClerk, full_load};
 
-use crate::harness::{Sharded, background};
+use crate::harness::Fixture;
 
 /// The key that all clients write, as in the course.
 pub const KEY: &str = "k0";
@@ -21,45 +21,84 @@ pub const KEY: &str = "k0";
 /// The longest pause of a client between two writes, in ms.
 const LONGEST_PAUSE_MS: u64 = 1000;
 
+/// How quickly a client's writes follow each other.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Pace {
+    WithPauses,
+    FullSpeed,
+}
+
+/// What the clients share with each other and with the test.
+struct Workload {
+    kv: KvHarness,
+    /// Whether the clients pause at all. An unreliable network slows them down by itself, and the
+    /// user may have asked for the course's full load.
+    may_pause: bool,
+    pace: Mutex<Pace>,
+    /// Ends the pauses when `pace` becomes [`Pace::FullSpeed`].
+    sped_up: Condvar,
+}
+
+impl Workload {
+    /// Writes until the client gets a token from `stop`. Returns the number of successful Puts.
+    fn run_client(&self, client: usize, clerk: &TestClerk, stop: &Receiver<()>) -> u64 {
+        let mut version = Version::ZERO;
+        let mut successes = 0;
+        while stop.try_recv() == Err(TryRecvError::Empty) {
+            let (new_version, is_written) = self.kv.one_put(client as i64, clerk, KEY, version);
+            version = new_version;
+            if is_written {
+                successes += 1;
+            }
+            self.maybe_pause();
+        }
+        successes
+    }
+
+    /// Waits for a random time, or until the test asks for full speed.
+    fn maybe_pause(&self) {
+        let mut pace = self.pace.lock();
+        if self.may_pause && *pace == Pace::WithPauses {
+            let pause = Duration::from_millis(labrt::random_range(0..LONGEST_PAUSE_MS));
+            self.sped_up.wait_timeout(&mut pace, pause);
+        }
+    }
+}
+
+/// A handle to clients that write in the background.
 pub struct Writers {
-    /// Whether clients write without pauses.
-    in_hurry: Arc<(Mutex<bool>, Condvar)>,
+    workload: Arc<Workload>,
+    /// Gets the sum of their successful Puts when all clients have ended.
     successes: oneshot::Receiver<u64>,
 }
 
 impl Writers {
-    /// Starts clients that write for at least `time`.
-    pub fn start(s: &Sharded, clients: usize, time: Duration) -> Writers {
-        let in_hurry: Arc<(Mutex<bool>, Condvar)> = Arc::default();
-        // An unreliable network slows the clients down by itself.
-        let pauses = s.kv.cluster().is_reliable() && !full_load();
-        let (kv, pace) = (s.kv.clone(), Arc::clone(&in_hurry));
-        let successes = background(move || {
-            let harness = kv.clone();
-            let each = kv.spawn_clients_and_wait(clients, time, move |me, ck, done| {
-                let (mut version, mut successes) = (Version::ZERO, 0);
-                while done.try_recv() == Err(TryRecvError::Empty) {
-                    let (now, is_written) = harness.one_put(me as i64, ck, KEY, version);
-                    version = now;
-                    successes += u64::from(is_written);
-                    let mut in_hurry = pace.0.lock();
-                    if pauses && !*in_hurry {
-                        let pause = Duration::from_millis(labrt::random_range(0..LONGEST_PAUSE_MS));
-                        pace.1.wait_timeout(&mut in_hurry, pause);
-                    }
-                }
-                successes
-            });
-            each.iter().sum()
+    /// Starts clients that write for at least `time`, at first with pauses.
+    pub fn start(fixture: &Fixture, clients: usize, time: Duration) -> Writers {
+        let workload = Arc::new(Workload {
+            kv: fixture.kv.clone(),
+            pace: Mutex::new(Pace::WithPauses),
+            sped_up: Condvar::default(),
+            may_pause: fixture.cluster().is_reliable() && !full_load(),
         });
-        Writers { in_hurry, successes }
+
+        let run_client = {
+            let workload = Arc::clone(&workload);
+            move |client, clerk: &TestClerk, stop: &Receiver<()>| {
+                workload.run_client(client, clerk, stop)
+            }
+        };
+        let successes = fixture.spawn(move |fixture| {
+            fixture.kv.spawn_clients_and_wait(clients, time, run_client).iter().sum()
+        });
+        Writers { workload, successes }
     }
 
-    /// Makes the clients write without pauses if `on` is true, and with pauses otherwise.
-    pub fn hurry(&self, on: bool) {
-        *self.in_hurry.0.lock() = on;
-        if on {
-            self.in_hurry.1.notify_all();
+    /// Changes the pace of all clients. Full speed also ends the pauses that have begun.
+    pub fn set_pace(&self, pace: Pace) {
+        *self.workload.pace.lock() = pace;
+        if pace == Pace::FullSpeed {
+            self.workload.sped_up.notify_all();
         }
     }
 

@@ -1,15 +1,19 @@
 //! Part 5A: the seed chooses the configurations, the clerks, their keys and values, and the
 //! faults, and not only the timing.
+//!
+//! Clerks run in the background during the whole test, and the fixture checks each of their
+//! answers. Each round makes one random change on a disturbed network, and then causes an outage.
 
 use std::time::Duration;
 
 use labrpc::LinkFaults;
-use shardkv::SHARDS;
+use shardkv::ShardConfig;
 use tester::kv::AnyWorkload;
 use tester::lab_test;
 
-use super::stage::{GIDS, Running, Stage, options};
+use super::move_fixture::{Edit, GIDS, MoveFixture, long_test, random_gid};
 
+const MAX_CLERKS: usize = 5;
 /// The guide gives a former owner a second to delete its shards.
 const DELETE_TIME: Duration = Duration::from_millis(1200);
 /// For how long the network may disturb a change. The time limit of the change begins afterwards.
@@ -25,78 +29,109 @@ const FAULT_TIME: Duration = Duration::from_secs(2);
 /// shard's data, in a message or in a snapshot, that breaks on special characters.
 #[test]
 fn any_workload_5a() {
-    lab_test!(options(), || {
-        let stage = Stage::new("Test (5A): any workload ...");
-        let workload = AnyWorkload::versioned(&stage.s.kv, labrt::random_range(1..=5));
-        let mut members = GIDS.to_vec();
+    lab_test!(long_test(), || {
+        let fixture = MoveFixture::new("Test (5A): any workload ...");
+        let workload = AnyWorkload::versioned(&fixture.kv, labrt::random_range(1..=MAX_CLERKS));
+
+        // On threads, each round takes several seconds of real time.
         let rounds: u32 = if labrt::is_simulated() { 5 } else { 2 };
-        let long_one = labrt::random_range(1..rounds);
+        let round_with_long_outage = labrt::random_range(1..rounds);
+
+        let mut members = GIDS.to_vec();
         for round in 0..rounds {
-            let (next, moves) = any_change(&stage);
-            let without = |these: &[u64], those: &[u64]| -> Vec<u64> {
-                these.iter().copied().filter(|gid| !those.contains(gid)).collect()
-            };
-            let (joins, leaves) = (without(&next, &members), without(&members, &next));
-            joins.iter().for_each(|&gid| stage.s.start_servers(gid));
-            members.iter().chain(&joins).for_each(|&gid| _ = stage.leader(gid));
-            let new = stage.next_config(&moves, &joins, &leaves);
-            stage.situation(format!(
-                "the latest change is to move {} shards, add groups {joins:?} and remove \
-                 {leaves:?}; requests may be delayed for seconds",
-                moves.len()
-            ));
-            stage.done(with_any_faults(&stage, || stage.start_change(&stage.sck, &new)));
-            labrt::sleep(DELETE_TIME);
-            if round == long_one {
-                long_outage(&stage, &next);
+            // A random edit lists every group. Keep those whose membership really changes.
+            let mut edit = fixture.random_edit();
+            let new_members = edit.joins.clone();
+            edit.joins.retain(|gid| !members.contains(gid));
+            edit.leaves.retain(|gid| members.contains(gid));
+            apply_edit(&fixture, &members, &edit);
+
+            if round == round_with_long_outage {
+                cause_long_outage(&fixture, &new_members);
             } else {
-                any_outage(&stage, any_of(&next));
+                cause_short_outage(&fixture, random_gid(&new_members));
             }
-            leaves.iter().for_each(|&gid| stage.s.shutdown(gid));
-            members = next;
+
+            for &gid in &edit.leaves {
+                fixture.group(gid).shutdown();
+            }
+            members = new_members;
         }
+
         workload.finish();
-        stage.check();
-        stage.s.finish();
+        fixture.check_data();
+        fixture.finish();
     });
 }
 
-fn any_of(gids: &[u64]) -> u64 {
-    gids[labrt::random_range(0..gids.len())]
+/// Restarts the groups that rejoin, and makes the change once they and all `members` have leaders.
+fn apply_edit(fixture: &MoveFixture, members: &[u64], edit: &Edit) {
+    let Edit { new_owners, joins, leaves } = edit;
+    for &gid in joins {
+        fixture.group(gid).start_servers();
+    }
+    for &gid in members.iter().chain(joins) {
+        fixture.wait_for_leader(gid);
+    }
+
+    let config = fixture.next_config(edit);
+    fixture.describe(format!(
+        "the latest change is to move {} shards, add groups {joins:?} and remove {leaves:?}; \
+         requests may be delayed for seconds",
+        new_owners.len()
+    ));
+    change_on_bad_network(fixture, &config);
+    labrt::sleep(DELETE_TIME);
 }
 
-/// Starts a call, and disturbs the network until it returns, for at most [`FAULT_TIME`]. Some
-/// requests of clerks and of the controller arrive long after a retry has been answered, perhaps
-/// during a later change. The network duplicates nothing by itself, since a clerk could then get
-/// `ErrVersion` for its only request although a copy has taken effect.
-fn with_any_faults<T>(stage: &Stage, start: impl FnOnce() -> Running<T>) -> Running<T> {
-    let (cluster, second) = (stage.s.kv.cluster(), Duration::from_secs(1));
+/// Makes a change, and disturbs the network until it returns, for at most [`FAULT_TIME`].
+///
+/// The network duplicates nothing by itself, since a clerk could then get `ErrVersion` for its only
+/// request although a copy has taken effect.
+fn change_on_bad_network(fixture: &MoveFixture, config: &ShardConfig) {
+    const RPC_TIMEOUT: Duration = Duration::from_secs(1);
+
+    // A tenth of the requests of clerks and of the controller outlast their timeout. They arrive
+    // after a retry has been answered, perhaps during a later change.
+    let cluster = fixture.cluster();
     cluster.set_reliable(labrt::random_bool(0.5));
     cluster.set_client_links(LinkFaults {
         long_delay: 0.1,
-        held_up: second..=10 * second,
-        patience: Some(second),
+        held_up: RPC_TIMEOUT..=10 * RPC_TIMEOUT,
+        patience: Some(RPC_TIMEOUT),
         ..LinkFaults::default()
     });
-    let running = start();
-    running.run_for(FAULT_TIME);
+    let change = fixture.start_change(&fixture.mover, config);
+    change.run_for(FAULT_TIME);
+
     cluster.set_client_links(LinkFaults::default());
     cluster.set_reliable(true);
-    running
+    fixture.expect_done(change);
 }
 
-/// All servers of these groups are down for several seconds, and restart from their disks.
-fn long_outage(stage: &Stage, gids: &[u64]) {
-    let millis = labrt::random_range(if labrt::is_simulated() { 3000..8000 } else { 0..1000 });
-    gids.iter().for_each(|&gid| stage.s.shutdown(gid));
-    labrt::sleep(Duration::from_millis(millis));
-    gids.iter().for_each(|&gid| stage.s.start_servers(gid));
+/// Shuts all servers of these groups down, and restarts them from their disks.
+fn cause_long_outage(fixture: &MoveFixture, gids: &[u64]) {
+    // Several seconds outlast a clerk's usual timeouts, but are too expensive on threads.
+    let range_ms = if labrt::is_simulated() { 3000..8000 } else { 0..1000 };
+    let downtime = Duration::from_millis(labrt::random_range(range_ms));
+
+    for &gid in gids {
+        fixture.group(gid).shutdown();
+    }
+    labrt::sleep(downtime);
+    for &gid in gids {
+        fixture.group(gid).start_servers();
+    }
 }
 
-/// For a short time, the group or its leader is down, or its leader is cut off.
-fn any_outage(stage: &Stage, gid: u64) {
-    let (group, leader) = (stage.s.kv.cluster().group(gid), stage.leader(gid).index);
-    let wait = || labrt::sleep(Duration::from_millis(labrt::random_range(0..1500)));
+/// Briefly shuts down the group, shuts down its leader, or cuts its leader off.
+fn cause_short_outage(fixture: &MoveFixture, gid: u64) {
+    /// Some outages end before the group has elected a new leader, and some after that.
+    const MAX_OUTAGE_MS: u64 = 1500;
+
+    let group = fixture.group(gid);
+    let leader = fixture.wait_for_leader(gid).index;
+    let wait = || labrt::sleep(Duration::from_millis(labrt::random_range(0..MAX_OUTAGE_MS)));
     match labrt::random_range(0..3) {
         0 => {
             group.shutdown();
@@ -114,19 +149,4 @@ fn any_outage(stage: &Stage, gid: u64) {
         }
     }
     group.connect_all();
-}
-
-/// The members of the next configuration, and the shards that move, each with its new owner.
-pub fn any_change(stage: &Stage) -> (Vec<u64>, Vec<(usize, u64)>) {
-    let certain = any_of(&GIDS);
-    let is_member = |&gid: &u64| gid == certain || labrt::random_bool(0.5);
-    let members: Vec<u64> = GIDS.into_iter().filter(is_member).collect();
-    let (config, share) = (stage.config(), [0.0, 0.3, 1.0][labrt::random_range(0..3)]);
-    let moves = (0..SHARDS).filter_map(|shard| {
-        let old = config.shards()[shard].get();
-        let may_move = !members.contains(&old) || labrt::random_bool(share);
-        Some((shard, any_of(&members))).filter(|&(_, new)| may_move && new != old)
-    });
-    let moves = moves.collect();
-    (members, moves)
 }

@@ -1,94 +1,40 @@
 //! Part 5A: clerks and the controller ask the leader of a group after it has been replaced.
+//!
+//! Such a *deposed* leader does not know of its successor. Its state is stale, and the entries that
+//! it appends are never committed, so it must not give a final answer to any request.
+//!
+//! To choose which request goes there, a test lets the caller's proxy hold back the request with a
+//! certain index, the *stop*, and then redirects it. The fixture checks all answers of clerks.
 
 use tester::kv::{Absence, DeposedLeader};
-use tester::{Client, ServerName, lab_test, run_time};
+use tester::{ServerName, lab_test, run_time};
 
-use super::leaving_5a::Marker;
-use super::stage::{A_WHILE, GIDS, MOVING, Running, Stage, key, options, staying};
-use crate::harness::Sharded;
-use crate::line::{Line, STORE_SERVER};
+use super::marker::{InjectedFault, Marker};
+use super::move_fixture::{
+    BOTH_OWNERS, DELIVERY_TIME, MOVING_SHARD, MoveFixture, NORMAL_CLOCK_RATE, connect_only_to,
+    long_test, main_key, staying_shard,
+};
+use crate::harness::Fixture;
+use crate::proxy::Proxy;
 
 /// The old leader's clock is slow or stops, so it keeps its role even on a Raft with check-quorum.
 /// Catches: a group whose leader answers a Get, or rejects a Put, from its own state.
 #[test]
 fn a_deposed_leader_gives_no_stale_answer_5a() {
     lab_test!(|| {
-        let s = Sharded::new("Test (5A): a deposed leader ...", true, None);
-        let group = s.kv.cluster().group(1);
-        let leads = |i: usize| s.leading_among(1, |asked| asked == i).is_some();
-        for (absence, puts_first) in [(Absence::Suspended, false), (Absence::SlowClock, true)] {
-            DeposedLeader { absence, puts_first, max_raft_state: None }.run(&s.kv, &group, leads);
+        let fixture = Fixture::new("Test (5A): a deposed leader ...");
+        let group = fixture.group(1);
+        let claims_to_lead = |server| fixture.leader_among(1, |index| index == server).is_some();
+
+        // These are the scenarios of lab 4, on a group that owns all shards.
+        for scenario in [
+            DeposedLeader { absence: Absence::Suspended, puts_first: false, max_raft_state: None },
+            DeposedLeader { absence: Absence::SlowClock, puts_first: true, max_raft_state: None },
+        ] {
+            scenario.run(&fixture.kv, &group, claims_to_lead);
         }
-        s.finish();
+        fixture.finish();
     });
-}
-
-/// Replaces the leaders of groups 1 and 2, and then calls `start`, whose caller uses `client` and
-/// `line`. Of the caller's requests to the new leaders, the one with the index `stop` goes to the
-/// old leader instead, just behind a copy of itself. That server proposes them, and then learns of
-/// the later term, so the entries are never committed. The elections come first, so that the reply
-/// arrives before the caller would time out. Returns the running call, and a description of the
-/// fault.
-fn send_to_old_leader<T>(
-    stage: &Stage,
-    client: &Client,
-    line: &Line,
-    stop: usize,
-    start: impl FnOnce() -> Running<T>,
-) -> (Running<T>, String) {
-    let cluster = stage.s.kv.cluster();
-    let old = [1, 2].map(|gid| stage.leader(gid));
-    stage.situation(format!("the leaders {} and {} were paused and cut off", old[0], old[1]));
-    for leader in old {
-        // Its clock all but stops, so it keeps its role even on a Raft with check-quorum.
-        let group = cluster.group(leader.group);
-        group.pause(leader.index);
-        group.set_clock_rate(leader.index, 1);
-        group.disconnect_all(leader.index);
-    }
-
-    // A call to a paused server may never return, so keep the callers away from them.
-    let servers = GIDS.iter().flat_map(|&gid| cluster.group(gid).server_names());
-    let others: Vec<_> = servers.chain([STORE_SERVER]).filter(|it| !old.contains(it)).collect();
-    let writer = stage.s.kv.make_clerk();
-    for client in [client, writer.client()] {
-        client.disconnect_all();
-        client.connect_to(&others);
-    }
-    // Once the new leader has committed an entry, the old one cannot win another election.
-    old.iter().for_each(|leader| stage.write(&writer, &key(staying(leader.group), 0)));
-    let successor = |leader: &ServerName| {
-        let index = stage.s.leading_among(leader.group, |i| i != leader.index)?;
-        Some(ServerName::new(leader.group, index))
-    };
-    line.count(old.iter().filter_map(successor).collect(), Some(stop));
-    let running = start().run_to_stop();
-
-    let held = line.calls().pop();
-    let fault = match &held {
-        Some(call) => {
-            format!("a deposed leader gets a call twice ({call}), and is then reconnected")
-        }
-        None => "the test cut off the leaders of G1 and G2, and reconnects them".to_owned(),
-    };
-    stage.situation(fault.clone());
-    for leader in old {
-        let group = cluster.group(leader.group);
-        group.set_clock_rate(leader.index, 100);
-        group.resume(leader.index);
-    }
-    if let Some(call) = held
-        && let Some(&leader) = old.iter().find(|leader| leader.group == call.server.group)
-    {
-        stage.repeat_at(leader, &call, A_WHILE / 6);
-    }
-    client.connect_all();
-    line.redirect(old.to_vec());
-    line.open();
-    line.redirect(Vec::new());
-    labrt::sleep(A_WHILE / 6);
-    old.iter().for_each(|leader| cluster.group(leader.group).connect_one(leader.index));
-    (running, fault)
 }
 
 /// Each request of a move, a Get and a Put in turn reach a leader that cannot commit them, and the
@@ -97,32 +43,120 @@ fn send_to_old_leader<T>(
 /// its arrival.
 #[test]
 fn a_leader_is_deposed_at_each_step_5a() {
-    lab_test!(options(), || {
+    /// A write consists of a Get and a Put.
+    const REQUESTS_PER_WRITE: usize = 2;
+
+    lab_test!(long_test(), || {
         tester::require_simulator("pause a server");
-        let stage = Stage::new("Test (5A): a leader is deposed at each step ...");
-        let (sck, clerk) = (&stage.sck, stage.s.kv.make_clerk());
-        let requests = stage.stops(&stage.back_or_forth(), |call| !call.is_to_store()).len();
-        for stop in 0..requests {
-            let (marker, new) = (Marker::write(&stage, &clerk), stage.back_or_forth());
-            let start = || stage.start_change(sck, &new);
-            let (change, fault) = send_to_old_leader(&stage, &stage.client, &sck.line, stop, start);
-            let fault_at = run_time();
-            stage.done(change);
-            let changed_at = run_time();
-            stage.check();
-            marker.check_deleted(&stage, &fault, fault_at, changed_at);
+        let fixture = MoveFixture::new("Test (5A): a leader is deposed at each step ...");
+        let clerk = fixture.make_clerk();
+
+        // The controller's requests. The marker, a random value, shows whether the old copy stays.
+        let requests_per_move = fixture.find_stops_at_groups().len();
+        for stop in 0..requests_per_move {
+            let marker = Marker::write(&fixture, &clerk);
+            let config = fixture.config_after_move();
+
+            let deposed = depose_leaders(&fixture, &fixture.mover.proxy, stop);
+            let change = fixture.start_change(&fixture.mover, &config).run_to_stop();
+            let fault = send_held_call_to_deposed(&fixture, &change.proxy, &deposed);
+
+            fixture.expect_done(change);
+            let done_at = run_time();
+            fixture.check_data();
+            marker.check_deleted(&fixture, &fault, done_at);
         }
-        // A write consists of a Get and a Put.
-        for stop in 0..2 {
-            let writer = stage.informed_clerk();
-            let line = stage.s.line_of(&writer);
-            let start = || stage.start_write(&writer, &key(MOVING, 0));
-            let (write, _) = send_to_old_leader(&stage, writer.client(), &line, stop, start);
-            stage.wait(write);
-            stage.check();
+
+        // A clerk's requests.
+        for stop in 0..REQUESTS_PER_WRITE {
+            let writer = fixture.make_informed_clerk();
+
+            let deposed = depose_leaders(&fixture, &fixture.proxy_of(&writer), stop);
+            let write = fixture.start_write(&writer, &main_key(MOVING_SHARD)).run_to_stop();
+            send_held_call_to_deposed(&fixture, &write.proxy, &deposed);
+
+            fixture.wait_for(write);
+            fixture.check_data();
         }
-        stage.s.finish();
+        fixture.finish();
     });
+}
+
+/// Pauses and cuts off the leaders of groups 1 and 2, and returns them once they are replaced. Of
+/// the requests that `caller` then sends to the new leaders, the one with the index `stop` is held.
+/// The elections come before the call, so that its reply arrives before the caller would time out.
+fn depose_leaders(fixture: &MoveFixture, caller: &Proxy, stop: usize) -> [ServerName; 2] {
+    /// At this rate, in percent, a leader keeps its role even on a Raft with check-quorum.
+    const CRAWLING_CLOCK_RATE: u32 = 1;
+
+    let deposed = BOTH_OWNERS.map(|gid| fixture.wait_for_leader(gid));
+    let [first, second] = deposed;
+    fixture.describe(format!("the leaders {first} and {second} were paused and cut off"));
+    for leader in deposed {
+        let group = fixture.group(leader.group);
+        group.pause(leader.index);
+        group.set_clock_rate(leader.index, CRAWLING_CLOCK_RATE);
+        group.disconnect_all(leader.index);
+    }
+
+    // A call to a paused server may never return, so keep the callers away from them.
+    let running_servers = fixture.servers_except(&deposed);
+    let writer = fixture.make_clerk();
+    connect_only_to(caller.client(), &running_servers);
+    connect_only_to(writer.client(), &running_servers);
+
+    // Once the new leader has committed an entry, the old one cannot win another election.
+    for gid in BOTH_OWNERS {
+        fixture.write(&writer, &main_key(staying_shard(gid)));
+    }
+
+    let successors = deposed.iter().filter_map(|leader| {
+        let index = fixture.leader_among(leader.group, |index| index != leader.index)?;
+        Some(ServerName::new(leader.group, index))
+    });
+    caller.close_after(stop, successors.collect());
+    deposed
+}
+
+/// Sends the call that `caller` holds to the deposed leader of its group, just behind a copy of
+/// itself. That server proposes both, and then learns of the later term.
+fn send_held_call_to_deposed(
+    fixture: &MoveFixture,
+    caller: &Proxy,
+    deposed: &[ServerName],
+) -> InjectedFault {
+    let held_call = caller.counted_calls().pop();
+    let description = match &held_call {
+        Some(call) => {
+            format!("a deposed leader gets a call twice ({call}), and is then reconnected")
+        }
+        None => "the test cut off the leaders of G1 and G2, and reconnects them".to_owned(),
+    };
+    fixture.describe(&description);
+
+    // The old leaders run again, but are still cut off from their groups.
+    for leader in deposed {
+        let group = fixture.group(leader.group);
+        group.set_clock_rate(leader.index, NORMAL_CLOCK_RATE);
+        group.resume(leader.index);
+    }
+
+    // The copy arrives first. Only the held call is redirected, and not the caller's retries.
+    if let Some(call) = held_call
+        && let Some(&leader) = deposed.iter().find(|leader| leader.group == call.server.group)
+    {
+        fixture.deliver_copy(&call, leader, DELIVERY_TIME);
+    }
+    caller.client().connect_all();
+    caller.redirect_to(deposed.to_vec());
+    caller.open();
+    caller.end_redirection();
+    labrt::sleep(DELIVERY_TIME);
+
+    for leader in deposed {
+        fixture.group(leader.group).connect_one(leader.index);
+    }
+    InjectedFault { description, injected_at: run_time() }
 }
 
 /// The leader that a clerk remembers is cut off from its group, but not from the clerk. The test
@@ -130,14 +164,18 @@ fn a_leader_is_deposed_at_each_step_5a() {
 /// a clerk without one.
 #[test]
 fn a_clerk_leaves_a_deposed_leader() {
-    lab_test!(options(), || {
-        let stage = Stage::new("Test: a clerk leaves a deposed leader ...");
-        let (reader, leader) = (stage.informed_clerk(), stage.leader(stage.owner(MOVING)));
-        let group = stage.s.kv.cluster().group(leader.group);
+    lab_test!(long_test(), || {
+        let fixture = MoveFixture::new("Test: a clerk leaves a deposed leader ...");
+        let reader = fixture.make_informed_clerk();
+        let leader = fixture.wait_for_leader(fixture.owner_of(MOVING_SHARD));
+
+        let group = fixture.group(leader.group);
         group.disconnect_all(leader.index);
-        stage.situation(format!("the leader {leader} was cut off from its group, not from clerks"));
-        stage.wait(stage.start_read(&reader, &key(MOVING, 0)));
+        fixture
+            .describe(format!("the leader {leader} was cut off from its group, not from clerks"));
+        fixture.read(&reader, &main_key(MOVING_SHARD));
+
         group.connect_one(leader.index);
-        stage.s.finish();
+        fixture.finish();
     });
 }

@@ -1,47 +1,30 @@
 //! Part 5A: writes, lost replies and late requests at each step of a move.
+//!
+//! One shard moves back and forth between groups 1 and 2. The tests have no assertions of their
+//! own, because the fixture compares every answer with the earlier ones. They use these terms:
+//!
+//! - A *stop* is the index of one of the controller's RPCs. The controller's proxy holds that RPC
+//!   back until the test opens it. A Put can be *held* in the same way.
+//! - An *informed* clerk has cached the present owner, so it asks that group first after a move.
+//! - *Stragglers* are an informed clerk and a held Put, which reach the former owner after a move.
 
 use std::time::Duration;
 
 use labrpc::LinkFaults;
-use tester::kv::TestClerk;
-use tester::lab_test;
+use shardkv::Change;
+use tester::{Group, lab_test};
 
-use super::stage::{A_WHILE, GIDS, MOVING, Stage, key, options, some_of};
+use super::move_fixture::{
+    BOTH_OWNERS, MOVING_SHARD, MoveFixture, Owner, REQUEST_TIME, Running, Stragglers, any_call,
+    connect_only_to, long_test, main_key,
+};
+use super::old_requests::OldRequests;
+use crate::dataset::FOLLOWER_LAG;
 use crate::harness::SERVERS;
-use crate::line::{Call, STORE_SERVER};
+use crate::proxy::{Call, STORE_SERVER};
 
-/// The latency of a message within a slow group. A commit takes twice as long.
-const SLOW_LINK: Duration = Duration::from_millis(40);
-
-/// Two servers have usually elected a leader after this time.
-const ELECTION_TIME: Duration = Duration::from_millis(1500);
-
-/// Sets the time that a message takes between the servers of a group.
-fn set_latency(stage: &Stage, gid: u64, latency: Duration) {
-    let group = stage.s.kv.cluster().group(gid);
-    for (from, to) in (0..SERVERS).flat_map(|from| (0..SERVERS).map(move |to| (from, to))) {
-        group.set_link(from, to, LinkFaults { latency, ..LinkFaults::default() });
-    }
-}
-
-/// While a change is stopped, `writer` writes to the moving shard. If it succeeds, `reader` reads
-/// the key. Both may have to wait for the change. The returned function waits for them.
-pub fn use_shard<'a>(
-    stage: &'a Stage,
-    writer: &TestClerk,
-    reader: &TestClerk,
-) -> impl FnOnce() + use<'a> {
-    let write = stage.start_write(writer, &key(MOVING, 0));
-    write.run_for(A_WHILE);
-    let read = write.has_returned().then(|| stage.start_read(reader, &key(MOVING, 0)));
-    if let Some(read) = &read {
-        read.run_for(A_WHILE);
-    }
-    move || {
-        stage.wait(write);
-        read.map(|read| stage.wait(read));
-    }
-}
+/// After this many moves, each group has been both the old and the new owner.
+const THERE_AND_BACK: usize = 2;
 
 /// Two groups swap two shards. At each point where the controller is stopped, the other shards of
 /// both groups are served, and clerks use the moving shard. Then two Puts reach the old group, just
@@ -49,75 +32,106 @@ pub fn use_shard<'a>(
 /// One more Put arrives after the move.
 #[test]
 fn writes_at_each_step_of_a_move_5a() {
-    lab_test!(options(), || {
-        let stage = Stage::new("Test (5A): writes at each step of a move ...");
-        let all = stage.stops(&stage.swapped(), |_| true);
+    lab_test!(long_test(), || {
+        let fixture = MoveFixture::new("Test (5A): writes at each step of a move ...");
+        let all_stops = fixture.find_stops(&fixture.config_after_swap(), any_call);
+        let stops_at_groups = fixture.find_stops(&fixture.config_after_swap(), Call::is_to_group);
+
+        for stop in all_stops {
+            write_around_call(&fixture, stop, Arrival::BetweenPuts);
+        }
         // A Put just ahead of the call may delay it until the Put behind it has caught up, and then
         // both are committed together. So each call to a group is also tried without a Put ahead.
-        let alone = stage.stops(&stage.swapped(), |call| !call.is_to_store());
-        let cases = all.iter().map(|&stop| (stop, true));
-        for (stop, has_put_ahead) in cases.chain(alone.iter().map(|&stop| (stop, false))) {
-            let (from, [reader, outdated]) =
-                (stage.owner(MOVING), [(); 2].map(|()| stage.informed_clerk()));
-            let [ahead, behind, late] = [1, 2, 3].map(|nth| stage.held_put(nth));
-            let change = stage.stop_change(&stage.sck, &stage.swapped(), stop);
-            let what =
-                format!("the test starts writes with the controller stopped {}", change.place());
-            stage.situation(what.clone());
-            stage.write_staying(&[1, 2]);
-            let used = use_shard(&stage, &stage.s.kv.make_clerk(), &reader);
-
-            stage.situation(what);
-            set_latency(&stage, from, SLOW_LINK);
-            let mut order = [&ahead.line, &change.line, &behind.line];
-            order.rotate_left(usize::from(!has_put_ahead));
-            for line in order {
-                line.open();
-                labrt::sleep(SLOW_LINK / 2);
-            }
-            labrt::sleep(2 * SLOW_LINK);
-            set_latency(&stage, from, Duration::ZERO);
-
-            stage.done(change);
-            used();
-            stage.wait(ahead);
-            stage.wait(behind);
-            stage.check_with(&outdated, late);
+        for stop in stops_at_groups {
+            write_around_call(&fixture, stop, Arrival::BeforePuts);
         }
-        stage.s.finish();
+        fixture.finish();
     });
+}
+
+/// When the controller's call arrives, relative to two Puts.
+#[derive(Clone, Copy)]
+enum Arrival {
+    BetweenPuts,
+    BeforePuts,
+}
+
+/// Makes one swap, in which the controller's call at `stop` races with two Puts.
+fn write_around_call(fixture: &MoveFixture, stop: usize, arrival: Arrival) {
+    /// The latency of a message within a slow group. A commit takes twice as long.
+    const SLOW_LINK: Duration = Duration::from_millis(40);
+
+    let old_owner = fixture.owner_of(MOVING_SHARD);
+    let reader = fixture.make_informed_clerk();
+    let late_reader = fixture.make_informed_clerk();
+    let [first_put, second_put, late_put] = fixture.hold_puts();
+
+    // Clerks work while the controller is stopped.
+    let change = fixture.stop_change_at(stop, &fixture.mover, &fixture.config_after_swap());
+    let place = change.describe_stop();
+    fixture.describe(format!("the test starts writes with the controller stopped {place}"));
+    fixture.write_staying_shards(&BOTH_OWNERS);
+    let operations = fixture.use_moving_shard(&fixture.make_clerk(), &reader);
+
+    // The old owner becomes so slow that all three requests arrive before the first is committed.
+    set_latency(&fixture.group(old_owner), SLOW_LINK);
+    let release_order = match arrival {
+        Arrival::BetweenPuts => [&first_put.proxy, &change.proxy, &second_put.proxy],
+        Arrival::BeforePuts => [&change.proxy, &second_put.proxy, &first_put.proxy],
+    };
+    for proxy in release_order {
+        proxy.open();
+        labrt::sleep(SLOW_LINK / 2);
+    }
+    labrt::sleep(2 * SLOW_LINK);
+    set_latency(&fixture.group(old_owner), Duration::ZERO);
+
+    // Whichever group has accepted the Puts, the new owner must have them.
+    fixture.expect_done(change);
+    operations.finish(fixture);
+    fixture.wait_for(first_put);
+    fixture.wait_for(second_put);
+    fixture.check_data_and_stragglers(Stragglers { reader: late_reader, put: late_put });
 }
 
 /// At each stop, the old or the new owner elects another leader, and clerks then use the moving
 /// shard. Catches: a step that changes only the leader's state, because it bypasses the log.
 #[test]
 fn a_leader_changes_at_each_step_of_a_move_5a() {
-    lab_test!(options(), || {
-        let stage = Stage::new("Test (5A): a leader changes at each step of a move ...");
-        let stops = stage.stops(&stage.back_or_forth(), |call| !call.is_to_store());
-        for (stop, is_old_owner) in stops.into_iter().flat_map(|it| [(it, true), (it, false)]) {
-            let gid = if is_old_owner { stage.owner(MOVING) } else { 3 - stage.owner(MOVING) };
-            let [writer, reader] = [(); 2].map(|()| stage.informed_clerk());
-            let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
-            let what = format!(
-                "G{gid}'s leader was cut off with the controller stopped {}",
-                change.place()
-            );
-            let (group, leader) = (stage.s.kv.cluster().group(gid), stage.leader(gid).index);
-            group.disconnect_all(leader);
-            labrt::sleep(ELECTION_TIME);
-            group.connect_one(leader);
-            labrt::sleep(A_WHILE);
-            stage.situation(what.clone());
-            let used = use_shard(&stage, &writer, &reader);
-            stage.situation(what);
-            change.line.open();
-            stage.done(change);
-            used();
-            stage.check();
+    lab_test!(long_test(), || {
+        let fixture = MoveFixture::new("Test (5A): a leader changes at each step of a move ...");
+        for stop in fixture.find_stops_at_groups() {
+            replace_leader_during_move(&fixture, stop, Owner::Old);
+            replace_leader_during_move(&fixture, stop, Owner::New);
         }
-        stage.s.finish();
+        fixture.finish();
     });
+}
+
+fn replace_leader_during_move(fixture: &MoveFixture, stop: usize, owner: Owner) {
+    /// Two servers have usually elected a leader after this time.
+    const ELECTION_TIME: Duration = Duration::from_millis(1500);
+
+    let gid = fixture.gid_in_next_move(owner);
+    let writer = fixture.make_informed_clerk();
+    let reader = fixture.make_informed_clerk();
+    let change = fixture.stop_move_at(stop);
+
+    // The leader is cut off until the others have replaced it, and comes back as a follower.
+    let group = fixture.group(gid);
+    let leader = fixture.wait_for_leader(gid).index;
+    group.disconnect_all(leader);
+    labrt::sleep(ELECTION_TIME);
+    group.connect_one(leader);
+    labrt::sleep(REQUEST_TIME);
+    let place = change.describe_stop();
+    fixture.describe(format!("G{gid}'s leader was cut off with the controller stopped {place}"));
+
+    let operations = fixture.use_moving_shard(&writer, &reader);
+    change.proxy.open();
+    fixture.expect_done(change);
+    operations.finish(fixture);
+    fixture.check_data();
 }
 
 /// The old group executes a Put, and the reply is lost. The clerk's next attempt arrives after the
@@ -125,59 +139,68 @@ fn a_leader_changes_at_each_step_of_a_move_5a() {
 /// took effect, so the clerk must not return `ErrVersion`.
 #[test]
 fn a_put_loses_its_reply_before_a_move_5a() {
-    lab_test!(options(), || {
-        let stage = Stage::new("Test (5A): a Put loses its reply before a move ...");
-        for _ in 0..2 {
-            let put = stage.held_put(1);
-            put.line.lose_replies();
-            labrt::sleep(A_WHILE);
-            stage.change(&stage.sck, &stage.back_or_forth());
-            stage.situation("the test dropped any reply to a Put before the move".to_owned());
-            put.line.open();
-            stage.wait(put);
-            stage.check();
+    lab_test!(long_test(), || {
+        let fixture = MoveFixture::new("Test (5A): a Put loses its reply before a move ...");
+        for _ in 0..THERE_AND_BACK {
+            let put = fixture.hold_put();
+            put.execute_and_lose_reply();
+            fixture.move_shard();
+
+            fixture.describe("the test dropped any reply to a Put before the move");
+            put.proxy.open();
+            fixture.wait_for(put);
+            fixture.check_data();
         }
-        stage.s.finish();
+        fixture.finish();
     });
 }
 
 /// Each call of the controller is executed, and its reply is lost, once or twice in a row. Before
 /// the controller repeats the call, a clerk that knows the new owner from an earlier configuration
-/// makes a write.
+/// makes a write. The repeated call must not undo that write.
 #[test]
 fn a_controller_loses_each_reply_5a() {
-    lab_test!(options(), || {
-        let stage = Stage::starting("Test (5A): a controller loses each reply ...", true);
-        let mut writer = stage.informed_clerk();
-        let stops = stage.stops(&stage.back_or_forth(), |_| true);
-        for (stop, losses) in [1, 2].into_iter().flat_map(|n| stops.iter().map(move |&it| (it, n)))
-        {
-            let [reader, next_writer] = [(); 2].map(|()| stage.informed_clerk());
-            let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
-            let what = format!(
-                "the controller was stopped {}; the test lets that call pass and drops any reply{}",
-                change.place(),
-                if losses == 1 { "" } else { ", and does the same with a retry" }
-            );
-            stage.situation(what.clone());
-            // Send each retry to the leader. The controller would usually try another server, which
-            // would not execute the call.
-            change.line.redirect(stage.leaders());
-            for _ in 0..losses {
-                change.line.lose_replies();
-                labrt::sleep(A_WHILE);
+    lab_test!(long_test(), || {
+        let title = "Test (5A): a controller loses each reply ...";
+        let fixture = MoveFixture::with_lost_first_reply(title);
+        // The writer is always one move behind, so it knows the group to which the shard returns.
+        let mut writer = fixture.make_informed_clerk();
+        let stops = fixture.find_stops(&fixture.config_after_move(), any_call);
+
+        for lost_replies in [1, 2] {
+            for &stop in &stops {
+                let reader = fixture.make_informed_clerk();
+                let next_writer = fixture.make_informed_clerk();
+                let change = fixture.stop_move_at(stop);
+                lose_replies(&fixture, &change, lost_replies);
+
+                let operations = fixture.use_moving_shard(&writer, &reader);
+                change.proxy.open();
+                fixture.expect_done(change);
+                operations.finish(&fixture);
+                fixture.check_data();
+                writer = next_writer;
             }
-            change.line.redirect(Vec::new());
-            let used = use_shard(&stage, &writer, &reader);
-            stage.situation(what);
-            change.line.open();
-            stage.done(change);
-            used();
-            stage.check();
-            writer = next_writer;
         }
-        stage.s.finish();
+        fixture.finish();
     });
+}
+
+/// Lets `count` attempts of the controller's held call be executed, and drops their replies.
+fn lose_replies(fixture: &MoveFixture, change: &Running<Change>, count: usize) {
+    fixture.describe(format!(
+        "the controller was stopped {}; the test lets that call pass and drops any reply{}",
+        change.describe_stop(),
+        if count == 1 { "" } else { ", and does the same with a retry" }
+    ));
+
+    // Send each retry to the leader. The controller would usually try another server, which would
+    // not execute the call.
+    change.proxy.redirect_to(fixture.leaders());
+    for _ in 0..count {
+        change.execute_and_lose_reply();
+    }
+    change.proxy.end_redirection();
 }
 
 /// The leader of the old group sends a Put to its followers, and is cut off before it learns that
@@ -186,103 +209,73 @@ fn a_controller_loses_each_reply_5a() {
 /// the Put had no effect.
 #[test]
 fn a_leader_misses_a_move_5a() {
-    lab_test!(options(), || {
-        let stage = Stage::new("Test (5A): a leader misses a move ...");
-        let cluster = stage.s.kv.cluster();
-        for _ in 0..2 {
-            let (reader, put, new) =
-                (stage.informed_clerk(), stage.held_put(1), stage.back_or_forth());
-            let leader = stage.leader(stage.owner(MOVING));
-            let group = cluster.group(leader.group);
-            let set_links = |faults: LinkFaults| {
-                (0..SERVERS).for_each(|to| group.set_link(leader.index, to, faults.clone()));
-            };
-            set_links(LinkFaults { cut_replies: true, ..LinkFaults::default() });
-            put.line.open();
-            labrt::sleep(A_WHILE / 2);
-            group.disconnect_all(leader.index);
-            set_links(LinkFaults::default());
-
-            // A call to the old leader may never return, so keep the controller and the writer away
-            // from it.
-            let servers = GIDS.iter().flat_map(|&gid| cluster.group(gid).server_names());
-            let others: Vec<_> = servers.chain([STORE_SERVER]).filter(|it| *it != leader).collect();
-            let writer = stage.s.kv.make_clerk();
-            for client in [&stage.client, writer.client()] {
-                client.disconnect_all();
-                client.connect_to(&others);
-            }
-            let what =
-                format!("{leader} was cut off from its group as the leader, before the move");
-            stage.situation(what.clone());
-            stage.done(stage.start_change(&stage.sck, &new));
-            stage.write(&writer, &key(MOVING, 0));
-
-            stage.situation(what.clone());
-            let read = stage.start_read(&reader, &key(MOVING, 0));
-            read.run_for(A_WHILE);
-            stage.situation(what);
-            group.connect_one(leader.index);
-            stage.client.connect_all();
-            stage.wait(read);
-            stage.wait(put);
-            stage.check();
+    lab_test!(long_test(), || {
+        let fixture = MoveFixture::new("Test (5A): a leader misses a move ...");
+        for _ in 0..THERE_AND_BACK {
+            move_without_the_leader(&fixture);
         }
-        stage.s.finish();
+        fixture.finish();
     });
 }
 
-/// The requests that the controller has sent to groups, for each move so far.
-#[derive(Default)]
-pub struct Requests(Vec<(u64, Vec<Call>)>);
+fn move_without_the_leader(fixture: &MoveFixture) {
+    /// The time in which a leader sends an entry to its followers, at the latest with a heartbeat.
+    const REPLICATION_TIME: Duration = Duration::from_millis(150);
 
-impl Requests {
-    /// Moves the shard back or forth, and keeps the requests.
-    pub fn make_move(&mut self, stage: &Stage) {
-        stage.change(&stage.sck, &stage.back_or_forth());
-        self.keep_last_move(stage);
-    }
+    let Stragglers { reader, put } = fixture.prepare_stragglers();
+    let config = fixture.config_after_move();
+    let leader = fixture.wait_for_leader(fixture.owner_of(MOVING_SHARD));
+    let group = fixture.group(leader.group);
 
-    fn keep_last_move(&mut self, stage: &Stage) {
-        let mut calls = stage.sck.line.calls();
-        calls.retain(|call| !call.is_to_store());
-        self.0.push((stage.config().num().get(), calls));
-    }
+    // The followers store the Put, but the leader never hears of that.
+    let lost_replies = LinkFaults { cut_replies: true, ..LinkFaults::default() };
+    set_links_from(&group, leader.index, &lost_replies);
+    put.proxy.open();
+    labrt::sleep(REPLICATION_TIME);
+    group.disconnect_all(leader.index);
+    set_links_from(&group, leader.index, &LinkFaults::default());
 
-    /// Lists the requests of the last `moves` moves, or a sample if there are many. Each is a pair
-    /// of how many moves ago it was sent (0 for the latest) and its index in that move.
-    pub fn recent(&self, moves: usize) -> Vec<(usize, usize)> {
-        let recent = self.0.iter().rev().take(moves).enumerate();
-        some_of(recent.flat_map(|(ago, it)| (0..it.1.len()).map(move |at| (ago, at))).collect())
-    }
+    // The shard moves, and is written in its new group. A call to the old leader may never return,
+    // so keep the controller and the writer away from it.
+    let other_servers = fixture.servers_except(&[leader]);
+    let writer = fixture.make_clerk();
+    connect_only_to(fixture.mover.client(), &other_servers);
+    connect_only_to(writer.client(), &other_servers);
+    fixture.describe(format!("{leader} was cut off from its group as the leader, before the move"));
+    fixture.expect_done(fixture.start_change(&fixture.mover, &config));
+    fixture.write(&writer, &main_key(MOVING_SHARD));
 
-    /// Delivers a request from [`Requests::recent`] again. `when` completes the description in
-    /// reports.
-    pub fn repeat(&self, stage: &Stage, (ago, at): (usize, usize), when: &str) {
-        let (num, calls) = &self.0[self.0.len() - 1 - ago];
-        if let Some(call) = calls.get(at) {
-            stage.situation(format!("{call} of configuration {num} was sent again{when}"));
-            stage.repeat(call);
-        }
-    }
+    // The reader asks the old leader, which then returns to its group and ends both requests.
+    let read = fixture.start_read(&reader, &main_key(MOVING_SHARD));
+    read.run_for(REQUEST_TIME);
+    group.connect_one(leader.index);
+    fixture.mover.client().connect_all();
+    fixture.wait_for(read);
+    fixture.wait_for(put);
+    fixture.check_data();
 }
 
 /// A shard moves back and forth. After each move, one request of the last three moves arrives
-/// again.
+/// again, and must change nothing.
 #[test]
 fn requests_arrive_after_their_move_5a() {
-    lab_test!(options(), || {
-        let stage = Stage::new("Test (5A): requests arrive after their move ...");
-        let mut requests = Requests::default();
-        (0..3).for_each(|_| requests.make_move(&stage));
-        for request in requests.recent(3) {
-            let (outdated, late) = (stage.informed_clerk(), stage.held_put(1));
-            requests.make_move(&stage);
-            stage.check();
-            requests.repeat(&stage, request, "");
-            stage.check_with(&outdated, late);
+    /// The latest move, the opposite one before it, and an older one in the same direction.
+    const RECENT_MOVES: usize = 3;
+
+    lab_test!(long_test(), || {
+        let fixture = MoveFixture::new("Test (5A): requests arrive after their move ...");
+        let mut old_requests = OldRequests::from_moves(&fixture, RECENT_MOVES);
+
+        for request in old_requests.of_last_moves(RECENT_MOVES) {
+            let stragglers = fixture.prepare_stragglers();
+            old_requests.move_and_record(&fixture);
+            // The check includes a write, which a repeated Install would undo.
+            fixture.check_data();
+
+            old_requests.resend(&fixture, request);
+            fixture.check_data_and_stragglers(stragglers);
         }
-        stage.s.finish();
+        fixture.finish();
     });
 }
 
@@ -290,29 +283,30 @@ fn requests_arrive_after_their_move_5a() {
 /// whose reply is lost and its repetition.
 #[test]
 fn requests_arrive_during_a_later_move_5a() {
-    lab_test!(options(), || {
-        let stage = Stage::new("Test (5A): requests arrive during a later move ...");
-        let stops = stage.stops(&stage.back_or_forth(), |call| !call.is_to_store());
-        let mut requests = Requests::default();
-        (0..2).for_each(|_| requests.make_move(&stage));
+    lab_test!(long_test(), || {
+        let fixture = MoveFixture::new("Test (5A): requests arrive during a later move ...");
+        let stops = fixture.find_stops_at_groups();
+        let mut old_requests = OldRequests::from_moves(&fixture, THERE_AND_BACK);
+
         for stop in stops {
-            stage.check();
-            let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
-            let what = format!(
+            fixture.check_data();
+            let change = fixture.stop_move_at(stop);
+            change.execute_and_lose_reply();
+            for request in old_requests.of_last_moves(THERE_AND_BACK) {
+                old_requests.resend(&fixture, request);
+            }
+
+            fixture.describe(format!(
                 "the controller was stopped {}; the test let that call pass, dropped any reply, \
                  and repeated requests of two earlier moves",
-                change.place()
-            );
-            change.line.lose_replies();
-            labrt::sleep(A_WHILE);
-            requests.recent(2).into_iter().for_each(|request| requests.repeat(&stage, request, ""));
-            stage.situation(what);
-            change.line.open();
-            stage.done(change);
-            requests.keep_last_move(&stage);
-            stage.check();
+                change.describe_stop()
+            ));
+            change.proxy.open();
+            fixture.expect_done(change);
+            old_requests.record_last_move(&fixture);
+            fixture.check_data();
         }
-        stage.s.finish();
+        fixture.finish();
     });
 }
 
@@ -321,35 +315,60 @@ fn requests_arrive_during_a_later_move_5a() {
 /// move from its own copy, without going through the log.
 #[test]
 fn a_follower_stays_in_an_old_move_5a() {
-    lab_test!(options(), || {
-        let stage = Stage::new("Test (5A): a follower stays in an old move ...");
-        let clerk = stage.s.kv.make_clerk();
-        for stop in stage.stops(&stage.back_or_forth(), |call| !call.is_to_store()) {
-            let gid = stage.owner(MOVING);
-            let group = stage.s.kv.cluster().group(gid);
-            let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
-            labrt::sleep(Duration::from_millis(300)); // the followers execute the steps so far
-            let behind = (stage.leader(gid).index + 1) % SERVERS;
-            group.disconnect_all(behind);
-            stage.situation(format!(
-                "G{gid}.S{behind} was cut off with the controller stopped {}; two moves later, the \
-                 test lets the controller reach only this server and the store for up to 3 s",
-                change.place()
-            ));
-            change.line.open();
-            stage.done(change);
-            stage.write(&clerk, &key(MOVING, 0));
-            stage.done(stage.start_change(&stage.sck, &stage.back_or_forth()));
+    /// Long enough for the controller to try every server of the group.
+    const SEARCH_TIME: Duration = Duration::from_secs(3);
 
-            stage.client.disconnect_all();
-            stage.client.connect_to(&[group.server_name(behind), STORE_SERVER]);
-            let change = stage.start_change(&stage.sck, &stage.back_or_forth());
-            change.run_for(Duration::from_secs(3));
-            stage.client.connect_all();
-            stage.done(change);
-            group.connect_one(behind);
-            stage.check();
+    lab_test!(long_test(), || {
+        let fixture = MoveFixture::new("Test (5A): a follower stays in an old move ...");
+        let clerk = fixture.make_clerk();
+        let start_move = || fixture.start_change(&fixture.mover, &fixture.config_after_move());
+
+        for stop in fixture.find_stops_at_groups() {
+            // A follower of the old owner executes the steps up to the stop, and no more.
+            let gid = fixture.owner_of(MOVING_SHARD);
+            let group = fixture.group(gid);
+            let first_move = fixture.stop_move_at(stop);
+            labrt::sleep(FOLLOWER_LAG);
+            let follower = fixture.find_follower(gid);
+            group.disconnect_all(follower.index);
+            fixture.describe(format!(
+                "G{gid}.S{} was cut off with the controller stopped {}; two moves later, the test \
+                 lets the controller reach only this server and the store for up to {} s",
+                follower.index,
+                first_move.describe_stop(),
+                SEARCH_TIME.as_secs()
+            ));
+
+            // The shard leaves, is written, and comes back, so the follower's copy is stale.
+            first_move.proxy.open();
+            fixture.expect_done(first_move);
+            fixture.write(&clerk, &main_key(MOVING_SHARD));
+            fixture.expect_done(start_move());
+
+            // The third move goes in the direction of the first, and finds only that follower.
+            connect_only_to(fixture.mover.client(), &[follower, STORE_SERVER]);
+            let third_move = start_move();
+            third_move.run_for(SEARCH_TIME);
+            fixture.mover.client().connect_all();
+            fixture.expect_done(third_move);
+
+            group.connect_one(follower.index);
+            fixture.check_data();
         }
-        stage.s.finish();
+        fixture.finish();
     });
+}
+
+/// Sets the time that a message takes between the servers of a group.
+fn set_latency(group: &Group, latency: Duration) {
+    for from in 0..SERVERS {
+        set_links_from(group, from, &LinkFaults { latency, ..LinkFaults::default() });
+    }
+}
+
+/// Applies `faults` to all RPCs that the server `from` sends within its group.
+fn set_links_from(group: &Group, from: usize, faults: &LinkFaults) {
+    for to in 0..SERVERS {
+        group.set_link(from, to, faults.clone());
+    }
 }

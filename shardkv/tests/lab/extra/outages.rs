@@ -1,119 +1,216 @@
 //! Parts 5A and 5B: a group is down for longer than any timeout that a solution may have chosen.
+//!
+//! A clerk must keep trying until its caller's deadline, and no longer. A controller has no
+//! deadline, so it must keep trying until the group is back, and then finish promptly.
 
 use std::time::Duration;
 
 use kvapi::{Clerk as _, Error, Version};
+use labrt::{Instant, oneshot};
 use shardkv::Change;
+use tester::kv::TestClerk;
 use tester::{Finding, Findings, ServerName, lab_test, run_time};
 
-use crate::harness::{Sharded, Spread, background, within};
+use super::move_fixture::Method;
+use crate::dataset::Dataset;
+use crate::harness::{Fixture, in_background};
+use crate::witness::Controller;
 
-/// How long the group is down. On threads, that is real time.
-fn outage() -> Duration {
+const KEY: &str = "k";
+
+/// How long the group is down. It is shortened on threads, where it takes real time.
+fn downtime() -> Duration {
     Duration::from_secs(if labrt::is_simulated() { 40 } else { 1 })
 }
 
-/// Catches: a clerk with a time limit of its own, one that ignores the deadline, and one that
-/// reports a Put without an answer as `ErrMaybe`.
+/// The result of a call that ran in the background, and the time at which it returned.
+#[derive(Clone, Copy)]
+struct Returned<T> {
+    result: T,
+    time: Duration,
+}
+
+// ---- clerks ----
+
+/// A Get and a Put for a group that stays down return `TimedOut` at their deadline. Catches: a
+/// clerk with a time limit of its own, one that ignores the deadline, and one that reports a Put
+/// without an answer as `ErrMaybe`.
 #[test]
 fn a_request_for_a_group_that_is_down_times_out_5a() {
     /// How late the call may return. Any call gets this much time once nothing is blocking it.
-    const LATE: Duration = Duration::from_secs(10);
-    /// How early the call may return, since a clerk may give up instead of pausing beyond its
-    /// deadline.
-    const EARLY: Duration = Duration::from_millis(200);
+    const LATE_MARGIN: Duration = Duration::from_secs(10);
+
     lab_test!(|| {
-        let s = Sharded::new("Test (5A): a deadline while a group is down ...", true, None);
-        let clerks = ["Get", "Put"].map(|method| (method, s.kv.make_clerk()));
-        for (_, clerk) in &clerks {
-            let _ = s.kv.get(clerk, "k");
+        let fixture = Fixture::new("Test (5A): a deadline while a group is down ...");
+
+        // Both clerks find the group while it is up.
+        let reader = fixture.make_clerk();
+        let writer = fixture.make_clerk();
+        let _ = fixture.kv.get(&reader, KEY);
+        let _ = fixture.kv.get(&writer, KEY);
+
+        fixture.witness.expect_long_outage();
+        fixture.group(1).shutdown();
+        let down_at = run_time();
+        let deadline = labrt::now() + downtime();
+        let get = start_request(reader, Method::Get, deadline);
+        let put = start_request(writer, Method::Put, deadline);
+
+        for (method, request) in [(Method::Get, get), (Method::Put, put)] {
+            let returned = request.recv_timeout(deadline + LATE_MARGIN - labrt::now()).ok();
+            check_timed_out(method, down_at, returned);
         }
-        s.witness.expect_long_outage();
-        s.shutdown(1);
-        let limit = outage();
-        let (down_at, deadline) = (run_time(), labrt::now() + limit);
-        let calls = clerks.map(|(method, clerk)| {
-            let call = move || match method {
-                "Get" => clerk.get_until(deadline, "k").map(drop),
-                _ => clerk.put_until(deadline, "k", "v", Version::ZERO),
-            };
-            (method, background(move || (call(), run_time())))
-        });
-        for (method, call) in calls {
-            let returned = within(deadline + LATE - labrt::now(), &call);
-            let (what, at) = match returned {
-                Some((Err(Error::TimedOut), at)) if at + EARLY >= down_at + limit => continue,
-                Some((result, at)) => (format!("returns {result:?}"), at),
-                None => ("still waits".to_owned(), run_time()),
-            };
-            let observed = format!(
-                "a {method} was given {} s while G1 was down, and {what} after {} ms",
-                limit.as_secs(),
-                (at - down_at).as_millis()
-            );
-            let group = [ServerName::new(1, 0)];
-            let finding = Finding::new("a request times out at its deadline", observed)
-                .not_safety()
-                .step(down_at, group, "G1, which owns all shards, is shut down")
-                .step(down_at, group, format!("a {method} begins, with a deadline in {limit:?}"))
-                .step(at, group, format!("the {method} {what}"));
-            Findings::of_run().fail(finding);
-        }
-        s.finish();
+        fixture.finish();
     });
 }
+
+/// Starts a Get or Put with a deadline in the background.
+fn start_request(
+    clerk: TestClerk,
+    method: Method,
+    deadline: Instant,
+) -> oneshot::Receiver<Returned<Result<(), Error>>> {
+    in_background(move || {
+        let result = match method {
+            Method::Get => clerk.get_until(deadline, KEY).map(drop),
+            Method::Put => clerk.put_until(deadline, KEY, "v", Version::ZERO),
+        };
+        Returned { result, time: run_time() }
+    })
+}
+
+/// Checks a request that began at `down_at`. `returned` is `None` if it is still waiting.
+fn check_timed_out(
+    method: Method,
+    down_at: Duration,
+    returned: Option<Returned<Result<(), Error>>>,
+) {
+    /// How early the call may return, since a clerk may give up instead of pausing beyond its
+    /// deadline.
+    const EARLY_MARGIN: Duration = Duration::from_millis(200);
+
+    let timeout = downtime();
+    let earliest = down_at + timeout - EARLY_MARGIN;
+    let (outcome, time) = match returned {
+        Some(Returned { result: Err(Error::TimedOut), time }) if time >= earliest => return,
+        Some(Returned { result, time }) => (format!("returns {result:?}"), time),
+        None => ("still waits".to_owned(), run_time()),
+    };
+
+    let observed = format!(
+        "a {method} was given {} s while G1 was down, and {outcome} after {} ms",
+        timeout.as_secs(),
+        (time - down_at).as_millis()
+    );
+    let group = [ServerName::new(1, 0)];
+    let finding = Finding::new("a request times out at its deadline", observed)
+        .not_safety()
+        .step(down_at, group, "G1, which owns all shards, is shut down")
+        .step(down_at, group, format!("a {method} begins, with a deadline in {timeout:?}"))
+        .step(time, group, format!("the {method} {outcome}"));
+    Findings::of_run().fail(finding);
+}
+
+// ---- controllers ----
 
 /// Group 1 gives half of its shards away while it is down, and the other half while their new owner
 /// is down. Catches: a controller that eventually gives up, or whose pauses grow without a bound,
 /// even if it does so in only one of its retry loops.
 #[test]
 fn a_change_outlasts_a_long_outage_5b() {
+    lab_test!(|| {
+        let fixture = Fixture::new("Test (5B): a group is down for a long time ...");
+        let clerk = fixture.make_clerk();
+        let new_gid = fixture.new_gid();
+        let (keys, values) = fixture.kv.spread_puts(&clerk, shardkv::SHARDS);
+        fixture.start_group(new_gid);
+
+        let old_owner_is_down = Groups { new_gid, down_gid: 1 };
+        change_during_outage(&fixture, old_owner_is_down, move |controller| {
+            controller.join(new_gid)
+        });
+
+        let new_owner_is_down = Groups { new_gid, down_gid: new_gid };
+        change_during_outage(&fixture, new_owner_is_down, |controller| controller.leave(1));
+
+        fixture.check_dataset(&clerk, &Dataset { keys, values });
+        fixture.finish();
+    });
+}
+
+/// The groups of a change that moves shards away from group 1.
+#[derive(Clone, Copy)]
+struct Groups {
+    /// The group that gets the shards.
+    new_gid: u64,
+    /// The group that has the outage.
+    down_gid: u64,
+}
+
+/// How a change went during an outage.
+struct Timeline {
+    down_at: Duration,
+    restarted_at: Duration,
+    /// Whether the change returned while the group was still down.
+    is_early: bool,
+    /// `None` if the change is still waiting.
+    returned: Option<Change>,
+}
+
+/// Starts a change while a group is down. It must wait, and return `Done` soon after the restart.
+fn change_during_outage(
+    fixture: &Fixture,
+    groups: Groups,
+    make_change: impl FnOnce(&Controller) -> Change + Send + 'static,
+) {
     /// How soon the change must finish once the group is back. The lab's guide allows 1.8 s, and
     /// the rest leaves time for a split vote.
-    const SOON: Duration = Duration::from_secs(3);
-    lab_test!(|| {
-        let s = Sharded::new("Test (5B): a group is down for a long time ...", true, None);
-        let (clerk, gid) = (s.kv.make_clerk(), s.new_gid());
-        let (keys, values) = s.kv.spread_puts(&clerk, shardkv::SHARDS);
-        s.start_group(gid);
-        for down in [1, gid] {
-            s.shutdown(down);
-            let (down_at, its) = (run_time(), s.clone());
-            let change = if down == 1 {
-                background(move || its.join(&its.sck, gid))
-            } else {
-                background(move || its.leave(&its.sck, 1))
-            };
-            let early = within(outage(), &change);
-            let back_at = run_time();
-            s.start_servers(down);
-            let result = early.or_else(|| within(SOON, &change));
-            if early.is_none() && result == Some(Change::Done) {
-                // The guide gives a former owner a second to delete its shards.
-                labrt::sleep(Duration::from_secs(1));
-                continue;
-            }
-            let what = result.map_or("still waits".to_owned(), |it| format!("has returned {it:?}"));
-            let when = match early {
-                Some(_) => "before".to_owned(),
-                None => format!("{} ms after", (run_time() - back_at).as_millis()),
-            };
-            let observed = format!(
-                "`change_config_to` {what} {when} G{down} was restarted; it had been down for {} s",
-                (back_at - down_at).as_secs()
-            );
-            let [silent, new] = [down, gid].map(|gid| [ServerName::new(gid, 0)]);
-            let begins = format!("the test starts a change that moves shards from G1 to G{gid}");
-            let finding =
-                Finding::new("a change waits for its groups, and then finishes", observed)
-                    .not_safety()
-                    .step(down_at, silent, format!("G{down} is shut down"))
-                    .step(down_at, new, begins)
-                    .step(back_at, silent, format!("G{down} is restarted"))
-                    .step(run_time(), new, format!("`change_config_to` {what}"));
-            Findings::of_run().fail(finding);
-        }
-        s.check_all(&clerk, &Spread { keys, values });
-        s.finish();
-    });
+    const RECOVERY_LIMIT: Duration = Duration::from_secs(3);
+    /// The guide gives a former owner a second to delete its shards.
+    const DELETE_TIME: Duration = Duration::from_secs(1);
+
+    fixture.group(groups.down_gid).shutdown();
+    let down_at = run_time();
+    let change = fixture.spawn(|fixture| make_change(&fixture.controller));
+    let returned_early = change.recv_timeout(downtime()).ok();
+
+    let restarted_at = run_time();
+    fixture.group(groups.down_gid).start_servers();
+    let returned = returned_early.or_else(|| change.recv_timeout(RECOVERY_LIMIT).ok());
+
+    let is_early = returned_early.is_some();
+    let is_done = returned == Some(Change::Done);
+    if is_early || !is_done {
+        let timeline = Timeline { down_at, restarted_at, is_early, returned };
+        Findings::of_run().fail(explain_failed_change(groups, &timeline));
+    }
+    labrt::sleep(DELETE_TIME);
+}
+
+/// The report for a change that has returned too early, with the wrong result, or not at all.
+fn explain_failed_change(Groups { new_gid, down_gid }: Groups, timeline: &Timeline) -> Finding {
+    let Timeline { down_at, restarted_at, is_early, returned } = *timeline;
+    let (outcome, time) = match returned {
+        Some(result) => (format!("has returned {result:?}"), run_time()),
+        None => ("still waits".to_owned(), run_time()),
+    };
+    let when = if is_early {
+        "before".to_owned()
+    } else {
+        format!("{} ms after", time.saturating_sub(restarted_at).as_millis())
+    };
+    let observed = format!(
+        "`change_config_to` {outcome} {when} G{down_gid} was restarted; it had been down for {} s",
+        (restarted_at - down_at).as_secs()
+    );
+
+    let down_group = [ServerName::new(down_gid, 0)];
+    let new_group = [ServerName::new(new_gid, 0)];
+    let beginning = format!("the test starts a change that moves shards from G1 to G{new_gid}");
+    Finding::new("a change waits for its groups, and then finishes", observed)
+        .not_safety()
+        .step(down_at, down_group, format!("G{down_gid} is shut down"))
+        .step(down_at, new_group, beginning)
+        .step(restarted_at, down_group, format!("G{down_gid} is restarted"))
+        .step(time, new_group, format!("`change_config_to` {outcome}"))
 }

@@ -1,43 +1,58 @@
 //! Part 5A: a change affects only the shards that it moves, and it may move none.
+//!
+//! The fixture has groups 1 to 3, and a controller (the *mover*) whose RPCs a test can hold back.
+//! The tests need no assertions of their own: the fixture fails the run if a change does not become
+//! current, if a read or write hangs, or if an answer contradicts an earlier one.
 
 use tester::lab_test;
 
+use super::move_fixture::{BOTH_OWNERS, EMPTY_SHARD, Edit, MoveFixture, long_test, main_key};
 use super::snapshots_5a::restart_from_snapshots;
-use super::stage::{EMPTY, Stage, key, options};
 
-/// A group joins without a shard, and leaves again.
+/// A group joins without a shard, and leaves again. Catches: a controller that stores nothing if it
+/// has nothing to move.
 #[test]
 fn a_change_may_move_no_shard_5a() {
-    lab_test!(options(), || {
-        let stage = Stage::new("Test (5A): changes that move no shard ...");
-        let gid = stage.s.new_gid();
-        stage.s.start_group(gid);
-        stage.situation("the change moves no shard".to_owned());
-        stage.change(&stage.sck, &stage.next_config(&[], &[gid], &[]));
-        stage.change(&stage.sck, &stage.next_config(&[], &[], &[gid]));
-        stage.check();
-        stage.s.finish();
+    lab_test!(long_test(), || {
+        let fixture = MoveFixture::new("Test (5A): changes that move no shard ...");
+        let gid = fixture.new_gid();
+        fixture.start_group(gid);
+
+        fixture.describe("the change moves no shard");
+        fixture.change_to(&fixture.mover, &fixture.next_config(&Edit::join(gid)));
+        fixture.change_to(&fixture.mover, &fixture.next_config(&Edit::leave(gid)));
+        fixture.check_data();
+        fixture.finish();
     });
 }
 
-/// The controller is stopped at its last call to the new group. Nothing else goes wrong.
+/// The controller is stopped at its last call to the new group, when the shard is frozen in the old
+/// one. Both groups must still serve their other shards.
 #[test]
 fn other_shards_are_served_during_a_move_5a() {
-    lab_test!(options(), || {
-        let stage = Stage::new("Test (5A): other shards during a move ...");
-        let to_new_group = stage.stops(&stage.back_or_forth(), |call| call.server.group == 2);
-        stage.change(&stage.sck, &stage.back_or_forth());
-        let stop = to_new_group.last().copied().unwrap_or_default();
-        let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
-        stage.situation(format!(
-            "the test uses shards that do not move, with the controller stopped {}",
-            change.place()
+    /// The shard's first move goes from group 1 to this group.
+    const NEW_OWNER: u64 = 2;
+
+    lab_test!(long_test(), || {
+        let fixture = MoveFixture::new("Test (5A): other shards during a move ...");
+
+        // Find the index of that call in an undisturbed move, and then move the shard back.
+        let config = fixture.config_after_move();
+        let stops = fixture.find_stops(&config, |call| call.server.group == NEW_OWNER);
+        let last_stop = stops.last().copied().unwrap_or_default();
+        fixture.move_shard();
+
+        let change = fixture.stop_move_at(last_stop);
+        let place = change.describe_stop();
+        fixture.describe(format!(
+            "the test uses shards that do not move, with the controller stopped {place}"
         ));
-        stage.write_staying(&[1, 2]);
-        stage.situation(format!("the controller was stopped {}, and continued", change.place()));
-        change.line.open();
-        stage.done(change);
-        stage.s.finish();
+        fixture.write_staying_shards(&BOTH_OWNERS);
+
+        fixture.describe(format!("the controller was stopped {place}, and continued"));
+        change.proxy.open();
+        fixture.expect_done(change);
+        fixture.finish();
     });
 }
 
@@ -46,21 +61,31 @@ fn other_shards_are_served_during_a_move_5a() {
 /// an empty shard for one that the group does not have.
 #[test]
 fn an_empty_shard_moves_too_5a() {
-    lab_test!(options(), || {
-        let stage = Stage::new("Test (5A): a shard without keys moves ...");
-        let (outdated, key) = (stage.s.kv.make_clerk(), key(EMPTY, 0));
-        let move_to = |gid| {
-            stage.situation(format!("shard {EMPTY} had no keys when its move to G{gid} began"));
-            stage.change(&stage.sck, &stage.next_config(&[(EMPTY, gid)], &[], &[]));
-        };
-        [2, 1].into_iter().for_each(move_to);
-        stage.wait(stage.start_read(&outdated, &key));
-        [3, 2].into_iter().for_each(move_to);
-        stage.wait(stage.start_read(&stage.s.kv.make_clerk(), &key));
-        restart_from_snapshots(&stage);
-        stage.situation(format!("shard {EMPTY} had no keys when G1 and G2 restarted"));
-        stage.write(&stage.s.kv.make_clerk(), &key);
-        stage.wait(stage.start_read(&outdated, &key));
-        stage.s.finish();
+    lab_test!(long_test(), || {
+        let fixture = MoveFixture::new("Test (5A): a shard without keys moves ...");
+        let outdated_clerk = fixture.make_clerk();
+        let key = main_key(EMPTY_SHARD);
+
+        // The shard leaves group 1 and returns. A clerk finds it there, and remembers that.
+        move_empty_shard_to(&fixture, 2);
+        move_empty_shard_to(&fixture, 1);
+        fixture.read(&outdated_clerk, &key);
+
+        // It passes through group 3, and ends in group 2.
+        move_empty_shard_to(&fixture, 3);
+        move_empty_shard_to(&fixture, 2);
+        fixture.read(&fixture.make_clerk(), &key);
+
+        // After the restart, group 2 must accept the first write, and group 1 must not deny it.
+        restart_from_snapshots(&fixture);
+        fixture.describe(format!("shard {EMPTY_SHARD} had no keys when G1 and G2 restarted"));
+        fixture.write(&fixture.make_clerk(), &key);
+        fixture.read(&outdated_clerk, &key);
+        fixture.finish();
     });
+}
+
+fn move_empty_shard_to(fixture: &MoveFixture, gid: u64) {
+    fixture.describe(format!("shard {EMPTY_SHARD} had no keys when its move to G{gid} began"));
+    fixture.change_to(&fixture.mover, &fixture.config_with_owner(EMPTY_SHARD, gid));
 }

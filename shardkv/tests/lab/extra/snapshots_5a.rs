@@ -1,86 +1,72 @@
 //! Part 5A: a snapshot contains all that a group knows about its shards.
+//!
+//! Besides the data, that is whether each shard is served, frozen or absent, and the configuration
+//! number by which the group recognises late requests. The tests move one shard between groups 1
+//! and 2, force servers to rely on a snapshot, and then probe this knowledge in two ways: with
+//! *stragglers*, which are clerks that still call the former owner, and with copies of the
+//! controller's old requests. The fixture compares every answer with the earlier ones.
 
 use std::time::Duration;
 
-use tester::lab_test;
+use tester::{ServerName, lab_test};
 
-use super::moves_5a::{Requests, use_shard};
-use super::stage::{Stage, options, staying};
+use super::move_fixture::{BOTH_OWNERS, MoveFixture, long_test, staying_shard};
+use super::old_requests::OldRequests;
 use crate::harness::SERVERS;
-
-/// The groups between which the shard moves.
-const BOTH: [u64; 2] = [1, 2];
-
-fn take_snapshots(stage: &Stage) {
-    stage.write_staying(&BOTH);
-    stage.s.force_snapshots(&stage.s.kv.make_clerk(), &BOTH.map(staying));
-}
-
-/// Restarts both groups, after their snapshots have replaced all entries about the moving shard.
-pub fn restart_from_snapshots(stage: &Stage) {
-    take_snapshots(stage);
-    BOTH.iter().for_each(|&gid| stage.s.shutdown(gid));
-    BOTH.iter().for_each(|&gid| stage.s.start_servers(gid));
-    stage.write_staying(&BOTH);
-}
 
 /// Each request of a move in turn is executed, its reply is lost, and both groups restart. At the
 /// end they restart once more, and the requests of the last moves arrive again.
 #[test]
 fn groups_restart_from_snapshots_5a() {
-    lab_test!(options(), || {
-        let stage = Stage::new("Test (5A): groups restart from snapshots ...");
-        for stop in stage.stops(&stage.back_or_forth(), |call| !call.is_to_store()) {
-            let [reader, outdated] = [(); 2].map(|()| stage.informed_clerk());
-            let late = stage.held_put(1);
-            let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
-            stage.situation(format!(
-                "the controller was stopped {}; the test lets that call pass, drops any reply, and \
-                 restarts G1 and G2",
-                change.place()
-            ));
-            change.line.lose_replies();
-            restart_from_snapshots(&stage);
-            // The controller may have the data already, so a write must not be accepted now.
-            let used = use_shard(&stage, &stage.s.kv.make_clerk(), &reader);
-            change.line.open();
-            stage.done(change);
-            used();
-            stage.check_with(&outdated, late);
+    lab_test!(long_test(), || {
+        let fixture = MoveFixture::new("Test (5A): groups restart from snapshots ...");
+        for stop in fixture.find_stops_at_groups() {
+            restart_during_move(&fixture, stop);
         }
-
-        let mut requests = Requests::default();
-        (0..2).for_each(|_| requests.make_move(&stage));
-        let (outdated, late) = (stage.informed_clerk(), stage.held_put(1));
-        requests.make_move(&stage);
-        stage.check();
-        restart_from_snapshots(&stage);
-        for request in requests.recent(3) {
-            requests.repeat(&stage, request, " after G1 and G2 had restarted");
-            stage.check();
-        }
-        stage.check_with(&outdated, late);
-        stage.s.finish();
+        restart_before_old_requests(&fixture);
+        fixture.finish();
     });
 }
 
-/// Reconnects a server that has missed entries, and makes it the leader. To do so, it commits an
-/// entry without the third server and shuts the leader down. Of the two servers that remain, only
-/// `server` has that entry, so only it can win the election. Returns the server that was shut down
-/// for this, if any.
-fn make_leader(stage: &Stage, gid: u64, server: usize) -> Option<usize> {
-    let group = stage.s.kv.cluster().group(gid);
-    group.connect_one(server);
-    // Reconnecting the server may cause an election.
-    labrt::sleep(Duration::from_secs(2));
-    let leader = Some(stage.leader(gid).index).filter(|&leader| leader != server)?;
-    let third = (0..SERVERS).find(|i| ![leader, server].contains(i)).expect("three servers");
-    group.disconnect_all(third);
-    stage.write_staying(&[gid]);
-    group.shutdown_server(leader);
-    group.connect_one(third);
-    stage.write_staying(&[gid]);
-    Some(leader)
+/// Restarts both groups after the controller's call with the index `stop`, and before its retry.
+fn restart_during_move(fixture: &MoveFixture, stop: usize) {
+    let reader = fixture.make_informed_clerk();
+    let stragglers = fixture.prepare_stragglers();
+
+    let change = fixture.stop_move_at(stop);
+    fixture.describe(format!(
+        "the controller was stopped {}; the test lets that call pass, drops any reply, and \
+         restarts G1 and G2",
+        change.describe_stop()
+    ));
+    change.proxy.send_and_lose_replies();
+    restart_from_snapshots(fixture);
+
+    // The controller may have the data already, so a write must not be accepted now.
+    let operations = fixture.use_moving_shard(&fixture.make_clerk(), &reader);
+    change.proxy.open();
+    fixture.expect_done(change);
+    operations.finish(fixture);
+    fixture.check_data_and_stragglers(stragglers);
+}
+
+/// Restarts both groups after some complete moves, whose requests they must still recognise as old.
+fn restart_before_old_requests(fixture: &MoveFixture) {
+    /// The latest move, the opposite one before it, and an older one in the same direction.
+    const MOVES: usize = 3;
+
+    // The stragglers miss only the last move.
+    let mut old_requests = OldRequests::from_moves(fixture, MOVES - 1);
+    let stragglers = fixture.prepare_stragglers();
+    old_requests.move_and_record(fixture);
+    fixture.check_data();
+
+    restart_from_snapshots(fixture);
+    for request in old_requests.of_last_moves(MOVES) {
+        old_requests.resend_after(fixture, request, "G1 and G2 had restarted");
+        fixture.check_data();
+    }
+    fixture.check_data_and_stragglers(stragglers);
 }
 
 /// One server of each group misses a move, receives a snapshot, and becomes the leader. Its state
@@ -88,36 +74,92 @@ fn make_leader(stage: &Stage, gid: u64, server: usize) -> Option<usize> {
 /// including the numbers by which it then recognises the requests of earlier moves.
 #[test]
 fn servers_catch_up_from_snapshots_5a() {
-    lab_test!(options(), || {
-        let stage = Stage::new("Test (5A): servers catch up from snapshots ...");
-        let group = |gid| stage.s.kv.cluster().group(gid);
-        let mut requests = Requests::default();
-        for _ in 0..2 {
-            let (outdated, late) = (stage.informed_clerk(), stage.held_put(1));
-            let behind = BOTH.map(|gid| (gid, (stage.leader(gid).index + 1) % SERVERS));
-            behind.iter().for_each(|&(gid, server)| group(gid).disconnect_all(server));
-            requests.make_move(&stage);
-            stage.check();
-            take_snapshots(&stage);
-            stage.situation(
+    /// One move in each direction.
+    const MOVES: usize = 2;
+
+    lab_test!(long_test(), || {
+        let fixture = MoveFixture::new("Test (5A): servers catch up from snapshots ...");
+        let mut old_requests = OldRequests::default();
+
+        for _ in 0..MOVES {
+            // Two followers miss a move, whose entries then disappear into snapshots.
+            let stragglers = fixture.prepare_stragglers();
+            let followers = BOTH_OWNERS.map(|gid| fixture.find_follower(gid));
+            for follower in followers {
+                fixture.group(follower.group).disconnect_all(follower.index);
+            }
+            old_requests.move_and_record(&fixture);
+            fixture.check_data();
+            take_snapshots(&fixture);
+
+            // As leaders, they answer from the state that they have restored.
+            fixture.describe(
                 "one server each of G1 and G2 was cut off during a move and enough writes for a \
-                 snapshot; the test reconnects them and tries to make them the leaders"
-                    .into(),
+                 snapshot; the test reconnects them and tries to make them the leaders",
             );
-            let down = behind.map(|(gid, server)| (gid, make_leader(&stage, gid, server)));
-            stage.check_with(&outdated, late);
-            for request in requests.recent(2) {
-                requests.repeat(&stage, request, " after a server had missed a move");
+            let stopped_leaders = followers.map(|follower| reconnect_as_leader(&fixture, follower));
+            fixture.check_data_and_stragglers(stragglers);
+            for request in old_requests.of_last_moves(MOVES) {
+                old_requests.resend_after(&fixture, request, "a server had missed a move");
             }
-            stage.check();
-            for (gid, server) in down {
-                if let Some(server) = server {
-                    group(gid).start_server(server);
-                    group(gid).connect_one(server);
-                }
+            fixture.check_data();
+
+            // The next round needs all servers again.
+            for server in stopped_leaders.into_iter().flatten() {
+                fixture.group(server.group).start_server(server.index);
+                fixture.group(server.group).connect_one(server.index);
             }
-            stage.write_staying(&BOTH);
+            fixture.write_staying_shards(&BOTH_OWNERS);
         }
-        stage.s.finish();
+        fixture.finish();
     });
+}
+
+/// Reconnects a server that has missed entries, and makes it the leader. Returns the previous
+/// leader if that one had to be shut down.
+fn reconnect_as_leader(fixture: &MoveFixture, server: ServerName) -> Option<ServerName> {
+    /// Reconnecting the server may cause an election, which is over after this time.
+    const ELECTION_TIME: Duration = Duration::from_secs(2);
+
+    let gid = server.group;
+    let group = fixture.group(gid);
+    group.connect_one(server.index);
+    labrt::sleep(ELECTION_TIME);
+    let leader = fixture.wait_for_leader(gid);
+    if leader == server {
+        return None;
+    }
+
+    // Commit an entry without the third server.
+    let third = (0..SERVERS)
+        .find(|&index| index != leader.index && index != server.index)
+        .expect("a group has three servers");
+    group.disconnect_all(third);
+    fixture.write_staying_shards(&[gid]);
+
+    // Of the two servers that remain, only `server` has that entry, so only it can be elected.
+    group.shutdown_server(leader.index);
+    group.connect_one(third);
+    fixture.write_staying_shards(&[gid]);
+    Some(leader)
+}
+
+/// Restarts both groups, after their snapshots have replaced all entries about the moving shard.
+/// Returns when both serve requests again.
+pub fn restart_from_snapshots(fixture: &MoveFixture) {
+    take_snapshots(fixture);
+    for gid in BOTH_OWNERS {
+        fixture.group(gid).shutdown();
+    }
+    for gid in BOTH_OWNERS {
+        fixture.group(gid).start_servers();
+    }
+    fixture.write_staying_shards(&BOTH_OWNERS);
+}
+
+/// Fills the logs of both groups through the shards that never move, until they take snapshots.
+fn take_snapshots(fixture: &MoveFixture) {
+    // These first writes have a time limit, so a group that does not answer gets a clear report.
+    fixture.write_staying_shards(&BOTH_OWNERS);
+    fixture.force_snapshots(&fixture.make_clerk(), &BOTH_OWNERS.map(staying_shard));
 }

@@ -1,266 +1,66 @@
 //! Shards move while servers crash, groups are partitioned and controllers are cut off in the
 //! middle of a change, with snapshots. No data may be lost or duplicated, and no old data may be
 //! served.
+//!
+//! All tests but one run [`move_shards_under_faults`], and differ in who injects the faults: a
+//! simple loop in this file, or the test framework's *nemesis*, which follows a schedule and also
+//! checks that a group with a healthy majority keeps answering.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kvapi::{Error, GetArgs};
+use labrt::oneshot;
 use shardkv::Gid;
 use shardkv::group::GroupClerk;
-use tester::kv::make_keys;
+use tester::kv::{ClientResult, make_keys};
 use tester::nemesis::{self, LIVENESS, Lasting, Limits, Nemesis, Schedule};
-use tester::{assert_eq, fatal, lab_test};
+use tester::{Client, assert_eq, fatal, lab_test};
 
-use crate::harness::{KEYS, SERVERS, Sharded, background, group};
+use crate::dataset::KEYS;
+use crate::harness::Network::{self, Reliable, Unreliable};
+use crate::harness::{Fixture, SERVERS, Setup, group_entry, in_background};
 use crate::witness::Controller;
 
 /// The groups. None is removed for good: they join and leave, and keep their disks.
 const GIDS: [u64; 3] = [1, 2, 3];
-
-fn pause(most_millis: u64) {
-    labrt::sleep(Duration::from_millis(labrt::random_range(0..most_millis)));
-}
-
-/// Makes one server of one group fail in one way for some time.
-fn one_fault(s: &Sharded) {
-    let gid = GIDS[labrt::random_range(0..GIDS.len())];
-    let (group, i) = (s.kv.cluster().group(gid), labrt::random_range(0..SERVERS));
-    if labrt::random_bool(0.5) {
-        // On threads, a server cannot be stopped at an arbitrary point.
-        if group.crash_server(i).is_err() {
-            group.shutdown_server(i);
-        }
-        pause(300);
-        group.start_server(i);
-    } else {
-        group.disconnect_all(i);
-        pause(600);
-    }
-    group.connect_one(i);
-}
-
-/// One group joins or leaves, but never the last one. The result is not checked, because other
-/// tasks make changes, too.
-///
-/// Every call attempts a change. In an earlier version, calls did nothing if they chose the last
-/// group, and under seed 28 of `nemesis_slow_disk` all of them did.
-fn one_change(sck: &Controller) {
-    assert_eq!(sck.init_controller(), Ok(()));
-    let mut config = sck.query().unwrap();
-    let is_member = |gid: u64| config.groups().contains_key(&Gid::new(gid));
-    let can_change = |gid: &u64| config.groups().len() > 1 || !is_member(*gid);
-    let gids: Vec<u64> = GIDS.into_iter().filter(can_change).collect();
-    let gid = gids[labrt::random_range(0..gids.len())];
-    if is_member(gid) {
-        config.leave_balance(&[Gid::new(gid)]).unwrap();
-    } else {
-        config.join_balance(group(gid)).unwrap();
-    }
-    let _ = sck.change_config_to(&config).unwrap();
-}
-
+/// The number of tasks that write concurrently.
+const WRITERS: usize = 5;
 /// How long the faults, the changes and the clients run.
-const TIME: Duration = Duration::from_secs(10);
+const RUN_TIME: Duration = Duration::from_secs(10);
+/// Small, so that servers often take snapshots, and restart or catch up from them.
+const MAX_RAFT_STATE: usize = 2000;
 
-/// Makes one server after the other fail in one way for some time. The returned function ends the
-/// faults.
-fn random_faults(s: &Sharded) -> impl FnOnce() + use<> {
-    let stop = Arc::new(AtomicBool::new(false));
-    let (faulty, stopped) = (s.clone(), Arc::clone(&stop));
-    let failing = background(move || {
-        while !stopped.load(Ordering::SeqCst) {
-            one_fault(&faulty);
-            pause(200);
-        }
-    });
-    move || {
-        stop.store(true, Ordering::SeqCst);
-        failing.recv().expect("the faults end");
-    }
-}
-
-/// Sends requests to one group, one after the other. The oracle judges the group's availability
-/// during faults by these requests. Clients of the whole service may also have to wait for other
-/// reasons, such as a controller that is cut off.
-fn probe(s: &Sharded, gid: u64, stop: &AtomicBool) {
-    let (client, group) = (s.kv.cluster().make_client(), s.kv.cluster().group(gid));
-    let clerk = GroupClerk::new(client.ends_to(&group.server_names()));
-    let args = GetArgs { key: "probe".to_owned() };
-    while !stop.load(Ordering::SeqCst) {
-        let waiting = group.waiting(|| "the probe".to_owned());
-        while !stop.load(Ordering::SeqCst) && clerk.get(Duration::from_secs(1), &args).is_err() {}
-        drop(waiting);
-        pause(200);
-    }
-}
-
-/// Starts the faults of a random schedule. Server faults affect one group, and network faults
-/// affect all groups.
-fn drawn_faults(s: &Sharded) -> impl FnOnce() + use<> {
-    let mut limits = Limits::default();
-    limits.servers = vec![SERVERS];
-    limits.duration_ms = 6000..=9500;
-    faults_of(s, &nemesis::schedule(&limits))
-}
-
-fn faults_of(s: &Sharded, schedule: &Schedule) -> impl FnOnce() + use<> {
-    let gid = GIDS[labrt::random_range(0..GIDS.len())];
-    let (watched, group) = (s.clone(), s.kv.cluster().group(gid));
-    let leader = move || watched.leading_among(gid, |i| group.is_responsive(i));
-    let nemesis = Nemesis::start_on(s.kv.cluster(), gid, schedule, leader);
-    let stop = Arc::new(AtomicBool::new(false));
-    let (probed, stopped) = (s.clone(), Arc::clone(&stop));
-    let probing = background(move || probe(&probed, gid, &stopped));
-    move || {
-        nemesis.finish();
-        stop.store(true, Ordering::SeqCst);
-        probing.recv().expect("the probe ends");
-    }
-}
-
-fn moves_under_faults<End: FnOnce()>(reliable: bool, faults: impl FnOnce(&Sharded) -> End) {
-    moves_under(reliable, Box::new(|s| Box::new(faults(s))));
-}
-
-/// Starts faults, and returns the function that ends them.
-type StartFaults<'a> = Box<dyn FnOnce(&Sharded) -> Box<dyn FnOnce() + 'a> + 'a>;
-
-/// Not generic, so that it is compiled once and not for each test.
-fn moves_under(reliable: bool, faults: StartFaults<'_>) {
-    const CLIENTS: usize = 5;
-    const MAX_RAFT_STATE: usize = 2000;
-    let title = "Test (5C): moves under crashes and partitions ...";
-    let s = Sharded::with_random_keys(title, reliable, Some(MAX_RAFT_STATE));
-    GIDS[1..].iter().for_each(|gid| s.start_group(*gid));
-    let first = s.sck.query().unwrap().num();
-    let keys = make_keys(KEYS);
-
-    let (kv, theirs) = (s.kv.clone(), keys.clone());
-    let writing = background(move || {
-        let harness = kv.clone();
-        kv.spawn_clients_and_wait(CLIENTS, TIME, move |me, ck, done| {
-            harness.one_client_put(me as i64, ck, &theirs, done)
-        })
-    });
-    let end_faults = faults(&s);
-    // Controllers. Each may be cut off before it has finished, and is connected again when the
-    // others have continued.
-    let mut controllers = Vec::new();
-    let begin = labrt::now();
-    while begin.elapsed() < TIME {
-        let (sck, client) = s.controller();
-        let changing = background(move || one_change(&sck));
-        pause(1500);
-        client.disconnect_all();
-        pause(400);
-        controllers.push((client, changing));
-        if controllers.len() > 2 {
-            controllers[labrt::random_range(0..2)].0.connect_all();
-        }
-    }
-    end_faults();
-    controllers.iter().for_each(|(client, _)| client.connect_all());
-    for (_, changing) in controllers {
-        changing.recv().expect("a controller has failed");
-    }
-    assert_eq!(s.sck.init_controller(), Ok(()));
-    // The clients are awaited only now, because one may have been waiting for a shard that no
-    // controller was left to move.
-    let results = writing.recv().expect("the clients end");
-
-    let changes = s.sck.query().unwrap().num().get() - first.get();
-    assert!(changes >= 2, "only {changes} changes were made");
-    // On a bad network, a client may never learn whether any of its Puts was executed.
-    let wrote = results.iter().all(|result| result.ok + result.maybe > 0);
-    assert!(wrote, "a client could write nothing: {results:?}");
-    // Each key must be stored by exactly one group.
-    let ck = s.kv.make_clerk();
-    let mut size = 0;
-    for key in &keys {
-        match s.kv.get(&ck, key) {
-            Ok((value, _)) => size += key.len() + value.len(),
-            Err(Error::NoKey) => {}
-            Err(error) => fatal!("Get({key}) gave {error}"),
-        }
-    }
-    // A leader commits the entries of earlier terms only together with one of its own term
-    // (§5.4.2), so send each group one more request to make it execute them.
-    for gid in GIDS {
-        let client = s.kv.cluster().make_client();
-        let clerk = GroupClerk::new(client.ends_to(&s.kv.cluster().group(gid).server_names()));
-        let args = GetArgs { key: keys[0].clone() };
-        assert!(clerk.get(Duration::from_secs(5), &args).is_ok(), "group {gid} does not answer");
-    }
-    // Followers learn of the commit later.
-    nemesis::within(LIVENESS, "the groups do not hold every key once", || {
-        let held = GIDS.map(|gid| s.data_bytes(gid));
-        (0..SERVERS).all(|i| held.iter().map(|group| group[i]).sum::<usize>() == size)
-    });
-    s.finish();
-}
-
-/// On a network that loses no messages between running servers.
+/// Servers fail one at a time, on a network that loses no messages between running servers.
 #[test]
 fn moves_under_faults_reliable_5c() {
-    lab_test!(|| moves_under_faults(true, random_faults));
+    lab_test!(|| move_shards_under_faults(Reliable, Faults::OneServerAtATime));
 }
 
-/// On a network that also loses messages.
+/// The same faults, on a network that also loses messages.
 #[test]
 fn moves_under_faults_unreliable_5c() {
-    lab_test!(|| moves_under_faults(false, random_faults));
+    lab_test!(|| move_shards_under_faults(Unreliable, Faults::OneServerAtATime));
 }
 
-/// Several tasks share one clerk while groups join and leave. The clerk's configuration, and its
-/// clerks for the groups, are replaced while requests are in flight.
-#[test]
-fn tasks_share_a_clerk_5c() {
-    lab_test!(|| {
-        const TASKS: usize = 5;
-        let title = "Test (5C): tasks share a clerk ...";
-        let s = Sharded::with_random_keys(title, false, Some(2000));
-        let (ck, keys) = (s.kv.make_clerk(), make_keys(KEYS));
-        let (stop, stopped) = labrt::channel::unbounded();
-        let put = |me| {
-            let (kv, ck, keys, stopped) = (s.kv.clone(), ck.clone(), keys.clone(), stopped.clone());
-            tester::spawn(move || kv.one_client_put(me, &ck, &keys, &stopped))
-        };
-        let tasks: Vec<_> = (0..TASKS as i64).map(put).collect();
-        let gids = s.new_gids(2);
-        assert!(s.join_groups(&s.sck, &gids));
-        assert!(s.leave_groups(&s.sck, &[1]));
-        s.shutdown_leader(gids[0]);
-        assert!(s.leave_groups(&s.sck, &gids[1..]));
-        drop(stop);
-        for task in tasks {
-            let result = task.join().unwrap();
-            assert!(result.ok + result.maybe > 0, "a task could write nothing");
-        }
-        s.finish();
-    });
-}
-
-/// Under a random schedule of faults (see docs/testing/faults.md), which affects one of the groups.
+/// The seed draws a schedule from all kinds of faults (see docs/testing/faults.md).
 #[test]
 fn nemesis_5c() {
-    lab_test!(|| moves_under_faults(true, drawn_faults));
+    lab_test!(|| move_shards_under_faults(Reliable, Faults::RandomSchedule));
 }
 
 /// Tests in which one group is degraded for the whole run, while shards move in and out of it.
-macro_rules! lasting {
+macro_rules! lasting_fault_tests {
     ($($name:ident: $kind:ident,)*) => {$(
         #[test]
         fn $name() {
-            lab_test!(|| moves_under_faults(true, |s| {
-                faults_of(s, &nemesis::lasting(Lasting::$kind, &[SERVERS]))
-            }));
+            lab_test!(|| move_shards_under_faults(Reliable, Faults::Lasting(Lasting::$kind)));
         }
     )*};
 }
 
-lasting! {
+lasting_fault_tests! {
     nemesis_dead_server: DeadServer,
     nemesis_deaf_server: DeafServer,
     nemesis_deaf_leader: DeafLeader,
@@ -274,4 +74,313 @@ lasting! {
     nemesis_frozen_leader: FrozenLeader,
     nemesis_fast_clock: FastClock,
     nemesis_hundred_days: HundredDays,
+}
+
+/// Several tasks share one clerk while groups join and leave. The clerk's configuration, and its
+/// clerks for the groups, are replaced while requests are in flight.
+#[test]
+fn tasks_share_a_clerk_5c() {
+    lab_test!(|| {
+        let fixture = start_fixture("Test (5C): tasks share a clerk ...", Unreliable);
+        let clerk = fixture.make_clerk();
+
+        // The tasks write until the channel is closed.
+        let (keep_writing, stop) = labrt::channel::unbounded();
+        let mut tasks = Vec::new();
+        for id in 0..WRITERS as i64 {
+            let kv = fixture.kv.clone();
+            let clerk = clerk.clone();
+            let stop = stop.clone();
+            tasks.push(tester::spawn(move || {
+                kv.one_client_put(id, &clerk, &make_keys(KEYS), &stop)
+            }));
+        }
+
+        // All shards end up in a new group, which also changes its leader.
+        let final_gid = fixture.new_gid();
+        let temporary_gid = fixture.new_gid();
+        fixture.add_groups(&[final_gid, temporary_gid]);
+        fixture.remove_groups(&[1]);
+        fixture.shutdown_leader(final_gid);
+        fixture.remove_groups(&[temporary_gid]);
+
+        drop(keep_writing);
+        for task in tasks {
+            assert!(may_have_written(&task.join().unwrap()), "a task could write nothing");
+        }
+        fixture.finish();
+    });
+}
+
+// ---- the scenario ----
+
+/// Runs clients, faults and controllers side by side, repairs everything, and checks the data.
+fn move_shards_under_faults(network: Network, faults: Faults) {
+    /// With fewer changes than this, the run has not tested much.
+    const MIN_CHANGES: u64 = 2;
+
+    let fixture = start_fixture("Test (5C): moves under crashes and partitions ...", network);
+    for &gid in &GIDS[1..] {
+        fixture.start_group(gid);
+    }
+    let first_num = fixture.config().num();
+
+    let writers = fixture.spawn(run_writers);
+    let injector = Injector::start(&fixture, faults);
+    let controllers = start_and_cut_off_controllers(&fixture);
+
+    injector.finish();
+    for controller in &controllers {
+        controller.client.connect_all();
+    }
+    for controller in controllers {
+        controller.finished.recv().expect("a controller has failed");
+    }
+    assert_eq!(fixture.controller.init_controller(), Ok(()));
+    // The clients are awaited only now, because one may have been waiting for a shard that no
+    // controller was left to move.
+    let results = writers.recv().expect("the clients end");
+
+    let changes = fixture.config().num().get() - first_num.get();
+    assert!(changes >= MIN_CHANGES, "only {changes} changes were made");
+    assert!(results.iter().all(may_have_written), "a client could write nothing: {results:?}");
+    check_each_key_is_stored_once(&fixture);
+    fixture.finish();
+}
+
+/// Starts group 1 with snapshots, for clients that use keys in all shards.
+fn start_fixture(title: &str, network: Network) -> Fixture {
+    let max_raft_state = Some(MAX_RAFT_STATE);
+    let setup = Setup { network, max_raft_state, random_keys: true, ..Setup::default() };
+    Fixture::with_setup(title, setup)
+}
+
+/// Runs clients that write random keys for [`RUN_TIME`], and waits for them.
+fn run_writers(fixture: &Fixture) -> Vec<ClientResult> {
+    let kv = fixture.kv.clone();
+    let keys = make_keys(KEYS);
+    fixture.kv.spawn_clients_and_wait(WRITERS, RUN_TIME, move |id, clerk, stop| {
+        kv.one_client_put(id as i64, clerk, &keys, stop)
+    })
+}
+
+/// On a bad network, a client may never learn whether any of its Puts was executed.
+fn may_have_written(result: &ClientResult) -> bool {
+    result.ok + result.maybe > 0
+}
+
+/// Checks that the groups together store exactly as many bytes as a clerk can read.
+fn check_each_key_is_stored_once(fixture: &Fixture) {
+    const GET_TIMEOUT: Duration = Duration::from_secs(5);
+
+    let keys = make_keys(KEYS);
+    let clerk = fixture.make_clerk();
+    let mut readable_bytes = 0;
+    for key in &keys {
+        match fixture.kv.get(&clerk, key) {
+            Ok((value, _)) => readable_bytes += key.len() + value.len(),
+            Err(Error::NoKey) => {}
+            Err(error) => fatal!("Get({key}) gave {error}"),
+        }
+    }
+
+    // A leader commits the entries of earlier terms only together with one of its own term
+    // (§5.4.2), so send each group one more request to make it execute them.
+    let args = GetArgs { key: keys[0].clone() };
+    for gid in GIDS {
+        let answer = fixture.make_group_clerk(gid).get(GET_TIMEOUT, &args);
+        assert!(answer.is_ok(), "group {gid} does not answer");
+    }
+
+    // Followers learn of the commit later. Add up the servers with the same index in each group.
+    nemesis::within(LIVENESS, "the groups do not hold every key once", || {
+        let bytes_by_group = GIDS.map(|gid| fixture.data_bytes(gid));
+        (0..SERVERS).all(|server| {
+            bytes_by_group.iter().map(|bytes| bytes[server]).sum::<usize>() == readable_bytes
+        })
+    });
+}
+
+// ---- controllers ----
+
+/// A controller that makes one change in the background.
+struct BusyController {
+    client: Client,
+    finished: oneshot::Receiver<()>,
+}
+
+/// Starts one controller after the other for [`RUN_TIME`], and cuts each off after a random time,
+/// whether it has finished or not.
+fn start_and_cut_off_controllers(fixture: &Fixture) -> Vec<BusyController> {
+    const MAX_CONNECTED_MS: u64 = 1500;
+    const MAX_GAP_MS: u64 = 400;
+    /// This many of the earliest controllers come back during the run, after being overtaken.
+    const RETURNING: usize = 2;
+
+    let mut controllers = Vec::new();
+    let start = labrt::now();
+    while start.elapsed() < RUN_TIME {
+        let controller = fixture.make_controller();
+        let client = controller.client().clone();
+        let finished = in_background(move || make_random_change(&controller));
+        sleep_up_to(MAX_CONNECTED_MS);
+        client.disconnect_all();
+        sleep_up_to(MAX_GAP_MS);
+
+        controllers.push(BusyController { client, finished });
+        if controllers.len() > RETURNING {
+            controllers[labrt::random_range(0..RETURNING)].client.connect_all();
+        }
+    }
+    controllers
+}
+
+/// Lets one group join or leave. The result is not checked, because other tasks make changes, too.
+fn make_random_change(controller: &Controller) {
+    assert_eq!(controller.init_controller(), Ok(()));
+    let mut config = controller.config();
+
+    // The last group cannot leave. It is excluded before the draw, because an unlucky seed could
+    // otherwise choose it every time, and make no change at all.
+    let is_member = |gid: u64| config.groups().contains_key(&Gid::new(gid));
+    let candidates: Vec<u64> =
+        GIDS.into_iter().filter(|&gid| config.groups().len() > 1 || !is_member(gid)).collect();
+    let gid = choose(&candidates);
+
+    if is_member(gid) {
+        config.leave_balance(&[Gid::new(gid)]).unwrap();
+    } else {
+        config.join_balance(group_entry(gid)).unwrap();
+    }
+    let _ = controller.change_config_to(&config).unwrap();
+}
+
+// ---- faults ----
+
+/// The faults of a run, apart from those of its controllers.
+enum Faults {
+    /// Random servers of any group crash or are cut off.
+    OneServerAtATime,
+    /// The nemesis injects server faults into one group, and network faults into all.
+    RandomSchedule,
+    /// The nemesis keeps one group degraded in this way.
+    Lasting(Lasting),
+}
+
+/// The faults while they are being injected.
+struct Injector {
+    nemesis: Option<Nemesis>,
+    /// The task that makes servers fail or, beside a nemesis, the one that probes its group.
+    task: oneshot::Receiver<()>,
+    should_stop: Arc<AtomicBool>,
+}
+
+impl Injector {
+    fn start(fixture: &Fixture, faults: Faults) -> Injector {
+        match faults {
+            Faults::OneServerAtATime => Injector::with_task(fixture, None, fail_servers),
+            Faults::RandomSchedule => {
+                let mut limits = Limits::default();
+                limits.servers = vec![SERVERS];
+                limits.duration_ms = 6000..=9500; // most of `RUN_TIME`
+                Injector::with_nemesis(fixture, &nemesis::schedule(&limits))
+            }
+            Faults::Lasting(kind) => {
+                Injector::with_nemesis(fixture, &nemesis::lasting(kind, &[SERVERS]))
+            }
+        }
+    }
+
+    /// Runs the schedule on a random group.
+    fn with_nemesis(fixture: &Fixture, schedule: &Schedule) -> Injector {
+        let gid = choose(&GIDS);
+        let find_leader = {
+            let fixture = fixture.clone();
+            let group = fixture.group(gid);
+            move || fixture.leader_among(gid, |server| group.is_responsive(server))
+        };
+        let nemesis = Nemesis::start_on(fixture.cluster(), gid, schedule, find_leader);
+        Injector::with_task(fixture, Some(nemesis), move |fixture, should_stop| {
+            probe_group(fixture, gid, should_stop);
+        })
+    }
+
+    /// Runs `body` in the background. It must return soon after its flag is set.
+    fn with_task(
+        fixture: &Fixture,
+        nemesis: Option<Nemesis>,
+        body: impl FnOnce(&Fixture, &AtomicBool) + Send + 'static,
+    ) -> Injector {
+        let should_stop = Arc::new(AtomicBool::new(false));
+        let task = fixture.spawn({
+            let should_stop = Arc::clone(&should_stop);
+            move |fixture| body(fixture, &should_stop)
+        });
+        Injector { nemesis, task, should_stop }
+    }
+
+    /// Waits until all faults have ended, and all servers are back.
+    fn finish(self) {
+        if let Some(nemesis) = self.nemesis {
+            nemesis.finish();
+        }
+        self.should_stop.store(true, Ordering::SeqCst);
+        self.task.recv().expect("the faults end");
+    }
+}
+
+/// Makes one server after the other crash or lose its links for a short time.
+fn fail_servers(fixture: &Fixture, should_stop: &AtomicBool) {
+    const MAX_DOWNTIME_MS: u64 = 300;
+    const MAX_PARTITION_MS: u64 = 600;
+    const MAX_GAP_MS: u64 = 200;
+
+    while !should_stop.load(Ordering::SeqCst) {
+        let group = fixture.group(choose(&GIDS));
+        let server = labrt::random_range(0..SERVERS);
+        if labrt::random_bool(0.5) {
+            // On threads, a server cannot be stopped at an arbitrary point.
+            if group.crash_server(server).is_err() {
+                group.shutdown_server(server);
+            }
+            sleep_up_to(MAX_DOWNTIME_MS);
+            group.start_server(server);
+        } else {
+            group.disconnect_all(server);
+            sleep_up_to(MAX_PARTITION_MS);
+        }
+
+        group.connect_one(server);
+        sleep_up_to(MAX_GAP_MS);
+    }
+}
+
+/// Sends requests to one group, one after the other. The nemesis judges the group's availability by
+/// these requests, because clients of the whole service may also have to wait for other reasons,
+/// such as a controller that is cut off.
+fn probe_group(fixture: &Fixture, gid: u64, should_stop: &AtomicBool) {
+    const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
+    const MAX_GAP_MS: u64 = 200;
+
+    let client = fixture.cluster().make_client();
+    let group = fixture.group(gid);
+    let clerk = GroupClerk::new(client.ends_to(&group.server_names()));
+    let args = GetArgs { key: "probe".to_owned() };
+    while !should_stop.load(Ordering::SeqCst) {
+        // The nemesis sees an unanswered request for as long as this guard lives.
+        let waiting = group.waiting(|| "the probe".to_owned());
+        while !should_stop.load(Ordering::SeqCst) && clerk.get(ATTEMPT_TIMEOUT, &args).is_err() {}
+        drop(waiting);
+        sleep_up_to(MAX_GAP_MS);
+    }
+}
+
+/// One of these groups, chosen by the seed.
+fn choose(gids: &[u64]) -> u64 {
+    gids[labrt::random_range(0..gids.len())]
+}
+
+/// Sleeps for a random time.
+fn sleep_up_to(max_ms: u64) {
+    labrt::sleep(Duration::from_millis(labrt::random_range(0..max_ms)));
 }

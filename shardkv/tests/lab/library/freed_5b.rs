@@ -1,64 +1,76 @@
 //! Moved data is freed, in memory and on disk.
+//!
+//! The lab's own tests only require that a later snapshot is smaller. These count the bytes on each
+//! server, and expect the disk to shrink without further writes. Group 1 starts with all shards.
 
 use std::time::Duration;
 
 use shardkv::Change;
 use tester::{assert_eq, lab_test};
 
-use crate::harness::{KEYS, Sharded, Spread};
+use crate::dataset::KEYS;
+use crate::harness::{Fixture, SERVERS};
 
-/// Bytes of all keys and values.
-fn size(spread: &Spread) -> usize {
-    spread.keys.iter().chain(&spread.values).map(String::len).sum()
-}
+/// A change returns when the leader has executed the last Delete. After this time, so have the
+/// followers.
+const FOLLOWER_DELAY: Duration = Duration::from_millis(200);
 
 /// Every server of every group has only the data of its own shards. A group that has left has no
 /// data.
 #[test]
 fn moved_data_is_freed_5b() {
     lab_test!(|| {
-        let s = Sharded::new("Test (5B): moved data is freed ...", true, None);
-        let ck = s.kv.make_clerk();
-        let spread = s.spread_puts(&ck);
-        let gid = s.new_gid();
-        assert!(s.join_groups(&s.sck, &[gid]));
-        let config = s.sck.query().unwrap();
-        for group in [1, gid] {
-            let owned = spread.in_shards(|shard| config.gid_of(shard).get() == group);
-            let bytes = s.data_bytes(group);
-            assert_eq!(bytes, [size(&owned); 3], "bytes of the shards that group {group} owns");
+        let fixture = Fixture::new("Test (5B): moved data is freed ...");
+        let clerk = fixture.make_clerk();
+        let dataset = fixture.write_dataset(&clerk);
+
+        // Half of the shards move.
+        let new_gid = fixture.new_gid();
+        fixture.add_groups(&[new_gid]);
+        let config = fixture.config();
+        for gid in [1, new_gid] {
+            assert_eq!(
+                fixture.data_bytes(gid),
+                [dataset.owned_by(&config, gid).bytes(); SERVERS],
+                "bytes of the shards that group {gid} owns"
+            );
         }
-        assert_eq!(s.leave(&s.sck, 1), Change::Done);
-        labrt::sleep(Duration::from_millis(200)); // the followers, too
+
+        // The rest follow, while group 1 keeps running.
+        assert_eq!(fixture.controller.leave(1), Change::Done);
+        labrt::sleep(FOLLOWER_DELAY);
         assert_eq!(
-            s.data_bytes(1),
-            [0; 3],
+            fixture.data_bytes(1),
+            [0; SERVERS],
             "group 1 has left, and its servers keep these bytes; this breaks the rule \
              \"a former owner deletes the shard\""
         );
-        assert_eq!(s.data_bytes(gid), [size(&spread); 3]);
-        s.check_all(&ck, &spread);
-        s.finish();
+        assert_eq!(fixture.data_bytes(new_gid), [dataset.bytes(); SERVERS]);
+
+        fixture.check_dataset(&clerk, &dataset);
+        fixture.finish();
     });
 }
 
-/// The data also disappears from the disk, although there are no more writes: it is not in the old
-/// group's snapshot.
+/// The data also disappears from the old group's snapshot, although no further writes make its log
+/// long enough for a new one.
 #[test]
 fn moved_data_leaves_the_disk_5b() {
+    const MAX_RAFT_STATE: usize = 10_000;
+    /// With such values, the data is several times as large as `MAX_RAFT_STATE`.
+    const VALUE_BYTES: usize = 1000;
+
     lab_test!(|| {
-        const MAX_RAFT_STATE: usize = 10_000;
-        const VALUE: usize = 1000;
-        let s =
-            Sharded::new("Test (5B): moved data leaves the disk ...", true, Some(MAX_RAFT_STATE));
-        let ck = s.kv.make_clerk();
-        s.kv.spread_puts_size(&ck, KEYS, VALUE);
-        let gid = s.new_gid();
-        assert!(s.join_groups(&s.sck, &[gid]));
-        assert_eq!(s.leave(&s.sck, 1), Change::Done);
-        labrt::sleep(Duration::from_millis(200)); // the followers, too
-        let disk = s.kv.cluster().group(1).snapshot_size();
-        assert!(disk < MAX_RAFT_STATE, "group 1 has left and keeps a snapshot of {disk} bytes");
-        s.finish();
+        let title = "Test (5B): moved data leaves the disk ...";
+        let fixture = Fixture::with_snapshots(title, MAX_RAFT_STATE);
+        fixture.write_sized_dataset(&fixture.make_clerk(), KEYS, VALUE_BYTES);
+
+        fixture.add_groups(&[fixture.new_gid()]);
+        assert_eq!(fixture.controller.leave(1), Change::Done);
+        labrt::sleep(FOLLOWER_DELAY);
+
+        let bytes = fixture.group(1).snapshot_size();
+        assert!(bytes < MAX_RAFT_STATE, "group 1 has left and keeps a snapshot of {bytes} bytes");
+        fixture.finish();
     });
 }

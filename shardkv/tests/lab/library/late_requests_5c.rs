@@ -1,7 +1,10 @@
 //! Part 5C: requests of overtaken controllers. They arrive repeatedly and late, at groups that have
 //! already made later changes, also after a restart from a snapshot.
+//!
+//! A controller moves a shard with Freeze, Copy, Install and Delete, each of which carries the
+//! number of its configuration (`num`). These tests send such requests themselves, through the
+//! clerk of a single group or straight to its state machine.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,30 +16,21 @@ use shardkv::messages::{
     Chunk, CopyArgs, CopyReply, CopyShard, DeleteArgs, DeleteShard, FreezeArgs, FreezeShard,
     InstallArgs, InstallShard, ShardReply, ThawArgs,
 };
-use shardkv::{Change, ConfigNum, Gid, ShardConfig, ShardId};
+use shardkv::{Change, ConfigNum, Gid, Groups, ShardConfig, ShardId};
 use tester::kv::TestClerk;
 use tester::{ServerName, assert_eq, check_snapshots, hosted, lab_test};
 
-use crate::harness::{Sharded, Spread, background, group};
+use super::internals::{ACCEPTED, REFUSED, first_shard_of};
+use crate::dataset::Dataset;
+use crate::harness::{Fixture, Setup};
 
+/// For how long the test looks for a server that answers one of its requests.
 const CALL_LIMIT: Duration = Duration::from_secs(1);
-const REFUSED: Result<Result<(), Error>, shardkv::group::Unanswered> = Ok(Err(Error::WrongGroup));
 
 /// Small, so that a server takes a snapshot after a few requests.
-const MAX_RAFT_STATE: Option<usize> = Some(1000);
+const MAX_RAFT_STATE: usize = 1000;
 
-fn clerk_of(s: &Sharded, gid: u64) -> GroupClerk {
-    let servers = s.kv.cluster().group(gid).server_names();
-    GroupClerk::new(s.kv.cluster().make_client().ends_to(&servers))
-}
-
-/// The shard that moves first when `gid` joins, and its keys.
-fn first_to_move(s: &Sharded, gid: u64, spread: &Spread) -> (ShardId, Spread) {
-    let mut change = s.sck.query().unwrap();
-    change.join_balance(group(gid)).unwrap();
-    let moved = ShardId::all().find(|shard| change.gid_of(*shard) == Gid::new(gid)).unwrap();
-    (moved, spread.in_shards(|shard| shard == moved))
-}
+// ---- late requests in a cluster ----
 
 /// A shard moves to another group, and clients write to it there. Then its Install request arrives
 /// again: before and after a restart of the group, and after the shard has moved back. The written
@@ -45,48 +39,58 @@ fn first_to_move(s: &Sharded, gid: u64, spread: &Spread) -> (ShardId, Spread) {
 fn an_install_that_comes_again_5c() {
     lab_test!(|| {
         let title = "Test (5C): an Install comes again ...";
-        let s = Sharded::new(title, true, MAX_RAFT_STATE);
-        let ck = s.kv.make_clerk();
-        let spread = s.spread_puts(&ck);
-        let gid = s.new_gid();
-        s.start_group(gid);
-        let (shard, moved) = first_to_move(&s, gid, &spread);
-        assert_eq!(s.join(&s.sck, gid), Change::Done);
-        let num = s.sck.query().unwrap().num();
-        // The values that the controller has sent.
-        let first = Version::new(1);
-        let entries = moved.keys.iter().cloned().zip(moved.values.iter().cloned());
-        let mut entries: Vec<_> = entries.map(|(key, value)| (key, value, first)).collect();
-        entries.sort();
-        let chunk = Chunk { number: 0, entries, is_last: true };
-        let install = InstallArgs { shard, chunk, num };
+        let fixture = Fixture::with_snapshots(title, MAX_RAFT_STATE);
+        let clerk = fixture.make_clerk();
+        let dataset = fixture.write_dataset(&clerk);
 
-        let (new_group, key) = (clerk_of(&s, gid), &moved.keys[0]);
-        // If a read is wrong, the linearizability check names the answer that no order of the
-        // operations explains.
-        let read = |clerk: &TestClerk| {
-            s.kv.get(clerk, key).unwrap();
-            s.kv.check_porcupine();
-        };
-        assert_eq!(s.kv.put(&ck, key, "newer", first), Ok(()));
-        assert_eq!(new_group.install_shard(CALL_LIMIT, &install), Ok(Ok(())));
-        read(&ck);
-        s.shutdown(gid);
-        s.start_servers(gid);
-        assert_eq!(new_group.install_shard(CALL_LIMIT, &install), Ok(Ok(())));
-        read(&ck);
+        // The shard moves, and the test rebuilds the Install that the controller has sent.
+        let gid = fixture.new_gid();
+        fixture.start_group(gid);
+        let shard = first_shard_of(&fixture.controller.config_after_join(gid), gid);
+        let moved = dataset.in_shards(|other| other == shard);
+        assert_eq!(fixture.controller.join(gid), Change::Done);
+        let install = InstallArgs { shard, chunk: only_chunk(&moved), num: fixture.config().num() };
+        let new_owner = fixture.make_group_clerk(gid);
+        let key = &moved.keys[0];
 
-        // A clerk with this configuration, which makes no requests for some time.
-        let away = s.kv.make_clerk();
-        read(&away);
-        assert_eq!(s.leave(&s.sck, gid), Change::Done);
-        assert_eq!(s.kv.put(&ck, key, "newest", Version::new(2)), Ok(()));
-        let _ = new_group.install_shard(CALL_LIMIT, &install);
-        read(&away);
-        let late = new_group.install_shard(CALL_LIMIT, &install);
-        assert_eq!(late, REFUSED, "an Install of an old configuration is not refused");
-        s.finish();
+        // A repetition is acknowledged, but does not undo a later write.
+        assert_eq!(fixture.kv.put(&clerk, key, "newer", Version::new(1)), Ok(()));
+        assert_eq!(new_owner.install_shard(CALL_LIMIT, &install), ACCEPTED);
+        read_and_check(&fixture, &clerk, key);
+
+        // The same holds after a restart.
+        fixture.group(gid).shutdown();
+        fixture.group(gid).start_servers();
+        assert_eq!(new_owner.install_shard(CALL_LIMIT, &install), ACCEPTED);
+        read_and_check(&fixture, &clerk, key);
+
+        // The shard moves back and is written again, unknown to one clerk.
+        let outdated_clerk = fixture.make_clerk();
+        read_and_check(&fixture, &outdated_clerk, key);
+        assert_eq!(fixture.controller.leave(gid), Change::Done);
+        assert_eq!(fixture.kv.put(&clerk, key, "newest", Version::new(2)), Ok(()));
+
+        // The read is checked before the reply, because a stale value makes the clearer report.
+        let _ = new_owner.install_shard(CALL_LIMIT, &install);
+        read_and_check(&fixture, &outdated_clerk, key);
+        let late_install = new_owner.install_shard(CALL_LIMIT, &install);
+        assert_eq!(late_install, REFUSED, "an Install of an old configuration is not refused");
+        fixture.finish();
     });
+}
+
+/// The single chunk in which a small shard with this data moves.
+fn only_chunk(data: &Dataset) -> Chunk {
+    let mut entries: Vec<_> =
+        data.entries().map(|(key, value)| (key.clone(), value.clone(), Version::new(1))).collect();
+    entries.sort();
+    Chunk { number: 0, entries, is_last: true }
+}
+
+/// Reads a key. If the answer is wrong, the linearizability check says why no order explains it.
+fn read_and_check(fixture: &Fixture, clerk: &TestClerk, key: &str) {
+    fixture.kv.get(clerk, key).unwrap();
+    fixture.kv.check_porcupine();
 }
 
 /// A shard is frozen in order to be moved. A Delete of an earlier move arrives late and must not
@@ -95,118 +99,157 @@ fn an_install_that_comes_again_5c() {
 #[test]
 fn a_frozen_shard_keeps_its_data_5c() {
     lab_test!(|| {
-        let title = "Test (5C): a Delete comes late ...";
-        let s = Sharded::new(title, true, MAX_RAFT_STATE);
-        let ck = s.kv.make_clerk();
-        let spread = s.spread_puts(&ck);
-        let gid = s.new_gid();
-        s.start_group(gid);
-        assert_eq!(s.join(&s.sck, gid), Change::Done);
-        let earlier = s.sck.query().unwrap().num();
-        assert_eq!(s.leave(&s.sck, gid), Change::Done);
-        let (shard, moved) = first_to_move(&s, gid, &spread);
+        let fixture = Fixture::with_snapshots("Test (5C): a Delete comes late ...", MAX_RAFT_STATE);
+        let clerk = fixture.make_clerk();
+        let dataset = fixture.write_dataset(&clerk);
 
-        let (first, key) = (s.kv.cluster().group(1), &moved.keys[0]);
-        let behind = (s.leader(1) + 1) % first.n();
-        first.disconnect_all(behind);
-        assert_eq!(s.kv.put(&ck, key, "newer", Version::new(1)), Ok(()));
-        // The next change begins here. Its controller disappears after the first Freeze.
-        let num = s.sck.query().unwrap().num().next();
-        let old_group = clerk_of(&s, 1);
-        assert_eq!(old_group.freeze_shard(CALL_LIMIT, shard, num), Ok(Ok(())));
-        let client = s.kv.cluster().make_client();
-        let lonely = GroupClerk::new(client.ends_to(&[first.server_name(behind)]));
-        for num in [num, num.next(), earlier, ConfigNum::new(1)] {
-            let copy = CopyArgs { shard, num, number: 0, after: None };
-            let copied = lonely.copy_shard(CALL_LIMIT, &copy);
+        // The shard leaves group 1 and comes back.
+        let gid = fixture.new_gid();
+        fixture.start_group(gid);
+        assert_eq!(fixture.controller.join(gid), Change::Done);
+        let earlier_num = fixture.config().num();
+        assert_eq!(fixture.controller.leave(gid), Change::Done);
+        let shard = first_shard_of(&fixture.controller.config_after_join(gid), gid);
+        let key = dataset.in_shards(|other| other == shard).keys.remove(0);
+
+        // A follower misses a write, and the Freeze of a controller that then disappears.
+        let group = fixture.group(1);
+        let follower = (fixture.leader(1) + 1) % group.n();
+        group.disconnect_all(follower);
+        assert_eq!(fixture.kv.put(&clerk, &key, "newer", Version::new(1)), Ok(()));
+        let frozen_num = fixture.config().num().next();
+        let owner = fixture.make_group_clerk(1);
+        assert_eq!(owner.freeze_shard(CALL_LIMIT, shard, frozen_num), ACCEPTED);
+
+        // That follower hands out no copy, whichever configuration a request names.
+        let client = fixture.cluster().make_client();
+        let only_follower = GroupClerk::new(client.ends_to(&[group.server_name(follower)]));
+        for num in [frozen_num, frozen_num.next(), earlier_num, ConfigNum::new(1)] {
+            let first_chunk = CopyArgs { shard, num, number: 0, after: None };
+            let copied = only_follower.copy_shard(CALL_LIMIT, &first_chunk);
             assert!(copied.is_err(), "a copy of a shard that was not frozen there: {copied:?}");
         }
-        let late = old_group.delete_shard(CALL_LIMIT, shard, earlier);
-        assert_eq!(late, REFUSED, "a Delete of an old configuration is not refused");
-        first.connect_one(behind);
 
-        let (reader, wanted) = (s.kv.make_clerk(), key.clone());
-        let kv = s.kv.clone();
-        let waits = background(move || kv.get(&reader, &wanted));
-        assert_eq!(s.join(&s.sck, gid), Change::Done);
-        assert_eq!(waits.recv(), Ok(Ok(("newer".to_owned(), Version::new(2)))));
-        s.finish();
+        let late_delete = owner.delete_shard(CALL_LIMIT, shard, earlier_num);
+        assert_eq!(late_delete, REFUSED, "a Delete of an old configuration is not refused");
+        group.connect_one(follower);
+
+        // A Get waits until a controller has completed the move, and then sees the write.
+        let reader = fixture.make_clerk();
+        let get = fixture.spawn(move |fixture| fixture.kv.get(&reader, &key));
+        assert_eq!(fixture.controller.join(gid), Change::Done);
+        assert_eq!(get.recv(), Ok(Ok(("newer".to_owned(), Version::new(2)))));
+        fixture.finish();
     });
 }
 
-/// A fake group without Raft, which records the configuration number in each request of a
-/// controller.
-#[derive(Clone, Default)]
-struct Witness {
-    machine: Arc<labrt::Mutex<Machine>>,
-    numbers: Arc<labrt::Mutex<Vec<(&'static str, ConfigNum)>>>,
-}
-
-impl Witness {
-    fn answer<M, Q>(&self, service: Service, num: fn(&Q) -> ConfigNum) -> Service
-    where
-        M: Method<Args = Q, Reply = ShardReply>,
-        Q: rsm::Request<Machine, Reply = Result<(), Error>>,
-    {
-        let witness = self.clone();
-        service.method::<M>(move |args| {
-            witness.numbers.lock().push((M::METHOD, num(&args)));
-            ShardReply { outcome: args.execute(&mut witness.machine.lock()) }
-        })
-    }
-
-    fn service(&self) -> Service {
-        let service = Service::new(Get::SERVICE);
-        let service = self.answer::<FreezeShard, _>(service, |args| args.num);
-        let service = self.answer::<InstallShard, _>(service, |args| args.num);
-        let service = self.answer::<DeleteShard, _>(service, |args| args.num);
-        let copies = self.clone();
-        service.method::<Get>(|_| GetReply { outcome: Err(Error::WrongGroup) }).method::<CopyShard>(
-            move |args| {
-                copies.numbers.lock().push((CopyShard::METHOD, args.num));
-                let chunk = copies.machine.lock().chunk(&args);
-                CopyReply { outcome: chunk.ok_or(Error::WrongLeader) }
-            },
-        )
-    }
-}
+// ---- the numbers that a controller sends ----
 
 /// Each request of a controller has the number of the change to which it belongs. A group rejects
 /// late requests by this number, so a wrong one does harm only much later.
 #[test]
 fn requests_have_the_number_of_their_change_5c() {
+    enum Edit {
+        Join(u64),
+        Leave(u64),
+    }
+
     lab_test!(|| {
-        let s = Sharded::bare("Test (5C): numbers of requests ...", true);
-        let numbers = Arc::<labrt::Mutex<Vec<_>>>::default();
+        let title = "Test (5C): numbers of requests ...";
+        let fixture = Fixture::without_groups(title, Setup::default());
+        let log = RequestLog::default();
         for gid in 1..=3 {
-            let group = Witness { numbers: Arc::clone(&numbers), ..Witness::default() };
-            let start = move |_| vec![hosted([group.service()], || {})];
-            s.kv.cluster().make_group_start(gid, 1, start);
+            FakeGroup::start(&fixture, gid, &log);
         }
-        let joins = |config: &mut ShardConfig, gid| {
-            let names = vec![ServerName::new(gid, 0).to_string()];
-            config.join_balance(BTreeMap::from([(Gid::new(gid), names)]))
-        };
+
         let mut config = ShardConfig::new();
-        joins(&mut config, 1).unwrap();
-        s.sck.init_config(&config).unwrap();
-        for (gid, comes) in [(2, true), (3, true), (1, false), (1, true), (2, false)] {
-            numbers.lock().clear();
-            let changed = if comes {
-                joins(&mut config, gid)
-            } else {
-                config.leave_balance(&[Gid::new(gid)])
-            };
-            changed.unwrap();
-            assert_eq!(s.sck.change_config_to(&config), Ok(Change::Done));
-            for &(method, num) in &*numbers.lock() {
-                let now = config.num();
-                assert_eq!(num, now, "{method} has the number of another configuration than {now}");
+        config.join_balance(FakeGroup::entry(1)).unwrap();
+        fixture.controller.init_config(&config).unwrap();
+
+        for edit in [Edit::Join(2), Edit::Join(3), Edit::Leave(1), Edit::Join(1), Edit::Leave(2)] {
+            log.lock().clear();
+            match edit {
+                Edit::Join(gid) => config.join_balance(FakeGroup::entry(gid)).unwrap(),
+                Edit::Leave(gid) => config.leave_balance(&[Gid::new(gid)]).unwrap(),
+            }
+            assert_eq!(fixture.controller.change_config_to(&config), Ok(Change::Done));
+
+            let expected = config.num();
+            for &LoggedRequest { method, num } in log.lock().iter() {
+                assert_eq!(
+                    num, expected,
+                    "{method} has the number of another configuration than {expected}"
+                );
             }
         }
-        s.finish();
+        fixture.finish();
     });
 }
+
+struct LoggedRequest {
+    method: &'static str,
+    num: ConfigNum,
+}
+
+/// The requests of controllers that any of the fake groups has received.
+type RequestLog = Arc<labrt::Mutex<Vec<LoggedRequest>>>;
+
+/// A group of one server without Raft, which logs each request of a controller and executes it.
+#[derive(Clone, Default)]
+struct FakeGroup {
+    machine: Arc<labrt::Mutex<Machine>>,
+    log: RequestLog,
+}
+
+impl FakeGroup {
+    fn start(fixture: &Fixture, gid: u64, log: &RequestLog) {
+        let group = FakeGroup { log: Arc::clone(log), ..FakeGroup::default() };
+        fixture.cluster().make_group_start(gid, 1, move |_| vec![hosted([group.service()], || {})]);
+    }
+
+    /// The group's number and the name of its server, as a join needs them.
+    fn entry(gid: u64) -> Groups {
+        Groups::from([(Gid::new(gid), vec![ServerName::new(gid, 0).to_string()])])
+    }
+
+    fn service(&self) -> Service {
+        let service = Service::new(Get::SERVICE);
+        let service = self.serve_step::<FreezeShard>(service, |args| args.num);
+        let service = self.serve_step::<InstallShard>(service, |args| args.num);
+        let service = self.serve_step::<DeleteShard>(service, |args| args.num);
+
+        // A controller uses a Get to check that the group is up. Any final answer will do.
+        let service = service.method::<Get>(|_| GetReply { outcome: Err(Error::WrongGroup) });
+
+        let group = self.clone();
+        service.method::<CopyShard>(move |args| {
+            group.log.lock().push(LoggedRequest { method: CopyShard::METHOD, num: args.num });
+            let chunk = group.machine.lock().chunk(&args);
+            CopyReply { outcome: chunk.ok_or(Error::WrongLeader) }
+        })
+    }
+
+    /// Adds the handler of the RPC `M`, whose configuration number `num_of` extracts.
+    fn serve_step<M>(&self, service: Service, num_of: fn(&M::Args) -> ConfigNum) -> Service
+    where
+        M: Method<Reply = ShardReply>,
+        M::Args: rsm::Request<Machine, Reply = Result<(), Error>>,
+    {
+        let group = self.clone();
+        service.method::<M>(move |args| {
+            group.log.lock().push(LoggedRequest { method: M::METHOD, num: num_of(&args) });
+            ShardReply { outcome: rsm::Request::execute(args, &mut group.machine.lock()) }
+        })
+    }
+}
+
+// ---- random requests to one machine ----
+
+/// All random requests are about this key and its shard.
+const KEY: &str = "k";
+const RANDOM_REQUESTS: u64 = 400;
+/// The configuration numbers rise after this many requests, so each number is used many times.
+const REQUESTS_PER_CONFIG: u64 = 40;
 
 /// Restoring a snapshot must not change any answer of a group, including those to late requests of
 /// controllers.
@@ -218,22 +261,25 @@ fn a_snapshot_has_all_answers_5c() {
             restarted.restore(&machine.snapshot()).expect("its own snapshot");
             restarted
         };
-        let (key, shard) = ("k".to_owned(), ShardId::of_key("k"));
-        let requests = (0..400).map(|at| {
-            let num = ConfigNum::new(at / 40 + labrt::random_range(0..3));
-            let version = Version::new(labrt::random_range(0..3));
-            match labrt::random_range(0..8) {
-                0 => Request::Freeze(FreezeArgs { shard, num }),
-                1 => Request::Thaw(ThawArgs { shard, num }),
-                2 | 3 => Request::Install(InstallArgs { shard, chunk: Chunk::empty(), num }),
-                4 => Request::Delete(DeleteArgs { shard, num }),
-                _ => Request::Put(PutArgs { key: key.clone(), value: at.to_string(), version }),
-            }
-        });
         let execute =
             |machine: &mut Machine, request| (machine.do_op(request), machine.data_bytes());
-        check_snapshots(Machine::new(), restart, execute, requests);
+        check_snapshots(Machine::new(), restart, execute, (0..RANDOM_REQUESTS).map(random_request));
     });
+}
+
+/// Draws the request with this index. Numbers and versions come from ranges of three, so that a
+/// request is often too old, often just right, and often ahead.
+fn random_request(index: u64) -> Request {
+    let shard = ShardId::of_key(KEY);
+    let num = ConfigNum::new(index / REQUESTS_PER_CONFIG + labrt::random_range(0..3));
+    let version = Version::new(labrt::random_range(0..3));
+    match labrt::random_range(0..8) {
+        0 => Request::Freeze(FreezeArgs { shard, num }),
+        1 => Request::Thaw(ThawArgs { shard, num }),
+        2 | 3 => Request::Install(InstallArgs { shard, chunk: Chunk::empty(), num }),
+        4 => Request::Delete(DeleteArgs { shard, num }),
+        _ => Request::Put(PutArgs { key: KEY.to_owned(), value: index.to_string(), version }),
+    }
 }
 
 /// A controller that gets no reply repeats its request. The copy must get the same answer and
@@ -241,24 +287,31 @@ fn a_snapshot_has_all_answers_5c() {
 #[test]
 fn a_repeated_request_gets_the_same_answer_5c() {
     lab_test!(|| {
-        let (mut machine, shard) = (Machine::new(), ShardId::of_key("k"));
-        for at in 0..400 {
-            let num = ConfigNum::new(1 + at / 40);
-            let (number, is_last) = (labrt::random_range(0..3), labrt::random_bool(0.2));
-            let chunk = Chunk { number, is_last, ..Chunk::empty() };
-            let request = match labrt::random_range(0..8) {
-                0 => Request::Freeze(FreezeArgs { shard, num }),
-                1 => Request::Delete(DeleteArgs { shard, num }),
-                _ => Request::Install(InstallArgs { shard, chunk, num }),
-            };
-            let [first, copy] =
-                [(); 2].map(|()| (machine.do_op(request.clone()), machine.snapshot()));
+        let mut machine = Machine::new();
+        for index in 0..RANDOM_REQUESTS {
+            let request = random_step(ConfigNum::new(1 + index / REQUESTS_PER_CONFIG));
+            let first_reply = machine.do_op(request.clone());
+            let state = machine.snapshot();
+
+            let second_reply = machine.do_op(request.clone());
             assert!(
-                first == copy,
-                "a repeated request gets {:?}, not {:?}, or changes the state: {request:?}",
-                copy.0,
-                first.0
+                second_reply == first_reply && machine.snapshot() == state,
+                "a repeated request gets {second_reply:?}, not {first_reply:?}, or changes the \
+                 state: {request:?}"
             );
         }
     });
+}
+
+/// Draws a step of a move. Most are Installs of one of three chunks, and few chunks are the last,
+/// so that the shard is often partly received.
+fn random_step(num: ConfigNum) -> Request {
+    let shard = ShardId::of_key(KEY);
+    let number = labrt::random_range(0..3);
+    let chunk = Chunk { number, is_last: labrt::random_bool(0.2), ..Chunk::empty() };
+    match labrt::random_range(0..8) {
+        0 => Request::Freeze(FreezeArgs { shard, num }),
+        1 => Request::Delete(DeleteArgs { shard, num }),
+        _ => Request::Install(InstallArgs { shard, chunk, num }),
+    }
 }

@@ -1,27 +1,36 @@
 //! Errors of controllers and groups for invalid calls.
+//!
+//! A controller distinguishes two kinds of unusable changes. One that is merely outdated returns
+//! `Superseded`, and the caller computes it again. One that would lose data, however often it is
+//! computed, returns an error. Neither may affect the configuration or the data.
 
-use shardkv::{Change, ConfigError, ControllerError, Gid, ShardConfig, ShardId};
+use shardkv::{Change, ConfigError, ControllerError, Gid, Groups, SHARDS, ShardConfig, ShardId};
 use tester::{assert_eq, lab_test};
 
-use crate::harness::{Sharded, group};
+use crate::harness::{Fixture, Setup, first_config, group_entry, group_entry_as};
 
-/// A first configuration that is set twice, has different shards, or is missing.
+/// An error that concerns all shards names this one.
+const FIRST_SHARD: ShardId = ShardId::new(0).unwrap();
+
+/// The first configuration must come first, give its shards to group 1, and be stored only once.
 #[test]
 fn first_configuration_5a() {
     lab_test!(|| {
-        let s = Sharded::bare("Test (5A): first configuration ...", true);
-        assert_eq!(s.sck.query(), Err(ControllerError::NotInitialised));
-        assert_eq!(s.sck.init_controller(), Err(ControllerError::NotInitialised));
-        let mut config = ShardConfig::new();
-        config.join_balance(group(2)).unwrap();
-        let first_shard = ShardId::new(0).unwrap();
-        let elsewhere = ControllerError::NotInFirstGroup(first_shard);
-        assert_eq!(s.sck.init_config(&config), Err(elsewhere));
-        let mut config = ShardConfig::new();
-        config.join_balance(group(1)).unwrap();
-        assert_eq!(s.sck.init_config(&config), Ok(()));
-        assert_eq!(s.sck.init_config(&config), Err(ControllerError::Initialised));
-        s.finish();
+        let title = "Test (5A): first configuration ...";
+        let fixture = Fixture::without_groups(title, Setup::default());
+        let controller = &fixture.controller;
+
+        assert_eq!(controller.query(), Err(ControllerError::NotInitialised));
+        assert_eq!(controller.init_controller(), Err(ControllerError::NotInitialised));
+
+        let mut only_group_2 = ShardConfig::new();
+        only_group_2.join_balance(group_entry(2)).unwrap();
+        let misplaced = ControllerError::NotInFirstGroup(FIRST_SHARD);
+        assert_eq!(controller.init_config(&only_group_2), Err(misplaced));
+
+        assert_eq!(controller.init_config(&first_config()), Ok(()));
+        assert_eq!(controller.init_config(&first_config()), Err(ControllerError::Initialised));
+        fixture.finish();
     });
 }
 
@@ -29,33 +38,36 @@ fn first_configuration_5a() {
 /// without a group is rejected.
 #[test]
 fn changes_that_cannot_be_made_5a() {
-    lab_test!(|| {
-        let s = Sharded::new("Test (5A): changes that cannot be made ...", true, None);
-        let ck = s.kv.make_clerk();
-        let spread = s.spread_puts(&ck);
-        let stale = s.sck.query().unwrap();
-        assert!(s.join_groups(&s.sck, &[s.new_gid()]));
-        let now = s.sck.query().unwrap();
-        let mut late = stale.clone();
-        late.join_balance(group(9)).unwrap();
-        assert_eq!(s.sck.change_config_to(&late), Ok(Change::Superseded));
-        assert_eq!(s.sck.change_config_to(&stale), Ok(Change::Superseded));
-        assert_eq!(s.sck.change_config_to(&now), Ok(Change::Done), "it is made already");
-        let mut empty = now.clone();
-        empty.leave_balance(&[Gid::new(1), Gid::new(2)]).unwrap();
-        let homeless = ControllerError::Homeless(ShardId::new(0).unwrap());
-        assert_eq!(s.sck.change_config_to(&empty), Err(homeless));
-        assert_eq!(s.sck.query().unwrap(), now);
-        s.check_all(&ck, &spread);
-        s.finish();
-    });
-}
+    /// This group has no servers, so a controller that tried to let it join would never return.
+    const UNSTARTED_GID: u64 = 9;
 
-/// The configuration after `current`, as an operator would write it by editing the text.
-fn edited(current: &ShardConfig, edit: impl FnOnce(String) -> String) -> ShardConfig {
-    let number = |num| format!("\"Num\":{num}");
-    let text = current.to_string().replace(&number(current.num()), &number(current.num().next()));
-    edit(text).parse().unwrap()
+    lab_test!(|| {
+        let fixture = Fixture::new("Test (5A): changes that cannot be made ...");
+        let controller = &fixture.controller;
+        let clerk = fixture.make_clerk();
+        let dataset = fixture.write_dataset(&clerk);
+        let stale = fixture.config();
+        let second_gid = fixture.new_gid();
+        fixture.add_groups(&[second_gid]);
+        let current = fixture.config();
+
+        // These configurations have numbers that are already used.
+        let mut based_on_stale = stale.clone();
+        based_on_stale.join_balance(group_entry(UNSTARTED_GID)).unwrap();
+        assert_eq!(controller.change_config_to(&based_on_stale), Ok(Change::Superseded));
+        assert_eq!(controller.change_config_to(&stale), Ok(Change::Superseded));
+        assert_eq!(controller.change_config_to(&current), Ok(Change::Done), "it is made already");
+
+        // This one has the right number, but no place for the data.
+        let mut without_groups = current.clone();
+        without_groups.leave_balance(&[Gid::FIRST, Gid::new(second_gid)]).unwrap();
+        let homeless = ControllerError::Homeless(FIRST_SHARD);
+        assert_eq!(controller.change_config_to(&without_groups), Err(homeless));
+
+        assert_eq!(fixture.config(), current);
+        fixture.check_dataset(&clerk, &dataset);
+        fixture.finish();
+    });
 }
 
 /// A shard moves only if the number of its owner changes, so a change is rejected if it gives a
@@ -64,41 +76,63 @@ fn edited(current: &ShardConfig, edit: impl FnOnce(String) -> String) -> ShardCo
 #[test]
 fn a_group_keeps_its_servers_5a() {
     lab_test!(|| {
-        let s = Sharded::new("Test (5A): a group keeps its servers ...", true, None);
-        let ck = s.kv.make_clerk();
-        let spread = s.spread_puts(&ck);
-        assert!(s.join_groups(&s.sck, &[2]));
-        s.start_group(3);
-        let now = s.sck.query().unwrap();
-        let shards = "[2,2,2,2,2,2,1,1,1,1,1,1]";
-        let other_servers = |text: String| text.replace("server-1-", "server-3-");
-        let swapped = |text| other_servers(text).replace(shards, "[1,1,1,1,1,1,2,2,2,2,2,2]");
-        let other_number = |text: String| {
-            text.replace(shards, "[2,2,2,2,2,2,3,3,3,3,3,3]").replace("\"1\":", "\"3\":")
-        };
-        let first = Gid::new(1);
-        let taken = ConfigError::NameTaken { name: "server-1-0".to_owned(), gid: first };
-        for (new, error) in [
-            (edited(&now, other_servers), ConfigError::ServersReplaced(first)),
-            (edited(&now, swapped), ConfigError::ServersReplaced(first)),
-            (edited(&now, other_number), taken),
-        ] {
-            assert_eq!(
-                s.sck.change_config_to(&new),
-                Err(ControllerError::BadConfig(error)),
-                "the wrong answer to an edit that assumes the balance {shards}, where the join \
-                 has left {:?}",
-                now.shards()
-            );
-            assert_eq!(s.sck.query().unwrap(), now);
+        let fixture = Fixture::new("Test (5A): a group keeps its servers ...");
+        let clerk = fixture.make_clerk();
+        let dataset = fixture.write_dataset(&clerk);
+        fixture.add_groups(&[2]);
+        fixture.start_group(3);
+        let current = fixture.config();
+        let [gid_1, gid_2, gid_3] = [1, 2, 3].map(Gid::new);
+
+        // Group 1 gets the servers of group 3, and either keeps its shards or swaps them.
+        let mut replaced = current.groups().clone();
+        replaced.extend(group_entry_as(3, gid_1));
+        let swapped = current.shards().map(|owner| if owner == gid_1 { gid_2 } else { gid_1 });
+        for shards in [current.shards(), &swapped] {
+            let new = handwritten_successor(&current, shards, &replaced);
+            assert_rejected(&fixture, &current, &new, ConfigError::ServersReplaced(gid_1));
         }
-        let reordered = edited(&now, |text| {
-            text.replace(r#""server-1-0","server-1-1""#, r#""server-1-1","server-1-0""#)
-        });
-        assert_eq!(s.sck.change_config_to(&reordered), Ok(Change::Done));
-        s.check_all(&ck, &spread);
-        s.finish();
+
+        // The servers of group 1 keep their shards, but are now called group 3.
+        let mut renumbered = group_entry(2);
+        renumbered.extend(group_entry_as(1, gid_3));
+        let shards = current.shards().map(|owner| if owner == gid_1 { gid_3 } else { owner });
+        let new = handwritten_successor(&current, &shards, &renumbered);
+        let name_taken = ConfigError::NameTaken { name: "server-1-0".to_owned(), gid: gid_1 };
+        assert_rejected(&fixture, &current, &new, name_taken);
+
+        // Listing the same servers in another order is harmless.
+        let mut reordered = current.groups().clone();
+        reordered.get_mut(&gid_1).unwrap().swap(0, 1);
+        let new = handwritten_successor(&current, current.shards(), &reordered);
+        assert_eq!(fixture.controller.change_config_to(&new), Ok(Change::Done));
+
+        fixture.check_dataset(&clerk, &dataset);
+        fixture.finish();
     });
+}
+
+/// The configuration after `current`, as an operator could write it in the text form.
+fn handwritten_successor(
+    current: &ShardConfig,
+    shards: &[Gid; SHARDS],
+    groups: &Groups,
+) -> ShardConfig {
+    let num = current.num().next();
+    let json = serde_json::json!({ "Num": num, "Shards": shards, "Groups": groups });
+    json.to_string().parse().unwrap()
+}
+
+/// Checks that the change to `new` fails with this error, and that `current` stays current.
+#[track_caller]
+fn assert_rejected(
+    fixture: &Fixture,
+    current: &ShardConfig,
+    new: &ShardConfig,
+    error: ConfigError,
+) {
+    assert_eq!(fixture.controller.change_config_to(new), Err(ControllerError::BadConfig(error)));
+    assert_eq!(fixture.config(), *current);
 }
 
 /// Applying both a join and a leave to a configuration raises its number by two, which is an error.
@@ -107,54 +141,62 @@ fn a_group_keeps_its_servers_5a() {
 #[test]
 fn two_edits_are_not_one_change_5a() {
     lab_test!(|| {
-        let s = Sharded::new("Test (5A): two edits of one configuration ...", true, None);
-        s.start_group(3);
-        let mut new = s.sck.query().unwrap();
-        let current = new.num();
-        new.join_balance(group(3)).unwrap();
-        new.leave_balance(&[Gid::new(1)]).unwrap();
-        let skips = ConfigError::SkipsNumbers { current, new: new.num() };
-        assert_eq!(s.sck.change_config_to(&new), Err(ControllerError::BadConfig(skips)));
+        let fixture = Fixture::new("Test (5A): two edits of one configuration ...");
+        let controller = &fixture.controller;
+        fixture.start_group(3);
 
-        assert!(s.join_groups(&s.sck, &[2]));
-        let of_rival = s.sck.query().unwrap();
-        assert_eq!(s.sck.change_config_to(&new), Ok(Change::Superseded));
-        assert_eq!(s.sck.query().unwrap(), of_rival);
+        // The operator tries to replace group 1 by group 3 in one change.
+        let mut edited_twice = fixture.config();
+        let base_num = edited_twice.num();
+        edited_twice.join_balance(group_entry(3)).unwrap();
+        edited_twice.leave_balance(&[Gid::FIRST]).unwrap();
+        let skips = ConfigError::SkipsNumbers { current: base_num, new: edited_twice.num() };
+        assert_eq!(
+            controller.change_config_to(&edited_twice),
+            Err(ControllerError::BadConfig(skips))
+        );
+
+        // A join fills the gap in the numbers. Accepting the change now would undo that join.
+        fixture.add_groups(&[2]);
+        let mut config = fixture.config();
+        assert_eq!(controller.change_config_to(&edited_twice), Ok(Change::Superseded));
+        assert_eq!(fixture.config(), config);
 
         // The same `ShardConfig` may be edited again and again, if each edit becomes current.
-        let mut config = of_rival;
-        config.join_balance(group(3)).unwrap();
-        assert_eq!(s.sck.change_config_to(&config), Ok(Change::Done));
-        config.leave_balance(&[Gid::new(1)]).unwrap();
-        assert_eq!(s.sck.change_config_to(&config), Ok(Change::Done));
-        s.finish();
+        config.join_balance(group_entry(3)).unwrap();
+        assert_eq!(controller.change_config_to(&config), Ok(Change::Done));
+        config.leave_balance(&[Gid::FIRST]).unwrap();
+        assert_eq!(controller.change_config_to(&config), Ok(Change::Done));
+        fixture.finish();
     });
 }
 
 /// A group that has lost its disks cannot give its shards to another group. The controller reports
-/// this.
+/// this, instead of moving empty shards.
 #[test]
 fn a_group_that_lost_its_disks_5a() {
     lab_test!(|| {
-        let s = Sharded::new("Test (5A): a group that lost its disks ...", true, None);
-        let gid = s.new_gid();
-        assert!(s.join_groups(&s.sck, &[gid]));
-        s.kv.cluster().exit_group(gid);
-        s.start_group(gid);
-        let mut config = s.sck.query().unwrap();
-        config.leave_balance(&[Gid::new(gid)]).unwrap();
-        let answer = s.sck.change_config_to(&config);
-        let refused =
-            matches!(answer, Err(ControllerError::Refused { gid: at, .. }) if at.get() == gid);
+        let fixture = Fixture::new("Test (5A): a group that lost its disks ...");
+        let controller = &fixture.controller;
+        let wiped_gid = fixture.new_gid();
+        fixture.add_groups(&[wiped_gid]);
+        fixture.wipe_group(wiped_gid);
+
+        let result = controller.change_config_to(&controller.config_after_leave(wiped_gid));
         assert!(
-            refused,
-            "group {gid} has lost its disks and cannot hand its shards \
-             over, so the change must be refused, but it returns {answer:?}"
+            matches!(result, Err(ControllerError::Refused { gid, .. }) if gid.get() == wiped_gid),
+            "group {wiped_gid} has lost its disks and cannot hand its shards over, so the change \
+             must be refused, but it returns {result:?}"
         );
+
         // This change does not block others, because it can be withdrawn.
-        assert_eq!(s.sck.withdraw(), Ok(()));
-        assert_eq!(s.sck.progress(), Ok(None));
-        assert_eq!(s.sck.accept_loss(Gid::new(gid)), Ok(false), "no change is under way");
-        s.finish();
+        assert_eq!(controller.withdraw(), Ok(()));
+        assert_eq!(controller.progress(), Ok(None));
+        assert_eq!(
+            controller.accept_loss(Gid::new(wiped_gid)),
+            Ok(false),
+            "no change is in progress"
+        );
+        fixture.finish();
     });
 }

@@ -4,6 +4,7 @@
 mod cut_off_5a;
 mod faults_5c;
 mod freed_5b;
+mod internals;
 mod late_requests_5c;
 mod misuse_5a;
 mod operators_5b;

@@ -1,42 +1,64 @@
 //! Mistakes of operators, and the ways to correct them: groups that do not exist, changes that must
 //! be withdrawn, groups that have lost their disks.
+//!
+//! The controllers' record in the store takes a change through the phases `Asking` (are all its
+//! groups up?), `Freezing` and `Installing`. A change can be replaced in the first phase, withdrawn
+//! in the first two, and only finished in the last. Each test starts with all shards in group 1.
 
 mod interrupted;
 
 use std::time::Duration;
 
-use kvapi::{Clerk as _, Version};
-use shardkv::{Change, ConfigNum, ControllerError, Gid, ShardId};
+use kvapi::{Clerk as _, Error, Version};
+use labrt::oneshot;
+use shardkv::messages::CHUNK_BYTES;
+use shardkv::{Change, ControllerError, Gid, ShardId};
 use tester::{assert_eq, lab_test};
 
-use crate::harness::{Sharded, background, group, within};
-use crate::line::STORE_SERVER;
+use super::internals::{ACCEPTED, REFUSED, StoredRecord, first_shard_of};
+use crate::dataset::keys_in_shard;
+use crate::harness::{Fixture, group_entry, in_background};
+
+// ---- a group that does not exist ----
 
 /// A group that is never started, for example because of a typing error.
-const NOBODY: u64 = 9;
+const MISSING_GID: u64 = 9;
+
+/// Long enough for a controller to probe a group several times.
+const PROBE_TIME: Duration = Duration::from_secs(5);
+
+/// Lets a new controller begin the join of [`MISSING_GID`], which can never finish.
+fn start_impossible_join(fixture: &Fixture) -> oneshot::Receiver<Change> {
+    let controller = fixture.make_controller();
+    in_background(move || controller.join(MISSING_GID))
+}
 
 /// The operator joins a group that does not exist. All keys stay available. The operator can see
 /// the group for which the change waits, and withdraws the change. The next change succeeds.
 #[test]
 fn a_group_that_does_not_exist_takes_nothing_down_5b() {
     lab_test!(|| {
-        let s = Sharded::new("Test (5B): a group that does not exist ...", true, None);
-        let ck = s.kv.make_clerk();
-        let spread = s.spread_puts(&ck);
-        let (joins, sck) = (s.clone(), s.controller().0);
-        let joined = background(move || joins.join(&sck, NOBODY));
-        labrt::sleep(Duration::from_secs(10));
-        s.check_all(&ck, &spread);
-        let progress = s.sck.progress().unwrap().expect("a change is under way");
-        assert_eq!(progress.waits_for, [Gid::new(NOBODY)]);
-        assert!(progress.can_be_withdrawn && progress.config.is_member(Gid::new(NOBODY)));
-        assert_eq!(s.sck.withdraw(), Ok(()));
-        assert_eq!(s.sck.progress(), Ok(None));
-        assert_eq!(joined.recv(), Ok(Change::Superseded));
-        let gid = s.new_gid();
-        assert!(s.join_groups(&s.sck, &[gid]));
-        s.check_all(&ck, &spread);
-        s.finish();
+        let fixture = Fixture::new("Test (5B): a group that does not exist ...");
+        let operator = &fixture.controller;
+        let clerk = fixture.make_clerk();
+        let dataset = fixture.write_dataset(&clerk);
+
+        let stuck_join = start_impossible_join(&fixture);
+        labrt::sleep(2 * PROBE_TIME);
+        fixture.check_dataset(&clerk, &dataset);
+
+        let progress = operator.progress().unwrap().expect("a change is in progress");
+        assert_eq!(progress.waits_for, [Gid::new(MISSING_GID)]);
+        assert!(progress.can_be_withdrawn);
+        assert!(progress.config.is_member(Gid::new(MISSING_GID)));
+
+        assert_eq!(operator.withdraw(), Ok(()));
+        assert_eq!(operator.progress(), Ok(None));
+        assert_eq!(stuck_join.recv(), Ok(Change::Superseded));
+
+        fixture.add_groups(&[fixture.new_gid()]);
+        fixture.check_dataset(&clerk, &dataset);
+        fixture.finish();
     });
 }
 
@@ -45,70 +67,85 @@ fn a_group_that_does_not_exist_takes_nothing_down_5b() {
 #[test]
 fn a_change_that_waits_for_nobody_is_replaced_5b() {
     lab_test!(|| {
-        let s = Sharded::new("Test (5B): a change that waits for nobody ...", true, None);
-        let ck = s.kv.make_clerk();
-        let spread = s.spread_puts(&ck);
-        let (joins, sck) = (s.clone(), s.controller().0);
-        let stuck = background(move || joins.join(&sck, NOBODY));
-        labrt::sleep(Duration::from_secs(5));
-        let gid = s.new_gid();
-        s.start_group(gid);
-        assert_eq!(s.join(&s.sck, gid), Change::Done);
-        assert_eq!(stuck.recv(), Ok(Change::Superseded));
-        assert!(s.is_member(&s.sck, gid) && !s.is_member(&s.sck, NOBODY));
-        s.check_all(&ck, &spread);
-        s.finish();
+        let fixture = Fixture::new("Test (5B): a change that waits for nobody ...");
+        let operator = &fixture.controller;
+        let clerk = fixture.make_clerk();
+        let dataset = fixture.write_dataset(&clerk);
+
+        let stuck_join = start_impossible_join(&fixture);
+        labrt::sleep(PROBE_TIME);
+
+        let gid = fixture.new_gid();
+        fixture.start_group(gid);
+        assert_eq!(operator.join(gid), Change::Done);
+        assert_eq!(stuck_join.recv(), Ok(Change::Superseded));
+
+        assert!(operator.is_member(gid));
+        assert!(!operator.is_member(MISSING_GID));
+        fixture.check_dataset(&clerk, &dataset);
+        fixture.finish();
     });
 }
+
+// ---- withdrawing a change ----
 
 /// A change has frozen its first shard, and its controller has disappeared. After the change is
 /// withdrawn, every shard is served by its old group again. The shards have a new number, so late
 /// requests of the change are rejected.
 #[test]
 fn a_withdrawn_change_gives_shards_back_5b() {
-    lab_test!(|| {
-        let s = Sharded::new("Test (5B): a change is taken back ...", true, None);
-        let ck = s.kv.make_clerk();
-        let spread = s.spread_puts(&ck);
-        let before = s.sck.query().unwrap();
-        let gid = s.new_gid();
-        s.start_group(gid);
-        let mut change = before.clone();
-        change.join_balance(group(gid)).unwrap();
-        let moved = ShardId::all().find(|shard| change.gid_of(*shard) != Gid::FIRST).unwrap();
-        // The record of a controller that exited in the middle of the change.
-        let client = s.kv.cluster().make_client();
-        let store = kvsrv::Clerk::new(client.end_to(STORE_SERVER));
-        let (text, version) = store.get("shard-configuration").unwrap();
-        let mut record: serde_json::Value = serde_json::from_str(&text).unwrap();
-        record["next"] = serde_json::json!({ "config": change, "phase": "Freezing" });
-        store.put("shard-configuration", &record.to_string(), version).unwrap();
-        let servers = client.ends_to(&s.kv.cluster().group(1).server_names());
-        let clerk = shardkv::group::GroupClerk::new(servers);
-        let second = Duration::from_secs(1);
-        assert_eq!(clerk.freeze_shard(second, moved, change.num()), Ok(Ok(())));
-        let frozen = spread.in_shards(|shard| shard == moved);
-        let (reader, key) = (s.kv.make_clerk(), frozen.keys[0].clone());
-        let early = background(move || reader.get(&key));
-        assert!(within(second, &early).is_none(), "not linearizable: a frozen shard is served");
+    /// Ample time for a group that is up to answer a request.
+    const CALL_LIMIT: Duration = Duration::from_secs(1);
 
-        assert!(s.sck.progress().unwrap().is_some_and(|progress| progress.can_be_withdrawn));
-        assert_eq!(s.sck.withdraw(), Ok(()));
-        s.check_all(&ck, &spread);
-        let now = s.sck.query().unwrap();
-        assert_eq!((now.num(), now.shards()), (ConfigNum::new(3), before.shards()));
-        let refused = Ok(Err(kvapi::Error::WrongGroup));
-        let late = clerk.freeze_shard(second, moved, change.num());
-        assert_eq!(late, refused, "a Freeze of an old configuration is not refused");
+    lab_test!(|| {
+        let fixture = Fixture::new("Test (5B): a change is taken back ...");
+        let operator = &fixture.controller;
+        let clerk = fixture.make_clerk();
+        let dataset = fixture.write_dataset(&clerk);
+        let original = fixture.config();
+        let gid = fixture.new_gid();
+        fixture.start_group(gid);
+
+        // The test does what a controller would have done up to its first Freeze.
+        let mut abandoned = original.clone();
+        abandoned.join_balance(group_entry(gid)).unwrap();
+        let shard = first_shard_of(&abandoned, gid);
+        let client = fixture.cluster().make_client();
+        StoredRecord::new(&client).plant_change(&abandoned, "Freezing");
+        let owner = fixture.group_clerk_on(&client, 1);
+        assert_eq!(owner.freeze_shard(CALL_LIMIT, shard, abandoned.num()), ACCEPTED);
+
+        let frozen_key = dataset.in_shards(|other| other == shard).keys.remove(0);
+        let reader = fixture.make_clerk();
+        let get = in_background(move || reader.get(&frozen_key));
+        assert!(
+            get.recv_timeout(CALL_LIMIT).is_err(),
+            "not linearizable: a frozen shard is served"
+        );
+
+        // The withdrawal restores the owners, under the number after that of the change.
+        assert!(operator.progress().unwrap().is_some_and(|progress| progress.can_be_withdrawn));
+        assert_eq!(operator.withdraw(), Ok(()));
+        fixture.check_dataset(&clerk, &dataset);
+        let restored = fixture.config();
+        assert_eq!(
+            (restored.num(), restored.shards()),
+            (abandoned.num().next(), original.shards())
+        );
+
+        let late_freeze = owner.freeze_shard(CALL_LIMIT, shard, abandoned.num());
+        assert_eq!(late_freeze, REFUSED, "a Freeze of an old configuration is not refused");
+
         // The next change begins. Then the Thaw request of the withdrawal arrives again. If it were
         // executed, two groups would serve the shard.
-        assert_eq!(clerk.freeze_shard(second, moved, now.num().next()), Ok(Ok(())));
-        let late = clerk.thaw_shard(second, moved, now.num());
-        assert_eq!(late, refused, "a Thaw of an old configuration is not refused");
-        assert_eq!(s.join(&s.sck, gid), Change::Done);
-        assert_eq!(s.sck.withdraw(), Ok(()), "there is nothing to take back");
-        s.check_all(&ck, &spread);
-        s.finish();
+        assert_eq!(owner.freeze_shard(CALL_LIMIT, shard, restored.num().next()), ACCEPTED);
+        let late_thaw = owner.thaw_shard(CALL_LIMIT, shard, restored.num());
+        assert_eq!(late_thaw, REFUSED, "a Thaw of an old configuration is not refused");
+
+        assert_eq!(operator.join(gid), Change::Done);
+        assert_eq!(operator.withdraw(), Ok(()), "there is nothing to take back");
+        fixture.check_dataset(&clerk, &dataset);
+        fixture.finish();
     });
 }
 
@@ -117,39 +154,45 @@ fn a_withdrawn_change_gives_shards_back_5b() {
 /// and no part of it remains in progress, or it is too late, and the change is made.
 #[test]
 fn a_change_is_withdrawn_while_it_goes_on_5b() {
+    const RACES: usize = 20;
+    /// A random delay of up to this length lets the withdrawals meet different phases.
+    const MAX_DELAY_MICROS: u64 = 20_000;
+
     lab_test!(|| {
-        let s = Sharded::new("Test (5B): withdrawals race with changes ...", true, None);
-        let ck = s.kv.make_clerk();
-        let spread = s.spread_puts(&ck);
-        let gid = s.new_gid();
-        s.start_group(gid);
-        let operator = s.controller().0;
-        let store = kvsrv::Clerk::new(s.kv.cluster().make_client().end_to(STORE_SERVER));
-        let is_under_way = || {
-            let (text, _) = store.get("shard-configuration").unwrap();
-            !serde_json::from_str::<serde_json::Value>(&text).unwrap()["next"].is_null()
-        };
-        for _ in 0..20 {
-            let (changes, sck) = (s.clone(), s.controller().0);
-            let was_member = s.is_member(&s.sck, gid);
-            let changing = tester::spawn(move || {
-                if was_member { changes.leave(&sck, gid) } else { changes.join(&sck, gid) }
+        let fixture = Fixture::new("Test (5B): withdrawals race with changes ...");
+        let clerk = fixture.make_clerk();
+        let dataset = fixture.write_dataset(&clerk);
+        let gid = fixture.new_gid();
+        fixture.start_group(gid);
+        let operator = fixture.make_controller();
+        let record = StoredRecord::new(&fixture.cluster().make_client());
+
+        for _ in 0..RACES {
+            let controller = fixture.make_controller();
+            let was_member = fixture.controller.is_member(gid);
+            let change = tester::spawn(move || {
+                if was_member { controller.leave(gid) } else { controller.join(gid) }
             });
-            while !is_under_way() && !changing.is_finished() {}
-            labrt::sleep(Duration::from_micros(labrt::random_range(0..20_000)));
-            let withdrawn = operator.withdraw();
-            let goes_on = is_under_way();
+
+            // Each poll is an RPC, so this loop lets time pass until the change is recorded.
+            while !record.has_change_in_progress() && !change.is_finished() {}
+            labrt::sleep(Duration::from_micros(labrt::random_range(0..MAX_DELAY_MICROS)));
+            let withdrawal = operator.withdraw();
+            let is_in_progress = record.has_change_in_progress();
             assert!(
-                withdrawn.is_err() || !goes_on,
+                withdrawal.is_err() || !is_in_progress,
                 "a change of the configuration goes on, though it was withdrawn"
             );
-            let outcome = changing.join().unwrap();
-            let is_done = s.is_member(&s.sck, gid) != was_member;
-            assert_eq!(is_done, outcome == Change::Done);
-            assert!(is_done || withdrawn.is_ok(), "{withdrawn:?}, and the change is gone");
+
+            // Both callers must have been told what has really happened.
+            let result = change.join().unwrap();
+            let is_done = fixture.controller.is_member(gid) != was_member;
+            assert_eq!(is_done, result == Change::Done);
+            assert!(is_done || withdrawal.is_ok(), "{withdrawal:?}, and the change is gone");
         }
-        s.check_all(&ck, &spread);
-        s.finish();
+
+        fixture.check_dataset(&clerk, &dataset);
+        fixture.finish();
     });
 }
 
@@ -157,49 +200,57 @@ fn a_change_is_withdrawn_while_it_goes_on_5b() {
 #[test]
 fn a_change_that_installs_is_not_withdrawn_5b() {
     lab_test!(|| {
-        let s = Sharded::new("Test (5B): too late to take a change back ...", true, None);
-        let gid = s.new_gid();
-        s.start_group(gid);
-        let mut change = s.sck.query().unwrap();
-        change.join_balance(group(gid)).unwrap();
-        let store = kvsrv::Clerk::new(s.kv.cluster().make_client().end_to(STORE_SERVER));
-        let (text, version) = store.get("shard-configuration").unwrap();
-        let mut record: serde_json::Value = serde_json::from_str(&text).unwrap();
-        record["next"] = serde_json::json!({ "config": change, "phase": "Installing" });
-        store.put("shard-configuration", &record.to_string(), version).unwrap();
-        assert_eq!(s.sck.withdraw(), Err(ControllerError::TooLate(change.num())));
-        assert_eq!(s.sck.init_controller(), Ok(()));
+        let fixture = Fixture::new("Test (5B): too late to take a change back ...");
+        let operator = &fixture.controller;
+        let gid = fixture.new_gid();
+        fixture.start_group(gid);
+
+        let config = operator.config_after_join(gid);
+        StoredRecord::new(&fixture.cluster().make_client()).plant_change(&config, "Installing");
+        assert_eq!(operator.withdraw(), Err(ControllerError::TooLate(config.num())));
+
+        assert_eq!(operator.init_controller(), Ok(()));
         assert_eq!(
-            s.sck.query(),
-            Ok(change),
+            operator.query(),
+            Ok(config),
             "a new controller has not finished the change of shards"
         );
-        s.finish();
+        fixture.finish();
     });
 }
+
+// ---- lost disks ----
 
 /// The first group leaves, loses its disks, and starts again with the same number. A clerk that was
 /// idle still has the first configuration. The group has received no shard, so it must not serve
 /// this clerk. It can join again.
 #[test]
 fn a_group_that_comes_back_empty_serves_nothing_5b() {
+    const ELECTION_TIME: Duration = Duration::from_secs(2);
+
     lab_test!(|| {
-        let s = Sharded::new("Test (5B): a group comes back with empty disks ...", true, None);
-        let old = s.kv.make_clerk();
-        assert_eq!(s.kv.put(&old, "x", "first", Version::ZERO), Ok(()));
-        let gid = s.new_gid();
-        assert!(s.join_groups(&s.sck, &[gid]));
-        assert!(s.leave_groups(&s.sck, &[1]));
-        let new = s.kv.make_clerk();
-        assert_eq!(s.kv.put(&new, "x", "second", Version::new(1)), Ok(()));
-        s.start_group(1);
-        labrt::sleep(Duration::from_secs(2));
-        s.kv.check_get(&old, "x", "second", Version::new(2));
-        assert_eq!(s.kv.put(&old, "x", "third", Version::new(2)), Ok(()));
-        assert_eq!(s.join(&s.sck, 1), Change::Done);
-        assert!(s.leave_groups(&s.sck, &[gid]));
-        s.kv.check_get(&new, "x", "third", Version::new(3));
-        s.finish();
+        let fixture = Fixture::new("Test (5B): a group comes back with empty disks ...");
+        let outdated_clerk = fixture.make_clerk();
+        assert_eq!(fixture.kv.put(&outdated_clerk, "x", "first", Version::ZERO), Ok(()));
+
+        // Another group replaces group 1, and accepts a write.
+        let gid = fixture.new_gid();
+        fixture.add_groups(&[gid]);
+        fixture.remove_groups(&[1]);
+        let new_clerk = fixture.make_clerk();
+        assert_eq!(fixture.kv.put(&new_clerk, "x", "second", Version::new(1)), Ok(()));
+
+        // The outdated clerk finds a leader in the empty group 1, which must send it on.
+        fixture.start_group(1);
+        labrt::sleep(ELECTION_TIME);
+        fixture.kv.check_get(&outdated_clerk, "x", "second", Version::new(2));
+        assert_eq!(fixture.kv.put(&outdated_clerk, "x", "third", Version::new(2)), Ok(()));
+
+        // Group 1 takes all shards back.
+        assert_eq!(fixture.controller.join(1), Change::Done);
+        fixture.remove_groups(&[gid]);
+        fixture.kv.check_get(&new_clerk, "x", "third", Version::new(3));
+        fixture.finish();
     });
 }
 
@@ -209,78 +260,93 @@ fn a_group_that_comes_back_empty_serves_nothing_5b() {
 #[test]
 fn the_loss_of_a_group_can_be_accepted_5b() {
     lab_test!(|| {
-        let s = Sharded::new("Test (5B): the loss of a group is accepted ...", true, None);
-        let ck = s.kv.make_clerk();
-        let spread = s.spread_puts(&ck);
-        let gid = s.new_gid();
-        assert!(s.join_groups(&s.sck, &[gid]));
-        let config = s.sck.query().unwrap();
-        let was_lost = |shard| config.gid_of(shard) == Gid::new(gid);
-        s.kv.cluster().exit_group(gid);
-        s.start_group(gid);
-        let mut without = config.clone();
-        without.leave_balance(&[Gid::new(gid)]).unwrap();
-        let refused = s.sck.change_config_to(&without);
-        assert!(matches!(refused, Err(ControllerError::Refused { .. })), "{refused:?}");
-        assert_eq!(s.sck.accept_loss(Gid::FIRST), Ok(false), "no shard moves away from it");
-        assert_eq!(s.sck.accept_loss(Gid::new(gid)), Ok(true));
-        s.witness.forget_keys();
-        assert_eq!(s.sck.change_config_to(&without), Ok(Change::Done));
-        s.check_all(&ck, &spread.in_shards(|shard| !was_lost(shard)));
-        let lost = spread.in_shards(was_lost);
+        let fixture = Fixture::new("Test (5B): the loss of a group is accepted ...");
+        let operator = &fixture.controller;
+        let clerk = fixture.make_clerk();
+        let dataset = fixture.write_dataset(&clerk);
+
+        let gid = fixture.new_gid();
+        fixture.add_groups(&[gid]);
+        let mut config = fixture.config();
+        let surviving = dataset.owned_by(&config, 1);
+        let lost = dataset.owned_by(&config, gid);
         assert!(!lost.keys.is_empty());
+        fixture.wipe_group(gid);
+
+        // The group can leave only after its loss has been accepted.
+        config.leave_balance(&[Gid::new(gid)]).unwrap();
+        let refused = operator.change_config_to(&config);
+        assert!(matches!(refused, Err(ControllerError::Refused { .. })), "{refused:?}");
+        assert_eq!(operator.accept_loss(Gid::FIRST), Ok(false), "no shard moves away from it");
+        assert_eq!(operator.accept_loss(Gid::new(gid)), Ok(true));
+        fixture.witness.forget_keys();
+        assert_eq!(operator.change_config_to(&config), Ok(Change::Done));
+
+        // Its keys start afresh. These calls bypass the history, which would not be linearizable.
+        fixture.check_dataset(&clerk, &surviving);
         for key in &lost.keys {
-            assert_eq!(ck.get(key), Err(kvapi::Error::NoKey));
-            assert_eq!(ck.put(key, "again", Version::ZERO), Ok(()));
+            assert_eq!(clerk.get(key), Err(Error::NoKey));
+            assert_eq!(clerk.put(key, "again", Version::ZERO), Ok(()));
         }
-        assert_eq!(s.join(&s.sck, gid), Change::Done);
+
+        assert_eq!(operator.join(gid), Change::Done);
         for key in &lost.keys {
-            assert_eq!(ck.get(key), Ok(("again".into(), Version::new(1))));
+            assert_eq!(clerk.get(key), Ok(("again".into(), Version::new(1))));
         }
-        s.finish();
+        fixture.finish();
     });
 }
+
+// ---- a large shard ----
 
 /// A large shard moves once, in chunks. The change sends only a small multiple of the data.
 #[test]
 fn a_large_shard_moves_once_5b() {
+    const CHUNKS: usize = 16;
+    const SHARD_BYTES: usize = CHUNKS * CHUNK_BYTES;
+    /// The data travels four times: to the controller, to the new leader, and to its two followers.
+    const MAX_SENT_BYTES: usize = 6 * SHARD_BYTES;
+    /// Lets the replication of the Puts end, and the new group elect a leader.
+    const SETTLE_TIME: Duration = Duration::from_secs(1);
+    const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
     lab_test!(|| {
-        const VALUES: usize = 16;
-        const VALUE: usize = 1 << 20;
-        let s = Sharded::new("Test (5B): a large shard moves once ...", true, None);
-        let ck = s.kv.make_clerk();
-        let (shard, value) = (ShardId::of_key("k"), "v".repeat(VALUE));
-        let keys: Vec<String> = (0..)
-            .map(|i| format!("k{i}"))
-            .filter(|key| ShardId::of_key(key) == shard)
-            .take(VALUES)
-            .collect();
+        let fixture = Fixture::new("Test (5B): a large shard moves once ...");
+        let clerk = fixture.make_clerk();
+
+        // Each value fills a chunk.
+        let shard = ShardId::of_key("k");
+        let keys: Vec<String> = keys_in_shard("k", shard.get()).take(CHUNKS).collect();
+        let value = "v".repeat(CHUNK_BYTES);
         for key in &keys {
-            ck.put(key, &value, Version::ZERO).unwrap();
+            clerk.put(key, &value, Version::ZERO).unwrap();
         }
-        let gid = s.new_gid();
-        s.start_group(gid);
-        labrt::sleep(Duration::from_secs(1));
-        let before = s.kv.cluster().bytes_total();
-        let its = s.clone();
-        let changes = background(move || [its.join(&its.sck, gid), its.leave(&its.sck, 1)]);
+        let gid = fixture.new_gid();
+        fixture.start_group(gid);
+        labrt::sleep(SETTLE_TIME);
+
         // Measure during the move, because copying chunks until the time limit takes a CPU minute.
-        let results = loop {
-            let results = within(Duration::from_millis(10), &changes);
-            let (sent, data) = ((s.kv.cluster().bytes_total() - before) as usize, VALUES * VALUE);
-            // The data is copied to the controller, installed on the leader, and sent to its two
-            // followers.
-            assert!(sent < 6 * data, "{sent} bytes were sent to move a shard of {data}");
-            if let Some(results) = results {
-                break results;
-            }
-        };
-        assert_eq!(results, [Change::Done; 2]);
-        for key in &keys {
-            let got = ck.get(key);
-            let is_there = got == Ok((value.clone(), Version::new(1)));
-            assert!(is_there, "after its shard has moved, Get({key}) does not return what was put");
+        let bytes_before = fixture.cluster().bytes_total();
+        let changes = fixture
+            .spawn(move |fixture| [fixture.controller.join(gid), fixture.controller.leave(1)]);
+        let mut results = None;
+        while results.is_none() {
+            results = changes.recv_timeout(POLL_INTERVAL).ok();
+            let sent = (fixture.cluster().bytes_total() - bytes_before) as usize;
+            assert!(
+                sent < MAX_SENT_BYTES,
+                "{sent} bytes were sent to move a shard of {SHARD_BYTES}"
+            );
         }
-        s.finish();
+        assert_eq!(results, Some([Change::Done; 2]));
+
+        // `assert_eq!` would print megabytes.
+        for key in &keys {
+            assert!(
+                clerk.get(key) == Ok((value.clone(), Version::new(1))),
+                "after its shard has moved, Get({key}) does not return what was put"
+            );
+        }
+        fixture.finish();
     });
 }

@@ -1,5 +1,8 @@
 //! Changes whose controller stops partway, after which a group goes down or loses its disks, or
 //! another controller tries to replace the change.
+//!
+//! A test stops a controller at a [`Milestone`] by holding back its next call to the store, does
+//! something in the meantime, and then lets the controller resume.
 
 use std::time::Duration;
 
@@ -7,190 +10,180 @@ use kvapi::{Clerk as _, Error};
 use labrt::oneshot::Receiver;
 use labrt::sleep;
 use shardkv::group::GroupClerk;
-use shardkv::messages::{CopyArgs, InstallArgs};
-use shardkv::{Change, ControllerError, Gid, Groups, ShardConfig, ShardId};
+use shardkv::messages::{Chunk, CopyArgs, InstallArgs};
+use shardkv::{Change, ConfigNum, ControllerError, Gid, ShardConfig, ShardId};
 use tester::{assert_eq, lab_test};
 
-use crate::harness::{Sharded, Spread, background, group};
-use crate::line::{Line, STORE_SERVER};
+use crate::dataset::Dataset;
+use crate::harness::{
+    Fixture, SERVERS, Setup, first_config, group_entry, group_entry_as, in_background,
+};
+use crate::library::internals::{ACCEPTED, StoredRecord, first_shard_of};
+use crate::proxy::{Proxy, STORE_SERVER};
 use crate::witness::Controller;
 
-// The number of calls to the store after which `change_config_to` has reached each point, if all
-// groups answer promptly. A controller that is held at its next call gets no further.
-/// The controller has read its record in the store once. If another change is in progress, it has
-/// also checked whether that change's groups answer.
-const READ: usize = 1;
-const RECORDED: usize = 3;
-/// The first shard is frozen.
-const FROZEN: usize = 7;
-/// The record allows installs, but none has been sent.
-const INSTALLING: usize = 9;
-/// All shards are installed, but the configuration is not published.
-const INSTALLED: usize = 10;
-/// The configuration is current, but no Delete has been sent.
-const PUBLISHED: usize = 12;
-
 /// Long enough for a group to elect a leader, and for its followers to apply the log.
-const SETTLE: Duration = Duration::from_secs(2);
-/// More than the number of changes for which the controller keeps waiting for a group that has
-/// left.
-const MANY_CHANGES: usize = 6;
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 
-/// A call of a controller whose requests the test holds back.
+/// The calls to the store with which a controller reads its record: one Get.
+const READ_CALLS: usize = 1;
+/// The calls with which it updates the record: a Get and a Put.
+const UPDATE_CALLS: usize = 2;
+/// In each phase of a change, it reads the record, calls the groups, and updates the record.
+const PHASE_CALLS: usize = READ_CALLS + UPDATE_CALLS;
+
+/// How far a controller has got with a change, in order.
+#[derive(Clone, Copy, PartialEq)]
+enum Milestone {
+    /// The controller has read the record. If another change is in progress, it has also checked
+    /// whether that change's groups answer.
+    Read,
+    /// The change is in the record, but no group has been called.
+    Recorded,
+    /// The first shard is frozen.
+    Frozen,
+    /// The record allows installs, but none has been sent.
+    Installing,
+    /// All shards are installed, but the configuration is not published.
+    Installed,
+    /// The configuration is current, but no Delete has been sent.
+    Published,
+}
+
+use Milestone::{Frozen, Installed, Installing, Published, Read, Recorded};
+
+impl Milestone {
+    /// How many calls to the store `change_config_to` needs to get here, if all groups answer
+    /// promptly. The three phases probe the groups, freeze the first shard, and install all shards.
+    fn store_calls(self) -> usize {
+        match self {
+            Read => READ_CALLS,
+            Recorded => Read.store_calls() + UPDATE_CALLS,
+            Frozen => Recorded.store_calls() + PHASE_CALLS + READ_CALLS,
+            Installing => Frozen.store_calls() + UPDATE_CALLS,
+            Installed => Installing.store_calls() + READ_CALLS,
+            Published => Installed.store_calls() + UPDATE_CALLS,
+        }
+    }
+}
+
+/// A function of a controller whose requests the test holds back.
 struct Held<T> {
-    line: Line,
+    proxy: Proxy,
     result: Receiver<Result<T, ControllerError>>,
 }
 
 impl<T: Send + 'static> Held<T> {
-    /// Runs `call` on a new controller until it has made `calls` calls to the store.
-    fn after(
-        s: &Sharded,
+    /// Runs `function` on a new controller, and holds the call that follows its first `calls` calls
+    /// to the store.
+    fn after_store_calls(
+        fixture: &Fixture,
         calls: usize,
-        call: impl FnOnce(&Controller) -> Result<T, ControllerError> + Send + 'static,
+        function: impl FnOnce(&Controller) -> Result<T, ControllerError> + Send + 'static,
     ) -> Held<T> {
-        sleep(SETTLE);
-        let sck = s.controller().0;
-        let line = sck.line.clone();
-        line.count(vec![STORE_SERVER], Some(calls));
-        let result = background(move || call(&sck));
-        let deadline = labrt::now() + 5 * SETTLE;
-        while !line.is_closed() {
+        const TIME_LIMIT: Duration = Duration::from_secs(10);
+        const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+        // A group without a leader would cause additional reads of the record.
+        sleep(SETTLE_TIME);
+        let controller = fixture.make_controller();
+        let proxy = controller.proxy.clone();
+        proxy.close_after(calls, vec![STORE_SERVER]);
+        let result = in_background(move || function(&controller));
+
+        let deadline = labrt::now() + TIME_LIMIT;
+        while !proxy.is_closed() {
             assert!(labrt::now() < deadline, "the controller made at most {calls} store calls");
-            sleep(Duration::from_millis(10));
+            sleep(POLL_INTERVAL);
         }
-        Held { line, result }
+        Held { proxy, result }
     }
 
+    /// Lets the function continue, and waits for its result.
     fn resume(self) -> Result<T, ControllerError> {
-        self.line.open();
+        self.proxy.open();
         self.result.recv().expect("the controller returns")
     }
 }
 
-fn hold_change(s: &Sharded, calls: usize, config: &ShardConfig) -> Held<Change> {
+/// Runs the change to `config` up to a milestone.
+fn hold_change(fixture: &Fixture, milestone: Milestone, config: &ShardConfig) -> Held<Change> {
     let config = config.clone();
-    Held::after(s, calls, move |sck| sck.change_config_to(&config))
+    let change = move |controller: &Controller| controller.change_config_to(&config);
+    Held::after_store_calls(fixture, milestone.store_calls(), change)
 }
 
-fn joining(s: &Sharded, groups: Groups) -> ShardConfig {
-    let mut config = s.sck.query().unwrap();
-    config.join_balance(groups).unwrap();
-    config
-}
-
-fn leaving(s: &Sharded, gids: &[u64]) -> ShardConfig {
-    let mut config = s.sck.query().unwrap();
-    config.leave_balance(&gids.iter().copied().map(Gid::new).collect::<Vec<_>>()).unwrap();
-    config
-}
-
-/// Groups `1..=groups`, with keys in every shard.
-fn start(title: &str, groups: u64) -> (Sharded, Spread) {
-    let s = Sharded::new(title, true, None);
-    let spread = s.spread_puts(&s.kv.make_clerk());
-    assert!(s.join_groups(&s.sck, &Vec::from_iter(2..=groups)));
-    (s, spread)
-}
-
-fn lose_disks(s: &Sharded, gid: u64) {
-    s.kv.cluster().exit_group(gid);
-    s.start_group(gid);
-    s.witness.forget_keys();
-}
-
-/// Makes changes that move no shard: a spare group joins and leaves without rebalancing.
-fn make_idle_changes(s: &Sharded) {
-    const SPARE: u64 = 8;
-    s.start_group(SPARE);
-    for _ in 0..MANY_CHANGES {
-        let mut config = s.sck.query().unwrap();
-        if config.groups().contains_key(&Gid::new(SPARE)) {
-            config.leave(&[Gid::new(SPARE)]).unwrap();
-        } else {
-            config.join(group(SPARE)).unwrap();
-        }
-        assert_eq!(s.sck.change_config_to(&config), Ok(Change::Done));
-    }
-}
-
-/// The servers `server-<names>-<i>` store the shards of group `gid` and no others.
-#[track_caller]
-fn assert_stores_only_its_shards(s: &Sharded, names: u64, gid: u64, spread: &Spread) {
-    sleep(SETTLE);
-    let config = s.sck.query().unwrap();
-    let owned = spread.in_shards(|shard| config.gid_of(shard).get() == gid);
-    let bytes: usize = owned.keys.iter().chain(&owned.values).map(String::len).sum();
-    assert_eq!(
-        s.data_bytes(names),
-        [bytes; 3],
-        "group {gid} does not store just the bytes of its shards; this breaks the rule \
-         \"a former owner deletes the shard\""
-    );
-}
-
-#[track_caller]
-fn assert_refused_by(s: &Sharded, lost: u64) {
-    let result = s.sck.init_controller();
-    assert!(
-        matches!(result, Err(ControllerError::Refused { gid, .. }) if gid.get() == lost),
-        "init_controller returns {result:?} although group {lost} has lost its data; this breaks \
-         the rule \"no data is given up until its loss is accepted\""
-    );
+/// Lets `init_controller` continue a recorded change up to a milestone. It makes the same calls as
+/// `change_config_to`, except for the update that records the change.
+fn hold_takeover(fixture: &Fixture, milestone: Milestone) -> Held<()> {
+    let calls = milestone.store_calls() - UPDATE_CALLS;
+    Held::after_store_calls(fixture, calls, Controller::init_controller)
 }
 
 // ---- replacing a change ----
 
-/// A rival sees that a change waits for a silent group, and decides to replace it. Before the rival
-/// writes the record, the group comes up and the change gets as far as `point`.
-fn replace_too_late(point: usize) {
-    let (s, spread) = start("Test (5B): a change moves on before it is replaced ...", 1);
-    let (change, other) = (joining(&s, group(2)), joining(&s, group(3)));
-    s.start_group(3);
-    let first = hold_change(&s, RECORDED, &change);
-    let rival = hold_change(&s, READ, &other);
-    s.start_group(2);
-    // `init_controller` skips the two calls that record a change.
-    let successor = Held::after(&s, point - 2, Controller::init_controller);
-    let progress = s.sck.progress().unwrap().expect("the change is in progress");
-    assert_eq!(progress.can_be_withdrawn, point == FROZEN);
-
-    let message = "another change is not superseded; this breaks the rule \
-                   \"a change that has touched a shard is not replaced\"";
-    assert_eq!(rival.resume(), Ok(Change::Superseded), "{message}");
-    s.shutdown(2);
-    assert_eq!(s.sck.change_config_to(&other), Ok(Change::Superseded), "{message}");
-    s.start_servers(2);
-    assert_eq!(successor.resume(), Ok(()));
-    assert_eq!(first.resume(), Ok(Change::Done));
-    s.check_all(&s.kv.make_clerk(), &spread);
-    s.finish();
-}
-
 #[test]
 fn a_change_that_has_frozen_a_shard_is_not_replaced_5b() {
-    lab_test!(|| replace_too_late(FROZEN));
+    lab_test!(|| replace_too_late(Frozen));
 }
 
 #[test]
 fn a_change_that_has_installed_shards_is_not_replaced_5b() {
-    lab_test!(|| replace_too_late(INSTALLED));
+    lab_test!(|| replace_too_late(Installed));
+}
+
+/// A rival sees that a change waits for a silent group, and decides to replace it. Before the rival
+/// writes the record, the group comes up and the change gets as far as `milestone`.
+fn replace_too_late(milestone: Milestone) {
+    const FAILURE: &str = "another change is not superseded; this breaks the rule \
+                           \"a change that has touched a shard is not replaced\"";
+
+    let fixture = Fixture::new("Test (5B): a change moves on before it is replaced ...");
+    let operator = &fixture.controller;
+    let dataset = fixture.write_dataset(&fixture.make_clerk());
+    let config = operator.config_after_join(2);
+    let rival_config = operator.config_after_join(3);
+
+    // Group 2 is not running yet, so the rival finds its join stuck.
+    fixture.start_group(3);
+    let change = hold_change(&fixture, Recorded, &config);
+    let rival = hold_change(&fixture, Read, &rival_config);
+
+    fixture.start_group(2);
+    let takeover = hold_takeover(&fixture, milestone);
+    let progress = operator.progress().unwrap().expect("the change is in progress");
+    assert_eq!(progress.can_be_withdrawn, milestone == Frozen);
+
+    // Neither that rival may replace the change, nor a new one that finds the group silent again.
+    assert_eq!(rival.resume(), Ok(Change::Superseded), "{FAILURE}");
+    fixture.group(2).shutdown();
+    assert_eq!(operator.change_config_to(&rival_config), Ok(Change::Superseded), "{FAILURE}");
+    fixture.group(2).start_servers();
+
+    assert_eq!(takeover.resume(), Ok(()));
+    assert_eq!(change.resume(), Ok(Change::Done));
+    fixture.check_dataset(&fixture.make_clerk(), &dataset);
+    fixture.finish();
 }
 
 // ---- accepting a loss ----
 
-/// The operator gives up on a group that is only down.
+/// The operator gives up on a group that is only down. It returns in time, so nothing is lost.
 #[test]
 fn a_group_that_was_given_up_hands_over_its_data_5b() {
     lab_test!(|| {
-        let (s, spread) = start("Test (5B): a group that was given up comes back ...", 2);
-        let change = hold_change(&s, RECORDED, &leaving(&s, &[2]));
-        s.shutdown(2);
-        assert_eq!(s.sck.accept_loss(Gid::new(2)), Ok(true));
-        s.start_servers(2);
+        let fixture = Fixture::new("Test (5B): a group that was given up comes back ...");
+        let dataset = fixture.write_dataset(&fixture.make_clerk());
+        fixture.add_groups(&[2]);
+
+        let change = hold_change(&fixture, Recorded, &fixture.controller.config_after_leave(2));
+        fixture.group(2).shutdown();
+        assert_eq!(fixture.controller.accept_loss(Gid::new(2)), Ok(true));
+        fixture.group(2).start_servers();
+
         assert_eq!(change.resume(), Ok(Change::Done));
-        s.check_all(&s.kv.make_clerk(), &spread);
-        s.finish();
+        fixture.check_dataset(&fixture.make_clerk(), &dataset);
+        fixture.finish();
     });
 }
 
@@ -199,66 +192,130 @@ fn a_group_that_was_given_up_hands_over_its_data_5b() {
 #[test]
 fn data_that_has_arrived_survives_an_accepted_loss_5b() {
     lab_test!(|| {
-        let (s, spread) = start("Test (5B): a group loses its disks during a move ...", 2);
-        let (old, new) = (s.sck.query().unwrap(), leaving(&s, &[2]));
-        let change = hold_change(&s, INSTALLING, &new);
-        let client = s.kv.cluster().make_client();
-        let [to, from] = [1, 2]
-            .map(|gid| GroupClerk::new(client.ends_to(&s.kv.cluster().group(gid).server_names())));
-        let mut surviving = spread.in_shards(|shard| old.gid_of(shard) == Gid::FIRST).keys;
-        let has_keys = |shard: &ShardId| spread.in_shards(|it| it == *shard).keys.len() > 1;
-        let moving = ShardId::all().filter(|shard| old.gid_of(*shard) != Gid::FIRST);
-        let moving: Vec<ShardId> = moving.filter(has_keys).collect();
-        for (shard, is_whole) in [(moving[0], true), (moving[1], false)] {
-            let num = new.num();
-            assert_eq!(from.freeze_shard(SETTLE, shard, num), Ok(Ok(())));
-            let args = CopyArgs { shard, num, number: 0, after: None };
-            let mut chunk = from.copy_shard(SETTLE, &args).unwrap().unwrap();
-            if !is_whole {
-                chunk.entries.truncate(1);
-                chunk.is_last = false;
-            }
-            surviving.extend(chunk.entries.iter().map(|(key, ..)| key.clone()));
-            assert_eq!(to.install_shard(SETTLE, &InstallArgs { shard, chunk, num }), Ok(Ok(())));
-        }
+        let fixture = Fixture::new("Test (5B): a group loses its disks during a move ...");
+        let dataset = fixture.write_dataset(&fixture.make_clerk());
+        fixture.add_groups(&[2]);
+        let old_config = fixture.config();
+        let new_config = fixture.controller.config_after_leave(2);
+        let change = hold_change(&fixture, Installing, &new_config);
 
-        lose_disks(&s, 2);
-        assert_refused_by(&s, 2);
-        assert_eq!(s.sck.accept_loss(Gid::new(2)), Ok(true));
+        // The test moves a part of the data in the controller's place.
+        let shards_with_several_keys: Vec<ShardId> = ShardId::all()
+            .filter(|&shard| old_config.gid_of(shard) == Gid::new(2))
+            .filter(|&shard| dataset.in_shards(|other| other == shard).keys.len() > 1)
+            .collect();
+        let whole_shard = shards_with_several_keys[0];
+        let partial_shard = shards_with_several_keys[1];
+        let manual = ManualMove::new(&fixture, new_config.num());
+        let mut surviving_keys = dataset.owned_by(&old_config, 1).keys;
+
+        let chunk = manual.freeze_and_copy(whole_shard);
+        surviving_keys.extend(manual.install(whole_shard, chunk));
+
+        let mut chunk = manual.freeze_and_copy(partial_shard);
+        chunk.entries.truncate(1);
+        chunk.is_last = false;
+        surviving_keys.extend(manual.install(partial_shard, chunk));
+
+        // The rest is lost.
+        lose_disks(&fixture, 2);
+        accept_loss_after_refusal(&fixture, 2);
         assert_eq!(change.resume(), Ok(Change::Done));
-        let ck = s.kv.make_clerk();
-        for (key, value) in spread.keys.iter().zip(&spread.values) {
-            let expected =
-                if surviving.contains(key) { Ok(value.clone()) } else { Err(Error::NoKey) };
-            let got = ck.get_until(labrt::now() + 2 * SETTLE, key).map(|(value, _)| value);
-            assert_eq!(
-                got, expected,
-                "Get({key}) has the wrong result; this breaks the rule \
-                 \"after a loss, a shard serves what has arrived\""
-            );
-        }
-        s.finish();
+        assert_serves_only(&fixture, &dataset, &surviving_keys);
+        fixture.finish();
     });
 }
 
+/// Sends the requests that move a shard from group 2 to group 1 in configuration `num`.
+struct ManualMove {
+    new_owner: GroupClerk,
+    old_owner: GroupClerk,
+    num: ConfigNum,
+}
+
+impl ManualMove {
+    fn new(fixture: &Fixture, num: ConfigNum) -> ManualMove {
+        let client = fixture.cluster().make_client();
+        let new_owner = fixture.group_clerk_on(&client, 1);
+        let old_owner = fixture.group_clerk_on(&client, 2);
+        ManualMove { new_owner, old_owner, num }
+    }
+
+    /// Returns the first chunk of the shard, which in these tests is all of it.
+    fn freeze_and_copy(&self, shard: ShardId) -> Chunk {
+        assert_eq!(self.old_owner.freeze_shard(SETTLE_TIME, shard, self.num), ACCEPTED);
+        let args = CopyArgs { shard, num: self.num, number: 0, after: None };
+        self.old_owner.copy_shard(SETTLE_TIME, &args).unwrap().unwrap()
+    }
+
+    /// Installs a chunk, and returns its keys.
+    fn install(&self, shard: ShardId, chunk: Chunk) -> Vec<String> {
+        let args = InstallArgs { shard, chunk, num: self.num };
+        assert_eq!(self.new_owner.install_shard(SETTLE_TIME, &args), ACCEPTED);
+        args.chunk.entries.into_iter().map(|(key, ..)| key).collect()
+    }
+}
+
+/// Checks that these keys of the dataset have their values, and that all others are absent.
+fn assert_serves_only(fixture: &Fixture, dataset: &Dataset, surviving_keys: &[String]) {
+    let clerk = fixture.make_clerk();
+    for (key, value) in dataset.entries() {
+        let expected =
+            if surviving_keys.contains(key) { Ok(value.clone()) } else { Err(Error::NoKey) };
+        let result = clerk.get_until(labrt::now() + 2 * SETTLE_TIME, key).map(|(value, _)| value);
+        assert_eq!(
+            result, expected,
+            "Get({key}) has the wrong result; this breaks the rule \
+             \"after a loss, a shard serves what has arrived\""
+        );
+    }
+}
+
+/// Two groups of one change lose their disks. Accepting one loss does not cover the other.
 #[test]
 fn each_loss_has_to_be_accepted_5b() {
     lab_test!(|| {
-        let (s, spread) = start("Test (5B): two groups lose their disks ...", 3);
-        let old = s.sck.query().unwrap();
-        let change = hold_change(&s, RECORDED, &leaving(&s, &[2, 3]));
-        let mut owners = old.shards().iter().map(|gid| gid.get());
-        let first = owners.find(|gid| *gid != 1).expect("the other groups have shards");
-        let lost = [first, if first == 2 { 3 } else { 2 }]; // in the order of their shards
-        lost.into_iter().for_each(|gid| lose_disks(&s, gid));
-        for gid in lost {
-            assert_refused_by(&s, gid);
-            assert_eq!(s.sck.accept_loss(Gid::new(gid)), Ok(true));
+        let fixture = Fixture::new("Test (5B): two groups lose their disks ...");
+        let dataset = fixture.write_dataset(&fixture.make_clerk());
+        let mut lost_gids = [2, 3];
+        fixture.add_groups(&lost_gids);
+        let old_config = fixture.config();
+
+        let mut new_config = fixture.config();
+        new_config.leave_balance(&lost_gids.map(Gid::new)).unwrap();
+        let change = hold_change(&fixture, Recorded, &new_config);
+
+        // The controller meets the groups in the order of their shards.
+        lost_gids.sort_by_key(|&gid| first_shard_of(&old_config, gid));
+        for gid in lost_gids {
+            lose_disks(&fixture, gid);
         }
+        for gid in lost_gids {
+            accept_loss_after_refusal(&fixture, gid);
+        }
+
         assert_eq!(change.resume(), Ok(Change::Done));
-        s.check_all(&s.kv.make_clerk(), &spread.in_shards(|it| old.gid_of(it) == Gid::FIRST));
-        s.finish();
+        fixture.check_dataset(&fixture.make_clerk(), &dataset.owned_by(&old_config, 1));
+        fixture.finish();
     });
+}
+
+/// Restarts a group with empty disks, and tells the fixture's checks that keys may now be missing.
+fn lose_disks(fixture: &Fixture, gid: u64) {
+    fixture.wipe_group(gid);
+    fixture.witness.forget_keys();
+}
+
+/// Checks that the recorded change cannot get past this group, and then accepts the group's loss.
+#[track_caller]
+fn accept_loss_after_refusal(fixture: &Fixture, lost_gid: u64) {
+    let result = fixture.controller.init_controller();
+    assert!(
+        matches!(result, Err(ControllerError::Refused { gid, .. }) if gid.get() == lost_gid),
+        "init_controller returns {result:?} although group {lost_gid} has lost its data; this \
+         breaks the rule \"no data is given up until its loss is accepted\""
+    );
+    assert_eq!(fixture.controller.accept_loss(Gid::new(lost_gid)), Ok(true));
 }
 
 // ---- deleting moved shards ----
@@ -268,28 +325,31 @@ fn each_loss_has_to_be_accepted_5b() {
 #[test]
 fn deletion_is_made_up_for_5b() {
     lab_test!(|| {
-        let (s, spread) = start("Test (5B): deletion is made up for ...", 1);
-        let all = s.data_bytes(1).into_iter().max().expect("the group has servers");
-        s.start_group(2);
-        let change = hold_change(&s, PUBLISHED, &joining(&s, group(2)));
-        assert!(s.is_member(&s.sck, 2), "the controller was stopped before it published");
-        s.shutdown(1);
-        assert_eq!(s.controller().0.init_controller(), Ok(()));
-        s.start_servers(1);
-        // After a restart, this also makes the group apply its log again.
-        s.check_all(&s.kv.make_clerk(), &spread);
-        sleep(SETTLE);
+        let fixture = Fixture::new("Test (5B): deletion is made up for ...");
+        let dataset = fixture.write_dataset(&fixture.make_clerk());
+        let bytes_before = fixture.data_bytes(1).into_iter().max().expect("the group has servers");
+
+        fixture.start_group(2);
+        let change = hold_change(&fixture, Published, &fixture.controller.config_after_join(2));
+        assert!(fixture.controller.is_member(2), "the controller was stopped before it published");
+
+        // The second controller cannot delete anything either.
+        fixture.group(1).shutdown();
+        assert_eq!(fixture.make_controller().init_controller(), Ok(()));
+        restart_and_replay_log(&fixture, 1, &dataset);
+        sleep(SETTLE_TIME);
         assert_eq!(
-            s.data_bytes(1),
-            [all; 3],
+            fixture.data_bytes(1),
+            [bytes_before; SERVERS],
             "the data bytes of group 1 have changed before any Delete was due to reach it"
         );
 
-        assert_eq!(s.controller().0.init_controller(), Ok(()));
-        assert_stores_only_its_shards(&s, 1, 1, &spread);
+        // The third one can, and the first one does no harm when it resumes.
+        assert_eq!(fixture.make_controller().init_controller(), Ok(()));
+        assert_stores_only_its_shards(&fixture, 1, Gid::FIRST, &dataset);
         assert_eq!(change.resume(), Ok(Change::Done));
-        s.check_all(&s.kv.make_clerk(), &spread);
-        s.finish();
+        fixture.check_dataset(&fixture.make_clerk(), &dataset);
+        fixture.finish();
     });
 }
 
@@ -297,74 +357,123 @@ fn deletion_is_made_up_for_5b() {
 #[test]
 fn a_member_that_was_silent_for_many_changes_deletes_its_shards_5b() {
     lab_test!(|| {
-        let (s, spread) = start("Test (5B): a member is silent for many changes ...", 1);
-        s.start_group(2);
-        let change = hold_change(&s, PUBLISHED, &joining(&s, group(2)));
-        s.shutdown(1);
+        let fixture = Fixture::new("Test (5B): a member is silent for many changes ...");
+        let dataset = fixture.write_dataset(&fixture.make_clerk());
+
+        // Group 1 gives shards away, and misses the Deletes of this change and of many more.
+        fixture.start_group(2);
+        let change = hold_change(&fixture, Published, &fixture.controller.config_after_join(2));
+        fixture.group(1).shutdown();
         assert_eq!(change.resume(), Ok(Change::Done));
-        make_idle_changes(&s);
-        s.start_servers(1);
-        // After a restart, this also makes the group apply its log again.
-        s.check_all(&s.kv.make_clerk(), &spread);
-        assert_eq!(s.sck.init_controller(), Ok(()));
-        assert_stores_only_its_shards(&s, 1, 1, &spread);
-        s.finish();
+        make_many_idle_changes(&fixture);
+
+        restart_and_replay_log(&fixture, 1, &dataset);
+        assert_eq!(fixture.controller.init_controller(), Ok(()));
+        assert_stores_only_its_shards(&fixture, 1, Gid::FIRST, &dataset);
+        fixture.finish();
     });
 }
 
 /// Group 2 leaves and is shut down before its Delete. Then other servers join under its gid.
 #[test]
 fn a_reused_gid_does_not_wait_for_its_former_servers_5b() {
-    lab_test!(|| {
-        const NEW_NAMES: u64 = 7;
-        let (s, spread) = start("Test (5B): a gid joins again with other servers ...", 2);
-        let change = hold_change(&s, PUBLISHED, &leaving(&s, &[2]));
-        s.kv.cluster().exit_group(2);
-        assert_eq!(change.resume(), Ok(Change::Done));
-        s.start_group_as(NEW_NAMES, Gid::new(2));
-        let renamed = group(NEW_NAMES).into_values().map(|servers| (Gid::new(2), servers));
-        assert_eq!(s.sck.change_config_to(&joining(&s, renamed.collect())), Ok(Change::Done));
-        assert!(s.join_groups(&s.sck, &[3]));
-        assert_stores_only_its_shards(&s, NEW_NAMES, 2, &spread);
+    /// The number in the names of the new servers.
+    const NEW_SERVER_GROUP: u64 = 7;
+    const REUSED_GID: Gid = Gid::new(2);
 
-        make_idle_changes(&s);
-        let store = kvsrv::Clerk::new(s.kv.cluster().make_client().end_to(STORE_SERVER));
-        let (text, _) = store.get("shard-configuration").unwrap();
-        let record: serde_json::Value = serde_json::from_str(&text).unwrap();
+    lab_test!(|| {
+        let fixture = Fixture::new("Test (5B): a gid joins again with other servers ...");
+        let dataset = fixture.write_dataset(&fixture.make_clerk());
+        fixture.add_groups(&[2]);
+
+        let change = hold_change(&fixture, Published, &fixture.controller.config_after_leave(2));
+        fixture.cluster().exit_group(2);
+        assert_eq!(change.resume(), Ok(Change::Done));
+
+        fixture.start_group_as(NEW_SERVER_GROUP, REUSED_GID);
+        let mut config = fixture.config();
+        config.join_balance(group_entry_as(NEW_SERVER_GROUP, REUSED_GID)).unwrap();
+        assert_eq!(fixture.controller.change_config_to(&config), Ok(Change::Done));
+
+        // The silence of the old servers must not keep the new ones from getting their Deletes.
+        fixture.add_groups(&[3]);
+        assert_stores_only_its_shards(&fixture, NEW_SERVER_GROUP, REUSED_GID, &dataset);
+
+        // The old servers are eventually given up, although their gid is a member.
+        make_many_idle_changes(&fixture);
         assert_eq!(
-            record["garbage"].to_string(),
+            StoredRecord::new(&fixture.cluster().make_client()).field("garbage").to_string(),
             "[]",
             "the record still lists shards to delete; this breaks the rule \
              \"the controller stops asking servers that have left\""
         );
-        s.check_all(&s.kv.make_clerk(), &spread);
-        s.finish();
+
+        fixture.check_dataset(&fixture.make_clerk(), &dataset);
+        fixture.finish();
     });
+}
+
+/// Restarts a group and reads the dataset, whose Gets make the group apply its log again.
+fn restart_and_replay_log(fixture: &Fixture, gid: u64, dataset: &Dataset) {
+    fixture.group(gid).start_servers();
+    fixture.check_dataset(&fixture.make_clerk(), dataset);
+}
+
+/// Makes changes that move no shard: a spare group joins and leaves without rebalancing.
+fn make_many_idle_changes(fixture: &Fixture) {
+    /// More than the number of changes for which a controller keeps asking a group that has left.
+    const CHANGES: usize = 6;
+    const SPARE_GID: u64 = 8;
+
+    fixture.start_group(SPARE_GID);
+    for _ in 0..CHANGES {
+        let mut config = fixture.config();
+        if config.groups().contains_key(&Gid::new(SPARE_GID)) {
+            config.leave(&[Gid::new(SPARE_GID)]).unwrap();
+        } else {
+            config.join(group_entry(SPARE_GID)).unwrap();
+        }
+        assert_eq!(fixture.controller.change_config_to(&config), Ok(Change::Done));
+    }
+}
+
+/// Checks that the servers `server-<server_group>-<i>` store the shards of `gid` and no others.
+#[track_caller]
+fn assert_stores_only_its_shards(
+    fixture: &Fixture,
+    server_group: u64,
+    gid: Gid,
+    dataset: &Dataset,
+) {
+    sleep(SETTLE_TIME);
+    let owned_bytes = dataset.owned_by(&fixture.config(), gid.get()).bytes();
+    assert_eq!(
+        fixture.data_bytes(server_group),
+        [owned_bytes; SERVERS],
+        "group {gid} does not store just the bytes of its shards; this breaks the rule \
+         \"a former owner deletes the shard\""
+    );
 }
 
 // ---- the first configuration ----
 
-/// Holds the Put with which `init_config` stores a configuration with group 1.
-fn hold_first_configuration(title: &str) -> (Sharded, Held<()>) {
-    let s = Sharded::bare(title, true);
-    s.start_group(1);
-    let mut config = ShardConfig::new();
-    config.join_balance(group(1)).unwrap();
-    let init = Held::after(&s, 0, move |sck| sck.init_config(&config));
-    (s, init)
-}
-
-/// The repeated Put returns `Maybe`, and the store has this controller's configuration.
+/// The reply to the Put of `init_config` is lost. The repeated Put returns `Maybe`, and the store
+/// has this controller's configuration.
 #[test]
 fn the_first_configuration_survives_a_lost_reply_5b() {
     lab_test!(|| {
-        let (s, init) = hold_first_configuration("Test (5B): init_config loses a reply ...");
-        init.line.lose_replies();
-        sleep(SETTLE);
+        let title = "Test (5B): init_config loses a reply ...";
+        let fixture = Fixture::without_groups(title, Setup::default());
+        let init = hold_init_config(&fixture);
+
+        init.proxy.send_and_lose_replies();
+        sleep(SETTLE_TIME);
         assert_eq!(init.resume(), Ok(()), "init_config fails after Maybe from the store");
-        let ck = s.kv.make_clerk();
-        s.check_all(&ck, &s.spread_puts(&ck));
-        s.finish();
+
+        let clerk = fixture.make_clerk();
+        let dataset = fixture.write_dataset(&clerk);
+        fixture.check_dataset(&clerk, &dataset);
+        fixture.finish();
     });
 }
 
@@ -373,17 +482,27 @@ fn the_first_configuration_survives_a_lost_reply_5b() {
 #[test]
 fn a_lost_reply_does_not_hide_another_first_configuration_5b() {
     lab_test!(|| {
-        let (s, init) = hold_first_configuration("Test (5B): init_config loses a race ...");
-        assert_eq!(s.sck.init_config(&ShardConfig::new()), Ok(()));
-        init.line.lose_replies();
-        sleep(SETTLE);
+        let title = "Test (5B): init_config loses a race ...";
+        let fixture = Fixture::without_groups(title, Setup::default());
+        let init = hold_init_config(&fixture);
+        let rival_config = ShardConfig::new();
+        assert_eq!(fixture.controller.init_config(&rival_config), Ok(()));
+
+        init.proxy.send_and_lose_replies();
+        sleep(SETTLE_TIME);
         assert_eq!(
             init.resume(),
             Err(ControllerError::Initialised),
             "init_config has the wrong result; this breaks the rule \
              \"after Maybe, init_config checks whose configuration is stored\""
         );
-        assert_eq!(s.sck.query(), Ok(ShardConfig::new()));
-        s.finish();
+        assert_eq!(fixture.controller.query(), Ok(rival_config));
+        fixture.finish();
     });
+}
+
+/// Starts group 1, and holds the Put with which `init_config` would store its configuration.
+fn hold_init_config(fixture: &Fixture) -> Held<()> {
+    fixture.start_group(1);
+    Held::after_store_calls(fixture, 0, |controller| controller.init_config(&first_config()))
 }

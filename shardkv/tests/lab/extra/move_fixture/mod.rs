@@ -1,0 +1,239 @@
+//! The setup that most of these tests share: three groups, one shard that moves among them, and
+//! clerks and controllers that can be stopped.
+//!
+//! Each solution chooses its own steps for a move. So a test first counts the controller's calls in
+//! an undisturbed move. It then makes one more move for each of these calls, and stops the
+//! controller just before that call, whose index is the *stop*. Only calls to the store and to
+//! leaders count, because the others have no effect. A typical test looks like this:
+//!
+//! ```text
+//! for stop in fixture.find_stops_at_groups() {
+//!     let change = fixture.stop_move_at(stop);    // the controller's proxy holds the call back
+//!     …                                           // a fault, or the requests of clerks
+//!     change.proxy.open();
+//!     fixture.expect_done(change);
+//!     fixture.check_data();
+//! }
+//! ```
+//! Such tests need few assertions of their own. The witness compares all answers and
+//! configurations, and ends the run as soon as one of them breaks a rule.
+
+mod clerks;
+mod configs;
+mod controllers;
+mod running;
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use tester::{Client, ServerName, TestOptions, fatal};
+
+use crate::dataset::keys_in_shard;
+use crate::harness::{Fixture, SERVERS, Setup, first_config};
+use crate::proxy::STORE_SERVER;
+use crate::witness::Controller;
+pub use clerks::{Method, Stragglers};
+pub use configs::{Edit, Owner, random_gid};
+pub use controllers::any_call;
+pub use running::Running;
+
+/// The groups. Each keeps its [`staying_shard`], and group 1 also begins with all unused shards.
+pub const GIDS: [u64; 3] = [1, 2, 3];
+/// The two groups between which a shard moves back and forth.
+pub const BOTH_OWNERS: [u64; 2] = [1, 2];
+
+/// The shard that moves. It begins in group 1.
+pub const MOVING_SHARD: usize = 1;
+/// A second shard that a test may move. It begins in group 2. It has the lower number, so that the
+/// first shard of a change is not always the one that clerks use.
+const SECOND_SHARD: usize = 0;
+/// A shard without keys. It begins in group 1.
+pub const EMPTY_SHARD: usize = shardkv::SHARDS - 1;
+
+/// The time within which a call must return once nothing is blocking it.
+const CALL_LIMIT: Duration = Duration::from_secs(10);
+/// The time in which a group usually executes a request and replies. A test waits this long for a
+/// call that a stopped controller may be blocking, and then moves on.
+pub const REQUEST_TIME: Duration = Duration::from_millis(300);
+/// The time in which a request reaches a leader and its log. It is far below any caller's timeout.
+pub const DELIVERY_TIME: Duration = Duration::from_millis(50);
+/// These tests make many moves. They limit the time of each call rather than the total time.
+const TEST_LIMIT: Duration = Duration::from_secs(3600);
+
+/// The size of the Raft state in bytes that causes a snapshot. A few writes are enough to reach it.
+pub const MAX_RAFT_STATE: usize = 2000;
+/// The rate of an undisturbed clock, in percent.
+pub const NORMAL_CLOCK_RATE: u32 = 100;
+
+/// The options of every test with a [`MoveFixture`], which lift the usual time limit.
+pub fn long_test() -> TestOptions {
+    TestOptions::default().time_limit(TEST_LIMIT)
+}
+
+/// Key number `nth` of a shard, counted from 0.
+pub fn nth_key(shard: usize, nth: usize) -> String {
+    keys_in_shard("k", shard).nth(nth).expect("the keys have no end")
+}
+
+/// The key through which tests usually read and write a shard.
+pub fn main_key(shard: usize) -> String {
+    nth_key(shard, 0)
+}
+
+/// The shard that stays in a group. These shards follow the moving one.
+pub fn staying_shard(gid: u64) -> usize {
+    MOVING_SHARD + gid as usize
+}
+
+/// Drops random cases if there are too many for one run, and keeps the order of the rest. The seed
+/// decides which remain. Fewer remain on threads, where waiting takes real time.
+pub fn sample<T>(mut cases: Vec<T>) -> Vec<T> {
+    let max_cases = if labrt::is_simulated() { 24 } else { 2 };
+    while cases.len() > max_cases {
+        cases.remove(labrt::random_range(0..cases.len()));
+    }
+    cases
+}
+
+/// A [`Fixture`] with helpers for disturbing moves. Clones are handles to the same one.
+#[derive(Clone)]
+pub struct MoveFixture {
+    base: Fixture,
+    /// The controller that makes the changes, unless a test needs several. A test may stop it at a
+    /// call, while the fixture's main controller stays free for queries.
+    pub mover: Controller,
+    /// The client that sends copies of earlier requests.
+    duplicator: Client,
+    /// A counter that makes every written value unique.
+    next_value: Arc<AtomicU64>,
+}
+
+impl Deref for MoveFixture {
+    type Target = Fixture;
+
+    fn deref(&self) -> &Fixture {
+        &self.base
+    }
+}
+
+impl MoveFixture {
+    /// Starts the three groups, writes some keys, and gives each group its shards.
+    pub fn new(title: &str) -> MoveFixture {
+        let fixture = MoveFixture::start_servers(title);
+        fixture.wait_for(fixture.start_init_config(first_config()));
+        fixture.fill_and_distribute_shards();
+        fixture
+    }
+
+    /// Like [`MoveFixture::new`], but the store's first reply to `init_config` is lost.
+    pub fn with_lost_first_reply(title: &str) -> MoveFixture {
+        let fixture = MoveFixture::start_servers(title);
+
+        fixture.mover.proxy.close_after(0, vec![STORE_SERVER]);
+        let init = fixture.start_init_config(first_config());
+        fixture.describe("the test drops the store's first reply to init_config");
+        init.run_for(CALL_LIMIT);
+        init.execute_and_lose_reply();
+        init.proxy.open();
+        fixture.wait_for(init);
+
+        fixture.fill_and_distribute_shards();
+        fixture
+    }
+
+    /// Starts the store and the groups, without a configuration.
+    fn start_servers(title: &str) -> MoveFixture {
+        let setup = Setup {
+            max_raft_state: Some(MAX_RAFT_STATE),
+            is_strict: true,
+            time_limit: TEST_LIMIT,
+            ..Setup::default()
+        };
+        let base = Fixture::without_groups(title, setup);
+        base.start_group(1);
+        for gid in base.new_gids(GIDS.len() - 1) {
+            base.start_group(gid);
+        }
+
+        let duplicator = base.cluster().make_client();
+        duplicator.set_role("duplicator");
+        let mover = base.make_controller();
+        MoveFixture { base, mover, duplicator, next_value: Arc::default() }
+    }
+
+    /// Writes the keys while group 1 owns everything, and then lets groups 2 and 3 join.
+    fn fill_and_distribute_shards(&self) {
+        self.write_initial_data();
+
+        let config = self.next_config(&Edit {
+            new_owners: [(SECOND_SHARD, 2), (staying_shard(2), 2), (staying_shard(3), 3)].into(),
+            joins: vec![2, 3],
+            leaves: Vec::new(),
+        });
+        self.change_to(&self.mover, &config);
+        self.check_data();
+    }
+
+    /// Describes what the test is doing from now on, for the report of a failure.
+    pub fn describe(&self, situation: impl Into<String>) {
+        self.witness.set_situation(situation.into());
+    }
+
+    /// Waits until exactly one running server of the group claims to lead it.
+    pub fn wait_for_leader(&self, gid: u64) -> ServerName {
+        const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+        let group = self.group(gid);
+        let claims_to_lead = |&server: &usize| {
+            self.leader_among(gid, |index| index == server && group.is_running(index)).is_some()
+        };
+
+        let start = labrt::now();
+        loop {
+            let leaders: Vec<usize> = (0..SERVERS).filter(claims_to_lead).collect();
+            if let [leader] = leaders[..] {
+                return ServerName::new(gid, leader);
+            }
+            if start.elapsed() > CALL_LIMIT {
+                fatal!(
+                    "in {} s, the test never found exactly one leader in G{gid}: {}",
+                    CALL_LIMIT.as_secs(),
+                    group.situation()
+                );
+            }
+            labrt::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// Waits for the group's leader, and returns the server after it.
+    pub fn find_follower(&self, gid: u64) -> ServerName {
+        ServerName::new(gid, (self.wait_for_leader(gid).index + 1) % SERVERS)
+    }
+
+    /// The leaders of all three groups. Waits for elections if necessary.
+    pub fn leaders(&self) -> Vec<ServerName> {
+        GIDS.iter().map(|&gid| self.wait_for_leader(gid)).collect()
+    }
+
+    /// The leaders and the store. Only calls to these servers count as steps of a controller.
+    pub fn leaders_and_store(&self) -> Vec<ServerName> {
+        self.leaders().into_iter().chain([STORE_SERVER]).collect()
+    }
+
+    /// The store and the servers of all three groups, without `excluded`.
+    pub fn servers_except(&self, excluded: &[ServerName]) -> Vec<ServerName> {
+        GIDS.iter()
+            .flat_map(|&gid| self.group(gid).server_names())
+            .chain([STORE_SERVER])
+            .filter(|server| !excluded.contains(server))
+            .collect()
+    }
+}
+
+/// Lets a client reach these servers and no others.
+pub fn connect_only_to(client: &Client, servers: &[ServerName]) {
+    client.disconnect_all();
+    client.connect_to(servers);
+}

@@ -1,0 +1,373 @@
+//! A *proxy* carries the RPCs of one clerk or controller. It has a *gate* at which a test can hold
+//! them back, and it records the latest ones for failure reports.
+//!
+//! ```text
+//!   clerk or controller ──▶ gate ──▶ redirection ──▶ recent calls ──▶ client ──▶ network
+//! ```
+//! Each solution defines its own RPCs, so the gate works without knowing their content: a test
+//! chooses some servers, and lets the gate close after a number of calls to them.
+//!
+//! A proxy uses an ordinary lock, which the simulator cannot see. So the lock must never be held
+//! while a request is sent or a reply is delivered or dropped, because these may switch tasks.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvapi::{Error, Get, GetReply, Put, PutReply};
+use labrpc::{Answer, ClientEnd, Method, Request, Transport};
+use labrt::events::{self, Fault};
+use parking_lot::Mutex;
+use shardkv::Connect;
+use tester::{Client, ServerName, run_time};
+
+/// The server on which controllers store the configuration.
+pub const STORE_SERVER: ServerName = ServerName::new(0, 0);
+
+/// A server that does not exist. It stands in for a name that cannot be parsed.
+const UNKNOWN_SERVER: ServerName = ServerName::new(u64::MAX, 0);
+
+/// A closed gate holds at most this many calls, and drops older ones. The bound is needed because a
+/// caller whose calls time out sends new calls for as long as the gate is closed.
+const MAX_HELD_CALLS: usize = 64;
+
+/// Errors are short, so longer replies than this are not decoded to look for one.
+const MAX_ERROR_REPLY_BYTES: usize = 64;
+
+/// How a report describes a caller whose gate is closed.
+const STOPPED: &str = "stopped by the test";
+
+/// A request and its receiver.
+#[derive(Clone)]
+pub struct Call {
+    pub server: ServerName,
+    pub request: Request,
+}
+
+impl Call {
+    pub fn is_to_store(&self) -> bool {
+        self.server == STORE_SERVER
+    }
+
+    pub fn is_to_group(&self) -> bool {
+        !self.is_to_store()
+    }
+}
+
+/// For example, `FreezeShard to G1` or `Put to the store`.
+impl fmt::Display for Call {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_to_store() {
+            write!(f, "{} to the store", self.request.method)
+        } else {
+            write!(f, "{} to G{}", self.request.method, self.server.group)
+        }
+    }
+}
+
+/// The latest traffic through a proxy. All times are those of [`run_time`].
+#[derive(Clone, Copy, Default)]
+pub struct RecentCalls {
+    /// The last request to a server of a group.
+    pub request: Option<SentRequest>,
+    /// The last reply from a server of a group, not counting `WrongLeader`.
+    pub reply: Option<Reply>,
+    /// The time of the last reply from the store.
+    pub store_replied_at: Option<Duration>,
+}
+
+/// A request that has passed the gate.
+#[derive(Clone, Copy)]
+pub struct SentRequest {
+    pub server: ServerName,
+    pub method: &'static str,
+    pub sent_at: Duration,
+}
+
+/// A reply that has come back through the network.
+#[derive(Clone, Copy)]
+pub struct Reply {
+    pub server: ServerName,
+    pub received_at: Duration,
+    /// The error in the reply, if any. A proxy can decode only replies to the Get and Put of
+    /// `kvapi`.
+    pub error: Option<Error>,
+}
+
+impl RecentCalls {
+    /// The server of a group that was called last.
+    pub fn last_server(&self) -> Option<ServerName> {
+        self.request.map(|request| request.server)
+    }
+
+    fn record_reply(&mut self, server: ServerName, method: &str, reply: &[u8]) {
+        if server == STORE_SERVER {
+            self.store_replied_at = Some(run_time());
+            return;
+        }
+        let error = decode_error(method, reply);
+        if error != Some(Error::WrongLeader) {
+            self.reply = Some(Reply { server, received_at: run_time(), error });
+        }
+    }
+}
+
+/// A call on its way through the proxy. Dropping it tells the caller that the call was lost.
+struct PendingCall {
+    call: Call,
+    answer: Answer,
+}
+
+#[derive(Default)]
+struct State {
+    recent: RecentCalls,
+
+    /// Calls to these servers are counted.
+    counted_servers: Vec<ServerName>,
+    /// The counted calls so far. The last one may be held.
+    counted_calls: Vec<Call>,
+    /// The gate closes at the next counted call once this many have passed.
+    close_after: Option<usize>,
+    is_closed: bool,
+    /// The calls that wait at the closed gate, the oldest first.
+    held: VecDeque<PendingCall>,
+
+    /// Each of these servers receives all calls to its group.
+    redirected_to: Vec<ServerName>,
+    /// This server receives the calls to all groups.
+    diverted_to: Option<ServerName>,
+}
+
+impl State {
+    /// The server that really receives a call that is addressed to `server`.
+    fn destination(&self, server: ServerName) -> ServerName {
+        if let Some(target) = self.diverted_to
+            && server != STORE_SERVER
+        {
+            return target;
+        }
+        let in_same_group = self.redirected_to.iter().find(|target| target.group == server.group);
+        in_same_group.copied().unwrap_or(server)
+    }
+}
+
+/// The proxy of one client. Its gate is open at first. Clones are handles to the same proxy.
+#[derive(Clone)]
+pub struct Proxy {
+    client: Client,
+    state: Arc<Mutex<State>>,
+}
+
+impl Proxy {
+    pub fn new(client: &Client) -> Proxy {
+        Proxy { client: client.clone(), state: Arc::default() }
+    }
+
+    /// Returns a function that maps a server's name to a client end whose calls use this proxy.
+    pub fn connect(&self) -> Connect {
+        let proxy = self.clone();
+        Arc::new(move |name: &str| {
+            let server = name.parse().unwrap_or(UNKNOWN_SERVER);
+            ClientEnd::new(Arc::new(ProxyEnd { proxy: proxy.clone(), server }))
+        })
+    }
+
+    /// The client behind the proxy, whose links a test can cut.
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// The name of the client's node in traces and reports.
+    pub fn node(&self) -> String {
+        client_node(self.client.number())
+    }
+
+    pub fn recent_calls(&self) -> RecentCalls {
+        self.state.lock().recent
+    }
+
+    /// Whether the test lets calls through: the gate is open, and the client is connected.
+    pub fn is_unblocked(&self) -> bool {
+        !self.is_closed() && self.client.reaches(STORE_SERVER)
+    }
+
+    // ---- counting calls ----
+
+    /// Begins to count the calls to these servers, from zero, and cancels a planned closing.
+    pub fn count_calls_to(&self, servers: Vec<ServerName>) {
+        self.restart_count(servers, None);
+    }
+
+    /// Lets `calls` calls to these servers pass. The next one closes the gate for all calls.
+    pub fn close_after(&self, calls: usize, servers: Vec<ServerName>) {
+        self.restart_count(servers, Some(calls));
+    }
+
+    fn restart_count(&self, servers: Vec<ServerName>, close_after: Option<usize>) {
+        let mut state = self.state.lock();
+        state.counted_servers = servers;
+        state.counted_calls.clear();
+        state.close_after = close_after;
+    }
+
+    /// The calls that were counted, including the one that closed the gate.
+    pub fn counted_calls(&self) -> Vec<Call> {
+        self.state.lock().counted_calls.clone()
+    }
+
+    // ---- the gate ----
+
+    pub fn is_closed(&self) -> bool {
+        self.state.lock().is_closed
+    }
+
+    /// Holds all calls from now on.
+    pub fn close(&self) {
+        self.state.lock().is_closed = true;
+        self.show_condition(Some(STOPPED));
+    }
+
+    /// Sends the held calls, and lets all further calls pass.
+    pub fn open(&self) {
+        for pending in self.open_gate() {
+            self.forward(pending);
+        }
+    }
+
+    /// Drops the held calls, and lets all further calls pass.
+    pub fn open_and_lose_requests(&self) {
+        drop(self.open_gate());
+    }
+
+    /// Sends the held calls, and drops their replies. The gate stays closed, so it holds the
+    /// caller's next attempt.
+    pub fn send_and_lose_replies(&self) {
+        let held = self.take_held_calls(&mut self.state.lock());
+        self.show_condition(Some("its reply is lost, and its next calls are held back"));
+
+        for PendingCall { call, answer } in held {
+            let lose_reply = Answer::from_fn(move |outcome| {
+                if outcome.is_ok() {
+                    events::emit(|| Fault::DropsReply);
+                }
+                drop(answer);
+            });
+            self.forward(PendingCall { call, answer: lose_reply });
+        }
+    }
+
+    /// Opens the gate, and returns the calls that it held.
+    fn open_gate(&self) -> VecDeque<PendingCall> {
+        let mut state = self.state.lock();
+        state.is_closed = false;
+        self.take_held_calls(&mut state)
+    }
+
+    /// Empties the gate, cancels a planned closing, and shows the gate's state in the report.
+    fn take_held_calls(&self, state: &mut State) -> VecDeque<PendingCall> {
+        self.show_condition(state.is_closed.then_some(STOPPED));
+        state.close_after = None;
+        std::mem::take(&mut state.held)
+    }
+
+    /// Shows among the faults of a report what the gate does to its caller. `None` ends the fault.
+    fn show_condition(&self, condition: Option<&str>) {
+        events::emit(|| Fault::Condition {
+            name: "gate".to_owned(),
+            nodes: vec![self.node()],
+            state: condition.map(str::to_owned),
+        });
+    }
+
+    // ---- the way of a call ----
+
+    /// From now on, each of these servers receives all calls that are meant for its group, so that
+    /// a test can decide which server the caller reaches first.
+    pub fn redirect_to(&self, servers: Vec<ServerName>) {
+        self.state.lock().redirected_to = servers;
+    }
+
+    /// Undoes [`Proxy::redirect_to`].
+    pub fn end_redirection(&self) {
+        self.redirect_to(Vec::new());
+    }
+
+    /// From now on, this server receives all calls that are not meant for the store, whichever
+    /// group they are meant for.
+    pub fn divert_all_groups_to(&self, server: ServerName) {
+        self.state.lock().diverted_to = Some(server);
+    }
+
+    /// Counts a new call, and then holds it or forwards it.
+    fn on_call(&self, pending: PendingCall) {
+        let mut state = self.state.lock();
+        if !state.is_closed && state.counted_servers.contains(&pending.call.server) {
+            if state.close_after == Some(state.counted_calls.len()) {
+                state.is_closed = true;
+                self.show_condition(Some(STOPPED));
+            }
+            state.counted_calls.push(pending.call.clone());
+        }
+
+        if !state.is_closed {
+            drop(state);
+            return self.forward(pending);
+        }
+
+        let is_full = state.held.len() == MAX_HELD_CALLS;
+        let evicted = if is_full { state.held.pop_front() } else { None };
+        state.held.push_back(pending);
+        // Dropping a call wakes its caller, so the lock must be released first.
+        drop(state);
+        drop(evicted);
+    }
+
+    /// Sends a call that has passed the gate, and records it and its reply.
+    fn forward(&self, PendingCall { call, answer }: PendingCall) {
+        let method = call.request.method;
+        let server = self.state.lock().destination(call.server);
+        if server != STORE_SERVER {
+            let request = SentRequest { server, method, sent_at: run_time() };
+            self.state.lock().recent.request = Some(request);
+        }
+
+        let state = Arc::clone(&self.state);
+        let record_and_answer = Answer::from_fn(move |outcome| {
+            if let Ok(reply) = &outcome {
+                state.lock().recent.record_reply(server, method, reply);
+            }
+            answer.give(outcome);
+        });
+        self.client.end_to(server).forward(call.request, record_and_answer);
+    }
+}
+
+/// The client end of a proxy to one server.
+struct ProxyEnd {
+    proxy: Proxy,
+    server: ServerName,
+}
+
+impl Transport for ProxyEnd {
+    fn send(&self, request: Request, answer: Answer) {
+        self.proxy.on_call(PendingCall { call: Call { server: self.server, request }, answer });
+    }
+}
+
+/// The name that the client with this number has in traces and reports.
+pub fn client_node(client: u64) -> String {
+    format!("client-{client}")
+}
+
+/// The error in a reply to the Get or Put of `kvapi`. `None` for a success, and for any other RPC.
+fn decode_error(method: &str, reply: &[u8]) -> Option<Error> {
+    if reply.len() > MAX_ERROR_REPLY_BYTES {
+        return None;
+    }
+    match method {
+        Get::METHOD => labgob::decode::<GetReply>(reply).ok()?.outcome.err(),
+        Put::METHOD => labgob::decode::<PutReply>(reply).ok()?.outcome.err(),
+        _ => None,
+    }
+}

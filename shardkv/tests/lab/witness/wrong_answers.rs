@@ -1,0 +1,284 @@
+//! The reports for answers that no correct service gives.
+//!
+//! Any two contradictory answers break linearizability, but that does not tell a student where to
+//! look. So the report relates them to the moves of the key's shard, and names a narrower rule:
+//!
+//! | the answers came from | rule |
+//! |---|---|
+//! | a group that had given the shard away, in either case | a former owner accepts nothing |
+//! | the owner before a move, and then the owner after it | a shard arrives whole |
+//! | one group that kept the shard | a group keeps its writes |
+//!
+//! The `with_` methods of [`Facts`] add timed steps to the report's story.
+
+use shardkv::ShardId;
+use tester::Finding;
+
+use super::facts::{Facts, Move, Restart};
+use super::keys::{Observation, Violation};
+use super::story::{SNAPSHOT_HINT, describe_key, describe_time};
+use crate::proxy::client_node;
+
+const FORMER_OWNER_HINT: &str = "an old owner has served the shard: was the shard frozen there, in \
+    which states of a shard does `do_op` accept a request, and what can bring such a state back?";
+const OVERLAPPING_PUT_HINT: &str = "the Put overlapped the move: does one operation in the log \
+    both freeze the shard and copy its data, and does `do_op` reject every later Put?";
+const VERSION_HINT: &str =
+    "the value is there with another version: do versions move with the values?";
+const MOVE_OR_SNAPSHOT_HINT: &str = "did the move bring all keys, and does a snapshot keep them?";
+const RETRY_HINT: &str = "does the clerk remember each attempt that got no reply or \
+    ErrWrongLeader, also at the next group?";
+
+/// Names the rule that the answers for `key` break, and tells how they came about.
+pub fn explain_violation(facts: &Facts, key: &str, violation: Violation) -> Finding {
+    match violation {
+        Violation::Contradiction { earlier, later } => {
+            Contradiction::investigate(facts, key, earlier, later).to_finding()
+        }
+        Violation::RejectedPutIsVisible { put, read } => {
+            explain_rejected_put(facts, key, put, read)
+        }
+    }
+}
+
+/// Two answers for a key that contradict each other, and the events that may explain them.
+struct Contradiction<'a> {
+    facts: &'a Facts,
+    key: &'a str,
+    earlier: Observation,
+    later: Observation,
+    /// The completed move by which one of the answering groups had already given the shard away.
+    departure: Option<Move>,
+    /// The shard's moves from the departure or the earlier call until the later answer, in order.
+    moves: Vec<Move>,
+    /// A restart from a snapshot in which the group at fault may have forgotten something.
+    restart: Option<Restart>,
+}
+
+impl<'a> Contradiction<'a> {
+    /// Collects the moves and the restart that concern the two answers.
+    fn investigate(
+        facts: &'a Facts,
+        key: &'a str,
+        earlier: Observation,
+        later: Observation,
+    ) -> Contradiction<'a> {
+        // The later answer is the suspect, unless the earlier one came from a former owner.
+        let shard = ShardId::of_key(key);
+        let suspect =
+            if facts.departure_before(shard, earlier).is_some() { earlier } else { later };
+        let departure = facts.departure_before(shard, suspect);
+
+        let departed_at = departure.and_then(|departure| facts.published_at(departure.num));
+        let start = departed_at.map_or(earlier.called_at, |time| time.min(earlier.called_at));
+        let moves = facts.moves_during(shard, start, later.returned_at);
+
+        // A former owner may have forgotten in a restart that it had given up the shard, and the
+        // present one may have lost the write in one.
+        let learnt_at = match departure {
+            Some(departure) => facts.first_proposed_at(departure.num).unwrap_or_default(),
+            None => earlier.returned_at,
+        };
+        let restart = suspect
+            .server
+            .and_then(|server| facts.restart_since(server, learnt_at))
+            .filter(|restart| restart.restarted_at <= suspect.returned_at);
+
+        Contradiction { facts, key, earlier, later, departure, moves, restart }
+    }
+
+    /// The move that most probably went wrong. `None` if the shard has stayed in place.
+    fn suspect_move(&self) -> Option<Move> {
+        self.departure.or(self.moves.last().copied())
+    }
+
+    // ---- the roles of the two groups ----
+
+    /// Whether the answer came from a group that gives the shard away in one of the moves.
+    fn is_from_old_owner(&self, answer: Observation) -> bool {
+        let gid = self.facts.answering_group(answer);
+        self.moves.iter().any(|shard_move| Some(shard_move.from) == gid)
+    }
+
+    /// Whether the answer came from the group that gets the shard in the last of the moves.
+    fn is_from_new_owner(&self, answer: Observation) -> bool {
+        let gid = self.facts.answering_group(answer);
+        self.moves.last().is_some_and(|last_move| Some(last_move.to) == gid)
+    }
+
+    /// Whether the shard went from the group of the earlier answer to that of the later one.
+    fn spans_a_move(&self) -> bool {
+        self.is_from_old_owner(self.earlier) && self.is_from_new_owner(self.later)
+    }
+
+    /// Whether the later answer misses a write, although the group that had it has kept the shard.
+    fn misses_write_of_owner(&self) -> bool {
+        self.facts.answering_group(self.earlier).is_some()
+            && !self.is_from_old_owner(self.earlier)
+            && self.later.content.version <= self.earlier.content.version
+    }
+
+    /// Whether a group has answered after it had handed the shard over. A move need not be complete
+    /// for that: it is enough that the old owner was asked after the new one had answered.
+    fn has_former_owner_answered(&self) -> bool {
+        let old_follows_new = self.is_from_new_owner(self.earlier)
+            && self.is_from_old_owner(self.later)
+            && self.earlier.returned_at <= self.later.called_at;
+        self.departure.is_some() || (old_follows_new && self.misses_write_of_owner())
+    }
+
+    /// Whether the old owner has accepted the lost Put after the move had begun.
+    fn has_lost_overlapping_put(&self) -> bool {
+        let began_at = self.moves.first().and_then(|first| self.facts.first_proposed_at(first.num));
+        let overlaps = began_at.is_some_and(|time| time <= self.earlier.returned_at);
+        // Such a Put would explain the loss of one version, but not of all.
+        let is_all_lost = self.later.content.version == 0 && self.earlier.content.version > 1;
+        self.spans_a_move() && self.earlier.is_write && overlaps && !is_all_lost
+    }
+
+    /// Whether the value has survived a move, but its version has not.
+    fn has_lost_only_the_version(&self) -> bool {
+        let old = self.earlier.content;
+        let new = self.later.content;
+        let has_other_version = new.version != 0 && new.version != old.version;
+        self.spans_a_move() && new.value_hash == old.value_hash && has_other_version
+    }
+
+    // ---- the report ----
+
+    /// The narrowest rule that is certainly broken.
+    fn rule(&self) -> &'static str {
+        let is_same_group =
+            self.facts.answering_group(self.earlier) == self.facts.answering_group(self.later);
+        if self.has_former_owner_answered() {
+            "a former owner accepts nothing"
+        } else if self.spans_a_move() && self.restart.is_none() {
+            "a shard arrives whole"
+        } else if is_same_group && self.misses_write_of_owner() {
+            "a group keeps its writes"
+        } else {
+            "every history is linearizable"
+        }
+    }
+
+    /// The most specific guess about the cause that the run supports.
+    fn hint(&self) -> Option<&'static str> {
+        let may_be_lost_in_move = self.departure.is_none() && !self.moves.is_empty();
+        if self.restart.is_some() && !may_be_lost_in_move {
+            Some(SNAPSHOT_HINT)
+        } else if self.has_former_owner_answered() {
+            Some(FORMER_OWNER_HINT)
+        } else if self.has_lost_overlapping_put() {
+            Some(OVERLAPPING_PUT_HINT)
+        } else if self.has_lost_only_the_version() {
+            Some(VERSION_HINT)
+        } else if self.restart.is_some() {
+            Some(MOVE_OR_SNAPSHOT_HINT)
+        } else {
+            None
+        }
+    }
+
+    /// For example, `G1 accepted version 5 of k at 1.25 s, G2 returns version 4`.
+    fn describe_answers(&self) -> String {
+        let Contradiction { facts, key, earlier, later, .. } = *self;
+        let old_version = earlier.content.version;
+        let earlier_verb = if earlier.is_write { "accepted" } else { "returned" };
+        let later_answer = match later.content.version {
+            0 => "returns ErrNoKey".to_owned(),
+            version if later.is_write => format!("accepts another Put as version {version}"),
+            version if version < old_version => format!("returns version {version}"),
+            version if version == old_version => "returns another value for it".to_owned(),
+            version => format!("returns version {version} with a value of no such Put"),
+        };
+        format!(
+            "{} {earlier_verb} version {old_version} of {} at {}, {} {later_answer}",
+            facts.describe_source(earlier),
+            describe_key(key),
+            describe_time(earlier.returned_at),
+            facts.describe_source(later),
+        )
+    }
+
+    /// The observations for the first line of the report.
+    fn describe(&self) -> String {
+        let Contradiction { facts, earlier, later, .. } = *self;
+        let has_moved = self.suspect_move().is_some();
+
+        let mut clauses = Vec::new();
+        if has_moved {
+            clauses.push(facts.describe_route(&self.moves));
+        }
+        clauses.push(self.describe_answers());
+
+        // The group may still have the write, if only one of its servers is out of date.
+        if !has_moved
+            && facts.describe_source(earlier) == facts.describe_source(later)
+            && let (Some(first), Some(second)) = (earlier.server, later.server)
+            && first != second
+        {
+            clauses.push(format!("the first answer came from {first}, the second from {second}"));
+        }
+        if let Some(restart) = self.restart {
+            clauses.push(restart.to_string());
+        }
+        clauses.join("; ")
+    }
+
+    /// The whole report, whose story has the restart, the moves and the two answers.
+    fn to_finding(&self) -> Finding {
+        let Contradiction { facts, key, earlier, later, .. } = *self;
+        let mut finding = facts
+            .finding(self.rule(), self.describe(), self.hint())
+            .calls_with("shard", ShardId::of_key(key));
+
+        if let Some(Restart { server, restarted_at }) = self.restart {
+            let text = format!("{server} restarts from a snapshot");
+            finding = finding.step(restarted_at, [server], text);
+        }
+
+        // The suspect move is told in full. Those before it share a step, and so do those after it.
+        if let Some(suspect) = self.suspect_move()
+            && let Some(position) = self.moves.iter().position(|&other| other == suspect)
+        {
+            finding = facts.with_route(finding, &self.moves[..position]);
+            finding = facts.with_move_and_rpcs(finding, suspect);
+            finding = facts.with_route(finding, &self.moves[position + 1..]);
+        }
+
+        finding = facts.with_answer(finding, key, earlier);
+        finding = facts.with_answer(finding, key, later);
+        let servers = [earlier.server, later.server].into_iter().flatten();
+        finding.nodes(servers).caused_at(earlier.called_at)
+    }
+}
+
+/// The report for a `put` that has returned `ErrVersion`, although `read` shows its value.
+fn explain_rejected_put(facts: &Facts, key: &str, put: Observation, read: Observation) -> Finding {
+    const RULE: &str = "a Put that returns ErrVersion has no effect";
+
+    let version = read.content.version;
+    let call = format!("Put({}, version {})", describe_key(key), version - 1);
+    let observed = format!("{call} returned ErrVersion, but version {version} has its value");
+
+    // If the shard moved during the Put, one group has probably executed it, and the next one has
+    // rejected its retry.
+    let moves = facts.moves_during(ShardId::of_key(key), put.called_at, put.returned_at);
+    let finding = match moves.split_first() {
+        None => facts.finding(RULE, observed, None),
+        Some((&first_move, later_moves)) => {
+            let observed = format!("{observed}; {}", facts.describe_route(&moves));
+            let finding = facts.finding(RULE, observed, Some(RETRY_HINT));
+            facts.with_route(facts.with_move_and_rpcs(finding, first_move), later_moves)
+        }
+    };
+
+    let clerk = client_node(put.client);
+    let mut rejection = "the Put returns ErrVersion".to_owned();
+    if let Some(server) = put.server {
+        rejection += &format!(" after a reply from G{}", facts.gid_of(server));
+    }
+    let finding = finding.step(put.called_at, [&clerk], format!("{clerk} calls {call}"));
+    let finding = finding.step(put.returned_at, [&clerk], rejection);
+    facts.with_answer(finding, key, read).nodes(read.server)
+}

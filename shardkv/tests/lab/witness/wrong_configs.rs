@@ -1,0 +1,106 @@
+//! The rules for configurations, and their reports: numbers never fall, a number has one
+//! configuration, and `Done` means that a configuration is or has been current.
+//!
+//! Each function compares a new observation with the [`Facts`], which list the configurations that
+//! `query` has returned so far (the *publications*). It returns a finding if its rule is broken.
+
+use std::time::Duration;
+
+use shardkv::{ConfigNum, ShardConfig};
+use tester::{Finding, run_time};
+
+use super::facts::{Facts, Function};
+use crate::proxy::STORE_SERVER;
+
+/// Checks the number that a query has just returned against `num_before`, the highest one that was
+/// known when the query began.
+pub fn find_fallen_number(
+    facts: &Facts,
+    num_before: Option<ConfigNum>,
+    num: ConfigNum,
+) -> Option<Finding> {
+    let higher = num_before.filter(|&num_before| num_before > num)?;
+
+    let observed = format!("query returned configuration {higher}, and now returns {num}");
+    let finding = facts.finding("configuration numbers never fall", observed, None);
+    let finding = facts
+        .with_change(finding, higher.get())
+        .step(run_time(), [STORE_SERVER], format!("query returns configuration {num}"))
+        .nodes([STORE_SERVER]);
+    Some(finding)
+}
+
+/// Checks the configuration that a query has just returned against an earlier one with its number.
+pub fn find_reused_number(facts: &Facts, config: &ShardConfig) -> Option<Finding> {
+    let num = config.num().get();
+    let earlier = facts.publications.get(&num).filter(|earlier| earlier.config != *config)?;
+
+    let observed = format!(
+        "query returned configuration {num}, and now another one with this number: {}",
+        describe_difference(&earlier.config, config)
+    );
+    let finding = facts.finding("a number has one configuration", observed, None);
+    let finding = facts
+        .with_change(finding, num)
+        .step(run_time(), [STORE_SERVER], format!("query returns another configuration {num}"))
+        .caused_at(earlier.published_at)
+        .nodes([STORE_SERVER]);
+    Some(finding)
+}
+
+/// Checks a change to `requested` that the node `controller` began at `called_at`, and that has
+/// returned `Done`. `current_num` is the result of a query after that.
+pub fn find_false_done(
+    facts: &Facts,
+    requested: &ShardConfig,
+    current_num: ConfigNum,
+    controller: &str,
+    called_at: Duration,
+) -> Option<Finding> {
+    let num = requested.num().get();
+    let rival = facts.publications.get(&num).filter(|published| published.config != *requested);
+    let evidence = match rival {
+        Some(rival) => {
+            let difference = describe_difference(requested, &rival.config);
+            format!("another configuration {num} became current: {difference}")
+        }
+        None if current_num.get() < num => format!("query returns configuration {current_num}"),
+        None => return None,
+    };
+
+    let observed =
+        format!("change_config_to returned Done for configuration {num}, but {evidence}");
+    let call = format!("{controller} calls {}", Function::ChangeConfigTo { num });
+    let finding = facts.finding("Done means current", observed, None).nodes([controller]);
+    let finding = finding.step(called_at, [controller], call);
+
+    let publication = match rival {
+        Some(_) => format!("another configuration {num} becomes current"),
+        None => format!("configuration {num} becomes current"),
+    };
+    Some(facts.with_publication(finding, num, publication).nodes([STORE_SERVER]))
+}
+
+/// The first way in which `actual` differs from `expected`, such as `it gives shard 1 to G3 instead
+/// of G2`.
+fn describe_difference(expected: &ShardConfig, actual: &ShardConfig) -> String {
+    let owners = expected.shards().iter().zip(actual.shards());
+    for (shard, (expected_owner, actual_owner)) in owners.enumerate() {
+        if actual_owner != expected_owner {
+            return format!(
+                "it gives shard {shard} to G{actual_owner} instead of G{expected_owner}"
+            );
+        }
+    }
+
+    if actual.groups().keys().eq(expected.groups().keys()) {
+        return "it lists other servers for a group".to_owned();
+    }
+    format!("it has the groups {} instead of {}", list_groups(actual), list_groups(expected))
+}
+
+/// For example, `{G1, G2}`.
+fn list_groups(config: &ShardConfig) -> String {
+    let names: Vec<String> = config.groups().keys().map(|gid| format!("G{gid}")).collect();
+    format!("{{{}}}", names.join(", "))
+}
