@@ -1,4 +1,4 @@
-//! The key/value service of the earlier editions: Get, Put, Append, without versions.
+//! The key/value service of the course's earlier editions: Get, Put and Append, without versions.
 //!
 //! A key that was never written holds the empty string, so there is no error for an absent key. A
 //! write carries no version that would make it safe to repeat, so the service itself must execute
@@ -44,6 +44,7 @@ pub trait Clerk {
                 Err(Error::NoKey) => return String::new(),
                 // A key that is too long was never written.
                 Err(_) if key.len() > MAX_KEY_BYTES => return String::new(),
+                // An error must not pass for an empty value, so try again.
                 Err(_) => labrt::sleep(LONGEST_PAUSE),
             }
         }

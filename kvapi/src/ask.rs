@@ -1,4 +1,7 @@
-//! Requests to a group of servers, for the clerks of later labs. No part of lab 2.
+//! Requests to a group of servers, for the clerks of later labs. They are not part of lab 2.
+//!
+//! A clerk does not know which server leads its group, so it tries one after the other. An answer
+//! is *decisive* if it ends that search, which every answer but `WrongLeader` does.
 
 use labrpc::{Answered, Servers};
 use labrt::Instant;

@@ -4,7 +4,7 @@
 use labrpc::NEVER;
 use labrt::Instant;
 
-// Not by name: this file must build on a handout of lab 2, where that module is empty.
+// This is a glob because the file must also build in a handout of lab 2, where `ask` is empty.
 pub use crate::ask::*;
 use crate::{Error, Version};
 

@@ -1,4 +1,7 @@
-//! The errors of the key/value services.
+//! The errors of the key/value services, and the size limits behind [`Error::TooLarge`].
+//!
+//! One enum serves both between server and clerk and between clerk and application. What a caller
+//! most needs to know about an error is whether its Put may have taken effect all the same.
 
 use std::fmt;
 use std::str::FromStr;
@@ -44,11 +47,11 @@ pub enum Error {
 }
 
 /// The longest key that a service accepts, in bytes of UTF-8.
-pub const MAX_KEY_BYTES: usize = 64 << 10;
+pub const MAX_KEY_BYTES: usize = 64 * 1024;
 
 /// The longest value that a service accepts, in bytes of UTF-8. It also limits values that grow by
 /// appending.
-pub const MAX_VALUE_BYTES: usize = 32 << 20;
+pub const MAX_VALUE_BYTES: usize = 32 * 1024 * 1024;
 
 /// Checks a key against [`MAX_KEY_BYTES`] and a value against [`MAX_VALUE_BYTES`]. For a request
 /// without a value, pass `""`.
@@ -56,8 +59,10 @@ pub const MAX_VALUE_BYTES: usize = 32 << 20;
 /// # Errors
 /// [`Error::TooLarge`].
 pub fn check_sizes(key: &str, value: &str) -> Result<(), Error> {
-    let fits = key.len() <= MAX_KEY_BYTES && value.len() <= MAX_VALUE_BYTES;
-    fits.then_some(()).ok_or(Error::TooLarge)
+    if key.len() > MAX_KEY_BYTES || value.len() > MAX_VALUE_BYTES {
+        return Err(Error::TooLarge);
+    }
+    Ok(())
 }
 
 impl Error {
@@ -94,10 +99,12 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
+/// What a clerk tells its caller when the retry loop has ended without an answer.
 impl From<Unanswered> for Error {
     fn from(unanswered: Unanswered) -> Error {
         match unanswered {
-            // Only their size can keep keys and values from being encoded.
+            // The request never reached a handler, because it could not be encoded. For keys and
+            // values, the only possible reason is their size.
             Unanswered::Rejected(error @ CallError::Encode { .. })
                 if error.failure().precedes_handler() =>
             {

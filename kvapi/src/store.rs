@@ -61,7 +61,7 @@ impl Extend<(String, String, Version)> for VersionedStore {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Stored {
     value: String,
-    /// Never `Version::ZERO`; never decreases.
+    /// It never decreases, and is never `Version::ZERO`, which stands for an absent key.
     version: Version,
 }
 
@@ -117,7 +117,7 @@ impl VersionedStore {
         self.iter_after(None)
     }
 
-    /// Keys, values and versions in key order, beginning after the key `key`.
+    /// Keys, values and versions in key order, beginning after `key`, or at the start for `None`.
     pub fn iter_after(&self, key: Option<&str>) -> impl Iterator<Item = (&str, &str, Version)> {
         let after = key.map_or(Bound::Unbounded, Bound::Excluded);
         self.entries

@@ -1,4 +1,7 @@
 //! The version of a key: the number of its writes.
+//!
+//! A Get returns the version, and a Put takes effect only if the key still has the version that it
+//! names. That makes a Put a compare-and-swap, and makes a duplicate of it harmless.
 
 use std::fmt;
 
@@ -14,7 +17,7 @@ use serde::{Deserialize, Serialize};
 pub struct Version(u64);
 
 impl Version {
-    /// The key is absent.
+    /// The version of a key that is absent. A Put names it to create the key.
     pub const ZERO: Version = Version(0);
 
     /// The version after `count` writes.
@@ -36,7 +39,6 @@ impl Version {
     }
 }
 
-/// The bare number.
 impl fmt::Display for Version {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

@@ -1,4 +1,7 @@
 //! The client's side: repeats a request until there is an answer.
+//!
+//! The retry loop is that of [`Servers`], which the clerks of the replicated services use too. Here
+//! its list has only one server. [`ask_get`] and [`ask_put`] run that loop for one request.
 
 use std::sync::Arc;
 
@@ -37,8 +40,9 @@ impl kvapi::Clerk for Clerk {
         value: &str,
         version: Version,
     ) -> Result<(), Error> {
-        let put = ask_put(&self.servers, deadline, key, value, version)?;
-        let Answered { answer, first_try } = put;
+        let Answered { answer, first_try } = ask_put(&self.servers, deadline, key, value, version)?;
+
+        // A retry may be rejected because the first try has taken effect. That becomes `Maybe`.
         put_outcome(first_try, answer)
     }
 }

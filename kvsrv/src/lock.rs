@@ -1,8 +1,8 @@
 //! A lock that uses only Get and Put.
 //!
 //! ```text
-//!             absent or ""  ──Put(holder, version read)──▶  "holder"  ──Put("", version read)──▶  ""
-//!                free                 acquire                held            release             free
+//!   absent or ""  ──Put(holder, version read)──▶  "holder"  ──Put("", version read)──▶  ""
+//!      free                 acquire                 held            release            free
 //! ```
 //! A client that reads "free" tries to replace this version by its own name. The server accepts
 //! only one such Put, and that client has the lock. After a Put that may or may not have taken
@@ -71,18 +71,21 @@ impl<C: Clerk> Lock<C> {
     pub fn acquire_until(&self, deadline: Instant) -> Result<(), NotAcquired> {
         while labrt::now() < deadline {
             match self.clerk.get_until(deadline, &self.name) {
+                // An earlier Put of this object has taken effect, perhaps with a lost reply.
                 Ok((holder, _)) if holder == self.holder => return Ok(()),
                 Ok((holder, _)) if holder != FREE => {
                     labrt::sleep(Duration::from_millis(labrt::random_range(BETWEEN_ATTEMPTS)));
                 }
                 Err(Error::TimedOut) => {}
+
+                // The lock has been released, or its key does not exist yet.
                 free => {
                     let version = free.map_or(Version::ZERO, |(_, version)| version);
                     let put = self.clerk.put_until(deadline, &self.name, &self.holder, version);
                     if put.is_ok() {
                         return Ok(());
                     }
-                    // The next look shows whether this object, another one or nobody has the lock.
+                    // The next Get shows whether this object, another one or nobody has the lock.
                 }
             }
         }
@@ -94,21 +97,24 @@ impl<C: Clerk> Lock<C> {
     /// # Errors
     /// [`NotHeld`] if this object does not hold the lock.
     pub fn release(&self) -> Result<(), NotHeld> {
-        let mut asked = false;
+        let mut has_sent_put = false;
         loop {
-            let (holder, version) = self.state();
+            let (holder, version) = self.read_holder();
             if holder != self.holder {
-                return if asked { Ok(()) } else { Err(NotHeld) };
+                // Only the holder writes to a held lock. So if this call has sent a Put, that Put
+                // has released the lock, even if another client has acquired it since.
+                return if has_sent_put { Ok(()) } else { Err(NotHeld) };
             }
+
             if self.clerk.put(&self.name, FREE, version).is_ok() {
                 return Ok(());
             }
-            asked = true;
+            has_sent_put = true;
         }
     }
 
-    /// The holder's name, or [`FREE`], and its version.
-    fn state(&self) -> (String, Version) {
+    /// Gets the holder's name, or [`FREE`], and the version that a Put must name to replace it.
+    fn read_holder(&self) -> (String, Version) {
         // A Get fails only for a key that was never written.
         self.clerk.get(&self.name).unwrap_or((FREE.to_owned(), Version::ZERO))
     }

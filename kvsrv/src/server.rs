@@ -1,4 +1,7 @@
 //! The server: a store protected by a lock.
+//!
+//! The rules of Get and Put are in [`VersionedStore`]. The server needs no table of past requests,
+//! because a duplicate of a Put names a version that the first copy has already replaced.
 
 use std::sync::Arc;
 
@@ -13,7 +16,7 @@ pub struct KvServer {
 }
 
 impl KvServer {
-    /// A server without keys.
+    /// A server without keys. Reports of the simulator name its lock after the caller's line.
     #[track_caller]
     pub fn new() -> KvServer {
         KvServer { store: Arc::new(labrt::Mutex::new(VersionedStore::new())) }
@@ -21,16 +24,19 @@ impl KvServer {
 
     /// The service to register under the server's name.
     pub fn service(&self) -> Service {
-        let (on_get, on_put) = (self.clone(), self.clone());
+        // Each handler owns a handle, because it may outlive this one.
+        let get_server = self.clone();
+        let put_server = self.clone();
         Service::new(Get::SERVICE)
-            .method::<Get>(move |args| on_get.get(&args))
-            .method::<Put>(move |args| on_put.put(args))
+            .method::<Get>(move |args| get_server.get(&args))
+            .method::<Put>(move |args| put_server.put(args))
     }
 
     fn get(&self, args: &GetArgs) -> GetReply {
         GetReply { outcome: self.store.lock().get(&args.key) }
     }
 
+    /// Compares the version and writes under one lock, so only one of two competing Puts succeeds.
     fn put(&self, args: PutArgs) -> PutReply {
         let PutArgs { key, value, version } = args;
         PutReply { outcome: self.store.lock().put(key, value, version) }

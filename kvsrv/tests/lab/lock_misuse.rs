@@ -1,26 +1,38 @@
-//! Errors of the lock for invalid calls.
+//! Errors of the lock for invalid calls: a `release` by a client that does not hold the lock must
+//! return `NotHeld`, and change nothing.
 
 use std::time::Duration;
 
 use kvsrv::{Lock, NotHeld};
 use tester::{assert_eq, lab_test};
 
-use crate::harness::set_up;
+use crate::harness::{Network, set_up};
 
-/// A client that does not hold the lock cannot release it.
+const LOCK_NAME: &str = "l";
+
+/// Far more than a free lock needs. The limit only turns a hang into a clear failure.
+const ACQUIRE_LIMIT: Duration = Duration::from_secs(10);
+
+/// A release fails before the lock is acquired, while another client holds it, and when repeated.
 #[test]
 fn only_the_holder_releases_2() {
     lab_test!(|| {
-        let h = set_up("Test: lock misuse", true);
-        let lock = |clerk| Lock::new(clerk, "l");
-        let (mine, other) = (lock(h.make_clerk()), lock(h.make_clerk()));
-        assert_eq!(mine.release(), Err(NotHeld));
-        let deadline = labrt::now() + Duration::from_secs(10);
-        assert_eq!(mine.acquire_until(deadline), Ok(()), "a lock that nobody holds");
-        assert_eq!(other.release(), Err(NotHeld), "release while another client holds the lock");
-        assert_eq!(mine.release(), Ok(()));
-        assert_eq!(mine.release(), Err(NotHeld));
-        other.acquire();
-        h.cleanup();
+        let harness = set_up("Test: lock misuse", Network::Reliable);
+        let first = Lock::new(harness.make_clerk(), LOCK_NAME);
+        let second = Lock::new(harness.make_clerk(), LOCK_NAME);
+
+        // The lock's key does not even exist yet.
+        assert_eq!(first.release(), Err(NotHeld));
+
+        // The other client's attempt must leave the lock with its holder, who releases it once.
+        let deadline = labrt::now() + ACQUIRE_LIMIT;
+        assert_eq!(first.acquire_until(deadline), Ok(()), "a lock that nobody holds");
+        assert_eq!(second.release(), Err(NotHeld), "release while another client holds the lock");
+        assert_eq!(first.release(), Ok(()));
+        assert_eq!(first.release(), Err(NotHeld));
+
+        // This returns only if the failed calls have left the lock usable.
+        second.acquire();
+        harness.cleanup();
     });
 }

@@ -2,7 +2,11 @@
 //!
 //! When two clients hold a lock, both may have acquired it correctly. The mistake is then a release
 //! by a third client, which only the Puts to the lock's key reveal.
+//!
+//! During the run, the clients only append events to a shared journal. After a failure, the journal
+//! is replayed into a [`History`], which picks the timed steps of the report, its *story*.
 
+use std::fmt;
 use std::time::Duration;
 
 use kvapi::{Clerk, Error, Version};
@@ -10,26 +14,23 @@ use labrt::Instant;
 use tester::kv::TestClerk;
 use tester::{Facts, Journal};
 
-/// How many Puts of `release` calls a failure report shows.
-const RELEASES: usize = 2;
+use crate::harness::node_name;
+use crate::witness::describe_outcome;
 
-/// What the clients of a lock have done, each event with the node of its client.
+/// How many Puts of `release` calls a story shows at most.
+const MAX_SHOWN_RELEASES: usize = 2;
+
+/// What the clients of a lock have done, each event with the node name of its client.
 pub type LockJournal = Journal<(String, Event)>;
 
+/// The test records the calls of the lock, and [`WatchedClerk`] records the lock's Puts.
 #[derive(Clone, PartialEq)]
 pub enum Event {
-    /// `acquire` has returned.
-    Acquired,
-    /// `release` is called.
-    Releases,
-    /// `release` has returned.
-    Released,
-    /// The lock calls its clerk's `put`.
-    Puts {
-        text: String,
-        version: Version,
-    },
-    PutReturns(Result<(), Error>),
+    AcquireReturned,
+    ReleaseCalled,
+    ReleaseReturned,
+    PutCalled { description: String, version: Version },
+    PutReturned(Result<(), Error>),
 }
 
 /// The clerk of one client of the lock.
@@ -44,48 +45,29 @@ impl WatchedClerk {
         WatchedClerk { clerk: clerk.clone(), journal: journal.clone() }
     }
 
-    fn node(&self) -> String {
-        format!("client-{}", self.clerk.client().number())
-    }
-
+    /// Adds an event of this client to the journal, with the present time.
     pub fn record(&self, event: Event) {
         self.journal.record((self.node(), event));
     }
 
     /// Whether another client has held the lock since this one last acquired it.
     pub fn has_rival(&self) -> bool {
-        let ((tenures, _), me) = (replay(self.journal.entries()), self.node());
-        let own = tenures.iter().rfind(|it| it.node == me);
-        own.is_some_and(|own| tenures.iter().any(|it| it.node != me && it.overlaps(own)))
+        let history = History::replay(&self.journal);
+        history.last_hold_of(&self.node()).is_some_and(|own| history.rival_of(own).is_some())
     }
 
     /// The story of a failure that this client notices after it has acquired the lock: how it got
     /// the lock, who else held it at the same time, and the releases in between.
     pub fn story(&self) -> Facts {
-        let (tenures, puts) = replay(self.journal.entries());
-        let me = self.node();
-        let Some(own) = tenures.iter().rfind(|it| it.node == me) else { return Facts::default() };
-        let rival = tenures.iter().rfind(|it| it.node != me && it.overlaps(own));
-        let mut facts = Facts::default();
-        let mut lowest = None;
-        for tenure in rival.into_iter().chain([own]) {
-            let node = &tenure.node;
-            let put = tenure.put.map(|at| &puts[at]);
-            lowest = lowest.into_iter().chain(put.map(|put| put.version)).min();
-            let after = put.map_or(String::new(), |put| format!(", after {}", put.call()));
-            let text = format!("{node}'s acquire returns{after}");
-            facts = facts.nodes([node]).step(tenure.from, [node], text);
+        let history = History::replay(&self.journal);
+        match history.last_hold_of(&self.node()) {
+            Some(own) => history.story_of(own),
+            None => Facts::default(),
         }
-        // A Put with a lower version cannot have overwritten either of these two.
-        let releases = puts.iter().filter(|put| put.is_release && put.may_have_written());
-        for put in releases.filter(|put| Some(put.version) > lowest).take(RELEASES) {
-            let mut text = format!("in release, {} calls {}", put.node, put.call());
-            let holder = tenures.iter().rfind(|it| it.node != put.node && it.includes(put.time));
-            let holder = holder.map(|it| &it.node);
-            text.extend(holder.map(|holder| format!(", while {holder} holds the lock")));
-            facts = facts.step(put.time, [&put.node].into_iter().chain(holder), text);
-        }
-        facts
+    }
+
+    fn node(&self) -> String {
+        node_name(self.clerk.client())
     }
 }
 
@@ -101,40 +83,43 @@ impl Clerk for WatchedClerk {
         value: &str,
         version: Version,
     ) -> Result<(), Error> {
-        let text = format!("Put({key}, {value:?}, version {version})");
-        self.record(Event::Puts { text, version });
+        let description = format!("Put({key}, {value:?}, version {version})");
+        self.record(Event::PutCalled { description, version });
         let outcome = self.clerk.put_until(deadline, key, value, version);
-        self.record(Event::PutReturns(outcome));
+        self.record(Event::PutReturned(outcome));
         outcome
     }
 }
 
 /// The time from the return of a client's `acquire` to its call of `release`.
-struct Tenure {
+struct Hold {
     node: String,
-    from: Duration,
-    until: Option<Duration>,
-    is_released: bool,
-    /// The position of the last Put of `acquire`.
-    put: Option<usize>,
+    acquired_at: Duration,
+    release_called_at: Option<Duration>,
+    has_release_returned: bool,
+    /// The index in [`History::puts`] of the last Put that `acquire` made, if any.
+    acquiring_put: Option<usize>,
 }
 
-impl Tenure {
+impl Hold {
     fn includes(&self, time: Duration) -> bool {
-        self.from <= time && self.until.is_none_or(|until| time < until)
+        self.acquired_at <= time && self.release_called_at.is_none_or(|end| time < end)
     }
 
-    fn overlaps(&self, other: &Tenure) -> bool {
-        self.includes(other.from) || other.includes(self.from)
+    fn overlaps(&self, other: &Hold) -> bool {
+        self.includes(other.acquired_at) || other.includes(self.acquired_at)
     }
 }
 
+/// A Put that a lock has made.
 struct Put {
     node: String,
-    time: Duration,
-    text: String,
+    called_at: Duration,
+    description: String,
     version: Version,
+    /// Whether `release` made it, rather than `acquire`.
     is_release: bool,
+    /// `None` while the Put has not returned.
     outcome: Option<Result<(), Error>>,
 }
 
@@ -142,39 +127,128 @@ impl Put {
     fn may_have_written(&self) -> bool {
         !matches!(self.outcome, Some(Err(Error::Version | Error::NoKey)))
     }
+}
 
-    fn call(&self) -> String {
-        match self.outcome {
-            None => format!("{} → no answer yet", self.text),
-            Some(Ok(())) => format!("{} → OK", self.text),
-            Some(Err(error)) => format!("{} → {error}", self.text),
-        }
+/// For example, `Put(l, "", version 3) → OK`.
+impl fmt::Display for Put {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let outcome = self.outcome.map_or("no answer yet", describe_outcome);
+        write!(f, "{} → {outcome}", self.description)
     }
 }
 
-fn replay(entries: Vec<(Duration, (String, Event))>) -> (Vec<Tenure>, Vec<Put>) {
-    let (mut tenures, mut puts) = (Vec::<Tenure>::new(), Vec::<Put>::new());
-    for (time, (node, event)) in entries {
-        let open = tenures.iter_mut().rfind(|it| it.node == node).filter(|it| !it.is_released);
-        let last_put = puts.iter().rposition(|it| it.node == node);
-        match (event, open) {
-            (Event::Acquired, _) => {
-                let put = last_put.filter(|&at| !puts[at].is_release);
-                tenures.push(Tenure { node, from: time, until: None, is_released: false, put });
+/// The holds and Puts of all clients, each in the order in which they began.
+#[derive(Default)]
+struct History {
+    holds: Vec<Hold>,
+    puts: Vec<Put>,
+}
+
+impl History {
+    fn replay(journal: &LockJournal) -> History {
+        let mut history = History::default();
+        for (time, (node, event)) in journal.entries() {
+            history.apply(time, node, event);
+        }
+        history
+    }
+
+    /// Adds one event. The journal is bounded, so the beginning of a hold or a Put may be missing.
+    fn apply(&mut self, time: Duration, node: String, event: Event) {
+        let last_put = self.puts.iter().rposition(|put| put.node == node);
+        let last_hold = self.holds.iter_mut().rfind(|hold| hold.node == node);
+        let open_hold = last_hold.filter(|hold| !hold.has_release_returned);
+
+        match event {
+            Event::AcquireReturned => self.holds.push(Hold {
+                node,
+                acquired_at: time,
+                release_called_at: None,
+                has_release_returned: false,
+                acquiring_put: last_put.filter(|&index| !self.puts[index].is_release),
+            }),
+            Event::ReleaseCalled => {
+                if let Some(hold) = open_hold {
+                    hold.release_called_at = Some(time);
+                }
             }
-            (Event::Releases, Some(open)) => open.until = Some(time),
-            (Event::Released, Some(open)) => open.is_released = true,
-            (Event::Releases | Event::Released, None) => {}
-            (Event::Puts { text, version }, open) => {
-                let is_release = open.is_some();
-                puts.push(Put { node, time, text, version, is_release, outcome: None });
+            Event::ReleaseReturned => {
+                if let Some(hold) = open_hold {
+                    hold.has_release_returned = true;
+                }
             }
-            (Event::PutReturns(outcome), _) => {
-                if let Some(at) = last_put {
-                    puts[at].outcome = Some(outcome);
+            Event::PutCalled { description, version } => self.puts.push(Put {
+                node,
+                called_at: time,
+                description,
+                version,
+                is_release: open_hold.is_some(),
+                outcome: None,
+            }),
+            Event::PutReturned(outcome) => {
+                if let Some(index) = last_put {
+                    self.puts[index].outcome = Some(outcome);
                 }
             }
         }
     }
-    (tenures, puts)
+
+    fn last_hold_of(&self, node: &str) -> Option<&Hold> {
+        self.holds.iter().rfind(|hold| hold.node == node)
+    }
+
+    /// The latest hold of another client that overlaps `own`. A correct lock allows none.
+    fn rival_of(&self, own: &Hold) -> Option<&Hold> {
+        self.holds.iter().rfind(|hold| hold.node != own.node && hold.overlaps(own))
+    }
+
+    fn acquiring_put(&self, hold: &Hold) -> Option<&Put> {
+        hold.acquiring_put.map(|index| &self.puts[index])
+    }
+
+    /// Tells how this hold and its rival began, and which releases may have overwritten them.
+    fn story_of(&self, own: &Hold) -> Facts {
+        let holds: Vec<&Hold> = self.rival_of(own).into_iter().chain([own]).collect();
+        let mut story = Facts::default();
+        for hold in &holds {
+            story = self.with_acquisition(story, hold);
+        }
+
+        // Only a Put with a higher version can have overwritten one of these acquisitions.
+        let acquiring_puts = holds.iter().filter_map(|hold| self.acquiring_put(hold));
+        let lowest_version = acquiring_puts.map(|put| put.version).min();
+        let suspects = self
+            .puts
+            .iter()
+            .filter(|put| put.is_release && put.may_have_written())
+            .filter(|put| lowest_version.is_none_or(|lowest| put.version > lowest));
+        for put in suspects.take(MAX_SHOWN_RELEASES) {
+            story = self.with_release(story, put);
+        }
+        story
+    }
+
+    /// Adds the step in which a hold begins.
+    fn with_acquisition(&self, story: Facts, hold: &Hold) -> Facts {
+        let node = &hold.node;
+        let text = match self.acquiring_put(hold) {
+            Some(put) => format!("{node}'s acquire returns, after {put}"),
+            None => format!("{node}'s acquire returns"),
+        };
+        story.nodes([node]).step(hold.acquired_at, [node], text)
+    }
+
+    /// Adds a Put of `release`, and names any other client that held the lock at that time.
+    fn with_release(&self, story: Facts, put: &Put) -> Facts {
+        let mut text = format!("in release, {} calls {put}", put.node);
+        let mut nodes = vec![&put.node];
+
+        let other_hold =
+            self.holds.iter().rfind(|hold| hold.node != put.node && hold.includes(put.called_at));
+        if let Some(Hold { node: holder, .. }) = other_hold {
+            text += &format!(", while {holder} holds the lock");
+            nodes.push(holder);
+        }
+        story.step(put.called_at, nodes, text)
+    }
 }

@@ -1,4 +1,7 @@
 //! Lab 2: the server on a reliable network.
+//!
+//! A Put takes effect only if it names the key's present version, which is 0 for an absent key. No
+//! message is lost here, so no clerk has to retry, and no Put may return `ErrMaybe`.
 
 use std::time::Duration;
 
@@ -6,42 +9,57 @@ use kvapi::{Clerk as _, Error, Version};
 use tester::kv::ClientResult;
 use tester::{assert_eq, lab_test};
 
-use crate::harness::set_up;
+use crate::harness::{Network, set_up};
 
 /// Checks each rule for Get and Put once.
 #[test]
 fn reliable_put_2() {
+    const VALUE: &str = "6.5840";
+
     lab_test!(|| {
-        const VALUE: &str = "6.5840";
-        let h = set_up("One client and reliable Put", true);
-        let ck = h.make_clerk();
-        assert_eq!(ck.put("k", VALUE, Version::ZERO), Ok(()));
-        assert_eq!(ck.get("k"), Ok((VALUE.to_owned(), Version::new(1))));
-        let again = ck.put("k", VALUE, Version::ZERO);
+        let harness = set_up("One client and reliable Put", Network::Reliable);
+        let clerk = harness.make_clerk();
+
+        // Version 0 creates a key, but only once.
+        assert_eq!(clerk.put("k", VALUE, Version::ZERO), Ok(()));
+        assert_eq!(clerk.get("k"), Ok((VALUE.to_owned(), Version::new(1))));
         assert_eq!(
-            again,
+            clerk.put("k", VALUE, Version::ZERO),
             Err(Error::Version),
             "Put(k, version 0) when k has version 1, on a reliable network"
         );
-        assert_eq!(ck.put("y", VALUE, Version::new(1)), Err(Error::NoKey));
-        assert_eq!(ck.get("y"), Err(Error::NoKey));
-        h.cleanup();
+
+        // No other version creates a key.
+        assert_eq!(clerk.put("y", VALUE, Version::new(1)), Err(Error::NoKey));
+        assert_eq!(clerk.get("y"), Err(Error::NoKey));
+        harness.cleanup();
     });
 }
 
-/// Ten clients compete for one key. Its version equals the number of successful Puts.
+/// Ten clients compete for one key. Catches: a server that compares the version and writes in two
+/// separate steps, so that two Puts for the same version succeed.
 #[test]
 fn put_concurrent_reliable_2() {
+    const KEY: &str = "k";
+    const CLIENTS: usize = 10;
+    const RUN_TIME: Duration = Duration::from_secs(1);
+
     lab_test!(|| {
-        let h = set_up("Test: many clients racing to put values to the same key", true);
-        let clients = h.clone();
-        let results =
-            h.spawn_clients_and_wait(10, Duration::from_secs(1), move |me, clerk, done| {
-                clients.one_client_put(me as i64, clerk, &["k".to_owned()], done)
-            });
-        let ck = h.make_clerk();
-        h.check_put_concurrent(&ck, "k", &results, &mut ClientResult::default(), true);
-        h.check_porcupine();
-        h.cleanup();
+        let title = "Test: many clients racing to put values to the same key";
+        let harness = set_up(title, Network::Reliable);
+
+        // Each client writes until it is stopped, and counts its successful Puts.
+        let results = harness.spawn_clients_and_wait(CLIENTS, RUN_TIME, {
+            let harness = harness.clone();
+            move |id, clerk, stop| harness.one_client_put(id as i64, clerk, &[KEY.to_owned()], stop)
+        });
+
+        // The key's version must equal the sum of these counts, and the history be linearizable.
+        let clerk = harness.make_clerk();
+        let mut total = ClientResult::default();
+        let is_reliable = true;
+        harness.check_put_concurrent(&clerk, KEY, &results, &mut total, is_reliable);
+        harness.check_porcupine();
+        harness.cleanup();
     });
 }

@@ -1,40 +1,57 @@
 //! Lab 2: the server on a network that loses requests and replies.
+//!
+//! If the reply to a Put is lost, the server rejects the clerk's retry, and the clerk must return
+//! `ErrMaybe`. This test has only one client, so it knows more than the clerk does: nobody else can
+//! have used the version, and the Put must have taken effect.
 
 use kvapi::{Error, Version};
+use tester::kv::{KvHarness, TestClerk};
 use tester::{assert_eq, lab_test};
 
-use crate::harness::set_up;
+use crate::harness::{Network, set_up};
+
+const KEY: &str = "k";
+
+/// With this many writes, the network is all but certain to lose one of the replies.
+const WRITES: u64 = 100;
 
 /// A Put takes effect only once, even if the clerk cannot know whether it was executed. A Put with
 /// an old version never takes effect.
 #[test]
 fn unreliable_net_2() {
     lab_test!(|| {
-        const TRIES: u64 = 100;
-        let h = set_up("One client", false);
-        let ck = h.make_clerk();
-        let mut retried = false;
-        for version in 0..TRIES {
-            // Repeated until the answer is certain. Only the first Put, with value 0, can take
-            // effect.
-            for i in 0.. {
-                match h.put_json(&ck, "k", &i, Version::new(version)) {
-                    Err(Error::Maybe) => retried = true,
-                    outcome => {
-                        let expected = if i == 0 { Ok(()) } else { Err(Error::Version) };
-                        assert_eq!(outcome, expected, "version {version}, Put number {i}");
-                        break;
-                    }
-                }
-            }
-            let (now, value) = h.get_json::<u64>(&ck, "k");
-            assert_eq!((now, value), (Version::new(version + 1), 0));
+        let harness = set_up("One client", Network::Unreliable);
+        let clerk = harness.make_clerk();
+
+        let mut uncertain_puts = 0;
+        for version in (0..WRITES).map(Version::new) {
+            uncertain_puts += put_until_certain(&harness, &clerk, version);
+
+            // Exactly one Put has taken effect, and it was the first, whose value is 0.
+            let (new_version, value) = harness.get_json::<u64>(&clerk, KEY);
+            assert_eq!((new_version, value), (version.next(), 0));
         }
+
         assert!(
-            retried,
-            "none of {TRIES} Puts returned ErrMaybe, although the network loses replies"
+            uncertain_puts > 0,
+            "none of {WRITES} Puts returned ErrMaybe, although the network loses replies"
         );
-        h.check_porcupine();
-        h.cleanup();
+        harness.check_porcupine();
+        harness.cleanup();
     });
+}
+
+/// Puts the values 0, 1, 2, … with the same version until a result is not `ErrMaybe`. The first Put
+/// uses the version up, so a later one must be rejected. Returns how many results were `ErrMaybe`.
+fn put_until_certain(harness: &KvHarness, clerk: &TestClerk, version: Version) -> u64 {
+    let mut attempt = 0;
+    loop {
+        let result = harness.put_json(clerk, KEY, &attempt, version);
+        if result != Err(Error::Maybe) {
+            let expected = if attempt == 0 { Ok(()) } else { Err(Error::Version) };
+            assert_eq!(result, expected, "version {version}, Put number {attempt}");
+            return attempt;
+        }
+        attempt += 1;
+    }
 }

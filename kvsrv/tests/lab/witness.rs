@@ -1,16 +1,17 @@
-//! The *witness* sees each request of a clerk and its reply, and checks requirements 3 and 4 of the
-//! clerk in every simulated run.
+//! The *witness* sees each request of a clerk and its reply. In every simulated run, it checks two
+//! requirements of the lab's guide: a clerk gives each request 500 ms before it retries (3), and it
+//! reports a rejected Put as `ErrMaybe` if and only if that was a retry (4).
 //!
 //! ```text
-//!   test or lock ──▶ CheckedClerk ──▶ the solution's clerk ──▶ Wire ──▶ network
-//!                    compares                                  notes
+//!   test or lock ──▶ CheckedClerk ──▶ the solution's clerk ──▶ Recorder ──▶ network
 //! ```
 //!
-//! A request belongs to the call of the task that sends it. If a clerk sends from tasks of its own,
-//! the witness cannot tell which call they work for, and checks nothing.
+//! One *call* of Get or Put may send several *requests*. A request belongs to the call of the task
+//! that sends it. If a clerk sends from tasks of its own, the witness cannot tell which call they
+//! work for, and checks nothing.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kvapi::{Clerk, Error, Put, PutReply, Version};
@@ -19,154 +20,147 @@ use labrt::Instant;
 use parking_lot::Mutex;
 use tester::{Client, Finding, Findings, run_time};
 
-const REJECTED_RETRY: &str = "a rejected retry returns ErrMaybe";
-const PASSED_ON: &str = "a clerk passes a certain answer on unchanged";
-const WAITS: &str = "a clerk waits at least 500 ms for a reply";
+use crate::harness::node_name;
+
+const REJECTED_RETRY_RULE: &str = "a rejected retry returns ErrMaybe";
+const CERTAIN_ANSWER_RULE: &str = "a clerk passes a certain answer on unchanged";
+const TIMEOUT_RULE: &str = "a clerk waits at least 500 ms for a reply";
 
 /// The guide's 500 ms, less the time for which the simulator may pause a clerk between starting its
 /// timer and sending its request.
-const LEAST_TIMEOUT: Duration = Duration::from_millis(400);
+const MIN_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// A request, in the order of its call's requests.
-struct Sent {
-    at: Duration,
-    is_put: bool,
-    /// Whether the request before it was still in flight.
-    overlaps: bool,
-    /// Set when the reply arrives, or the network reports a loss. Only a reply to a Put is kept.
-    end: Arc<OnceLock<Option<Result<(), Error>>>>,
+/// What happens when a clerk breaks a rule.
+#[derive(Clone, Copy)]
+pub enum OnViolation {
+    /// The run ends immediately.
+    Fail,
+    /// The finding is kept for the report, and the run continues.
+    Record,
 }
 
+/// What has become of a request so far.
+#[derive(Clone, Copy, PartialEq)]
+enum Status {
+    InFlight,
+    /// The server's answer to a Put has arrived.
+    PutAnswered(Result<(), Error>),
+    /// Some other reply has arrived, or the network has reported a loss.
+    Ended,
+}
+
+/// One request of a call.
+struct SentRequest {
+    sent_at: Duration,
+    is_put: bool,
+    /// Whether the call's previous request was still in flight when this one was sent.
+    overlaps_previous: bool,
+    /// Shared with the callback that gets the reply.
+    status: Arc<Mutex<Status>>,
+}
+
+impl SentRequest {
+    fn status(&self) -> Status {
+        *self.status.lock()
+    }
+}
+
+/// A request of a Put that the server has answered.
+#[derive(Clone, Copy)]
+struct AnsweredPut {
+    /// 1 for the call's first request, and higher for a retry.
+    attempt: usize,
+    sent_at: Duration,
+    answer: Result<(), Error>,
+}
+
+impl AnsweredPut {
+    /// Whether a call that has made `attempts` requests may return `result` because of this answer.
+    fn justifies(&self, result: Result<(), Error>, attempts: usize) -> bool {
+        match (self.answer, result) {
+            // A rejection is certain only if no earlier request can have taken effect.
+            (Err(Error::Version), Err(Error::Version)) => self.attempt == 1,
+            (Err(Error::Version), Err(Error::Maybe)) => attempts > 1,
+            (answer, result) => answer == result,
+        }
+    }
+}
+
+/// The calls of one clerk that are in progress.
 #[derive(Default)]
-struct Calls {
-    /// The requests of the calls in progress, by the number of the calling task.
-    by_task: BTreeMap<u64, Vec<Sent>>,
-    /// Whether any other task has sent a request.
+struct OpenCalls {
+    /// The requests of each call in the order of sending, by the number of the calling task.
+    by_task: BTreeMap<u64, Vec<SentRequest>>,
+    /// Whether any other task has ever sent a request.
     has_own_tasks: bool,
 }
 
-/// The client end of one clerk.
-struct Wire {
+/// The client end of one clerk, which records each request and forwards it to the server.
+struct Recorder {
     server: ClientEnd,
     /// The simulator cannot see this lock, so it is never held during a call into the network.
-    calls: Mutex<Calls>,
+    calls: Mutex<OpenCalls>,
 }
 
-impl Transport for Wire {
+impl Recorder {
+    /// Makes a call. Also returns its requests, or none if they are not known.
+    fn record_call<R>(&self, call: impl FnOnce() -> R) -> (R, Vec<SentRequest>) {
+        let Some(task) = labrt::sim::task_context() else { return (call(), Vec::new()) };
+        self.calls.lock().by_task.insert(task.number, Vec::new());
+
+        let result = call();
+
+        let mut calls = self.calls.lock();
+        let requests = calls.by_task.remove(&task.number).unwrap_or_default();
+        (result, if calls.has_own_tasks { Vec::new() } else { requests })
+    }
+}
+
+impl Transport for Recorder {
     fn send(&self, request: Request, answer: Answer) {
         let Some(task) = labrt::sim::task_context() else {
             return self.server.forward(request, answer);
         };
-        let (is_put, end) = (request.method == Put::METHOD, Arc::new(OnceLock::new()));
+        let is_put = request.method == Put::METHOD;
+        let status = Arc::new(Mutex::new(Status::InFlight));
+
         let mut calls = self.calls.lock();
         if let Some(requests) = calls.by_task.get_mut(&task.number) {
-            let overlaps = requests.last().is_some_and(|last| last.end.get().is_none());
-            requests.push(Sent { at: task.time, is_put, overlaps, end: Arc::clone(&end) });
+            let overlaps_previous =
+                requests.last().is_some_and(|last| last.status() == Status::InFlight);
+            let status = Arc::clone(&status);
+            requests.push(SentRequest { sent_at: task.time, is_put, overlaps_previous, status });
         } else {
             calls.has_own_tasks = true;
         }
         drop(calls);
-        let noted = Answer::from_fn(move |outcome| {
-            let bytes = outcome.as_ref().ok().filter(|_| is_put);
-            let reply = bytes.and_then(|bytes| labgob::decode::<PutReply>(bytes).ok());
-            let _ = end.set(reply.map(|reply| reply.outcome));
+
+        let record_and_answer = Answer::from_fn(move |outcome| {
+            let put_reply = match &outcome {
+                Ok(bytes) if is_put => labgob::decode::<PutReply>(bytes).ok(),
+                _ => None,
+            };
+            *status.lock() =
+                put_reply.map_or(Status::Ended, |reply| Status::PutAnswered(reply.outcome));
             answer.give(outcome);
         });
-        self.server.forward(request, noted);
+        self.server.forward(request, record_and_answer);
     }
 }
 
-/// The solution's clerk, with the checks.
+/// The solution's clerk, each of whose calls is checked against its requests when it returns.
 pub struct CheckedClerk {
     clerk: kvsrv::Clerk,
-    wire: Arc<Wire>,
+    recorder: Arc<Recorder>,
+    /// The name of the clerk's client in reports.
     node: String,
     findings: Findings,
-    /// Whether a broken rule ends the run. Otherwise it is recorded, and the run continues.
-    is_strict: bool,
-}
-
-impl CheckedClerk {
-    pub fn new(client: &Client, server: ClientEnd, findings: Findings, is_strict: bool) -> Self {
-        let wire = Arc::new(Wire { server, calls: Mutex::default() });
-        let clerk = kvsrv::Clerk::new(ClientEnd::new(wire.clone()));
-        let node = format!("client-{}", client.number());
-        CheckedClerk { clerk, wire, node, findings, is_strict }
-    }
-
-    /// Makes a call. Also returns its requests, or none if they are not known.
-    fn watch<R>(&self, call: impl FnOnce() -> R) -> (R, Vec<Sent>) {
-        let Some(task) = labrt::sim::task_context() else { return (call(), Vec::new()) };
-        self.wire.calls.lock().by_task.insert(task.number, Vec::new());
-        let result = call();
-        let mut calls = self.wire.calls.lock();
-        let requests = calls.by_task.remove(&task.number).unwrap_or_default();
-        (result, if calls.has_own_tasks { Vec::new() } else { requests })
-    }
-
-    /// Checks that no request was repeated while its reply could still come in time. A call that
-    /// has run up to its deadline is exempt, because its last attempts may be shorter.
-    fn check_timeouts(&self, method: &str, key: &str, deadline: Instant, requests: &[Sent]) {
-        let is_early = |pair: &&[Sent]| pair[1].overlaps && pair[1].at < pair[0].at + LEAST_TIMEOUT;
-        let Some([first, retry]) = requests.windows(2).find(is_early) else { return };
-        if deadline - labrt::now() < LEAST_TIMEOUT {
-            return;
-        }
-        let (node, waited) = (&self.node, (retry.at - first.at).as_millis());
-        let observed = format!(
-            "{method}({key:?}) sends another request after {waited} ms, while the last one is \
-             still in flight"
-        );
-        let finding = Finding::new(WAITS, observed)
-            .not_safety()
-            .nodes([node])
-            .step(first.at, [node], format!("{node} sends a request for {method}({key:?})"))
-            .step(retry.at, [node], format!("{node} sends the next one"));
-        self.report(finding);
-    }
-
-    /// Checks that the result of a Put follows from one of its replies.
-    fn check_result(&self, key: &str, result: Result<(), Error>, requests: &[Sent]) {
-        let puts = || requests.iter().filter(|it| it.is_put);
-        let replies =
-            || puts().enumerate().filter_map(|(nth, it)| Some((nth, it.at, (*it.end.get()?)?)));
-        let is_explained = replies().any(|(nth, _, reply)| match (reply, result) {
-            (Err(Error::Version), Err(Error::Version)) => nth == 0,
-            (Err(Error::Version), Err(Error::Maybe)) => puts().count() > 1,
-            _ => reply == result,
-        });
-        if is_explained || result == Err(Error::TimedOut) {
-            return;
-        }
-        let Some((nth, sent_at, reply)) = replies().last() else { return };
-        let rule = if reply == Err(Error::Version) && nth > 0 { REJECTED_RETRY } else { PASSED_ON };
-        let name = |outcome: Result<(), Error>| outcome.err().map_or("OK", Error::as_str);
-        let (node, number, result, reply) = (&self.node, nth + 1, name(result), name(reply));
-        let observed = format!(
-            "Put({key:?}) returns {result}, and the server has answered its request {number} with \
-             {reply}"
-        );
-        let finding = Finding::new(rule, observed)
-            .nodes([node])
-            .step(sent_at, [node], format!("{node} sends request {number}, which gets {reply}"))
-            .step(run_time(), [node], format!("the Put returns {result}"));
-        self.report(if rule == PASSED_ON { finding.not_safety() } else { finding });
-    }
-
-    fn report(&self, finding: Finding) {
-        if self.is_strict {
-            self.findings.fail(finding);
-        } else if finding.rule() == REJECTED_RETRY {
-            self.findings.record_violation(finding);
-        } else {
-            self.findings.record(finding);
-        }
-    }
+    on_violation: OnViolation,
 }
 
 impl Clerk for CheckedClerk {
     fn get_until(&self, deadline: Instant, key: &str) -> Result<(String, Version), Error> {
-        let (result, requests) = self.watch(|| self.clerk.get_until(deadline, key));
+        let (result, requests) = self.recorder.record_call(|| self.clerk.get_until(deadline, key));
         self.check_timeouts("Get", key, deadline, &requests);
         result
     }
@@ -178,9 +172,119 @@ impl Clerk for CheckedClerk {
         value: &str,
         version: Version,
     ) -> Result<(), Error> {
-        let (result, requests) = self.watch(|| self.clerk.put_until(deadline, key, value, version));
-        self.check_result(key, result, &requests);
+        let (result, requests) =
+            self.recorder.record_call(|| self.clerk.put_until(deadline, key, value, version));
+        self.check_put_result(key, result, &requests);
         self.check_timeouts("Put", key, deadline, &requests);
         result
+    }
+}
+
+impl CheckedClerk {
+    /// A clerk of `client` that calls `server`, and reports broken rules to `findings`.
+    pub fn new(
+        client: &Client,
+        server: ClientEnd,
+        findings: Findings,
+        on_violation: OnViolation,
+    ) -> CheckedClerk {
+        let recorder = Arc::new(Recorder { server, calls: Mutex::default() });
+        let clerk = kvsrv::Clerk::new(ClientEnd::new(recorder.clone()));
+        CheckedClerk { clerk, recorder, node: node_name(client), findings, on_violation }
+    }
+
+    /// Checks that no request was repeated while its reply could still come in time.
+    fn check_timeouts(&self, method: &str, key: &str, deadline: Instant, requests: &[SentRequest]) {
+        let mut pairs = requests.iter().zip(requests.iter().skip(1));
+        let early_retry = pairs.find(|(previous, retry)| {
+            retry.overlaps_previous && retry.sent_at < previous.sent_at + MIN_TIMEOUT
+        });
+        let Some((previous, retry)) = early_retry else { return };
+
+        // A call that has run up to its deadline is exempt, since its last attempts may be shorter.
+        if deadline - labrt::now() < MIN_TIMEOUT {
+            return;
+        }
+
+        let observed = format!(
+            "{method}({key:?}) sends another request after {} ms, while the last one is still in \
+             flight",
+            (retry.sent_at - previous.sent_at).as_millis()
+        );
+        let node = &self.node;
+        let finding = Finding::new(TIMEOUT_RULE, observed)
+            .not_safety()
+            .nodes([node])
+            .step(previous.sent_at, [node], format!("{node} sends a request for {method}({key:?})"))
+            .step(retry.sent_at, [node], format!("{node} sends the next one"));
+        self.report(finding);
+    }
+
+    /// Checks that the result of a Put follows from one of its answers. Any of them will do, since
+    /// a clerk may ignore an answer that comes after its timeout.
+    fn check_put_result(&self, key: &str, result: Result<(), Error>, requests: &[SentRequest]) {
+        if result == Err(Error::TimedOut) {
+            return;
+        }
+
+        let puts = requests.iter().filter(|request| request.is_put);
+        let attempts = puts.clone().count();
+        let mut last_answered = None;
+        for (attempt, request) in (1..).zip(puts) {
+            let Status::PutAnswered(answer) = request.status() else { continue };
+            let answered = AnsweredPut { attempt, sent_at: request.sent_at, answer };
+            if answered.justifies(result, attempts) {
+                return;
+            }
+            last_answered = Some(answered);
+        }
+
+        if let Some(answered) = last_answered {
+            self.report(self.explain_wrong_result(key, result, answered));
+        }
+    }
+
+    /// The report for a Put that has just returned `result`, although its last answer was `put`.
+    fn explain_wrong_result(
+        &self,
+        key: &str,
+        result: Result<(), Error>,
+        put: AnsweredPut,
+    ) -> Finding {
+        let AnsweredPut { attempt, sent_at, .. } = put;
+        let result = describe_outcome(result);
+        let answer = describe_outcome(put.answer);
+        let observed = format!(
+            "Put({key:?}) returns {result}, and the server has answered its request {attempt} with \
+             {answer}"
+        );
+
+        // A certain result for a rejected retry may be untrue, so that mistake breaks safety.
+        let finding = if put.answer == Err(Error::Version) && attempt > 1 {
+            Finding::new(REJECTED_RETRY_RULE, observed)
+        } else {
+            Finding::new(CERTAIN_ANSWER_RULE, observed).not_safety()
+        };
+        let node = &self.node;
+        finding
+            .nodes([node])
+            .step(sent_at, [node], format!("{node} sends request {attempt}, which gets {answer}"))
+            .step(run_time(), [node], format!("the Put returns {result}"))
+    }
+
+    fn report(&self, finding: Finding) {
+        match self.on_violation {
+            OnViolation::Fail => self.findings.fail(finding),
+            OnViolation::Record if finding.is_safety() => self.findings.record_violation(finding),
+            OnViolation::Record => self.findings.record(finding),
+        }
+    }
+}
+
+/// The outcome of a Put in the course's words, such as `OK` or `ErrVersion`.
+pub fn describe_outcome(outcome: Result<(), Error>) -> &'static str {
+    match outcome {
+        Ok(()) => "OK",
+        Err(error) => error.as_str(),
     }
 }

@@ -1,46 +1,60 @@
-//! The bound on memory that the course has had since 2026.
+//! The bound on memory that the course has had since 2026. It is so tight that the server cannot
+//! even keep a table with a small entry for each client.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use kvapi::{Clerk as _, Version};
-use kvsrv::{Clerk, KvServer};
+use kvsrv::Clerk;
+use labrpc::ClientEnd;
 use tester::kv::rand_value;
-use tester::{Cluster, ClusterOptions, ServerName, TestOptions, hosted, lab_test};
+use tester::{ServerName, lab_test};
 
-use crate::{MEMORY, ONE_TEST, TIME_LIMIT};
+use crate::{HEAP, MEASUREMENT, VALUE_BYTES, memory_test, start_server};
+
+/// The only server of the cluster.
+const SERVER: ServerName = ServerName::new(0, 0);
 
 const CLIENTS: u64 = 20_000;
-/// The memory that may stay allocated for each client's Put, in bytes.
-const PER_CLIENT: usize = 10;
+/// The memory that stays allocated for each client's Put must be less than this.
+const BYTES_PER_CLIENT: usize = 10;
 /// Puts before the measurement. They let the buffers of the simulation reach their size.
-const FIRST_PUTS: u64 = 2_000;
+const WARM_UP_PUTS: u64 = 2_000;
+/// The time after which the timers of all calls have expired, and freed their memory.
+const SETTLE_TIME: Duration = Duration::from_secs(10);
 
 /// Each client makes one Put and exits. So all memory that remains is the server's.
 #[test]
 fn mem_ten_bytes_for_each_client_2() {
-    let _one_test = ONE_TEST.lock();
-    lab_test!(TestOptions::default().time_limit(TIME_LIMIT).one_run_at_a_time(), || {
-        let cluster = Cluster::new(ClusterOptions::new(1).time_limit(TIME_LIMIT), |_setup| {
-            vec![hosted([KvServer::new().service()], || {})]
-        });
+    // The heap is that of the whole process, so no other test may run meanwhile.
+    let _only_test = MEASUREMENT.lock();
+    lab_test!(memory_test(), || {
+        let cluster = start_server();
         cluster.begin("Test: memory that remains of clients");
-        let (end, value) = (cluster.make_client().end_to(ServerName::new(0, 0)), rand_value(1000));
-        let memory_after = |puts: std::ops::Range<u64>| {
-            for version in puts {
-                let put = Clerk::new(end.clone()).put("k", &value, Version::new(version));
-                assert_eq!(put, Ok(()), "Put number {version}");
-            }
-            labrt::sleep(Duration::from_secs(10)); // until the timers of the calls have ended
-            MEMORY.allocated()
-        };
-        let before = memory_after(0..FIRST_PUTS);
-        let grown = memory_after(FIRST_PUTS..FIRST_PUTS + CLIENTS).saturating_sub(before);
+        let server = cluster.make_client().end_to(SERVER);
+        let value = rand_value(VALUE_BYTES);
+
+        put_with_new_clerks(&server, &value, 0..WARM_UP_PUTS);
+        let bytes_before = HEAP.allocated();
+        put_with_new_clerks(&server, &value, WARM_UP_PUTS..WARM_UP_PUTS + CLIENTS);
+        let growth = HEAP.allocated().saturating_sub(bytes_before);
+
         assert!(
-            grown < CLIENTS as usize * PER_CLIENT,
-            "{grown} bytes of memory remain of {CLIENTS} Puts to one key: not less than \
-             {PER_CLIENT} for each"
+            growth < CLIENTS as usize * BYTES_PER_CLIENT,
+            "{growth} bytes of memory remain of {CLIENTS} Puts to one key: not less than \
+             {BYTES_PER_CLIENT} for each"
         );
         cluster.end();
         cluster.cleanup();
     });
+}
+
+/// Overwrites one key at each of these versions, each time with a clerk that is then dropped.
+/// Returns when the calls have left nothing behind.
+fn put_with_new_clerks(server: &ClientEnd, value: &str, versions: Range<u64>) {
+    for version in versions {
+        let result = Clerk::new(server.clone()).put("k", value, Version::new(version));
+        assert_eq!(result, Ok(()), "Put number {version}");
+    }
+    labrt::sleep(SETTLE_TIME);
 }

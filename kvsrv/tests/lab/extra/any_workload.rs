@@ -1,25 +1,28 @@
 //! The seed chooses the clients, their keys and values, and the outages, and not only the timing.
+//!
+//! These clients run in the background, and must get through every outage with a linearizable
+//! history. During each outage, the test also makes two calls that must give up at their deadline.
 
 use std::time::Duration;
 
 use kvapi::{Clerk as _, Error, Version};
 use labrpc::LinkFaults;
-use tester::kv::{AnyWorkload, KvHarness};
+use labrt::{Instant, JoinHandle};
+use tester::kv::{AnyWorkload, KvHarness, TestClerk};
 use tester::{fatal, lab_test};
 
-use crate::harness::set_up_strict;
+use crate::harness::{Network, set_up_strict};
 
-/// A clerk may give up instead of pausing beyond its deadline.
-const EARLY: Duration = Duration::from_millis(200);
-/// A clerk may return this long after its deadline.
-const LATE: Duration = Duration::from_secs(1);
-/// The latency of a slow network. A reply takes twice as long, which is less than any timeout that
-/// the guide allows.
-const SLOW_LINK: Duration = Duration::from_millis(175);
-/// A deadline that allows one full attempt, and a latency with which the reply comes more than
-/// [`LATE`] after that deadline.
-const SHORT_TIME: Duration = Duration::from_millis(600);
-const STALLED_LINK: Duration = Duration::from_secs(1);
+const MAX_CLIENTS: usize = 10;
+
+/// A call may return this long before its deadline, since a clerk may give up instead of pausing
+/// beyond it.
+const EARLY_MARGIN: Duration = Duration::from_millis(200);
+/// A call may return this long after its deadline.
+const LATE_MARGIN: Duration = Duration::from_secs(1);
+
+/// No key ever has this version, so the history need not know of a Put that names it.
+const UNREACHED_VERSION: Version = Version::new(1 << 40);
 
 /// Up to ten clients write any text, while the network twice loses all requests or all replies for
 /// a long time, and is then slow. Catches: a clerk that gives up before its deadline or ignores it,
@@ -28,60 +31,109 @@ const STALLED_LINK: Duration = Duration::from_secs(1);
 #[test]
 fn any_workload_2() {
     lab_test!(|| {
-        let h = set_up_strict("Test: any workload", labrt::random_bool(0.5));
-        let workload = AnyWorkload::versioned(&h, labrt::random_range(1..=10));
-        let longest_ms = if labrt::is_simulated() { 25_000 } else { 1000 };
-        for cut_requests in [true, false] {
-            labrt::sleep(Duration::from_secs(3));
-            let cut = LinkFaults { cut_requests, cut_replies: true, ..LinkFaults::default() };
-            h.cluster().set_client_links(cut);
-            let outage = labrt::random_range(longest_ms / 2..longest_ms);
-            wait_in_vain(&h, Duration::from_millis(outage));
-            h.cluster().set_client_links(LinkFaults::default());
-        }
-        h.cluster().set_client_links(LinkFaults { latency: SLOW_LINK, ..LinkFaults::default() });
-        labrt::sleep(Duration::from_secs(1));
-        h.cluster().set_client_links(LinkFaults::default());
+        let network = if labrt::random_bool(0.5) { Network::Reliable } else { Network::Unreliable };
+        let harness = set_up_strict("Test: any workload", network);
+        let workload = AnyWorkload::versioned(&harness, labrt::random_range(1..=MAX_CLIENTS));
+
+        let lost_replies = LinkFaults { cut_replies: true, ..LinkFaults::default() };
+        cause_outage(&harness, LinkFaults { cut_requests: true, ..lost_replies.clone() });
+        cause_outage(&harness, lost_replies);
+        slow_down_network(&harness);
         workload.finish();
-        // The network reports a lost message within 100 ms, so only a slow reply shows whether the
-        // deadline also ends the wait for a request.
+
         if labrt::is_simulated() {
-            let stalled = LinkFaults { latency: STALLED_LINK, ..LinkFaults::default() };
-            h.cluster().set_client_links(stalled);
-            wait_in_vain(&h, SHORT_TIME);
-            // A clerk may have tasks of its own that still wait for these replies.
-            labrt::sleep(2 * STALLED_LINK);
+            check_deadline_ends_wait_for_reply(&harness);
         }
-        h.cleanup();
+        harness.cleanup();
     });
 }
 
-/// Makes a Get and a Put that cannot be answered, with a deadline in `time`.
-fn wait_in_vain(h: &KvHarness, time: Duration) {
-    let called = labrt::now();
-    let calls = ["get_until", "put_until"].map(|function| {
-        let clerk = h.make_clerk();
-        let call = move || match function {
-            "get_until" => clerk.get_until(called + time, "k").map(drop),
-            // The key never has this version, so the history need not know of this Put.
-            _ => clerk.put_until(called + time, "k", "v", Version::new(1 << 40)),
-        };
-        (function, tester::spawn(move || (call(), called.elapsed())))
+/// Lets the clients work for a while, and then applies `faults` to their links for a random time.
+fn cause_outage(harness: &KvHarness, faults: LinkFaults) {
+    const HEALTHY_TIME: Duration = Duration::from_secs(3);
+    // The outage should outlast any limit of a clerk's own, but on threads it takes real time.
+    let max_outage_ms = if labrt::is_simulated() { 25_000 } else { 1000 };
+
+    labrt::sleep(HEALTHY_TIME);
+    harness.cluster().set_client_links(faults);
+    let outage = Duration::from_millis(labrt::random_range(max_outage_ms / 2..max_outage_ms));
+    check_calls_time_out(harness, outage);
+    harness.cluster().set_client_links(LinkFaults::default());
+}
+
+/// Delays all messages for a while. The harness fails the test if a clerk retries too early.
+fn slow_down_network(harness: &KvHarness) {
+    /// A reply takes twice as long, which is still less than any timeout that the guide allows.
+    const LATENCY: Duration = Duration::from_millis(175);
+    const SLOW_TIME: Duration = Duration::from_secs(1);
+
+    harness.cluster().set_client_links(LinkFaults { latency: LATENCY, ..LinkFaults::default() });
+    labrt::sleep(SLOW_TIME);
+    harness.cluster().set_client_links(LinkFaults::default());
+}
+
+/// The network reports a lost message within 100 ms, so only a slow reply shows whether the
+/// deadline also ends the wait for a single request.
+fn check_deadline_ends_wait_for_reply(harness: &KvHarness) {
+    /// This allows one full attempt.
+    const TIMEOUT: Duration = Duration::from_millis(600);
+    /// With this latency, the reply comes more than [`LATE_MARGIN`] after the deadline.
+    const LATENCY: Duration = Duration::from_secs(1);
+
+    harness.cluster().set_client_links(LinkFaults { latency: LATENCY, ..LinkFaults::default() });
+    check_calls_time_out(harness, TIMEOUT);
+    // A clerk may have tasks of its own that still wait for these replies.
+    labrt::sleep(2 * LATENCY);
+}
+
+/// Makes a Get and a Put that cannot be answered. Both must return `TimedOut` after `timeout`.
+fn check_calls_time_out(harness: &KvHarness, timeout: Duration) {
+    let start = labrt::now();
+    let deadline = start + timeout;
+    let get = start_call(harness, start, move |clerk| clerk.get_until(deadline, "k").map(drop));
+    let put = start_call(harness, start, move |clerk| {
+        clerk.put_until(deadline, "k", "v", UNREACHED_VERSION)
     });
-    labrt::sleep(time + LATE);
-    for (function, call) in calls {
-        let given = format!("`{function}` was given {:.1} s and no reply", time.as_secs_f64());
-        // On threads, the task may be late through no fault of the clerk.
-        if !call.is_finished() && labrt::is_simulated() {
-            fatal!(
-                "{given}, and still waits {} s after its deadline\n\
-                 hint: does the deadline end the retries, and also the wait for a reply?",
-                LATE.as_secs()
-            );
-        }
-        let (result, took) = KvHarness::join(call);
-        if result != Err(Error::TimedOut) || took + EARLY < time {
-            fatal!("{given}, and returns {result:?} after {:.1} s", took.as_secs_f64());
-        }
+
+    labrt::sleep(timeout + LATE_MARGIN);
+    check_timed_out("get_until", get, timeout);
+    check_timed_out("put_until", put, timeout);
+}
+
+/// The result of a call, and how long the call took.
+struct TimedResult {
+    result: Result<(), Error>,
+    elapsed: Duration,
+}
+
+/// Makes a call with a new clerk on a new task, and measures its time from `start`.
+fn start_call(
+    harness: &KvHarness,
+    start: Instant,
+    call: impl FnOnce(&TestClerk) -> Result<(), Error> + Send + 'static,
+) -> JoinHandle<TimedResult> {
+    let clerk = harness.make_clerk();
+    tester::spawn(move || {
+        let result = call(&clerk);
+        TimedResult { result, elapsed: start.elapsed() }
+    })
+}
+
+/// Checks a call of `function` whose deadline has passed by [`LATE_MARGIN`].
+fn check_timed_out(function: &str, call: JoinHandle<TimedResult>, timeout: Duration) {
+    let situation = format!("`{function}` was given {:.1} s and no reply", timeout.as_secs_f64());
+
+    // On threads, the task may be late through no fault of the clerk.
+    if !call.is_finished() && labrt::is_simulated() {
+        fatal!(
+            "{situation}, and still waits {} s after its deadline\n\
+             hint: does the deadline end the retries, and also the wait for a reply?",
+            LATE_MARGIN.as_secs()
+        );
+    }
+
+    let TimedResult { result, elapsed } = KvHarness::join(call);
+    if result != Err(Error::TimedOut) || elapsed + EARLY_MARGIN < timeout {
+        fatal!("{situation}, and returns {result:?} after {:.1} s", elapsed.as_secs_f64());
     }
 }

@@ -1,4 +1,5 @@
-//! A client loses the network while it waits for a lock that another client holds.
+//! A client (the *waiter*) loses the network while it waits for a lock that another client holds.
+//! Its `acquire_until` must still return at its deadline, whichever of its Gets and Puts hangs.
 //!
 //! The guide sets the deadline only for a lock that is held. A free lock needs no cases of its own,
 //! because a client that gets no replies cannot tell the difference.
@@ -7,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvapi::{Clerk, Error, Version};
-use kvsrv::{Lock, NotHeld};
+use kvsrv::{Lock, NotAcquired, NotHeld};
 use labrpc::LinkFaults;
 use labrt::Instant;
 use labrt::channel::{self, Receiver};
@@ -15,71 +16,200 @@ use parking_lot::Mutex;
 use tester::kv::{KvHarness, TestClerk};
 use tester::{fatal, lab_test};
 
-use crate::harness::set_up;
+use crate::harness::{Network, set_up};
 
 /// The time from the call of `acquire_until` to its deadline.
-const TIME: Duration = Duration::from_secs(3);
-/// A lock may give up instead of pausing beyond its deadline, or finish a pause and an attempt.
-const SLACK: Duration = Duration::from_secs(2);
-/// Enough time for a client to see that the lock is free.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// How far the return may be from the deadline. A lock may give up instead of pausing beyond its
+/// deadline, or finish a pause and an attempt.
+const MARGIN: Duration = Duration::from_secs(2);
+/// Enough time for the waiter to see that the lock is free.
 const HEAD_START: Duration = Duration::from_millis(300);
 
+/// One point of `acquire_until` at which the outage begins.
 #[derive(Clone, Copy)]
 struct Case {
-    /// The name of the lock.
-    name: &'static str,
+    /// Each case has a lock of its own.
+    lock_name: &'static str,
     /// Whether the lock is free at first. The other client then takes it just before the first Put.
     is_race: bool,
-    /// How many calls of the clerk are answered before the outage.
-    answered: u32,
-    /// The result of a Put that the server rejects for its version.
+    /// How many calls of the waiter's clerk are answered before the outage.
+    answered_calls: u32,
+    /// What the waiter is told about a Put that the server rejects for its version.
     rejection: Error,
 }
 
+/// The comments name the call that hangs in a typical lock, which begins with a Get.
 const CASES: [Case; 5] = [
-    // For a lock that begins with a Get, the outage begins at that Get,
-    Case { name: "a", is_race: false, answered: 0, rejection: Error::Version },
-    // at a Get that waits for the holder,
-    Case { name: "b", is_race: false, answered: 1, rejection: Error::Version },
-    // at the Put,
-    Case { name: "c", is_race: true, answered: 1, rejection: Error::Version },
-    // and at the Get after a Put that has failed, or may have.
-    Case { name: "d", is_race: true, answered: 2, rejection: Error::Version },
-    Case { name: "e", is_race: true, answered: 2, rejection: Error::Maybe },
+    // The first Get.
+    Case { lock_name: "a", is_race: false, answered_calls: 0, rejection: Error::Version },
+    // A Get that polls while the lock is held.
+    Case { lock_name: "b", is_race: false, answered_calls: 1, rejection: Error::Version },
+    // The Put.
+    Case { lock_name: "c", is_race: true, answered_calls: 1, rejection: Error::Version },
+    // The Get after a Put that has failed, and after one that may have.
+    Case { lock_name: "d", is_race: true, answered_calls: 2, rejection: Error::Version },
+    Case { lock_name: "e", is_race: true, answered_calls: 2, rejection: Error::Maybe },
 ];
 
+/// Catches: an `acquire_until` that makes any of its calls without the deadline, or that takes
+/// `Error::TimedOut` for success, and a `release` that frees the lock after a failed attempt.
+#[test]
+fn acquire_until_returns_at_its_deadline_2() {
+    lab_test!(|| {
+        let harness = set_up("Test: an outage while a client waits for a lock", Network::Reliable);
+        for case in CASES {
+            run_case(&harness, case);
+        }
+        harness.cleanup();
+    });
+}
+
+fn run_case(harness: &KvHarness, case: Case) {
+    let Case { lock_name, is_race, rejection, .. } = case;
+    let holder = Lock::new(harness.make_clerk(), lock_name);
+    if !is_race {
+        holder.acquire();
+    }
+
+    // The waiter starts, but its Puts are blocked until the other client holds the lock.
+    let (put_blocker, put_gate) = channel::unbounded::<()>();
+    let progress = Arc::new(Mutex::new(Progress::default()));
+    let clerk = FailingClerk {
+        clerk: harness.make_clerk(),
+        rejection,
+        put_gate,
+        progress: Arc::clone(&progress),
+    };
+    let deadline = labrt::now() + TIMEOUT;
+    let waiter = tester::spawn(move || run_waiter(&clerk, case, deadline));
+    if is_race {
+        labrt::sleep(HEAD_START);
+        holder.acquire();
+    }
+    drop(put_blocker);
+
+    // It must give up in time, and leave the lock with its holder.
+    wait_for_return(&progress, lock_name, deadline);
+    check_waiter(&KvHarness::join(waiter), lock_name);
+    if let Err(error) = holder.release() {
+        fatal!("the holder of the lock {lock_name} calls release, and gets {error:?}");
+    }
+}
+
+/// What the waiter's calls have returned.
+struct WaiterResults {
+    acquired: Result<(), NotAcquired>,
+    /// How long before its deadline `acquire_until` returned.
+    time_left: Duration,
+    released: Result<(), NotHeld>,
+}
+
+/// Tries to acquire the lock, and then calls `release` on a healthy network, as a caller should
+/// after a failed attempt.
+fn run_waiter(clerk: &FailingClerk, case: Case, deadline: Instant) -> WaiterResults {
+    let lock = Lock::new(clerk.clone(), case.lock_name);
+    clerk.progress.lock().calls_until_outage = Some(case.answered_calls);
+    let acquired = lock.acquire_until(deadline);
+    let time_left = deadline - labrt::now();
+
+    clerk.end_outage();
+    WaiterResults { acquired, time_left, released: lock.release() }
+}
+
+/// Waits until `acquire_until` has returned, and fails the test if that takes too long.
+fn wait_for_return(progress: &Mutex<Progress>, lock_name: &str, deadline: Instant) {
+    const POLL_INTERVAL: Duration = Duration::from_millis(100);
+    /// On threads, the task may be late through no fault of the lock.
+    const MARGIN_ON_THREADS: Duration = Duration::from_secs(30);
+
+    let latest = deadline + if labrt::is_simulated() { MARGIN } else { MARGIN_ON_THREADS };
+    while !progress.lock().has_returned && labrt::now() < latest {
+        labrt::sleep(POLL_INTERVAL);
+    }
+    let Progress { has_returned, unanswered_call, .. } = *progress.lock();
+    if has_returned {
+        return;
+    }
+
+    let hint = match unanswered_call {
+        Some(call) if call.deadline > deadline => format!(
+            "\nhint: the client's messages are lost, and the lock has called {} with a later \
+             deadline or with none",
+            call.method
+        ),
+        _ => String::new(),
+    };
+    fatal!(
+        "`acquire_until` still waits {} s after its deadline, while another client holds the lock \
+         {lock_name}{hint}",
+        (labrt::now() - deadline).as_secs()
+    );
+}
+
+/// Checks that the waiter has tried until its deadline, and never believed that it held the lock.
+fn check_waiter(results: &WaiterResults, name: &str) {
+    if results.acquired.is_ok() {
+        fatal!("two clients acquired the lock {name}: `acquire_until` returns Ok while it is held");
+    }
+    if results.time_left > MARGIN {
+        let seconds = results.time_left.as_secs_f64();
+        fatal!("`acquire_until` gives up on the lock {name} {seconds:.1} s before its deadline");
+    }
+    if results.released != Err(NotHeld) {
+        fatal!(
+            "`release` returns Ok for a client whose `acquire_until` has returned NotAcquired, \
+             while another client holds the lock {name}"
+        );
+    }
+}
+
+/// A call that the lock has made to its clerk.
+#[derive(Clone, Copy)]
+struct ClerkCall {
+    method: &'static str,
+    deadline: Instant,
+}
+
+/// How far the waiter's `acquire_until` has got.
 #[derive(Default)]
 struct Progress {
-    /// The number of calls until the outage. It is set only while `acquire_until` runs.
-    calls_left: Option<u32>,
-    /// The method and the deadline of the latest call during the outage.
-    unanswered: Option<(&'static str, Instant)>,
+    /// `None` before and after `acquire_until`, when no outage may begin.
+    calls_until_outage: Option<u32>,
+    /// The latest call during the outage.
+    unanswered_call: Option<ClerkCall>,
     has_returned: bool,
 }
 
-/// The clerk of the waiting client. It cuts its own link after a number of calls.
+/// The clerk of the waiter. It cuts its own link after a number of calls.
 #[derive(Clone)]
 struct FailingClerk {
     clerk: TestClerk,
+    /// See [`Case::rejection`].
     rejection: Error,
-    /// Closed once the other client holds the lock. Puts wait for that, so they never win the race.
-    until_held: Receiver<()>,
+    /// Nothing is ever sent on this channel. Puts wait until its sender is dropped.
+    put_gate: Receiver<()>,
     /// The simulator cannot see this lock, so it is never held during a call into the network.
     progress: Arc<Mutex<Progress>>,
 }
 
 impl FailingClerk {
-    fn begin_call(&self, method: &'static str, deadline: Instant) {
+    /// Counts a call, and cuts the link if the outage is due.
+    fn on_call(&self, call: ClerkCall) {
         let mut progress = self.progress.lock();
-        if progress.calls_left != Some(0) {
-            progress.calls_left = progress.calls_left.map(|left| left - 1);
-            return;
+        match progress.calls_until_outage {
+            None => {}
+            Some(0) => {
+                progress.unanswered_call = Some(call);
+                drop(progress);
+                let outage = LinkFaults { cut_requests: true, ..LinkFaults::default() };
+                self.clerk.client().set_links(&outage);
+            }
+            Some(calls) => progress.calls_until_outage = Some(calls - 1),
         }
-        progress.unanswered = Some((method, deadline));
-        drop(progress);
-        self.clerk.client().set_links(&LinkFaults { cut_requests: true, ..LinkFaults::default() });
     }
 
+    /// Tells the test that `acquire_until` has returned, and repairs the link.
     fn end_outage(&self) {
         *self.progress.lock() = Progress { has_returned: true, ..Progress::default() };
         self.clerk.client().set_links(&LinkFaults::default());
@@ -88,7 +218,7 @@ impl FailingClerk {
 
 impl Clerk for FailingClerk {
     fn get_until(&self, deadline: Instant, key: &str) -> Result<(String, Version), Error> {
-        self.begin_call("Get", deadline);
+        self.on_call(ClerkCall { method: "Get", deadline });
         self.clerk.get_until(deadline, key)
     }
 
@@ -99,91 +229,9 @@ impl Clerk for FailingClerk {
         value: &str,
         version: Version,
     ) -> Result<(), Error> {
-        let _ = self.until_held.recv();
-        self.begin_call("Put", deadline);
+        let _ = self.put_gate.recv();
+        self.on_call(ClerkCall { method: "Put", deadline });
         let result = self.clerk.put_until(deadline, key, value, version);
         if result == Err(Error::Version) { Err(self.rejection) } else { result }
     }
-}
-
-/// Catches: an `acquire_until` that makes any of its calls without the deadline, or that takes
-/// `Error::TimedOut` for success, and a `release` that frees the lock after a failed attempt.
-#[test]
-fn acquire_until_returns_at_its_deadline_2() {
-    lab_test!(|| {
-        let h = set_up("Test: an outage while a client waits for a lock", true);
-        for case in CASES {
-            wait_in_vain(&h, case);
-        }
-        h.cleanup();
-    });
-}
-
-fn wait_in_vain(h: &KvHarness, case: Case) {
-    let Case { name, is_race, answered, rejection } = case;
-    let holder = Lock::new(h.make_clerk(), name);
-    if !is_race {
-        holder.acquire();
-    }
-    let (not_held, until_held) = channel::unbounded::<()>();
-    let progress = Arc::new(Mutex::new(Progress::default()));
-    let clerk =
-        FailingClerk { clerk: h.make_clerk(), rejection, until_held, progress: progress.clone() };
-    let deadline = labrt::now() + TIME;
-    let waiter = tester::spawn(move || {
-        let lock = Lock::new(clerk.clone(), name);
-        clerk.progress.lock().calls_left = Some(answered);
-        let acquired = lock.acquire_until(deadline);
-        let early = deadline - labrt::now();
-        clerk.end_outage();
-        (acquired, early, lock.release())
-    });
-    if is_race {
-        labrt::sleep(HEAD_START);
-        holder.acquire();
-    }
-    drop(not_held);
-
-    // On threads, the task may be late through no fault of the lock.
-    let latest = deadline + if labrt::is_simulated() { SLACK } else { 15 * SLACK };
-    while !progress.lock().has_returned && labrt::now() < latest {
-        labrt::sleep(SLACK / 20);
-    }
-    check_returned(&progress, name, deadline);
-    let (acquired, early, released) = KvHarness::join(waiter);
-    if acquired.is_ok() {
-        fatal!("two clients acquired the lock {name}: `acquire_until` returns Ok while it is held");
-    }
-    if early > SLACK {
-        let early = early.as_secs_f64();
-        fatal!("`acquire_until` gives up on the lock {name} {early:.1} s before its deadline");
-    }
-    if released != Err(NotHeld) {
-        fatal!(
-            "`release` returns Ok for a client whose `acquire_until` has returned NotAcquired, \
-             while another client holds the lock {name}"
-        );
-    }
-    if let Err(error) = holder.release() {
-        fatal!("the holder of the lock {name} calls release, and gets {error:?}");
-    }
-}
-
-fn check_returned(progress: &Mutex<Progress>, name: &str, deadline: Instant) {
-    let Progress { has_returned, unanswered, .. } = *progress.lock();
-    if has_returned {
-        return;
-    }
-    let hint = match unanswered {
-        Some((method, until)) if until > deadline => format!(
-            "\nhint: the client's messages are lost, and the lock has called {method} with a later \
-             deadline or with none"
-        ),
-        _ => String::new(),
-    };
-    fatal!(
-        "`acquire_until` still waits {} s after its deadline, while another client holds the lock \
-         {name}{hint}",
-        (labrt::now() - deadline).as_secs()
-    );
 }

@@ -1,4 +1,7 @@
 //! Locks with names, as the course has them since 2026.
+//!
+//! Locks with the same name exclude each other. Locks with different names are independent, even if
+//! they share a clerk, and each keeps its state under the key that is its name.
 
 use std::time::Duration;
 
@@ -8,80 +11,117 @@ use tester::kv::TestClerk;
 use tester::{assert_eq, fatal, lab_test};
 
 use super::lock_handover::release_with_a_lost_reply;
-use crate::harness::set_up;
+use crate::harness::{Network, set_up};
 
-/// Acquires the lock of this name, which is free.
-#[track_caller]
-fn acquire(lock: &Lock<TestClerk>, name: &str, held: &str) {
-    if lock.acquire_until(labrt::now() + Duration::from_secs(10)).is_err() {
-        fatal!(
-            "by the results of acquire and release, the lock {name} is free, but \
-             `acquire_until` fails with a deadline in 10 s, while {held} is held\n\
-             hint: who wrote the holder into its key? A Put that returns ErrMaybe may have taken \
-             effect"
-        );
-    }
-}
+/// Far more than a free lock needs, even on an unreliable network.
+const ACQUIRE_LIMIT: Duration = Duration::from_secs(10);
+/// For how long a rival tries to get a lock that is held. That is usually enough to get a free one.
+const RIVAL_TIME: Duration = Duration::from_millis(300);
 
-/// Another client waits in vain for the lock of this name.
-#[track_caller]
-fn check_held(other: &TestClerk, name: &str) {
-    let lock = Lock::new(other.clone(), name);
-    let outcome = lock.acquire_until(labrt::now() + Duration::from_millis(300));
-    assert_eq!(outcome, Err(NotAcquired), "two clients acquired the lock {name}");
-}
-
-/// One client acquires and releases two locks in turn.
+/// One client acquires and releases two locks in turn, and then the first one with a new object.
 #[test]
 fn reliable_basic_2() {
     lab_test!(|| {
-        let h = set_up("Test: acquire and release", true);
-        let (clerk, other) = (h.make_clerk(), h.make_clerk());
+        let harness = set_up("Test: acquire and release", Network::Reliable);
+        let clerk = harness.make_clerk();
+        let rival = harness.make_clerk();
+
         for name in ["a", "b", "a"] {
-            let lock = Lock::new(clerk.clone(), name);
-            acquire(&lock, name, "no lock");
-            check_held(&other, name);
-            assert_eq!(lock.release(), Ok(()), "the release of the lock {name}");
+            let lock = NamedLock::new(&clerk, name);
+            lock.acquire_while_holding("no lock");
+            lock.check_excludes(&rival);
+            lock.release();
         }
-        h.cleanup();
+        harness.cleanup();
     });
+}
+
+#[test]
+fn reliable_nested_2() {
+    lab_test!(|| hold_two_locks(Network::Reliable));
+}
+
+#[test]
+fn unreliable_nested_2() {
+    lab_test!(|| hold_two_locks(Network::Unreliable));
 }
 
 /// One clerk holds two locks, and the release of either one leaves the other one held. On an
 /// unreliable network, the test ends with a release whose reply is certain to be lost.
-fn nested(reliable: bool) {
-    let h = set_up("Test: one client, two locks", reliable);
-    let (clerk, other) = (h.make_clerk(), h.make_clerk());
-    let locks = ["a", "b"].map(|name| (name, Lock::new(clerk.clone(), name)));
-    for first in [0, 1, 1, 0] {
-        acquire(&locks[0].1, "a", "no lock");
-        acquire(&locks[1].1, "b", "the lock a");
-        for (name, lock) in [&locks[first], &locks[1 - first]] {
-            check_held(&other, name);
-            assert_eq!(lock.release(), Ok(()), "the release of the lock {name}");
+fn hold_two_locks(network: Network) {
+    let harness = set_up("Test: one client, two locks", network);
+    let clerk = harness.make_clerk();
+    let rival = harness.make_clerk();
+    let lock_a = NamedLock::new(&clerk, "a");
+    let lock_b = NamedLock::new(&clerk, "b");
+
+    let a_first = [&lock_a, &lock_b];
+    let b_first = [&lock_b, &lock_a];
+    for release_order in [a_first, b_first, b_first, a_first] {
+        lock_a.acquire_while_holding("no lock");
+        lock_b.acquire_while_holding("the lock a");
+        for lock in release_order {
+            lock.check_excludes(&rival);
+            lock.release();
         }
     }
-    // Catches: a lock whose key is its name with a prefix or a suffix.
-    for (name, _) in &locks {
-        if other.get(name) == Err(Error::NoKey) {
+
+    lock_a.check_key_exists(&rival);
+    lock_b.check_key_exists(&rival);
+    if network == Network::Unreliable {
+        release_with_a_lost_reply(&harness);
+    }
+    harness.cleanup();
+}
+
+/// The solution's lock together with its name. Each method fails the test if the lock misbehaves.
+struct NamedLock {
+    name: &'static str,
+    lock: Lock<TestClerk>,
+}
+
+impl NamedLock {
+    fn new(clerk: &TestClerk, name: &'static str) -> NamedLock {
+        NamedLock { name, lock: Lock::new(clerk.clone(), name) }
+    }
+
+    /// Acquires the lock, which must be free. `other_locks` tells the report what else is held.
+    #[track_caller]
+    fn acquire_while_holding(&self, other_locks: &str) {
+        if self.lock.acquire_until(labrt::now() + ACQUIRE_LIMIT).is_err() {
+            fatal!(
+                "by the results of acquire and release, the lock {} is free, but `acquire_until` \
+                 fails with a deadline in {} s, while {other_locks} is held\n\
+                 hint: who wrote the holder into its key? A Put that returns ErrMaybe may have \
+                 taken effect",
+                self.name,
+                ACQUIRE_LIMIT.as_secs()
+            );
+        }
+    }
+
+    #[track_caller]
+    fn release(&self) {
+        assert_eq!(self.lock.release(), Ok(()), "the release of the lock {}", self.name);
+    }
+
+    /// Checks that another client cannot acquire a lock with the same name.
+    #[track_caller]
+    fn check_excludes(&self, rival: &TestClerk) {
+        let rival_lock = Lock::new(rival.clone(), self.name);
+        let result = rival_lock.acquire_until(labrt::now() + RIVAL_TIME);
+        assert_eq!(result, Err(NotAcquired), "two clients acquired the lock {}", self.name);
+    }
+
+    /// Checks that a lock which has been held has written its key. Catches: a lock whose key is its
+    /// name with a prefix or a suffix.
+    fn check_key_exists(&self, clerk: &TestClerk) {
+        let name = self.name;
+        if clerk.get(name) == Err(Error::NoKey) {
             fatal!(
                 "the lock {name} has been held, but the key {name} does not exist; this breaks the \
                  rule \"a lock writes only the key that is its name\""
             );
         }
     }
-    if !reliable {
-        release_with_a_lost_reply(&h);
-    }
-    h.cleanup();
-}
-
-#[test]
-fn reliable_nested_2() {
-    lab_test!(|| nested(true));
-}
-
-#[test]
-fn unreliable_nested_2() {
-    lab_test!(|| nested(false));
 }

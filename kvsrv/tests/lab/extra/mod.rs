@@ -1,5 +1,5 @@
-//! Tests that were added after the first release. `grading/kvsrv.toml` counts a test for the lock
-//! if its path contains `lock`, so tests of the lock belong in a module with such a name.
+//! Tests that go beyond those of the course in 2025. `grading/kvsrv.toml` counts a test for the
+//! lock if its path contains `lock`, so tests of the lock belong in a module with such a name.
 
 mod any_workload;
 mod lock_deadline;

@@ -1,61 +1,92 @@
 //! When a clerk retries, and which answers a retry does not make uncertain.
+//!
+//! These tests use the strict harness. It compares the result of each Put with the replies that the
+//! clerk has received, and fails the test if the result follows from none of them.
 
 use std::time::Duration;
 
 use kvapi::{Clerk as _, Error, Version};
 use labrpc::LinkFaults;
-use tester::{TestOptions, assert_eq, lab_test};
+use labrt::Instant;
+use tester::{Group, TestOptions, assert_eq, lab_test};
 
-use crate::harness::set_up_strict;
+use crate::harness::{Network, set_up_strict};
 
-/// Keys are never deleted, so no copy of a Put can have changed a key that is still missing.
-/// Catches: a clerk that turns every error of a retry into `Error::Maybe`. The Puts after that
-/// succeed, and the witness catches a clerk that reports a successful retry as `Error::Maybe`.
+const KEY: &str = "k";
+
+/// Only `ErrVersion` becomes `ErrMaybe` after a retry. Catches: a clerk that does the same with
+/// `ErrNoKey`, or with a success.
 #[test]
 fn a_missing_key_is_reported_after_a_retry_2() {
+    // With these numbers, the network makes the clerk retry several Puts of each kind.
+    const FAILING_PUTS: u64 = 40;
+    const SUCCEEDING_PUTS: u64 = 60;
+
     lab_test!(|| {
-        let h = set_up_strict("Puts of a missing key", false);
-        let ck = h.make_clerk();
-        for _ in 0..40 {
-            let outcome = h.put_json(&ck, "k", &0, Version::new(1));
-            assert_eq!(outcome, Err(Error::NoKey), "a Put at version 1 of a missing key");
+        let harness = set_up_strict("Puts of a missing key", Network::Unreliable);
+        let clerk = harness.make_clerk();
+
+        // Keys are never deleted, so no copy of a Put can have changed a key that is still missing.
+        for _ in 0..FAILING_PUTS {
+            let result = harness.put_json(&clerk, KEY, &0, Version::new(1));
+            assert_eq!(result, Err(Error::NoKey), "a Put at version 1 of a missing key");
         }
-        for version in 0..60 {
-            let _ = h.put_json(&ck, "k", &version, Version::new(version));
+
+        // `ErrMaybe` is right after a lost reply, but not after a lost request. Only the harness
+        // knows which it was, so the check is left to it.
+        for version in 0..SUCCEEDING_PUTS {
+            let _ = harness.put_json(&clerk, KEY, &version, Version::new(version));
         }
-        h.cleanup();
+        harness.cleanup();
     });
 }
 
-/// Each request fails after 500 ms, so a clerk that pauses for 100 ms sends 16 in 10 s. The test
-/// allows twice that pause. Catches: a pause that keeps growing.
+/// The network reports a request as lost if its reply has not come after this time.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+/// With this latency, each request reaches the server, but its reply is too late.
+const LATENCY: Duration = Duration::from_millis(300);
+/// The time from a call to its deadline.
+const CALL_TIME: Duration = Duration::from_secs(10);
+/// A clerk that pauses for the guide's 100 ms sends 16 requests in that time. This bound allows
+/// twice that pause.
+const MIN_REQUESTS: u64 = 14;
+
+/// Every request fails, and the server counts the retries. Catches: a pause that keeps growing.
 #[test]
 fn a_clerk_pauses_only_briefly_2() {
     lab_test!(TestOptions::default().without_pauses(), || {
         tester::require_simulator("time a clerk's pauses");
-        let h = set_up_strict("many retries in a row", true);
-        let (ck, server) = (h.make_clerk(), h.cluster().group(0));
-        let [latency, timeout] = [300, 500].map(Duration::from_millis);
-        ck.client().set_links(&LinkFaults {
-            latency,
-            patience: Some(timeout),
-            ..Default::default()
+        let harness = set_up_strict("many retries in a row", Network::Reliable);
+        let clerk = harness.make_clerk();
+        let servers = harness.cluster().group(0);
+        clerk.client().set_links(&LinkFaults {
+            latency: LATENCY,
+            patience: Some(REQUEST_TIMEOUT),
+            ..LinkFaults::default()
         });
-        for method in ["Get", "Put"] {
-            let (before, deadline) = (server.rpc_count(0), labrt::now() + 20 * timeout);
-            let result = match method {
-                "Get" => ck.get_until(deadline, "k").map(drop),
-                _ => ck.put_until(deadline, "k", "v", Version::ZERO),
-            };
-            assert_eq!(result, Err(Error::TimedOut), "a {method} that gets no reply");
-            labrt::sleep(timeout); // for the last request to arrive
-            let sent = server.rpc_count(0) - before;
-            assert!(
-                sent >= 14,
-                "a {method} has sent only {sent} requests in 10 s, although each failed within \
-                 500 ms; this breaks the rule \"a clerk pauses for at most 100 ms before a retry\""
-            );
-        }
-        h.cleanup();
+
+        check_retries(&servers, "Get", |deadline| clerk.get_until(deadline, KEY).map(drop));
+        check_retries(&servers, "Put", |deadline| {
+            clerk.put_until(deadline, KEY, "v", Version::ZERO)
+        });
+        harness.cleanup();
     });
+}
+
+/// Makes a call that must time out, and checks how many requests it has sent to the only server.
+fn check_retries(servers: &Group, method: &str, call: impl FnOnce(Instant) -> Result<(), Error>) {
+    let count_before = servers.rpc_count(0);
+    let result = call(labrt::now() + CALL_TIME);
+    assert_eq!(result, Err(Error::TimedOut), "a {method} that gets no reply");
+
+    // The last request may still be on its way.
+    labrt::sleep(REQUEST_TIMEOUT);
+    let sent = servers.rpc_count(0) - count_before;
+    assert!(
+        sent >= MIN_REQUESTS,
+        "a {method} has sent only {sent} requests in {} s, although each failed within {} ms; this \
+         breaks the rule \"a clerk pauses for at most 100 ms before a retry\"",
+        CALL_TIME.as_secs(),
+        REQUEST_TIMEOUT.as_millis()
+    );
 }
