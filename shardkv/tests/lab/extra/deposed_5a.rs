@@ -142,6 +142,8 @@ fn send_held_call_to_deposed(
     }
 
     // The copy arrives first. Only the held call is redirected, and not the caller's retries.
+    let delivered_at = run_time();
+    let has_held_call = held_call.is_some();
     if let Some(call) = held_call
         && let Some(&leader) = deposed.iter().find(|leader| leader.group == call.server.group)
     {
@@ -156,7 +158,8 @@ fn send_held_call_to_deposed(
     for leader in deposed {
         fixture.group(leader.group).connect_one(leader.index);
     }
-    InjectedFault { description, injected_at: run_time() }
+    let injected_at = if has_held_call { delivered_at } else { run_time() };
+    InjectedFault { description, injected_at }
 }
 
 /// The leader that a clerk remembers is cut off from its group, but not from the clerk. The test

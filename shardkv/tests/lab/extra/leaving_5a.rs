@@ -20,15 +20,14 @@ fn a_group_that_leaves_deletes_its_shards_5a() {
     lab_test!(|| {
         let fixture = Fixture::new("Test (5A): a group leaves and keeps running ...");
         let markers = fixture.write_sized_dataset(&fixture.make_clerk(), KEYS / 2, MARKER_BYTES);
-        let written_at = run_time();
         let gid = fixture.new_gid();
         fixture.start_group(gid);
 
         let _ = fixture.controller.join(gid);
-        check_moved_data_is_deleted(&fixture, &markers, written_at, gid, &format!("G{gid}'s join"));
+        check_moved_data_is_deleted(&fixture, &markers, gid, &format!("G{gid}'s join"));
 
         let _ = fixture.controller.leave(1);
-        check_moved_data_is_deleted(&fixture, &markers, written_at, gid, "G1's leave");
+        check_moved_data_is_deleted(&fixture, &markers, gid, "G1's leave");
         fixture.finish();
     });
 }
@@ -63,16 +62,9 @@ fn a_lost_request_leaves_no_copy_behind_5a() {
 
 /// Checks that group 1 soon drops the markers of all shards that it has given to `new_gid`. Call it
 /// as soon as the change has returned. `change` names that change in the report.
-fn check_moved_data_is_deleted(
-    fixture: &Fixture,
-    markers: &Dataset,
-    written_at: Duration,
-    new_gid: u64,
-    change: &str,
-) {
+fn check_moved_data_is_deleted(fixture: &Fixture, markers: &Dataset, new_gid: u64, change: &str) {
     // The guide allows a second, and threads may be delayed well beyond that.
     let delete_time = Duration::from_millis(if labrt::is_simulated() { 1200 } else { 3000 });
-    let changed_at = run_time();
     labrt::sleep(delete_time);
 
     let config = fixture.config();
@@ -88,6 +80,8 @@ fn check_moved_data_is_deleted(
          state of G1 still has the value of {key}",
         config.num()
     );
+    let written_at = fixture.witness.written_at(key);
+    let changed_at = fixture.witness.controller_returned_at();
     let old_owner = [ServerName::new(1, 0)];
     let new_owner = [ServerName::new(new_gid, 0)];
     let finding = Finding::new(DELETION_RULE, observed)

@@ -62,17 +62,12 @@ impl Marker {
             labrt::sleep(POLL_INTERVAL);
         }
         if is_kept() {
-            Findings::of_run().fail(self.explain_kept_copy(fixture, fault, done_at));
+            Findings::of_run().fail(self.explain_kept_copy(fixture, fault));
         }
     }
 
     /// The report for a marker that has stayed, with the RPCs about its shard.
-    fn explain_kept_copy(
-        &self,
-        fixture: &MoveFixture,
-        fault: &InjectedFault,
-        done_at: Duration,
-    ) -> Finding {
+    fn explain_kept_copy(&self, fixture: &MoveFixture, fault: &InjectedFault) -> Finding {
         let Marker { owner, key, .. } = self;
         let observed = format!(
             "shard {MOVING_SHARD} has left G{owner}, but {} s later the state of G{owner} still \
@@ -81,11 +76,12 @@ impl Marker {
         );
 
         let controller = [fixture.mover.proxy.node()];
+        let returned_at = fixture.witness.controller_returned_at();
         Finding::new(DELETION_RULE, observed)
             .not_safety()
             .nodes([fixture.wait_for_leader(*owner)])
             .calls_with("shard", MOVING_SHARD)
             .step(fault.injected_at, &controller, &fault.description)
-            .step(done_at, &controller, "`change_config_to` has returned Done")
+            .step(returned_at, &controller, "`change_config_to` has returned Done")
     }
 }

@@ -33,13 +33,12 @@ fn a_new_group_serves_no_other_shards_5a() {
             MoveFixture::new("Test (5A): requests for a shard that a group never had ...");
         let key = main_key(MOVING_SHARD);
         fixture.write(&fixture.make_clerk(), &key);
-        let written_at = run_time();
 
         let clerk = DivertedClerk::new(&fixture);
         for method in [Method::Get, Method::Put] {
             match clerk.call_until_replied(&fixture, method, &key) {
                 Some(call) if call.result == Err(Error::NoKey) => {
-                    Findings::of_run().fail(explain_denied_key(&fixture, &key, written_at, &call));
+                    Findings::of_run().fail(explain_denied_key(&fixture, &key, &call));
                 }
                 // A correct group replies `WrongGroup` until the clerk's deadline has passed.
                 Some(_) => {}
@@ -70,6 +69,7 @@ struct DivertedCall {
     /// What the clerk has returned.
     result: Result<(), Error>,
     called_at: Duration,
+    returned_at: Duration,
 }
 
 impl DivertedClerk {
@@ -89,6 +89,7 @@ impl DivertedClerk {
         let start = run_time();
         for _ in 0..MAX_ATTEMPTS {
             self.proxy.divert_all_groups_to(fixture.wait_for_leader(OTHER_GID));
+            let called_at = run_time();
             let deadline = labrt::now() + REQUEST_TIME;
             let result = match method {
                 Method::Get => self.clerk.get_until(deadline, key).map(drop),
@@ -102,7 +103,8 @@ impl DivertedClerk {
                     method,
                     server: reply.server,
                     result,
-                    called_at: start,
+                    called_at,
+                    returned_at: run_time(),
                 });
             }
         }
@@ -111,13 +113,8 @@ impl DivertedClerk {
 }
 
 /// The report for a call that has returned `ErrNoKey`, although the owner has the key.
-fn explain_denied_key(
-    fixture: &MoveFixture,
-    key: &str,
-    written_at: Duration,
-    call: &DivertedCall,
-) -> Finding {
-    let DivertedCall { method, server, called_at, .. } = *call;
+fn explain_denied_key(fixture: &MoveFixture, key: &str, call: &DivertedCall) -> Finding {
+    let DivertedCall { method, server, called_at, returned_at, .. } = *call;
     let observed = format!(
         "G{OTHER_GID} has never owned shard {MOVING_SHARD}, but a clerk's {method}({key}) returns \
          ErrNoKey after a reply from G{OTHER_GID}; the key was written while G{OWNER_GID} owned it"
@@ -125,9 +122,9 @@ fn explain_denied_key(
 
     let owner = fixture.wait_for_leader(OWNER_GID);
     Finding::new("a group serves only its own shards", observed)
-        .step(written_at, [owner], format!("a Put has written {key}"))
+        .step(fixture.witness.written_at(key), [owner], format!("a Put has written {key}"))
         .step(called_at, [server], format!("the test diverts a {method} to G{OTHER_GID}"))
-        .step(run_time(), [server], format!("the {method} returns ErrNoKey"))
+        .step(returned_at, [server], format!("the {method} returns ErrNoKey"))
         .hint(
             "does any group other than group 1 start out serving shards, or does the clerk turn \
              ErrWrongGroup into ErrNoKey?",

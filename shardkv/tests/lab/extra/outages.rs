@@ -154,7 +154,7 @@ struct Timeline {
     /// Whether the change returned while the group was still down.
     is_early: bool,
     /// `None` if the change is still waiting.
-    returned: Option<Change>,
+    returned: Option<Returned<Change>>,
 }
 
 /// Starts a change while a group is down. It must wait, and return `Done` soon after the restart.
@@ -181,6 +181,8 @@ fn change_during_outage(
     let is_early = returned_early.is_some();
     let is_done = returned == Some(Change::Done);
     if is_early || !is_done {
+        let time = fixture.witness.controller_returned_at();
+        let returned = returned.map(|result| Returned { result, time });
         let timeline = Timeline { down_at, restarted_at, is_early, returned };
         Findings::of_run().fail(explain_failed_change(groups, &timeline));
     }
@@ -191,7 +193,7 @@ fn change_during_outage(
 fn explain_failed_change(Groups { new_gid, down_gid }: Groups, timeline: &Timeline) -> Finding {
     let Timeline { down_at, restarted_at, is_early, returned } = *timeline;
     let (outcome, time) = match returned {
-        Some(result) => (format!("has returned {result:?}"), run_time()),
+        Some(Returned { result, time }) => (format!("has returned {result:?}"), time),
         None => ("still waits".to_owned(), run_time()),
     };
     let when = if is_early {

@@ -321,6 +321,33 @@ fn fail_with_stale_read(fixture: &Fixture, write: Observation, reader_gid: u64) 
     Findings::of_run().fail(finding)
 }
 
+// ---- the times of steps ----
+
+/// A test may notice a write or the return of a change much later. Its steps get the real times.
+#[test]
+fn a_step_has_the_time_of_its_event() {
+    tester::lab_test!(|| {
+        let fixture = Fixture::new("Test: the times of steps");
+        let clerk = fixture.make_clerk();
+        fixture.start_group(2);
+
+        let before_put = run_time();
+        clerk.put("k", "v", Version::ZERO).unwrap();
+        let during_put = before_put..=run_time();
+        labrt::sleep(PAUSE);
+        clerk.get("k").unwrap();
+
+        let before_join = run_time();
+        assert_eq!(fixture.controller.join(2), Change::Done);
+        let during_join = before_join..=run_time();
+        labrt::sleep(PAUSE);
+
+        assert!(during_put.contains(&fixture.witness.written_at("k")));
+        assert!(during_join.contains(&fixture.witness.controller_returned_at()));
+        fixture.finish();
+    });
+}
+
 // ---- correct runs ----
 
 /// Interrupts a correct run at random moments, and checks the story that a failure there would get.
