@@ -1,5 +1,11 @@
 //! Items on the timeline of a run: faults, checks, notes of a test. The file has one JSON object a
-//! line.
+//! line:
+//!
+//! ```text
+//! {"tag":"$ Failure","start":1000000000,"end":3000000000,"text":"crash = [1]","kind":"fault"}
+//! ```
+//!
+//! The page has a row for each tag. The tags of the tester's own rows begin with `$`.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader};
@@ -15,13 +21,17 @@ pub const NEMESIS_ROW: &str = "$ Nemesis";
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Kind {
+    /// A remark of the tester, such as the title of the test.
     Info,
     /// A check without a result.
     Neutral,
+    /// A check that passed.
     Success,
     /// A check that failed.
     Failure,
+    /// A fault that the test has injected.
     Fault,
+    /// A note that a user's code has added.
     User,
 }
 

@@ -1,4 +1,8 @@
 //! Renders the page of a run from the files in its directory.
+//!
+//! ```text
+//! run.json, trace.jsonl, and the histories and annotations that run.json names  ──▶  run.html
+//! ```
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,6 +22,7 @@ pub fn draw(folder: &Path) -> io::Result<PathBuf> {
     let run = Run::read(folder)?;
     let mut timeline = Timeline::open(&folder.join(TRACE_FILE))?;
     timeline.add_histories(&run);
+
     let path = folder.join(PAGE_FILE);
     std::fs::write(&path, timeline.into_page(&run))?;
     Ok(path)

@@ -1,76 +1,92 @@
-//! The nodes of a run, learned from its events: their kinds (server, client or other), and the
-//! roles that the test has given them, such as `controller`.
+//! The nodes of a run, learned from its events, and the short names by which reports call them.
+//!
+//! A test may give a node a *label* that says what it is for. That takes precedence:
+//!
+//! | node | what the events say | short name |
+//! |---|---|---|
+//! | `server-2-1` | server 1 of group 2 | `S1`, or `G2.S1` if there are several groups |
+//! | `client-3` | client 3 | `C3` |
+//! | `client-4` | clerk 0 of the history calls through it | `clerk 0` |
+//! | `client-5` | it has the label `controller` | `controller`, or `controller 2` if not unique |
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use events::{Cluster, Event, Member, Operation, Record};
 
+/// The nodes of the test itself, in the simulation and on threads.
+const TEST_NODES: [&str; 2] = ["test", "main"];
+
+/// What the harness of services calls the client of a request that a flaky clerk has delayed. That
+/// is only a name, and does not count as a label, because the request may be anybody's.
+const DELAYED_COPY: &str = "delayed copy";
+
 /// The kind of a node. Lanes and columns are sorted in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Kind {
-    /// A server: the number of its group, and its number in the group.
-    Server(u64, u64),
-    /// A client, by number.
+pub(crate) enum NodeKind {
+    /// A server, with its number within its group.
+    Server {
+        group: u64,
+        number: u64,
+    },
+    /// A client, with its number.
     Client(u64),
     Other,
 }
 
+/// What is known about the nodes of a run, by their full names.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Members {
-    kinds: BTreeMap<String, Kind>,
+    kinds: BTreeMap<String, NodeKind>,
     groups: BTreeSet<u64>,
-    /// The roles that the test has given to nodes, and the number of each node within its role.
-    roles: BTreeMap<String, (String, usize)>,
-    /// The number of nodes with each role.
-    counts: BTreeMap<String, usize>,
+    labels: BTreeMap<String, Label>,
+    /// How many nodes have each label, by its text.
+    label_counts: BTreeMap<String, usize>,
     /// The first clerk that has called through each client.
     clerks: BTreeMap<String, i64>,
 }
 
-/// The nodes of the test itself, in the simulation and on threads. They have no lane and no column.
-const TEST_NODES: [&str; 2] = ["test", "main"];
-
-/// What the harness of services calls the client of a request that a flaky clerk has delayed. That
-/// is only a name: the request may be anybody's.
-const COPY: &str = "delayed copy";
-
-/// Whether all clients with this role bear one name, as the clerks of `operator 2` do.
-fn is_shared(role: &str) -> bool {
-    role == COPY || role.ends_with(|last: char| last.is_ascii_digit())
-}
-
-/// Whether a node may have a lane or a column.
-pub(crate) fn is_shown(name: &str) -> bool {
-    !name.is_empty() && !TEST_NODES.contains(&name)
+/// The name that the test has given to a node.
+#[derive(Clone, Debug)]
+struct Label {
+    text: String,
+    /// 1 for the first node with this text, and so on. `None` if all such nodes bear one name, as
+    /// the clerks of `operator 2` do.
+    ordinal: Option<usize>,
 }
 
 impl Members {
     /// Learns from an event. A node that emits only Raft events counts as a server of group 0.
     pub(crate) fn learn(&mut self, record: &Record) {
         match &record.event {
-            Event::Cluster(Cluster::Member { node, member }) => {
-                let kind = match *member {
-                    Member::Server { group, server } => Kind::Server(group, server),
-                    Member::Client { number } => Kind::Client(number),
-                };
-                if let Kind::Server(group, _) = kind {
-                    self.groups.insert(group);
+            Event::Cluster(Cluster::Member { node, member }) => match *member {
+                Member::Server { group, server } => self.learn_server(node, group, server),
+                Member::Client { number } => {
+                    self.kinds.insert(node.clone(), NodeKind::Client(number));
                 }
-                self.kinds.insert(node.clone(), kind);
-            }
-            Event::Cluster(Cluster::Named { node, name }) if !self.has_role(node) => {
-                let count = self.counts.entry(name.clone()).or_default();
-                *count += 1;
-                self.roles.insert(node.clone(), (name.clone(), *count));
+            },
+            Event::Cluster(Cluster::Named { node, name }) if !self.has_label(node) => {
+                self.learn_label(node, name);
             }
             Event::Operation(Operation::Clerk { clerk, node }) => self.learn_clerk(node, *clerk),
             Event::Raft(raft) if !self.kinds.contains_key(record.about()) => {
-                self.groups.insert(0);
-                let kind = Kind::Server(0, raft.server.into());
-                self.kinds.insert(record.about().to_owned(), kind);
+                self.learn_server(record.about(), 0, raft.server.into());
             }
             _ => {}
         }
+    }
+
+    fn learn_server(&mut self, node: &str, group: u64, number: u64) {
+        self.groups.insert(group);
+        self.kinds.insert(node.to_owned(), NodeKind::Server { group, number });
+    }
+
+    fn learn_label(&mut self, node: &str, text: &str) {
+        let count = self.label_counts.entry(text.to_owned()).or_default();
+        *count += 1;
+
+        let is_shared = text == DELAYED_COPY || text.ends_with(|last: char| last.is_ascii_digit());
+        let ordinal = if is_shared { None } else { Some(*count) };
+        self.labels.insert(node.to_owned(), Label { text: text.to_owned(), ordinal });
     }
 
     /// Records that the clerk with this number in the history calls through the client `node`.
@@ -80,35 +96,43 @@ impl Members {
 
     /// Whether the run has clients or clerks, and so tests a service.
     pub(crate) fn has_clients(&self) -> bool {
-        !self.clerks.is_empty() || self.kinds.values().any(|it| matches!(it, Kind::Client(_)))
+        !self.clerks.is_empty()
+            || self.kinds.values().any(|kind| matches!(kind, NodeKind::Client(_)))
     }
 
-    pub(crate) fn has_role(&self, name: &str) -> bool {
-        self.roles.get(name).is_some_and(|(role, _)| role != COPY)
+    /// Whether the test has said what a node is for.
+    pub(crate) fn has_label(&self, node: &str) -> bool {
+        self.labels.get(node).is_some_and(|label| label.text != DELAYED_COPY)
     }
 
-    pub(crate) fn kind(&self, name: &str) -> Kind {
-        self.kinds.get(name).copied().unwrap_or(Kind::Other)
+    pub(crate) fn kind(&self, node: &str) -> NodeKind {
+        self.kinds.get(node).copied().unwrap_or(NodeKind::Other)
     }
 
-    /// The name of a node in reports: its role if the test has given it one (`controller`),
-    /// otherwise `S1`, `G2.S1` if there are several groups, `clerk 0`, or `C3` for another client.
-    pub(crate) fn short(&self, name: &str) -> String {
-        match self.roles.get(name) {
-            Some((role, _)) if self.counts[role] == 1 || is_shared(role) => return role.clone(),
-            Some((role, number)) => return format!("{role} {number}"),
-            None => {}
+    /// The name of a node in reports, as in the table at the top.
+    pub(crate) fn short_name(&self, node: &str) -> String {
+        if let Some(Label { text, ordinal }) = self.labels.get(node) {
+            return match ordinal {
+                Some(ordinal) if self.label_counts[text] > 1 => format!("{text} {ordinal}"),
+                _ => text.clone(),
+            };
         }
-        match self.kind(name) {
-            Kind::Server(_, server) if self.groups.len() <= 1 => format!("S{server}"),
-            Kind::Server(group, server) => format!("G{group}.S{server}"),
-            Kind::Client(number) => match self.clerks.get(name) {
+
+        match self.kind(node) {
+            NodeKind::Server { number, .. } if self.groups.len() <= 1 => format!("S{number}"),
+            NodeKind::Server { group, number } => format!("G{group}.S{number}"),
+            NodeKind::Client(number) => match self.clerks.get(node) {
                 Some(clerk) => format!("clerk {clerk}"),
                 None => format!("C{number}"),
             },
-            Kind::Other => name.to_owned(),
+            NodeKind::Other => node.to_owned(),
         }
     }
+}
+
+/// Whether a name stands for the test itself, or is empty. Such a node has no lane and no column.
+pub(crate) fn is_node_of_test(node: &str) -> bool {
+    node.is_empty() || TEST_NODES.contains(&node)
 }
 
 /// Whether a task belongs to the test, although it runs on a server's node. The runner knows such

@@ -25,15 +25,21 @@ pub fn one_line(text: &str) -> String {
 /// Like [`one_line`], for a text that may have several lines.
 pub fn escaped(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
-    for c in text.chars() {
-        match c {
-            // These are not control characters, but they break a line or reverse the text.
-            '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => safe.extend(c.escape_default()),
-            c if c.is_control() && c != '\n' => safe.extend(c.escape_default()),
-            c => safe.push(c),
+    for character in text.chars() {
+        // These are not control characters, but they break a line or reverse the text.
+        let changes_layout = matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        if changes_layout || (character.is_control() && character != '\n') {
+            safe.extend(character.escape_default());
+        } else {
+            safe.push(character);
         }
     }
     safe
+}
+
+/// Whether a message has a `field` with its value, such as `shard: 5`, at any depth.
+pub(crate) fn has_field(message: &str, field: &str) -> bool {
+    message.split(['{', ',', '}']).any(|part| part.trim() == field)
 }
 
 /// The beginning and the end of a message, so that a request and its reply fit into one step. The
@@ -180,7 +186,8 @@ mod tests {
 
     #[test]
     fn an_inner_value_shows_that_it_has_lost_fields() {
-        let (text, recent) = ("v".repeat(100), "7".repeat(40));
+        let text = "v".repeat(100);
+        let recent = "7".repeat(40);
         let short = shortened(&format!("{{text: {text}, table: {{new: {recent}, old: 0}}}}"));
         assert!(short.ends_with(" {…, old: 0}}"), "{short}");
     }

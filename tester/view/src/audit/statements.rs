@@ -1,5 +1,12 @@
 //! What the report of a failed run says, together with what its servers have really done. The
 //! gallery compares the two (`grading/staff/src/gallery/claims.rs`).
+//!
+//! ```text
+//! sentence     at 1.48 s: "S2 becomes leader of T3; its log ends with entry 1 of T1"
+//! real state   server-0-2 from 1.48 s on: term 3, role "leader", log [0@T0, 1@T1]
+//! ```
+//!
+//! The test and the gallery are different processes, so these types are the format of a file.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,11 +14,18 @@ use events::Record;
 use events::raft::Position;
 use serde::{Deserialize, Serialize};
 
+use super::shortened_timeline;
 use crate::Run;
-use crate::explain::{COLUMNS, Evidence, Step};
+use crate::explain::{Evidence, Explanation, MAX_LOG_COLUMNS, Step};
+use crate::time::Nanos;
+use crate::timeline::Timeline;
 
 /// The file with the [`Statements`] in the folder of a run.
 pub const AUDIT_FILE: &str = "audit.json";
+
+/// A story is told from all events before the failure, from the last quarter of them, and from the
+/// last thirty-second, because a report must stay true however much its trace has lost.
+const TRACE_DIVISORS: [usize; 3] = [1, 4, 32];
 
 /// The state of a Raft server after one of its steps. It does not come from the trace.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -22,6 +36,7 @@ pub struct RealState {
     pub commit: u64,
     /// The last entry of the snapshot, and then the last entry of each term in the log.
     pub log: Vec<Position>,
+    /// Whether there is a snapshot on its disk.
     pub has_snapshot: bool,
 }
 
@@ -30,6 +45,7 @@ impl RealState {
     pub fn set_log(&mut self, base: Position, terms: impl Iterator<Item = u64>) {
         self.log = vec![base];
         for (index, term) in (base.index.saturating_add(1)..=u64::MAX).zip(terms) {
+            // This entry takes the place of the previous one of its term.
             self.log.pop_if(|last| last.term == term && *last != base);
             self.log.push(Position { index, term });
         }
@@ -52,6 +68,18 @@ pub struct Sentence {
     pub end: u64,
 }
 
+impl Sentence {
+    /// The sentence for a step of a story that lasts until `end`.
+    fn of_step(timeline: &Timeline, step: Step, end: Nanos) -> Sentence {
+        let call = timeline.calls_until(step.t).iter().rfind(|call| Some(call.number) == step.call);
+        let call = call
+            .map(|call| (timeline.name(call.from), [Some(call.sent), call.arrived, call.ended]));
+        let node = step.nodes.into_iter().next().unwrap_or_default();
+        Sentence { t: step.t, text: step.text, node, call, end }
+    }
+}
+
+/// All that the gallery needs to check the report of one run.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Statements {
     pub sentences: BTreeSet<Sentence>,
@@ -65,34 +93,50 @@ pub struct Statements {
 impl Statements {
     /// Adds the story and the picture of the logs for a trace that lacks `missing` events, and for
     /// two traces that have lost most of the others as well.
-    pub fn add_stories(&mut self, records: &[Record], missing: u64, run: &Run, of: &Evidence) {
-        let end = run.focus.or(run.failure.as_ref().map(|it| it.t)).unwrap_or(u64::MAX);
-        let events = records.partition_point(|it| it.t <= end);
-        for lost in [0, events - events / 4, events - events / 32] {
-            let mut timeline = super::shortened(records, lost);
-            timeline.missing += missing;
+    pub fn add_stories(
+        &mut self,
+        records: &[Record],
+        missing: u64,
+        run: &Run,
+        evidence: &Evidence,
+    ) {
+        let failed_at = run.time_of_interest().unwrap_or(Nanos::MAX);
+        let events = records.partition_point(|record| record.t <= failed_at);
+
+        for divisor in TRACE_DIVISORS {
+            let mut timeline = shortened_timeline(records, events - events / divisor);
+            timeline.missing_events += missing;
             timeline.add_histories(run);
-            let nodes = &timeline.lanes.texts;
-            for (lane, node) in nodes.iter().enumerate() {
-                let server = timeline.group_of(lane).map(|group| (group, node.clone()));
-                self.servers.extend(server.map(|server| (timeline.short(lane), server)));
+
+            self.add_servers(&timeline);
+            self.add_explanation(&timeline, timeline.explain(run, evidence));
+        }
+    }
+
+    /// Records which node each name in the sentences stands for.
+    fn add_servers(&mut self, timeline: &Timeline) {
+        for lane in timeline.lanes.ids() {
+            if let Some(group) = timeline.group_of(lane) {
+                self.servers.insert(timeline.name(lane), (group, timeline.lanes[lane].to_owned()));
             }
-            let explanation = timeline.explain(run, of);
-            let Some(story) = explanation.story else { continue };
-            let end = story.steps.last().map_or(end, |last| last.t);
-            let logs = story.group.map(|group| timeline.logs(group, end, story.index, COLUMNS));
-            let rows = logs.iter().flat_map(|logs| logs.sentences());
-            let rows = rows.map(|text| Step::new(end, Vec::new(), text));
-            let clue = explanation.clue.map(|text| Step::new(timeline.end, Vec::new(), text));
-            for Step { t, nodes: named, text, call } in
-                story.steps.into_iter().chain(rows).chain(clue)
-            {
-                let call = timeline.calls_until(t).iter().rfind(|it| Some(it.number) == call);
-                let call =
-                    call.map(|it| (timeline.name(it.from), [Some(it.sent), it.arrived, it.ended]));
-                let node = named.into_iter().next().unwrap_or_default();
-                self.sentences.insert(Sentence { t, text, node, call, end });
+        }
+    }
+
+    /// Adds a sentence for each step, for each row in the picture of the logs, and for the clue.
+    fn add_explanation(&mut self, timeline: &Timeline, explanation: Explanation) {
+        let Some(story) = explanation.story else { return };
+        let end = story.steps.last().expect("a story ends with its failure").t;
+
+        for step in story.steps {
+            self.sentences.insert(Sentence::of_step(timeline, step, end));
+        }
+        if let Some(group) = story.group {
+            for text in timeline.logs(group, end, story.index, MAX_LOG_COLUMNS).sentences() {
+                self.sentences.insert(Sentence { t: end, text, end, ..Sentence::default() });
             }
+        }
+        if let Some(text) = explanation.clue {
+            self.sentences.insert(Sentence { t: timeline.end, text, end, ..Sentence::default() });
         }
     }
 }

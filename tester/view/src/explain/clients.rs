@@ -1,227 +1,171 @@
-//! Chooses the requests of clerks and controllers that a story needs. A client *with a role* is one
-//! to which the test has given a name, such as `controller`; this has nothing to do with Raft's
-//! roles.
+//! Chooses the requests of clients for a story, where no recorded operation points to them. Tests
+//! that call a clerk directly record none, so its RPCs are all that the trace has.
+//!
+//! A client sends the same request until it gets an answer. Of these *attempts*, a story needs at
+//! most two:
+//!
+//! ```text
+//! Put {k} to a follower    WrongLeader
+//! Put {k} to the leader    the reply is lost    ──▶  shown: it may have taken effect
+//! Put {k} to a follower    WrongLeader
+//! Put {k} to the leader    ErrVersion           ──▶  shown: it has decided the outcome
+//! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use super::Weight::{Background, Essential, Helpful};
-use super::messages::{INSTANT, Note, is_same_request};
-use super::{Draft, SECOND, STEPS_OF_MOVES, Step, Topic, Weight};
-use crate::timeline::{Call, End};
+use events::raft::Role;
+
+use super::Weight::{Essential, Helpful};
+use super::{Draft, Remark, SAME_INSTANT, Topic, Weight};
+use crate::time::{Nanos, SECOND};
+use crate::timeline::{Call, Lane, Outcome};
 
 /// The number of recent requests that are proposed as steps.
-const RECENT_REQUESTS: usize = 3;
+pub(super) const RECENT_REQUESTS: usize = 3;
+/// A check of an answer usually concerns two requests, such as a Put and the Get after it.
+const CHECKED_REQUESTS: usize = 2;
 
 impl<'a> Draft<'a> {
     /// Adds the calls that the check has singled out with [`Topic::NextCall`] or
     /// [`Topic::LastCall`].
-    pub(super) fn decisive_calls(&mut self) {
+    pub(super) fn add_requested_calls(&mut self) {
         for topic in &self.evidence.topics {
             if let Some(call) = self.call_of_topic(topic) {
-                self.exchange(Essential, call, &[]);
+                self.add_call(Essential, call);
             }
         }
     }
 
     fn call_of_topic(&self, topic: &Topic) -> Option<&'a Call> {
-        let (timeline, end) = (self.timeline, self.end);
+        let lanes = &self.timeline.lanes;
         match topic {
             Topic::NextCall { from, since } => {
-                let from = timeline.find_lane(from)? as i64;
-                timeline.sent_during(*since..=end).ok()?.iter().find(|it| it.from == from)
+                let sender = lanes.find(from)?;
+                let calls = self.timeline.sent_during(*since..=self.end).ok()?;
+                calls.iter().find(|call| call.from == Some(sender))
             }
-            Topic::LastCall { from, to } => {
-                let calls = self.calls_between(timeline.find_lane(from)?, timeline.find_lane(to)?);
-                calls.filter(|it| it.handled.is_some_and(|t| t <= end)).max_by_key(|it| it.handled)
-            }
+            Topic::LastCall { from, to } => self
+                .calls_between(lanes.find(from)?, lanes.find(to)?)
+                .filter(|call| call.is_handled_by(self.end))
+                .max_by_key(|call| call.handled),
             _ => None,
         }
     }
 
-    /// The number of the request that a client sends at the time of a step, or a stall later.
-    pub(super) fn request_at(&self, step: &Step) -> Option<u64> {
-        let from = self.timeline.find_lane(step.nodes.first()?)? as i64;
-        let calls = self.timeline.sent_during(step.t..=step.t + SECOND / 10).ok()?;
-        calls.iter().find(|it| it.from == from && !self.is_server(from)).map(|it| it.number)
+    /// If the failure directly follows a reply to a client, adds the last requests of that client.
+    /// Returns their receivers.
+    pub(super) fn add_requests_before_check(&mut self) -> Vec<Lane> {
+        let checked = self
+            .calls()
+            .filter(|call| call.ended.is_some_and(|ended| ended.abs_diff(self.end) < SAME_INSTANT))
+            .rfind(|call| !self.timeline.is_server(call.from));
+        let Some(checked) = checked else { return Vec::new() };
+
+        let calls: Vec<&Call> = self.calls().filter(|call| call.from == checked.from).collect();
+        self.add_last_requests(Essential, &calls, CHECKED_REQUESTS)
     }
 
-    pub(super) fn has_role(&self, lane: i64) -> bool {
-        let (members, names) = (&self.timeline.members, &self.timeline.lanes.texts);
-        usize::try_from(lane).is_ok_and(|lane| members.has_role(&names[lane]))
+    /// Adds the last requests of clients that a server has answered within a second of the failure,
+    /// and returns their receivers. They stand in for the operations that have waited longest,
+    /// which a shortened trace has lost.
+    pub(super) fn add_last_answered_requests(&mut self) -> Vec<Lane> {
+        let calls: Vec<&Call> = self
+            .calls()
+            .filter(|call| call.sent + SECOND >= self.end && call.is_answered())
+            .filter(|call| !self.timeline.is_server(call.from) && !call.is_futile)
+            .collect();
+        self.add_last_requests(Helpful, &calls, RECENT_REQUESTS)
     }
 
-    /// The calls that clients with a role, such as controllers, have sent since `since`.
-    fn calls_of_roles(&self, since: u64) -> Vec<&'a Call> {
-        self.calls().iter().filter(|it| it.sent >= since && self.has_role(it.from)).collect()
-    }
-
-    fn has_argument(&self, call: &Call, argument: &str) -> bool {
-        self.timeline.request_of(call).split(['{', ',', '}']).any(|it| it.trim() == argument)
-    }
-
-    /// Whether a client with a role has ever sent a request with `argument`.
-    pub(super) fn is_sent(&self, argument: &str) -> bool {
-        self.calls_of_roles(0).iter().any(|call| self.has_argument(call, argument))
-    }
-
-    /// Adds a step for each group that [expects](Topic::ExpectedCall) a request with `argument` and
-    /// got none.
-    pub(super) fn missing_calls(&mut self, argument: &str) {
+    /// Adds the last request of a client from `since` on, with the number of its attempts, unless a
+    /// step already shows one of its requests. Does nothing unless there is exactly one ordinary
+    /// client among the `candidates` or, if there are none, in the whole run.
+    pub(super) fn add_request_of_sole_client(&mut self, candidates: &[Lane], since: Nanos) {
         let timeline = self.timeline;
-        let group_of = |lane: i64| timeline.group_of(usize::try_from(lane).ok()?);
-        for topic in &self.evidence.topics {
-            let Topic::ExpectedCall { since, server } = topic else { continue };
-            let Some(group) = timeline.find_lane(server).and_then(|it| timeline.group_of(it))
-            else {
-                continue;
-            };
-            let is_meant =
-                |it: &Call| group_of(it.to) == Some(group) && self.has_argument(it, argument);
-            if timeline.sent_during(*since..=self.end).is_ok_and(|it| !it.iter().any(is_meant)) {
-                let text = format!("from here on, G{group} is sent no request with `{argument}`");
-                self.propose(Essential, Step::new(*since, vec![server.clone()], text));
-            }
+        let mut senders: BTreeSet<Option<Lane>> = self.calls().map(|call| call.from).collect();
+        senders.retain(|&sender| !timeline.is_server(sender) && !timeline.has_label(sender));
+        if !candidates.is_empty() {
+            senders.retain(|sender| sender.is_some_and(|lane| candidates.contains(&lane)));
         }
+        let [client] = Vec::from_iter(senders)[..] else { return };
+
+        let calls: Vec<&Call> =
+            self.calls().filter(|call| call.from == client && call.sent >= since).collect();
+        let Some(last) = calls.last() else { return };
+        if calls.iter().any(|call| self.is_shown(call)) {
+            return;
+        }
+
+        // Prefer an attempt that got a reply, because the reply shows why the client retries.
+        let attempts = attempts_up_to(last, &calls);
+        let first_answered = attempts.iter().find(|attempt| attempt.is_answered());
+        let shown = first_answered.or(attempts.first()).unwrap_or(last);
+        self.add_call_with(Helpful, shown, Remark::Repeats);
     }
 
-    /// For each method, adds the last request with `argument` that a client with a role has sent
-    /// since the story began. Requests that got a reply are preferred.
-    pub(super) fn calls_with(&mut self, argument: &str) {
-        let mut calls = self.calls_of_roles(self.start());
-        calls.retain(|call| self.has_argument(call, argument));
-        let (answered, unanswered): (Vec<&Call>, Vec<&Call>) =
-            calls.iter().partition(|call| call.end == End::Answered);
-        let last = unanswered.into_iter().chain(answered).map(|call| (call.method, call));
-        self.room = STEPS_OF_MOVES;
-        for call in last.collect::<BTreeMap<usize, &Call>>().into_values() {
-            // A group should answer a repeated request as it has answered the first one.
-            let differs = |it: &&Call| it.from == call.from && it.reply_text != call.reply_text;
-            let other = self.original(call).filter(differs).filter(|_| call.end == End::Answered);
-            other.into_iter().for_each(|other| self.exchange(Helpful, other, &[]));
-            self.exchange(Helpful, call, &[Note::Original]);
-        }
-    }
-
-    /// Adds to the story the last requests, other than Gets, that clients with a role, such as
-    /// controllers, have sent since `since`. If any of these requests went to one of `lanes`, the
-    /// requests to other lanes are left out. Returns the receivers of the requests.
-    pub(super) fn changes_by_roles(
+    /// Adds the last `count` different requests among `calls`, each with the attempts that matter.
+    /// Returns the receivers of the deciding attempts.
+    pub(super) fn add_last_requests(
         &mut self,
         weight: Weight,
-        since: u64,
-        lanes: &[usize],
-    ) -> Vec<usize> {
-        let mut calls = self.calls_of_roles(since);
-        calls.retain(|call| self.timeline.is_change(call));
-        let is_to_lanes = |call: &&Call| lanes.iter().any(|&lane| lane as i64 == call.to);
-        if calls.iter().any(is_to_lanes) {
-            calls.retain(is_to_lanes);
-        }
-        self.last_requests(weight, &calls, RECENT_REQUESTS)
-    }
-
-    /// Adds the last request, other than a Get, of each client with a role that a step is about. If
-    /// the client has sent only Gets, adds the last two different ones.
-    pub(super) fn last_requests_of_roles(&mut self) {
-        let (timeline, since) = (self.timeline, self.start());
-        let calls = self.calls_of_roles(since);
-        let named = self.steps.iter().filter_map(|(_, it)| timeline.find_lane(it.nodes.first()?));
-        for lane in named.collect::<BTreeSet<_>>() {
-            let own = || calls.iter().copied().filter(|call| call.from == lane as i64);
-            if let Some(last) = own().rfind(|call| timeline.is_change(call)) {
-                let first = self.first_of_series(last);
-                if first.sent < last.sent && !self.is_shown(first) {
-                    self.steps.retain(|(_, step)| step.call != Some(last.number));
-                    self.exchange(Essential, first, &[Note::Repeats]);
-                } else if !self.is_shown(last) {
-                    self.exchange(Helpful, last, &[]);
-                }
+        calls: &[&Call],
+        count: usize,
+    ) -> Vec<Lane> {
+        let mut requests = BTreeSet::new();
+        let mut receivers = Vec::new();
+        for last in calls.iter().rev() {
+            if requests.len() == count {
+                break;
+            }
+            let is_new = requests.insert((last.from, last.method, last.request));
+            if !is_new {
                 continue;
             }
-            let answered = || own().filter(|call| call.end == End::Answered);
-            let Some(last) = answered().next_back().or(own().next_back()) else { continue };
-            self.exchange(Helpful, last, &[]);
-            if let Some(other) = answered().rfind(|it| !is_same_request(it, last)) {
-                self.exchange(Background, other, &[]);
-            }
-        }
-    }
 
-    /// If the failure directly follows a reply to a client, adds the last two requests of that
-    /// client and returns their receivers. Tests that call a clerk directly record no operations,
-    /// so the client's RPCs are all that the trace has.
-    pub(super) fn requests_before_the_check(&mut self) -> Vec<usize> {
-        let is_checked = |it: &&Call| {
-            it.ended.is_some_and(|t| t.abs_diff(self.end) < INSTANT) && !self.is_server(it.from)
-        };
-        let Some(checked) = self.calls().iter().rfind(is_checked) else { return Vec::new() };
-        let calls = self.calls().iter().filter(|it| it.from == checked.from);
-        self.last_requests(Essential, &calls.collect::<Vec<_>>(), 2)
-    }
-
-    /// Adds the last requests of clients that a server has answered within a second of the end, and
-    /// returns their receivers. A shortened trace has lost the operations that have waited longest.
-    pub(super) fn last_answered_requests(&mut self) -> Vec<usize> {
-        let is_recent = |it: &&Call| it.sent + SECOND >= self.end && it.end == End::Answered;
-        let mut calls = Vec::from_iter(self.calls().iter().filter(is_recent));
-        calls.retain(|it| !self.is_server(it.from) && !it.is_futile);
-        self.last_requests(Helpful, &calls, RECENT_REQUESTS)
-    }
-
-    /// Adds the last request of a client and the number of its attempts, unless a step already
-    /// shows a request of that client. Does nothing unless there is exactly one client without a
-    /// role among `lanes` or, if `lanes` is empty, in the whole run.
-    pub(super) fn requests_of_client(&mut self, lanes: &[usize], since: u64) {
-        let is_meant = |it: &i64| lanes.is_empty() || lanes.iter().any(|&lane| lane as i64 == *it);
-        let callers: BTreeSet<i64> = self.calls().iter().map(|it| it.from).collect();
-        let mut clients =
-            callers.into_iter().filter(|&it| !self.is_server(it) && !self.has_role(it));
-        let (Some(client), None) = (clients.find(is_meant), clients.find(is_meant)) else { return };
-        let own = self.calls().iter().filter(|it| it.from == client && it.sent >= since);
-        let calls: Vec<&Call> = own.collect();
-        let Some(last) = calls.last().filter(|_| !calls.iter().any(|it| self.is_shown(it))) else {
-            return;
-        };
-        let attempts = calls.iter().rev().take_while(|it| is_same_request(it, last));
-        // Prefer an attempt that got a reply, because the reply shows why the client retries.
-        let answered = attempts.clone().filter(|it| it.end == End::Answered).last();
-        self.exchange(Helpful, answered.or(attempts.last()).unwrap_or(last), &[Note::Repeats]);
-    }
-
-    /// The last `count` different requests among `calls`, each with its attempts.
-    fn last_requests(&mut self, weight: Weight, calls: &[&Call], count: usize) -> Vec<usize> {
-        let mut seen = BTreeSet::new();
-        let is_new = |it: &&&Call| seen.insert((it.from, it.method, it.request_text));
-        let mut receivers = Vec::new();
-        for last in calls.iter().rev().filter(is_new).take(count) {
-            // The same request may be made again much later, after others.
-            let own = calls.iter().rev().filter(|it| it.from == last.from && it.sent <= last.sent);
-            let mut attempts: Vec<&Call> =
-                own.copied().take_while(|it| is_same_request(it, last)).collect();
-            attempts.reverse();
-            let last = attempts.iter().rfind(|it| it.end == End::Answered).unwrap_or(last);
-            self.exchange(weight, last, &[]);
-            self.earlier_attempt(weight, &attempts, Some(last));
-            receivers.extend(usize::try_from(last.to));
+            let attempts = attempts_up_to(last, calls);
+            let deciding = attempts.iter().rfind(|attempt| attempt.is_answered()).unwrap_or(last);
+            self.add_call(weight, deciding);
+            self.add_early_attempt(weight, &attempts, Some(deciding));
+            receivers.extend(deciding.to);
         }
         receivers
     }
 
-    /// Proposes one of these attempts that may have taken effect, because it reached a leader or a
-    /// server without Raft, and that came before the attempt that `decided` the outcome. That is
-    /// the first whose reply was lost, or else the first. Returns whether there is one.
-    pub(super) fn earlier_attempt(
+    /// Adds an attempt before the `deciding` one that may have taken effect: the first whose reply
+    /// was lost, or else the first. Returns whether there is one.
+    pub(super) fn add_early_attempt(
         &mut self,
         weight: Weight,
         attempts: &[&Call],
-        decided: Option<&Call>,
+        deciding: Option<&Call>,
     ) -> bool {
-        let may_count = |call: &&&Call| {
-            call.arrived.is_some()
-                && decided.is_none_or(|last| call.sent < last.sent)
-                && (self.role_of_receiver(call).is_none() || self.has_reached_a_leader(call))
-        };
-        let first = attempts.iter().filter(may_count).min_by_key(|it| it.end != End::ReplyLost);
-        first.inspect(|first| self.exchange(weight, first, &[Note::Repeats])).is_some()
+        let mut early = attempts.to_vec();
+        early.retain(|attempt| {
+            deciding.is_none_or(|deciding| attempt.sent < deciding.sent)
+                && self.may_have_taken_effect(attempt)
+        });
+
+        let with_lost_reply = early.iter().find(|attempt| attempt.outcome == Outcome::ReplyLost);
+        let Some(attempt) = with_lost_reply.or(early.first()) else { return false };
+        self.add_call_with(weight, attempt, Remark::Repeats);
+        true
     }
+
+    /// Whether a request has reached a leader, or a server without Raft.
+    fn may_have_taken_effect(&self, call: &Call) -> bool {
+        call.arrived.is_some()
+            && matches!(self.timeline.receiver_role(call), None | Some(Role::Leader))
+    }
+}
+
+/// The attempts among `calls` that end with `last`, in order. They go back only to the sender's
+/// previous different request, because the same request may also have been made much earlier.
+fn attempts_up_to<'c>(last: &Call, calls: &[&'c Call]) -> Vec<&'c Call> {
+    let latest_first = calls.iter().copied().rev();
+    let mut attempts: Vec<&Call> = latest_first
+        .filter(|call| call.from == last.from && call.sent <= last.sent)
+        .take_while(|call| call.has_same_request(last))
+        .collect();
+    attempts.reverse();
+    attempts
 }

@@ -1,42 +1,36 @@
-//! What the messages of a failed run say about its cause.
+//! Sums up in one line, a *clue*, what the callers were doing when a run got stuck. The report
+//! appends it to its first line.
+//!
+//! | what the trace shows | clue |
+//! |---|---|
+//! | a caller never tries another server | `C0 has called only S2 since 0.001 s, and got …` |
+//! | an operation waits | `since 5.1 s clerk 0 has called S1, S2, and got 4 × WrongLeader` |
+//! | a clerk repeats operations | `the last 100 operations of clerk 0, since 5.0 s, gave …` |
+//! | a client repeats a request | `since 5.0 s C0 has sent Get {k} 40 times, and got …` |
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
-use super::SECOND;
-use super::messages::is_same_request;
+use super::{Evidence, Topic};
 use crate::Failure;
 use crate::text::shortened;
-use crate::timeline::{Call, End, OpRow, Timeline};
+use crate::time::{Nanos, SECOND, as_seconds};
+use crate::timeline::{Call, Lane, Operation, Timeline};
 use crate::trace::TRACE_FILE;
 
 /// After this many calls, a caller should have asked another server.
 const MANY_CALLS: usize = 20;
-
-/// No call takes this many nanoseconds, so a caller that has sent nothing for so long has stopped.
-const IDLE: u64 = 10 * SECOND;
-
-/// The number of different answers that are listed for a waiting clerk.
-const ANSWERS: usize = 3;
-
-/// The number of operations that are summarised for a clerk that is busy, and not waiting.
-const OPERATIONS: usize = 100;
-
-/// The most frequent of these answers with their counts: `4 × ok, 1 × no reply`.
-fn most_frequent<'a>(answers: impl Iterator<Item = &'a str>) -> String {
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    answers.for_each(|answer| *counts.entry(answer).or_default() += 1);
-    let mut counts = Vec::from_iter(counts);
-    counts.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
-    let words =
-        counts.iter().take(ANSWERS).map(|(answer, count)| format!("{count} × {answer:.80}"));
-    words.collect::<Vec<String>>().join(", ")
-}
-
-fn read(folder: &Path) -> io::Result<Timeline> {
-    Timeline::open(&folder.join(TRACE_FILE))
-}
+/// No call takes this long, so a caller that has sent nothing for this time has stopped.
+const IDLE_TIME: Nanos = 10 * SECOND;
+/// A client that has begun or finished something this shortly before the end is busy, not waiting.
+const RECENT: Nanos = SECOND;
+/// The number of different answers that a clue lists, and the characters that it shows of each.
+const MAX_ANSWERS: usize = 3;
+const MAX_ANSWER_CHARS: usize = 80;
+/// The number of operations that are summed up for a busy clerk.
+const MAX_OPERATIONS: usize = 100;
 
 /// Describes in one line the last message that the failing node received before the failure. Only
 /// methods whose name contains `method` count.
@@ -44,133 +38,213 @@ fn read(folder: &Path) -> io::Result<Timeline> {
 /// # Errors
 /// If there is no trace in `folder`.
 pub fn last_message(folder: &Path, failure: &Failure, method: &str) -> io::Result<Option<String>> {
-    Ok(read(folder)?.last_message(failure, method))
+    Ok(Timeline::open(&folder.join(TRACE_FILE))?.describe_last_message(failure, method))
 }
 
-/// The node that keeps calling one server until the end of the run, although that server never
-/// answers or another one is the leader.
+/// Describes a node that keeps calling one server until the end of the run, although that server
+/// never answers or another one is the leader.
 ///
 /// # Errors
 /// If there is no trace in `folder`.
 pub fn in_vain(folder: &Path) -> io::Result<Option<String>> {
-    Ok(read(folder)?.in_vain())
+    Ok(Timeline::open(&folder.join(TRACE_FILE))?.describe_futile_caller())
 }
 
-/// The servers that the clerk with the oldest unanswered operation has asked in the second half of
-/// its wait, and their most frequent answers.
+/// Lists the servers that the clerk with the oldest unanswered operation has asked in the second
+/// half of its wait, and their most frequent answers.
 ///
 /// # Errors
 /// If there is no trace in `folder`.
 pub fn longest_wait(folder: &Path) -> io::Result<Option<String>> {
-    Ok(read(folder)?.longest_wait())
+    Ok(Timeline::open(&folder.join(TRACE_FILE))?.describe_longest_wait())
 }
 
 impl Timeline {
-    pub(super) fn longest_wait(&self) -> Option<String> {
-        let op = self.ops.iter().find(|op| op.ended.is_none())?;
-        if self.end.saturating_sub(op.call) < SECOND {
-            return self.latest_answers(op.lane);
+    /// The most specific clue, if the failure is a timeout.
+    pub(super) fn clue(&self, evidence: &Evidence) -> Option<String> {
+        if evidence.is_over_time {
+            self.describe_futile_caller()
+                .or_else(|| self.describe_longest_wait())
+                .or_else(|| self.describe_busy_client())
+        } else if evidence.topics.contains(&Topic::LongestWait) {
+            self.describe_longest_wait()
+        } else {
+            None
         }
-        // The calls of a clerk cannot be told from others unless its client is known.
-        if self.unnamed_clerks.contains_key(&op.lane) {
+    }
+
+    /// See [`last_message`].
+    pub(super) fn describe_last_message(&self, failure: &Failure, name: &str) -> Option<String> {
+        let lane = self.lanes.find(&failure.node)?;
+        let message =
+            self.last_received_of(lane, failure.t, |method| method.name.contains(name))?;
+        let text = if message.is_request() {
+            self.request_text(message.call).to_owned()
+        } else {
+            self.reply_text(message.call)
+        };
+
+        Some(format!(
+            "after this message: {} → {} {text}, at {:.6} s",
+            self.name(message.from),
+            self.name(lane),
+            as_seconds(message.arrived)
+        ))
+    }
+
+    /// See [`in_vain`]. Of several such callers, this takes the one with the most calls.
+    pub(super) fn describe_futile_caller(&self) -> Option<String> {
+        // For each caller, its last calls, as long as they all go to one server.
+        let mut streaks: BTreeMap<Lane, Vec<&Call>> = BTreeMap::new();
+        for call in self.calls.iter().filter(|call| call.to.is_some()) {
+            let Some(caller) = call.from else { continue };
+            let streak = streaks.entry(caller).or_default();
+            if streak.last().is_some_and(|last| last.to != call.to) {
+                streak.clear();
+            }
+            streak.push(call);
+        }
+
+        let (_, clue) = streaks
+            .values()
+            .filter_map(|streak| Some((streak.len(), self.describe_futile_streak(streak)?)))
+            .max()?;
+        Some(clue)
+    }
+
+    /// Describes a caller's final calls to one server, if it should have turned to another by now.
+    fn describe_futile_streak(&self, streak: &[&Call]) -> Option<String> {
+        let [first, .., last] = streak else { return None };
+        let latest = streak.last_chunk::<MANY_CALLS>()?;
+        if last.sent + IDLE_TIME < self.end {
             return None;
         }
-        let since =
-            op.call.midpoint(self.end).max(self.horizon()).checked_next_multiple_of(SECOND / 10)?;
-        let sent = self.sent_during(since..=self.end).ok().filter(|_| since < self.end)?;
-        let calls = || sent.iter().filter(|call| self.is_from_clerk(call, op));
-        let (who, seconds) = (self.short(op.lane), since as f64 / 1e9);
-        let called: BTreeSet<String> = calls().map(|call| self.name(call.to)).collect();
-        if called.is_empty() {
-            return Some(format!("{who} has called nobody since {seconds:.1} s"));
+
+        // Either another server leads before and after the latest calls, or none got a reply.
+        let servers = self.servers_of(self.group_of(last.to)?);
+        let other_leader_at =
+            |time| self.leader_at(&servers, time).filter(|leader| Some(leader.lane) != last.to);
+        let who_leads = match other_leader_at(latest[0].sent).and(other_leader_at(self.end)) {
+            Some(leader) => format!("; {} leads", self.name(leader.lane)),
+            None if latest.iter().any(|call| call.is_answered()) => return None,
+            None => String::new(),
+        };
+
+        // Another client of the same clerk may call other servers.
+        let caller = self.name(last.from);
+        let meanwhile = self.sent_during(first.sent.max(self.complete_from())..=self.end).ok()?;
+        if meanwhile.iter().any(|call| call.from != last.from && self.name(call.from) == caller) {
+            return None;
         }
-        let (called, answers) = (Vec::from_iter(called).join(", "), self.replies_to(calls()));
-        Some(format!("since {seconds:.1} s {who} has called {called}, and got {answers}"))
+
+        Some(format!(
+            "{caller} has called only {} since {:.3} s, and got {}{who_leads}",
+            self.name(last.to),
+            as_seconds(first.sent),
+            self.count_replies(streak)
+        ))
     }
 
-    fn replies_to<'a>(&self, calls: impl Iterator<Item = &'a Call>) -> String {
-        most_frequent(calls.map(|call| match usize::try_from(call.reply_text) {
-            Ok(text) if call.end == End::Answered => &self.texts.texts[text],
-            _ if call.end == End::Answered => "a reply",
-            _ => "no reply",
+    /// See [`longest_wait`].
+    pub(super) fn describe_longest_wait(&self) -> Option<String> {
+        let waiting = self.operations.iter().find(|operation| operation.ended.is_none())?;
+        if self.end.saturating_sub(waiting.called) < RECENT {
+            return self.describe_latest_answers(waiting.lane);
+        }
+        // The calls of a clerk cannot be told from others unless its client is known.
+        if self.clerk_without_client(waiting.lane).is_some() {
+            return None;
+        }
+
+        // The start is rounded up to the precision with which it is printed, to keep the clue true.
+        let halfway = waiting.called.midpoint(self.end).max(self.complete_from());
+        let since =
+            halfway.checked_next_multiple_of(SECOND / 10).filter(|&since| since < self.end)?;
+        let sent = self.sent_during(since..=self.end).ok()?.iter();
+        let calls: Vec<&Call> = sent.filter(|call| self.is_from_clerk(call, waiting)).collect();
+
+        let clerk = self.name(waiting.lane);
+        let since = as_seconds(since);
+        if calls.is_empty() {
+            return Some(format!("{clerk} has called nobody since {since:.1} s"));
+        }
+        let servers: BTreeSet<String> = calls.iter().map(|call| self.name(call.to)).collect();
+        let servers = Vec::from_iter(servers).join(", ");
+        let replies = self.count_replies(&calls);
+        Some(format!("since {since:.1} s {clerk} has called {servers}, and got {replies}"))
+    }
+
+    /// Describes what keeps a client busy at the end of a run in which no operation is waiting.
+    fn describe_busy_client(&self) -> Option<String> {
+        let is_recent = |time: Nanos| time + RECENT >= self.end;
+        if let Some(operation) = self.operations.last()
+            && operation.returned.is_some_and(is_recent)
+        {
+            return self.describe_latest_answers(operation.lane);
+        }
+
+        // A test that calls a clerk directly records no operations.
+        let last =
+            self.calls.iter().rfind(|call| call.from.is_some() && !self.is_server(call.from))?;
+        let own = self.calls.iter().rev().filter(|call| call.from == last.from);
+        let repeats: Vec<&Call> = own.take_while(|call| call.has_same_request(last)).collect();
+        if !is_recent(last.sent) || repeats.len() < MANY_CALLS {
+            return None;
+        }
+
+        let earliest = repeats.last()?;
+        Some(format!(
+            "since {:.1} s {} has sent {} {} times, and got {}",
+            as_seconds(earliest.sent),
+            self.name(last.from),
+            shortened(self.request_text(last)),
+            repeats.len(),
+            self.count_replies(&repeats)
+        ))
+    }
+
+    /// Counts the answers to the latest operations of a clerk. A test that repeats an operation
+    /// until it gets the answer that it expects reaches its time limit without any long wait.
+    fn describe_latest_answers(&self, clerk: Lane) -> Option<String> {
+        let latest_first = self.operations.iter().rev();
+        let operations: Vec<&Operation> = latest_first
+            .filter(|operation| operation.lane == clerk && operation.returned.is_some())
+            .take(MAX_OPERATIONS)
+            .collect();
+
+        let earliest = operations.last()?;
+        Some(format!(
+            "the last {} operations of {}, since {:.1} s, gave {}",
+            operations.len(),
+            self.name(clerk),
+            as_seconds(earliest.called),
+            most_frequent(operations.iter().map(|operation| &self.texts[operation.answer]))
+        ))
+    }
+
+    /// The most frequent replies to these calls, with their counts.
+    fn count_replies(&self, calls: &[&Call]) -> String {
+        most_frequent(calls.iter().map(|call| match call.reply {
+            _ if !call.is_answered() => "no reply",
+            Some(reply) => &self.texts[reply],
+            None => "a reply",
         }))
     }
+}
 
-    /// The answers to the latest operations of a clerk. A test that repeats an operation until it
-    /// gets the answer that it expects reaches its time limit without any long wait.
-    fn latest_answers(&self, clerk: usize) -> Option<String> {
-        let ended = self.ops.iter().rev().filter(|op| op.lane == clerk && op.returned.is_some());
-        let ended: Vec<&OpRow> = ended.take(OPERATIONS).collect();
-        let since = ended.last()?.call as f64 / 1e9;
-        let (who, count) = (self.short(clerk), ended.len());
-        let answers = most_frequent(ended.iter().map(|op| &*self.texts.texts[op.answer]));
-        Some(format!("the last {count} operations of {who}, since {since:.1} s, gave {answers}"))
+/// The most frequent of these answers with their counts: `4 × ok, 1 × no reply`.
+fn most_frequent<'a>(answers: impl Iterator<Item = &'a str>) -> String {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for answer in answers {
+        *counts.entry(answer).or_default() += 1;
     }
 
-    /// What keeps the clients busy at the end of a run in which no operation is waiting.
-    pub(super) fn busy_client(&self) -> Option<String> {
-        let is_recent = |t: u64| t + SECOND >= self.end;
-        if let Some(op) = self.ops.last().filter(|op| op.returned.is_some_and(is_recent)) {
-            return self.latest_answers(op.lane);
-        }
-        // A test that calls a clerk directly records no operations.
-        let is_client = |lane| usize::try_from(lane).is_ok_and(|it| self.group_of(it).is_none());
-        let last =
-            self.calls.iter().rfind(|it| is_client(it.from)).filter(|it| is_recent(it.sent))?;
-        let own = self.calls.iter().rev().filter(|call| call.from == last.from);
-        let same: Vec<&Call> = own.take_while(|call| is_same_request(call, last)).collect();
-        let (who, count, since) = (self.name(last.from), same.len(), same.last()?.sent);
-        (count >= MANY_CALLS).then(|| {
-            let (sent, got) =
-                (shortened(&self.request_of(last)), self.replies_to(same.into_iter()));
-            let since = since as f64 / 1e9;
-            format!("since {since:.1} s {who} has sent {sent} {count} times, and got {got}")
-        })
-    }
-
-    pub(super) fn last_message(&self, failure: &Failure, method: &str) -> Option<String> {
-        let message = self.last_received(self.find_lane(&failure.node)?, failure.t, method)?;
-        let (from, to) = (self.name(message.from), self.members.short(&failure.node));
-        let text = if message.is_reply { Self::reply_of } else { Self::request_of };
-        let (text, at) = (text(self, message.call), message.t as f64 / 1e9);
-        Some(format!("after this message: {from} → {to} {text}, at {at:.6} s"))
-    }
-
-    pub(super) fn in_vain(&self) -> Option<String> {
-        // For each caller, its last calls, as long as they all go to one server.
-        let mut series: BTreeMap<i64, Vec<&Call>> = BTreeMap::new();
-        for call in self.calls.iter().filter(|call| call.from >= 0 && call.to >= 0) {
-            let calls = series.entry(call.from).or_default();
-            if calls.last().is_some_and(|last| last.to != call.to) {
-                calls.clear();
-            }
-            calls.push(call);
-        }
-        let in_vain = series.into_iter().filter_map(|(from, calls)| {
-            let (first, last, count) = (calls[0], calls[calls.len() - 1], calls.len());
-            let latest = &calls[count.checked_sub(MANY_CALLS)?..];
-            let servers = self.servers_of(self.group_of(last.to as usize)?);
-            let other = |t| self.leader_at(&servers, t).filter(|it| it.lane as i64 != last.to);
-            let leader = match other(latest[0].sent).and(other(self.end)) {
-                Some(leader) => format!("; {} leads", self.short(leader.lane)),
-                None if latest.iter().all(|it| it.end != End::Answered) => String::new(),
-                None => return None,
-            };
-            // Another client of the same clerk may call other servers.
-            let name = self.name(from);
-            let is_named = |it: &Call| it.from != from && self.name(it.from) == name;
-            let mut others =
-                self.sent_during(first.sent.max(self.horizon())..=self.end).ok()?.iter();
-            if last.sent + IDLE < self.end || others.any(is_named) {
-                return None;
-            }
-            let (to, since) = (self.name(last.to), first.sent as f64 / 1e9);
-            let got = self.replies_to(calls.into_iter());
-            Some((
-                count,
-                format!("{name} has called only {to} since {since:.3} s, and got {got}{leader}"),
-            ))
-        });
-        in_vain.max().map(|(_, text)| text)
-    }
+    let mut counts = Vec::from_iter(counts);
+    counts.sort_by_key(|&(_, count)| Reverse(count));
+    let parts: Vec<String> = counts
+        .iter()
+        .take(MAX_ANSWERS)
+        .map(|(answer, count)| format!("{count} × {answer:.MAX_ANSWER_CHARS$}"))
+        .collect();
+    parts.join(", ")
 }

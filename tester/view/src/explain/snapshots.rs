@@ -1,77 +1,107 @@
 //! Steps about snapshots that keep growing, or that fail to shorten the log.
+//!
+//! They compare the saves of a server with its `base`, the last entry that its snapshot covers:
+//!
+//! ```text
+//! 1.0 s  base 2                          S0 has a snapshot up to 2
+//! 3.0 s  a save of 7 bytes         ──▶   S0 saves a snapshot (7 bytes), but its log still
+//! 9.0 s  base 2 at the failure           begins after index 2
+//! ```
 
 use super::Weight::Essential;
-use super::messages::Note;
-use super::{Draft, SECOND, Topic};
-use crate::timeline::{Call, End, Mark, State};
+use super::{Draft, Remark};
+use crate::time::{Nanos, SECOND};
+use crate::timeline::{Call, Lane, Marker, MarkerKind, ServerState};
+
+/// A snapshot that is younger than this is not called outdated, whatever other servers have.
+const MIN_OUTDATED_AGE: Nanos = SECOND;
 
 impl<'a> Draft<'a> {
-    /// Adds the first and the last snapshot of a server, with their sizes. Correct snapshots often
-    /// grow too, so this happens only if the failure is about their size.
-    pub(super) fn growth(&mut self, lane: usize) {
-        let timeline = self.timeline;
-        let saves = timeline.marks.iter().filter(|it| it.0 == lane as i64 && it.1 <= self.end);
-        let mut saves = saves.filter(|it| it.2 == Mark::Snapshot);
-        let (Some(first), Some(last)) = (saves.next(), saves.next_back()) else { return };
-        if self.evidence.topics.contains(&Topic::SnapshotSizes) {
-            let first = timeline.covers(0).map(|()| (first, "first"));
-            for (&(_, t, _, text), which) in first.into_iter().chain([(last, "latest")]) {
-                let text = format!("{}, its {which}", timeline.texts.texts[text]);
-                self.add(Essential, t, lane, &text);
-            }
+    /// Adds the first and the latest snapshot of a server, with their sizes.
+    pub(super) fn add_snapshot_growth(&mut self, server: Lane) {
+        let texts = &self.timeline.texts;
+        let [first, .., latest] = self.snapshot_saves(server, 0)[..] else { return };
+
+        if self.timeline.is_complete() {
+            let action = format!("{}, its first", &texts[first.text]);
+            self.add_action(Essential, first.time, server, &action);
+        }
+        let action = format!("{}, its latest", &texts[latest.text]);
+        self.add_action(Essential, latest.time, server, &action);
+    }
+
+    /// The times that a server has saved a snapshot, from `since` to the failure.
+    fn snapshot_saves(&self, server: Lane, since: Nanos) -> Vec<&'a Marker> {
+        let markers = self.timeline.markers.iter();
+        markers
+            .filter(|marker| marker.lane == Some(server) && marker.kind == MarkerKind::SaveSnapshot)
+            .filter(|save| (since..=self.end).contains(&save.time))
+            .collect()
+    }
+
+    /// Adds the last snapshot that a leader has sent a follower, if the leader has taken a newer
+    /// one before the reply came.
+    pub(super) fn add_superseded_snapshot(&mut self, leader: Lane, follower: Lane) {
+        let mut answered = self.calls_between(leader, follower).filter(|call| call.is_answered());
+        if let Some(call) = answered.rfind(|call| self.timeline.method(call).is_snapshot)
+            && self.newer_base_of_sender(call).is_some()
+        {
+            self.add_call_with(Essential, call, Remark::NewerSnapshot);
         }
     }
 
-    /// The last snapshot that a leader has sent a follower, if the leader has taken a newer one
-    /// before the reply came.
-    pub(super) fn overtaken_snapshot(&mut self, leader: usize, follower: usize) {
-        let timeline = self.timeline;
-        let is_snapshot = |call: &&Call| {
-            call.end == End::Answered && timeline.methods.texts[call.method].contains("Snapshot")
-        };
-        let call = self.calls_between(leader, follower).rfind(is_snapshot);
-        if let Some(call) = call.filter(|it| self.newer_snapshot(it).is_some()) {
-            self.exchange(Essential, call, &[Note::NewerSnapshot]);
-        }
+    /// The last index of the sender's snapshot when a call ends, if it has grown during the call.
+    pub(super) fn newer_base_of_sender(&self, call: &Call) -> Option<u64> {
+        let sender = call.from?;
+        let old_base = self.timeline.state_at(sender, call.sent)?.base.index;
+        let new_base = self.timeline.state_at(sender, call.ended?)?.base.index;
+        (old_base < new_base).then_some(new_base)
     }
 
-    /// The end of the sender's snapshot when a call ends, if it has changed during the call.
-    pub(super) fn newer_snapshot(&self, call: &Call) -> Option<u64> {
-        let sender = usize::try_from(call.from).ok()?;
-        let base_at = |t| Some(self.timeline.state_at(sender, t)?.state.base.index);
-        let (sent, now) = (base_at(call.sent)?, base_at(call.ended?)?);
-        (sent < now).then_some(now)
-    }
-
-    /// Proposes a step for a server that should have compacted its log by now. Either it has saved
-    /// a newer snapshot, or another server has a snapshot of entries that this one has committed.
-    pub(super) fn old_snapshot(&mut self, now: &'a State, running: &[&'a State]) {
-        let (timeline, base, commit) = (self.timeline, now.state.base.index, now.state.commit);
-        if self.erasure(now.lane).is_some() {
+    /// Adds steps for a server that should have compacted its log by its final `state`. Either it
+    /// has saved a newer snapshot, or one of the `running` servers has a snapshot of entries that
+    /// this one has committed.
+    pub(super) fn add_missed_compaction(&mut self, state: &ServerState, running: &[&ServerState]) {
+        let &ServerState { lane: server, base, commit, .. } = state;
+        if self.snapshot_erased_at(server).is_some() {
             return;
         }
-        let Ok(since) = timeline.onset(now, |it| it.base.index) else { return };
-        let saves =
-            timeline.marks.iter().filter(|it| it.0 == now.lane as i64 && it.2 == Mark::Snapshot);
-        let mut saves = saves.filter(|it| (since.t..=self.end).contains(&it.1));
-        let is_overtaken =
-            running.iter().any(|it| (base + 1..commit).contains(&it.state.base.index));
-        // The first save may be that of the snapshot itself.
-        let own_save = saves.next().filter(|it| it.1 > since.t);
-        let has = if base > 0 {
-            format!("has a snapshot up to {base}")
-        } else {
-            "has no snapshot".into()
+        let Ok(compacted) = self.timeline.last_change(state, |state| state.base.index) else {
+            return;
         };
-        if let Some(&(_, t, _, text)) = saves.next_back().or(own_save).filter(|_| now.has_indexes) {
-            self.add(Essential, since.t, now.lane, &has);
-            self.last_line(now.lane, t, "snapshot");
-            let saved = &timeline.texts.texts[text];
-            let text = format!("{saved}, but its log still begins after index {base}");
-            self.add(Essential, t, now.lane, &text);
-        } else if is_overtaken && since.t + SECOND <= self.end {
-            let text = format!("{has}, and gets no newer one while it commits up to {commit}");
-            self.add(Essential, since.t, now.lane, &text);
+
+        let later_save = match self.snapshot_saves(server, compacted.time)[..] {
+            [only] if only.time == compacted.time => None, // that of the snapshot itself
+            [.., latest] if state.has_indexes => Some(latest),
+            _ => None,
+        };
+        let is_outdated = compacted.time + MIN_OUTDATED_AGE <= self.end
+            && running.iter().any(|other| (base.index + 1..commit).contains(&other.base.index));
+
+        let has_snapshot = match base.index {
+            0 => "has no snapshot".to_owned(),
+            index => format!("has a snapshot up to {index}"),
+        };
+        if let Some(save) = later_save {
+            self.add_action(Essential, compacted.time, server, &has_snapshot);
+            self.add_ineffective_save(server, save, base.index);
+        } else if is_outdated {
+            let action =
+                format!("{has_snapshot}, and gets no newer one while it commits up to {commit}");
+            self.add_action(Essential, compacted.time, server, &action);
         }
+    }
+
+    /// Adds the save of a snapshot that has left the log as it was, and what the server has logged
+    /// about it.
+    fn add_ineffective_save(&mut self, server: Lane, save: &Marker, base: u64) {
+        let texts = &self.timeline.texts;
+        let mut lines = self.log_lines_right_before(server, save.time);
+        if let Some(line) = lines.rfind(|line| texts[line.text].contains("snapshot")) {
+            self.add_log_line(server, line);
+        }
+
+        let action = format!("{}, but its log still begins after index {base}", &texts[save.text]);
+        self.add_action(Essential, save.time, server, &action);
     }
 }

@@ -1,46 +1,67 @@
-//! Steps about stalled tasks. Suppose that a task checks its server's role, releases the lock, and
-//! takes it again to build a request. That goes wrong only if the role or the term changes in
-//! between, so the story must show the stall during which it changed.
+//! Steps about stalled tasks.
+//!
+//! Suppose that a task checks its server's role, releases the lock, and takes it again to build a
+//! request. That goes wrong only if the role or the term changes in between. So if a story has the
+//! second of these steps, it also gets the first:
+//!
+//! ```text
+//! S0's task sender is stalled for 20 ms at raft.rs:80; meanwhile S0 becomes a follower in T2
+//! S0 sends S1 AppendEntries T2; the reply is ok
+//! ```
+//!
+//! Correct code is stalled just as often, so all other stalls are left to the page.
 
-use super::{Draft, Weight};
+use super::{Draft, Proposal, Step, Weight};
 use crate::timeline::{Call, Stall};
 
-impl<'a> Draft<'a> {
-    /// Adds the stall that came before a request of the story, if the sender's term or role changed
-    /// during it. Correct code is stalled just as often, so other stalls are left to the page.
-    pub(super) fn stalled_senders(&mut self) {
-        let timeline = self.timeline;
-        let requests = self.steps.iter().filter_map(|(weight, step)| {
-            let number = step.call?;
-            Some((*weight, timeline.calls.iter().find(|call| call.number == number)?))
-        });
-        for (weight, call) in requests.collect::<Vec<_>>() {
-            let Some((stall, role, term)) = self.stall_before(call) else { continue };
-            let (node, text) = (timeline.short(stall.lane), &timeline.texts.texts[stall.text]);
-            let text = format!("{node}'s {text}; meanwhile {node} becomes a {role} in T{term}");
-            // The stall gets the weight of the request that it explains, but is no mistake. It is
-            // earlier, so it is dropped first if there are too many steps.
-            self.propose(
-                weight.min(Weight::Essential),
-                self.step(stall.start, &[stall.lane], text),
-            );
+impl Draft<'_> {
+    /// For each request in the story, adds a stall during which its sender's role or term changed.
+    pub(super) fn add_stalls_of_senders(&mut self) {
+        let stalls: Vec<Proposal> =
+            self.proposals.iter().filter_map(|request| self.stall_before(request)).collect();
+        for stall in stalls {
+            self.propose(stall.weight, stall.step);
         }
     }
 
-    /// A stall of the sending task since its previous request, and the role and the term to which
-    /// its server changed meanwhile.
-    fn stall_before(&self, call: &Call) -> Option<(&'a Stall, &'static str, u64)> {
+    /// If a proposal is about a call: the last telling stall of the sending task since its previous
+    /// request.
+    fn stall_before(&self, request: &Proposal) -> Option<Proposal> {
+        let calls = &self.timeline.calls;
+        let number = request.step.call?;
+        let position = calls.iter().position(|call| call.number == number)?;
+        let call = &calls[position];
+
+        let previous = calls[..position].iter().rfind(|old| old.sender_task == call.sender_task);
+        let span = previous.map_or(0, |previous| previous.sent)..call.sent;
+        let latest_first = self.timeline.stalls.iter().rev();
+        let step = latest_first
+            .filter(|stall| stall.task == call.sender_task && span.contains(&stall.start))
+            .find_map(|stall| self.stall_step(stall, call))?;
+
+        // The stall gets the weight of the request that it explains, but is no mistake. It is
+        // earlier, so it is dropped first if there are too many steps.
+        Some(Proposal { weight: request.weight.min(Weight::Essential), step })
+    }
+
+    /// The step for a stall, if its server has changed meanwhile to the role and the term in which
+    /// it has then sent `call`.
+    fn stall_step(&self, stall: &Stall, call: &Call) -> Option<Step> {
         let timeline = self.timeline;
-        let earlier = timeline.calls.iter().take_while(|it| it.number != call.number);
-        let since = earlier.filter(|it| it.sender == call.sender).last().map_or(0, |it| it.sent);
-        let stalls = timeline.stalls.iter().rev();
-        let mut own =
-            stalls.filter(|it| it.task == call.sender && since <= it.start && it.start < call.sent);
-        own.find_map(|stall| {
-            let at = |t| timeline.state_at(stall.lane, t).map(|it| (it.state.term, it.state.role));
-            let (before, (term, role)) = (at(stall.start)?, at(stall.end)?);
-            let is_current = at(call.sent) == Some((term, role));
-            (before != (term, role) && is_current).then_some((stall, role.word(), term))
-        })
+        let status_at =
+            |time| timeline.state_at(stall.lane, time).map(|state| (state.role, state.term));
+        let status = status_at(stall.end)?;
+        if status_at(stall.start)? == status || status_at(call.sent)? != status {
+            return None;
+        }
+
+        let (role, term) = status;
+        let server = timeline.name(stall.lane);
+        let text = format!(
+            "{server}'s {}; meanwhile {server} becomes a {} in T{term}",
+            &timeline.texts[stall.text],
+            role.word()
+        );
+        Some(timeline.step(stall.start, &[stall.lane], text))
     }
 }

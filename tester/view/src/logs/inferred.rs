@@ -4,66 +4,92 @@
 //! That is enough because of the Log Matching Property (§5.3). A log whose last entry has term T is
 //! a prefix of the log of T's leader, which consists of that leader's log when it was elected,
 //! followed by entries of T. Going back from leader to leader therefore gives the term of every
-//! entry, as far as the recording has the elections.
+//! entry, as far as the recording has the elections:
+//!
+//! ```text
+//! T1's leader was elected with an empty log
+//! T2's leader was elected with a log up to 2@T1    ──▶   the terms in S0's log are 1 1 2 2
+//! S0's log ends with 4@T2
+//! ```
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use events::raft::{Entry, Position, Role, State, What};
 use events::{Event, Raft, Record};
 
 /// The maximum number of entries that are inferred from one state. Earlier ones are drawn as
 /// unknown.
-const MOST: u64 = 2000;
+const MAX_ENTRIES_PER_STATE: u64 = 2000;
 
 /// Adds the changes of the logs to `records`, which are from one group and in chronological order.
-/// Records that already list entries are returned unchanged.
-pub(crate) fn with_entries(records: Vec<Record>) -> impl Iterator<Item = Record> {
-    let lists =
-        |it: &Record| matches!(it.event, Event::Raft(Raft { what: What::Entries { .. }, .. }));
-    let mut logs = (!records.iter().any(lists)).then(Logs::default);
+/// If the records already list entries, they are returned unchanged.
+pub(crate) fn with_inferred_entries(records: Vec<Record>) -> impl Iterator<Item = Record> {
+    let has_entries = records
+        .iter()
+        .any(|record| matches!(record.event, Event::Raft(Raft { what: What::Entries { .. }, .. })));
+
+    let mut inference = Inference::default();
     records.into_iter().flat_map(move |record| {
-        let change = logs.as_mut().and_then(|logs| logs.change(&record));
-        [Some(record), change].into_iter().flatten()
+        let change = if has_entries { None } else { inference.on_record(&record) };
+        [record].into_iter().chain(change)
     })
 }
 
+/// What the states so far say about the logs.
 #[derive(Default)]
-struct Logs {
+struct Inference {
     /// The last entry of each node's log.
-    ends: BTreeMap<Arc<str>, Position>,
+    log_ends: BTreeMap<String, Position>,
     /// For each term, the last entry that its leader had when it was elected.
     inherited: BTreeMap<u64, Position>,
 }
 
-impl Logs {
-    /// The change of a log that `record` implies, if it is a state with a new last entry.
-    fn change(&mut self, record: &Record) -> Option<Record> {
+impl Inference {
+    /// Learns from a record. If it is a state with a new last entry, returns the change of the log.
+    fn on_record(&mut self, record: &Record) -> Option<Record> {
         let Event::Raft(Raft { server, what: What::State { state, .. } }) = &record.event else {
             return None;
         };
-        let State { term, role, last, base, .. } = *state;
-        let before = self.ends.insert(record.about().into(), last);
-        if let Some(before) = before.filter(|it| role == Role::Leader && it.term < term) {
-            self.inherited.entry(term).or_insert(before);
+
+        let previous_end = self.log_ends.insert(record.about().to_owned(), state.last);
+        if let Some(end) = previous_end
+            && state.role == Role::Leader
+            && end.term < state.term
+        {
+            self.inherited.entry(state.term).or_insert(end);
         }
-        if before == Some(last) {
+        if previous_end == Some(state.last) {
             return None;
         }
-        let appended = before.filter(|it| it.term == last.term && it.index < last.index);
-        let known = appended.map_or(base.index, |it| it.index).max(last.index.saturating_sub(MOST));
-        let (mut entries, mut at) = (Vec::new(), last);
-        while at.index > known {
-            entries.push(Entry::new(at.term, at.index as u32, "(not recorded)".to_owned()));
-            at = match self.inherited.get(&at.term) {
-                Some(&previous) if previous.index == at.index - 1 => previous,
-                None if appended.is_none() => break,
-                _ => Position { index: at.index - 1, ..at },
-            };
+
+        let entries = self.new_entries(state, previous_end);
+        let first = (state.last.index - entries.len() as u64).saturating_add(1);
+        let event = Raft { server: *server, what: What::Entries { first, entries } };
+        Some(Record { event: event.into(), ..record.clone() })
+    }
+
+    /// The entries at the end of a log that may have changed, as far back as their terms are known.
+    fn new_entries(&self, state: &State, previous_end: Option<Position>) -> Vec<Entry> {
+        // A log that has grown within one term keeps what it had, and gains entries of that term.
+        let last = state.last;
+        let extended = previous_end.filter(|end| end.term == last.term && end.index < last.index);
+        let unchanged = extended.unwrap_or(state.base).index;
+        let stop = unchanged.max(last.index.saturating_sub(MAX_ENTRIES_PER_STATE));
+
+        let mut entries = Vec::new();
+        let mut term = last.term;
+        let mut index = last.index;
+        while index > stop {
+            // Index and term identify an entry, so the index can serve as the hash of its command.
+            entries.push(Entry::new(term, index as u32, "(not recorded)".to_owned()));
+            index -= 1;
+            match self.inherited.get(&term) {
+                Some(inherited) if inherited.index == index => term = inherited.term,
+                None if extended.is_none() => break, // nobody knows where this term begins
+                _ => {}
+            }
         }
         entries.reverse();
-        let first = (last.index - entries.len() as u64).saturating_add(1);
-        let what = What::Entries { first, entries };
-        Some(Record { event: Raft { server: *server, what }.into(), ..record.clone() })
+        entries
     }
 }

@@ -1,5 +1,5 @@
 // The Raft logs at the cursor, as in Figures 6 to 8 of the paper. The columns, the folding and the
-// conflicts follow tester/view/src/logs/mod.rs, which explains them.
+// conflicts follow tester/view/src/logs/layout.rs, which explains them.
 const TERM_COLOURS = 8, UNFOLDED = [40, 12, 3, 1];
 const SHORT = 8; // the first view shows commands of up to this many characters in their boxes
 let logsShownFor = null;

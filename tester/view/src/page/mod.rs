@@ -18,27 +18,28 @@ use events::Record;
 
 use crate::Run;
 pub use crate::explain::{in_vain, last_message, longest_wait};
-use crate::timeline::{Timeline, Words};
+use crate::timeline::Timeline;
 
-const PAGE: &str = include_str!("page.html");
+/// The page without its data, and with only its main script.
+const TEMPLATE: &str = include_str!("page.html");
 /// The page's other scripts, and the placeholder that they replace.
-const PARTS: &str = concat!(
+const SCRIPTS: &str = concat!(
     include_str!("axis.js"),
     include_str!("logs.js"),
     include_str!("stalls.js"),
     include_str!("story.js")
 );
-const PLACE_OF_PARTS: &str = "/*PARTS*/";
+const SCRIPTS_PLACEHOLDER: &str = "/*PARTS*/";
 /// The placeholder in the page that the data replaces.
-const PLACE: &str = "/*DATA*/null";
+const DATA_PLACEHOLDER: &str = "/*DATA*/null";
 
 /// The approximate limit for the data of a page, in bytes.
 pub const LIMIT: usize = 6_000_000;
 
 /// The data of a page, as JSON: see [`page`].
 pub fn data(run: &Run, records: impl Iterator<Item = Record>, cut: u64, limit: usize) -> String {
-    let mut timeline = Timeline::read(records, Words::default());
-    timeline.missing = cut;
+    let mut timeline = Timeline::read(records);
+    timeline.missing_events = cut;
     timeline.add_histories(run);
     data::json(run, timeline, limit)
 }
@@ -48,51 +49,49 @@ pub fn data(run: &Run, records: impl Iterator<Item = Record>, cut: u64, limit: u
 /// If the run is long, the page shows the part around its focus (or its end) that fits into about
 /// `limit` bytes, and states what is left out.
 pub fn page(run: &Run, records: impl Iterator<Item = Record>, cut: u64, limit: usize) -> String {
-    filled(&data(run, records, cut, limit), "")
+    fill_template(&data(run, records, cut, limit), "")
 }
 
 impl Timeline {
     /// Renders the [`page`] of this run.
     pub fn into_page(self, run: &Run) -> String {
-        filled(&data::json(run, self, LIMIT), "")
+        fill_template(&data::json(run, self, LIMIT), "")
     }
 }
 
-/// The page with its data, and with `more` at the end of its body. The data is inserted last,
+/// The page with its data, and with `extra_html` at the end of its body. The data is inserted last,
 /// because it contains users' text, which must not be searched for placeholders.
-fn filled(data: &str, more: &str) -> String {
-    let (before, after) = PAGE.split_once(PLACE).expect("the page has a place for its data");
-    let after = after.replace("</body>", &format!("{more}</body>"));
-    [&before.replace(PLACE_OF_PARTS, PARTS), data, &after].concat()
+fn fill_template(data: &str, extra_html: &str) -> String {
+    let (before, after) =
+        TEMPLATE.split_once(DATA_PLACEHOLDER).expect("the page has a place for its data");
+    let after = after.replace("</body>", &format!("{extra_html}</body>"));
+    [&before.replace(SCRIPTS_PLACEHOLDER, SCRIPTS), data, &after].concat()
 }
-
-const PLAY: &str = include_str!("play.js");
 
 /// The page of `lab play`: the page of a run with this `data`, plus tools that change the run's
 /// faults. `start` is the JSON that the tools need: see `play.js`.
 pub fn playground(data: &str, start: &str) -> String {
-    with_script(data, "START", start, PLAY)
+    with_script(data, "START", start, include_str!("play.js"))
 }
-
-const LESSON: &str = include_str!("lesson.js");
 
 /// The page of an experiment: the page of a run with this `data`, with its lesson around the story.
 /// `lesson` is the JSON with the experiment's change to the code, the harm that it does, and its
 /// chapter of the book: see `lesson.js`.
 pub fn lesson(data: &str, lesson: &str) -> String {
-    with_script(data, "LESSON", lesson, LESSON)
+    with_script(data, "LESSON", lesson, include_str!("lesson.js"))
 }
 
 /// The page with a further script, which finds `json` in a constant of this `name`.
 fn with_script(data: &str, name: &str, json: &str, script: &str) -> String {
+    // A literal </script> in one of the strings would end the script.
     let json = json.replace('<', "\\u003c");
-    filled(data, &format!("<script>\nconst {name} = {json};\n{script}</script>\n"))
+    fill_template(data, &format!("<script>\nconst {name} = {json};\n{script}</script>\n"))
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
     fn the_page_has_one_place_for_its_data() {
-        assert_eq!(super::PAGE.matches(super::PLACE).count(), 1);
+        assert_eq!(super::TEMPLATE.matches(super::DATA_PLACEHOLDER).count(), 1);
     }
 }

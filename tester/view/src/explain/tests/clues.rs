@@ -1,52 +1,76 @@
-//! The facts that the trace adds to the first line of a report.
+//! The one-line clues that the trace adds to the first line of a report.
+//!
+//! An accepted AppendEntries arrives after 200 µs, and its reply reads `T1: entries matched`.
 
-use super::*;
+use events::Operation::{Called, Clerk, Returned};
 
-#[test]
-fn messages_explain_failures() {
-    let mut run = synthetic::Run::new(3);
-    for number in 0..30 {
-        run.call(number, 1_000_000 * (number + 1), 1, 2, number > 4);
+use crate::synthetic::{MS, S0, S1, S2, SECOND, Trace, US};
+use crate::{Failure, Timeline};
+
+/// S1 calls S2 once a millisecond. The first 5 calls are answered, and the other 25 are lost.
+fn timeline_with_lost_calls() -> Timeline {
+    let mut trace = Trace::with_servers(3);
+    for number in 1..=30 {
+        let mut call = trace.append_entries(number * MS, S1, S2, number);
+        if number <= 5 { call.accept() } else { call.lose() }
     }
-    let content = Timeline::read(run.records.into_iter(), Words::default());
-    let failure = Failure { t: 3_300_000, node: "server-0-2".to_owned(), what: String::new() };
-    let text = content.last_message(&failure, "").unwrap();
-    assert!(text.starts_with("after this message: S1 → S2 AppendEntries T1"), "{text}");
-    assert!(text.ends_with(", at 0.003200 s"), "{text}");
-    assert_eq!(content.last_message(&failure, "Vote"), None);
-    let expected = "S1 has called only S2 since 0.001 s, and got 25 × no reply, 5 × T1: entries \
-                    matched";
-    assert_eq!(content.in_vain().as_deref(), Some(expected));
+    Timeline::read(trace.records)
 }
 
 #[test]
+fn a_failure_on_a_node_is_explained_by_its_last_message() {
+    let timeline = timeline_with_lost_calls();
+    let failure = Failure { t: 3300 * US, node: "server-0-2".to_owned(), what: String::new() };
+
+    let of_any_method = timeline.describe_last_message(&failure, "").unwrap();
+    assert!(of_any_method.starts_with("after this message: S1 → S2 AppendEntries T1"));
+    assert!(of_any_method.ends_with(", at 0.003200 s"), "{of_any_method}");
+
+    assert_eq!(timeline.describe_last_message(&failure, "Vote"), None);
+}
+
+#[test]
+fn a_caller_that_stays_with_a_silent_server_is_named() {
+    assert_eq!(
+        timeline_with_lost_calls().describe_futile_caller().unwrap(),
+        "S1 has called only S2 since 0.001 s, and got 25 × no reply, 5 × T1: entries matched"
+    );
+}
+
+/// Only the second half of the wait counts, so the early calls to S0 are not mentioned.
+#[test]
 fn a_wait_is_explained_by_the_calls_of_the_clerk() {
-    use events::Operation::{Called, Clerk};
-    let mut run = synthetic::Run::new(3);
-    run.add(0, "test", 0, Clerk { clerk: 0, node: run.node(1) });
-    run.add(0, "test", 0, Called { clerk: 0, request: "get(k)".to_owned() });
-    for number in 1..=10 {
-        let to = if number < 5 { 0 } else { 2 };
-        run.call(number, 1_000_000_000 * number, 1, to, number == 7);
+    let mut trace = Trace::with_servers(3);
+    trace.add(0, Clerk { clerk: 0, node: trace.name(S1) });
+    trace.add(0, Called { clerk: 0, request: "get(k)".to_owned() });
+    for second in 1..=10 {
+        let receiver = if second < 5 { S0 } else { S2 };
+        let mut call = trace.append_entries(second * SECOND, S1, receiver, second);
+        if second == 7 { call.lose() } else { call.accept() }
     }
-    let content = Timeline::read(run.records.into_iter(), Words::default());
-    let expected = "since 5.1 s S1 has called S2, and got 4 × T1: entries matched, 1 × no reply";
-    assert_eq!(content.longest_wait().as_deref(), Some(expected));
+
+    assert_eq!(
+        Timeline::read(trace.records).describe_longest_wait().unwrap(),
+        "since 5.1 s S1 has called S2, and got 4 × T1: entries matched, 1 × no reply"
+    );
 }
 
 #[test]
 fn a_clerk_that_is_busy_is_explained_by_its_answers() {
-    use events::Operation::{Called, Returned};
-    let mut run = synthetic::Run::new(3);
-    for nth in 0..=150 {
-        let t = nth * SECOND / 10;
-        run.add(t, "test", 0, Called { clerk: 0, request: "put(k)".to_owned() });
-        if nth < 150 {
-            let answer = if nth == 140 { "ok" } else { "ErrMaybe" }.to_owned();
-            run.add(t + 1, "test", 0, Returned { clerk: 0, answer });
-        }
+    // The clerk completes ten Puts a second for 15 s, of which only one succeeds.
+    let mut trace = Trace::with_servers(3);
+    let put = Called { clerk: 0, request: "put(k)".to_owned() };
+    for number in 0..150 {
+        let time = number * 100 * MS;
+        let answer = if time == 14 * SECOND { "ok" } else { "ErrMaybe" };
+        trace.add(time, put.clone());
+        trace.add(time + MS, Returned { clerk: 0, answer: answer.to_owned() });
     }
-    let content = Timeline::read(run.records.into_iter(), Words::default());
-    let expected = "the last 100 operations of clerk 0, since 5.0 s, gave 99 × ErrMaybe, 1 × ok";
-    assert_eq!(content.longest_wait().as_deref(), Some(expected));
+    // The run ends as it begins the next one.
+    trace.add(15 * SECOND, put);
+
+    assert_eq!(
+        Timeline::read(trace.records).describe_longest_wait().unwrap(),
+        "the last 100 operations of clerk 0, since 5.0 s, gave 99 × ErrMaybe, 1 × ok"
+    );
 }

@@ -1,77 +1,96 @@
-//! The changes of the logs, as `logs.js` reads them.
+//! The changes of the Raft logs, as `logs.js` reads them. It replays them up to the cursor.
+//!
+//! Every server gets the same entries, so each is stored once, and changes refer to its position.
+//! Here the server of lane 0 appends `x` of term 3 at index 7, and that of lane 1 copies it:
+//!
+//! ```text
+//! {"entries":[[3,"x"]],"changes":[[0,1000,7,[0]],[1,2000,7,[0]]]}
+//! ```
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 
 use serde::Serialize;
 
-use crate::logs::Changes;
+use super::encoder::{Encoder, page_text};
+use super::rows::{EntryRow, LogChangeRow, Window};
+use crate::logs::{EntryId, LogHistory};
+use crate::time::Nanos;
 use crate::timeline::Timeline;
 
 /// If the page shows only a part of the run, each log begins with at most this many of the entries
 /// that it had before. Earlier ones are drawn as unknown.
-const INHERITED: usize = 2000;
+const MAX_INITIAL_ENTRIES: usize = 2000;
 
+/// The logs of all servers on a page.
 #[derive(Default, Serialize)]
 pub(super) struct LogRows {
-    /// Term and command of each distinct entry.
-    entries: Vec<(u64, String)>,
-    /// Lane, time, first index, and the entries from there on.
-    changes: Vec<(usize, u64, u64, Vec<usize>)>,
-    /// By the number of an entry in the timeline: its position in `entries`.
+    entries: Vec<EntryRow>,
+    changes: Vec<LogChangeRow>,
+    /// The position of each entry in `entries`.
     #[serde(skip)]
-    numbers: BTreeMap<usize, usize>,
-}
-
-/// The time of each change, and the approximate number of bytes that it needs on the page.
-pub(super) fn costs(logs: &Changes) -> impl Iterator<Item = (u64, usize)> {
-    let mut seen = 0;
-    logs.list.iter().map(move |change| {
-        let known = change.entries.iter().map(|entry| entry + 1).fold(seen, usize::max);
-        let new = &logs.entries[std::mem::replace(&mut seen, known)..known];
-        let commands: usize = new.iter().map(|entry| entry.command.len() + 12).sum();
-        (change.t, 25 + 6 * change.entries.len() + commands)
-    })
+    positions: BTreeMap<EntryId, usize>,
 }
 
 impl LogRows {
-    /// The changes within `shown`, or all. `positions` has the place of each lane on the page.
-    pub(super) fn of(
+    /// Encodes the changes within a `window`, or all if there is none.
+    pub(super) fn encode(
         timeline: &Timeline,
-        shown: Option<RangeInclusive<u64>>,
-        positions: &[usize],
+        encoder: &Encoder<'_>,
+        window: Option<&Window>,
     ) -> LogRows {
-        let (logs, shown) = (&timeline.logs, shown.unwrap_or(0..=u64::MAX));
+        let span = window.map_or(0..=Nanos::MAX, |window| window.start..=window.end);
         let mut rows = LogRows::default();
-        if let Some(before) = shown.start().checked_sub(1) {
-            for (lane, &position) in positions.iter().enumerate() {
-                let log = logs.at(lane, before);
-                let skipped = log.entries.len().saturating_sub(INHERITED);
-                if !log.entries.is_empty() {
-                    let first = log.first.saturating_add(skipped as u64);
-                    rows.add(logs, (position, before, first), &log.entries[skipped..]);
-                }
-            }
+        if let Some(just_before) = span.start().checked_sub(1) {
+            rows.add_initial_logs(timeline, encoder, just_before);
         }
-        for change in logs.list.iter().filter(|change| shown.contains(&change.t)) {
-            rows.add(logs, (positions[change.lane], change.t, change.first), &change.entries);
+
+        for change in timeline.logs.changes.iter().filter(|change| span.contains(&change.time)) {
+            let entries = rows.add_entries(&timeline.logs, &change.suffix.entries);
+            rows.changes.push(LogChangeRow {
+                lane: encoder.position(change.lane),
+                time: change.time,
+                first_index: change.suffix.first_index,
+                entries,
+            });
         }
         rows
     }
 
-    fn add(&mut self, logs: &Changes, (lane, t, first): (usize, u64, u64), entries: &[usize]) {
-        let mut number = |&entry: &usize| {
-            *self.numbers.entry(entry).or_insert_with(|| {
-                let entry = &logs.entries[entry];
-                self.entries.push((entry.term, super::shortened(entry.command.clone())));
-                self.entries.len() - 1
-            })
-        };
-        let entries = entries.iter().map(&mut number).collect();
-        self.changes.push((lane, t, first, entries));
-    }
-
     pub(super) fn is_empty(&self) -> bool {
         self.changes.is_empty()
+    }
+
+    /// Sums up all changes until `time` in one change for each log.
+    fn add_initial_logs(&mut self, timeline: &Timeline, encoder: &Encoder<'_>, time: Nanos) {
+        for lane in timeline.lanes.ids() {
+            let log = timeline.logs.log_at(lane, time);
+            if log.entries.is_empty() {
+                continue;
+            }
+
+            let skipped = log.entries.len().saturating_sub(MAX_INITIAL_ENTRIES);
+            let entries = self.add_entries(&timeline.logs, &log.entries[skipped..]);
+            self.changes.push(LogChangeRow {
+                lane: encoder.position(lane),
+                time,
+                first_index: log.first_index.saturating_add(skipped as u64),
+                entries,
+            });
+        }
+    }
+
+    /// Stores those entries that the page does not have yet. Returns the positions of all.
+    fn add_entries(&mut self, logs: &LogHistory, ids: &[EntryId]) -> Vec<usize> {
+        let mut positions = Vec::with_capacity(ids.len());
+        for &id in ids {
+            let position = *self.positions.entry(id).or_insert(self.entries.len());
+            if position == self.entries.len() {
+                let entry = &logs[id];
+                self.entries
+                    .push(EntryRow { term: entry.term, command: page_text(&entry.command) });
+            }
+            positions.push(position);
+        }
+        positions
     }
 }

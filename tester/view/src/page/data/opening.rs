@@ -1,96 +1,143 @@
 //! The lanes and the span of time with which the page of a failed run opens.
+//!
+//! A sharded run has far more lanes than fit on a screen, so the page folds those that have nothing
+//! to do with the failure:
+//!
+//! ```text
+//! a story from 4 s to 7 s about clerk 2 and G1.S0
+//!   ──▶  from 4 s on: clerk 2, all servers of G1, and a controller that was active meanwhile
+//! ```
 
 use std::collections::BTreeSet;
-
-use events::raft::Role;
+use std::ops::RangeInclusive;
 
 use crate::Run;
 use crate::explain::Story;
-use crate::timeline::{OpRow, Timeline};
+use crate::time::{Nanos, SECOND};
+use crate::timeline::{Call, Lane, Operation, ServerState, Timeline};
 
-/// If the time of the cause is unknown, the page unfolds the lanes of the clients that have called
-/// the groups involved within this many nanoseconds before the failure.
-const RECENT: u64 = 2_000_000_000;
+/// If the time of the cause is unknown, a client counts as involved if it has called one of the
+/// groups involved within this time before the failure.
+const RECENT: Nanos = 2 * SECOND;
 
 /// The part of a run that explains its failure.
 #[derive(Default)]
 pub(super) struct Opening {
     /// The lanes that are not folded. If there is none, no lane is folded.
-    pub(super) lanes: BTreeSet<usize>,
+    pub(super) lanes: BTreeSet<Lane>,
     /// The beginning of the span, if the cause of the failure has a time.
-    pub(super) since: Option<u64>,
+    pub(super) since: Option<Nanos>,
 }
 
-impl Timeline {
-    /// Opens on the story of the run. Without a story, it starts from the nodes of the finding.
-    /// Without a finding, it takes the clerks whose operations contradict each other, or else the
-    /// node that has failed, or else the clerks that are waiting, or else the clerk that returned
-    /// last. It then adds the servers that these clerks have called, their whole groups, and the
-    /// clients of these groups.
-    pub(super) fn opening(&self, run: &Run, ops: &[OpRow], focus: Option<u64>) -> Opening {
-        if let Some(story) = &run.story {
-            return self.opening_of(story);
+impl Opening {
+    /// Opens on the story of the run, or else on its failure, or else on everything.
+    pub(super) fn choose(timeline: &Timeline, run: &Run) -> Opening {
+        match (&run.story, run.time_of_interest()) {
+            (Some(story), _) => Opening::on_story(timeline, story),
+            (None, Some(focus)) => Opening::on_failure(timeline, run, focus),
+            (None, None) => Opening::default(),
         }
-        let Some(focus) = focus else { return Opening::default() };
-        let lane_of = |name: &String| self.lanes.numbers.get(name).copied();
-        let mut lanes: BTreeSet<usize> = run.nodes.iter().filter_map(lane_of).collect();
-        let mut involved: Vec<&OpRow> = Vec::new();
-        if lanes.is_empty() {
-            involved.extend(ops.iter().filter(|op| op.marked));
-        }
-        let since = run.since.or(involved.iter().map(|op| op.call).min());
-        if lanes.is_empty() && involved.is_empty() {
-            lanes.extend(run.failure.as_ref().and_then(|failure| lane_of(&failure.node)));
-        }
-        if lanes.is_empty() && involved.is_empty() {
-            involved.extend(ops.iter().filter(|op| op.returned.is_none()));
-        }
-        if lanes.is_empty() && involved.is_empty() {
-            involved.extend(ops.iter().max_by_key(|op| op.returned));
-        }
-        for op in involved {
-            let span = op.call..=op.returned.unwrap_or(u64::MAX);
-            let calls = self.calls.iter().filter(|call| call.from == op.lane as i64);
-            let calls = calls.filter(|call| span.contains(&call.sent));
-            lanes.extend(calls.filter_map(|call| usize::try_from(call.to).ok()));
-            lanes.insert(op.lane);
-        }
-        let groups: BTreeSet<u64> = lanes.iter().filter_map(|&lane| self.group_of(lane)).collect();
-        let is_of_groups = |lane: usize| self.group_of(lane).is_some_and(|it| groups.contains(&it));
-        let all = || 0..self.lanes.texts.len();
-        if groups.is_empty() || all().all(|it| self.group_of(it).is_none() || is_of_groups(it)) {
-            return Opening { lanes: BTreeSet::new(), since };
-        }
-        lanes.extend(all().filter(|&lane| is_of_groups(lane)));
-        let span = since.unwrap_or(focus.saturating_sub(RECENT))..=focus;
-        let calls = self.calls.iter().filter(|call| span.contains(&call.sent));
-        let calls = calls.filter(|call| usize::try_from(call.to).is_ok_and(is_of_groups));
-        lanes.extend(calls.filter_map(|call| usize::try_from(call.from).ok()));
-        Opening { lanes, since }
     }
 
     /// Opens on the nodes of the steps, the other servers of their group, and the active
-    /// controllers. If there are several groups, only their leaders are added instead of all their
-    /// servers, so that the lanes fit on a screen.
-    fn opening_of(&self, story: &Story) -> Opening {
-        let nodes = story.steps.iter().flat_map(|step| &step.nodes);
-        let mut lanes: BTreeSet<usize> = nodes.filter_map(|node| self.find_lane(node)).collect();
-        let since = story.steps.first().map_or(0, |step| step.t);
+    /// controllers.
+    fn on_story(timeline: &Timeline, story: &Story) -> Opening {
+        let start = story.steps.first().map_or(0, |step| step.t);
         let end = story.steps.last().map_or(0, |step| step.t);
-        let mut groups = self.groups_of(lanes.iter().copied());
+        let mut lanes = lanes_of(timeline, story.steps.iter().flat_map(|step| &step.nodes));
+
+        // Of several groups, only the leaders are added, so that the lanes fit on a screen.
+        let mut groups = timeline.groups_of(lanes.iter().copied());
         if groups.is_empty() {
-            groups = self.groups_of(self.states.iter().map(|state| state.lane));
+            groups.extend(timeline.raft_groups());
         }
-        for lane in groups.iter().flat_map(|group| self.servers_of(*group)) {
-            let leads = |t| self.state_at(lane, t).is_some_and(|it| it.state.role == Role::Leader);
-            if groups.len() == 1 || leads(since) || leads(end) {
-                lanes.insert(lane);
+        for server in groups.iter().flat_map(|&group| timeline.servers_of(group)) {
+            let leads_at =
+                |time| timeline.state_at(server, time).is_some_and(ServerState::is_leader);
+            if groups.len() == 1 || leads_at(start) || leads_at(end) {
+                lanes.insert(server);
             }
         }
-        let calls = self.calls.iter().filter(|call| (since..=end).contains(&call.sent));
-        let calls = calls.filter(|call| self.is_change(call));
-        let callers = calls.filter_map(|call| usize::try_from(call.from).ok());
-        lanes.extend(callers.filter(|&lane| self.members.has_role(&self.lanes.texts[lane])));
-        Opening { lanes, since: Some(since) }
+
+        let controllers = calls_during(timeline, start..=end)
+            .filter(|call| timeline.method(call).is_update && timeline.has_label(call.from))
+            .filter_map(|call| call.from);
+        lanes.extend(controllers);
+        Opening { lanes, since: Some(start) }
     }
+
+    /// Opens on the nodes of a failure at `focus`, their whole groups, and the clients of these.
+    fn on_failure(timeline: &Timeline, run: &Run, focus: Nanos) -> Opening {
+        let Opening { mut lanes, since } = Opening::on_likely_cause(timeline, run);
+        let since = run.since.or(since);
+
+        // Folding helps only if it sets some groups apart from the others.
+        let groups = timeline.groups_of(lanes.iter().copied());
+        if groups.is_empty() || groups == timeline.groups_of(timeline.lanes.ids()) {
+            return Opening { lanes: BTreeSet::new(), since };
+        }
+
+        let servers: BTreeSet<Lane> =
+            groups.iter().flat_map(|&group| timeline.servers_of(group)).collect();
+        let callers = calls_during(timeline, since.unwrap_or(focus.saturating_sub(RECENT))..=focus)
+            .filter(|call| call.to.is_some_and(|receiver| servers.contains(&receiver)))
+            .filter_map(|call| call.from);
+        lanes.extend(callers);
+        lanes.extend(servers);
+        Opening { lanes, since }
+    }
+
+    /// Opens on the first of these that exists: the nodes of a finding, the operations that
+    /// contradict each other, the node that has failed, the waiting operations, and the last one.
+    fn on_likely_cause(timeline: &Timeline, run: &Run) -> Opening {
+        let named = lanes_of(timeline, &run.nodes);
+        if !named.is_empty() {
+            return Opening { lanes: named, since: None };
+        }
+
+        let operations = &timeline.operations;
+        let contradictory = operations.iter().filter(|operation| operation.is_contradictory);
+        if let Some(since) = contradictory.clone().map(|operation| operation.called).min() {
+            return Opening { lanes: participants(timeline, contradictory), since: Some(since) };
+        }
+
+        let mut lanes = lanes_of(timeline, run.failure.as_ref().map(|failure| &failure.node));
+        if lanes.is_empty() {
+            let waiting = operations.iter().filter(|operation| operation.returned.is_none());
+            lanes = participants(timeline, waiting);
+        }
+        if lanes.is_empty() {
+            let last = operations.iter().max_by_key(|operation| operation.returned);
+            lanes = participants(timeline, last);
+        }
+        Opening { lanes, since: None }
+    }
+}
+
+/// The lanes of those `nodes` that have one.
+fn lanes_of<'a>(
+    timeline: &Timeline,
+    nodes: impl IntoIterator<Item = &'a String>,
+) -> BTreeSet<Lane> {
+    nodes.into_iter().filter_map(|node| timeline.lanes.find(node)).collect()
+}
+
+/// The clerks of these operations, and the servers that they have called meanwhile.
+fn participants<'a>(
+    timeline: &Timeline,
+    operations: impl IntoIterator<Item = &'a Operation>,
+) -> BTreeSet<Lane> {
+    let mut lanes = BTreeSet::new();
+    for operation in operations {
+        let span = operation.called..=operation.returned.unwrap_or(Nanos::MAX);
+        let calls = calls_during(timeline, span).filter(|call| call.from == Some(operation.lane));
+        lanes.extend(calls.filter_map(|call| call.to));
+        lanes.insert(operation.lane);
+    }
+    lanes
+}
+
+/// The calls that were sent in this span, as far as the trace has them.
+fn calls_during(timeline: &Timeline, span: RangeInclusive<Nanos>) -> impl Iterator<Item = &Call> {
+    timeline.calls.iter().filter(move |call| span.contains(&call.sent))
 }

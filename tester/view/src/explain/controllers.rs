@@ -1,0 +1,141 @@
+//! Chooses the requests of controllers for a story.
+//!
+//! A *controller* here is any client that the test has given a label, such as `controller`,
+//! `operator 1` or `worker`. Its calls belong to no recorded operation. A check can select them by
+//! a field of their requests, and otherwise the latest ones are shown. For the field `shard: 1`:
+//!
+//! ```text
+//! mover sends G1.S0 (leader) Freeze {shard: 1}; the reply is {keys: 3}
+//! from here on, G2 is sent no request with `shard: 1`
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Weight::{Background, Essential, Helpful};
+use super::clients::RECENT_REQUESTS;
+use super::draft::MAX_STEPS_WITH_MOVES;
+use super::{Draft, Remark, Step, Topic, Weight};
+use crate::text::has_field;
+use crate::time::Nanos;
+use crate::timeline::{Call, Lane, MethodId};
+
+impl<'a> Draft<'a> {
+    /// The calls that controllers have sent from `since` to the failure.
+    fn controller_calls(&self, since: Nanos) -> Vec<&'a Call> {
+        let recent = self.calls().filter(|call| call.sent >= since);
+        recent.filter(|call| self.timeline.has_label(call.from)).collect()
+    }
+
+    fn request_has_field(&self, call: &Call, field: &str) -> bool {
+        has_field(self.timeline.request_text(call), field)
+    }
+
+    /// Whether a controller has ever sent a request with `field`.
+    pub(super) fn is_field_in_use(&self, field: &str) -> bool {
+        self.controller_calls(0).iter().any(|call| self.request_has_field(call, field))
+    }
+
+    /// For each method, adds the last request with `field` that a controller has sent since the
+    /// story began. Requests that got a reply are preferred.
+    pub(super) fn add_calls_with_field(&mut self, field: &str) {
+        let mut calls = self.controller_calls(self.start());
+        calls.retain(|call| self.request_has_field(call, field));
+
+        let mut chosen_by_method: BTreeMap<MethodId, &Call> = BTreeMap::new();
+        for call in calls {
+            let chosen = chosen_by_method.entry(call.method).or_insert(call);
+            if call.is_answered() || !chosen.is_answered() {
+                *chosen = call;
+            }
+        }
+
+        self.max_steps = MAX_STEPS_WITH_MOVES;
+        for call in chosen_by_method.into_values() {
+            // A group should answer a repeated request as it has answered the first one.
+            if call.is_answered()
+                && let Some(original) = self.original_of(call)
+                && original.from == call.from
+                && original.reply != call.reply
+            {
+                self.add_call(Helpful, original);
+            }
+            self.add_call_with(Helpful, call, Remark::Original);
+        }
+    }
+
+    /// Adds a step for each group that [expects](Topic::ExpectedCall) a request with `field` and
+    /// got none.
+    pub(super) fn add_missing_calls(&mut self, field: &str) {
+        let timeline = self.timeline;
+        for topic in &self.evidence.topics {
+            let Topic::ExpectedCall { since, server } = topic else { continue };
+            let Some(group) = timeline.group_of(timeline.lanes.find(server)) else { continue };
+            let Ok(calls) = timeline.sent_during(*since..=self.end) else { continue };
+
+            let mut to_group =
+                calls.iter().filter(|call| timeline.group_of(call.to) == Some(group));
+            if !to_group.any(|call| self.request_has_field(call, field)) {
+                let text = format!("from here on, G{group} is sent no request with `{field}`");
+                self.propose(Essential, Step::new(*since, vec![server.clone()], text));
+            }
+        }
+    }
+
+    /// Adds the last requests other than Gets that controllers have sent from `since` on. If any of
+    /// them went to the check's `subjects`, the others are left out. Returns their receivers.
+    pub(super) fn add_controller_updates(
+        &mut self,
+        weight: Weight,
+        since: Nanos,
+        subjects: &[Lane],
+    ) -> Vec<Lane> {
+        let mut updates = self.controller_calls(since);
+        updates.retain(|call| self.timeline.method(call).is_update);
+
+        let is_to_subject = |call: &&Call| call.to.is_some_and(|lane| subjects.contains(&lane));
+        if updates.iter().any(is_to_subject) {
+            updates.retain(is_to_subject);
+        }
+        self.add_last_requests(weight, &updates, RECENT_REQUESTS)
+    }
+
+    /// For each controller that acts in a step, adds its last update during the story, or else its
+    /// last Gets.
+    pub(super) fn add_last_requests_of_controllers(&mut self) {
+        let timeline = self.timeline;
+        let calls = self.controller_calls(self.start());
+        let actors: BTreeSet<Lane> = self.steps().filter_map(|step| step.actor(timeline)).collect();
+
+        for actor in actors {
+            let own: Vec<&Call> =
+                calls.iter().copied().filter(|call| call.from == Some(actor)).collect();
+            match own.iter().rfind(|call| timeline.method(call).is_update) {
+                Some(update) => self.add_last_update(update),
+                None => self.add_last_reads(&own),
+            }
+        }
+    }
+
+    /// Adds a controller's last update. If the controller keeps repeating it, the first attempt and
+    /// a count take its place.
+    fn add_last_update(&mut self, last: &'a Call) {
+        let first = self.first_of_series(last);
+        if first.sent < last.sent && !self.is_shown(first) {
+            self.withdraw(last);
+            self.add_call_with(Essential, first, Remark::Repeats);
+        } else if !self.is_shown(last) {
+            self.add_call(Helpful, last);
+        }
+    }
+
+    /// Adds the last two different `reads` that got a reply, or the last one if none did.
+    fn add_last_reads(&mut self, reads: &[&Call]) {
+        let mut answered = reads.iter().filter(|read| read.is_answered());
+        let Some(last) = answered.clone().next_back().or(reads.last()) else { return };
+
+        self.add_call(Helpful, last);
+        if let Some(different) = answered.rfind(|read| !read.has_same_request(last)) {
+            self.add_call(Background, different);
+        }
+    }
+}

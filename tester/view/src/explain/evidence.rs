@@ -1,0 +1,156 @@
+//! What a failed check knows about its failure, and what can be read from its words.
+//!
+//! A plain assertion has only its message, so that is searched for the names of servers. This is
+//! the only file that looks into a check's text. What it finds decides which events a story shows,
+//! but never becomes a claim about them.
+//!
+//! ```text
+//! S0 has 5, but server-0-2 has 7    ──▶  compares S0 and S2, and is about S2
+//! duplicate element "x 1 y"         ──▶  is about the write of that value
+//! ```
+
+use super::Step;
+use crate::Run;
+use crate::timeline::{Lane, Timeline};
+
+/// What the check that failed knows, in addition to the [`Run`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Evidence {
+    /// The name of the broken rule, if the check has one.
+    pub rule: Option<String>,
+    /// What the check has observed, in one line. This line becomes the last step of the story. It
+    /// is left out if a rule was broken and `steps` already ends with the failure. If the check has
+    /// named no nodes, the story is about the servers in this text.
+    pub observed: String,
+    /// The check's own account of what has happened.
+    pub steps: Vec<Step>,
+    /// Steps about blocked tasks, each at the time at which the wait began. They are proposed for
+    /// every story, whatever the other evidence is.
+    pub tasks: Vec<Step>,
+    pub topics: Vec<Topic>,
+    /// The run has reached its time limit.
+    pub is_over_time: bool,
+    /// A service runs on Raft. The trace shows that only if the service has clients.
+    pub has_service: bool,
+}
+
+/// Something that a check wants the story to cover.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Topic {
+    /// The requests that have this field with this value, such as `shard: 5`.
+    Calls(String),
+    /// The check expects that some server in the group of `server` was sent one of the requests in
+    /// [`Calls`](Topic::Calls) at or after `since`, in nanoseconds. If no such request was sent,
+    /// the story gets a step that says so.
+    ExpectedCall { since: u64, server: String },
+    /// The first request that the node `from` has sent at or after `since`, in nanoseconds.
+    NextCall { from: String, since: u64 },
+    /// The last request of the node `from` that the node `to` has handled.
+    LastCall { from: String, to: String },
+    /// Where the tasks of the nodes involved are blocked.
+    Tasks,
+    /// The clerk that has waited longest for an answer, and the replies that it got.
+    LongestWait,
+    /// The operations of a history that contradict each other.
+    Contradiction,
+    /// How the snapshots of a server have grown.
+    SnapshotSizes,
+    /// Whether a server's log has lost entries in memory, or only on its disk.
+    SavedLog,
+}
+
+/// The nodes that a failure is about.
+pub(super) struct Subjects {
+    /// The nodes that the check blames. There may be none.
+    pub(super) lanes: Vec<Lane>,
+    /// For a plain assertion, every server in its message, in order and with repetitions.
+    pub(super) mentioned: Vec<Lane>,
+}
+
+impl Evidence {
+    /// Whether the failure is that something has not happened in time.
+    pub(super) fn is_timeout(&self) -> bool {
+        self.is_over_time || self.topics.contains(&Topic::LongestWait)
+    }
+
+    /// Whether the check has recorded a finding, rather than added steps to a plain assertion. Only
+    /// the steps of a finding can end with the failure itself.
+    pub(super) fn is_finding(&self) -> bool {
+        self.rule.is_some() || self.observed.is_empty()
+    }
+
+    /// The field and value of the first [`Topic::Calls`].
+    pub(super) fn wanted_field(&self) -> Option<&str> {
+        self.topics.iter().find_map(|topic| match topic {
+            Topic::Calls(field) => Some(field.as_str()),
+            _ => None,
+        })
+    }
+
+    /// The first quoted string in the check's message.
+    pub(super) fn quoted_value(&self) -> Option<&str> {
+        self.observed.split('"').nth(1)
+    }
+
+    /// The text of the last step, unless the story finds a better one.
+    pub(super) fn failure_text(&self) -> String {
+        match (self.observed.as_str(), &self.rule) {
+            ("", None) => "the test fails".to_owned(),
+            ("", Some(rule)) => format!("this breaks the rule \"{rule}\""),
+            (observed, _) => observed.to_owned(),
+        }
+    }
+
+    /// The nodes that the check has named, or else the node on which the run has failed, or else
+    /// those in the check's message.
+    pub(super) fn subjects(&self, timeline: &Timeline, run: &Run) -> Subjects {
+        let nodes = match &run.failure {
+            Some(failure) if run.nodes.is_empty() => std::slice::from_ref(&failure.node),
+            _ => &run.nodes,
+        };
+        let lanes: Vec<Lane> = nodes.iter().filter_map(|node| timeline.lanes.find(node)).collect();
+        if !lanes.is_empty() || self.topics.contains(&Topic::LongestWait) {
+            return Subjects { lanes, mentioned: Vec::new() };
+        }
+
+        // Assertions describe the situation first, and name the failing server last.
+        let words = self.observed.split(ends_a_name).map(|word| word.trim_end_matches('.'));
+        let mentioned: Vec<Lane> = words.filter_map(|word| server_named(timeline, word)).collect();
+        Subjects { lanes: Vec::from_iter(mentioned.last().copied()), mentioned }
+    }
+}
+
+impl Step {
+    /// A check's step, with the short names that stories use for its nodes: `S1` for `server-0-1`.
+    pub(super) fn with_short_names(&self, timeline: &Timeline) -> Step {
+        let mut text = String::new();
+        for piece in self.text.split_inclusive(ends_a_name) {
+            let word = piece.trim_end_matches(ends_a_name);
+            if self.nodes.iter().any(|node| node == word) {
+                text += &timeline.members.short_name(word);
+                text += &piece[word.len()..];
+            } else {
+                text += piece;
+            }
+        }
+        Step { text, ..self.clone() }
+    }
+
+    /// Whether a check's step says that its node sends a request.
+    pub(super) fn tells_of_request(&self) -> bool {
+        self.text.contains(" sends ")
+    }
+}
+
+/// The server that has this full or short name.
+fn server_named(timeline: &Timeline, name: &str) -> Option<Lane> {
+    let mut servers = timeline.lanes.ids().filter(|&lane| timeline.is_server(lane));
+    servers.find(|&lane| &timeline.lanes[lane] == name || timeline.name(lane) == name)
+}
+
+/// Whether a character cannot be part of a name such as `server-0-1` or `G1.S2`.
+fn ends_a_name(character: char) -> bool {
+    !character.is_alphanumeric() && !matches!(character, '-' | '.' | '_')
+}
