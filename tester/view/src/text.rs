@@ -39,7 +39,14 @@ pub fn escaped(text: &str) -> String {
 
 /// Whether a message has a `field` with its value, such as `shard: 5`, at any depth.
 pub(crate) fn has_field(message: &str, field: &str) -> bool {
-    message.split(['{', ',', '}']).any(|part| part.trim() == field)
+    let mut start = 0;
+    for part in mask_strings(message).split(['{', ',', '}']) {
+        if message[start..][..part.len()].trim() == field {
+            return true;
+        }
+        start += part.len() + ",".len();
+    }
+    false
 }
 
 /// The beginning and the end of a message, so that a request and its reply fit into one step. The
@@ -175,6 +182,15 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_string_that_looks_like_a_field_is_none() {
+        let message = r#"Put {key: "a, b", value: "{shard: 1}", shard: 2}"#;
+
+        assert!(has_field(message, "shard: 2"));
+        assert!(has_field(message, r#"key: "a, b""#));
+        assert!(!has_field(message, "shard: 1"));
     }
 
     #[test]

@@ -91,10 +91,7 @@ impl Row {
             Row::GroupFaults(Some(group)) => format!("Faults G{group}"),
             Row::Network => "Network".to_owned(),
             Row::Findings => "Broken rule".to_owned(),
-            Row::Other(tag) => tag
-                .trim_start_matches(TESTER_PREFIX)
-                .replace("Failure ", "Faults G")
-                .replace("Failure", "Faults"),
+            Row::Other(tag) => tag.trim_start_matches(TESTER_PREFIX).to_owned(),
         }
     }
 }
@@ -116,5 +113,18 @@ pub(super) fn name_victim(fault: &str, targets: &str) -> String {
             let (group, suffix) = rest.split_at(digits);
             format!("{prefix}G{group}.S{server} (leader when this began){suffix}")
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_testers_rows_of_faults_are_renamed() {
+        assert_eq!(Row::parse("$ Failure").heading(), "Faults");
+        assert_eq!(Row::parse("$ Failure 2").heading(), "Faults G2");
+        assert_eq!(Row::parse("$ Checker").heading(), "Checker");
+        assert_eq!(Row::parse("Failure detector").heading(), "Failure detector");
     }
 }
