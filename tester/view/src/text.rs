@@ -25,15 +25,28 @@ pub fn one_line(text: &str) -> String {
 /// Like [`one_line`], for a text that may have several lines.
 pub fn escaped(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
-    for c in text.chars() {
-        match c {
-            // These are not control characters, but they break a line or reverse the text.
-            '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => safe.extend(c.escape_default()),
-            c if c.is_control() && c != '\n' => safe.extend(c.escape_default()),
-            c => safe.push(c),
+    for character in text.chars() {
+        // These are not control characters, but they break a line or reverse the text.
+        let changes_layout = matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        if changes_layout || (character.is_control() && character != '\n') {
+            safe.extend(character.escape_default());
+        } else {
+            safe.push(character);
         }
     }
     safe
+}
+
+/// Whether a message has a `field` with its value, such as `shard: 5`, at any depth.
+pub(crate) fn has_field(message: &str, field: &str) -> bool {
+    let mut start = 0;
+    for part in mask_strings(message).split(['{', ',', '}']) {
+        if message[start..][..part.len()].trim() == field {
+            return true;
+        }
+        start += part.len() + ",".len();
+    }
+    false
 }
 
 /// The beginning and the end of a message, so that a request and its reply fit into one step. The
@@ -172,6 +185,15 @@ mod tests {
     }
 
     #[test]
+    fn a_string_that_looks_like_a_field_is_none() {
+        let message = r#"Put {key: "a, b", value: "{shard: 1}", shard: 2}"#;
+
+        assert!(has_field(message, "shard: 2"));
+        assert!(has_field(message, r#"key: "a, b""#));
+        assert!(!has_field(message, "shard: 1"));
+    }
+
+    #[test]
     fn a_string_that_looks_like_a_session_is_kept() {
         let start = r#"Put {key: "{id: {session: 1}, x", "#;
         let short = shortened(&format!("{start}value: {}}}", "v".repeat(100)));
@@ -180,7 +202,8 @@ mod tests {
 
     #[test]
     fn an_inner_value_shows_that_it_has_lost_fields() {
-        let (text, recent) = ("v".repeat(100), "7".repeat(40));
+        let text = "v".repeat(100);
+        let recent = "7".repeat(40);
         let short = shortened(&format!("{{text: {text}, table: {{new: {recent}, old: 0}}}}"));
         assert!(short.ends_with(" {…, old: 0}}"), "{short}");
     }
