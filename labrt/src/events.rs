@@ -51,32 +51,34 @@ pub use ::events::{
 use crate::node::Node;
 use crate::sim;
 pub use crate::sink::Listening;
-use crate::sink::{self, WANTED, install};
+use crate::sink::{self, WANTED_PARTS};
+use crate::time::saturating_nanos;
 
 /// The kinds of events that the process-wide sink wants to receive.
-static WANTED_EVERYWHERE: AtomicU8 = AtomicU8::new(Parts::NONE.bits());
-static EVERYWHERE: RwLock<Option<Arc<dyn Sink>>> = RwLock::new(None);
+static PROCESS_WANTED_PARTS: AtomicU8 = AtomicU8::new(Parts::NONE.bits());
+/// The process-wide sink.
+static PROCESS_SINK: RwLock<Option<Arc<dyn Sink>>> = RwLock::new(None);
 
 /// Registers a sink for the events of this OS thread and of all tasks started from it. If it is
 /// called at the beginning of a run, the sink receives the events of the whole run. It replaces an
 /// earlier sink.
 pub fn listen(sink: Arc<dyn Sink>) -> Listening {
-    Listening(install(Some(sink)))
+    Listening::start(Some(sink))
 }
 
 /// Registers a sink for the events of all threads of the process, in addition to the sinks of the
 /// runs. `None` removes it.
 pub fn listen_everywhere(sink: Option<Arc<dyn Sink>>) {
     let wanted = sink.as_ref().map_or(Parts::NONE, |sink| sink.parts());
-    *EVERYWHERE.write() = sink;
-    WANTED_EVERYWHERE.store(wanted.bits(), Ordering::Release);
+    *PROCESS_SINK.write() = sink;
+    PROCESS_WANTED_PARTS.store(wanted.bits(), Ordering::Release);
 }
 
 /// Whether any sink of this run or of the process wants one of these kinds of events.
 #[inline]
 pub fn listening(parts: Parts) -> bool {
-    let everywhere = Parts::from_bits(WANTED_EVERYWHERE.load(Ordering::Relaxed));
-    WANTED.get().union(everywhere).intersects(parts)
+    let everywhere = Parts::from_bits(PROCESS_WANTED_PARTS.load(Ordering::Relaxed));
+    WANTED_PARTS.get().union(everywhere).intersects(parts)
 }
 
 /// Emits an event about the node of the calling task. The event is created only if a sink receives
@@ -107,34 +109,41 @@ pub fn emit_some<E: Kind>(node: &Node, event: impl FnOnce() -> Option<E>) {
     }
 }
 
+/// Gives an event to the sink of the run and to that of the process, as far as they want it.
 #[cold]
 fn deliver(about: Option<Arc<str>>, event: Event) {
     let part = event.part();
-    let record = record(about, event);
-    if WANTED.get().intersects(part)
+    let record = new_record(about, event);
+
+    if WANTED_PARTS.get().intersects(part)
         && let Some(sink) = sink::current()
     {
         sink.record(&record);
     }
-    if Parts::from_bits(WANTED_EVERYWHERE.load(Ordering::Acquire)).intersects(part) {
-        let sink = EVERYWHERE.read().clone();
+
+    if Parts::from_bits(PROCESS_WANTED_PARTS.load(Ordering::Acquire)).intersects(part) {
+        // The sink is user code, so it is called without the lock.
+        let sink = PROCESS_SINK.read().clone();
         if let Some(sink) = sink {
             sink.record(&record);
         }
     }
 }
 
-fn record(about: Option<Arc<str>>, event: Event) -> Record {
-    let (t, node, task, number) = match sim::task_context() {
-        Some(at) => {
-            let t = u64::try_from(at.time.as_nanos()).unwrap_or(u64::MAX);
-            (t, at.node, Cow::Borrowed(at.task), at.number)
-        }
-        None => {
-            let node = Node::current().shared_name();
-            (crate::now().as_nanos(), node, Cow::Borrowed(""), crate::threads::task_number())
-        }
-    };
-    let about = about.filter(|about| *about != node);
-    Record { t, node, task, number, about, event }
+/// Stamps an event with the current time, node and task.
+fn new_record(about: Option<Arc<str>>, event: Event) -> Record {
+    let origin = sim::task_context().unwrap_or_else(|| sim::TaskContext {
+        node: Node::current().shared_name(),
+        time: crate::threads::now(),
+        task: "",
+        number: crate::threads::task_number(),
+    });
+    Record {
+        t: saturating_nanos(origin.time),
+        about: about.filter(|about| *about != origin.node),
+        node: origin.node,
+        task: Cow::Borrowed(origin.task),
+        number: origin.number,
+        event,
+    }
 }

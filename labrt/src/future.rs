@@ -21,7 +21,7 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
@@ -42,8 +42,9 @@ const SHORTEST_TIMER: Duration = Duration::from_micros(1);
 #[track_caller]
 pub fn block_on<F: IntoFuture>(future: F) -> F::Output {
     let (wake, woken) = channel::bounded(1);
-    let waker = Waker::from(Arc::new(Unblock(wake)));
+    let waker = Waker::from(Arc::new(ChannelWaker(wake)));
     let mut future = pin!(future.into_future());
+
     loop {
         if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
             return output;
@@ -58,9 +59,10 @@ pub fn block_on<F: IntoFuture>(future: F) -> F::Output {
     }
 }
 
-struct Unblock(Sender<()>);
+/// The waker of [`block_on`]. Its channel holds one value, so several wake-ups merge into one.
+struct ChannelWaker(Sender<()>);
 
-impl Wake for Unblock {
+impl Wake for ChannelWaker {
     fn wake(self: Arc<Self>) {
         let _ = self.0.try_send(()); // the task may already be woken, or be gone
     }
@@ -72,33 +74,46 @@ pub async fn sleep(duration: Duration) {
     let deadline = now() + duration;
     // Holds the waker of the latest poll while a timer is running. The lock is not labrt's, because
     // timer callbacks take it. It is never held while the executor's code runs.
-    let waiting = Arc::new(Mutex::new(None::<Waker>));
+    let waker_slot = Arc::new(Mutex::new(None::<Waker>));
+
     poll_fn(|context| {
         // The waker comes first, so that a timer that fires in between is not missed.
         let waker = context.waker().clone();
-        let former = waiting.lock().replace(waker);
-        let left = deadline - now();
-        if left.is_zero() {
+        let previous_waker = waker_slot.lock().replace(waker);
+        let time_left = deadline - now();
+        if time_left.is_zero() {
             return Poll::Ready(());
         }
-        if former.is_none() {
-            let waiting = Arc::downgrade(&waiting);
-            after(left.clamp(SHORTEST_TIMER, LONGEST_TIMER), move || {
-                if let Some(waker) = waiting.upgrade().and_then(|waiting| waiting.lock().take()) {
-                    waker.wake();
-                }
-            });
+
+        let is_timer_running = previous_waker.is_some();
+        if !is_timer_running {
+            wake_after(time_left.clamp(SHORTEST_TIMER, LONGEST_TIMER), Arc::downgrade(&waker_slot));
         }
         Poll::Pending
     })
     .await;
 }
 
+/// Sets a timer that takes the waker out of its slot and wakes it, unless the sleep that owns the
+/// slot has been dropped by then.
+fn wake_after(delay: Duration, waker_slot: Weak<Mutex<Option<Waker>>>) {
+    after(delay, move || {
+        let Some(waker_slot) = waker_slot.upgrade() else { return };
+        let waker = waker_slot.lock().take();
+        if let Some(waker) = waker {
+            waker.wake();
+        }
+    });
+}
+
 /// Runs `future` for at most `duration` from the first poll. Returns its output, or drops it and
 /// returns `None`. The future is polled at least once. This works on any executor.
 pub async fn timeout<F: IntoFuture>(duration: Duration, future: F) -> Option<F::Output> {
-    let (mut future, mut expiry) = (pin!(future.into_future()), pin!(sleep(duration)));
+    let mut future = pin!(future.into_future());
+    let mut expiry = pin!(sleep(duration));
+
     poll_fn(|context| {
+        // Poll the sleep first, because its time starts with its first poll.
         let expired = expiry.as_mut().poll(context);
         match future.as_mut().poll(context) {
             Poll::Ready(output) => Poll::Ready(Some(output)),

@@ -23,7 +23,7 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::node::Node;
 use crate::sim::{self, Context, TaskReport};
-use crate::threads::{Enter, Task, Waiting, now, tasks_of_run};
+use crate::threads::{NO_TASK, RunScope, RunStatus, TaskStatus, Waiting, now, run_status};
 use crate::wait::Wait;
 
 /// The time limits after which a run counts as hanging.
@@ -34,6 +34,7 @@ pub struct Limits {
     pub lock: Duration,
     /// How long all tasks may be blocked without a deadline. Default: 60 s.
     pub silence: Duration,
+    /// How long the whole run may take.
     pub total: Duration,
 }
 
@@ -110,117 +111,144 @@ pub fn watched<T: Send + 'static>(
         return Ok(body());
     }
     sim::install_hook();
-    let done = Arc::new((Mutex::new(None), Condvar::new()));
-    let done_in_task = Arc::clone(&done);
+
     static RUNS: AtomicU64 = AtomicU64::new(0);
     let run = RUNS.fetch_add(1, Ordering::Relaxed) + 1;
-    let enter = Enter::run(run);
-    Node::current().spawn_detached("test", move || {
-        let result = catch_unwind(AssertUnwindSafe(body));
-        *done_in_task.0.lock() = Some(result);
-        done_in_task.1.notify_all();
-    });
-    drop(enter);
-    let mut watch = Watch::new(limits, run);
-    let mut result = done.0.lock();
+    let completion = Arc::new(Completion { result: Mutex::new(None), ended: Condvar::new() });
+    {
+        // The task inherits the run from this thread.
+        let _in_run = RunScope::enter(run);
+        let completion = Arc::clone(&completion);
+        Node::current().spawn_detached("test", move || {
+            let result = catch_unwind(AssertUnwindSafe(body));
+            *completion.result.lock() = Some(result);
+            completion.ended.notify_all();
+        });
+    }
+
+    let mut detector = HangDetector::new(limits, run, now());
+    let mut result = completion.result.lock();
     loop {
         if let Some(result) = result.take() {
             return Ok(result.unwrap_or_else(|panic| resume_unwind(panic)));
         }
-        done.1.wait_for(&mut result, POLL_INTERVAL);
+        completion.ended.wait_for(&mut result, POLL_INTERVAL);
         if result.is_none()
-            && let Some(hang) = watch.check()
+            && let Some(hang) = detector.check()
         {
             return Err(Box::new(hang));
         }
     }
 }
 
-struct Watch {
-    limits: Limits,
-    run: u64,
-    begin: Duration,
-    /// When the tasks last made progress, and their count of steps at that time.
-    last_progress: (Duration, u64),
+/// Passes the result of a watched body, or its panic, to the thread that watches it.
+struct Completion<T> {
+    result: Mutex<Option<std::thread::Result<T>>>,
+    ended: Condvar,
 }
 
-impl Watch {
-    fn new(limits: Limits, run: u64) -> Watch {
-        let now = now();
-        Watch { limits, run, begin: now, last_progress: (now, 0) }
+/// Checks one run for the three conditions. All times are since the start of the process.
+struct HangDetector {
+    limits: Limits,
+    run: u64,
+    started_at: Duration,
+    /// The latest value of [`RunStatus::progress`].
+    progress: u64,
+    /// When that value was first seen.
+    progressed_at: Duration,
+}
+
+impl HangDetector {
+    fn new(limits: Limits, run: u64, now: Duration) -> HangDetector {
+        HangDetector { limits, run, started_at: now, progress: 0, progressed_at: now }
     }
 
+    /// Samples the tasks of the run, and returns a report if they hang.
     fn check(&mut self) -> Option<Hang> {
-        let (tasks, steps) = tasks_of_run(self.run);
+        let RunStatus { tasks, progress } = run_status(self.run);
         let now = now();
-        if steps != self.last_progress.1 {
-            self.last_progress = (now, steps);
+        if progress != self.progress {
+            self.progress = progress;
+            self.progressed_at = now;
         }
+
         let (kind, reason) = self.diagnose(&tasks, now)?;
-        let tasks = tasks.into_iter().map(|(task, waiting)| report(&task, waiting)).collect();
-        Some(Hang { kind, reason, tasks })
+        Some(Hang { kind, reason, tasks: tasks.into_iter().map(task_report).collect() })
     }
 
-    fn diagnose(
-        &self,
-        tasks: &[(Task, Option<Waiting>)],
-        now: Duration,
-    ) -> Option<(HangKind, String)> {
-        let for_lock = |waiting: &Waiting| {
+    /// The first of the three conditions that holds, with its description.
+    fn diagnose(&self, tasks: &[TaskStatus], now: Duration) -> Option<(HangKind, String)> {
+        let deadlock =
+            self.describe_lock_wait(tasks, now).or_else(|| self.describe_silence(tasks, now));
+        if let Some(reason) = deadlock {
+            return Some((HangKind::Deadlock, reason));
+        }
+
+        if now.saturating_sub(self.started_at) < self.limits.total {
+            return None;
+        }
+        let seconds = self.limits.total.as_secs_f64();
+        Some((HangKind::TimeLimit, format!("the run has not ended after {seconds} s")))
+    }
+
+    /// Describes the first task that has waited too long for a lock, if there is one.
+    fn describe_lock_wait(&self, tasks: &[TaskStatus], now: Duration) -> Option<String> {
+        let is_long_lock_wait = |waiting: Waiting| {
             matches!(waiting.wait, Wait::Lock { .. })
                 && now.saturating_sub(waiting.since) >= self.limits.lock
         };
-        if let Some((task, _)) = tasks.iter().find(|(_, at)| at.as_ref().is_some_and(for_lock)) {
-            let seconds = self.limits.lock.as_secs_f64();
-            let reason = match cycle(tasks, task.number) {
-                Some(lines) => {
-                    let (length, lines) = (lines.len(), lines.join(" and "));
-                    format!("{length} tasks wait for each other's locks in a cycle, at {lines}")
-                }
-                None => format!("task #{} has waited for a lock for {seconds} s", task.number),
-            };
-            return Some((HangKind::Deadlock, reason));
+        let stuck = tasks.iter().find(|status| status.waiting.is_some_and(is_long_lock_wait))?;
+
+        if let Some(lines) = find_lock_cycle(tasks, stuck.task.number) {
+            return Some(format!(
+                "{} tasks wait for each other's locks in a cycle, at {}",
+                lines.len(),
+                lines.join(" and ")
+            ));
         }
+        let seconds = self.limits.lock.as_secs_f64();
+        Some(format!("task #{} has waited for a lock for {seconds} s", stuck.task.number))
+    }
+
+    /// Describes the run if all of its tasks have been blocked without a deadline for too long.
+    fn describe_silence(&self, tasks: &[TaskStatus], now: Duration) -> Option<String> {
         // A task whose deadline has passed but which has not run yet is not stuck. The machine is
         // just busy.
-        let can_proceed = |waiting: &Option<Waiting>| {
-            waiting.as_ref().is_none_or(|waiting| waiting.deadline.is_some())
-        };
-        if now.saturating_sub(self.last_progress.0) >= self.limits.silence
-            && !tasks.iter().any(|(_, waiting)| can_proceed(waiting))
-        {
-            let reason = format!(
-                "every task has been blocked for {} s, and none has a timeout",
-                self.limits.silence.as_secs_f64()
-            );
-            return Some((HangKind::Deadlock, reason));
-        }
-        (now.saturating_sub(self.begin) >= self.limits.total).then(|| {
-            let seconds = self.limits.total.as_secs_f64();
-            (HangKind::TimeLimit, format!("the run has not ended after {seconds} s"))
-        })
-    }
-}
-
-/// The source lines at which tasks wait for each other's locks in a cycle, if the task `from` is in
-/// such a cycle or is waiting for a task that is.
-fn cycle(tasks: &[(Task, Option<Waiting>)], from: u64) -> Option<Vec<String>> {
-    let (mut seen, mut lines) = (vec![from], Vec::new());
-    loop {
-        let last = *seen.last()?;
-        let (_, waiting) = tasks.iter().find(|(task, _)| task.number == last)?;
-        let Waiting { wait: Wait::Lock { .. }, holder, at, .. } = *waiting.as_ref()? else {
+        let can_proceed =
+            |status: &TaskStatus| status.waiting.is_none_or(|waiting| waiting.deadline.is_some());
+        let silence = now.saturating_sub(self.progressed_at);
+        if silence < self.limits.silence || tasks.iter().any(can_proceed) {
             return None;
-        };
-        lines.push(at.to_string());
-        if let Some(first) = seen.iter().position(|number| *number == holder) {
-            return Some(lines.split_off(first));
         }
-        seen.push(holder);
+
+        let seconds = self.limits.silence.as_secs_f64();
+        Some(format!("every task has been blocked for {seconds} s, and none has a timeout"))
     }
 }
 
-fn report(task: &Task, waiting: Option<Waiting>) -> TaskReport {
+/// The source lines at which tasks wait for each other's locks in a cycle, if `first_task` is in
+/// such a cycle or is waiting for a task that is.
+fn find_lock_cycle(tasks: &[TaskStatus], first_task: u64) -> Option<Vec<String>> {
+    let mut visited = Vec::new();
+    let mut lines = Vec::new();
+    let mut current = first_task;
+    loop {
+        let waiting = tasks.iter().find(|status| status.task.number == current)?.waiting?;
+        if !matches!(waiting.wait, Wait::Lock { .. }) {
+            return None;
+        }
+        visited.push(current);
+        lines.push(waiting.at.to_string());
+
+        current = waiting.holder;
+        if let Some(cycle_start) = visited.iter().position(|&task| task == current) {
+            return Some(lines.split_off(cycle_start));
+        }
+    }
+}
+
+/// Describes a task in the simulator's format. On threads, its locks and switches are not known.
+fn task_report(TaskStatus { task, waiting }: TaskStatus) -> TaskReport {
     TaskReport {
         number: task.number,
         name: task.name,
@@ -228,7 +256,7 @@ fn report(task: &Task, waiting: Option<Waiting>) -> TaskReport {
         spawned: task.spawned,
         waits_for: match waiting {
             None => "running".to_owned(),
-            Some(Waiting { wait, holder: 0, .. }) => wait.to_string(),
+            Some(Waiting { wait, holder: NO_TASK, .. }) => wait.to_string(),
             Some(Waiting { wait, holder, .. }) => format!("{wait} (held by task #{holder})"),
         },
         waits_for_lock: matches!(waiting, Some(Waiting { wait: Wait::Lock { .. }, .. })),
@@ -244,22 +272,24 @@ mod tests {
     use std::panic::Location;
 
     use super::*;
+    use crate::threads::Task;
 
     /// A busy machine wakes a task long after its deadline.
     #[test]
     fn a_task_whose_deadline_has_passed_is_not_hanging() {
         let second = Duration::from_secs(1);
         let limits = Limits::new(10 * second).patience(second);
-        let watch =
-            Watch { limits, run: 1, begin: Duration::ZERO, last_progress: (Duration::ZERO, 0) };
-        let (name, node, at) = ("test", Arc::from("main"), Location::caller());
-        let task = Task { number: 1, name, node, spawned: at, run: 1 };
-        let diagnose = |deadline| {
-            let (wait, since) = (Wait::Receive, Duration::ZERO);
-            let waiting = Waiting { wait, holder: 0, at, since, deadline };
-            watch.diagnose(&[(task.clone(), Some(waiting))], 3 * second)
+        let detector = HangDetector::new(limits, 1, Duration::ZERO);
+        let at = Location::caller();
+        let verdict_after_3_s = |deadline| {
+            let task = Task { number: 1, name: "test", node: "main".into(), spawned: at, run: 1 };
+            let since = Duration::ZERO;
+            let waiting =
+                Some(Waiting { wait: Wait::Receive, holder: NO_TASK, at, since, deadline });
+            detector.diagnose(&[TaskStatus { task, waiting }], 3 * second).map(|(kind, _)| kind)
         };
-        assert_eq!(diagnose(Some(second)), None);
-        assert_eq!(diagnose(None).unwrap().0, HangKind::Deadlock);
+
+        assert_eq!(verdict_after_3_s(Some(second)), None);
+        assert_eq!(verdict_after_3_s(None), Some(HangKind::Deadlock));
     }
 }

@@ -27,7 +27,7 @@ pub struct Marks {
     /// The number of times that each mark was reached on threads, in this process.
     counts: &'static [AtomicU64],
     /// The position of this crate's first mark among all marks that the process has declared.
-    first: OnceLock<usize>,
+    offset: OnceLock<usize>,
 }
 
 /// The marks that this process has declared so far.
@@ -35,27 +35,28 @@ static DECLARED: Mutex<Vec<&'static Marks>> = Mutex::new(Vec::new());
 
 thread_local! {
     /// The number of times that each declared mark was reached in the simulation of this OS thread.
-    static SIMULATED: RefCell<Vec<u64>> = const { RefCell::new(Vec::new()) };
+    static SIMULATED_COUNTS: RefCell<Vec<u64>> = const { RefCell::new(Vec::new()) };
 }
 
 impl Marks {
-    #[doc(hidden)]
+    #[doc(hidden)] // for the macro
     pub const fn new(names: &'static [&'static str], counts: &'static [AtomicU64]) -> Marks {
-        Marks { names, counts, first: OnceLock::new() }
+        Marks { names, counts, offset: OnceLock::new() }
     }
 
     /// Declares the marks, so that a sweep can list marks that are never reached. Further calls
     /// have no effect.
     pub fn declare(&'static self) {
-        self.first();
+        self.offset();
     }
 
-    fn first(&'static self) -> usize {
-        *self.first.get_or_init(|| {
+    /// The position of the first of these marks among all. The first call declares them.
+    fn offset(&'static self) -> usize {
+        *self.offset.get_or_init(|| {
             let mut declared = DECLARED.lock();
-            let first = declared.iter().map(|marks| marks.names.len()).sum();
+            let offset = declared.iter().map(|marks| marks.names.len()).sum();
             declared.push(self);
-            first
+            offset
         })
     }
 
@@ -63,16 +64,18 @@ impl Marks {
     pub fn reach(&'static self, number: usize) {
         events::emit(|| events::Mark { name: self.names[number].into() });
         if sim::context() == Context::Threads {
-            self.first();
+            self.declare();
             self.counts[number].fetch_add(1, Ordering::Relaxed);
             return;
         }
-        let place = self.first() + number;
-        SIMULATED.with_borrow_mut(|counts| {
-            if counts.len() <= place {
-                counts.resize(place + 1, 0);
+
+        // Simulations run in parallel, so each counts for itself.
+        let position = self.offset() + number;
+        SIMULATED_COUNTS.with_borrow_mut(|counts| {
+            if counts.len() <= position {
+                counts.resize(position + 1, 0);
             }
-            counts[place] += 1;
+            counts[position] += 1;
         });
     }
 }
@@ -86,9 +89,11 @@ pub fn counts() -> BTreeMap<&'static str, u64> {
         let counts = declared.iter().flat_map(|marks| marks.counts);
         return names.zip(counts.map(|count| count.load(Ordering::Relaxed))).collect();
     }
-    SIMULATED.with_borrow(|counts| {
-        let of = |place: usize| counts.get(place).copied().unwrap_or(0);
-        names.enumerate().map(|(place, name)| (name, of(place))).collect()
+
+    // A simulation's list ends with the last mark that it has reached.
+    SIMULATED_COUNTS.with_borrow(|counts| {
+        let padded_counts = counts.iter().copied().chain(std::iter::repeat(0));
+        names.zip(padded_counts).collect()
     })
 }
 

@@ -1,9 +1,14 @@
 //! A channel for one value: the cheapest way to wait for one answer.
 //!
 //! Sending never blocks, so an [`after`](crate::after) callback can send.
+//!
+//! Both back ends share the channel's state under a real lock, which is never held while a
+//! simulated task is suspended. They differ only in how the receiver waits: on a real condition
+//! variable, or through a `Waiter` with which the simulator wakes it.
 
 use std::cell::Cell;
 use std::marker::PhantomData;
+use std::panic::Location;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,30 +16,29 @@ use parking_lot::{Condvar, Mutex};
 
 pub use crate::channel::{RecvError, RecvTimeoutError, TryRecvError};
 use crate::line::Line;
-use crate::sim::{self, Context, Waiter};
+use crate::sim::{self, Context, RunId, Waiter};
 use crate::threads::{self, Blocked};
-use crate::time::now;
+use crate::time::{Instant, now};
 use crate::wait::Wait;
-use std::panic::Location;
 
 /// The two ends of a new channel.
 pub fn channel<T>() -> (Sender<T>, Receiver<T>) {
     let shared = Arc::new(Shared {
         state: Mutex::new(State::Empty(None)),
-        sent: Condvar::new(),
+        settled: Condvar::new(),
         run: sim::current_run(),
     });
     let sender = Sender { shared: Some(Arc::clone(&shared)) };
-    (sender, Receiver { shared, one_task: PhantomData })
+    (sender, Receiver { shared, not_sync: PhantomData })
 }
 
 #[derive(Debug)]
 struct Shared<T> {
     state: Mutex<State<T>>,
     /// Used on threads only.
-    sent: Condvar,
-    /// The simulation in which the channel was created; 0 on threads.
-    run: u64,
+    settled: Condvar,
+    /// The simulation in which the channel was created, if any.
+    run: RunId,
 }
 
 #[derive(Debug)]
@@ -60,7 +64,7 @@ pub struct Receiver<T> {
     shared: Arc<Shared<T>>,
     /// The receiver can move to another task but cannot be shared (not `Sync`): there is one value
     /// and one task that waits for it.
-    one_task: PhantomData<Cell<()>>,
+    not_sync: PhantomData<Cell<()>>,
 }
 
 impl<T> Sender<T> {
@@ -72,6 +76,7 @@ impl<T> Sender<T> {
     pub fn send(mut self, value: T) -> Result<(), T> {
         let shared = self.shared.take().expect("a sender sends once");
         shared.check_thread(Location::caller());
+
         let mut state = shared.state.lock();
         let State::Empty(waiter) = *state else {
             drop(state);
@@ -108,16 +113,36 @@ impl<T> Shared<T> {
     #[inline]
     fn check_thread(&self, at: Line) {
         if self.run != sim::current_run() {
-            sim::foreign_use(self.run, "oneshot channel", at);
+            sim::report_foreign_use(self.run, "oneshot channel", at);
         }
     }
 
+    /// Blocks the calling thread until the state may have changed. Returns whether the deadline has
+    /// passed while the channel is still empty.
+    fn block_thread(&self, wait: Wait, deadline: Option<Instant>, at: Line) -> bool {
+        let deadline = deadline.map(Instant::since_start);
+        let _blocked = Blocked::on(wait, at, deadline);
+
+        let mut state = self.state.lock();
+        if !matches!(*state, State::Empty(_)) {
+            return false;
+        }
+        let Some(deadline) = deadline else {
+            self.settled.wait(&mut state);
+            return false;
+        };
+        let timed_out =
+            self.settled.wait_until(&mut state, threads::instant_at(deadline)).timed_out();
+        timed_out && matches!(*state, State::Empty(_))
+    }
+
+    /// Wakes the receiver, after the state has changed from `Empty(waiter)`.
     #[inline]
     fn wake(&self, waiter: Option<Waiter>) {
         if sim::context() == Context::Threads {
-            self.sent.notify_all();
+            self.settled.notify_all();
         } else if let Some(waiter) = waiter {
-            sim::with(|world| world.wake(waiter));
+            sim::with_world(|world| world.wake(waiter));
         }
     }
 }
@@ -178,33 +203,26 @@ impl<T> Receiver<T> {
                 Err(TryRecvError::Disconnected) => return Err(RecvTimeoutError::Disconnected),
                 Err(TryRecvError::Empty) => {}
             }
+
             if sim::context() == Context::Threads {
-                let until = deadline.map(|deadline| Duration::from_nanos(deadline.as_nanos()));
-                let _blocked = Blocked::on(wait, at, until);
-                let mut state = self.shared.state.lock();
-                if matches!(*state, State::Empty(_)) {
-                    match until {
-                        None => self.shared.sent.wait(&mut state),
-                        Some(deadline) => {
-                            let until = threads::instant_at(deadline);
-                            let late = self.shared.sent.wait_until(&mut state, until).timed_out();
-                            if late && matches!(*state, State::Empty(_)) {
-                                return Err(RecvTimeoutError::Timeout);
-                            }
-                        }
-                    }
+                let timed_out = self.shared.block_thread(wait, deadline, at);
+                if timed_out {
+                    return Err(RecvTimeoutError::Timeout);
                 }
                 continue;
             }
+
+            // A simulated task that is being killed cannot wait.
             if !sim::may_block() {
                 return Err(RecvTimeoutError::Disconnected);
             }
-            let waiter = sim::with(|world| world.prepare());
+            let waiter = sim::with_world(|world| world.begin_wait());
             if let State::Empty(slot) = &mut *self.shared.state.lock() {
                 *slot = Some(waiter);
             }
-            let deadline = deadline.map(crate::Instant::as_nanos);
-            if sim::block(waiter, wait, at, deadline) {
+            let timed_out = sim::block(waiter, wait, at, deadline);
+            if timed_out {
+                // The value may have been sent between the deadline and this task's turn.
                 return self.try_recv().map_err(TryRecvError::into_timeout_error);
             }
         }

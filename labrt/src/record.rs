@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+/// The length of a head in bytes, which is what Raft stores in front of an entry's command.
 const HEAD: usize = 28;
 
 /// A record of a [`Persister`](crate::Persister). To the disk it is a single string of bytes, but
@@ -12,6 +13,7 @@ const HEAD: usize = 28;
 #[derive(Clone)]
 pub struct Record {
     head: [u8; HEAD],
+    /// How much of `head` is in use: all of it, or nothing if the record was created in one piece.
     head_length: u8,
     body: Arc<[u8]>,
 }
@@ -117,15 +119,23 @@ mod tests {
         let body: Arc<[u8]> = bytes[HEAD..].into();
         let shared = Record::with_head(head, Arc::clone(&body));
         let whole = Record::from(&bytes[..]);
+
         assert_eq!(shared, whole);
         assert_eq!(shared.joined(), whole.joined());
         assert_eq!(shared.split(), Some((head, body.clone())));
         assert_eq!(whole.split(), shared.split());
-        assert!(Arc::ptr_eq(&shared.split().unwrap().1, &body), "not copied");
         assert_eq!(whole.first(), Some([0, 1, 2]));
         assert_eq!(shared.parts().concat(), bytes);
         assert_ne!(shared, Record::from(&bytes[1..]));
-        let short = Record::from(&bytes[..HEAD - 1]);
-        assert_eq!((short.split(), short.first::<HEAD>()), (None, None));
+
+        let (_, split_body) = shared.split().unwrap();
+        assert!(Arc::ptr_eq(&split_body, &body), "the body is not copied");
+    }
+
+    #[test]
+    fn a_short_record_has_no_head() {
+        let short = Record::from(vec![0; HEAD - 1]);
+        assert_eq!(short.split(), None);
+        assert_eq!(short.first::<HEAD>(), None);
     }
 }

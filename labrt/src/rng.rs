@@ -42,7 +42,7 @@ impl TryRng for Rng {
 pub fn random_u64() -> u64 {
     match sim::context() {
         Context::Threads => threads::draw(),
-        _ => sim::with(|world| world.draw()),
+        _ => sim::with_world(|world| world.draw()),
     }
 }
 
@@ -55,9 +55,11 @@ pub fn random_range<T: SampleUniform>(range: impl SampleRange<T>) -> T {
     rng().random_range(range)
 }
 
-/// `true` with probability `p`, which is clamped to 0..=1.
+/// `true` with this `probability`, which is clamped to 0..=1.
 #[inline]
-pub fn random_bool(p: f64) -> bool {
-    // 53 bits fit a float exactly.
-    ((random_u64() >> 11) as f64) < p * (1_u64 << 53) as f64
+pub fn random_bool(probability: f64) -> bool {
+    // Keep only as many random bits as a float represents exactly.
+    const BITS: u32 = f64::MANTISSA_DIGITS;
+    let draw = random_u64() >> (u64::BITS - BITS);
+    (draw as f64) < probability * (1_u64 << BITS) as f64
 }

@@ -1,4 +1,8 @@
 //! The event sink of the run to which an OS thread belongs. Tasks and timer callbacks inherit it.
+//!
+//! The sink is a thread-local, so that tests that run in parallel do not see each other's events.
+//! A simulation has only one thread, and needs nothing more. On threads, whoever starts a task or
+//! a timer passes the sink on as an [`InheritedSink`].
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -9,15 +13,22 @@ use events::{Parts, Sink};
 thread_local! {
     /// The kinds of events that `SINK` wants to receive. They are cached in a thread-local of their
     /// own because one without a destructor is faster to read, which keeps `listening` cheap.
-    pub(crate) static WANTED: Cell<Parts> = const { Cell::new(Parts::NONE) };
+    pub(crate) static WANTED_PARTS: Cell<Parts> = const { Cell::new(Parts::NONE) };
     static SINK: RefCell<Option<Arc<dyn Sink>>> = const { RefCell::new(None) };
 }
 
 /// Keeps the sink registered until dropped. Then the previous sink is registered again.
 #[must_use = "listening ends when this is dropped"]
-pub struct Listening(pub(crate) Option<Arc<dyn Sink>>);
+pub struct Listening {
+    previous: Option<Arc<dyn Sink>>,
+}
 
 impl Listening {
+    /// Makes `sink` the sink of the calling thread. With `None`, the thread has no sink.
+    pub(crate) fn start(sink: Option<Arc<dyn Sink>>) -> Listening {
+        Listening { previous: replace_sink(sink) }
+    }
+
     /// Keeps the sink registered until the calling OS thread exits.
     pub fn until_the_thread_ends(self) {
         std::mem::forget(self);
@@ -26,7 +37,7 @@ impl Listening {
 
 impl Drop for Listening {
     fn drop(&mut self) {
-        drop(install(self.0.take()));
+        drop(replace_sink(self.previous.take()));
     }
 }
 
@@ -36,12 +47,13 @@ impl fmt::Debug for Listening {
     }
 }
 
-pub(crate) fn install(sink: Option<Arc<dyn Sink>>) -> Option<Arc<dyn Sink>> {
+/// Replaces the sink of the calling thread, and returns the previous one.
+fn replace_sink(sink: Option<Arc<dyn Sink>>) -> Option<Arc<dyn Sink>> {
     let wanted = sink.as_ref().map_or(Parts::NONE, |sink| sink.parts());
     // This fails while the thread is exiting, when its sink has already been dropped.
-    let before = SINK.try_with(|cell| cell.replace(sink));
-    WANTED.set(if before.is_ok() { wanted } else { Parts::NONE });
-    before.ok().flatten()
+    let previous = SINK.try_with(|cell| cell.replace(sink));
+    WANTED_PARTS.set(if previous.is_ok() { wanted } else { Parts::NONE });
+    previous.ok().flatten()
 }
 
 /// The sink of the calling thread's run.
@@ -50,24 +62,24 @@ pub(crate) fn current() -> Option<Arc<dyn Sink>> {
 }
 
 /// The sink of the calling thread's run, to be passed to another thread.
-pub(crate) struct Inherited(Option<Arc<dyn Sink>>);
+pub(crate) struct InheritedSink(Option<Arc<dyn Sink>>);
 
-impl Inherited {
+impl InheritedSink {
     #[inline]
-    pub(crate) fn capture() -> Inherited {
-        if WANTED.get() == Parts::NONE {
-            return Inherited(None);
+    pub(crate) fn capture() -> InheritedSink {
+        if WANTED_PARTS.get() == Parts::NONE {
+            return InheritedSink(None);
         }
-        Inherited(current())
+        InheritedSink(current())
     }
 
     /// Registers the sink on the calling thread. The thread is from a pool, so this also removes
     /// the sink of an earlier task.
     #[inline]
     pub(crate) fn enter(self) -> Option<Listening> {
-        if self.0.is_none() && WANTED.get() == Parts::NONE {
+        if self.0.is_none() && WANTED_PARTS.get() == Parts::NONE {
             return None;
         }
-        Some(Listening(install(self.0)))
+        Some(Listening::start(self.0))
     }
 }

@@ -1,15 +1,18 @@
 //! Starting tasks and waiting for them.
+//!
+//! A task is an OS thread from a pool, or a coroutine if the caller is simulated. Either way it
+//! belongs to a [`Node`], and sends its result to its [`JoinHandle`] through a oneshot channel. It
+//! also has a name and the source line that spawned it (`at`), by which reports identify it.
 
-use std::panic::{self, AssertUnwindSafe};
+use std::panic::{self, AssertUnwindSafe, Location};
 
 use crate::line::Line;
 use crate::node::Node;
 use crate::oneshot::{self, Receiver};
-use crate::sim::{self, Context};
-use crate::sink::Inherited;
+use crate::sim::{self, Context, NodeId, TaskId};
+use crate::sink::InheritedSink;
 use crate::threads;
 use crate::wait::Wait;
-use std::panic::Location;
 
 /// Starts a task on the caller's node.
 ///
@@ -44,10 +47,10 @@ where
     F: FnOnce() -> T + Send + 'static,
     T: Send + 'static,
 {
-    let body: Boxed<T> = Box::new(body);
+    let body: BoxedFn<T> = Box::new(body);
     match sim::context() {
         Context::Threads => spawn_thread(&Node::current(), name, at, threads::start, body),
-        _ => spawn_simulated(sim::with(|world| world.node_of_running()), name, at, body),
+        _ => spawn_simulated(sim::with_world(|world| world.current_node()), name, at, body),
     }
 }
 
@@ -69,11 +72,12 @@ impl Node {
         F: FnOnce() -> T + Send + 'static,
         T: Send + 'static,
     {
-        let (at, body): (_, Boxed<T>) = (Location::caller(), Box::new(body));
+        let at = Location::caller();
+        let body: BoxedFn<T> = Box::new(body);
         self.check_thread(at);
         match sim::context() {
             Context::Threads => spawn_thread(self, name, at, threads::start, body),
-            _ => spawn_simulated(self.number(), name, at, body),
+            _ => spawn_simulated(self.sim_id(), name, at, body),
         }
     }
 
@@ -112,8 +116,8 @@ pub enum JoinError {
 #[derive(Debug)]
 pub struct JoinHandle<T> {
     result: Receiver<Result<T, JoinError>>,
-    /// Slot and number of a simulated task; `None` on threads, and for a task that never started.
-    simulated: Option<(u32, u64)>,
+    /// `None` on threads, and for a simulated task that never started.
+    simulated: Option<TaskId>,
 }
 
 impl<T> JoinHandle<T> {
@@ -124,54 +128,56 @@ impl<T> JoinHandle<T> {
     #[track_caller]
     pub fn join(self) -> Result<T, JoinError> {
         let at = Location::caller();
-        match self.simulated {
-            None if sim::context() == Context::Threads => {
-                let wait = Wait::Join { task: None };
-                return self.result.wait(wait, None, at).unwrap_or(Err(JoinError::Killed));
+        if self.is_on_thread() {
+            let wait = Wait::Join { task: None };
+            return self.result.wait(wait, None, at).unwrap_or(Err(JoinError::Killed));
+        }
+
+        // Wait for a simulated task to end, rather than for its result, because the sender of the
+        // result is never dropped if the task's stack is leaked.
+        if let Some(task) = self.live_simulated_task() {
+            if !sim::may_block() {
+                return Err(JoinError::Killed);
             }
-            Some((slot, number)) if self.is_live() => {
-                // Wait for the task to end, rather than for its result, because the sender of the
-                // result is never dropped if the task's stack is leaked.
-                if !sim::may_block() {
-                    return Err(JoinError::Killed);
-                }
-                let waiter = sim::with(|world| {
-                    let waiter = world.prepare();
-                    world.add_joiner(slot, waiter);
-                    waiter
-                });
-                sim::block(waiter, Wait::Join { task: Some(number) }, at, None);
-            }
-            _ => {}
+            let waiter = sim::with_world(|world| {
+                let waiter = world.begin_wait();
+                world.add_joiner(task, waiter);
+                waiter
+            });
+            sim::block(waiter, Wait::Join { task: Some(task.number) }, at, None);
         }
         self.result.try_recv().unwrap_or(Err(JoinError::Killed))
     }
 
     /// Whether the task has ended, whatever the reason.
     pub fn is_finished(&self) -> bool {
-        match self.simulated {
-            None if sim::context() == Context::Threads => self.result.is_settled(),
-            _ => !self.is_live(),
+        if self.is_on_thread() {
+            self.result.is_settled()
+        } else {
+            self.live_simulated_task().is_none()
         }
     }
 
-    /// Whether the task belongs to the running simulation and has not ended.
-    fn is_live(&self) -> bool {
-        sim::context() != Context::Threads
-            && self
-                .simulated
-                .is_some_and(|(slot, number)| sim::with(|world| world.is_live(slot, number)))
+    /// Whether neither the task nor the caller is simulated.
+    fn is_on_thread(&self) -> bool {
+        self.simulated.is_none() && sim::context() == Context::Threads
+    }
+
+    /// The task, if it belongs to the running simulation and has not ended.
+    fn live_simulated_task(&self) -> Option<TaskId> {
+        self.simulated.filter(|&task| sim::if_simulated(|world| world.is_live(task)) == Some(true))
     }
 }
 
 /// A task's body is boxed first, so that the functions below are not compiled again for each one.
-type Boxed<T> = Box<dyn FnOnce() -> T + Send>;
+type BoxedFn<T> = Box<dyn FnOnce() -> T + Send>;
 
+/// Starts a joinable task in the simulation. A panic is not caught here, because it fails the run.
 fn spawn_simulated<T: Send + 'static>(
-    node: u32,
+    node: NodeId,
     name: &'static str,
     at: Line,
-    body: Boxed<T>,
+    body: BoxedFn<T>,
 ) -> JoinHandle<T> {
     let (sender, result) = oneshot::channel();
     let body = move || {
@@ -182,23 +188,27 @@ fn spawn_simulated<T: Send + 'static>(
     JoinHandle { result, simulated }
 }
 
-type Start = fn(Boxed<()>) -> std::io::Result<()>;
+/// Gives a job a thread: one of its own, or one that short tasks share.
+type StartThread = fn(BoxedFn<()>) -> std::io::Result<()>;
 
+/// Starts a joinable task on threads. If that fails, the handle already holds the error.
 fn spawn_thread<T: Send + 'static>(
     node: &Node,
     name: &'static str,
     at: Line,
-    start: Start,
-    body: Boxed<T>,
+    start: StartThread,
+    body: BoxedFn<T>,
 ) -> JoinHandle<T> {
     let (sender, result) = oneshot::channel();
-    let body = move || -> Boxed<()> {
-        let end = panic::catch_unwind(AssertUnwindSafe(body)).map_err(panicked);
-        Box::new(move || drop(sender.send(end)))
+    let body = move || -> BoxedFn<()> {
+        let outcome = panic::catch_unwind(AssertUnwindSafe(body)).map_err(panic_to_error);
+        Box::new(move || drop(sender.send(outcome)))
     };
+
     let result = match run_on_thread(node, name, at, start, Body::Joinable(Box::new(body))) {
         Ok(()) => result,
         Err(error) => {
+            // The first sender was dropped along with the body.
             let (sender, result) = oneshot::channel();
             let _ = sender.send(Err(JoinError::NotStarted(error.to_string())));
             result
@@ -207,16 +217,22 @@ fn spawn_thread<T: Send + 'static>(
     JoinHandle { result, simulated: None }
 }
 
-fn panicked(payload: Box<dyn std::any::Any + Send>) -> JoinError {
+fn panic_to_error(payload: Box<dyn std::any::Any + Send>) -> JoinError {
     let text = sim::panic_text(&*payload);
     JoinError::Panicked(text.unwrap_or_else(|| "a panic without a message".to_owned()))
 }
 
 /// Starts a task without a handle. On threads, `start` is the function that gives it a thread.
-fn spawn_without_handle(node: &Node, name: &'static str, at: Line, start: Start, body: Boxed<()>) {
+fn spawn_without_handle(
+    node: &Node,
+    name: &'static str,
+    at: Line,
+    start: StartThread,
+    body: BoxedFn<()>,
+) {
     node.check_thread(at);
     if sim::context() != Context::Threads {
-        sim::spawn_task(node.number(), name, at, body);
+        sim::spawn_task(node.sim_id(), name, at, body);
         return;
     }
     // `run_on_thread` has already logged any error.
@@ -225,10 +241,10 @@ fn spawn_without_handle(node: &Node, name: &'static str, at: Line, start: Start,
 
 /// The body of a task on threads.
 enum Body {
-    Detached(Boxed<()>),
+    Detached(BoxedFn<()>),
     /// Returns the function that delivers its result. That is called once the task no longer counts
     /// as a task of its node.
-    Joinable(Boxed<Boxed<()>>),
+    Joinable(BoxedFn<BoxedFn<()>>),
 }
 
 /// Runs `body` as a task of `node` on a thread.
@@ -236,26 +252,28 @@ fn run_on_thread(
     node: &Node,
     name: &'static str,
     at: Line,
-    start: Start,
+    start: StartThread,
     body: Body,
 ) -> std::io::Result<()> {
+    // Capture what the task inherits from the spawning thread.
     let node = node.clone();
-    let counted = node.count_thread_task();
+    let live_task = node.count_thread_task();
     let run = threads::current_run();
-    let inherited = Inherited::capture();
+    let sink = InheritedSink::capture();
+
     let started = start(Box::new(move || {
-        let listening = inherited.enter();
-        let running = threads::Running::task(name, node.shared_name(), at, run);
-        let mut deliver = None;
-        node.run_thread_task(counted, || match body {
-            // The panic hook has printed any panic. The thread returns to the pool.
-            Body::Detached(body) => drop(panic::catch_unwind(AssertUnwindSafe(body))),
-            Body::Joinable(body) => deliver = Some(body()),
-        });
-        if let Some(deliver) = deliver {
-            deliver();
+        let _listening = sink.enter();
+        let _running = threads::Running::task(name, node.shared_name(), at, run);
+        match body {
+            Body::Detached(body) => node.run_thread_task(live_task, || {
+                // The panic hook has printed any panic. The thread returns to the pool.
+                drop(panic::catch_unwind(AssertUnwindSafe(body)));
+            }),
+            Body::Joinable(body) => {
+                let deliver_result = node.run_thread_task(live_task, body);
+                deliver_result();
+            }
         }
-        drop((running, listening));
     }));
     if let Err(error) = &started {
         log::error!(target: "labrt", "cannot start a thread for task {name}: {error}");

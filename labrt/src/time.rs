@@ -1,13 +1,18 @@
 //! The clock of the back end: virtual in a simulation, the system's on threads.
+//!
+//! Virtual time stands still while any task can run, and then jumps to the next deadline, so a
+//! simulated [`sleep`] costs no real time. A simulated node may have a clock that is ahead or runs
+//! at another rate. [`now`] and [`sleep`] follow that clock, whereas the delay of [`after`] does
+//! not.
 
 use std::fmt;
 use std::ops::{Add, AddAssign, Sub, SubAssign};
+use std::panic::Location;
 use std::time::Duration;
 
 use crate::sim::{self, Context};
 use crate::threads;
 use crate::wait::Wait;
-use std::panic::Location;
 
 /// A point in time, in nanoseconds since the start of the simulation. On threads, since the first
 /// use of the clock in the process.
@@ -23,6 +28,11 @@ impl Instant {
     /// Nanoseconds since the start.
     pub const fn as_nanos(self) -> u64 {
         self.0
+    }
+
+    /// The time since the start, which is how the threads back end represents an instant.
+    pub(crate) fn since_start(self) -> Duration {
+        Duration::from_nanos(self.0)
     }
 
     /// Time since this point; zero if it is in the future.
@@ -47,6 +57,12 @@ impl Instant {
     }
 }
 
+/// A duration in nanoseconds. Anything beyond 584 years becomes `u64::MAX`.
+#[inline]
+pub(crate) fn saturating_nanos(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
+}
+
 impl fmt::Debug for Instant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:.6}s", self.0 as f64 / 1e9)
@@ -58,8 +74,7 @@ impl Add<Duration> for Instant {
 
     /// Saturates after 584 years.
     fn add(self, duration: Duration) -> Instant {
-        let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
-        Instant(self.0.saturating_add(nanos))
+        Instant(self.0.saturating_add(saturating_nanos(duration)))
     }
 }
 
@@ -84,8 +99,7 @@ impl Sub<Duration> for Instant {
     /// Saturates at the start of the clock, so that a server that has just started can still
     /// subtract a timeout from the current time.
     fn sub(self, duration: Duration) -> Instant {
-        let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
-        Instant(self.0.saturating_sub(nanos))
+        Instant(self.0.saturating_sub(saturating_nanos(duration)))
     }
 }
 
@@ -100,8 +114,8 @@ impl SubAssign<Duration> for Instant {
 #[track_caller]
 pub fn now() -> Instant {
     match sim::context() {
-        Context::Threads => Instant(u64::try_from(threads::now().as_nanos()).unwrap_or(u64::MAX)),
-        _ => Instant(sim::read_clock(Location::caller())),
+        Context::Threads => Instant(saturating_nanos(threads::now())),
+        _ => sim::read_clock(Location::caller()),
     }
 }
 
@@ -120,14 +134,15 @@ pub fn sleep_until(deadline: Instant) {
     if sim::context() == Context::Threads {
         return threads::sleep(deadline - now(), Location::caller());
     }
+
     let at = Location::caller();
     // If the clock is slowed down in the meantime, the task must wait again.
     loop {
         if !sim::may_block() {
             return;
         }
-        let waiter = sim::with(|world| world.prepare());
-        sim::block(waiter, Wait::Sleep, at, Some(deadline.0));
+        let waiter = sim::with_world(|world| world.begin_wait());
+        sim::block(waiter, Wait::Sleep, at, Some(deadline));
         if now() >= deadline {
             return;
         }
@@ -148,16 +163,12 @@ pub fn after(delay: Duration, callback: impl FnOnce() + Send + 'static) {
     after_boxed(delay, Box::new(callback));
 }
 
+/// The non-generic part of [`after`], which is compiled only once.
 fn after_boxed(delay: Duration, callback: Box<dyn FnOnce() + Send>) {
     match sim::context() {
         Context::Threads => threads::after(delay, callback),
-        _ => {
-            // The delay is measured in virtual time, regardless of the calling node's clock.
-            sim::with(|world| {
-                let at = Instant(world.now()) + delay;
-                world.add_callback(at.0, callback);
-            });
-        }
+        // The delay is measured in virtual time, regardless of the calling node's clock.
+        _ => sim::with_world(|world| world.add_callback(saturating_nanos(delay), callback)),
     }
 }
 
@@ -181,9 +192,13 @@ mod tests {
     fn a_timer_of_a_process_has_its_clock_and_ends_with_it() {
         const SECOND: Duration = Duration::from_secs(1);
         let run = sim::run(sim::Config::new(1), || {
+            // Put the node's clock a minute behind virtual time.
             sleep(60 * SECOND);
-            let (node, (times, fired)) = (Node::new("process"), channel::bounded(2));
+            let node = Node::new("process");
             node.restart_clock();
+
+            // One timer is due before the crash, and the other after it.
+            let (times, fired) = channel::bounded(2);
             for delay in [SECOND, 3 * SECOND] {
                 let times = times.clone();
                 node.enter(|| later(delay, move || times.try_send(now()).unwrap()));

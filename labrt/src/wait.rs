@@ -5,10 +5,8 @@ use crate::line::Line;
 /// The reason why a task is blocked. Reports show its `Display` text.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Wait {
-    Lock {
-        address: usize,
-        created: Line,
-    },
+    /// A lock. Its address identifies it, and reports name it by the line that created it.
+    Lock { address: usize, created: Line },
     /// A notification on a condition variable.
     Condvar,
     /// A value on a channel.
@@ -18,11 +16,10 @@ pub(crate) enum Wait {
     /// The value of a oneshot channel.
     Answer,
     /// The end of a task. `None` on threads, where the number of the task is not known.
-    Join {
-        task: Option<u64>,
-    },
+    Join { task: Option<u64> },
     /// A connection, bytes, or buffer space on a simulated network.
     Network,
+    /// The end of a sleep that the task has asked for.
     Sleep,
     /// The end of a pause that the simulator has injected.
     Pause,

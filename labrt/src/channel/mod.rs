@@ -10,6 +10,7 @@ pub(crate) mod watch;
 pub use error::{RecvError, RecvTimeoutError, SendError, TryRecvError, TrySendError};
 
 use std::fmt;
+use std::panic::Location;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +20,6 @@ use crate::threads::{self, Blocked};
 use crate::time::now;
 use crate::wait::Wait;
 use simulated::Channel;
-use std::panic::Location;
 
 /// A channel that holds at most `capacity` values; with 0, a send waits until its value has been
 /// received (a rendezvous).
@@ -70,19 +70,20 @@ enum ReceiverKind<T> {
 }
 
 /// Whether the caller may block on a channel that was created outside a simulation. A simulated
-/// task may not, because it would block the only OS thread, so its run fails instead.
+/// task may not, because it would block the only OS thread, so its run fails instead. Only a
+/// task that is already unwinding gets `false`.
 fn may_wait(at: Line) -> bool {
     if sim::context() == Context::Threads {
         return true;
     }
     if sim::may_block() {
-        sim::blocks_the_run("channel", at);
+        sim::fail_by_foreign_wait("channel", at);
     }
     false
 }
 
 /// Receives from a channel of the threads back end.
-fn wait<T>(
+fn recv_on_threads<T>(
     receiver: &crossbeam_channel::Receiver<T>,
     timeout: Option<Duration>,
     at: Line,
@@ -94,6 +95,8 @@ fn wait<T>(
         }
         Err(_) => {}
     }
+
+    // Register the wait, so that the report of a hang can show it.
     let deadline = timeout.map(|timeout| threads::now().saturating_add(timeout));
     let _blocked = Blocked::on(Wait::Receive, at, deadline);
     let Some(timeout) = timeout else {
@@ -102,6 +105,25 @@ fn wait<T>(
     receiver.recv_timeout(timeout).map_err(|error| {
         if error.is_timeout() { RecvTimeoutError::Timeout } else { RecvTimeoutError::Disconnected }
     })
+}
+
+/// Sends to a channel of the threads back end.
+fn send_on_threads<T>(
+    sender: &crossbeam_channel::Sender<T>,
+    value: T,
+    at: Line,
+) -> Result<(), SendError<T>> {
+    let value = match sender.try_send(value) {
+        Ok(()) => return Ok(()),
+        Err(crossbeam_channel::TrySendError::Disconnected(value)) => return Err(SendError(value)),
+        Err(crossbeam_channel::TrySendError::Full(value)) => value,
+    };
+    if !may_wait(at) {
+        return Ok(()); // a dying task's value is lost with it
+    }
+
+    let _blocked = Blocked::on(Wait::Send, at, None);
+    sender.send(value).map_err(|error| SendError(error.into_inner()))
 }
 
 impl<T> Sender<T> {
@@ -113,18 +135,7 @@ impl<T> Sender<T> {
     #[track_caller]
     pub fn send(&self, value: T) -> Result<(), SendError<T>> {
         match &self.0 {
-            SenderKind::Threads(sender) => match sender.try_send(value) {
-                Ok(()) => Ok(()),
-                Err(crossbeam_channel::TrySendError::Disconnected(value)) => Err(SendError(value)),
-                Err(crossbeam_channel::TrySendError::Full(value)) => {
-                    let at = Location::caller();
-                    if !may_wait(at) {
-                        return Ok(());
-                    }
-                    let _blocked = Blocked::on(Wait::Send, at, None);
-                    sender.send(value).map_err(|error| SendError(error.0))
-                }
-            },
+            SenderKind::Threads(sender) => send_on_threads(sender, value, Location::caller()),
             SenderKind::Simulated(channel) => channel.send(value, Location::caller()),
         }
     }
@@ -155,7 +166,7 @@ impl<T> Receiver<T> {
     #[track_caller]
     pub fn recv(&self) -> Result<T, RecvError> {
         match &self.0 {
-            ReceiverKind::Threads(receiver) => wait(receiver, None, Location::caller()),
+            ReceiverKind::Threads(receiver) => recv_on_threads(receiver, None, Location::caller()),
             ReceiverKind::Simulated(channel) => channel.recv(None, Location::caller()),
         }
         .map_err(|_| RecvError)
@@ -183,9 +194,11 @@ impl<T> Receiver<T> {
     #[track_caller]
     pub fn recv_timeout(&self, timeout: Duration) -> Result<T, RecvTimeoutError> {
         match &self.0 {
-            ReceiverKind::Threads(receiver) => wait(receiver, Some(timeout), Location::caller()),
+            ReceiverKind::Threads(receiver) => {
+                recv_on_threads(receiver, Some(timeout), Location::caller())
+            }
             ReceiverKind::Simulated(channel) => {
-                channel.recv(Some((now() + timeout).as_nanos()), Location::caller())
+                channel.recv(Some(now() + timeout), Location::caller())
             }
         }
     }
@@ -247,7 +260,7 @@ impl<T> Clone for Sender<T> {
         Sender(match &self.0 {
             SenderKind::Threads(sender) => SenderKind::Threads(sender.clone()),
             SenderKind::Simulated(channel) => {
-                channel.sender_added();
+                channel.add_sender();
                 SenderKind::Simulated(Arc::clone(channel))
             }
         })
@@ -259,7 +272,7 @@ impl<T> Clone for Receiver<T> {
         Receiver(match &self.0 {
             ReceiverKind::Threads(receiver) => ReceiverKind::Threads(receiver.clone()),
             ReceiverKind::Simulated(channel) => {
-                channel.receiver_added();
+                channel.add_receiver();
                 ReceiverKind::Simulated(Arc::clone(channel))
             }
         })
@@ -269,7 +282,7 @@ impl<T> Clone for Receiver<T> {
 impl<T> Drop for Sender<T> {
     fn drop(&mut self) {
         if let SenderKind::Simulated(channel) = &self.0 {
-            channel.sender_gone();
+            channel.remove_sender();
         }
     }
 }
@@ -277,7 +290,7 @@ impl<T> Drop for Sender<T> {
 impl<T> Drop for Receiver<T> {
     fn drop(&mut self) {
         if let ReceiverKind::Simulated(channel) = &self.0 {
-            channel.receiver_gone();
+            channel.remove_receiver();
         }
     }
 }

@@ -1,7 +1,12 @@
 //! A channel between simulated tasks.
 //!
 //! The queue holds the values that have been sent but not yet received. In a rendezvous channel,
-//! their senders are still blocked, so a value is removed again if its sender is killed.
+//! their senders are still blocked, so a value is removed again if its sender is killed. Values
+//! get consecutive *tickets*, by which such a sender recognises its own.
+//!
+//! The state is under a real lock, which must be released before a task blocks, and before a value
+//! is dropped, because a destructor may use the channel. A killed task unwinds out of
+//! [`sim::block`], so the clean-up for that case is in guards, which are forgotten otherwise.
 
 use std::collections::VecDeque;
 
@@ -9,51 +14,66 @@ use parking_lot::Mutex;
 
 use super::error::{RecvTimeoutError, SendError, TryRecvError, TrySendError};
 use super::watch::Watch;
+use crate::is_simulated;
 use crate::line::Line;
-use crate::sim::{self, Waiter};
+use crate::sim::{self, FirstSend, RunId, Waiter};
+use crate::time::Instant;
 use crate::wait::Wait;
 
+type Ticket = u64;
+
+const FIRST_TICKET: Ticket = 0;
+
+/// The part of a channel that all its senders and receivers share.
 pub(super) struct Channel<T> {
+    /// The source line that created the channel, by which reports name it.
     created: Line,
     /// `None` for an unbounded channel, and `Some(0)` for a rendezvous channel.
     capacity: Option<usize>,
     /// The number of the simulation to which the channel belongs.
-    run: u64,
+    run: RunId,
     state: Mutex<State<T>>,
 }
 
 struct State<T> {
-    queue: VecDeque<(u64, T)>,
-    /// The ticket number for the next value that is sent.
-    next: u64,
-    senders: usize,
-    receivers: usize,
+    queue: VecDeque<(Ticket, T)>,
+    next_ticket: Ticket,
+    sender_count: usize,
+    receiver_count: usize,
     /// Receivers that wait for a value.
-    receiving: Vec<Waiter>,
+    waiting_receivers: Vec<Waiter>,
     /// Senders that wait for space in the queue, or for their value to be received.
-    sending: Vec<Waiter>,
+    waiting_senders: Vec<Waiter>,
+    /// Set if a test tracks how far the channel has been read.
     watch: Option<Watch<T>>,
 }
 
 impl<T> State<T> {
     fn wake_receiver(&mut self) {
-        if sim::context() == sim::Context::Threads {
+        if !is_simulated() {
             return; // the channel has outlived its simulation, so no task is waiting
         }
-        sim::with(|world| world.wake_one(&mut self.receiving));
+        sim::with_world(|world| world.wake_one(&mut self.waiting_receivers));
     }
 
-    fn push(&mut self, value: T) -> u64 {
-        let ticket = self.next;
-        self.next += 1;
+    /// Queues a value, and wakes a receiver for it.
+    fn push(&mut self, value: T) -> Ticket {
+        let ticket = self.next_ticket;
+        self.next_ticket += 1;
         self.queue.push_back((ticket, value));
         self.wake_receiver();
         ticket
     }
 
-    fn holds(&self, ticket: u64) -> bool {
+    fn is_queued(&self, ticket: Ticket) -> bool {
         // The whole queue is searched, because a withdrawn value leaves a gap in the tickets.
-        self.queue.iter().any(|(number, _)| *number == ticket)
+        self.queue.iter().any(|(queued, _)| *queued == ticket)
+    }
+
+    /// Takes a value back, unless it has been received.
+    fn withdraw(&mut self, ticket: Ticket) -> Option<T> {
+        let position = self.queue.iter().position(|(queued, _)| *queued == ticket)?;
+        self.queue.remove(position).map(|(_, value)| value)
     }
 }
 
@@ -65,48 +85,56 @@ impl<T> Channel<T> {
             run: sim::current_run(),
             state: Mutex::new(State {
                 queue: VecDeque::new(),
-                next: 0,
-                senders: 1,
-                receivers: 1,
-                receiving: Vec::new(),
-                sending: Vec::new(),
+                next_ticket: FIRST_TICKET,
+                sender_count: 1,
+                receiver_count: 1,
+                waiting_receivers: Vec::new(),
+                waiting_senders: Vec::new(),
                 watch: Watch::new(),
             }),
         }
+    }
+
+    fn is_rendezvous(&self) -> bool {
+        matches!(self.capacity, Some(0))
     }
 
     /// Fails the run of the channel if the calling thread does not belong to this run.
     #[inline]
     fn check_thread(&self, at: Line) {
         if self.run != sim::current_run() {
-            sim::foreign_use(self.run, "channel", at);
+            sim::report_foreign_use(self.run, "channel", at);
         }
     }
 
+    /// Sends a value, and waits while the channel is full. The task may be delayed first.
     pub(super) fn send(&self, value: T, at: Line) -> Result<(), SendError<T>> {
         self.check_thread(at);
         sim::send_point(at);
-        if self.capacity == Some(0) {
+        if self.is_rendezvous() {
             return self.send_rendezvous(value, at);
         }
+
         loop {
-            {
-                let mut state = self.state.lock();
-                if state.receivers == 0 {
-                    let is_first = state.next == 0;
-                    drop(state);
-                    if is_first && !sim::is_unwinding() {
-                        self.first_sent(at, true);
-                    }
-                    return self.disconnected(value);
+            let mut state = self.state.lock();
+            if state.receiver_count == 0 {
+                let is_first = state.next_ticket == FIRST_TICKET;
+                drop(state);
+                if is_first && !sim::is_unwinding() {
+                    self.record_first_send(at, FirstSend::Refused);
                 }
-                if self.capacity.is_none_or(|capacity| state.queue.len() < capacity) {
-                    if state.push(value) == 0 {
-                        self.first_sent(at, false);
-                    }
-                    return Ok(());
-                }
+                return self.refuse(value);
             }
+
+            if self.capacity.is_none_or(|capacity| state.queue.len() < capacity) {
+                let ticket = state.push(value);
+                if ticket == FIRST_TICKET {
+                    self.record_first_send(at, FirstSend::Queued);
+                }
+                return Ok(());
+            }
+
+            drop(state);
             if !sim::may_block() {
                 return Ok(()); // a dying task's value is lost with it
             }
@@ -116,33 +144,32 @@ impl<T> Channel<T> {
 
     /// Records the first send, so that a failure report can point out a channel that nobody reads.
     #[cold]
-    fn first_sent(&self, at: Line, is_closed: bool) {
-        if sim::context() != sim::Context::Threads {
-            let address = std::ptr::from_ref(self).addr();
-            sim::with(|world| world.first_sent(address, self.created, at, is_closed));
-        }
+    fn record_first_send(&self, at: Line, outcome: FirstSend) {
+        let address = std::ptr::from_ref(self).addr();
+        sim::if_simulated(|world| world.record_first_send(address, self.created, at, outcome));
     }
 
+    /// Keeps the channel out of such reports, because it is read or has no receiver any more.
     #[cold]
-    fn first_received(&self) {
-        if sim::context() != sim::Context::Threads {
-            sim::with(|world| world.first_received(std::ptr::from_ref(self).addr()));
-        }
+    fn forget_first_send(&self) {
+        let address = std::ptr::from_ref(self).addr();
+        sim::if_simulated(|world| world.forget_first_send(address));
     }
 
     /// The result of a send without receivers. It is an error, except that a task that is being
     /// killed gets `Ok`, because its destructors may unwrap the result.
-    fn disconnected(&self, value: T) -> Result<(), SendError<T>> {
+    fn refuse(&self, value: T) -> Result<(), SendError<T>> {
         if sim::is_unwinding() {
             return Ok(());
         }
         Err(SendError(value))
     }
 
+    /// Blocks until a value has been received, or the last receiver has been dropped.
     fn wait_to_send(&self, at: Line) {
-        let waiter = sim::with(|world| world.prepare());
-        self.state.lock().sending.push(waiter);
-        let forward = ForwardWakeUp { channel: self, sends: true };
+        let waiter = sim::with_world(|world| world.begin_wait());
+        self.state.lock().waiting_senders.push(waiter);
+        let forward = ForwardWakeUp { channel: self, side: Side::Sender };
         sim::block(waiter, Wait::Send, at, None);
         std::mem::forget(forward);
     }
@@ -150,46 +177,50 @@ impl<T> Channel<T> {
     /// Wakes a sender, because the queue has space again or, in a rendezvous channel, because its
     /// value was received.
     fn wake_sender(&self, state: &mut State<T>) {
-        if state.sending.is_empty() || sim::context() == sim::Context::Threads {
+        if state.waiting_senders.is_empty() || !is_simulated() {
             return;
         }
-        sim::with(|world| {
-            if self.capacity == Some(0) {
-                world.wake_all(&mut state.sending);
+        sim::with_world(|world| {
+            if self.is_rendezvous() {
+                world.wake_all(&mut state.waiting_senders);
             } else {
-                world.wake_one(&mut state.sending);
+                world.wake_one(&mut state.waiting_senders);
             }
         });
     }
 
+    /// Queues a value, and waits until it has been received.
     fn send_rendezvous(&self, value: T, at: Line) -> Result<(), SendError<T>> {
         let mut state = self.state.lock();
-        if state.receivers == 0 {
+        if state.receiver_count == 0 {
             drop(state);
-            return self.disconnected(value);
+            return self.refuse(value);
         }
         if sim::is_unwinding() {
             return Ok(()); // a dying task cannot wait for its receiver
         }
         let ticket = state.push(value);
         drop(state);
+
         let withdraw = WithdrawValue { channel: self, ticket };
         loop {
             let mut state = self.state.lock();
-            if !state.holds(ticket) {
+            if !state.is_queued(ticket) {
                 drop(state);
                 std::mem::forget(withdraw);
                 return Ok(());
             }
-            if state.receivers == 0 {
-                let value = take(&mut state.queue, ticket);
+
+            if state.receiver_count == 0 {
+                let value = state.withdraw(ticket);
                 drop(state);
                 std::mem::forget(withdraw);
                 return match value {
-                    Some(value) => self.disconnected(value),
+                    Some(value) => self.refuse(value),
                     None => Ok(()),
                 };
             }
+
             drop(state);
             if !sim::may_block() {
                 return Ok(());
@@ -201,20 +232,21 @@ impl<T> Channel<T> {
     pub(super) fn try_send(&self, value: T, at: Line) -> Result<(), TrySendError<T>> {
         self.check_thread(at);
         let mut state = self.state.lock();
-        if state.receivers == 0 {
+        if state.receiver_count == 0 {
             drop(state);
-            return match self.disconnected(value) {
+            return match self.refuse(value) {
                 Ok(()) => Ok(()),
                 Err(SendError(value)) => Err(TrySendError::Disconnected(value)),
             };
         }
+
         let has_space = match self.capacity {
             None => true,
             // Each queued value has already woken a receiver, so any receiver that is still waiting
             // can take this one.
             Some(0) => {
-                sim::context() != sim::Context::Threads
-                    && sim::with(|world| world.any_waiting(&state.receiving))
+                is_simulated()
+                    && sim::with_world(|world| world.any_waiting(&state.waiting_receivers))
             }
             Some(capacity) => state.queue.len() < capacity,
         };
@@ -230,9 +262,9 @@ impl<T> Channel<T> {
         self.check_thread(at);
         let mut state = self.state.lock();
         match state.queue.pop_front() {
-            Some((number, value)) => {
-                if number == 0 {
-                    self.first_received();
+            Some((ticket, value)) => {
+                if ticket == FIRST_TICKET {
+                    self.forget_first_send();
                 }
                 if let Some(watch) = &state.watch {
                     watch.record(&value);
@@ -240,12 +272,13 @@ impl<T> Channel<T> {
                 self.wake_sender(&mut state);
                 Ok(value)
             }
-            None if state.senders == 0 => Err(TryRecvError::Disconnected),
+            None if state.sender_count == 0 => Err(TryRecvError::Disconnected),
             None => Err(TryRecvError::Empty),
         }
     }
 
-    pub(super) fn recv(&self, deadline: Option<u64>, at: Line) -> Result<T, RecvTimeoutError> {
+    /// Waits for a value. A task that is woken tries again, because another may have been faster.
+    pub(super) fn recv(&self, deadline: Option<Instant>, at: Line) -> Result<T, RecvTimeoutError> {
         loop {
             match self.try_recv(at) {
                 Ok(value) => return Ok(value),
@@ -255,93 +288,98 @@ impl<T> Channel<T> {
             if !sim::may_block() {
                 return Err(RecvTimeoutError::Disconnected);
             }
-            let waiter = sim::with(|world| world.prepare());
-            self.state.lock().receiving.push(waiter);
-            let forward = ForwardWakeUp { channel: self, sends: false };
+
+            let waiter = sim::with_world(|world| world.begin_wait());
+            self.state.lock().waiting_receivers.push(waiter);
+            let forward = ForwardWakeUp { channel: self, side: Side::Receiver };
             let timed_out = sim::block(waiter, Wait::Receive, at, deadline);
             std::mem::forget(forward);
+
             if timed_out {
-                self.state.lock().receiving.retain(|other| *other != waiter);
+                self.state.lock().waiting_receivers.retain(|other| *other != waiter);
                 return self.try_recv(at).map_err(TryRecvError::into_timeout_error);
             }
         }
     }
 
+    /// The number of buffered values. Those of a rendezvous still belong to their senders.
     pub(super) fn len(&self) -> usize {
-        if self.capacity == Some(0) { 0 } else { self.state.lock().queue.len() }
+        if self.is_rendezvous() { 0 } else { self.state.lock().queue.len() }
     }
 
     pub(super) fn number_by(&self, number: fn(&T) -> u64) {
         if let Some(watch) = &mut self.state.lock().watch {
-            watch.number = Some(number);
+            watch.number_of = Some(number);
         }
     }
 
-    pub(super) fn sender_added(&self) {
-        self.state.lock().senders += 1;
+    pub(super) fn add_sender(&self) {
+        self.state.lock().sender_count += 1;
     }
 
-    pub(super) fn receiver_added(&self) {
-        self.state.lock().receivers += 1;
+    pub(super) fn add_receiver(&self) {
+        self.state.lock().receiver_count += 1;
     }
 
-    pub(super) fn sender_gone(&self) {
+    pub(super) fn remove_sender(&self) {
         let mut state = self.state.lock();
-        state.senders -= 1;
-        if state.senders == 0 && sim::context() != sim::Context::Threads {
-            sim::with(|world| world.wake_all(&mut state.receiving));
+        state.sender_count -= 1;
+        if state.sender_count == 0 && is_simulated() {
+            sim::with_world(|world| world.wake_all(&mut state.waiting_receivers));
         }
     }
 
-    pub(super) fn receiver_gone(&self) {
+    pub(super) fn remove_receiver(&self) {
         let mut state = self.state.lock();
-        state.receivers -= 1;
-        if state.receivers == 0 {
-            self.first_received();
-            if sim::context() != sim::Context::Threads {
-                sim::with(|world| world.wake_all(&mut state.sending));
-            }
-            if self.capacity != Some(0) {
-                let lost = std::mem::take(&mut state.queue);
-                drop(state);
-                drop(lost); // outside the lock: destructors are user code
-            }
+        state.receiver_count -= 1;
+        if state.receiver_count > 0 {
+            return;
+        }
+
+        self.forget_first_send();
+        sim::if_simulated(|world| world.wake_all(&mut state.waiting_senders));
+
+        // The senders of a rendezvous take their values back. All other values are lost.
+        if !self.is_rendezvous() {
+            let lost = std::mem::take(&mut state.queue);
+            drop(state);
+            drop(lost); // outside the lock: destructors are user code
         }
     }
-}
-
-fn take<T>(queue: &mut VecDeque<(u64, T)>, ticket: u64) -> Option<T> {
-    let at = queue.iter().position(|(number, _)| *number == ticket)?;
-    queue.remove(at).map(|(_, value)| value)
 }
 
 /// Removes the value of a killed rendezvous sender from the queue.
 struct WithdrawValue<'a, T> {
     channel: &'a Channel<T>,
-    ticket: u64,
+    ticket: Ticket,
 }
 
 impl<T> Drop for WithdrawValue<'_, T> {
     fn drop(&mut self) {
-        let value = take(&mut self.channel.state.lock().queue, self.ticket);
-        drop(value);
+        let value = self.channel.state.lock().withdraw(self.ticket);
+        drop(value); // outside the lock
     }
 }
 
 /// Passes a wake-up on to the next waiter if the task that received it is killed before it can run.
 struct ForwardWakeUp<'a, T> {
     channel: &'a Channel<T>,
-    /// Whether the killed task waited to send, rather than to receive.
-    sends: bool,
+    /// The side on which the task waits.
+    side: Side,
+}
+
+enum Side {
+    Sender,
+    Receiver,
 }
 
 impl<T> Drop for ForwardWakeUp<'_, T> {
     fn drop(&mut self) {
         let mut state = self.channel.state.lock();
-        if self.sends {
-            self.channel.wake_sender(&mut state);
-        } else if !state.queue.is_empty() {
-            state.wake_receiver();
+        match self.side {
+            Side::Sender => self.channel.wake_sender(&mut state),
+            Side::Receiver if state.queue.is_empty() => {}
+            Side::Receiver => state.wake_receiver(),
         }
     }
 }

@@ -9,10 +9,12 @@
 
 use std::any::type_name;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::{Node, sim};
+use crate::Node;
+use crate::sim::{self, NodeId};
 
 /// How far a node has read its watched channel.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,12 +28,17 @@ pub enum Received {
 /// The name of the type that a run watches, and a tally for each node that has created a channel of
 /// that type.
 #[derive(Default)]
-struct Watched(Mutex<(&'static str, BTreeMap<u64, Tally>)>);
+struct Registry {
+    watched_type: &'static str,
+    tallies: BTreeMap<NodeId, Tally>,
+}
 
+/// The totals of all watched channels that one node has created.
 #[derive(Default)]
 struct Tally {
     channels: u64,
-    values: u64,
+    values_received: u64,
+    /// The number of the last numbered value that was received.
     last_number: Option<u64>,
 }
 
@@ -39,57 +46,69 @@ struct Tally {
 /// before. Has no effect unless [inspection callbacks are enabled](sim::takes_looks), and never
 /// changes the run.
 pub fn watch_channels<T>() {
-    with(|name, _| *name = type_name::<T>());
+    if let Some(registry) = registry() {
+        registry.lock().watched_type = type_name::<T>();
+    }
 }
 
 /// How far the [watched](watch_channels) channel that the current node created has been read.
 /// Returns `None` if the node has created none, or several whose values are not numbered.
 pub fn received() -> Option<Received> {
-    let node = Node::current().id();
-    with(|_, tallies| {
-        let tally = tallies.get(&node)?;
-        let count = (tally.channels == 1).then_some(Received::Count(tally.values));
-        tally.last_number.map(Received::Number).or(count)
-    })?
+    let registry = registry()?;
+    let registry = registry.lock();
+    let tally = registry.tallies.get(&Node::current().sim_id())?;
+    match tally.last_number {
+        Some(number) => Some(Received::Number(number)),
+        None if tally.channels == 1 => Some(Received::Count(tally.values_received)),
+        None => None,
+    }
 }
 
-fn with<R>(body: impl FnOnce(&mut &'static str, &mut BTreeMap<u64, Tally>) -> R) -> Option<R> {
-    let watched = sim::takes_looks().then(sim::local::<Watched>)??;
-    let (name, tallies) = &mut *watched.0.lock();
-    Some(body(name, tallies))
+/// The registry of this run, or `None` if inspection callbacks are not enabled.
+fn registry() -> Option<Arc<Mutex<Registry>>> {
+    if sim::takes_looks() { sim::local() } else { None }
 }
 
 /// The part of a watched channel that records its values.
 pub(super) struct Watch<T> {
-    node: u64,
-    pub(super) number: Option<fn(&T) -> u64>,
+    /// The node that created the channel.
+    node: NodeId,
+    /// The receiver's function for numbering values, if it has supplied one.
+    pub(super) number_of: Option<fn(&T) -> u64>,
 }
 
 impl<T> Watch<T> {
     /// Creates the watch for a new channel, or returns `None` if `T` is not being watched.
     pub(super) fn new() -> Option<Watch<T>> {
-        add_channel(type_name::<T>()).map(|node| Watch { node, number: None })
+        let node = count_channel(type_name::<T>())?;
+        Some(Watch { node, number_of: None })
     }
 
+    /// Records that `value` has been received.
     #[cold]
     pub(super) fn record(&self, value: &T) {
-        add_value(self.node, self.number.map(|number| number(value)));
+        count_value(self.node, self.number_of.map(|number_of| number_of(value)));
     }
 }
 
-/// Counts a new channel if its type is the watched one, and returns the id of the current node.
-fn add_channel(of_type: &str) -> Option<u64> {
-    with(|name, tallies| {
-        let node = (*name == of_type).then(|| Node::current().id())?;
-        tallies.entry(node).or_default().channels += 1;
-        Some(node)
-    })?
+/// Counts a new channel if its type is the watched one, and returns the current node.
+fn count_channel(value_type: &str) -> Option<NodeId> {
+    let registry = registry()?;
+    let mut registry = registry.lock();
+    if registry.watched_type != value_type {
+        return None;
+    }
+
+    let node = Node::current().sim_id();
+    registry.tallies.entry(node).or_default().channels += 1;
+    Some(node)
 }
 
-fn add_value(node: u64, number: Option<u64>) {
-    with(|_, tallies| {
-        let tally = tallies.entry(node).or_default();
-        tally.values += 1;
-        tally.last_number = number.or(tally.last_number);
-    });
+/// The non-generic part of [`Watch::record`], which is compiled only once.
+fn count_value(node: NodeId, number: Option<u64>) {
+    let Some(registry) = registry() else { return };
+    let mut registry = registry.lock();
+    let tally = registry.tallies.entry(node).or_default();
+    tally.values_received += 1;
+    tally.last_number = number.or(tally.last_number);
 }

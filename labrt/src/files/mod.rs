@@ -20,13 +20,15 @@
 
 mod paths;
 mod real;
+mod sectors;
 mod simulated;
 
 use std::io;
 
 pub use paths::{create, mounted, open, read, unmount};
 pub use real::StdFolder;
-pub use simulated::{CallFault, SECTOR, SimFolder};
+pub use sectors::SECTOR;
+pub use simulated::{CallFault, SimFolder};
 
 /// A directory without subdirectories. All names are plain file names.
 ///
@@ -96,15 +98,23 @@ pub trait Folder: Send + Sync {
     }
 }
 
-/// The result of [`Folder::check_path`]. `is_same` is `None` if the path leads nowhere, and
-/// otherwise says whether it leads to the open directory.
-fn path_check(is_same: Option<bool>) -> io::Result<()> {
-    let problem = match is_same {
-        Some(true) => return Ok(()),
-        Some(false) => "the path now leads to another directory",
-        None => "the directory was deleted, moved or unmounted",
-    };
-    Err(io::Error::new(io::ErrorKind::NotFound, problem))
+/// Where the path of an open directory leads now.
+enum PathTarget {
+    SameDirectory,
+    OtherDirectory,
+    Nothing,
+}
+
+impl PathTarget {
+    /// The result of [`Folder::check_path`] for this target.
+    fn into_result(self) -> io::Result<()> {
+        let problem = match self {
+            PathTarget::SameDirectory => return Ok(()),
+            PathTarget::OtherDirectory => "the path now leads to another directory",
+            PathTarget::Nothing => "the directory was deleted, moved or unmounted",
+        };
+        Err(io::Error::new(io::ErrorKind::NotFound, problem))
+    }
 }
 
 /// A lock on a [`Folder`]. It is released when it is dropped.

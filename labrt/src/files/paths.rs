@@ -8,13 +8,16 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::{Folder, SimFolder, StdFolder, path_check};
+use super::{Folder, PathTarget, SimFolder, StdFolder};
 use crate::node::Node;
-use crate::sim;
+use crate::sim::{self, NodeId};
 
-/// The mounted directories of a run, by node number and path.
+/// The mounted directories of a run.
 #[derive(Default)]
-struct Mounts(Mutex<BTreeMap<u64, BTreeMap<PathBuf, SimFolder>>>);
+struct Mounts {
+    /// A node that has an entry sees no real directories, even if the entry is empty.
+    by_node: Mutex<BTreeMap<NodeId, BTreeMap<PathBuf, SimFolder>>>,
+}
 
 impl SimFolder {
     /// Mounts this directory at `path` for the tasks of `node`. From then on, [`open`], [`create`]
@@ -24,7 +27,12 @@ impl SimFolder {
     /// have, and its [`check_path`](Folder::check_path) fails.
     pub fn mount(&self, node: &Node, path: impl Into<PathBuf>) {
         if let Some(mounts) = sim::local::<Mounts>() {
-            mounts.0.lock().entry(node.id()).or_default().insert(path.into(), self.clone());
+            mounts
+                .by_node
+                .lock()
+                .entry(node.sim_id())
+                .or_default()
+                .insert(path.into(), self.clone());
         }
     }
 }
@@ -33,38 +41,60 @@ impl SimFolder {
 /// renamed. The [mounted](SimFolder::mount) directory keeps its files. No effect on threads.
 pub fn unmount(node: &Node, path: &Path) {
     if let Some(mounts) = sim::local::<Mounts>() {
-        mounts.0.lock().entry(node.id()).or_default().remove(path);
+        mounts.by_node.lock().entry(node.sim_id()).or_default().remove(path);
     }
 }
 
 /// The path under which a simulated directory was opened. Tasks of other nodes may use the handle,
 /// so it remembers the node, too.
-pub(super) struct Opened {
-    node: u64,
+pub(super) struct OpenedPath {
+    node: NodeId,
     pub(super) path: PathBuf,
 }
 
-impl Opened {
+impl OpenedPath {
     /// See [`Folder::check_path`].
     pub(super) fn check(&self, folder: &SimFolder) -> io::Result<()> {
         let Some(mounts) = sim::local::<Mounts>() else { return Ok(()) };
-        let mounts = mounts.0.lock();
-        let found = mounts.get(&self.node).and_then(|paths| paths.get(&self.path));
-        path_check(found.map(|found| found.is_same(folder)))
+        let mounts = mounts.by_node.lock();
+        let target = match mounts.get(&self.node).and_then(|paths| paths.get(&self.path)) {
+            Some(found) if found.is_same(folder) => PathTarget::SameDirectory,
+            Some(_) => PathTarget::OtherDirectory,
+            None => PathTarget::Nothing,
+        };
+        target.into_result()
     }
 }
 
-/// Looks up the simulated directory at `path`. Returns `None` if the calling task has no mounts.
-fn find(path: &Path) -> Option<io::Result<SimFolder>> {
-    let (mounts, node) = (sim::local::<Mounts>()?, Node::current());
-    let found = mounts.0.lock().get(&node.id())?.get(path).cloned();
-    let opened = |folder: SimFolder| folder.opened(Opened { node: node.id(), path: path.into() });
-    Some(found.map(opened).ok_or_else(|| io::ErrorKind::NotFound.into()))
+/// What the path of a directory means to the calling task.
+enum Lookup {
+    /// The task's node has no mounts, so the path is one of the operating system.
+    Real,
+    Mounted(SimFolder),
+    /// The node has mounts, but none at this path.
+    NotMounted,
+}
+
+fn look_up(path: &Path) -> Lookup {
+    let Some(mounts) = sim::local::<Mounts>() else { return Lookup::Real };
+    let node = Node::current().sim_id();
+    let mounts = mounts.by_node.lock();
+    let Some(paths) = mounts.get(&node) else { return Lookup::Real };
+
+    match paths.get(path) {
+        Some(folder) => {
+            Lookup::Mounted(folder.clone().with_path(OpenedPath { node, path: path.into() }))
+        }
+        None => Lookup::NotMounted,
+    }
 }
 
 /// The simulated directory that is [mounted](SimFolder::mount) at `path` for the calling task.
 pub fn mounted(path: &Path) -> Option<SimFolder> {
-    find(path)?.ok()
+    match look_up(path) {
+        Lookup::Mounted(folder) => Some(folder),
+        Lookup::Real | Lookup::NotMounted => None,
+    }
 }
 
 /// Opens the directory at `path`, which must exist.
@@ -73,9 +103,10 @@ pub fn mounted(path: &Path) -> Option<SimFolder> {
 /// The same as for [`StdFolder::open`], and `NotFound` if the calling task has mounts, but none at
 /// `path`.
 pub fn open(path: &Path) -> io::Result<Arc<dyn Folder>> {
-    match find(path) {
-        Some(found) => Ok(Arc::new(found?)),
-        None => Ok(Arc::new(StdFolder::open(path)?)),
+    match look_up(path) {
+        Lookup::Real => Ok(Arc::new(StdFolder::open(path)?)),
+        Lookup::Mounted(folder) => Ok(Arc::new(folder)),
+        Lookup::NotMounted => Err(io::ErrorKind::NotFound.into()),
     }
 }
 
@@ -84,9 +115,10 @@ pub fn open(path: &Path) -> io::Result<Arc<dyn Folder>> {
 /// # Errors
 /// The same as for [`StdFolder::create`] and [`open`].
 pub fn create(path: &Path) -> io::Result<Arc<dyn Folder>> {
-    match find(path) {
-        Some(found) => Ok(Arc::new(found?)),
-        None => Ok(Arc::new(StdFolder::create(path)?)),
+    match look_up(path) {
+        Lookup::Real => Ok(Arc::new(StdFolder::create(path)?)),
+        Lookup::Mounted(folder) => Ok(Arc::new(folder)),
+        Lookup::NotMounted => Err(io::ErrorKind::NotFound.into()),
     }
 }
 
@@ -95,9 +127,14 @@ pub fn create(path: &Path) -> io::Result<Arc<dyn Folder>> {
 /// # Errors
 /// `NotFound`, or any other error of the operating system.
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
-    let Some(folder) = find(path.parent().unwrap_or(path)) else { return std::fs::read(path) };
-    let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    folder?.read(name).ok_or_else(|| io::ErrorKind::NotFound.into())
+    match look_up(path.parent().unwrap_or(path)) {
+        Lookup::Real => std::fs::read(path),
+        Lookup::Mounted(folder) => {
+            let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+            folder.read(name).ok_or_else(|| io::ErrorKind::NotFound.into())
+        }
+        Lookup::NotMounted => Err(io::ErrorKind::NotFound.into()),
+    }
 }
 
 #[cfg(test)]
@@ -107,14 +144,20 @@ mod tests {
     #[test]
     fn a_node_with_mounts_finds_only_these() {
         let run = sim::run(sim::Config::new(1), || {
-            let (one, other, folder) = (Node::new("one"), Node::new("other"), SimFolder::new());
+            // Two nodes have different directories at the same path.
+            let one = Node::new("one");
+            let other = Node::new("other");
+            let folder = SimFolder::new();
             folder.put("file", b"bytes".to_vec());
             folder.mount(&one, "/data");
             SimFolder::new().mount(&other, "/data");
+
             let read_on = |node: &Node| {
                 node.spawn("read", || read(Path::new("/data/file")).ok()).join().unwrap()
             };
-            assert_eq!((read_on(&one), read_on(&other)), (Some(b"bytes".to_vec()), None));
+            assert_eq!(read_on(&one), Some(b"bytes".to_vec()));
+            assert_eq!(read_on(&other), None);
+
             let finds_real = one.spawn("open", || open(&std::env::temp_dir()).is_ok());
             assert!(!finds_real.join().unwrap());
             assert!(open(&std::env::temp_dir()).is_ok(), "the test's own node has no mounts");
@@ -128,9 +171,13 @@ mod tests {
         let file = folder.create("file").unwrap();
         file.write_at(0, &[1; 100]).unwrap();
         folder.set_free_bytes(10);
+
+        // Overwriting needs no space, and only 10 of 30 appended bytes fit.
         file.write_at(0, &[2; 100]).unwrap();
         assert_eq!(file.write_at(100, &[3; 30]).unwrap_err().kind(), io::ErrorKind::StorageFull);
         assert_eq!((file.len().unwrap(), folder.free_bytes()), (110, 0));
+
+        // The limit outlives the process, and removing the file frees its space.
         let after = folder.after_kill();
         after.remove("file").unwrap();
         assert_eq!(after.free_bytes(), 110);

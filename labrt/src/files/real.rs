@@ -1,4 +1,7 @@
-//! A directory of the operating system.
+//! [`Folder`] and [`File`] for a directory of the operating system.
+//!
+//! The directory is opened once, and all files are reached through that handle. To notice that a
+//! path or a name has since come to mean something else, we compare device and inode numbers.
 
 use std::fs::{self, Metadata, TryLockError};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -12,7 +15,7 @@ use nix::sys::stat::{FileStat, Mode, SFlag, fstatat};
 use nix::sys::statvfs::fstatvfs;
 use nix::unistd::{UnlinkatFlags, unlinkat};
 
-use super::{File, Folder, Lock, path_check};
+use super::{File, Folder, Lock, PathTarget};
 
 /// An open directory of the operating system. All names are resolved relative to its handle
 /// (`openat`), never through its path. Its operations block the calling thread, so simulated tasks
@@ -24,11 +27,11 @@ pub struct StdFolder {
     path: PathBuf,
     /// The path that [`Folder::check_path`] follows. It is absolute if possible, because a relative
     /// path would miss a volume that is mounted over the working directory.
-    watched: PathBuf,
+    checked_path: PathBuf,
 }
 
 /// The flags with which a directory is opened.
-const DIRECTORY: OFlag = OFlag::O_RDONLY.union(OFlag::O_DIRECTORY).union(OFlag::O_CLOEXEC);
+const DIRECTORY_FLAGS: OFlag = OFlag::O_RDONLY.union(OFlag::O_DIRECTORY).union(OFlag::O_CLOEXEC);
 
 impl StdFolder {
     /// The directory at `path`. Missing directories are created and made durable.
@@ -37,13 +40,10 @@ impl StdFolder {
     /// Any error of the operating system.
     pub fn create(path: impl Into<PathBuf>) -> io::Result<StdFolder> {
         let path = path.into();
-        let mut missing = Vec::new();
-        let mut at = path.as_path();
-        while !at.as_os_str().is_empty() && !at.exists() {
-            missing.push(at);
-            let Some(parent) = at.parent() else { break };
-            at = parent;
-        }
+        let is_missing = |ancestor: &&Path| !ancestor.as_os_str().is_empty() && !ancestor.exists();
+        let missing: Vec<&Path> = path.ancestors().take_while(is_missing).collect();
+
+        // Begin with the outermost. A new directory is durable once its parent has been synced.
         for directory in missing.into_iter().rev() {
             match fs::create_dir(directory) {
                 Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
@@ -61,12 +61,14 @@ impl StdFolder {
     /// `NotFound`, `NotADirectory`, or any other error of the operating system.
     pub fn open(path: impl Into<PathBuf>) -> io::Result<StdFolder> {
         let path = path.into();
-        let handle = fs::File::from(fcntl::open(&path, DIRECTORY, Mode::empty())?);
+        let handle = fs::File::from(fcntl::open(&path, DIRECTORY_FLAGS, Mode::empty())?);
+
         let own = handle.metadata()?;
-        let leads_here = |path: &PathBuf| fs::metadata(path).is_ok_and(|it| is_same(&it, &own));
-        let watched = std::path::absolute(&path).ok().filter(leads_here);
-        let watched = watched.unwrap_or_else(|| path.clone());
-        Ok(StdFolder { handle: Arc::new(handle), path, watched })
+        let leads_here =
+            |path: &PathBuf| fs::metadata(path).is_ok_and(|found| is_same_inode(&found, &own));
+        let checked_path = std::path::absolute(&path).ok().filter(leads_here);
+        let checked_path = checked_path.unwrap_or_else(|| path.clone());
+        Ok(StdFolder { handle: Arc::new(handle), path, checked_path })
     }
 
     /// Opens a file in this directory. A new file gets the permissions that the umask leaves.
@@ -75,18 +77,25 @@ impl StdFolder {
         Ok(fcntl::openat(&self.handle, name, flags | OFlag::O_CLOEXEC, mode)?.into())
     }
 
-    fn file(&self, name: &str, flags: OFlag) -> io::Result<Box<dyn File>> {
+    /// Opens a file, and remembers what it needs in order to notice that it was moved or deleted.
+    fn open_tracked(&self, name: &str, flags: OFlag) -> io::Result<Box<dyn File>> {
         let file = self.open_file(name, flags)?;
-        let counts_links = file.metadata().is_ok_and(|it| it.nlink() > 0);
-        let (directory, name) = (Arc::clone(&self.handle), name.to_owned());
-        let entry = entry(&directory, &name).ok();
-        Ok(Box::new(StdFile { file, counts_links, directory, name, entry }))
+        let counts_links = file.metadata().is_ok_and(|metadata| metadata.nlink() > 0);
+        Ok(Box::new(StdFile {
+            file,
+            counts_links,
+            directory: Arc::clone(&self.handle),
+            name: name.to_owned(),
+            stat_at_open: stat_entry(&self.handle, name).ok(),
+        }))
     }
 
     /// Whether `name` is a regular file, for file systems whose listings do not say so.
     fn is_file(&self, name: &str) -> io::Result<bool> {
-        match entry(&self.handle, name) {
-            Ok(it) => Ok(SFlag::from_bits_truncate(it.st_mode) & SFlag::S_IFMT == SFlag::S_IFREG),
+        match stat_entry(&self.handle, name) {
+            Ok(stat) => {
+                Ok(SFlag::from_bits_truncate(stat.st_mode) & SFlag::S_IFMT == SFlag::S_IFREG)
+            }
             Err(nix::Error::ENOENT) => Ok(false),
             Err(error) => Err(error.into()),
         }
@@ -94,11 +103,11 @@ impl StdFolder {
 }
 
 /// What `name` is in `directory`. Symbolic links are not followed, because a listing skips them.
-fn entry(directory: &fs::File, name: &str) -> nix::Result<FileStat> {
+fn stat_entry(directory: &fs::File, name: &str) -> nix::Result<FileStat> {
     fstatat(directory, name, AtFlags::AT_SYMLINK_NOFOLLOW)
 }
 
-fn is_same(one: &Metadata, other: &Metadata) -> bool {
+fn is_same_inode(one: &Metadata, other: &Metadata) -> bool {
     (one.dev(), one.ino()) == (other.dev(), other.ino())
 }
 
@@ -109,11 +118,11 @@ fn is_read_only(error: &io::Error) -> bool {
 
 impl Folder for StdFolder {
     fn create(&self, name: &str) -> io::Result<Box<dyn File>> {
-        self.file(name, OFlag::O_RDWR | OFlag::O_CREAT | OFlag::O_EXCL)
+        self.open_tracked(name, OFlag::O_RDWR | OFlag::O_CREAT | OFlag::O_EXCL)
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn File>> {
-        match self.file(name, OFlag::O_RDWR) {
+        match self.open_tracked(name, OFlag::O_RDWR) {
             // A read-only file can still be read. Any write to it will fail later.
             Err(error) if is_read_only(&error) => self.open_read_only(name),
             opened => opened,
@@ -121,7 +130,7 @@ impl Folder for StdFolder {
     }
 
     fn open_read_only(&self, name: &str) -> io::Result<Box<dyn File>> {
-        self.file(name, OFlag::O_RDONLY)
+        self.open_tracked(name, OFlag::O_RDONLY)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -138,11 +147,15 @@ impl Folder for StdFolder {
 
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
-        for entry in Dir::openat(&self.handle, ".", DIRECTORY, Mode::empty())?.iter() {
+        for entry in Dir::openat(&self.handle, ".", DIRECTORY_FLAGS, Mode::empty())?.iter() {
             let entry = entry?;
             // This API creates only UTF-8 names, so other files are skipped.
             let Ok(name) = entry.file_name().to_str() else { continue };
-            if entry.file_type().map_or_else(|| self.is_file(name), |it| Ok(it == Type::File))? {
+            let is_file = match entry.file_type() {
+                Some(file_type) => file_type == Type::File,
+                None => self.is_file(name)?,
+            };
+            if is_file {
                 names.push(name.to_owned());
             }
         }
@@ -151,11 +164,11 @@ impl Folder for StdFolder {
     }
 
     fn lock(&self, name: &str) -> io::Result<Box<dyn Lock>> {
-        StdLock::take(self.open_file(name, OFlag::O_WRONLY | OFlag::O_CREAT)?)
+        StdLock::acquire(self.open_file(name, OFlag::O_WRONLY | OFlag::O_CREAT)?)
     }
 
     fn lock_existing(&self, name: &str) -> io::Result<Box<dyn Lock>> {
-        StdLock::take(self.open_file(name, OFlag::O_WRONLY)?)
+        StdLock::acquire(self.open_file(name, OFlag::O_WRONLY)?)
     }
 
     fn describe(&self) -> String {
@@ -165,30 +178,36 @@ impl Folder for StdFolder {
     fn check_path(&self) -> io::Result<()> {
         use io::ErrorKind::{NotADirectory, NotFound};
         // The open handle keeps the inode number from being reused, even after a deletion.
-        match (fs::metadata(&self.watched), self.handle.metadata()) {
-            (Ok(found), Ok(own)) => path_check(Some(is_same(&found, &own))),
-            (Err(error), _) if matches!(error.kind(), NotFound | NotADirectory) => path_check(None),
+        let target = match (fs::metadata(&self.checked_path), self.handle.metadata()) {
+            (Ok(found), Ok(own)) if is_same_inode(&found, &own) => PathTarget::SameDirectory,
+            (Ok(_), Ok(_)) => PathTarget::OtherDirectory,
+            (Err(error), _) if matches!(error.kind(), NotFound | NotADirectory) => {
+                PathTarget::Nothing
+            }
             // Other errors, such as a parent that is no longer readable, do not prove that the path
             // has changed.
-            _ => Ok(()),
-        }
+            _ => return Ok(()),
+        };
+        target.into_result()
     }
 
     fn free_bytes(&self) -> u64 {
-        self.free_bytes_and_files().0
+        let (bytes, _files) = self.free_bytes_and_files();
+        bytes
     }
 
     fn free_bytes_and_files(&self) -> (u64, u64) {
         // The numbers have 32 or 64 bits, depending on the system.
-        fn wide(number: impl Into<u64>) -> u64 {
+        fn to_u64(number: impl Into<u64>) -> u64 {
             number.into()
         }
+
         let Ok(disk) = fstatvfs(&self.handle) else { return (u64::MAX, u64::MAX) };
-        let bytes = wide(disk.blocks_available()).saturating_mul(wide(disk.fragment_size()));
+        let bytes = to_u64(disk.blocks_available()).saturating_mul(to_u64(disk.fragment_size()));
         // A file system reports a total of 0 for what it does not limit: ramfs for its blocks, and
         // btrfs for its inodes.
         let bytes = if disk.blocks() == 0 { u64::MAX } else { bytes };
-        let files = if disk.files() == 0 { u64::MAX } else { wide(disk.files_available()) };
+        let files = if disk.files() == 0 { u64::MAX } else { to_u64(disk.files_available()) };
         (bytes, files)
     }
 }
@@ -197,7 +216,7 @@ impl Folder for StdFolder {
 struct StdLock(#[expect(dead_code, reason = "held, not used")] fs::File);
 
 impl StdLock {
-    fn take(file: fs::File) -> io::Result<Box<dyn Lock>> {
+    fn acquire(file: fs::File) -> io::Result<Box<dyn Lock>> {
         match file.try_lock() {
             Ok(()) => Ok(Box::new(StdLock(file))),
             Err(TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
@@ -208,6 +227,7 @@ impl StdLock {
 
 impl Lock for StdLock {}
 
+/// An open file of a [`StdFolder`]. One task uses it at a time, so a seek cannot be disturbed.
 struct StdFile {
     file: fs::File,
     /// Whether the file system counts links. Some network file systems report zero links for every
@@ -216,7 +236,7 @@ struct StdFile {
     directory: Arc<fs::File>,
     name: String,
     /// What `name` was when the file was opened, or `None` if the system did not say.
-    entry: Option<FileStat>,
+    stat_at_open: Option<FileStat>,
 }
 
 impl File for StdFile {
@@ -249,12 +269,12 @@ impl File for StdFile {
     }
 
     fn is_deleted(&self) -> bool {
-        self.counts_links && self.file.metadata().is_ok_and(|it| it.nlink() == 0)
+        self.counts_links && self.file.metadata().is_ok_and(|metadata| metadata.nlink() == 0)
     }
 
     fn has_lost_name(&self) -> bool {
         // The open handle keeps the inode number from being reused.
-        match (entry(&self.directory, &self.name), &self.entry) {
+        match (stat_entry(&self.directory, &self.name), &self.stat_at_open) {
             (Ok(found), Some(own)) => (found.st_dev, found.st_ino) != (own.st_dev, own.st_ino),
             (Err(nix::Error::ENOENT), _) => true,
             _ => self.is_deleted(),

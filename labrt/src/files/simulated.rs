@@ -10,15 +10,14 @@ use std::io;
 use std::panic::Location;
 use std::sync::Arc;
 
+use libc::{EBADF, EIO, ENOSPC};
 use parking_lot::Mutex;
 
-use super::paths::Opened;
+use super::paths::OpenedPath;
+use super::sectors::{FileContent, Survivors};
 use super::{File, Folder, Lock};
 use crate::node::Node;
 use crate::sim::{self, Context};
-
-/// The size of a sector in bytes. A device writes a sector completely or not at all.
-pub const SECTOR: usize = 512;
 
 /// A simulated directory. Clones are handles to the same one. Do not remove a file that is in use.
 ///
@@ -28,7 +27,7 @@ pub const SECTOR: usize = 512;
 pub struct SimFolder {
     state: Arc<Mutex<State>>,
     /// `None` unless this handle was opened by a path.
-    opened: Option<Arc<Opened>>,
+    opened: Option<Arc<OpenedPath>>,
 }
 
 /// The fault of a [planned](SimFolder::plan) call.
@@ -50,24 +49,41 @@ pub enum CallFault {
 
 /// The kinds of calls that count towards a planned fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Counted {
+enum CountedCalls {
     All,
     Syncs,
 }
 
+/// A fault that waits for its call.
+#[derive(Clone, Copy)]
+struct PlannedFault {
+    counted: CountedCalls,
+    /// Which of the counted calls suffers the fault, where 1 is the next one.
+    calls_left: u64,
+    fault: CallFault,
+}
+
+/// An index into [`State::files`].
+type FileNumber = usize;
+
+/// The entries of a directory.
+type Names = BTreeMap<String, FileNumber>;
+
+/// The directory behind all handles, including those of its files and locks.
 #[derive(Clone, Default)]
 struct State {
     /// Indexed by file number, which acts as an inode. Unlinked files keep their slots.
-    files: Vec<Data>,
-    names: BTreeMap<String, usize>,
+    files: Vec<FileContent>,
+    names: Names,
     /// The names that are durable.
-    synced: BTreeMap<String, usize>,
-    /// The changes from `synced` to `names`.
-    changes: Vec<Change>,
+    durable_names: Names,
+    /// The changes from `durable_names` to `names`.
+    unsynced_changes: Vec<Change>,
+    /// The names of the locks that are held.
     locks: BTreeSet<String>,
     calls: u64,
     opens_for_writing: u64,
-    planned: Option<(Counted, u64, CallFault)>,
+    planned: Option<PlannedFault>,
     /// The maximum total size of all linked files, in bytes. `None` means no limit.
     capacity: Option<u64>,
 }
@@ -76,55 +92,9 @@ struct State {
 /// name.
 #[derive(Clone)]
 enum Change {
-    Create { name: String, file: usize },
-    Rename { from: String, to: String, file: usize },
-    Remove { name: String, file: usize },
-}
-
-/// The bytes that the device holds for a sector. There are fewer than a full sector if the file
-/// ended in or before it.
-type DeviceBytes = Vec<u8>;
-
-#[derive(Clone, Default)]
-struct Data {
-    bytes: Vec<u8>,
-    synced_length: usize,
-    /// The changed sectors by number, with their bytes on the device. The next sync writes them.
-    dirty: BTreeMap<usize, DeviceBytes>,
-    /// Changed sectors that a failed sync has marked as clean without writing them. Later syncs
-    /// skip them, unless they are changed again.
-    lost_by_sync: BTreeMap<usize, DeviceBytes>,
-    /// The offsets of synced bytes that are inverted on the device, but still intact in `bytes`.
-    rotten: BTreeSet<usize>,
-}
-
-/// Which unsynced changes survive a power cut.
-#[derive(Clone, Copy)]
-enum Survivors {
-    Nothing,
-    Everything,
-    /// Each change survives with this probability.
-    Some(f64),
-}
-
-impl Survivors {
-    fn draw() -> Survivors {
-        match crate::random_range(0..6) {
-            0 => Survivors::Nothing,
-            1 => Survivors::Everything,
-            2 => Survivors::Some(0.1),
-            3 => Survivors::Some(0.9),
-            _ => Survivors::Some(0.5),
-        }
-    }
-
-    fn keeps(self) -> bool {
-        match self {
-            Survivors::Nothing => false,
-            Survivors::Everything => true,
-            Survivors::Some(probability) => crate::random_bool(probability),
-        }
-    }
+    Create { name: String, file: FileNumber },
+    Rename { from: String, to: String, file: FileNumber },
+    Remove { name: String, file: FileNumber },
 }
 
 impl SimFolder {
@@ -137,37 +107,47 @@ impl SimFolder {
     /// synced, and as much of the rest as the seed chooses.
     pub fn after_power_cut(&self) -> SimFolder {
         let state = self.state.lock().clone();
-        let mut names = state.synced;
-        let kept = Survivors::draw();
-        for change in state.changes {
-            if kept.keeps() {
+
+        let mut names = state.durable_names;
+        let survivors = Survivors::draw();
+        for change in state.unsynced_changes {
+            if survivors.draw_survival() {
                 change.apply(&mut names);
             }
         }
+
+        // A file that is left without a name is gone.
         let mut files = state.files;
         for (number, file) in files.iter_mut().enumerate() {
             if names.values().any(|&named| named == number) {
                 file.cut_power()
             } else {
-                *file = Data::default()
+                *file = FileContent::default()
             }
         }
-        let (synced, capacity) = (names.clone(), state.capacity);
-        SimFolder::with(State { files, synced, names, capacity, ..State::default() })
+
+        SimFolder::from_state(State {
+            files,
+            durable_names: names.clone(),
+            names,
+            capacity: state.capacity,
+            ..State::default()
+        })
     }
 
     /// Returns a copy of the directory as it would be if its process were killed and the machine
     /// kept running. Nothing is lost, but unsynced changes can still be lost in a later power cut.
     pub fn after_kill(&self) -> SimFolder {
         let state = self.state.lock().clone();
-        SimFolder::with(State { locks: BTreeSet::new(), planned: None, calls: 0, ..state })
+        SimFolder::from_state(State { locks: BTreeSet::new(), planned: None, calls: 0, ..state })
     }
 
-    fn with(state: State) -> SimFolder {
+    fn from_state(state: State) -> SimFolder {
         SimFolder { state: Arc::new(Mutex::new(state)), opened: None }
     }
 
-    pub(super) fn opened(self, opened: Opened) -> SimFolder {
+    /// This handle, as one that was opened by a path.
+    pub(super) fn with_path(self, opened: OpenedPath) -> SimFolder {
         SimFolder { opened: Some(Arc::new(opened)), ..self }
     }
 
@@ -179,33 +159,33 @@ impl SimFolder {
     /// files can still be read and written. To delete the directory itself, also
     /// [unmount](super::unmount) it.
     pub fn delete_files(&self) {
-        let State { names, synced, changes, .. } = &mut *self.state.lock();
+        let State { names, durable_names, unsynced_changes, .. } = &mut *self.state.lock();
         names.clear();
-        synced.clear();
-        changes.clear();
+        durable_names.clear();
+        unsynced_changes.clear();
     }
 
     /// Plans a fault for the `nth` call from now on, counted from 1. Reads count, too. Replaces an
     /// earlier plan; 0 cancels it.
     pub fn plan(&self, nth: u64, fault: CallFault) {
-        self.state.lock().planned = (nth > 0).then_some((Counted::All, nth, fault));
+        self.state.lock().plan(CountedCalls::All, nth, fault);
     }
 
     /// Plans a fault for the `nth` sync of a file or of the directory.
     pub fn plan_in_sync(&self, nth: u64, fault: CallFault) {
-        self.state.lock().planned = (nth > 0).then_some((Counted::Syncs, nth, fault));
+        self.state.lock().plan(CountedCalls::Syncs, nth, fault);
     }
 
     /// Limits the free space to `bytes`. A write that needs more writes what fits, and then fails
     /// with ENOSPC. `u64::MAX` removes the limit.
     pub fn set_free_bytes(&self, bytes: u64) {
         let mut state = self.state.lock();
-        state.capacity = (bytes < u64::MAX).then(|| state.used().saturating_add(bytes));
+        state.capacity = (bytes < u64::MAX).then(|| state.used_bytes().saturating_add(bytes));
     }
 
     /// The bytes by which the files can still grow. `u64::MAX` without a capacity.
     pub fn free_bytes(&self) -> u64 {
-        self.state.lock().free()
+        self.state.lock().free_bytes()
     }
 
     /// The number of calls so far.
@@ -225,61 +205,61 @@ impl SimFolder {
     pub fn damage_device(&self, name: &str, offset: usize) -> bool {
         let mut state = self.state.lock();
         let Ok(file) = state.find(name) else { return false };
-        let data = &mut state.files[file];
-        let is_synced = offset < data.bytes.len() && !data.dirty.contains_key(&(offset / SECTOR));
-        data.rotten.extend(is_synced.then_some(offset));
-        is_synced
+        state.files[file].damage(offset)
     }
 
     /// The current bytes of a file.
     pub fn read(&self, name: &str) -> Option<Vec<u8>> {
         let state = self.state.lock();
-        state.names.get(name).map(|&file| state.files[file].bytes.clone())
+        state.names.get(name).map(|&file| state.files[file].bytes().to_vec())
     }
 
     /// Replaces a file and syncs it. Use it to damage a file or to prepare a directory.
     pub fn put(&self, name: &str, bytes: Vec<u8>) {
         let mut state = self.state.lock();
-        let synced_length = bytes.len();
-        state.files.push(Data { bytes, synced_length, ..Data::default() });
+        state.files.push(FileContent::durable(bytes));
         let file = state.files.len() - 1;
         state.names.insert(name.to_owned(), file);
-        state.synced.insert(name.to_owned(), file);
+        state.durable_names.insert(name.to_owned(), file);
     }
 
-    fn file(&self, name: &str, file: usize, is_writable: bool) -> Box<dyn File> {
-        Box::new(SimFile { folder: self.clone(), name: name.to_owned(), file, is_writable })
+    fn file_handle(&self, name: &str, file: FileNumber, access: Access) -> Box<dyn File> {
+        Box::new(SimFile { folder: self.clone(), name: name.to_owned(), file, access })
     }
 
-    /// Executes one call, and injects the planned fault if it is due. `act` performs the call, and
-    /// is told of any I/O fault so that it can do part of its work, or none.
+    /// Executes one call, and injects the planned fault if it is due. `perform` performs the call,
+    /// and is told of any I/O fault so that it can do part of its work, or none.
     #[track_caller]
     fn call<R>(
         &self,
-        kind: Call,
-        act: impl FnOnce(&mut State, Option<CallFault>) -> io::Result<R>,
+        kind: CallKind,
+        perform: impl FnOnce(&mut State, Option<CallFault>) -> io::Result<R>,
     ) -> io::Result<R> {
-        if kind != Call::Read {
+        if kind != CallKind::Read {
             sim::switch_point(Location::caller());
         }
         let mut state = self.state.lock();
         state.calls += 1;
         let fault = state.take_fault(kind);
+
         let crashes = matches!(fault, Some(CallFault::CrashBefore | CallFault::CrashAfter))
             && sim::context() != Context::Threads;
         if crashes && fault == Some(CallFault::CrashBefore) {
             drop(state);
             let _ = Node::current().crash(); // the caller ends here, if it belongs to a node
-            return Err(io::Error::from_raw_os_error(EIO));
+            return Err(os_error(EIO));
         }
+
+        // The call's own error, such as `NotFound`, takes precedence over the injected one.
         let result = match fault {
-            Some(CallFault::Io) => act(&mut state, fault).and(Err(os_error(EIO))),
+            Some(CallFault::Io) => perform(&mut state, fault).and(Err(os_error(EIO))),
             Some(CallFault::NoSpace | CallFault::ShortWrite) => {
-                act(&mut state, fault).and(Err(os_error(ENOSPC)))
+                perform(&mut state, fault).and(Err(os_error(ENOSPC)))
             }
-            _ => act(&mut state, None),
+            _ => perform(&mut state, None),
         };
         drop(state);
+
         if crashes {
             let _ = Node::current().crash();
         }
@@ -287,55 +267,69 @@ impl SimFolder {
     }
 }
 
-const EIO: i32 = 5;
-const EBADF: i32 = 9;
-const ENOSPC: i32 = 28;
-
 fn os_error(number: i32) -> io::Error {
     io::Error::from_raw_os_error(number)
 }
 
+/// The kinds of calls. All but reads are switch points.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Call {
+enum CallKind {
     Read,
     Change,
     Sync,
 }
 
 impl State {
-    fn take_fault(&mut self, kind: Call) -> Option<CallFault> {
-        let (counted, nth, fault) = self.planned.as_mut()?;
-        if *counted == Counted::Syncs && kind != Call::Sync {
+    fn plan(&mut self, counted: CountedCalls, nth: u64, fault: CallFault) {
+        self.planned = (nth > 0).then_some(PlannedFault { counted, calls_left: nth, fault });
+    }
+
+    /// Counts a call, and returns the planned fault if it is due at this call.
+    fn take_fault(&mut self, kind: CallKind) -> Option<CallFault> {
+        let planned = self.planned.as_mut()?;
+        if planned.counted == CountedCalls::Syncs && kind != CallKind::Sync {
             return None;
         }
-        *nth -= 1;
-        let fault = *fault;
-        (*nth == 0).then(|| {
-            self.planned = None;
-            fault
-        })
+
+        planned.calls_left -= 1;
+        if planned.calls_left > 0 {
+            return None;
+        }
+        self.planned.take().map(|planned| planned.fault)
     }
 
-    fn used(&self) -> u64 {
-        self.names.values().map(|&file| self.files[file].bytes.len() as u64).sum()
+    fn used_bytes(&self) -> u64 {
+        self.names.values().map(|&file| self.files[file].bytes().len() as u64).sum()
     }
 
-    fn free(&self) -> u64 {
-        self.capacity.map_or(u64::MAX, |capacity| capacity.saturating_sub(self.used()))
+    fn free_bytes(&self) -> u64 {
+        self.capacity.map_or(u64::MAX, |capacity| capacity.saturating_sub(self.used_bytes()))
     }
 
-    fn find(&self, name: &str) -> io::Result<usize> {
+    fn find(&self, name: &str) -> io::Result<FileNumber> {
         self.names.get(name).copied().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    fn change(&mut self, change: Change) {
+    /// Makes the names durable, and frees the files whose removal can no longer be undone.
+    fn sync_names(&mut self) {
+        self.durable_names.clone_from(&self.names);
+        for change in self.unsynced_changes.drain(..) {
+            if let Change::Remove { file, .. } = change {
+                self.files[file] = FileContent::default();
+            }
+        }
+    }
+
+    /// Changes the names. The change is visible immediately, but not yet durable.
+    fn change_names(&mut self, change: Change) {
         change.clone().apply(&mut self.names);
-        self.changes.push(change);
+        self.unsynced_changes.push(change);
     }
 }
 
 impl Change {
-    fn apply(self, names: &mut BTreeMap<String, usize>) {
+    fn apply(self, names: &mut Names) {
+        // If a power cut has lost an earlier change, the name may belong to another file.
         let mut remove = |name: &str, file| {
             if names.get(name) == Some(&file) {
                 names.remove(name);
@@ -343,7 +337,9 @@ impl Change {
         };
         match self {
             Change::Remove { name, file } => remove(&name, file),
-            Change::Create { name, file } => _ = names.insert(name, file),
+            Change::Create { name, file } => {
+                names.insert(name, file);
+            }
             Change::Rename { from, to, file } => {
                 remove(&from, file);
                 names.insert(to, file);
@@ -352,157 +348,74 @@ impl Change {
     }
 }
 
-impl Data {
-    /// Records the bytes that the device has in a sector before the sector changes.
-    fn touch(&mut self, sector: usize) {
-        if self.dirty.contains_key(&sector) {
-            return;
-        }
-        let mut old = self.lost_by_sync.remove(&sector).unwrap_or_else(|| {
-            let end = self.bytes.len().min((sector + 1) * SECTOR);
-            self.bytes.get(sector * SECTOR..end).unwrap_or_default().to_vec()
-        });
-        let start = sector * SECTOR;
-        for offset in self.rotten.extract_if(start..start + SECTOR, |_| true) {
-            old.get_mut(offset - start).into_iter().for_each(|byte| *byte = !*byte);
-        }
-        self.dirty.insert(sector, old);
-    }
-
-    fn write(&mut self, offset: usize, bytes: &[u8]) {
-        let end = offset + bytes.len();
-        for sector in offset / SECTOR..end.div_ceil(SECTOR) {
-            self.touch(sector);
-        }
-        if self.bytes.len() < end {
-            self.bytes.resize(end, 0);
-        }
-        self.bytes[offset..end].copy_from_slice(bytes);
-    }
-
-    fn truncate(&mut self, length: usize) {
-        for sector in length / SECTOR..self.bytes.len().div_ceil(SECTOR) {
-            self.touch(sector);
-        }
-        self.bytes.truncate(length);
-    }
-
-    fn sync(&mut self) {
-        self.dirty.clear();
-        self.synced_length = self.bytes.len();
-    }
-
-    /// Replaces the cached bytes of all clean sectors by those on the device.
-    fn evict(&mut self) {
-        for (sector, old) in std::mem::take(&mut self.lost_by_sync) {
-            revert(&mut self.bytes, sector, &old);
-        }
-        for offset in std::mem::take(&mut self.rotten) {
-            self.bytes.get_mut(offset).into_iter().for_each(|byte| *byte = !*byte);
-        }
-    }
-
-    /// Applies a power cut: changes that were not synced may be lost.
-    fn cut_power(&mut self) {
-        let (old, new) = (self.synced_length, self.bytes.len());
-        let length = match crate::random_range(0..3) {
-            _ if old == new => new,
-            0 => old,
-            1 => new,
-            // An intermediate length is rounded up to a whole sector.
-            _ => (crate::random_range(old.min(new)..=old.max(new)).div_ceil(SECTOR) * SECTOR)
-                .min(old.max(new)),
-        };
-        self.bytes.resize(length, 0);
-        let kept = Survivors::draw();
-        for (sector, old) in self.dirty.iter().chain(&self.lost_by_sync) {
-            if sector * SECTOR < length && !kept.keeps() {
-                revert(&mut self.bytes, *sector, old);
-            }
-        }
-        self.dirty.clear();
-        self.lost_by_sync.clear();
-        self.evict();
-        self.synced_length = length;
-    }
-}
-
-/// Gives a sector of a file the `old` bytes, followed by zeros. The file keeps its length.
-fn revert(file: &mut [u8], sector: usize, old: &[u8]) {
-    let Some(bytes) = file.chunks_mut(SECTOR).nth(sector) else { return };
-    let count = old.len().min(bytes.len());
-    bytes.fill(0);
-    bytes[..count].copy_from_slice(&old[..count]);
-}
-
 impl Folder for SimFolder {
     #[track_caller]
     fn create(&self, name: &str) -> io::Result<Box<dyn File>> {
-        self.call(Call::Change, |state, fault| {
+        self.call(CallKind::Change, |state, fault| {
             if state.names.contains_key(name) {
                 return Err(io::ErrorKind::AlreadyExists.into());
             }
             let file = state.files.len();
             if fault.is_none() {
-                state.files.push(Data::default());
-                state.change(Change::Create { name: name.to_owned(), file });
+                state.files.push(FileContent::default());
+                state.change_names(Change::Create { name: name.to_owned(), file });
             }
-            Ok(self.file(name, file, true))
+            Ok(self.file_handle(name, file, Access::ReadWrite))
         })
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn File>> {
-        self.call(Call::Read, |state, _| {
+        self.call(CallKind::Read, |state, _| {
             state.opens_for_writing += 1;
-            Ok(self.file(name, state.find(name)?, true))
+            Ok(self.file_handle(name, state.find(name)?, Access::ReadWrite))
         })
     }
 
     fn open_read_only(&self, name: &str) -> io::Result<Box<dyn File>> {
-        self.call(Call::Read, |state, _| Ok(self.file(name, state.find(name)?, false)))
+        self.call(CallKind::Read, |state, _| {
+            Ok(self.file_handle(name, state.find(name)?, Access::ReadOnly))
+        })
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.call(Call::Change, |state, fault| {
+        self.call(CallKind::Change, |state, fault| {
             let file = state.find(from)?;
             if fault.is_none() {
-                state.change(Change::Rename { from: from.to_owned(), to: to.to_owned(), file });
+                state.change_names(Change::Rename {
+                    from: from.to_owned(),
+                    to: to.to_owned(),
+                    file,
+                });
             }
             Ok(())
         })
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.call(Call::Change, |state, fault| {
+        self.call(CallKind::Change, |state, fault| {
             let file = state.find(name)?;
             if fault.is_none() {
-                state.change(Change::Remove { name: name.to_owned(), file });
+                state.change_names(Change::Remove { name: name.to_owned(), file });
             }
             Ok(())
         })
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.call(Call::Sync, |state, fault| {
+        self.call(CallKind::Sync, |state, fault| {
             if fault.is_none() {
-                let State { files, names, synced, changes, .. } = state;
-                synced.clone_from(names);
-                for change in changes.drain(..) {
-                    if let Change::Remove { file, .. } = change {
-                        files[file] = Data::default();
-                    }
-                }
+                state.sync_names();
             }
             Ok(())
         })
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        self.call(Call::Read, |state, _| Ok(state.names.keys().cloned().collect()))
+        self.call(CallKind::Read, |state, _| Ok(state.names.keys().cloned().collect()))
     }
 
     fn lock(&self, name: &str) -> io::Result<Box<dyn Lock>> {
-        self.call(Call::Read, |state, fault| {
+        self.call(CallKind::Read, |state, fault| {
             if fault.is_some() {
                 return Err(io::ErrorKind::Other.into());
             }
@@ -542,37 +455,45 @@ impl Drop for SimLock {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Access {
+    ReadOnly,
+    ReadWrite,
+}
+
+/// An open file. As on Unix, it follows the file through a rename.
 struct SimFile {
     folder: SimFolder,
     /// The name under which the file was opened.
     name: String,
-    file: usize,
-    is_writable: bool,
+    file: FileNumber,
+    access: Access,
 }
 
 impl SimFile {
     fn check_writable(&self) -> io::Result<()> {
-        if self.is_writable { Ok(()) } else { Err(os_error(EBADF)) }
+        if self.access == Access::ReadWrite { Ok(()) } else { Err(os_error(EBADF)) }
     }
 
+    /// [`SimFolder::call`] for a call that needs only the content of this file.
     fn call<R>(
         &self,
-        kind: Call,
-        act: impl FnOnce(&mut Data, Option<CallFault>) -> io::Result<R>,
+        kind: CallKind,
+        perform: impl FnOnce(&mut FileContent, Option<CallFault>) -> io::Result<R>,
     ) -> io::Result<R> {
-        self.folder.call(kind, |state, fault| act(&mut state.files[self.file], fault))
+        self.folder.call(kind, |state, fault| perform(&mut state.files[self.file], fault))
     }
 }
 
 impl File for SimFile {
     fn len(&self) -> io::Result<u64> {
-        self.call(Call::Read, |data, _| Ok(data.bytes.len() as u64))
+        self.call(CallKind::Read, |content, _| Ok(content.bytes().len() as u64))
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        self.call(Call::Read, |data, _| {
+        self.call(CallKind::Read, |content, _| {
             let offset = offset as usize;
-            let bytes = data.bytes.get(offset..offset + buffer.len());
+            let bytes = content.bytes().get(offset..offset + buffer.len());
             buffer.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
             Ok(())
         })
@@ -580,18 +501,23 @@ impl File for SimFile {
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.check_writable()?;
-        self.folder.call(Call::Change, |state, fault| {
-            let (offset, free) = (offset as usize, state.free());
-            let data = &mut state.files[self.file];
-            let Some(overwritten) = data.bytes.len().checked_sub(offset) else {
+        self.folder.call(CallKind::Change, |state, fault| {
+            let offset = offset as usize;
+            let free_bytes = state.free_bytes();
+            let content = &mut state.files[self.file];
+            let Some(bytes_after_offset) = content.bytes().len().checked_sub(offset) else {
                 return Err(io::Error::other("a write beyond the end of the file"));
             };
-            let space = usize::try_from(free).unwrap_or(usize::MAX).saturating_add(overwritten);
+
+            // Overwriting existing bytes needs no free space.
+            let space = usize::try_from(free_bytes)
+                .unwrap_or(usize::MAX)
+                .saturating_add(bytes_after_offset);
             let fitting = &bytes[..bytes.len().min(space)];
             match fault {
-                None => data.write(offset, fitting),
-                Some(CallFault::ShortWrite) => data.write(offset, &fitting[..fitting.len() / 2]),
-                Some(_) => return Ok(()),
+                None => content.write(offset, fitting),
+                Some(CallFault::ShortWrite) => content.write(offset, &fitting[..fitting.len() / 2]),
+                Some(_) => return Ok(()), // `call` turns this into the injected error
             }
             if fitting.len() < bytes.len() { Err(os_error(ENOSPC)) } else { Ok(()) }
         })
@@ -599,26 +525,26 @@ impl File for SimFile {
 
     fn truncate(&self, length: u64) -> io::Result<()> {
         self.check_writable()?;
-        self.call(Call::Change, |data, fault| {
+        self.call(CallKind::Change, |content, fault| {
             if fault.is_none() {
-                data.truncate(length as usize);
+                content.truncate(length as usize);
             }
             Ok(())
         })
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.call(Call::Sync, |data, fault| {
+        self.call(CallKind::Sync, |content, fault| {
             match fault {
-                None => data.sync(),
-                Some(_) => data.lost_by_sync.append(&mut data.dirty),
+                None => content.sync(),
+                Some(_) => content.fail_sync(),
             }
             Ok(())
         })
     }
 
     fn write_out(&self) -> io::Result<()> {
-        self.call(Call::Change, |_, _| Ok(()))
+        self.call(CallKind::Change, |_, _| Ok(()))
     }
 
     fn is_deleted(&self) -> bool {

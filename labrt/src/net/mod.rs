@@ -55,6 +55,7 @@ pub fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
     Ok(address.to_socket_addrs()?.collect())
 }
 
+/// A socket of `std::net`, or its simulated counterpart, depending on where it was created.
 #[derive(Debug)]
 enum Backend<T> {
     Real(T),
@@ -107,15 +108,18 @@ impl Listener {
     /// Waits for a connection. Returns it with the address of the other side.
     #[track_caller]
     pub fn accept(&self) -> io::Result<(Stream, SocketAddr)> {
-        let (stream, from) = match &self.0 {
-            Real(listener) => listener.accept().map(|(stream, from)| (Real(stream), from))?,
-            Simulated(socket) => {
-                let socket = socket.accept(&AtomicBool::new(false), Location::caller())?;
-                let from = socket.peer()?;
-                (Simulated(socket), from)
+        match &self.0 {
+            Real(listener) => {
+                let (stream, peer) = listener.accept()?;
+                Ok((stream.into(), peer))
             }
-        };
-        Ok((Stream(stream), from))
+            Simulated(socket) => {
+                let never_stopped = AtomicBool::new(false);
+                let connection = socket.accept(&never_stopped, Location::caller())?;
+                let peer = connection.peer_address()?;
+                Ok((Stream(Simulated(connection)), peer))
+            }
+        }
     }
 }
 
@@ -149,13 +153,11 @@ impl Acceptor {
         let listener = match &self.listener.0 {
             Real(listener) => listener,
             Simulated(socket) => {
-                return socket
-                    .accept(&self.stopped, Location::caller())
-                    .ok()
-                    .map(Simulated)
-                    .map(Stream);
+                let connection = socket.accept(&self.stopped, Location::caller()).ok()?;
+                return Some(Stream(Simulated(connection)));
             }
         };
+
         while !self.stopped.load(Ordering::Acquire) {
             match listener.accept() {
                 // On some systems, a connection inherits the mode of its listener.
@@ -220,7 +222,7 @@ impl Stream {
     pub fn peer_addr(&self) -> io::Result<SocketAddr> {
         match &self.0 {
             Real(stream) => stream.peer_addr(),
-            Simulated(socket) => socket.peer(),
+            Simulated(socket) => socket.peer_address(),
         }
     }
 
@@ -260,10 +262,10 @@ impl Stream {
 
     /// Reads bytes, but leaves them for the next read.
     #[track_caller]
-    pub fn peek(&self, to: &mut [u8]) -> io::Result<usize> {
+    pub fn peek(&self, buffer: &mut [u8]) -> io::Result<usize> {
         match &self.0 {
-            Real(stream) => stream.peek(to),
-            Simulated(socket) => socket.peek(to, Location::caller()),
+            Real(stream) => stream.peek(buffer),
+            Simulated(socket) => socket.peek(buffer, Location::caller()),
         }
     }
 }
@@ -276,10 +278,10 @@ impl From<TcpStream> for Stream {
 
 impl Read for &Stream {
     #[track_caller]
-    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match &self.0 {
-            Real(stream) => Read::read(&mut &*stream, to),
-            Simulated(socket) => socket.read(to, Location::caller()),
+            Real(stream) => Read::read(&mut &*stream, buffer),
+            Simulated(socket) => socket.read(buffer, Location::caller()),
         }
     }
 }
@@ -300,8 +302,8 @@ impl Write for &Stream {
 
 impl Read for Stream {
     #[track_caller]
-    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
-        (&*self).read(to)
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        (&*self).read(buffer)
     }
 }
 

@@ -1,4 +1,9 @@
-//! The settings of a run.
+//! The settings of a run: its seed, how its tasks are scheduled and delayed, and the limits at
+//! which it counts as stuck.
+//!
+//! The limits refer to three clocks. *Virtual time* is the simulated one, which stands still while
+//! tasks run. A task that never yields therefore has to be detected by the *CPU time* of the
+//! simulation's OS thread or, if that thread is blocked, by *wall-clock time*.
 
 use std::time::Duration;
 
@@ -49,6 +54,7 @@ impl Stalls {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Config {
+    /// Determines every choice of the run, so the same seed and settings give the same run.
     pub seed: u64,
     /// Virtual time after which the run fails. Default: 120 s, the course's limit for a test.
     pub time_limit: Duration,
@@ -118,11 +124,13 @@ impl Config {
     /// Sets the limits of CPU time without a switch, for all tasks.
     #[must_use]
     pub fn runaway(mut self, limit: Duration) -> Config {
-        (self.runaway, self.server_runaway) = (limit, limit);
+        self.runaway = limit;
+        self.server_runaway = limit;
         self
     }
 }
 
+/// Defines a builder method for each of these fields of [`Config`].
 macro_rules! setters {
     ($($field:ident: $type:ty),* $(,)?) => {
         /// Each method sets the field of the same name.

@@ -1,6 +1,17 @@
 //! The back end and the run to which the calling OS thread belongs.
+//!
+//! Nearly every function of the crate begins by asking [`context`] whether it is simulated. A
+//! simulation has one OS thread to itself, so a thread-local has the answer, and simulations can
+//! run in parallel with each other and with ordinary threads.
 
 use std::cell::Cell;
+
+/// The number of a simulation in this process, counted from 1. Objects remember it, so that their
+/// use by another thread can be detected. It is only ever compared, so it cannot influence a run.
+pub(crate) type RunId = u64;
+
+/// The [`RunId`] of everything outside a simulation.
+pub(crate) const NO_RUN: RunId = 0;
 
 /// The kind of code that this OS thread is running.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -9,13 +20,13 @@ pub(crate) enum Context {
     Threads,
     /// The scheduler of a simulation, or a timer callback it runs.
     Scheduler,
+    /// A simulated task. Unlike a callback, it has a stack of its own, and so can block.
     Task,
 }
 
 thread_local! {
     static CONTEXT: Cell<Context> = const { Cell::new(Context::Threads) };
-    /// The number of the simulation that this OS thread runs; 0 on every other thread.
-    static RUN: Cell<u64> = const { Cell::new(0) };
+    static RUN: Cell<RunId> = const { Cell::new(NO_RUN) };
 }
 
 /// Whether the calling code runs on threads, in the simulator's scheduler or in a simulated task.
@@ -28,13 +39,12 @@ pub(super) fn set_context(context: Context) {
     CONTEXT.with(|cell| cell.set(context));
 }
 
-/// The number of the simulation that this OS thread runs, counted from 1 in the process. It is 0
-/// outside a simulation. It is only ever compared, so it cannot influence a run.
+/// The simulation that this OS thread runs, or [`NO_RUN`].
 #[inline]
-pub(crate) fn current_run() -> u64 {
+pub(crate) fn current_run() -> RunId {
     RUN.with(Cell::get)
 }
 
-pub(super) fn set_run(run: u64) {
+pub(super) fn set_run(run: RunId) {
     RUN.with(|cell| cell.set(run));
 }

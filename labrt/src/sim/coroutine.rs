@@ -61,8 +61,10 @@ pub(super) struct Coroutine {
     inner: ManuallyDrop<corosensei::Coroutine<(), (), (), DefaultStack>>,
     /// Set by the first resume, valid until the function returns.
     yielder: *const Yielder<(), ()>,
+    /// The bounds of the stack, as in [`Running`].
     limit: usize,
     base: usize,
+    /// The size that was requested, under which the stack returns to the pool.
     size: usize,
 }
 
@@ -71,7 +73,9 @@ impl Coroutine {
     /// must not unwind.
     pub(super) fn new(stack_size: usize, body: impl FnOnce() + 'static) -> Coroutine {
         let stack = take_stack(stack_size);
-        let (limit, base) = (stack.limit().get(), stack.base().get());
+        let limit = stack.limit().get();
+        let base = stack.base().get();
+
         let inner =
             corosensei::Coroutine::with_stack(stack, move |yielder: &Yielder<(), ()>, ()| {
                 RUNNING.with(|running| running.set(Running { yielder, ..running.get() }));
@@ -89,8 +93,8 @@ impl Coroutine {
     /// Runs the task until it suspends itself or ends. Must not be called on a finished coroutine.
     #[inline]
     pub(super) fn resume(&mut self) -> Outcome {
-        let here = Running { yielder: self.yielder, limit: self.limit, base: self.base };
-        RUNNING.with(|running| running.set(here));
+        let this_task = Running { yielder: self.yielder, limit: self.limit, base: self.base };
+        RUNNING.with(|running| running.set(this_task));
         let result = self.inner.resume(());
         self.yielder = RUNNING.with(|running| running.replace(NO_TASK)).yielder;
         match result {
@@ -107,7 +111,7 @@ impl Coroutine {
         // SAFETY: `this` is never used again and its own `Drop` does not run, so `inner` is taken
         // exactly once.
         let inner = unsafe { ManuallyDrop::take(&mut this.inner) };
-        give_stack(size, inner.into_stack());
+        release_stack(size, inner.into_stack());
     }
 
     /// Abandons a suspended stack. Nothing on it is dropped, and its memory is never used again.
@@ -144,39 +148,53 @@ pub(super) fn suspend() {
 
 // ---- stacks ------------------------------------------------------------------------------------
 
+/// A stack that no task uses, with the size that was requested for it.
+struct IdleStack {
+    size: usize,
+    stack: DefaultStack,
+}
+
 /// The stacks of finished tasks of all simulations in the process. Allocating a stack takes three
 /// system calls, whereas reusing one takes none.
-static POOL: Mutex<Vec<(usize, DefaultStack)>> = Mutex::new(Vec::new());
+static POOL: Mutex<Vec<IdleStack>> = Mutex::new(Vec::new());
 
 /// The maximum number of idle stacks in a pool. Any others are unmapped.
 const POOL_LIMIT: usize = 1024;
 
+/// How many stacks a thread takes from [`POOL`] when it has none left.
+const REFILL_BATCH: usize = 64;
+
 thread_local! {
     /// This OS thread's part of the pool, so that most accesses take no lock.
-    static IDLE: Cell<Vec<(usize, DefaultStack)>> = const { Cell::new(Vec::new()) };
+    static IDLE: Cell<Vec<IdleStack>> = const { Cell::new(Vec::new()) };
 }
 
+/// Takes an idle stack of this size, or allocates a new one.
 fn take_stack(size: usize) -> DefaultStack {
     let mut idle = IDLE.with(Cell::take);
     if idle.is_empty() {
         let mut pool = POOL.lock();
-        let from = pool.len().saturating_sub(64);
-        idle.extend(pool.drain(from..));
+        let batch_start = pool.len().saturating_sub(REFILL_BATCH);
+        idle.extend(pool.drain(batch_start..));
     }
+
     // Nearly all tasks use the same size, so the search usually ends at the last stack.
-    let found = idle.iter().rposition(|(have, _)| *have == size).map(|at| idle.swap_remove(at));
+    let position = idle.iter().rposition(|candidate| candidate.size == size);
+    let reused = position.map(|position| idle.swap_remove(position));
     IDLE.with(|cell| cell.set(idle));
-    match found {
-        Some((_, stack)) => stack,
+
+    match reused {
+        Some(IdleStack { stack, .. }) => stack,
         None => DefaultStack::new(size)
             .expect("no memory (or no mapping) left for another task's stack"),
     }
 }
 
-fn give_stack(size: usize, stack: DefaultStack) {
+/// Keeps a stack for reuse by this OS thread, or unmaps it if there are enough.
+fn release_stack(size: usize, stack: DefaultStack) {
     let mut idle = IDLE.with(Cell::take);
     if idle.len() < POOL_LIMIT {
-        idle.push((size, stack));
+        idle.push(IdleStack { size, stack });
     }
     IDLE.with(|cell| cell.set(idle));
 }
@@ -185,8 +203,8 @@ fn give_stack(size: usize, stack: DefaultStack) {
 pub(super) fn return_stacks() {
     let idle = IDLE.with(Cell::take);
     let mut pool = POOL.lock();
-    let room = POOL_LIMIT.saturating_sub(pool.len());
-    pool.extend(idle.into_iter().take(room));
+    let free_space = POOL_LIMIT.saturating_sub(pool.len());
+    pool.extend(idle.into_iter().take(free_space));
 }
 
 // ---- stack overflow ----------------------------------------------------------------------------
@@ -194,9 +212,9 @@ pub(super) fn return_stacks() {
 static INSTALL: Once = Once::new();
 
 /// The signals for an access to a guard page: Linux sends the first, macOS the second.
-const FAULTS: [libc::c_int; 2] = [libc::SIGSEGV, libc::SIGBUS];
+const FAULT_SIGNALS: [libc::c_int; 2] = [libc::SIGSEGV, libc::SIGBUS];
 
-/// For each of [`FAULTS`], the handler that was there before ours.
+/// For each of [`FAULT_SIGNALS`], the handler that was there before ours.
 static mut PREVIOUS: [Option<libc::sigaction>; 2] = [None; 2];
 
 /// Describes the task whose stack overflowed; the number is the size of the stack in bytes. Called
@@ -218,7 +236,7 @@ pub(super) fn report_stack_overflows(describe: Describe) {
         // The alternate stack is the one that std gives to every thread it starts.
         action.sa_flags = libc::SA_SIGINFO | libc::SA_ONSTACK;
         libc::sigemptyset(&mut action.sa_mask);
-        PREVIOUS = FAULTS.map(|signal| {
+        PREVIOUS = FAULT_SIGNALS.map(|signal| {
             let mut previous: libc::sigaction = std::mem::zeroed();
             (libc::sigaction(signal, &action, &mut previous) == 0).then_some(previous)
         });
@@ -226,8 +244,9 @@ pub(super) fn report_stack_overflows(describe: Describe) {
 }
 
 /// A fault within this many bytes of the running stack's guard page counts as a stack overflow.
-const GUARD: usize = 64 * 1024;
+const GUARD_BYTES: usize = 64 * 1024;
 
+/// The signal handler. If a task has overflowed its stack, names the task and aborts the process.
 extern "C" fn on_fault(
     signal: libc::c_int,
     info: *mut libc::siginfo_t,
@@ -236,10 +255,10 @@ extern "C" fn on_fault(
     let running = RUNNING.try_with(Cell::get).unwrap_or(NO_TASK);
     // SAFETY: the kernel passes a valid siginfo to an SA_SIGINFO handler.
     let address = unsafe { (*info).si_addr() } as usize;
-    let overflow = !running.yielder.is_null()
-        && address >= running.limit.saturating_sub(GUARD)
-        && address < running.limit + GUARD.min(running.base - running.limit);
-    if overflow {
+    let is_overflow = !running.yielder.is_null()
+        && address >= running.limit.saturating_sub(GUARD_BYTES)
+        && address < running.limit + GUARD_BYTES.min(running.base - running.limit);
+    if is_overflow {
         let mut text = FixedText { bytes: [0; 512], len: 0 };
         if let Some(describe) = DESCRIBE.get() {
             describe(&mut text, running.base - running.limit);
@@ -247,17 +266,18 @@ extern "C" fn on_fault(
         // SAFETY: write(2) and abort(3) may be called in a signal handler; the buffer is ours and
         // initialised.
         unsafe {
-            libc::write(2, text.bytes.as_ptr().cast(), text.len);
+            libc::write(libc::STDERR_FILENO, text.bytes.as_ptr().cast(), text.len);
             libc::abort();
         }
     }
+
     // This is not a stack overflow, so pass it to the previous handler. If there was none, let the
     // fault happen again without a handler.
     // SAFETY: PREVIOUS was written before this handler was installed and never since, and the
     // previous handler's flags determine its type.
     unsafe {
         let previous = &raw const PREVIOUS;
-        match (*previous)[usize::from(signal == FAULTS[1])] {
+        match (*previous)[usize::from(signal == FAULT_SIGNALS[1])] {
             Some(previous)
                 if previous.sa_sigaction != libc::SIG_DFL
                     && previous.sa_sigaction != libc::SIG_IGN =>
@@ -280,7 +300,7 @@ extern "C" fn on_fault(
     }
 }
 
-/// A text buffer that does not allocate, for use in a signal handler.
+/// A text buffer that does not allocate, for use in a signal handler. Excess text is cut off.
 struct FixedText {
     bytes: [u8; 512],
     len: usize,
@@ -288,8 +308,8 @@ struct FixedText {
 
 impl std::fmt::Write for FixedText {
     fn write_str(&mut self, text: &str) -> std::fmt::Result {
-        let room = self.bytes.len() - self.len;
-        let taken = text.len().min(room);
+        let free_space = self.bytes.len() - self.len;
+        let taken = text.len().min(free_space);
         self.bytes[self.len..self.len + taken].copy_from_slice(&text.as_bytes()[..taken]);
         self.len += taken;
         Ok(())

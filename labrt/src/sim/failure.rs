@@ -1,4 +1,7 @@
 //! The failures of a run, and their reports.
+//!
+//! A [`Failure`] is a value that outlives its simulation. It displays as one line that says what
+//! happened, when and under which seed, followed by a line for each task ([`TaskReport`]).
 
 use std::fmt;
 use std::panic::Location;
@@ -20,6 +23,7 @@ pub enum FailureKind {
     /// A thread that does not belong to the run used one of its objects: a real OS thread, or the
     /// thread of another run.
     ForeignThread,
+    /// A task or a timer callback panicked.
     TaskPanic,
     /// Virtual time passed [`Config::time_limit`](super::Config::time_limit).
     TimeLimit,
@@ -125,7 +129,11 @@ impl fmt::Display for Observation {
             write!(f, "; {context}")?;
         }
         f.write_str(hints)?;
-        backtrace.iter().try_for_each(|frame| write!(f, "\n{frame}"))
+
+        for frame in backtrace {
+            write!(f, "\n{frame}")?;
+        }
+        Ok(())
     }
 }
 
@@ -157,7 +165,7 @@ pub struct Failure {
 impl std::error::Error for Failure {}
 
 /// A report lists at most this many tasks, and only counts the rest.
-const LISTED: usize = 40;
+const MAX_LISTED_TASKS: usize = 40;
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -166,11 +174,12 @@ impl fmt::Display for Failure {
             write!(f, " in {task}")?;
         }
         write!(f, ": {}", self.message)?;
-        for task in self.tasks.iter().take(LISTED) {
+
+        for task in self.tasks.iter().take(MAX_LISTED_TASKS) {
             write!(f, "\n  {task}")?;
         }
-        if self.tasks.len() > LISTED {
-            write!(f, "\n  and {} more tasks", self.tasks.len() - LISTED)?;
+        if self.tasks.len() > MAX_LISTED_TASKS {
+            write!(f, "\n  and {} more tasks", self.tasks.len() - MAX_LISTED_TASKS)?;
         }
         Ok(())
     }

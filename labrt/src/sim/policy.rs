@@ -45,13 +45,14 @@ pub trait Scheduler: Send {
     fn yielded(&mut self, _task: u64) {}
 }
 
-type Make = dyn Fn(u64) -> Box<dyn Scheduler> + Send + Sync;
+/// Creates the scheduler of a run from its seed.
+type SchedulerFactory = dyn Fn(u64) -> Box<dyn Scheduler> + Send + Sync;
 
 /// Selects the scheduler of a run.
 #[derive(Clone, Default)]
 pub struct Policy {
     /// Creates the scheduler. `None` selects the random one.
-    make: Option<Arc<Make>>,
+    make: Option<Arc<SchedulerFactory>>,
 }
 
 impl Policy {
@@ -83,7 +84,7 @@ impl Policy {
             Box::new(Scripted {
                 order: Arc::clone(&order),
                 next: 0,
-                otherwise: Random::of_run(&mut master_rng(seed)),
+                fallback: Random::from_master(&mut master_rng(seed)),
             })
         })
     }
@@ -93,6 +94,8 @@ impl Policy {
         Policy { make: Some(Arc::new(make)) }
     }
 
+    /// Creates the scheduler of a run. `None` stands for the random one, which the world has built
+    /// in.
     pub(super) fn scheduler(&self, seed: u64) -> Option<Box<dyn Scheduler>> {
         self.make.as_ref().map(|make| make(seed))
     }
@@ -115,9 +118,9 @@ pub(super) struct Random {
 }
 
 impl Random {
-    /// Seeds a new generator from `streams`. The scheduler's must be the first one taken.
-    pub(super) fn of_run(streams: &mut Xoshiro256PlusPlus) -> Random {
-        Random { rng: Xoshiro256PlusPlus::from_rng(streams) }
+    /// Seeds a new generator from `master`. The scheduler's must be the first one taken.
+    pub(super) fn from_master(master: &mut Xoshiro256PlusPlus) -> Random {
+        Random { rng: Xoshiro256PlusPlus::from_rng(master) }
     }
 
     /// A number below `count`. If there is no choice, no random number is used.
@@ -126,61 +129,78 @@ impl Random {
         if count <= 1 {
             return 0;
         }
+
+        // Scale 32 random bits to the range by a multiplication, which is faster than a division.
         let high = self.rng.next_u64() >> 32;
         ((high * count as u64) >> 32) as usize
     }
 }
 
 /// New tasks get priorities above this value, and demoted tasks get priorities below it.
-const LOWERED: u64 = 1 << 32;
+const DEMOTION_THRESHOLD: u64 = 1 << 32;
 
+/// The scheduler of [`Policy::pct`].
 struct Pct {
     rng: Random,
     /// The priority of each task, by its number. The ready task with the highest one runs.
     priorities: BTreeMap<u64, u64>,
     /// The steps at which the running task is demoted, in descending order.
-    changes: Vec<u64>,
+    demotion_steps: Vec<u64>,
+    /// The number of times that a task has been chosen.
     step: u64,
     /// The priority of the most recently demoted task. The next one gets one less.
-    lowest: u64,
+    lowest_priority: u64,
 }
 
 impl Pct {
     fn new(seed: u64, changes: usize, steps: u64) -> Pct {
-        let mut rng = Random::of_run(&mut master_rng(seed));
+        let mut rng = Random::from_master(&mut master_rng(seed));
         let steps = usize::try_from(steps).unwrap_or(usize::MAX).min(u32::MAX as usize);
-        let mut changes: Vec<u64> = (0..changes).map(|_| 1 + rng.below(steps) as u64).collect();
-        changes.sort_unstable_by(|a, b| b.cmp(a));
-        Pct { rng, priorities: BTreeMap::new(), changes, step: 0, lowest: LOWERED }
+
+        let mut demotion_steps: Vec<u64> =
+            (0..changes).map(|_| 1 + rng.below(steps) as u64).collect();
+        demotion_steps.sort_unstable_by_key(|step| std::cmp::Reverse(*step));
+        Pct {
+            rng,
+            priorities: BTreeMap::new(),
+            demotion_steps,
+            step: 0,
+            lowest_priority: DEMOTION_THRESHOLD,
+        }
     }
 
-    fn highest(&mut self, ready: &[ReadyTask]) -> usize {
-        let mut best = (0, 0);
+    /// The index of the first task with the highest priority. A task draws its priority when it is
+    /// first seen here.
+    fn choose_highest(&mut self, ready: &[ReadyTask]) -> usize {
+        let mut best_index = 0;
+        let mut best_priority = 0;
         for (index, task) in ready.iter().enumerate() {
-            let rng = &mut self.rng;
-            let draw = || LOWERED + 1 + rng.below(u32::MAX as usize) as u64;
-            let priority = *self.priorities.entry(task.number).or_insert_with(draw);
-            if priority > best.1 {
-                best = (index, priority);
+            let draw_priority =
+                || DEMOTION_THRESHOLD + 1 + self.rng.below(u32::MAX as usize) as u64;
+            let priority = *self.priorities.entry(task.number).or_insert_with(draw_priority);
+            if priority > best_priority {
+                best_index = index;
+                best_priority = priority;
             }
         }
-        best.0
+        best_index
     }
 
-    fn lower(&mut self, task: u64) {
-        self.lowest -= 1;
-        self.priorities.insert(task, self.lowest);
+    /// Gives a task a lower priority than any other has.
+    fn demote(&mut self, task: u64) {
+        self.lowest_priority -= 1;
+        self.priorities.insert(task, self.lowest_priority);
     }
 }
 
 impl Scheduler for Pct {
     fn next_task(&mut self, ready: &[ReadyTask]) -> usize {
         self.step += 1;
-        let mut choice = self.highest(ready);
-        while self.changes.last().is_some_and(|step| *step <= self.step) {
-            self.changes.pop();
-            self.lower(ready[choice].number);
-            choice = self.highest(ready);
+        let mut choice = self.choose_highest(ready);
+        while self.demotion_steps.last().is_some_and(|step| *step <= self.step) {
+            self.demotion_steps.pop();
+            self.demote(ready[choice].number);
+            choice = self.choose_highest(ready);
         }
         choice
     }
@@ -195,20 +215,24 @@ impl Scheduler for Pct {
     }
 
     fn yielded(&mut self, task: u64) {
-        self.lower(task);
+        self.demote(task);
     }
 }
 
+/// The scheduler of [`Policy::scripted`].
 struct Scripted {
+    /// The numbers of the tasks to run.
     order: Arc<Vec<u64>>,
+    /// The position of the first unused number in `order`.
     next: usize,
-    otherwise: Random,
+    /// Makes the choices that the script leaves open.
+    fallback: Random,
 }
 
 impl Scheduler for Scripted {
     fn next_task(&mut self, ready: &[ReadyTask]) -> usize {
         // Draw even if the script decides, so that later random choices match the recorded run.
-        let random = self.otherwise.below(ready.len());
+        let random = self.fallback.below(ready.len());
         while let Some(number) = self.order.get(self.next) {
             self.next += 1;
             if let Some(index) = ready.iter().position(|task| task.number == *number) {
@@ -219,10 +243,10 @@ impl Scheduler for Scripted {
     }
 
     fn yields(&mut self, one_in: u32) -> bool {
-        self.otherwise.below(one_in as usize) == 0
+        self.fallback.below(one_in as usize) == 0
     }
 
     fn waiter(&mut self, count: usize) -> usize {
-        self.otherwise.below(count)
+        self.fallback.below(count)
     }
 }

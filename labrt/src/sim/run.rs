@@ -1,6 +1,10 @@
 //! One run, from the call of [`run`] to its report.
+//!
+//! Two OS threads are involved. A new one executes the simulation ([`simulate`]), while the calling
+//! thread waits for the result and acts as the [`Watchdog`]. That way, a run ends with a report
+//! even if one of its tasks never yields.
 
-use std::panic::{self, AssertUnwindSafe};
+use std::panic::{self, AssertUnwindSafe, Location};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,17 +12,17 @@ use crossbeam_channel::RecvTimeoutError;
 use parking_lot::Mutex;
 
 use super::config::Config;
-use super::context::{self, Context, context};
+use super::context::{self, Context, NO_RUN, context};
 use super::coroutine;
-use super::executor::{call, drive, drive_with_looks, reap, spawn_task};
+use super::executor::{drive, drive_with_inspection, kill_tasks, run_callback, spawn_task};
 use super::failure::{Failure, FailureKind};
-use super::looks::takes_looks;
+use super::inspection::takes_looks;
 use super::panics::{install_hook, take_panic};
 use super::trace::{Divergence, Event};
-use super::watchdog::{Live, Progress, Watch};
-use super::world::{self, World, with};
+use super::watchdog::{LiveRun, Progress, Verdict, Watchdog};
+use super::world::{self, World, with_world};
 use crate::line::Line;
-use std::panic::Location;
+use crate::threads::start_os_thread;
 
 /// The outcome of a run.
 #[derive(Debug)]
@@ -66,14 +70,17 @@ pub struct Report {
 /// ```
 #[track_caller]
 pub fn run<T: Send + 'static>(config: Config, body: impl FnOnce() -> T + Send + 'static) -> Run<T> {
-    let value: Arc<Mutex<Option<T>>> = Arc::default();
-    let slot = Arc::clone(&value);
-    let body = move || {
-        let value = body();
-        *slot.lock() = Some(value);
+    let returned: Arc<Mutex<Option<T>>> = Arc::default();
+    let root = {
+        let returned = Arc::clone(&returned);
+        move || {
+            let value = body();
+            *returned.lock() = Some(value);
+        }
     };
-    let Run { result, report } = run_boxed(&config, Location::caller(), Box::new(body));
-    let value = value.lock().take();
+    let Run { result, report } = run_boxed(&config, Location::caller(), Box::new(root));
+
+    let value = returned.lock().take();
     let result = match (result, value) {
         (Err(failure), _) => Err(failure),
         (Ok(()), Some(value)) => Ok(value),
@@ -83,37 +90,41 @@ pub fn run<T: Send + 'static>(config: Config, body: impl FnOnce() -> T + Send + 
 }
 
 /// The non-generic part of [`run`], which is compiled only once for all tests.
-fn run_boxed(config: &Config, from: Line, body: Box<dyn FnOnce() + Send>) -> Run<()> {
+fn run_boxed(config: &Config, caller: Line, body: Box<dyn FnOnce() + Send>) -> Run<()> {
     if context() != Context::Threads {
         return not_run(config, "a simulation cannot be run inside another one");
     }
     install_hook();
     coroutine::report_stack_overflows(world::describe_overflow);
+
     let progress = Arc::new(Progress::new());
-    let (done, outcome) = crossbeam_channel::bounded(1);
-    let watched = Arc::clone(&progress);
-    let thread_config = config.clone();
-    let simulation = move || {
-        let config = thread_config.clone();
-        let whole = AssertUnwindSafe(move || simulate(thread_config, watched, from, body));
-        let run = panic::catch_unwind(whole).unwrap_or_else(|payload| {
-            not_run(&config, &format!("the simulator itself panicked: {}", take_panic(&*payload)))
-        });
-        let _ = done.send(run);
+    let (outcome_sender, outcome) = crossbeam_channel::bounded(1);
+    let simulation = {
+        let config = config.clone();
+        let progress = Arc::clone(&progress);
+        move || {
+            let attempt = AssertUnwindSafe(|| simulate(config.clone(), progress, caller, body));
+            let run = panic::catch_unwind(attempt).unwrap_or_else(|payload| {
+                let panic = take_panic(&*payload);
+                not_run(&config, &format!("the simulator itself panicked: {panic}"))
+            });
+            // Nobody receives the outcome of a run that has been abandoned.
+            let _ = outcome_sender.send(run);
+        }
     };
-    if let Err(error) = crate::threads::start_os_thread(format!("sim-{}", config.seed), simulation)
-    {
+    if let Err(error) = start_os_thread(format!("sim-{}", config.seed), simulation) {
         return not_run(config, &format!("cannot start a thread for the simulation: {error}"));
     }
-    let mut watch = Watch::new(config, &progress);
+
+    let mut watchdog = Watchdog::new(config, &progress);
     loop {
-        match outcome.recv_timeout(watch.step()) {
+        match outcome.recv_timeout(watchdog.interval()) {
             Ok(run) => return run,
             Err(RecvTimeoutError::Disconnected) => {
                 return not_run(config, "the simulation's thread ended without a result");
             }
             Err(RecvTimeoutError::Timeout) => {
-                if watch.check() {
+                if watchdog.check() == Verdict::Abandon {
                     return abandoned_run(config, &progress);
                 }
             }
@@ -139,6 +150,7 @@ pub fn check_determinism<T: Send + 'static>(
     }
 }
 
+/// A failure that happened outside the simulation, and so has neither a time nor a task.
 fn setup_failure(config: &Config, message: &str) -> Failure {
     Failure {
         kind: FailureKind::Setup,
@@ -153,6 +165,7 @@ fn setup_failure(config: &Config, message: &str) -> Failure {
     }
 }
 
+/// The outcome of a run that the simulator could not carry out.
 fn not_run(config: &Config, message: &str) -> Run<()> {
     let report = Report { seed: config.seed, ..Report::default() };
     Run { result: Err(setup_failure(config, message)), report }
@@ -161,70 +174,98 @@ fn not_run(config: &Config, message: &str) -> Run<()> {
 /// The outcome of a run that ignored the request to stop. It counts as a runaway, because its OS
 /// thread is still running.
 fn abandoned_run(config: &Config, progress: &Progress) -> Run<()> {
-    let (_, message) = progress.reason().expect("a run is asked to stop for a reason");
+    let (_, message) = progress.stop_reason().expect("a run is asked to stop for a reason");
     let message = format!(
         "{message}: an endless loop, or a lock that is not labrt's held by another task; its OS \
          thread is left behind"
     );
-    let mut failure = setup_failure(config, &message);
-    failure.kind = FailureKind::Runaway;
-    (failure.task, failure.node) = progress.running();
-    failure.at = Duration::from_nanos(progress.now());
-    let (virtual_time, has_looked) = (failure.at, config.looks);
-    let report = Report { seed: config.seed, virtual_time, has_looked, ..Report::default() };
+
+    let culprit = progress.culprit();
+    let failure = Failure {
+        kind: FailureKind::Runaway,
+        task: Some(culprit.description),
+        node: culprit.node,
+        at: Duration::from_nanos(progress.virtual_nanos()),
+        ..setup_failure(config, &message)
+    };
+    let report = Report {
+        seed: config.seed,
+        virtual_time: failure.at,
+        has_looked: config.looks,
+        ..Report::default()
+    };
     Run { result: Err(failure), report }
 }
 
-/// Executes a simulation on its own OS thread.
+/// Executes a simulation on the calling OS thread. `caller` is the source line that started it.
 fn simulate(
     config: Config,
     progress: Arc<Progress>,
-    from: Line,
+    caller: Line,
     body: Box<dyn FnOnce() + Send>,
 ) -> Run<()> {
-    progress.runs_here();
-    let live = Live::new(Arc::clone(&progress));
-    context::set_run(live.0);
+    progress.attach_to_this_thread();
+    let live = LiveRun::new(Arc::clone(&progress));
+    context::set_run(live.id);
     world::install(Some(Box::new(World::new(config, progress))));
     context::set_context(Context::Scheduler);
-    let node = with(|world| world.add_node("test".into()));
+
+    let node = with_world(|world| world.add_node("test".into()));
     let root = move || {
         body();
-        with(|world| world.root_done = true);
+        with_world(|world| world.root_has_returned = true);
     };
-    spawn_task(node, "root", from, Box::new(root));
+    spawn_task(node, "root", caller, Box::new(root));
     if takes_looks() {
-        drive_with_looks();
+        drive_with_inspection();
     } else {
         drive();
     }
-    with(|world| world.ending = true);
-    reap(None);
-    let looks = with(|world| std::mem::take(&mut world.looks));
-    call(Box::new(move || drop(looks)));
-    // Callbacks and run-local values may create further ones when they are dropped, hence the loop.
-    // The callbacks are dropped without being called.
-    loop {
-        let (callbacks, locals) = with(World::take_leftovers);
-        if callbacks.is_empty() && locals.is_empty() {
-            break;
-        }
-        call(Box::new(move || drop((callbacks, locals))));
-    }
+    shut_down();
+
     drop(live);
-    context::set_run(0);
+    context::set_run(NO_RUN);
     context::set_context(Context::Threads);
     let mut world = world::install(None).expect("the world is there until here");
     coroutine::return_stacks();
+    take_outcome(&mut world)
+}
+
+/// Kills the remaining tasks, and drops all other values of the user while their destructors can
+/// still use the simulation. Each drop is run as a callback, so that a panic in it is reported.
+fn shut_down() {
+    with_world(|world| world.is_ending = true);
+    kill_tasks(None);
+
+    let inspectors = with_world(|world| std::mem::take(&mut world.inspectors));
+    run_callback(Box::new(move || drop(inspectors)));
+
+    // Callbacks and run-local values may create further ones when they are dropped, hence the loop.
+    // The callbacks are dropped without being called.
+    loop {
+        let (callbacks, locals) = with_world(World::take_leftovers);
+        if callbacks.is_empty() && locals.is_empty() {
+            break;
+        }
+        run_callback(Box::new(move || drop((callbacks, locals))));
+    }
+}
+
+/// Takes the result and the statistics out of a world whose run has ended.
+fn take_outcome(world: &mut World) -> Run<()> {
     let report = Report {
         seed: world.config.seed,
         trace_hash: world.trace.hash,
-        virtual_time: Duration::from_nanos(world.now()),
+        virtual_time: world.now().since_start(),
         switches: world.switches,
         messages: world.trace.messages,
         leaked: std::mem::take(&mut world.leaked),
         events: world.trace.events.take().unwrap_or_default(),
         has_looked: world.has_looked,
     };
-    Run { result: world.failure.take().map_or(Ok(()), Err), report }
+    let result = match world.failure.take() {
+        Some(failure) => Err(failure),
+        None => Ok(()),
+    };
+    Run { result, report }
 }

@@ -39,6 +39,13 @@ impl fmt::Display for Event {
     }
 }
 
+/// Keeps the hash of a small seed from starting with mostly zero bits. It is 2⁶⁴ divided by the
+/// golden ratio.
+const SEED_MASK: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// An odd multiplier that mixes bits well, known from the finaliser of MurmurHash3.
+const MULTIPLIER: u64 = 0xff51_afd7_ed55_8ccd;
+
 /// The hash so far, and the list of events if it was requested.
 pub(super) struct Trace {
     pub(super) hash: u64,
@@ -48,15 +55,17 @@ pub(super) struct Trace {
 
 impl Trace {
     pub(super) fn new(seed: u64, record: bool) -> Trace {
-        Trace { hash: seed ^ 0x9e37_79b9_7f4a_7c15, messages: 0, events: record.then(Vec::new) }
+        Trace { hash: seed ^ SEED_MASK, messages: 0, events: record.then(Vec::new) }
     }
 
+    /// Adds an event to the hash. `kind` goes into the top byte, and tells apart different events
+    /// with the same value.
     #[inline]
     fn mix(&mut self, kind: u64, value: u64) {
         // The multiplication spreads each event over the whole word. The rotation makes the hash
         // depend on the order.
         let word = (self.hash.rotate_left(23) ^ value).wrapping_add(kind << 56);
-        self.hash = word.wrapping_mul(0xff51_afd7_ed55_8ccd) ^ (word >> 32);
+        self.hash = word.wrapping_mul(MULTIPLIER) ^ (word >> 32);
     }
 
     #[inline]
@@ -74,8 +83,9 @@ impl Trace {
         }
     }
 
+    /// Counts a message, and records a hash of its kind and its bytes.
     #[inline]
-    pub(super) fn message(&mut self, kind: &'static str, bytes: &[u8]) {
+    pub(super) fn push_message(&mut self, kind: &'static str, bytes: &[u8]) {
         self.messages += 1;
         let hash = xxh3_64_with_seed(bytes, xxh3_64(kind.as_bytes()));
         self.push(Event::Message(kind, hash));
@@ -98,19 +108,21 @@ pub struct Divergence {
 impl Divergence {
     /// The first event in which the recorded events of two runs differ.
     pub fn between(seed: u64, first: &[Event], second: &[Event]) -> Option<Divergence> {
-        let same = first.iter().zip(second).take_while(|(a, b)| a == b).count();
-        if same == first.len() && same == second.len() {
+        let common_len = first.iter().zip(second).take_while(|(one, other)| one == other).count();
+        if common_len == first.len() && common_len == second.len() {
             return None;
         }
-        let (expected, got) = (first.get(same).copied(), second.get(same).copied());
-        Some(Divergence { seed, event: same, expected, got })
+
+        let expected = first.get(common_len).copied();
+        let got = second.get(common_len).copied();
+        Some(Divergence { seed, event: common_len, expected, got })
     }
 }
 
 impl std::error::Error for Divergence {}
 
-impl std::fmt::Display for Divergence {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl fmt::Display for Divergence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let show = |event: &Option<Event>| match event {
             Some(event) => event.to_string(),
             None => "the end of the run".to_owned(),

@@ -14,61 +14,83 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
 use super::config::Config;
+use super::context::RunId;
 use super::failure::FailureKind;
+use super::ids::{NodeId, TaskNumber, TaskSlot};
+use super::world::VirtualTime;
 use crate::line::Line;
-use crate::threads::ThreadTimes;
+use crate::threads::{ThreadSample, ThreadTimes};
 
 /// State that a simulation shares with the thread that watches it.
 #[derive(Default)]
 pub(super) struct Progress {
     /// Incremented whenever a task or a callback is scheduled, and by `keep_alive`.
     switch_count: AtomicU64,
-    /// Virtual time in nanoseconds.
-    now: AtomicU64,
-    /// Slot of the running task.
-    running: AtomicU32,
+    virtual_nanos: AtomicU64,
+    /// The index of the running task in `tasks`, or [`NO_TASK`].
+    running_index: AtomicUsize,
     /// The request to the simulation: one of the constants below.
     request: AtomicU8,
     /// The reason for the request to stop.
-    reason: Mutex<Option<(FailureKind, String)>>,
+    stop_reason: Mutex<Option<(FailureKind, String)>>,
+    /// The latest task in each slot. The watchdog needs copies, because it cannot reach the
+    /// thread-local state of the simulation.
     tasks: Mutex<Vec<TaskInfo>>,
-    nodes: Mutex<Vec<String>>,
+    node_names: Mutex<Vec<String>>,
+    /// The source of the simulation's CPU time, if the system has one.
     times: Mutex<Option<ThreadTimes>>,
 }
 
+// The values of `Progress::request`. `STOP` is final.
 const CONTINUE: u8 = 0;
 const COUNT_LINES: u8 = 1;
 const STOP: u8 = 2;
 
+/// An index that no task has, for when a timer callback runs.
+const NO_TASK: usize = usize::MAX;
+
+/// The task or callback that was running when a run was abandoned.
+pub(super) struct Culprit {
+    pub(super) description: String,
+    pub(super) node: Option<String>,
+}
+
+/// What a report needs in order to name a task.
 #[derive(Clone, Copy)]
 pub(super) struct TaskInfo {
-    pub(super) number: u64,
-    pub(super) node: u32,
+    pub(super) number: TaskNumber,
+    pub(super) node: NodeId,
     pub(super) name: &'static str,
     pub(super) spawned: Line,
 }
 
 impl Progress {
     pub(super) fn new() -> Progress {
-        Progress { running: AtomicU32::new(u32::MAX), ..Progress::default() }
+        Progress { running_index: AtomicUsize::new(NO_TASK), ..Progress::default() }
     }
 
     // ---- called by the simulation --------------------------------------------------------------
 
     /// Records that the simulation runs on the calling OS thread.
-    pub(super) fn runs_here(&self) {
+    pub(super) fn attach_to_this_thread(&self) {
         *self.times.lock() = ThreadTimes::of_this_thread();
     }
 
     #[inline]
-    pub(super) fn switched(&self, slot: u32) {
-        self.running.store(slot, Ordering::Relaxed);
+    pub(super) fn record_switch(&self, slot: TaskSlot) {
+        self.running_index.store(slot.index(), Ordering::Relaxed);
+        self.keep_alive();
+    }
+
+    #[inline]
+    pub(super) fn record_callback(&self) {
+        self.running_index.store(NO_TASK, Ordering::Relaxed);
         self.keep_alive();
     }
 
@@ -79,239 +101,284 @@ impl Progress {
         self.switch_count.store(self.switch_count.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
     }
 
-    pub(super) fn clock_moved(&self, now: u64) {
-        self.now.store(now, Ordering::Relaxed);
+    pub(super) fn record_time(&self, now: VirtualTime) {
+        self.virtual_nanos.store(now.as_nanos(), Ordering::Relaxed);
     }
 
-    pub(super) fn node_added(&self, name: &str) {
-        self.nodes.lock().push(name.to_owned());
+    pub(super) fn record_node(&self, name: &str) {
+        self.node_names.lock().push(name.to_owned());
     }
 
     #[inline]
-    pub(super) fn task_added(&self, slot: u32, task: TaskInfo) {
+    pub(super) fn record_task(&self, slot: TaskSlot, task: TaskInfo) {
         let mut tasks = self.tasks.lock();
-        if slot as usize == tasks.len() {
+        if slot.index() == tasks.len() {
             tasks.push(task);
         } else {
-            tasks[slot as usize] = task;
+            tasks[slot.index()] = task;
         }
     }
 
     /// Whether the watchdog has asked the simulation to count source lines.
     #[inline]
-    pub(super) fn is_watched(&self) -> bool {
+    pub(super) fn wants_line_counts(&self) -> bool {
         self.request.load(Ordering::Relaxed) != CONTINUE
     }
 
     /// Whether the simulation has been asked to stop.
     #[inline]
-    pub(super) fn is_stopped(&self) -> bool {
+    pub(super) fn is_stop_requested(&self) -> bool {
         self.request.load(Ordering::Acquire) == STOP
     }
 
     /// The reason for the request to stop.
-    pub(super) fn reason(&self) -> Option<(FailureKind, String)> {
-        self.reason.lock().clone()
+    pub(super) fn stop_reason(&self) -> Option<(FailureKind, String)> {
+        self.stop_reason.lock().clone()
     }
 
     // ---- called from outside -------------------------------------------------------------------
 
     /// Asks the simulation to stop with a failure. Only the first reason is kept.
-    pub(super) fn stop(&self, kind: FailureKind, message: String) {
-        self.reason.lock().get_or_insert((kind, message));
+    pub(super) fn request_stop(&self, kind: FailureKind, message: String) {
+        self.stop_reason.lock().get_or_insert((kind, message));
         self.request.store(STOP, Ordering::Release);
     }
 
-    fn count_lines(&self, on: bool) {
-        let (from, to) = if on { (CONTINUE, COUNT_LINES) } else { (COUNT_LINES, CONTINUE) };
+    /// Changes the request only if it is `from`, so that a request to stop is never overwritten.
+    fn change_request(&self, from: u8, to: u8) {
         let _ = self.request.compare_exchange(from, to, Ordering::Relaxed, Ordering::Relaxed);
     }
 
-    /// Whether the running task belongs to a node other than the test's.
-    fn runs_server(&self) -> bool {
-        let slot = self.running.load(Ordering::Relaxed) as usize;
-        self.tasks.lock().get(slot).is_some_and(|task| task.node != 0)
+    fn running_task(&self) -> Option<TaskInfo> {
+        let index = self.running_index.load(Ordering::Relaxed);
+        self.tasks.lock().get(index).copied()
     }
 
-    /// Virtual time in nanoseconds.
-    pub(super) fn now(&self) -> u64 {
-        self.now.load(Ordering::Relaxed)
+    pub(super) fn virtual_nanos(&self) -> u64 {
+        self.virtual_nanos.load(Ordering::Relaxed)
     }
 
-    /// A description of the running task, and its node.
-    pub(super) fn running(&self) -> (Option<String>, Option<String>) {
-        let slot = self.running.load(Ordering::Relaxed);
-        match self.tasks.lock().get(slot as usize) {
-            None => (Some("a timer callback".into()), None),
-            Some(task) => {
-                let node = self.nodes.lock().get(task.node as usize).cloned();
-                let name = node.as_deref().unwrap_or("-");
-                let TaskInfo { number, name: task, spawned, .. } = task;
-                (Some(format!("task #{number} {name}/{task} (spawned at {spawned})")), node)
-            }
-        }
+    /// Describes the code that the simulation is running.
+    pub(super) fn culprit(&self) -> Culprit {
+        let Some(TaskInfo { number, node, name, spawned }) = self.running_task() else {
+            return Culprit { description: "a timer callback".into(), node: None };
+        };
+
+        let node = self.node_names.lock().get(node.index()).cloned();
+        let node_name = node.as_deref().unwrap_or("-");
+        let description = format!("task #{number} {node_name}/{name} (spawned at {spawned})");
+        Culprit { description, node }
     }
 }
 
 // ---- foreign threads ---------------------------------------------------------------------------
 
 /// The simulations of this process that have not ended, by number.
-static LIVE: Mutex<BTreeMap<u64, Arc<Progress>>> = Mutex::new(BTreeMap::new());
+static LIVE_RUNS: Mutex<BTreeMap<RunId, Arc<Progress>>> = Mutex::new(BTreeMap::new());
 
 /// Registers a run under its number until dropped.
-pub(super) struct Live(pub(super) u64);
+pub(super) struct LiveRun {
+    pub(super) id: RunId,
+}
 
-impl Live {
-    pub(super) fn new(progress: Arc<Progress>) -> Live {
+impl LiveRun {
+    pub(super) fn new(progress: Arc<Progress>) -> LiveRun {
         static RUNS: AtomicU64 = AtomicU64::new(0);
         let run = RUNS.fetch_add(1, Ordering::Relaxed) + 1;
-        LIVE.lock().insert(run, progress);
-        Live(run)
+        LIVE_RUNS.lock().insert(run, progress);
+        LiveRun { id: run }
     }
 }
 
-impl Drop for Live {
+impl Drop for LiveRun {
     fn drop(&mut self) {
-        LIVE.lock().remove(&self.0);
+        LIVE_RUNS.lock().remove(&self.id);
     }
 }
 
 /// Fails run `run`, because a thread that does not belong to it has used its `object` at `line`.
 /// Has no effect if the run has ended, because objects may be used and dropped after their run.
 #[cold]
-pub(crate) fn foreign_use(run: u64, object: &'static str, line: Line) {
-    let Some(progress) = LIVE.lock().get(&run).map(Arc::clone) else { return };
+pub(crate) fn report_foreign_use(run: RunId, object: &'static str, line: Line) {
+    let Some(progress) = LIVE_RUNS.lock().get(&run).map(Arc::clone) else { return };
     let message = format!(
         "a thread outside this simulation used its {object} at {line}: start tasks with \
          labrt::spawn, not as OS threads"
     );
-    progress.stop(FailureKind::ForeignThread, message);
+    progress.request_stop(FailureKind::ForeignThread, message);
 }
 
 // ---- limits ------------------------------------------------------------------------------------
 
 /// If the OS thread is blocked, a runaway is reported after this multiple of the limit in
 /// wall-clock time, or after [`Config::asleep`] if that is sooner.
-const ASLEEP: u32 = 3;
+const RUNAWAY_ASLEEP_FACTOR: u32 = 3;
 /// In any case, a runaway is reported after this multiple of the limit in wall-clock time.
-const RUNAWAY_WALL: u32 = 30;
+const RUNAWAY_WALL_FACTOR: u32 = 30;
 /// In any case, a standstill is reported after this multiple of the limit in wall-clock time.
-const STANDSTILL_WALL: u32 = 10;
+const STANDSTILL_WALL_FACTOR: u32 = 10;
 
-/// Measures for how long a value of the simulation, such as its clock, has not changed.
-#[derive(Default)]
-struct IdleTime {
-    value: u64,
-    /// CPU time of the thread when this value was first seen; `None` if the system does not measure
-    /// it.
-    cpu_then: Option<Duration>,
+/// A thread counts as blocked if it has slept this many times as long as it has computed. Time in
+/// which it has waited for a processor counts as neither, so a busy machine does not change the
+/// verdict.
+const BLOCKED_SLEEP_RATIO: u32 = 9;
+
+/// How often the watchdog checks the simulation within the shortest of its limits.
+const CHECKS_PER_LIMIT: u32 = 8;
+
+/// An amount of real time, by each of the three measures that the watchdog has.
+#[derive(Clone, Copy, Default)]
+struct RealTime {
     cpu: Duration,
     wall: Duration,
     /// The part of `wall` in which the thread was found sleeping.
     asleep: Duration,
 }
 
-impl IdleTime {
-    fn sample(&mut self, value: u64, times: Option<(Duration, bool)>, step: Duration) {
-        let (cpu, asleep) = times.unzip();
-        if value != self.value || self.cpu_then.is_some() != cpu.is_some() {
-            *self = IdleTime { value, cpu_then: cpu, ..IdleTime::default() };
+/// Measures for how long a value of the simulation, such as its clock, has not changed.
+#[derive(Default)]
+struct Stopwatch {
+    value: u64,
+    /// The thread's CPU time when `value` was first seen, if the system measures it.
+    cpu_at_start: Option<Duration>,
+    elapsed: RealTime,
+}
+
+impl Stopwatch {
+    /// Adds the `interval` since the last call, or starts again if `value` has changed.
+    fn update(&mut self, value: u64, sample: Option<ThreadSample>, interval: Duration) {
+        let cpu = sample.map(|sample| sample.cpu);
+        if value != self.value || self.cpu_at_start.is_some() != cpu.is_some() {
+            *self = Stopwatch { value, cpu_at_start: cpu, elapsed: RealTime::default() };
             return;
         }
-        self.wall += step;
-        if asleep == Some(true) {
-            self.asleep += step;
+
+        self.elapsed.wall += interval;
+        if sample.is_some_and(|sample| sample.is_asleep) {
+            self.elapsed.asleep += interval;
         }
-        if let (Some(cpu), Some(then)) = (cpu, self.cpu_then) {
-            self.cpu = cpu.saturating_sub(then);
+        if let (Some(cpu), Some(cpu_at_start)) = (cpu, self.cpu_at_start) {
+            self.elapsed.cpu = cpu.saturating_sub(cpu_at_start);
         }
     }
 
-    /// A description of the limit that was reached, if any.
-    fn exceeds(&self, cpu: Duration, asleep: Duration, wall: Duration) -> Option<String> {
-        if self.cpu >= cpu {
-            return Some(format!("{cpu:?} of CPU time"));
+    /// Describes the first of `limits` that has been reached, if any.
+    fn reached(&self, limits: RealTime) -> Option<String> {
+        let RealTime { cpu, wall, asleep } = self.elapsed;
+        if cpu >= limits.cpu {
+            Some(format!("{:?} of CPU time", limits.cpu))
+        } else if asleep >= limits.asleep && asleep >= BLOCKED_SLEEP_RATIO * cpu {
+            Some(format!(
+                "{:?}, in which its OS thread slept (a real sleep, a lock that is not labrt's, or \
+                 blocking I/O)",
+                limits.asleep
+            ))
+        } else if wall >= limits.wall {
+            Some(format!("{:?} of wall-clock time", limits.wall))
+        } else {
+            None
         }
-        // The thread has slept at least nine times as long as it has computed. Time in which it has
-        // waited for a processor counts as neither, so a busy machine does not change the verdict.
-        if self.asleep >= asleep && self.asleep >= 9 * self.cpu {
-            return Some(format!(
-                "{asleep:?}, in which its OS thread slept (a real sleep, a lock that is not \
-                 labrt's, or blocking I/O)"
-            ));
-        }
-        (self.wall >= wall).then(|| format!("{wall:?} of wall-clock time"))
     }
 }
 
-pub(super) struct Watch<'a> {
+/// What the thread that waits for a run should do after a check.
+#[derive(PartialEq, Eq)]
+pub(super) enum Verdict {
+    KeepWaiting,
+    /// Give the run up, because it has ignored the request to stop.
+    Abandon,
+}
+
+/// Compares the progress of a simulation with its limits.
+pub(super) struct Watchdog<'a> {
     config: &'a Config,
     progress: &'a Progress,
-    /// How long the simulation has run without a task switch.
-    task: IdleTime,
-    /// How long the simulation has run since virtual time last advanced.
-    instant: IdleTime,
-    /// How long the simulation has run in total.
-    run: IdleTime,
-    /// The time since the request to stop.
-    stopping: Option<Duration>,
+    since_switch: Stopwatch,
+    since_clock_step: Stopwatch,
+    since_start: Stopwatch,
+    /// `None` until the watchdog has asked the run to stop.
+    since_stop_request: Option<Duration>,
 }
 
-impl Watch<'_> {
-    pub(super) fn new<'a>(config: &'a Config, progress: &'a Progress) -> Watch<'a> {
-        let (task, instant, run) = Default::default();
-        Watch { config, progress, task, instant, run, stopping: None }
+impl<'a> Watchdog<'a> {
+    pub(super) fn new(config: &'a Config, progress: &'a Progress) -> Watchdog<'a> {
+        Watchdog {
+            config,
+            progress,
+            since_switch: Stopwatch::default(),
+            since_clock_step: Stopwatch::default(),
+            since_start: Stopwatch::default(),
+            since_stop_request: None,
+        }
     }
 
-    /// The interval between two checks.
-    pub(super) fn step(&self) -> Duration {
+    /// The time that the caller must let pass between two checks.
+    pub(super) fn interval(&self) -> Duration {
         let Config { server_runaway, standstill, asleep, .. } = *self.config;
-        let least = server_runaway.min(standstill).min(asleep);
-        (least / 8).max(Duration::from_millis(1))
+        let shortest_limit = server_runaway.min(standstill).min(asleep);
+        (shortest_limit / CHECKS_PER_LIMIT).max(Duration::from_millis(1))
     }
 
-    /// Checks the simulation once. Returns whether it must be abandoned.
-    pub(super) fn check(&mut self) -> bool {
-        let step = self.step();
-        if let Some(waited) = &mut self.stopping {
-            *waited += step;
-            return *waited >= self.config.server_runaway / 2;
+    /// Checks the simulation once, and updates the request to it.
+    pub(super) fn check(&mut self) -> Verdict {
+        let interval = self.interval();
+        if let Some(waited) = &mut self.since_stop_request {
+            *waited += interval;
+            let grace_period = self.config.server_runaway / 2;
+            return if *waited >= grace_period { Verdict::Abandon } else { Verdict::KeepWaiting };
         }
-        let times = self.progress.times.lock().as_ref().and_then(ThreadTimes::read);
-        self.task.sample(self.progress.switch_count.load(Ordering::Relaxed), times, step);
-        self.instant.sample(self.progress.now(), times, step);
-        self.run.sample(0, times, step);
 
-        let limit = if self.progress.runs_server() {
-            self.config.server_runaway
+        let progress = self.progress;
+        let sample = progress.times.lock().as_ref().and_then(ThreadTimes::sample);
+        self.since_switch.update(progress.switch_count.load(Ordering::Relaxed), sample, interval);
+        self.since_clock_step.update(progress.virtual_nanos(), sample, interval);
+        self.since_start.update(0, sample, interval); // a constant never restarts the stopwatch
+
+        let is_server = progress.running_task().is_some_and(|task| task.node != NodeId::TEST);
+        let runaway = if is_server { self.config.server_runaway } else { self.config.runaway };
+        let Config { asleep, standstill, .. } = *self.config;
+        if let Some((kind, message)) = self.find_failure(runaway, asleep, standstill) {
+            progress.request_stop(kind, message);
+            self.since_stop_request = Some(Duration::ZERO);
+        } else if self.find_failure(runaway / 2, asleep / 2, standstill / 2).is_some() {
+            progress.change_request(CONTINUE, COUNT_LINES);
         } else {
-            self.config.runaway
-        };
-        let exceeded = |part: u32| {
-            let (runaway, asleep) = (limit / part, self.config.asleep / part);
-            let standstill = self.config.standstill / part;
-            let task =
-                self.task.exceeds(runaway, asleep.min(runaway * ASLEEP), runaway * RUNAWAY_WALL);
-            let wall = standstill * STANDSTILL_WALL;
-            let instant = self.instant.exceeds(standstill, asleep.min(standstill), wall);
-            // A task in a loop of real sleeps may be paused between them, which advances virtual
-            // time a little. So the run as a whole is checked too.
-            let run = self.run.exceeds(Duration::MAX, asleep, Duration::MAX);
-            let exceeded = [
-                (task, FailureKind::Runaway, "a task has run without a switch for"),
-                (instant, FailureKind::Livelock, "virtual time has not moved for"),
-                (run, FailureKind::Livelock, "the run has used"),
-            ];
-            let mut exceeded = exceeded.into_iter();
-            exceeded.find_map(|(limit, kind, what)| Some((kind, format!("{what} {}", limit?))))
-        };
-        match exceeded(1) {
-            Some((kind, message)) => {
-                self.progress.stop(kind, message);
-                self.stopping = Some(Duration::ZERO);
-            }
-            None => self.progress.count_lines(exceeded(2).is_some()),
+            progress.change_request(COUNT_LINES, CONTINUE);
         }
-        false
+        Verdict::KeepWaiting
+    }
+
+    /// The failure that the run has under these limits, which are named as in [`Config`].
+    fn find_failure(
+        &self,
+        runaway: Duration,
+        asleep: Duration,
+        standstill: Duration,
+    ) -> Option<(FailureKind, String)> {
+        let task_limits = RealTime {
+            cpu: runaway,
+            asleep: asleep.min(runaway * RUNAWAY_ASLEEP_FACTOR),
+            wall: runaway * RUNAWAY_WALL_FACTOR,
+        };
+        if let Some(limit) = self.since_switch.reached(task_limits) {
+            let message = format!("a task has run without a switch for {limit}");
+            return Some((FailureKind::Runaway, message));
+        }
+
+        let standstill_limits = RealTime {
+            cpu: standstill,
+            asleep: asleep.min(standstill),
+            wall: standstill * STANDSTILL_WALL_FACTOR,
+        };
+        if let Some(limit) = self.since_clock_step.reached(standstill_limits) {
+            let message = format!("virtual time has not moved for {limit}");
+            return Some((FailureKind::Livelock, message));
+        }
+
+        // A task in a loop of real sleeps may be paused between them, which advances virtual time a
+        // little. So the run as a whole is checked too.
+        let run_limits = RealTime { cpu: Duration::MAX, asleep, wall: Duration::MAX };
+        let limit = self.since_start.reached(run_limits)?;
+        Some((FailureKind::Livelock, format!("the run has used {limit}")))
     }
 }

@@ -1,15 +1,19 @@
-//! Condition variables.
+//! A condition variable for both back ends.
+//!
+//! On threads it is parking_lot's. Simulated tasks share one OS thread, which must never block, so
+//! each instead adds a [`Waiter`] to a list and suspends itself. The seed decides which of them a
+//! notification wakes.
 
+use std::panic::Location;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::mutex::MutexGuard;
 use crate::line::Line;
-use crate::sim::{self, Context, Waiter, World};
+use crate::sim::{self, Context, NO_RUN, Waiter, World};
 use crate::threads::{self, Blocked};
 use crate::time::Instant;
 use crate::wait::Wait;
-use std::panic::Location;
 
 /// Makes tasks wait, with a lock released, until another task notifies them.
 ///
@@ -17,10 +21,10 @@ use std::panic::Location;
 /// notification without a waiter is lost, so change the condition under the lock.
 #[derive(Debug, Default)]
 pub struct Condvar {
-    threads: parking_lot::Condvar,
+    real: parking_lot::Condvar,
     /// Simulated tasks that wait.
     waiters: parking_lot::Mutex<Vec<Waiter>>,
-    /// The simulation of the task that waited last; 0 on threads.
+    /// The simulation of the task that waited last, or [`NO_RUN`].
     run: AtomicU64,
 }
 
@@ -28,16 +32,16 @@ impl Condvar {
     /// A condition variable without waiters.
     pub const fn new() -> Condvar {
         Condvar {
-            threads: parking_lot::Condvar::new(),
+            real: parking_lot::Condvar::new(),
             waiters: parking_lot::Mutex::new(Vec::new()),
-            run: AtomicU64::new(0),
+            run: AtomicU64::new(NO_RUN),
         }
     }
 
     /// Releases the lock, waits for a notification, and then takes the lock again.
     #[track_caller]
     pub fn wait<T: ?Sized>(&self, guard: &mut MutexGuard<'_, T>) {
-        self.wait_for(guard, None, Location::caller());
+        self.wait_at(guard, None, Location::caller());
     }
 
     /// [`wait`](Condvar::wait) for at most `timeout`. Returns `true` if this time has passed.
@@ -53,44 +57,51 @@ impl Condvar {
     /// [`wait`](Condvar::wait) with a deadline. Returns `true` if the deadline has passed.
     #[track_caller]
     pub fn wait_until<T: ?Sized>(&self, guard: &mut MutexGuard<'_, T>, deadline: Instant) -> bool {
-        self.wait_for(guard, Some(deadline.as_nanos()), Location::caller())
+        self.wait_at(guard, Some(deadline), Location::caller())
     }
 
-    fn wait_for<T: ?Sized>(
+    /// Waits on either back end, and returns whether the wait timed out. Reports show the line
+    /// `at`.
+    fn wait_at<T: ?Sized>(
         &self,
         guard: &mut MutexGuard<'_, T>,
-        deadline: Option<u64>,
+        deadline: Option<Instant>,
         at: Line,
     ) -> bool {
         if sim::context() != Context::Threads {
             return self.wait_simulated(guard, deadline, at);
         }
-        let deadline = deadline.map(Duration::from_nanos);
+
+        let deadline = deadline.map(Instant::since_start);
         let blocked = Blocked::on(Wait::Condvar, at, deadline);
         let timed_out = match deadline.map(threads::instant_at) {
-            Some(until) => self.threads.wait_until(guard.thread_guard(), until).timed_out(),
+            Some(until) => self.real.wait_until(guard.thread_guard(), until).timed_out(),
             None => {
-                self.threads.wait(guard.thread_guard());
+                self.real.wait(guard.thread_guard());
                 false
             }
         };
         drop(blocked);
-        guard.reacquired(at);
+        guard.record_reacquired(at);
         timed_out
     }
 
     fn wait_simulated<T: ?Sized>(
         &self,
         guard: &mut MutexGuard<'_, T>,
-        deadline: Option<u64>,
+        deadline: Option<Instant>,
         at: Line,
     ) -> bool {
+        // A task that is being killed cannot wait. Report a timeout, which ends the caller's loop.
         if !sim::may_block() {
             return deadline.is_some();
         }
-        let waiter = sim::with(|world| world.prepare());
+
+        let waiter = sim::with_world(|world| world.begin_wait());
         self.waiters.lock().push(waiter);
         self.run.store(sim::current_run(), Ordering::Relaxed);
+
+        // No other task runs between the release and the wait, so no notification is lost.
         guard.release();
         let timed_out = sim::block(waiter, Wait::Condvar, at, deadline);
         if timed_out {
@@ -105,8 +116,8 @@ impl Condvar {
     #[inline]
     fn check_thread(&self, at: Line) {
         let run = self.run.load(Ordering::Relaxed);
-        if run != 0 && run != sim::current_run() {
-            sim::foreign_use(run, "condition variable", at);
+        if run != NO_RUN && run != sim::current_run() {
+            sim::report_foreign_use(run, "condition variable", at);
         }
     }
 
@@ -115,8 +126,10 @@ impl Condvar {
     pub fn notify_one(&self) {
         self.check_thread(Location::caller());
         match sim::context() {
-            Context::Threads => _ = self.threads.notify_one(),
-            _ => self.wake(|world, waiters| _ = world.wake_one(waiters)),
+            Context::Threads => {
+                self.real.notify_one();
+            }
+            _ => self.wake_simulated(World::wake_one),
         }
     }
 
@@ -125,15 +138,18 @@ impl Condvar {
     pub fn notify_all(&self) {
         self.check_thread(Location::caller());
         match sim::context() {
-            Context::Threads => _ = self.threads.notify_all(),
-            _ => self.wake(World::wake_all),
+            Context::Threads => {
+                self.real.notify_all();
+            }
+            _ => self.wake_simulated(World::wake_all),
         }
     }
 
-    fn wake(&self, wake: impl FnOnce(&mut World, &mut Vec<Waiter>)) {
+    /// Lets `wake` wake some of the simulated waiters, if there are any.
+    fn wake_simulated(&self, wake: impl FnOnce(&mut World, &mut Vec<Waiter>)) {
         let mut waiters = self.waiters.lock();
         if !waiters.is_empty() {
-            sim::with(|world| wake(world, &mut waiters));
+            sim::with_world(|world| wake(world, &mut waiters));
         }
     }
 }

@@ -1,15 +1,23 @@
 //! A lock that the simulator controls and that is never poisoned.
+//!
+//! The value is always inside a real lock, on which threads simply block. Simulated tasks share one
+//! OS thread, so they only ever *try* that lock. If it is taken, a task adds a [`Waiter`] to a list
+//! and suspends itself. Unlocking wakes one waiter, chosen by the seed, which then tries again, so
+//! the lock is as unfair as a real one.
+//!
+//! The simulator is told who holds which lock, so that it can find cycles. Its reports show the
+//! user's source lines, which is why most functions here pass on a line `at`.
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};
+use std::panic::Location;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::line::Line;
-use crate::sim::{self, Context, Waiter};
+use crate::sim::{self, Context, NO_RUN, RunId, Waiter};
 use crate::threads;
 use crate::wait::Wait;
-use std::panic::Location;
 
 /// A lock around a value.
 ///
@@ -27,12 +35,37 @@ struct State {
     created: Line,
     /// False only if `waiters` is empty, in which case unlocking need not take the lock on that
     /// list.
-    contended: AtomicBool,
+    has_waiters: AtomicBool,
     /// Simulated tasks that wait.
     waiters: parking_lot::Mutex<Vec<Waiter>>,
-    /// Who took the lock last. An even value is twice the number of a simulation. An odd value is
-    /// twice the number of a task on threads, plus one. 0 means nobody.
+    /// The [encoded](Holder::encode) holder that took the lock last.
     holder: AtomicU64,
+}
+
+/// Who has taken a lock. It is stored in one atomic word, whose lowest bit selects the variant.
+#[derive(Clone, Copy)]
+enum Holder {
+    /// Some task of this simulation.
+    Simulation(RunId),
+    /// The task with this number, on threads.
+    ThreadTask(u64),
+}
+
+impl Holder {
+    const NOBODY: Holder = Holder::Simulation(NO_RUN);
+
+    #[inline]
+    const fn encode(self) -> u64 {
+        match self {
+            Holder::Simulation(run) => run << 1,
+            Holder::ThreadTask(number) => (number << 1) | 1,
+        }
+    }
+
+    #[inline]
+    fn decode(word: u64) -> Holder {
+        if word & 1 == 0 { Holder::Simulation(word >> 1) } else { Holder::ThreadTask(word >> 1) }
+    }
 }
 
 /// The interval at which a thread that waits for a lock records the holder of the lock.
@@ -44,9 +77,9 @@ impl<T> Mutex<T> {
     pub const fn new(value: T) -> Mutex<T> {
         let state = State {
             created: Location::caller(),
-            contended: AtomicBool::new(false),
+            has_waiters: AtomicBool::new(false),
             waiters: parking_lot::Mutex::new(Vec::new()),
-            holder: AtomicU64::new(0),
+            holder: AtomicU64::new(Holder::NOBODY.encode()),
         };
         Mutex { state, value: parking_lot::Mutex::new(value) }
     }
@@ -71,7 +104,7 @@ impl<T: ?Sized> Mutex<T> {
                     Some(guard) => guard,
                     None => self.lock_on_threads(Location::caller()),
                 };
-                self.state.taken(Location::caller());
+                self.state.record_holder(Location::caller());
                 MutexGuard { mutex: self, guard: Some(guard) }
             }
             _ => self.lock_simulated(Location::caller()),
@@ -91,32 +124,36 @@ impl<T: ?Sized> Mutex<T> {
 
     /// Takes the lock in a simulation if it is free.
     #[inline]
-    fn take(&self, world: &mut sim::World, at: Line) -> Option<parking_lot::MutexGuard<'_, T>> {
+    fn try_acquire(
+        &self,
+        world: &mut sim::World,
+        at: Line,
+    ) -> Option<parking_lot::MutexGuard<'_, T>> {
         let guard = self.value.try_lock()?;
-        world.tasks.took_lock(self.state.address(), self.state.created, at);
+        world.tasks.record_lock(self.state.address(), self.state.created, at);
         Some(guard)
     }
 
     /// Passes the switch point before a lock. Takes the lock if the task does not yield there, and
     /// the lock is free.
     #[inline]
-    fn take_or_yield(&self, at: Line) -> Option<parking_lot::MutexGuard<'_, T>> {
+    fn acquire_or_yield(&self, at: Line) -> Option<parking_lot::MutexGuard<'_, T>> {
         let is_free = !self.value.is_locked();
-        let holds = sim::lock_point(at, self.state.address(), self.state.created, is_free);
+        let is_holder = sim::lock_point(at, self.state.address(), self.state.created, is_free);
         // No other task has run since the lock was free.
-        if holds { self.value.try_lock() } else { None }
+        if is_holder { self.value.try_lock() } else { None }
     }
 
     fn lock_simulated(&self, at: Line) -> MutexGuard<'_, T> {
-        let guard = self.take_or_yield(at).unwrap_or_else(|| self.acquire(at));
-        self.state.taken(at);
+        let guard = self.acquire_or_yield(at).unwrap_or_else(|| self.acquire(at));
+        self.state.record_holder(at);
         MutexGuard { mutex: self, guard: Some(guard) }
     }
 
     /// Takes the lock in a simulation. Waits until it is free.
     fn acquire(&self, at: Line) -> parking_lot::MutexGuard<'_, T> {
         loop {
-            if let Some(guard) = sim::with(|world| self.take(world, at)) {
+            if let Some(guard) = sim::with_world(|world| self.try_acquire(world, at)) {
                 return guard;
             }
             self.state.wait_simulated(at, &|| self.value.is_locked());
@@ -129,9 +166,11 @@ impl<T: ?Sized> Mutex<T> {
         let at = Location::caller();
         let guard = match sim::context() {
             Context::Threads => self.value.try_lock()?,
-            _ => self.take_or_yield(at).or_else(|| sim::with(|world| self.take(world, at)))?,
+            _ => self
+                .acquire_or_yield(at)
+                .or_else(|| sim::with_world(|world| self.try_acquire(world, at)))?,
         };
-        self.state.taken(at);
+        self.state.record_holder(at);
         Some(MutexGuard { mutex: self, guard: Some(guard) })
     }
 
@@ -142,6 +181,7 @@ impl<T: ?Sized> Mutex<T> {
 }
 
 impl State {
+    /// Identifies the lock, which cannot move while it is held or awaited.
     fn address(&self) -> usize {
         std::ptr::from_ref(self) as usize
     }
@@ -149,31 +189,35 @@ impl State {
     /// Records, for reports of hangs, that the calling task holds the lock. If the lock belongs to
     /// another simulation, that simulation fails.
     #[inline]
-    fn taken(&self, at: Line) {
+    fn record_holder(&self, at: Line) {
         let holder = match sim::current_run() {
-            0 => 2 * threads::task_number() + 1,
-            run => 2 * run,
+            NO_RUN => Holder::ThreadTask(threads::task_number()).encode(),
+            run => Holder::Simulation(run).encode(),
         };
-        let before = self.holder.load(Ordering::Relaxed);
-        if before != holder {
-            self.holder.store(holder, Ordering::Relaxed);
-            if before != 0 && before & 1 == 0 {
-                sim::foreign_use(before / 2, "lock", at);
-            }
+        let previous = self.holder.load(Ordering::Relaxed);
+        if previous == holder {
+            return;
+        }
+
+        self.holder.store(holder, Ordering::Relaxed);
+        if let Holder::Simulation(run) = Holder::decode(previous)
+            && run != NO_RUN
+        {
+            sim::report_foreign_use(run, "lock", at);
         }
     }
 
-    /// Waits on a thread until `take` succeeds.
-    fn wait_on_threads(&self, at: Line, take: &mut dyn FnMut() -> bool) {
+    /// Waits on a thread until `try_lock` succeeds. Before each attempt, records who holds the
+    /// lock.
+    fn wait_on_threads(&self, at: Line, try_lock: &mut dyn FnMut() -> bool) {
         let wait = Wait::Lock { address: self.address(), created: self.created };
         let blocked = threads::Blocked::on(wait, at, None);
         loop {
-            let holder = self.holder.load(Ordering::Relaxed);
-            match holder % 2 {
-                0 => sim::foreign_use(holder / 2, "lock", at),
-                _ => blocked.held_by(holder / 2),
+            match Holder::decode(self.holder.load(Ordering::Relaxed)) {
+                Holder::Simulation(run) => sim::report_foreign_use(run, "lock", at),
+                Holder::ThreadTask(number) => blocked.record_holder(number),
             }
-            if take() {
+            if try_lock() {
                 return;
             }
         }
@@ -186,39 +230,45 @@ impl State {
             // wait nor continue.
             sim::leak_current_task();
         }
-        let waiter = sim::with(|world| world.prepare());
+
+        let waiter = sim::with_world(|world| world.begin_wait());
         self.waiters.lock().push(waiter);
-        self.contended.store(true, Ordering::Relaxed);
-        let forward = ForwardWakeUp(self, is_locked);
+        self.has_waiters.store(true, Ordering::Relaxed);
+
+        // The guard is dropped only if the task is killed, and so unwinds out of the wait.
+        let forward = ForwardWakeUp { state: self, is_locked };
         sim::block_on_lock(waiter, self.address(), self.created, at);
         std::mem::forget(forward);
     }
 
     /// Records in the simulation that the lock was released, and wakes one task that waits for it.
     #[inline]
-    fn released(&self) {
-        sim::with(|world| world.tasks.released_lock(self.address()));
+    fn on_release(&self) {
+        sim::with_world(|world| world.tasks.record_unlock(self.address()));
         // An inspection callback only ever takes a lock that is free. Whoever released the lock
         // before has already woken the next waiter, so the callback must not wake another.
-        if self.contended.load(Ordering::Relaxed) && !sim::is_looking() {
+        if self.has_waiters.load(Ordering::Relaxed) && !sim::is_inspecting() {
             self.wake_one();
         }
     }
 
     fn wake_one(&self) {
         let mut waiters = self.waiters.lock();
-        sim::with(|world| world.wake_one(&mut waiters));
-        self.contended.store(!waiters.is_empty(), Ordering::Relaxed);
+        sim::with_world(|world| world.wake_one(&mut waiters));
+        self.has_waiters.store(!waiters.is_empty(), Ordering::Relaxed);
     }
 }
 
 /// Passes a wake-up on to the next waiter if the task that received it is killed before it can take
 /// the lock.
-struct ForwardWakeUp<'a>(&'a State, &'a dyn Fn() -> bool);
+struct ForwardWakeUp<'a> {
+    state: &'a State,
+    is_locked: &'a dyn Fn() -> bool,
+}
 
 impl Drop for ForwardWakeUp<'_> {
     fn drop(&mut self) {
-        let ForwardWakeUp(state, is_locked) = self;
+        let ForwardWakeUp { state, is_locked } = self;
         if !is_locked() {
             state.wake_one();
         }
@@ -253,18 +303,18 @@ impl<'a, T: ?Sized> MutexGuard<'a, T> {
     /// Releases the lock during a wait in a simulation.
     pub(super) fn release(&mut self) {
         drop(self.guard.take());
-        self.mutex.state.released();
+        self.mutex.state.on_release();
     }
 
     /// Acquires the lock again after the wait.
     pub(super) fn reacquire(&mut self, at: Line) {
         self.guard = Some(self.mutex.acquire(at));
-        self.mutex.state.taken(at);
+        self.mutex.state.record_holder(at);
     }
 
     /// Records that a wait on threads has taken the lock again for this task.
-    pub(super) fn reacquired(&self, at: Line) {
-        self.mutex.state.taken(at);
+    pub(super) fn record_reacquired(&self, at: Line) {
+        self.mutex.state.record_holder(at);
     }
 
     /// The guard that a condition variable of the threads back end needs for waiting.
@@ -276,12 +326,11 @@ impl<'a, T: ?Sized> MutexGuard<'a, T> {
 impl<T: ?Sized> Drop for MutexGuard<'_, T> {
     #[inline]
     fn drop(&mut self) {
-        let held = self.guard.take();
-        if held.is_some() {
-            drop(held);
-            if sim::context() != Context::Threads {
-                self.mutex.state.released();
-            }
+        // A task that is killed while it waits on a condition variable does not hold the lock.
+        let Some(guard) = self.guard.take() else { return };
+        drop(guard);
+        if sim::context() != Context::Threads {
+            self.mutex.state.on_release();
         }
     }
 }

@@ -18,20 +18,20 @@ struct Queue {
     jobs: VecDeque<Job>,
     /// The number of threads that are serving the queue. Blocked threads do not count, but a
     /// worker that still waits for its thread does.
-    working: usize,
+    active_workers: usize,
 }
 
-static QUEUE: Mutex<Queue> = Mutex::new(Queue { jobs: VecDeque::new(), working: 0 });
+static QUEUE: Mutex<Queue> = Mutex::new(Queue { jobs: VecDeque::new(), active_workers: 0 });
 
 thread_local! {
     /// Whether this thread counts as serving the queue.
-    static WORKING: Cell<bool> = const { Cell::new(false) };
+    static IS_ACTIVE_WORKER: Cell<bool> = const { Cell::new(false) };
 }
 
 /// The maximum number of threads that serve the queue: one for each processor.
-fn limit() -> usize {
-    static LIMIT: OnceLock<usize> = OnceLock::new();
-    *LIMIT.get_or_init(|| std::thread::available_parallelism().map_or(1, usize::from))
+fn max_workers() -> usize {
+    static MAX_WORKERS: OnceLock<usize> = OnceLock::new();
+    *MAX_WORKERS.get_or_init(|| std::thread::available_parallelism().map_or(1, usize::from))
 }
 
 /// Runs `job` soon.
@@ -46,45 +46,48 @@ pub(crate) fn start_brief(job: Job) -> std::io::Result<()> {
         return Err(pool::queue_is_full());
     }
     queue.jobs.push_back(job);
-    if queue.working >= limit() {
+
+    if queue.active_workers >= max_workers() {
         return Ok(());
     }
-    queue.working += 1;
+    queue.active_workers += 1;
     drop(queue);
     start_worker()
 }
 
-/// Starts a worker thread, which the caller has already counted in `Queue::working`.
+/// Starts a worker thread, which the caller has already counted in `Queue::active_workers`.
 fn start_worker() -> std::io::Result<()> {
-    let started = pool::start(Box::new(work));
-    if started.is_err() {
-        let mut queue = QUEUE.lock();
-        queue.working -= 1;
-        if queue.working > 0 {
-            return Ok(());
-        }
-        let dropped = std::mem::take(&mut queue.jobs);
-        drop(queue);
-        drop(dropped);
+    let Err(error) = pool::start(Box::new(work)) else { return Ok(()) };
+
+    let mut queue = QUEUE.lock();
+    queue.active_workers -= 1;
+    if queue.active_workers > 0 {
+        return Ok(()); // another worker will get to the jobs
     }
-    started
+
+    let dropped = std::mem::take(&mut queue.jobs);
+    drop(queue);
+    drop(dropped); // outside the lock: destructors are user code
+    Err(error)
 }
 
+/// Runs jobs until the queue is empty, or until this worker is no longer needed.
 fn work() {
-    WORKING.set(true);
+    IS_ACTIVE_WORKER.set(true);
     loop {
         let mut queue = QUEUE.lock();
-        if !WORKING.get() {
+        if !IS_ACTIVE_WORKER.get() {
             // The last job has blocked, so another thread may have replaced this one.
-            if queue.working >= limit() {
+            if queue.active_workers >= max_workers() {
                 return;
             }
-            queue.working += 1;
-            WORKING.set(true);
+            queue.active_workers += 1;
+            IS_ACTIVE_WORKER.set(true);
         }
+
         let Some(job) = queue.jobs.pop_front() else {
-            queue.working -= 1;
-            WORKING.set(false);
+            queue.active_workers -= 1;
+            IS_ACTIVE_WORKER.set(false);
             return;
         };
         drop(queue);
@@ -94,16 +97,19 @@ fn work() {
 
 /// Called before the calling thread blocks. If this thread serves the queue, another one replaces
 /// it.
-pub(super) fn about_to_wait() {
-    if !WORKING.try_with(|working| working.replace(false)).unwrap_or(false) {
+pub(super) fn hand_over_queue() {
+    let was_working = IS_ACTIVE_WORKER.try_with(|cell| cell.replace(false)).unwrap_or(false);
+    if !was_working {
         return;
     }
+
     let mut queue = QUEUE.lock();
-    queue.working -= 1;
     if queue.jobs.is_empty() {
+        queue.active_workers -= 1;
         return;
     }
-    queue.working += 1;
+
+    // The new worker takes this thread's place in the count.
     drop(queue);
     if let Err(error) = start_worker() {
         log::error!(target: "labrt", "cannot start a thread for short tasks: {error}");

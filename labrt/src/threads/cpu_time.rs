@@ -1,4 +1,7 @@
 //! Reads the CPU time and the state of an OS thread from another thread.
+//!
+//! The simulator's watchdog needs these to tell a task that loops forever from one that is blocked,
+//! and both from one that is merely slow because the machine is busy.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -7,6 +10,20 @@ use std::time::Duration;
 pub(crate) struct ThreadTimes {
     stat: PathBuf,
 }
+
+/// The state of a thread at one moment.
+#[derive(Clone, Copy)]
+pub(crate) struct ThreadSample {
+    /// The CPU time that the thread has used so far.
+    pub(crate) cpu: Duration,
+    /// Whether the thread is waiting for something other than a processor.
+    pub(crate) is_asleep: bool,
+}
+
+// The positions of fields after the thread's name. In proc(5), they have the numbers 3, 14 and 15.
+const STATE_FIELD: usize = 0;
+const USER_TIME_FIELD: usize = 11;
+const SYSTEM_TIME_FIELD: usize = 12;
 
 /// The unit of the times in /proc: a hundredth of a second on every architecture.
 const TICK: Duration = Duration::from_millis(10);
@@ -19,16 +36,18 @@ impl ThreadTimes {
         Some(ThreadTimes { stat: PathBuf::from("/proc").join(thread).join("stat") })
     }
 
-    /// The CPU time so far, and whether the thread is sleeping, that is, waiting for something
-    /// other than a processor.
-    pub(crate) fn read(&self) -> Option<(Duration, bool)> {
+    /// Reads the file. Returns `None` if the thread has ended, or if the format is unknown.
+    pub(crate) fn sample(&self) -> Option<ThreadSample> {
         let stat = std::fs::read_to_string(&self.stat).ok()?;
         // The name of the thread is in parentheses and may contain any character.
         let (_, fields) = stat.rsplit_once(')')?;
         let fields: Vec<&str> = fields.split_whitespace().collect();
-        let ticks = |field: usize| fields.get(field)?.parse::<u32>().ok();
-        // Fields 3 (state), 14 (user time) and 15 (system time) of proc(5), which counts from 1.
-        let cpu = TICK * (ticks(11)?.checked_add(ticks(12)?)?);
-        Some((cpu, *fields.first()? == "S"))
+
+        let user_ticks: u32 = fields.get(USER_TIME_FIELD)?.parse().ok()?;
+        let system_ticks: u32 = fields.get(SYSTEM_TIME_FIELD)?.parse().ok()?;
+        Some(ThreadSample {
+            cpu: TICK * user_ticks.checked_add(system_ticks)?,
+            is_asleep: *fields.get(STATE_FIELD)? == "S",
+        })
     }
 }

@@ -1,7 +1,8 @@
 //! The threads back end: OS threads and the wall clock.
 //!
 //! Only this module of the workspace starts threads, reads the clock and asks the system for
-//! entropy.
+//! entropy. Tasks run on a [`pool`] of threads, short ones through a shared queue ([`brief`]), and
+//! callbacks on one [`timer`] thread. Every wait is registered in [`waits`], for reports of hangs.
 #![expect(
     clippy::disallowed_methods,
     reason = "this is the back end that the ban on threads and clocks points everyone else to"
@@ -21,11 +22,14 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rand::{Rng as _, SeedableRng};
 
 pub(crate) use brief::start_brief;
-pub(crate) use cpu_time::ThreadTimes;
+pub(crate) use cpu_time::{ThreadSample, ThreadTimes};
 pub(crate) use pool::start;
 pub(crate) use timer::after;
+#[cfg(test)]
+pub(crate) use waits::Task;
 pub(crate) use waits::{
-    Blocked, Enter, Running, Task, Waiting, current_run, task_number, tasks_of_run,
+    Blocked, NO_TASK, RunScope, RunStatus, Running, TaskStatus, Waiting, current_run, run_status,
+    task_number,
 };
 
 use crate::line::Line;
@@ -44,6 +48,7 @@ pub(crate) fn instant_at(deadline: Duration) -> Instant {
     Instant::now() + deadline.saturating_sub(now()).min(CENTURY)
 }
 
+/// Blocks the calling thread. The report of a hang shows it as sleeping at the line `at`.
 pub(crate) fn sleep(duration: Duration, at: Line) {
     let _blocked = Blocked::on(Wait::Sleep, at, Some(now().saturating_add(duration)));
     std::thread::sleep(duration);

@@ -71,7 +71,7 @@ struct State {
 #[derive(Default)]
 struct Slot {
     job: Mutex<Option<Job>>,
-    given: Condvar,
+    filled: Condvar,
 }
 
 impl Pool {
@@ -80,31 +80,44 @@ impl Pool {
         Pool { state: Mutex::new(state), start_thread }
     }
 
+    /// Gives `job` to an idle thread, or queues it and adds a thread. See [`start`] for the errors.
     fn start(&'static self, job: Job) -> io::Result<()> {
         let mut state = self.state.lock();
         if let Some(slot) = state.idle.pop() {
             drop(state);
             *slot.job.lock() = Some(job);
-            slot.given.notify_one();
+            slot.filled.notify_one();
             return Ok(());
         }
+
         if state.queued.len() >= MAX_QUEUED {
             return Err(queue_is_full());
         }
-        timer::start_thread()?; // when a retry is needed, it is too late for that
+        // Retries run on the timer thread. Start it now, because once a retry is needed, the system
+        // would refuse that thread too.
+        timer::start_thread()?;
         state.queued.push_back(job);
         drop(state);
-        if let Err(error) = self.add_thread()
-            && !std::mem::replace(&mut self.state.lock().is_retrying, true)
-        {
-            timer::after(RETRY_INTERVAL, Box::new(|| self.retry()));
-            log::warn!(
-                target: "labrt",
-                "cannot start a thread: {error}. Tasks are delayed until there is one. Raise the \
-                 limit for threads (ulimit -u, or TasksMax in a systemd unit)"
-            );
+
+        if let Err(error) = self.add_thread() {
+            self.begin_retrying(&error);
         }
         Ok(())
+    }
+
+    /// Plans a retry and logs a warning, unless the pool is already retrying.
+    fn begin_retrying(&'static self, error: &io::Error) {
+        let was_retrying = std::mem::replace(&mut self.state.lock().is_retrying, true);
+        if was_retrying {
+            return;
+        }
+
+        timer::after(RETRY_INTERVAL, Box::new(|| self.retry()));
+        log::warn!(
+            target: "labrt",
+            "cannot start a thread: {error}. Tasks are delayed until there is one. Raise the \
+             limit for threads (ulimit -u, or TasksMax in a systemd unit)"
+        );
     }
 
     fn add_thread(&'static self) -> io::Result<()> {
@@ -120,8 +133,9 @@ impl Pool {
         if queued == 0 {
             return;
         }
+
         for _ in 0..queued {
-            // A thread whose job was short has taken the next one, too.
+            // The queue can empty early, because a thread whose job was short takes the next one.
             if self.state.lock().queued.is_empty() || self.add_thread().is_err() {
                 break;
             }
@@ -129,6 +143,7 @@ impl Pool {
         timer::after(RETRY_INTERVAL, Box::new(|| self.retry()));
     }
 
+    /// The main loop of a thread of the pool.
     fn work(&self) {
         let slot = Arc::new(Slot::default());
         while let Some(job) = self.next_job(&slot) {
@@ -144,24 +159,33 @@ impl Pool {
         }
         state.idle.push(Arc::clone(slot));
         drop(state);
-        let mut job = slot.job.lock();
+
         loop {
-            if let Some(job) = job.take() {
+            if let Some(job) = slot.wait_for_job() {
                 return Some(job);
             }
-            if slot.given.wait_for(&mut job, IDLE_TIMEOUT).timed_out() && job.is_none() {
-                // If the slot is no longer in the list, another thread is about to put a job into
-                // it. Wait for this job.
-                drop(job);
-                let mut state = self.state.lock();
-                if let Some(at) = state.idle.iter().position(|other| Arc::ptr_eq(other, slot)) {
-                    state.idle.swap_remove(at);
-                    return None;
-                }
-                drop(state);
-                job = slot.job.lock();
+
+            // Leave the pool. If the slot is no longer in the list, though, another thread is about
+            // to put a job into it, so wait again.
+            let mut state = self.state.lock();
+            if let Some(position) = state.idle.iter().position(|other| Arc::ptr_eq(other, slot)) {
+                state.idle.swap_remove(position);
+                return None;
             }
         }
+    }
+}
+
+impl Slot {
+    /// Takes the job out of the slot, or returns `None` if none comes within [`IDLE_TIMEOUT`].
+    fn wait_for_job(&self) -> Option<Job> {
+        let mut job = self.job.lock();
+        while job.is_none() {
+            if self.filled.wait_for(&mut job, IDLE_TIMEOUT).timed_out() {
+                break;
+            }
+        }
+        job.take()
     }
 }
 
@@ -187,9 +211,13 @@ mod tests {
     fn refused_jobs_start_when_the_system_has_threads_again() {
         static ALLOWANCE: AtomicUsize = AtomicUsize::new(0);
         static POOL: Pool = Pool::new(|body| start_within(&ALLOWANCE, body));
-        let ((started, starts), (release, released)) = (channel::unbounded(), channel::unbounded());
-        for _ in 0..3 {
-            let (started, released) = (started.clone(), released.clone());
+        const JOBS: usize = 3;
+
+        let (started, starts) = channel::unbounded();
+        let (release, released) = channel::unbounded();
+        for _ in 0..JOBS {
+            let started = started.clone();
+            let released = released.clone();
             let job = move || {
                 started.send(()).unwrap();
                 let _: Result<(), _> = released.recv();
@@ -197,8 +225,11 @@ mod tests {
             POOL.start(Box::new(job)).unwrap();
         }
         assert!(starts.recv_timeout(3 * RETRY_INTERVAL).is_err(), "there is no thread");
+
         ALLOWANCE.store(usize::MAX, Ordering::SeqCst);
-        (0..3).for_each(|_| starts.recv_timeout(TIMEOUT).unwrap());
+        for _ in 0..JOBS {
+            starts.recv_timeout(TIMEOUT).unwrap();
+        }
         drop(release);
     }
 
@@ -211,10 +242,16 @@ mod tests {
             let ran = ran.clone();
             POOL.start(Box::new(move || ran.send(number).unwrap()))
         };
-        (0..MAX_QUEUED).for_each(|number| start(number).unwrap());
+
+        for number in 0..MAX_QUEUED {
+            start(number).unwrap();
+        }
         let error = start(MAX_QUEUED).unwrap_err();
         assert_eq!(error.to_string(), "100000 tasks are already waiting for a thread");
+
         ALLOWANCE.store(1, Ordering::SeqCst);
-        (0..MAX_QUEUED).for_each(|number| assert_eq!(numbers.recv_timeout(TIMEOUT), Ok(number)));
+        for number in 0..MAX_QUEUED {
+            assert_eq!(numbers.recv_timeout(TIMEOUT), Ok(number));
+        }
     }
 }

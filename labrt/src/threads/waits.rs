@@ -3,6 +3,10 @@
 //! Every OS thread has a record with its task and, while the task blocks, its wait. Writing the
 //! record costs some tens of nanoseconds, while blocking costs microseconds. A call that does not
 //! block writes nothing.
+//!
+//! Tests run in parallel, so each task belongs to a *watched run*, which is one call of
+//! [`watched`](crate::hang::watched). Destructors may wait while their thread exits, so every
+//! access to a thread-local here tolerates that it is gone.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -13,6 +17,12 @@ use parking_lot::Mutex;
 
 use crate::line::Line;
 use crate::wait::Wait;
+
+/// A number that no task has.
+pub(crate) const NO_TASK: u64 = 0;
+
+/// The run of a thread that belongs to no watched run.
+const UNWATCHED: u64 = 0;
 
 /// A task that runs on a thread.
 #[derive(Clone, Debug)]
@@ -31,7 +41,7 @@ pub(crate) struct Task {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Waiting {
     pub(crate) wait: Wait,
-    /// For a lock: the number of the task that held it when it was last checked; 0 if unknown.
+    /// For a lock: the number of the task that held it when it was last checked, or [`NO_TASK`].
     pub(crate) holder: u64,
     pub(crate) at: Line,
     pub(crate) since: Duration,
@@ -39,22 +49,24 @@ pub(crate) struct Waiting {
     pub(crate) deadline: Option<Duration>,
 }
 
+/// What one thread is doing. The thread writes it, and those that watch for hangs read it.
 #[derive(Debug, Default)]
-pub(super) struct ThreadRecord {
-    pub(super) now: Mutex<Activity>,
+struct ThreadRecord {
+    activity: Mutex<Activity>,
     /// A count that grows whenever a task starts, and whenever a wait begins or ends.
     steps: AtomicU64,
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Activity {
-    pub(super) task: Option<Task>,
-    pub(super) waiting: Option<Waiting>,
+struct Activity {
+    task: Option<Task>,
+    waiting: Option<Waiting>,
 }
 
+/// The records of all threads that have one.
 static RECORDS: Mutex<Vec<Arc<ThreadRecord>>> = Mutex::new(Vec::new());
 
-static TASKS: AtomicU64 = AtomicU64::new(0);
+static TASKS_STARTED: AtomicU64 = AtomicU64::new(0);
 
 /// The record of this thread. It is created when it is first needed and removed when the thread
 /// ends.
@@ -67,35 +79,37 @@ impl Drop for OwnRecord {
 }
 
 thread_local! {
-    static RECORD: RefCell<Option<OwnRecord>> = const { RefCell::new(None) };
-    static NUMBER: Cell<u64> = const { Cell::new(0) };
-    static RUN: Cell<u64> = const { Cell::new(0) };
+    static OWN_RECORD: RefCell<Option<OwnRecord>> = const { RefCell::new(None) };
+    static TASK_NUMBER: Cell<u64> = const { Cell::new(NO_TASK) };
+    static WATCHED_RUN: Cell<u64> = const { Cell::new(UNWATCHED) };
 }
 
-/// The watched run to which the calling thread belongs; 0 for none.
+/// The watched run to which the calling thread belongs, or [`UNWATCHED`].
 #[inline]
 pub(crate) fn current_run() -> u64 {
-    RUN.try_with(Cell::get).unwrap_or(0)
+    WATCHED_RUN.try_with(Cell::get).unwrap_or(UNWATCHED)
 }
 
 /// Assigns the calling thread to a watched run until dropped.
-pub(crate) struct Enter(u64);
+pub(crate) struct RunScope {
+    previous: u64,
+}
 
-impl Enter {
-    pub(crate) fn run(run: u64) -> Enter {
-        Enter(RUN.try_with(|cell| cell.replace(run)).unwrap_or(0))
+impl RunScope {
+    pub(crate) fn enter(run: u64) -> RunScope {
+        RunScope { previous: WATCHED_RUN.try_with(|cell| cell.replace(run)).unwrap_or(UNWATCHED) }
     }
 }
 
-impl Drop for Enter {
+impl Drop for RunScope {
     fn drop(&mut self) {
-        let _ = RUN.try_with(|cell| cell.set(self.0));
+        let _ = WATCHED_RUN.try_with(|cell| cell.set(self.previous));
     }
 }
 
 /// This thread's record. `None` while the thread ends.
-fn record() -> Option<Arc<ThreadRecord>> {
-    let record = RECORD.try_with(|cell| {
+fn own_record() -> Option<Arc<ThreadRecord>> {
+    let record = OWN_RECORD.try_with(|cell| {
         let mut cell = cell.borrow_mut();
         let own = cell.get_or_insert_with(|| {
             let record = Arc::new(ThreadRecord::default());
@@ -107,36 +121,36 @@ fn record() -> Option<Arc<ThreadRecord>> {
     record.ok()
 }
 
-/// Number of the task on this thread; 0 if the thread runs no task.
+/// The number of the task on this thread, or [`NO_TASK`].
 #[inline]
 pub(crate) fn task_number() -> u64 {
-    NUMBER.try_with(Cell::get).unwrap_or(0)
+    TASK_NUMBER.try_with(Cell::get).unwrap_or(NO_TASK)
 }
 
 /// Records that this thread runs a task, until dropped.
 pub(crate) struct Running {
     record: Option<Arc<ThreadRecord>>,
-    _run: Enter,
+    _run: RunScope,
 }
 
 impl Running {
     pub(crate) fn task(name: &'static str, node: Arc<str>, spawned: Line, run: u64) -> Running {
-        let number = TASKS.fetch_add(1, Ordering::Relaxed) + 1;
-        let record = record();
+        let number = TASKS_STARTED.fetch_add(1, Ordering::Relaxed) + 1;
+        let record = own_record();
         if let Some(record) = &record {
-            record.step();
-            record.now.lock().task = Some(Task { number, name, node, spawned, run });
+            record.count_step();
+            record.activity.lock().task = Some(Task { number, name, node, spawned, run });
         }
-        let _ = NUMBER.try_with(|cell| cell.set(number));
-        Running { record, _run: Enter::run(run) }
+        let _ = TASK_NUMBER.try_with(|cell| cell.set(number));
+        Running { record, _run: RunScope::enter(run) }
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        let _ = NUMBER.try_with(|cell| cell.set(0));
+        let _ = TASK_NUMBER.try_with(|cell| cell.set(NO_TASK));
         if let Some(record) = &self.record {
-            let task = record.now.lock().task.take();
+            let task = record.activity.lock().task.take();
             drop(task);
         }
     }
@@ -146,21 +160,24 @@ impl Drop for Running {
 pub(crate) struct Blocked(Option<Arc<ThreadRecord>>);
 
 impl Blocked {
+    /// Must precede every wait, because it also lets another thread take over the short tasks that
+    /// are queued behind the caller.
     pub(crate) fn on(wait: Wait, at: Line, deadline: Option<Duration>) -> Blocked {
-        super::brief::about_to_wait();
-        let record = record();
+        super::brief::hand_over_queue();
+        let record = own_record();
         if let Some(record) = &record {
-            record.step();
+            record.count_step();
             let since = super::now();
-            record.now.lock().waiting = Some(Waiting { wait, holder: 0, at, since, deadline });
+            record.activity.lock().waiting =
+                Some(Waiting { wait, holder: NO_TASK, at, since, deadline });
         }
         Blocked(record)
     }
 
     /// Records the task that holds the lock for which this thread waits.
-    pub(crate) fn held_by(&self, holder: u64) {
+    pub(crate) fn record_holder(&self, holder: u64) {
         if let Some(record) = &self.0
-            && let Some(waiting) = &mut record.now.lock().waiting
+            && let Some(waiting) = &mut record.activity.lock().waiting
         {
             waiting.holder = holder;
         }
@@ -170,35 +187,46 @@ impl Blocked {
 impl Drop for Blocked {
     fn drop(&mut self) {
         if let Some(record) = &self.0 {
-            record.step();
-            record.now.lock().waiting = None;
+            record.count_step();
+            record.activity.lock().waiting = None;
         }
     }
 }
 
 impl ThreadRecord {
-    fn step(&self) {
+    fn count_step(&self) {
         // Only this thread writes the counter, so no atomic addition is needed.
         self.steps.store(self.steps.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
     }
 }
 
-/// The tasks of a watched run with their waits, by task number, and a number that changes whenever
-/// one of them begins or ends a wait.
-pub(crate) fn tasks_of_run(run: u64) -> (Vec<(Task, Option<Waiting>)>, u64) {
+/// A snapshot of a watched run.
+pub(crate) struct RunStatus {
+    /// Its tasks, in order of spawning.
+    pub(crate) tasks: Vec<TaskStatus>,
+    /// A number that changes whenever a task starts or ends, or begins or ends a wait.
+    pub(crate) progress: u64,
+}
+
+pub(crate) struct TaskStatus {
+    pub(crate) task: Task,
+    /// `None` if the task is running.
+    pub(crate) waiting: Option<Waiting>,
+}
+
+/// Collects the records of a run's tasks. They keep running, so the snapshot is not atomic.
+pub(crate) fn run_status(run: u64) -> RunStatus {
     let records: Vec<Arc<ThreadRecord>> = RECORDS.lock().clone();
-    let mut steps = 0_u64;
+    let mut progress = 0_u64;
     let mut tasks = Vec::new();
     for record in records {
-        let Activity { task, waiting } = record.now.lock().clone();
-        if let Some(task) = task
-            && task.run == run
-        {
-            steps =
-                steps.wrapping_add(record.steps.load(Ordering::Relaxed)).wrapping_add(task.number);
-            tasks.push((task, waiting));
-        }
+        let Activity { task, waiting } = record.activity.lock().clone();
+        let Some(task) = task.filter(|task| task.run == run) else { continue };
+        let steps = record.steps.load(Ordering::Relaxed);
+        progress = progress.wrapping_add(steps).wrapping_add(task.number);
+        tasks.push(TaskStatus { task, waiting });
     }
-    tasks.sort_by_key(|(task, _)| task.number);
-    (tasks, steps)
+
+    tasks.sort_by_key(|status| status.task.number);
+    RunStatus { tasks, progress }
 }

@@ -1,93 +1,187 @@
-//! Decides when a task is delayed ([`Pauses`]).
+//! Decides when a task is delayed, as an operating system may delay any thread.
 //!
-//! The number of possible pause points until the next pause is chosen in advance, so a point
-//! without a pause costs only one subtraction.
+//! A task can be delayed at a *pause point*: before a lock or a send, and around I/O. There are
+//! three kinds of delay, which are tried in this order:
+//!
+//! 1. a long random stall, for the tasks of chosen source files ([`Stalls`]);
+//! 2. a stall that the task has planned for itself ([`stall_task`](crate::sim::stall_task));
+//! 3. a short random pause ([`Pauses`]).
+//!
+//! The number of points until the next short pause is drawn in advance, so a point without a pause
+//! costs only one subtraction.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use rand::rngs::Xoshiro256PlusPlus;
 
+use super::World;
+use super::clock::NORMAL_RATE;
+use crate::line::Line;
 use crate::sim::config::{Pauses, Stalls};
+use crate::sim::ids::{ROOT_TASK, TaskNumber};
 use crate::sim::policy::Random;
+use crate::time::saturating_nanos;
 
-pub(super) struct Countdown {
-    pauses: Pauses,
-    /// `Pauses::longest` in microseconds, at least 1.
-    longest: usize,
-    /// The number of points until the next pause. Once it is 0, the pause goes to the next task
-    /// that is allowed to pause.
-    left: u64,
-    rng: Random,
-    /// For each task with a planned stall: the number of points until then, and the stall's length
-    /// in nanoseconds.
-    stalls: BTreeMap<u64, (u32, u64)>,
-}
+const NANOS_PER_MICRO: u64 = 1000;
 
-impl Countdown {
-    /// Seeds its random number generator from the run's `streams`.
-    pub(super) fn new(pauses: Pauses, streams: &mut Xoshiro256PlusPlus) -> Countdown {
-        let rng = Random::of_run(streams);
-        let stalls = BTreeMap::new();
-        let mut countdown = Countdown { pauses, longest: 1, left: u64::MAX, rng, stalls };
-        countdown.set(pauses);
-        countdown
+/// The limit for each pause is [`Pauses::longest`], halved up to this many times.
+const MAX_HALVINGS: usize = 5;
+
+impl World {
+    /// Sets the pauses from now on. `None` restores those of the configuration.
+    pub(crate) fn set_pauses(&mut self, pauses: Option<Pauses>) {
+        self.delays.set_pauses(pauses.unwrap_or(self.config.pauses));
     }
 
-    pub(super) fn set(&mut self, pauses: Pauses) {
-        self.longest = pauses.longest.as_micros().clamp(1, u32::MAX.into()) as usize;
-        (self.pauses, self.left) = (pauses, u64::MAX);
-        self.restart();
-    }
-
-    /// Draws the number of points until the next pause.
-    pub(super) fn restart(&mut self) {
-        let one_in = self.pauses.one_in as usize;
-        if one_in > 0 {
-            self.left = 1 + self.rng.below(2 * one_in - 1) as u64;
+    /// Plans a stall of the running task at its `nth` pause point from now on; 0 cancels it.
+    pub(crate) fn stall_task(&mut self, nth: u32, time: Duration) {
+        let task = self.tasks.expect_running().number;
+        if nth == 0 {
+            self.delays.planned_stalls.remove(&task);
+        } else {
+            let stall = PlannedStall { points_left: nth, nanos: saturating_nanos(time) };
+            self.delays.planned_stalls.insert(task, stall);
         }
     }
 
-    /// Counts a possible pause point, and returns whether a pause is due.
+    /// Counts a pause point of the running task. If the task is to be delayed there, returns for
+    /// how many nanoseconds on its own clock.
     #[inline]
-    pub(super) fn is_due(&mut self) -> bool {
-        self.left = self.left.saturating_sub(1);
-        self.left == 0
+    pub(in crate::sim) fn draw_delay(&mut self, at: Line) -> Option<u64> {
+        if self.stalls.is_some()
+            && let Some(nanos) = self.draw_stall_at(at)
+        {
+            return Some(nanos);
+        }
+        if !self.delays.planned_stalls.is_empty()
+            && self.tasks.running_slot.is_some_and(|slot| !self.tasks.holds_lock(slot))
+            && let Some(nanos) = self.delays.count_down_to_stall(self.tasks.expect_running().number)
+        {
+            return Some(nanos);
+        }
+
+        let is_pause_due = self.delays.count_down_to_pause();
+        if !is_pause_due {
+            return None;
+        }
+        if self.tasks.expect_running().is_exempt_from_stalls {
+            // Discard the pause. If it went to the next task, an exempt task that polls would make
+            // all others pause far more often than the configuration says.
+            self.delays.restart_countdown();
+            return None;
+        }
+        if !self.may_delay() {
+            return None;
+        }
+
+        // The pause is measured on the node's clock, so scale it to last equally long in virtual
+        // time.
+        let rate = self.current_clock().map_or(NORMAL_RATE, |clock| clock.rate);
+        self.delays.restart_countdown();
+        Some(self.delays.draw_pause_nanos() * u64::from(rate) / u64::from(NORMAL_RATE))
     }
 
-    /// Plans a stall of a task at its `nth` point from now on; 0 cancels it.
-    pub(super) fn plan_stall(&mut self, task: u64, nth: u32, nanos: u64) {
-        match nth {
-            0 => self.stalls.remove(&task),
-            _ => self.stalls.insert(task, (nth, nanos)),
-        };
+    /// Whether the running task may be delayed at random: it is neither the test itself nor exempt,
+    /// and it holds no lock.
+    fn may_delay(&mut self) -> bool {
+        let holds_lock = self.tasks.running_slot.is_some_and(|slot| self.tasks.holds_lock(slot));
+        let task = self.tasks.expect_running();
+        task.number != ROOT_TASK && !task.is_exempt_from_stalls && !holds_lock
     }
 
-    #[inline]
-    pub(super) fn has_planned_stalls(&self) -> bool {
-        !self.stalls.is_empty()
-    }
-
-    /// Counts a possible pause point of this task, and returns the length of its planned stall if
-    /// that is due.
+    /// Decides whether the running task [stalls](Stalls) at this line, and for how many
+    /// nanoseconds.
     #[cold]
-    pub(super) fn stall_of(&mut self, task: u64) -> Option<u64> {
-        let (left, _) = self.stalls.get_mut(&task)?;
-        *left -= 1;
-        if *left > 0 { None } else { self.stalls.remove(&task).map(|(_, nanos)| nanos) }
+    fn draw_stall_at(&mut self, at: Line) -> Option<u64> {
+        let stalls = self.stalls?;
+        let lines = [at, self.tasks.expect_running().spawned];
+        let is_targeted = lines.iter().any(|line| line.file().contains(stalls.folder));
+        if !is_targeted || !self.may_delay() {
+            return None;
+        }
+        self.delays.draw_stall_nanos(stalls)
+    }
+}
+
+/// The countdowns to the coming delays, and the generator from which they are drawn.
+pub(super) struct Delays {
+    /// [`Pauses::one_in`], which is 0 while pauses are off.
+    pause_one_in: usize,
+    /// [`Pauses::longest`], but at least 1.
+    max_pause_micros: usize,
+    /// Once this is 0, the pause goes to the next task that may be delayed.
+    points_until_pause: u64,
+    planned_stalls: BTreeMap<TaskNumber, PlannedStall>,
+    rng: Random,
+}
+
+struct PlannedStall {
+    /// The pause point at which the task stalls, where 1 is its next one.
+    points_left: u32,
+    nanos: u64,
+}
+
+impl Delays {
+    pub(super) fn new(pauses: Pauses, master_rng: &mut Xoshiro256PlusPlus) -> Delays {
+        let mut delays = Delays {
+            pause_one_in: 0,
+            max_pause_micros: 1,
+            points_until_pause: u64::MAX,
+            planned_stalls: BTreeMap::new(),
+            rng: Random::from_master(master_rng),
+        };
+        delays.set_pauses(pauses);
+        delays
     }
 
-    /// A random length for a pause, in nanoseconds. Short ones are more frequent, so the pauses of
-    /// a run cover every order of magnitude from the time to take a lock to a heartbeat interval.
-    pub(super) fn draw(&mut self) -> u64 {
-        self.restart();
-        let at_most = self.longest >> self.rng.below(6);
-        1000 * (1 + self.rng.below(at_most) as u64)
+    fn set_pauses(&mut self, pauses: Pauses) {
+        self.pause_one_in = pauses.one_in as usize;
+        self.max_pause_micros = pauses.longest.as_micros().clamp(1, u32::MAX.into()) as usize;
+        self.points_until_pause = u64::MAX;
+        self.restart_countdown();
     }
 
-    /// Decides whether a task stalls. Returns the length of the stall in nanoseconds.
-    pub(super) fn draw_stall(&mut self, stalls: Stalls) -> Option<u64> {
-        let half = stalls.longest.as_micros() as usize / 2;
+    /// Draws the number of points until the next pause, from a range whose mean is `pause_one_in`.
+    fn restart_countdown(&mut self) {
+        if self.pause_one_in > 0 {
+            self.points_until_pause = 1 + self.rng.below(2 * self.pause_one_in - 1) as u64;
+        }
+    }
+
+    /// Counts a pause point, and returns whether a pause is due.
+    #[inline]
+    fn count_down_to_pause(&mut self) -> bool {
+        self.points_until_pause = self.points_until_pause.saturating_sub(1);
+        self.points_until_pause == 0
+    }
+
+    /// Counts a pause point of `task`, and returns the nanoseconds of its planned stall if that is
+    /// due.
+    #[cold]
+    fn count_down_to_stall(&mut self, task: TaskNumber) -> Option<u64> {
+        let stall = self.planned_stalls.get_mut(&task)?;
+        stall.points_left -= 1;
+        if stall.points_left > 0 {
+            return None;
+        }
+        self.planned_stalls.remove(&task).map(|stall| stall.nanos)
+    }
+
+    /// Draws the length of a pause. Short ones are more frequent, so the pauses of a run cover
+    /// every order of magnitude from the time to take a lock to a heartbeat interval.
+    fn draw_pause_nanos(&mut self) -> u64 {
+        let max_micros = self.max_pause_micros >> self.rng.below(MAX_HALVINGS + 1);
+        NANOS_PER_MICRO * (1 + self.rng.below(max_micros) as u64)
+    }
+
+    /// Decides whether a task stalls, and if so, draws the length of the stall.
+    fn draw_stall_nanos(&mut self, stalls: Stalls) -> Option<u64> {
         let is_due = stalls.one_in > 0 && self.rng.below(stalls.one_in as usize) == 0;
-        is_due.then(|| 1000 * (half + self.rng.below(half)) as u64)
+        if !is_due {
+            return None;
+        }
+        let min_micros = stalls.longest.as_micros() as usize / 2;
+        Some(NANOS_PER_MICRO * (min_micros + self.rng.below(min_micros)) as u64)
     }
 }

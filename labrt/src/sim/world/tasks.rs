@@ -1,146 +1,185 @@
-//! The tasks of a run, and the locks they hold.
+//! The table of a run's tasks, with their waits and the locks that they hold.
+//!
+//! A task is stored in a [`TaskSlot`], which is reused when the task has ended, whereas its
+//! [`TaskNumber`] is unique in the run. A lock is identified by its address, which cannot change
+//! while it is held or awaited.
+//!
+//! One wait can be ended by several things, such as a notification and a deadline. Each of them
+//! holds the same [`Waiter`], and those that come too late find it stale, so they cannot end a
+//! later wait by mistake.
+
+use std::ops::{Index, IndexMut};
 
 use slab::Slab;
 
+use super::clock::VirtualTime;
 use crate::line::Line;
 use crate::sim::coroutine::Coroutine;
+use crate::sim::ids::{NodeId, ROOT_TASK, TaskId, TaskNumber, TaskSlot};
 use crate::wait::Wait;
 
 /// Identifies one particular wait of a task. It becomes stale when this wait ends.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Waiter {
-    pub(super) slot: u32,
-    pub(super) epoch: u64,
+    pub(super) slot: TaskSlot,
+    pub(super) wait_number: u64,
 }
 
 /// A lock that a task holds.
 #[derive(Clone, Copy)]
-pub(super) struct Held {
-    /// The slot of the task.
-    holder: u32,
+pub(super) struct HeldLock {
+    holder: TaskSlot,
     pub(super) address: usize,
+    /// The source line that created the lock, by which reports name it.
     pub(super) created: Line,
+    /// The source line at which the holder took it.
     pub(super) taken: Line,
 }
 
-/// A ready task is in the list of ready tasks, or in the list of its paused node.
+/// What a task is doing.
 #[derive(Clone, Copy)]
 pub(super) enum State {
+    /// The task is in the list of ready tasks, or in the list of its paused node.
     Ready,
+    /// The task is running, or is about to be resumed in order to be killed.
     Running,
-    Blocked { wait: Wait, since: u64, at: Line },
+    /// The task is suspended at the source line `at`, until its [`Waiter`] is woken.
+    Blocked { wait: Wait, since: VirtualTime, at: Line },
 }
 
+/// A simulated thread.
 pub(in crate::sim) struct Task {
-    pub(super) number: u64,
+    pub(super) number: TaskNumber,
     pub(super) name: &'static str,
-    pub(super) node: u32,
+    pub(super) node: NodeId,
     /// The node on which this task spawns new tasks: its own node, except inside `Node::enter`.
-    pub(super) spawn_node: u32,
+    pub(super) current_node: NodeId,
     pub(super) spawned: Line,
     /// Whether a timer callback spawned this task, as the network does for each request.
-    pub(super) from_callback: bool,
+    pub(super) is_from_callback: bool,
     /// Whether the task has called [`exempt_from_stalls`](crate::sim::exempt_from_stalls).
     pub(in crate::sim) is_exempt_from_stalls: bool,
+
     pub(super) state: State,
     /// `None` while the task runs. Boxed, because it moves twice during a switch, and copying it
     /// would cost more than the switch.
     pub(super) coroutine: Option<Box<Coroutine>>,
     /// The number of the task's current wait. A [`Waiter`] with another number is stale.
-    pub(super) epoch: u64,
+    pub(super) wait_number: u64,
+    /// Whether the latest wait was ended by its deadline.
     pub(in crate::sim) timed_out: bool,
-    pub(in crate::sim) dying: bool,
+
+    /// Whether the task has been killed, so that it must unwind when it is resumed.
+    pub(in crate::sim) is_dying: bool,
     /// Whether the task has panicked, even if it has caught the panic.
-    pub(super) panicked: bool,
+    pub(super) has_panicked: bool,
     /// How often the task was killed. This exceeds 1 if its code catches the unwinding.
-    pub(super) kills: u32,
+    pub(super) kill_attempts: u32,
     /// The number of blocking calls that the task made while unwinding. All of them return
     /// immediately.
     pub(super) blocking_calls: u32,
     /// Set if the task can neither continue nor end, so that its stack must be leaked.
-    pub(in crate::sim) stuck: bool,
+    pub(in crate::sim) must_leak: bool,
+    /// The tasks that wait for this one to end.
     pub(super) joiners: Vec<Waiter>,
-    /// The number of switches to this task since virtual time last moved. It is valid only while
-    /// `recent_mark` equals `Tasks::time_moves`.
-    pub(super) recent: u64,
-    pub(super) recent_mark: u64,
+
+    /// The number of switches to this task since virtual time last moved.
+    recent_switches: u64,
+    /// The value of [`Tasks::clock_steps`] to which `recent_switches` refers. This lets the count
+    /// be reset lazily, instead of for all tasks whenever time moves.
+    counted_at_step: u64,
 }
 
+impl Task {
+    /// The address of the lock on which the task is blocked, if any.
+    pub(super) fn awaited_lock(&self) -> Option<usize> {
+        match self.state {
+            State::Blocked { wait: Wait::Lock { address, .. }, .. } => Some(address),
+            _ => None,
+        }
+    }
+}
+
+/// All tasks that have not ended. Indexing with a slot that is not in use panics.
 #[derive(Default)]
 pub(crate) struct Tasks {
     slots: Slab<Task>,
     /// The locks that tasks hold, in the order in which they were taken. There are few at a time.
-    held: Vec<Held>,
-    spawned: u64,
+    held_locks: Vec<HeldLock>,
+    next_number: TaskNumber,
     /// The number of waits that have begun so far.
-    epochs: u64,
+    waits_begun: u64,
     /// The number of times that virtual time has moved.
-    pub(super) time_moves: u64,
-    pub(super) running: Option<u32>,
+    pub(super) clock_steps: u64,
+    /// `None` while the executor or a timer callback runs.
+    pub(super) running_slot: Option<TaskSlot>,
+}
+
+impl Index<TaskSlot> for Tasks {
+    type Output = Task;
+
+    #[inline]
+    fn index(&self, slot: TaskSlot) -> &Task {
+        self.get(slot).expect("a slot in use")
+    }
+}
+
+impl IndexMut<TaskSlot> for Tasks {
+    #[inline]
+    fn index_mut(&mut self, slot: TaskSlot) -> &mut Task {
+        self.slots.get_mut(slot.index()).expect("a slot in use")
+    }
 }
 
 impl Tasks {
-    /// Adds a new task. Returns its slot and number.
+    /// Adds a new task, which the caller must put into the ready list.
     pub(super) fn add(
         &mut self,
-        node: u32,
+        node: NodeId,
         name: &'static str,
         spawned: Line,
         coroutine: Box<Coroutine>,
-    ) -> (u32, u64) {
-        let number = self.spawned;
-        self.spawned += 1;
+    ) -> TaskId {
+        let number = self.next_number;
+        self.next_number += 1;
+
         let task = Task {
             number,
             name,
             node,
-            spawn_node: node,
+            current_node: node,
             spawned,
-            from_callback: self.running.is_none() && number > 0,
+            is_from_callback: self.running_slot.is_none() && number != ROOT_TASK,
             is_exempt_from_stalls: false,
             state: State::Ready,
             coroutine: Some(coroutine),
-            epoch: 0,
+            wait_number: 0,
             timed_out: false,
-            dying: false,
-            panicked: false,
-            kills: 0,
+            is_dying: false,
+            has_panicked: false,
+            kill_attempts: 0,
             blocking_calls: 0,
-            stuck: false,
+            must_leak: false,
             joiners: Vec::new(),
-            recent: 0,
-            recent_mark: 0,
+            recent_switches: 0,
+            counted_at_step: 0,
         };
-        (self.slots.insert(task) as u32, number)
+        TaskId { slot: TaskSlot::from_index(self.slots.insert(task)), number }
     }
 
-    pub(super) fn remove(&mut self, slot: u32) -> Task {
-        self.held.retain(|lock| lock.holder != slot); // a leaked task may still hold locks
-        self.slots.remove(slot as usize)
-    }
-
-    #[inline]
-    pub(super) fn get(&self, slot: u32) -> Option<&Task> {
-        self.slots.get(slot as usize)
+    pub(super) fn remove(&mut self, slot: TaskSlot) -> Task {
+        self.held_locks.retain(|lock| lock.holder != slot); // a leaked task may still hold locks
+        self.slots.remove(slot.index())
     }
 
     #[inline]
-    pub(super) fn task(&self, slot: u32) -> &Task {
-        self.get(slot).expect("a slot in use")
-    }
-
-    #[inline]
-    pub(super) fn task_mut(&mut self, slot: u32) -> &mut Task {
-        self.slots.get_mut(slot as usize).expect("a slot in use")
+    pub(super) fn get(&self, slot: TaskSlot) -> Option<&Task> {
+        self.slots.get(slot.index())
     }
 
     /// All tasks, in the order of their slots.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (u32, &Task)> {
-        self.slots.iter().map(|(slot, task)| (slot as u32, task))
-    }
-
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (u32, &mut Task)> {
-        self.slots.iter_mut().map(|(slot, task)| (slot as u32, task))
+    pub(super) fn iter(&self) -> impl Iterator<Item = (TaskSlot, &Task)> {
+        self.slots.iter().map(|(index, task)| (TaskSlot::from_index(index), task))
     }
 
     pub(super) fn len(&self) -> usize {
@@ -148,39 +187,38 @@ impl Tasks {
     }
 
     /// The slot of the task with this number, if it still exists.
-    pub(super) fn find(&self, number: u64) -> Option<u32> {
+    pub(super) fn slot_of(&self, number: TaskNumber) -> Option<TaskSlot> {
         self.iter().find(|(_, task)| task.number == number).map(|(slot, _)| slot)
     }
 
     // ---- the running task ----------------------------------------------------------------------
 
-    #[inline]
-    pub(super) fn running(&self) -> Option<u32> {
-        self.running
-    }
-
+    /// The running task, or `None` while the executor or a timer callback runs.
     #[inline]
     pub(super) fn running_task(&self) -> Option<&Task> {
-        self.get(self.running?)
+        self.get(self.running_slot?)
     }
 
+    /// The running task, for callers that know that they are in one. Panics otherwise.
     #[inline]
-    pub(in crate::sim) fn current(&mut self) -> &mut Task {
-        let slot = self.running.expect("a task is running");
-        self.task_mut(slot)
+    pub(in crate::sim) fn expect_running(&mut self) -> &mut Task {
+        let slot = self.running_slot.expect("a task is running");
+        &mut self[slot]
     }
 
-    /// Makes the task in `slot` the running one.
+    /// Makes the task in `slot` the running one, and takes its coroutine out for the executor.
     #[inline]
-    pub(super) fn start(&mut self, slot: u32) -> (u64, Box<Coroutine>) {
-        self.running = Some(slot);
-        let time_moves = self.time_moves;
-        let task = self.task_mut(slot);
-        if task.recent_mark != time_moves {
-            task.recent_mark = time_moves;
-            task.recent = 0;
+    pub(super) fn start(&mut self, slot: TaskSlot) -> (TaskNumber, Box<Coroutine>) {
+        self.running_slot = Some(slot);
+        let clock_steps = self.clock_steps;
+        let task = &mut self[slot];
+
+        if task.counted_at_step != clock_steps {
+            task.counted_at_step = clock_steps;
+            task.recent_switches = 0;
         }
-        task.recent += 1;
+        task.recent_switches += 1;
+
         task.state = State::Running;
         let coroutine = task.coroutine.take().expect("a task runs once at a time");
         (task.number, coroutine)
@@ -188,27 +226,28 @@ impl Tasks {
 
     /// The number of switches to the task since virtual time last moved.
     pub(super) fn recent_switches(&self, task: &Task) -> u64 {
-        if task.recent_mark == self.time_moves { task.recent } else { 0 }
+        if task.counted_at_step == self.clock_steps { task.recent_switches } else { 0 }
     }
 
     // ---- waits ---------------------------------------------------------------------------------
 
     /// Begins a wait of the running task.
     #[inline]
-    pub(super) fn prepare(&mut self) -> Waiter {
-        self.epochs += 1;
-        let epoch = self.epochs;
-        let slot = self.running.expect("only a task can wait");
-        let task = self.task_mut(slot);
-        task.epoch = epoch;
+    pub(super) fn begin_wait(&mut self) -> Waiter {
+        self.waits_begun += 1;
+        let wait_number = self.waits_begun;
+        let slot = self.running_slot.expect("only a task can wait");
+        let task = &mut self[slot];
+        task.wait_number = wait_number;
         task.timed_out = false;
-        Waiter { slot, epoch }
+        Waiter { slot, wait_number }
     }
 
+    /// Whether the task is still blocked in the wait that `waiter` identifies.
     #[inline]
     pub(super) fn is_waiting(&self, waiter: Waiter) -> bool {
         self.get(waiter.slot).is_some_and(|task| {
-            task.epoch == waiter.epoch && matches!(task.state, State::Blocked { .. })
+            task.wait_number == waiter.wait_number && matches!(task.state, State::Blocked { .. })
         })
     }
 
@@ -216,67 +255,63 @@ impl Tasks {
 
     /// Records that the running task has taken a lock. Locks of timer callbacks are not recorded.
     #[inline]
-    pub(crate) fn took_lock(&mut self, address: usize, created: Line, taken: Line) {
-        if let Some(holder) = self.running {
-            self.held.push(Held { holder, address, created, taken });
+    pub(crate) fn record_lock(&mut self, address: usize, created: Line, taken: Line) {
+        if let Some(holder) = self.running_slot {
+            self.held_locks.push(HeldLock { holder, address, created, taken });
         }
     }
 
     #[inline]
-    pub(crate) fn released_lock(&mut self, address: usize) {
-        match self.held.last() {
-            // Nearly always, the last lock that was taken is released first.
-            Some(lock) if lock.address == address => drop(self.held.pop()),
-            _ => {
-                if let Some(at) = self.held.iter().rposition(|lock| lock.address == address) {
-                    self.held.remove(at);
-                }
-            }
+    pub(crate) fn record_unlock(&mut self, address: usize) {
+        // Nearly always, the last lock that was taken is released first.
+        if self.held_locks.last().is_some_and(|lock| lock.address == address) {
+            self.held_locks.pop();
+        } else if let Some(position) =
+            self.held_locks.iter().rposition(|lock| lock.address == address)
+        {
+            self.held_locks.remove(position);
         }
     }
 
     /// The locks that a task holds.
-    pub(super) fn held_by(&self, slot: u32) -> impl Iterator<Item = &Held> {
-        self.held.iter().filter(move |lock| lock.holder == slot)
+    pub(super) fn held_by(&self, slot: TaskSlot) -> impl Iterator<Item = &HeldLock> {
+        self.held_locks.iter().filter(move |lock| lock.holder == slot)
     }
 
-    pub(super) fn holds_lock(&self, slot: u32) -> bool {
+    pub(super) fn holds_lock(&self, slot: TaskSlot) -> bool {
         self.held_by(slot).next().is_some()
     }
 
     /// Whether any task of a node holds a lock.
-    pub(in crate::sim) fn node_holds_lock(&self, node: u32) -> bool {
-        self.held.iter().any(|lock| self.task(lock.holder).node == node)
+    pub(in crate::sim) fn node_holds_lock(&self, node: NodeId) -> bool {
+        self.held_locks.iter().any(|lock| self[lock.holder].node == node)
     }
 
     /// The line at which a currently held lock was taken.
-    pub(super) fn taken(&self, address: usize) -> Option<Line> {
-        self.held.iter().find(|lock| lock.address == address).map(|lock| lock.taken)
+    pub(super) fn taken_at(&self, address: usize) -> Option<Line> {
+        self.held_locks.iter().find(|lock| lock.address == address).map(|lock| lock.taken)
     }
 
     /// The slot of the task that holds a lock.
-    pub(super) fn holder(&self, address: usize) -> Option<u32> {
-        self.held.iter().find(|lock| lock.address == address).map(|lock| lock.holder)
+    pub(super) fn holder(&self, address: usize) -> Option<TaskSlot> {
+        self.held_locks.iter().find(|lock| lock.address == address).map(|lock| lock.holder)
     }
 
     /// The cycle of tasks waiting for each other's locks that would form if the running task waited
     /// for the lock at `address`, if any.
-    pub(in crate::sim) fn lock_cycle(&self, address: usize) -> Option<Vec<u32>> {
-        let start = self.running?;
+    pub(in crate::sim) fn lock_cycle(&self, address: usize) -> Option<Vec<TaskSlot>> {
+        let start = self.running_slot?;
         let mut cycle = vec![start];
-        let mut next = address;
+        let mut awaited_lock = address;
         loop {
-            let holder = self.holder(next)?;
+            let holder = self.holder(awaited_lock)?;
             if holder == start {
                 return Some(cycle);
             }
             if cycle.contains(&holder) {
                 return None; // a cycle without the running task has already been reported
             }
-            match self.task(holder).state {
-                State::Blocked { wait: Wait::Lock { address, .. }, .. } => next = address,
-                _ => return None,
-            }
+            awaited_lock = self[holder].awaited_lock()?;
             cycle.push(holder);
         }
     }

@@ -1,133 +1,170 @@
-//! The timers of a run: deadlines of waits, and callbacks.
+//! The timers of a run: the deadlines of waits, and callbacks.
+//!
+//! Timers fire in order of their time, and those with the same time in order of creation. They are
+//! never cancelled. If a wait ends early, as most do, its deadline merely becomes *stale*, and is
+//! discarded when it reaches the top of its heap or when the heap has grown too large.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use slab::Slab;
 
+use super::clock::VirtualTime;
 use super::tasks::Waiter;
 
 pub(crate) type Callback = Box<dyn FnOnce() + Send>;
 
-/// The next timer that is due.
+/// A timer whose time has come.
 pub(super) enum Due {
+    /// The deadline of a wait, which may already have ended.
     Deadline(Waiter),
-    Callback(u64, Callback),
+    /// A callback, with the number that identifies it in the trace.
+    Callback { number: u64, callback: Callback },
 }
 
 /// Stale deadlines are purged only if the heap has more than this many entries.
-const DEADLINES_MIN: usize = 256;
+const MIN_PURGE_THRESHOLD: usize = 256;
 
-/// Timers by the time at which they are due. If two are due at the same time, the one with the
-/// lower number fires first.
-type Heap<T> = BinaryHeap<Reverse<(u64, u64, T)>>;
+/// An entry of a heap. The order of the fields determines the order in which timers fire.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Timer<T> {
+    due_at: VirtualTime,
+    /// The position in the order of creation, among timers of both kinds.
+    number: u64,
+    target: T,
+}
 
+type MinHeap<T> = BinaryHeap<Reverse<T>>;
+
+#[derive(Clone, Copy)]
+enum Kind {
+    Deadline,
+    Callback,
+}
+
+/// All pending timers. Each kind has its own heap, so that stale deadlines do not slow down
+/// callbacks.
 pub(super) struct Timers {
-    /// The number of timers so far.
-    count: u64,
-    /// No timer is due before this time.
-    soonest: u64,
-    /// The deadlines of waits. Most waits end sooner, so nearly all deadlines are stale. They are
-    /// in a heap of their own, so that callbacks are found quickly.
-    deadlines: Heap<Waiter>,
+    next_number: u64,
+    /// No timer is due before this time, so until then the heaps need not be consulted.
+    idle_until: VirtualTime,
+    deadlines: MinHeap<Timer<Waiter>>,
     /// Stale deadlines are purged when the heap grows beyond this size.
-    deadlines_max: usize,
-    /// The time at which each of `callbacks` is due.
-    calls: Heap<usize>,
+    purge_threshold: usize,
+    /// The target of each timer is a key of `callbacks`.
+    callback_timers: MinHeap<Timer<usize>>,
     callbacks: Slab<Callback>,
 }
 
 impl Timers {
     pub(super) fn new() -> Timers {
         Timers {
-            count: 0,
-            soonest: u64::MAX,
-            deadlines: Heap::new(),
-            deadlines_max: DEADLINES_MIN,
-            calls: Heap::new(),
+            next_number: 0,
+            idle_until: VirtualTime::MAX,
+            deadlines: MinHeap::new(),
+            purge_threshold: MIN_PURGE_THRESHOLD,
+            callback_timers: MinHeap::new(),
             callbacks: Slab::new(),
         }
     }
 
-    /// Registers a new timer that is due at `at`, and returns its number.
+    /// Accounts for a new timer, and returns its number.
     #[inline]
-    fn number(&mut self, at: u64) -> u64 {
-        self.soonest = self.soonest.min(at);
-        self.count += 1;
-        self.count - 1
+    fn register(&mut self, due_at: VirtualTime) -> u64 {
+        self.idle_until = self.idle_until.min(due_at);
+        let number = self.next_number;
+        self.next_number += 1;
+        number
     }
 
-    /// Adds a deadline. `is_current` returns whether a waiter's wait is still the current one of
-    /// its task.
+    /// Adds a deadline. `is_current` returns whether a waiter's wait is still the latest one of its
+    /// task, and thereby decides which deadlines survive a purge.
     #[inline]
     pub(super) fn add_deadline(
         &mut self,
-        at: u64,
+        due_at: VirtualTime,
         waiter: Waiter,
         is_current: impl Fn(&Waiter) -> bool,
     ) {
-        let number = self.number(at);
-        self.deadlines.push(Reverse((at, number, waiter)));
-        // Stale deadlines stay in the heap until there are too many of them.
-        if self.deadlines.len() > self.deadlines_max {
-            self.deadlines.retain(|Reverse((.., waiter))| is_current(waiter));
-            self.deadlines_max = (2 * self.deadlines.len()).max(DEADLINES_MIN);
+        let number = self.register(due_at);
+        self.deadlines.push(Reverse(Timer { due_at, number, target: waiter }));
+
+        // The heap must double between two purges, which keeps their amortised cost constant.
+        if self.deadlines.len() > self.purge_threshold {
+            self.deadlines.retain(|Reverse(timer)| is_current(&timer.target));
+            self.purge_threshold = (2 * self.deadlines.len()).max(MIN_PURGE_THRESHOLD);
         }
     }
 
-    pub(super) fn add_callback(&mut self, at: u64, callback: Callback) {
-        let number = self.number(at);
-        self.calls.push(Reverse((at, number, self.callbacks.insert(callback))));
+    pub(super) fn add_callback(&mut self, due_at: VirtualTime, callback: Callback) {
+        let number = self.register(due_at);
+        let target = self.callbacks.insert(callback);
+        self.callback_timers.push(Reverse(Timer { due_at, number, target }));
     }
 
-    /// The time of the next timer, and whether it is a deadline.
+    /// The time and kind of the timer that fires next, even if it is stale.
     #[inline]
-    fn next(&self) -> Option<(u64, bool)> {
-        let deadline = self.deadlines.peek().map(|Reverse((at, number, _))| (*at, *number));
-        let call = self.calls.peek().map(|Reverse((at, number, _))| (*at, *number));
-        match (deadline, call) {
-            (Some(deadline), Some(call)) if call < deadline => Some((call.0, false)),
-            (Some((at, _)), _) => Some((at, true)),
-            (None, call) => call.map(|(at, _)| (at, false)),
+    fn peek(&self) -> Option<(VirtualTime, Kind)> {
+        match (self.deadlines.peek(), self.callback_timers.peek()) {
+            (Some(Reverse(deadline)), Some(Reverse(callback)))
+                if (callback.due_at, callback.number) < (deadline.due_at, deadline.number) =>
+            {
+                Some((callback.due_at, Kind::Callback))
+            }
+            (Some(Reverse(deadline)), _) => Some((deadline.due_at, Kind::Deadline)),
+            (None, Some(Reverse(callback))) => Some((callback.due_at, Kind::Callback)),
+            (None, None) => None,
         }
     }
 
     /// Removes the next timer if it is due.
     #[inline]
-    pub(super) fn take_due(&mut self, now: u64) -> Option<Due> {
+    pub(super) fn take_due(&mut self, now: VirtualTime) -> Option<Due> {
         // Nearly all calls return here.
-        if now < self.soonest {
+        if now < self.idle_until {
             return None;
         }
-        let (at, is_deadline) = self.next()?;
-        if at > now {
-            self.soonest = at;
+
+        let (due_at, kind) = self.peek()?;
+        if due_at > now {
+            self.idle_until = due_at;
             return None;
         }
-        if is_deadline {
-            let Reverse((.., waiter)) = self.deadlines.pop()?;
-            return Some(Due::Deadline(waiter));
+
+        match kind {
+            Kind::Deadline => {
+                let Reverse(timer) = self.deadlines.pop()?;
+                Some(Due::Deadline(timer.target))
+            }
+            Kind::Callback => {
+                let Reverse(timer) = self.callback_timers.pop()?;
+                let callback = self.callbacks.remove(timer.target);
+                Some(Due::Callback { number: timer.number, callback })
+            }
         }
-        let Reverse((_, number, callback)) = self.calls.pop()?;
-        Some(Due::Callback(number, self.callbacks.remove(callback)))
     }
 
-    /// The time of the next relevant timer. Removes deadlines whose wait has ended.
-    pub(super) fn next_due(&mut self, is_waiting: impl Fn(Waiter) -> bool) -> Option<u64> {
-        while let Some((at, is_deadline)) = self.next() {
-            let is_stale = |Reverse((.., waiter)): &Reverse<(_, _, Waiter)>| !is_waiting(*waiter);
-            if !is_deadline || !self.deadlines.peek().is_some_and(is_stale) {
-                return Some(at);
+    /// Discards timers up to the first that is not stale, and returns when that one is due.
+    pub(super) fn skip_stale(
+        &mut self,
+        is_waiting: impl Fn(Waiter) -> bool,
+    ) -> Option<VirtualTime> {
+        while let Some((due_at, kind)) = self.peek() {
+            let is_stale = matches!(kind, Kind::Deadline)
+                && self.deadlines.peek().is_some_and(|Reverse(timer)| !is_waiting(timer.target));
+            if !is_stale {
+                return Some(due_at);
             }
             self.deadlines.pop();
         }
         None
     }
 
-    /// Removes all timers. Returns the callbacks, which the caller must drop.
+    /// Removes all timers. Returns the callbacks, because their destructors are user code, which
+    /// must not run while the simulation's state is borrowed.
     pub(super) fn take_callbacks(&mut self) -> Vec<Callback> {
         self.deadlines.clear();
-        self.calls.clear();
+        self.callback_timers.clear();
         std::mem::take(&mut self.callbacks).into_iter().map(|(_, callback)| callback).collect()
     }
 }
