@@ -1,4 +1,8 @@
 //! Events of clusters: servers and clients, injected faults, operations of clerks.
+//!
+//! The test framework emits these events. A *node* is the name of a simulated machine, such as
+//! `server-0-2`, and a *clerk* is the client library of a service. Saved traces contain the names
+//! of all variants and fields, so those must not change.
 
 use std::fmt;
 
@@ -89,8 +93,11 @@ impl fmt::Display for Fault {
             Fault::Crashes { server } => write!(f, "S{server} crashes"),
             Fault::AllEnded => f.write_str("all faults have ended"),
             Fault::Condition { name, nodes, state } => {
-                let (of, state) = (if nodes.is_empty() { "" } else { " of " }, state.as_deref());
-                write!(f, "{name}{of}{}: {}", nodes.join(" -> "), state.unwrap_or("normal"))
+                f.write_str(name)?;
+                if !nodes.is_empty() {
+                    write!(f, " of {}", nodes.join(" -> "))?;
+                }
+                write!(f, ": {}", state.as_deref().unwrap_or("normal"))
             }
             Fault::Stalls { at, nanos } => {
                 write!(f, "is stalled for {} ms at {at}", nanos / 1_000_000)

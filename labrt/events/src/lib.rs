@@ -143,6 +143,7 @@ pub trait Kind: Into<Event> {
     const PART: Parts;
 }
 
+/// Connects each kind of event with the variant of [`Event`] of the same name, and with its bit.
 macro_rules! kinds {
     ($($kind:ident = $part:ident),* $(,)?) => {
         $(
@@ -194,6 +195,7 @@ pub enum Topic {
     Service,
     /// Starts, crashes, partitions and other faults.
     Fault,
+    /// Coverage points.
     Mark,
 }
 
@@ -341,6 +343,8 @@ impl fmt::Display for Record {
             write!(f, "/{}#{}", self.task, self.number)?;
         }
         write!(f, " {} {} ", self.event.level(), self.event.target())?;
+
+        // Free-form text may have line breaks, but a record must stay on one line.
         match &self.event {
             Event::Log(log) => f.write_str(&log.text.replace('\n', "\\n")),
             event => event.fmt(f),

@@ -91,6 +91,7 @@ pub struct State {
     pub vote: Option<u32>,
     /// Last entry of the log. If the log is empty: the last entry that the snapshot includes.
     pub last: Position,
+    /// The highest index that the server knows to be committed.
     pub commit: u64,
     /// The last entry that the snapshot includes; zero without a snapshot.
     pub base: Position,
@@ -160,11 +161,10 @@ pub enum Change {
 impl State {
     /// The most important difference from `before`; `None` if the states are equal.
     pub fn change_since(&self, before: &State) -> Option<Change> {
+        let has_new_campaign = self.term != before.term && self.role != Role::Follower;
         if self == before {
             None
-        } else if self.role != before.role
-            || (self.term != before.term && self.role != Role::Follower)
-        {
+        } else if self.role != before.role || has_new_campaign {
             Some(Change::Role)
         } else if self.term != before.term {
             Some(Change::Term)
@@ -339,6 +339,7 @@ impl Raft {
         }
     }
 
+    /// The level of the log line. The more frequent an event is in a healthy run, the lower it is.
     pub(crate) fn level(&self) -> Level {
         match &self.what {
             What::State { change: Change::Started | Change::Role, .. } => Level::Info,
@@ -367,35 +368,15 @@ impl fmt::Display for Raft {
 impl fmt::Display for What {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            What::State { state, change } => {
-                let State { term, role, vote, last, commit, base } = state;
-                write!(f, "T{term} ")?;
-                match change {
-                    Change::Started => {
-                        write!(f, "starts as a follower: log up to {last}, snapshot up to {base}")
-                    }
-                    Change::Role => write!(f, "becomes {role:?}"),
-                    Change::Term => {
-                        write!(f, "is a {} in a new term", role.word())?;
-                        vote.map_or(Ok(()), |vote| write!(f, ", votes for S{vote}"))
-                    }
-                    Change::Vote => match vote {
-                        Some(vote) => write!(f, "votes for S{vote}"),
-                        None => f.write_str("has no vote any more"),
-                    },
-                    Change::Snapshot => write!(f, "compacts its log up to {base}"),
-                    Change::Commit => write!(f, "commits up to {commit}; log up to {last}"),
-                    Change::Log { before } => write!(f, "log up to {last}, was {before}"),
-                }
-            }
+            What::State { state, change } => write_change(f, state, *change),
             What::Reported { term, role } => {
                 write!(f, "T{term} reports that it is a {}", role.word())
             }
             What::Saved { term_and_vote, entries, bytes } => {
                 let what = match (*term_and_vote, *entries) {
                     (true, 0) => return f.write_str("saves term and vote"),
-                    (true, count) => format!("term, vote and {}", counted(count)),
-                    (false, count) => counted(count),
+                    (true, count) => format!("term, vote and {}", entry_count(count)),
+                    (false, count) => entry_count(count),
                 };
                 write!(f, "saves {what} ({bytes} bytes)")
             }
@@ -409,14 +390,11 @@ impl fmt::Display for What {
             What::Received { from, reply } => write!(f, "<- S{from}: {reply}"),
             What::Applied { index } => write!(f, "has applied up to {index}"),
             What::Members { voters, learners } => {
-                let names =
-                    |ids: &[u32]| ids.iter().map(|id| format!(" S{id}")).collect::<String>();
-                write!(f, "has the voters{}", names(voters))?;
-                if learners.is_empty() {
-                    Ok(())
-                } else {
-                    write!(f, ", learners{}", names(learners))
+                write!(f, "has the voters{}", server_names(voters))?;
+                if !learners.is_empty() {
+                    write!(f, ", learners{}", server_names(learners))?;
                 }
+                Ok(())
             }
             What::DroppedTornRecord => {
                 f.write_str("drops a log record that a power cut has left unfinished")
@@ -425,18 +403,52 @@ impl fmt::Display for What {
             What::Entries { first, entries } => match &entries[..] {
                 [] => write!(f, "has no entries from {first} on"),
                 [Entry { term, command, .. }] => write!(f, "entry {first}@T{term} is {command}"),
-                _ => write!(f, "has {} from {first} on", counted(entries.len() as u64)),
+                _ => write!(f, "has {} from {first} on", entry_count(entries.len() as u64)),
             },
             What::Violation { rule, index } => {
                 write!(f, "violates the rule \"{rule}\"")?;
-                index.map_or(Ok(()), |index| write!(f, " at index {index}"))
+                if let Some(index) = index {
+                    write!(f, " at index {index}")?;
+                }
+                Ok(())
             }
         }
     }
 }
 
+/// Writes the term, and those parts of the new `state` that `change` concerns.
+fn write_change(f: &mut fmt::Formatter<'_>, state: &State, change: Change) -> fmt::Result {
+    let State { term, role, vote, last, commit, base } = state;
+    write!(f, "T{term} ")?;
+    match change {
+        Change::Started => {
+            write!(f, "starts as a follower: log up to {last}, snapshot up to {base}")
+        }
+        Change::Role => write!(f, "becomes {role:?}"),
+        Change::Term => {
+            write!(f, "is a {} in a new term", role.word())?;
+            if let Some(vote) = vote {
+                write!(f, ", votes for S{vote}")?;
+            }
+            Ok(())
+        }
+        Change::Vote => match vote {
+            Some(vote) => write!(f, "votes for S{vote}"),
+            None => f.write_str("has no vote any more"),
+        },
+        Change::Snapshot => write!(f, "compacts its log up to {base}"),
+        Change::Commit => write!(f, "commits up to {commit}; log up to {last}"),
+        Change::Log { before } => write!(f, "log up to {last}, was {before}"),
+    }
+}
+
+/// Lists servers, with a space before each: `" S0 S2"`.
+fn server_names(servers: &[u32]) -> String {
+    servers.iter().map(|server| format!(" S{server}")).collect()
+}
+
 /// Formats a number of entries, in the singular or the plural.
-fn counted(entries: u64) -> String {
+fn entry_count(entries: u64) -> String {
     match entries {
         0 => "no entries".to_owned(),
         1 => "1 entry".to_owned(),
@@ -456,7 +468,7 @@ impl fmt::Display for Message {
                 write!(f, "RequestVote T{term}{kind}, log up to {last}")
             }
             Message::AppendEntries { term, prev, entries, terms, commit } => {
-                write!(f, "AppendEntries T{term}, after {prev}: {}", counted(*entries))?;
+                write!(f, "AppendEntries T{term}, after {prev}: {}", entry_count(*entries))?;
                 match terms {
                     Some((first, last)) if first == last => write!(f, " of T{first}")?,
                     Some((first, last)) => write!(f, " of T{first} to T{last}")?,

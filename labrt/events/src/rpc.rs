@@ -1,4 +1,8 @@
 //! The steps of a remote procedure call, from the request to the answer.
+//!
+//! The network emits one event for each step, and the number of the call ties them together. A call
+//! without faults is `Sent`, `Delivered`, `Handled` and `Answered`. Saved traces contain the names
+//! of all variants and fields, so those must not change.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -56,7 +60,9 @@ pub enum What {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Fate {
+    /// The request is on its way to the server.
     Delivered,
+    /// The network drops the request.
     Lost,
     /// The server does not exist, or the connection to it is cut.
     Unreachable,

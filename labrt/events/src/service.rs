@@ -1,4 +1,7 @@
 //! Events of a service, as a test observes it from outside.
+//!
+//! A student's server need not emit any events. These let the timeline show its progress anyway,
+//! from what the test can see: its disk, and the channel on which Raft delivers committed entries.
 
 use std::fmt;
 
@@ -50,10 +53,13 @@ impl fmt::Display for Service {
         match self {
             Service::Configuration { number, owners } => {
                 write!(f, "configuration {number} is current; the owners of the shards:")?;
-                owners.iter().try_for_each(|owner| match owner {
-                    Some(group) => write!(f, " G{group}"),
-                    None => f.write_str(" -"),
-                })
+                for owner in owners {
+                    match owner {
+                        Some(group) => write!(f, " G{group}")?,
+                        None => f.write_str(" -")?,
+                    }
+                }
+                Ok(())
             }
             Service::Finding { rule, observed } => write!(f, "{rule}: {observed}"),
             Service::SavedSnapshot { bytes } => write!(f, "saves a snapshot ({bytes} bytes)"),
