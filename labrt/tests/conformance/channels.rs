@@ -1,10 +1,14 @@
-//! Rendezvous, bounded and unbounded channels.
+//! Rendezvous, bounded and unbounded channels: what arrives, who waits, and what happens when one
+//! side is dropped.
+//!
+//! [`on_both`] runs each test on threads and in the simulator. A sleep of a few milliseconds gives
+//! another task the time to block.
 
 use std::time::Duration;
 
-use labrt::channel::{self, RecvError, RecvTimeoutError, TryRecvError, TrySendError};
+use labrt::channel::{self, RecvError, RecvTimeoutError, SendError, TryRecvError, TrySendError};
 
-use crate::{ms, on_both};
+use crate::{join_all, ms, on_both};
 
 #[test]
 fn values_arrive_in_order_through_every_capacity() {
@@ -15,10 +19,11 @@ fn values_arrive_in_order_through_every_capacity() {
                 None => channel::unbounded(),
             };
             let producer = labrt::spawn(move || {
-                for n in 0..50 {
-                    sender.send(n).unwrap();
+                for number in 0..50 {
+                    sender.send(number).unwrap();
                 }
             });
+
             assert_eq!(receiver.iter().collect::<Vec<_>>(), (0..50).collect::<Vec<_>>());
             producer.join().unwrap();
         }
@@ -27,27 +32,35 @@ fn values_arrive_in_order_through_every_capacity() {
 
 #[test]
 fn many_senders_and_receivers_lose_and_duplicate_nothing() {
+    const SENDERS: u64 = 4;
+    const VALUES_EACH: u64 = 25;
+
     on_both(|| {
         for capacity in [0, 1, 4] {
             let (sender, receiver) = channel::bounded(capacity);
-            let senders: Vec<_> = (0..4_u64)
+            let senders: Vec<_> = (0..SENDERS)
                 .map(|task| {
                     let sender = sender.clone();
-                    labrt::spawn(move || (0..25).for_each(|n| sender.send(task * 25 + n).unwrap()))
+                    labrt::spawn(move || {
+                        for offset in 0..VALUES_EACH {
+                            sender.send(task * VALUES_EACH + offset).unwrap();
+                        }
+                    })
                 })
                 .collect();
             drop(sender);
+
             let receivers: Vec<_> = (0..3)
                 .map(|_| {
                     let receiver = receiver.clone();
                     labrt::spawn(move || receiver.iter().collect::<Vec<u64>>())
                 })
                 .collect();
-            senders.into_iter().for_each(|task| task.join().unwrap());
-            let mut all: Vec<u64> =
-                receivers.into_iter().flat_map(|task| task.join().unwrap()).collect();
-            all.sort_unstable();
-            assert_eq!(all, (0..100).collect::<Vec<_>>());
+
+            join_all(senders);
+            let mut received = join_all(receivers).concat();
+            received.sort_unstable();
+            assert_eq!(received, Vec::from_iter(0..SENDERS * VALUES_EACH));
         }
     });
 }
@@ -62,6 +75,7 @@ fn a_rendezvous_send_waits_for_its_receiver() {
             labrt::sleep(ms(5));
             receiver.recv()
         });
+
         sender.send(1).unwrap();
         assert!(start.elapsed() >= ms(5));
         assert_eq!(task.join().unwrap(), Ok(1));
@@ -76,11 +90,14 @@ fn a_full_channel_makes_its_sender_wait() {
         sender.send(2).unwrap();
         assert_eq!(sender.try_send(3), Err(TrySendError::Full(3)));
         assert_eq!(receiver.len(), 2);
+
+        // A blocking send succeeds, but only once the receiver has made space.
         let start = labrt::now();
         let task = labrt::spawn(move || {
             labrt::sleep(ms(5));
             receiver.iter().collect::<Vec<_>>()
         });
+
         sender.send(3).unwrap();
         assert!(start.elapsed() >= ms(5));
         drop(sender);
@@ -93,6 +110,7 @@ fn try_send_on_a_rendezvous_needs_a_receiver_that_waits() {
     on_both(|| {
         let (sender, receiver) = channel::bounded(0);
         assert_eq!(sender.try_send(1), Err(TrySendError::Full(1)));
+
         let tasks: Vec<_> = (0..2)
             .map(|_| {
                 let receiver = receiver.clone();
@@ -100,6 +118,7 @@ fn try_send_on_a_rendezvous_needs_a_receiver_that_waits() {
             })
             .collect();
         labrt::sleep(ms(20));
+
         let deadline = labrt::now() + Duration::from_secs(60);
         // Two receivers wait, so two values are accepted without a switch in between. The third one
         // is not.
@@ -110,8 +129,9 @@ fn try_send_on_a_rendezvous_needs_a_receiver_that_waits() {
                 labrt::sleep(ms(1));
             }
         }
+
         assert_eq!(sender.try_send(3), Err(TrySendError::Full(3)));
-        let sum: i32 = tasks.into_iter().map(|task| task.join().unwrap()).sum();
+        let sum: i32 = join_all(tasks).iter().sum();
         assert_eq!(sum, 3);
     });
 }
@@ -120,13 +140,17 @@ fn try_send_on_a_rendezvous_needs_a_receiver_that_waits() {
 fn without_senders_a_receiver_drains_the_channel_and_then_sees_the_end() {
     on_both(|| {
         let (sender, receiver) = channel::unbounded();
-        let again = sender.clone();
+        let last_sender = sender.clone();
+
+        // One remaining sender keeps the channel open.
         sender.send(1).unwrap();
         drop(sender);
         assert_eq!(receiver.try_recv(), Ok(1));
         assert_eq!(receiver.try_recv(), Err(TryRecvError::Empty));
-        again.send(2).unwrap();
-        drop(again);
+
+        // A value outlives the last sender.
+        last_sender.send(2).unwrap();
+        drop(last_sender);
         assert_eq!(receiver.recv(), Ok(2));
         assert_eq!(receiver.recv(), Err(RecvError));
         assert_eq!(receiver.try_recv(), Err(TryRecvError::Disconnected));
@@ -150,13 +174,14 @@ fn a_waiting_sender_hears_that_the_last_receiver_has_gone_and_keeps_its_value() 
     on_both(|| {
         for capacity in [0, 1] {
             let (sender, receiver) = channel::bounded(capacity);
-            for n in 0..capacity {
-                sender.send(n).unwrap();
+            for number in 0..capacity {
+                sender.send(number).unwrap();
             }
-            let task = labrt::spawn(move || sender.send(77).map_err(|error| error.0));
+
+            let task = labrt::spawn(move || sender.send(77));
             labrt::sleep(ms(2));
             drop(receiver);
-            assert_eq!(task.join().unwrap(), Err(77));
+            assert_eq!(task.join().unwrap(), Err(SendError(77)));
         }
     });
 }
@@ -166,7 +191,7 @@ fn sending_to_nobody_gives_the_value_back() {
     on_both(|| {
         let (sender, receiver) = channel::unbounded();
         drop(receiver);
-        assert_eq!(sender.send("lost").map_err(|error| error.0), Err("lost"));
+        assert_eq!(sender.send("lost"), Err(SendError("lost")));
         assert_eq!(sender.try_send("lost"), Err(TrySendError::Disconnected("lost")));
     });
 }
@@ -178,9 +203,13 @@ fn recv_timeout_expires_and_the_channel_stays_usable() {
         let start = labrt::now();
         assert_eq!(receiver.recv_timeout(ms(3)), Err(RecvTimeoutError::Timeout));
         assert!(start.elapsed() >= ms(3));
+
+        // A timeout of zero still returns a value that is there.
         assert_eq!(receiver.recv_timeout(Duration::ZERO), Err(RecvTimeoutError::Timeout));
         sender.send(1).unwrap();
         assert_eq!(receiver.recv_timeout(Duration::ZERO), Ok(1));
+
+        // A value ends a long wait early.
         let task = labrt::spawn(move || {
             labrt::sleep(ms(2));
             sender.send(2).unwrap();
@@ -196,12 +225,13 @@ fn recv_timeout_expires_and_the_channel_stays_usable() {
 fn a_receiver_that_times_out_takes_no_value_with_it() {
     on_both(|| {
         let (sender, receiver) = channel::unbounded();
-        let short_limits = receiver.clone();
+        let second_receiver = receiver.clone();
         let patient = labrt::spawn(move || receiver.recv().unwrap());
-        let quick = labrt::spawn(move || short_limits.recv_timeout(ms(2)));
+        let impatient = labrt::spawn(move || second_receiver.recv_timeout(ms(2)));
+
         labrt::sleep(ms(2));
         sender.send(1).unwrap();
-        match quick.join().unwrap() {
+        match impatient.join().unwrap() {
             Ok(value) => {
                 assert_eq!(value, 1);
                 sender.send(2).unwrap();
@@ -216,13 +246,15 @@ fn a_receiver_that_times_out_takes_no_value_with_it() {
 #[test]
 fn undelivered_values_are_dropped() {
     on_both(|| {
-        let (alive, gone) = channel::unbounded::<()>();
+        // The value is itself a sender, so its own channel shows whether it has been dropped.
+        let (probe, probe_receiver) = channel::unbounded::<()>();
         let (sender, receiver) = channel::unbounded();
-        sender.send(alive.clone()).unwrap();
-        drop(alive);
-        assert_eq!(gone.try_recv(), Err(TryRecvError::Empty));
+        sender.send(probe.clone()).unwrap();
+        drop(probe);
+        assert_eq!(probe_receiver.try_recv(), Err(TryRecvError::Empty));
+
         drop(receiver);
-        assert_eq!(gone.try_recv(), Err(TryRecvError::Disconnected));
+        assert_eq!(probe_receiver.try_recv(), Err(TryRecvError::Disconnected));
         drop(sender);
     });
 }

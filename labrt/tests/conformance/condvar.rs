@@ -1,106 +1,139 @@
-//! Condition variables.
+//! Condition variables, tested by building a semaphore from one.
+//!
+//! [`on_both`] runs each test on threads and in the simulator. A lost notification makes a `join`
+//! wait forever, which the simulator reports as a deadlock.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use labrt::{Condvar, Mutex};
+use labrt::{Condvar, JoinHandle, Mutex, MutexGuard};
 
-use crate::{ms, on_both};
+use crate::{join_all, ms, on_both};
 
-type Shared = Arc<(Mutex<u32>, Condvar)>;
+/// The time that a test gives its tasks to begin their waits.
+const TIME_TO_BLOCK: Duration = ms(2);
 
-fn shared() -> Shared {
-    Arc::new((Mutex::new(0), Condvar::new()))
+struct Semaphore {
+    permits: Mutex<u32>,
+    changed: Condvar,
+}
+
+impl Semaphore {
+    fn empty() -> Arc<Semaphore> {
+        Arc::new(Semaphore { permits: Mutex::new(0), changed: Condvar::new() })
+    }
+
+    /// Waits until there is a permit, and returns with the lock held.
+    fn wait_for_permit(&self) -> MutexGuard<'_, u32> {
+        let mut permits = self.permits.lock();
+        while *permits == 0 {
+            self.changed.wait(&mut permits);
+        }
+        permits
+    }
+
+    fn acquire(&self) {
+        *self.wait_for_permit() -= 1;
+    }
+
+    /// Takes a permit, unless a wait times out first. Returns whether it has got one.
+    fn acquire_within(&self, timeout: Duration) -> bool {
+        let mut permits = self.permits.lock();
+        while *permits == 0 {
+            let timed_out = self.changed.wait_until(&mut permits, labrt::now() + timeout);
+            if timed_out {
+                return false;
+            }
+        }
+        *permits -= 1;
+        true
+    }
+
+    /// Adds permits, and notifies one waiter.
+    fn release(&self, permits: u32) {
+        *self.permits.lock() += permits;
+        self.changed.notify_one();
+    }
+
+    /// Adds a permit, and notifies all waiters.
+    fn release_to_all(&self) {
+        *self.permits.lock() += 1;
+        self.changed.notify_all();
+    }
+
+    /// Starts a task that uses this semaphore.
+    fn spawn<T: Send + 'static>(self: &Arc<Self>, body: fn(&Semaphore) -> T) -> JoinHandle<T> {
+        let semaphore = Arc::clone(self);
+        labrt::spawn(move || body(&semaphore))
+    }
 }
 
 #[test]
 fn a_notified_task_continues_with_the_lock() {
     on_both(|| {
-        let pair = shared();
-        let other = Arc::clone(&pair);
-        let task = labrt::spawn(move || {
-            let mut value = other.0.lock();
-            while *value == 0 {
-                other.1.wait(&mut value);
-            }
-            *value += 1;
-        });
-        labrt::sleep(ms(2));
-        *pair.0.lock() = 5;
-        pair.1.notify_one();
+        let semaphore = Semaphore::empty();
+        let task = semaphore.spawn(|semaphore| *semaphore.wait_for_permit() += 1);
+        labrt::sleep(TIME_TO_BLOCK);
+
+        semaphore.release(5);
         task.join().unwrap();
-        assert_eq!(*pair.0.lock(), 6);
+        assert_eq!(*semaphore.permits.lock(), 6);
     });
 }
 
-/// `notify_one` wakes only one waiter: three permits let three tasks continue, one at a time.
+/// Three permits let three tasks continue, one at a time.
 #[test]
 fn notify_one_wakes_one_each() {
     on_both(|| {
-        let pair = shared();
-        let tasks: Vec<_> = (0..3)
-            .map(|_| {
-                let pair = Arc::clone(&pair);
-                labrt::spawn(move || {
-                    let mut permits = pair.0.lock();
-                    while *permits == 0 {
-                        pair.1.wait(&mut permits);
-                    }
-                    *permits -= 1;
-                })
-            })
-            .collect();
+        let semaphore = Semaphore::empty();
+        let tasks = (0..3).map(|_| semaphore.spawn(Semaphore::acquire)).collect();
+
         for _ in 0..3 {
-            labrt::sleep(ms(2));
-            *pair.0.lock() += 1;
-            pair.1.notify_one();
+            labrt::sleep(TIME_TO_BLOCK);
+            semaphore.release(1);
         }
-        tasks.into_iter().for_each(|task| task.join().unwrap());
-        assert_eq!(*pair.0.lock(), 0);
+
+        join_all(tasks);
+        assert_eq!(*semaphore.permits.lock(), 0);
     });
 }
 
+/// The tasks leave the permit where it is, so one notification must let all of them finish.
 #[test]
 fn notify_all_wakes_all() {
     on_both(|| {
-        let pair = shared();
-        let tasks: Vec<_> = (0..5)
-            .map(|_| {
-                let pair = Arc::clone(&pair);
-                labrt::spawn(move || {
-                    let mut open = pair.0.lock();
-                    while *open == 0 {
-                        pair.1.wait(&mut open);
-                    }
-                })
-            })
-            .collect();
-        labrt::sleep(ms(2));
-        *pair.0.lock() = 1;
-        pair.1.notify_all();
-        tasks.into_iter().for_each(|task| task.join().unwrap());
+        let semaphore = Semaphore::empty();
+        let observe = |semaphore: &Semaphore| drop(semaphore.wait_for_permit());
+        let tasks = (0..5).map(|_| semaphore.spawn(observe)).collect();
+        labrt::sleep(TIME_TO_BLOCK);
+
+        semaphore.release_to_all();
+        join_all(tasks);
     });
 }
 
 #[test]
 fn wait_until_says_whether_the_time_was_up_and_has_the_lock_again() {
     on_both(|| {
-        let pair = shared();
+        let semaphore = Semaphore::empty();
         let start = labrt::now();
-        let mut value = pair.0.lock();
-        while !pair.1.wait_until(&mut value, labrt::now() + ms(3)) {}
+        let mut permits = semaphore.permits.lock();
+
+        // Without a notification, the wait times out. The loop skips spurious wake-ups.
+        while !semaphore.changed.wait_until(&mut permits, labrt::now() + ms(3)) {}
         assert!(start.elapsed() >= ms(3));
-        assert!(pair.0.try_lock().is_none());
-        let other = Arc::clone(&pair);
-        let task = labrt::spawn(move || {
-            *other.0.lock() = 1;
-            other.1.notify_all();
-        });
-        while *value == 0 {
-            assert!(!pair.1.wait_until(&mut value, labrt::now() + Duration::from_secs(60)));
+        assert!(semaphore.permits.try_lock().is_none());
+
+        // A notification ends it long before its deadline.
+        let task = semaphore.spawn(Semaphore::release_to_all);
+        while *permits == 0 {
+            let deadline = labrt::now() + Duration::from_secs(60);
+            assert!(!semaphore.changed.wait_until(&mut permits, deadline));
         }
-        assert!(pair.1.wait_until(&mut value, start));
-        drop(value);
+
+        // A deadline in the past is a timeout.
+        assert!(semaphore.changed.wait_until(&mut permits, start));
+        drop(permits);
         task.join().unwrap();
     });
 }
@@ -109,32 +142,17 @@ fn wait_until_says_whether_the_time_was_up_and_has_the_lock_again() {
 #[test]
 fn a_timed_out_waiter_takes_no_notification_with_it() {
     on_both(|| {
-        let pair = shared();
-        let other = Arc::clone(&pair);
-        let patient = labrt::spawn(move || {
-            let mut permits = other.0.lock();
-            while *permits == 0 {
-                other.1.wait(&mut permits);
-            }
-            *permits -= 1;
-        });
-        let other = Arc::clone(&pair);
-        let short_limits = labrt::spawn(move || {
-            let mut permits = other.0.lock();
-            while *permits == 0 {
-                if other.1.wait_until(&mut permits, labrt::now() + ms(2)) {
-                    return false;
-                }
-            }
-            *permits -= 1;
-            true
-        });
-        labrt::sleep(ms(2));
-        *pair.0.lock() += 1;
-        pair.1.notify_one();
-        if short_limits.join().unwrap() {
-            *pair.0.lock() += 1;
-            pair.1.notify_one();
+        let semaphore = Semaphore::empty();
+        let patient = semaphore.spawn(Semaphore::acquire);
+        let impatient = semaphore.spawn(|semaphore| semaphore.acquire_within(TIME_TO_BLOCK));
+
+        // The permit comes at the very moment of the timeout, so either task may get it.
+        labrt::sleep(TIME_TO_BLOCK);
+        semaphore.release(1);
+
+        let impatient_got_it = impatient.join().unwrap();
+        if impatient_got_it {
+            semaphore.release(1);
         }
         patient.join().unwrap();
     });

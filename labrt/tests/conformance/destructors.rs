@@ -1,4 +1,7 @@
 //! The destructors of other crates use labrt, so it must work wherever a value can be dropped.
+//!
+//! The hardest place is the destructor of a thread-local, because labrt's own thread-locals may
+//! already be gone by then.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -9,29 +12,37 @@ use labrt::{Mutex, Node, channel, oneshot};
 
 use crate::ms;
 
+/// Calls its function when it is dropped.
 struct OnDrop(Option<Box<dyn FnOnce()>>);
 
 impl Drop for OnDrop {
     fn drop(&mut self) {
-        self.0.take().unwrap()();
+        let action = self.0.take().expect("a value is dropped once");
+        action();
     }
 }
 
-thread_local! {
-    static KEPT: RefCell<Option<OnDrop>> = const { RefCell::new(None) };
+/// Calls `action` when the calling OS thread destroys its thread-locals.
+fn at_thread_exit(action: impl FnOnce() + 'static) {
+    thread_local! {
+        static ON_EXIT: RefCell<Option<OnDrop>> = const { RefCell::new(None) };
+    }
+    ON_EXIT.set(Some(OnDrop(Some(Box::new(action)))));
 }
 
-struct Deaf;
+struct NullSink;
 
-impl Sink for Deaf {
+impl Sink for NullSink {
     fn record(&self, _: &Record) {}
 }
 
 /// Touches each of labrt's thread-locals.
 fn use_everything() {
-    let _listening = events::listen(Arc::new(Deaf));
+    let _listening = events::listen(Arc::new(NullSink));
     events::emit(|| events::Mark { name: "here".into() });
+
     Node::new("other").enter(|| labrt::spawn(labrt::random_u64)).join().unwrap();
+
     let (sender, fired) = oneshot::channel();
     labrt::after(ms(1), move || _ = sender.send(Node::current()));
     *Mutex::new(0).lock() = labrt::random_u64();
@@ -45,10 +56,10 @@ fn use_everything() {
 fn labrt_works_while_a_thread_ends() {
     let (done, has_ended) = channel::unbounded();
     std::thread::spawn(|| {
-        KEPT.set(Some(OnDrop(Some(Box::new(move || {
+        at_thread_exit(move || {
             use_everything();
             done.send(()).unwrap();
-        })))));
+        });
         use_everything();
     });
     has_ended.recv().unwrap();
@@ -60,15 +71,19 @@ fn values_of_a_simulation_can_be_dropped_when_its_thread_ends() {
     let (done, has_ended) = channel::unbounded();
     let run = sim::run(Config::new(1), || {
         let values = (
-            (channel::bounded::<()>(1), oneshot::channel::<()>(), Mutex::new(Node::current())),
-            (labrt::spawn(|| labrt::sleep(ms(1000))), events::listen(Arc::new(Deaf))),
+            channel::bounded::<()>(1),
+            oneshot::channel::<()>(),
+            Mutex::new(Node::current()),
+            labrt::spawn(|| labrt::sleep(ms(1000))),
+            events::listen(Arc::new(NullSink)),
         );
-        KEPT.set(Some(OnDrop(Some(Box::new(move || {
+        at_thread_exit(move || {
             drop(values);
             use_everything();
             done.send(()).unwrap();
-        })))));
+        });
     });
+
     run.result.unwrap();
     has_ended.recv().unwrap();
 }

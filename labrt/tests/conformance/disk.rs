@@ -1,8 +1,11 @@
 //! The disk, through the course's API and through incremental writes.
+//!
+//! A disk holds a header, a list of records and a snapshot. The course's API calls the first two,
+//! joined together, the Raft state. [`on_both`] runs each test on threads and in the simulator.
 
 use std::sync::Arc;
 
-use labrt::{Content, Medium, Persister, Record, StoredSnapshot, TornWrite, Write, WriteError};
+use labrt::{Content, Medium, Persister, StoredSnapshot, TornWrite, Write, WriteError};
 
 use crate::{ms, on_both};
 
@@ -10,8 +13,10 @@ fn record(text: &str) -> Arc<[u8]> {
     text.as_bytes().into()
 }
 
-fn new(texts: &[&str]) -> Vec<Record> {
-    texts.iter().map(|text| text.as_bytes().into()).collect()
+/// A write that only appends these records.
+fn append(texts: &[&str]) -> Write {
+    let append = texts.iter().map(|text| text.as_bytes().into()).collect();
+    Write { append, ..Write::default() }
 }
 
 #[test]
@@ -19,10 +24,12 @@ fn save_and_read_through_the_course_api() {
     on_both(|| {
         let disk = Persister::new();
         assert_eq!((disk.read_raft_state(), disk.read_snapshot()), (vec![], vec![]));
+
         disk.save(vec![1, 2, 3], Some(vec![9; 10])).unwrap();
         assert_eq!(disk.read_raft_state(), [1, 2, 3]);
         assert_eq!(disk.read_snapshot(), [9; 10]);
         assert_eq!((disk.raft_state_size(), disk.snapshot_size()), (3, 10));
+
         disk.save(vec![4], None).unwrap();
         assert_eq!(disk.read_raft_state(), [4]);
         assert_eq!((disk.raft_state_size(), disk.snapshot_size()), (1, 0));
@@ -36,20 +43,21 @@ fn save_and_read_through_the_course_api() {
 fn a_write_changes_what_it_names_in_order() {
     on_both(|| {
         let disk = Persister::new();
-        let append = new(&["aa", "b", "ccc"]);
-        disk.write(Write { header: Some(b"H1".to_vec()), append, ..Write::default() }).unwrap();
+        disk.write(Write { header: Some(b"H1".to_vec()), ..append(&["aa", "b", "ccc"]) }).unwrap();
         assert_eq!(disk.read_raft_state(), b"H1aabccc");
         assert_eq!((disk.record_count(), disk.raft_state_size()), (3, 8));
+
+        // Keeping two records removes "ccc", and dropping one then removes "aa".
         let snapshot = StoredSnapshot { meta: vec![7], data: b"state".to_vec().into() };
         disk.write(Write {
             header: Some(b"H".to_vec()),
             keep_records: Some(2),
             drop_front: 1,
-            append: new(&["dd"]),
             snapshot: Some(snapshot.clone()),
-            ..Write::default()
+            ..append(&["dd"])
         })
         .unwrap();
+
         assert_eq!(disk.read_raft_state(), b"Hbdd");
         assert_eq!(disk.raft_state_size(), disk.read_raft_state().len());
         assert_eq!(disk.header(), b"H");
@@ -57,6 +65,8 @@ fn a_write_changes_what_it_names_in_order() {
         assert_eq!(disk.records(), [record("b"), record("dd")]);
         assert_eq!(disk.stored_snapshot(), Some(snapshot));
         assert_eq!((disk.read_snapshot(), disk.snapshot_size()), (b"state".to_vec(), 5));
+
+        // An empty write changes nothing.
         disk.write(Write::default()).unwrap();
         assert_eq!(disk.read_raft_state(), b"Hbdd");
     });
@@ -66,7 +76,7 @@ fn a_write_changes_what_it_names_in_order() {
 fn cutting_and_trimming_more_than_there_is_empties_the_disk() {
     on_both(|| {
         let disk = Persister::new();
-        disk.write(Write { append: new(&["a", "b"]), ..Write::default() }).unwrap();
+        disk.write(append(&["a", "b"])).unwrap();
         disk.write(Write { keep_records: Some(9), drop_front: 9, ..Write::default() }).unwrap();
         assert_eq!((disk.record_count(), disk.raft_state_size()), (0, 0));
     });
@@ -76,7 +86,7 @@ fn cutting_and_trimming_more_than_there_is_empties_the_disk() {
 fn a_course_save_replaces_header_and_records() {
     on_both(|| {
         let disk = Persister::new();
-        disk.write(Write { append: new(&["abc"]), ..Write::default() }).unwrap();
+        disk.write(append(&["abc"])).unwrap();
         disk.save(b"xy".to_vec(), None).unwrap();
         assert_eq!((disk.record_count(), disk.raft_state_size()), (0, 2));
         assert_eq!(disk.header(), b"xy");
@@ -88,7 +98,9 @@ fn a_clone_is_the_same_disk_and_a_copy_is_another() {
     on_both(|| {
         let disk = Persister::new();
         disk.save(vec![1], Some(vec![1])).unwrap();
-        let (same, other) = (disk.clone(), disk.copy());
+        let same = disk.clone();
+        let other = disk.copy();
+
         disk.save(vec![2, 2], None).unwrap();
         assert_eq!(same.read_raft_state(), [2, 2]);
         assert_eq!((other.read_raft_state(), other.read_snapshot()), (vec![1], vec![1]));
@@ -104,15 +116,18 @@ fn writes_are_atomic() {
         let task = labrt::spawn(move || {
             // On threads, it takes many writes for one of them to overlap with a copy.
             let writes = if labrt::is_simulated() { 40 } else { 50_000 };
-            for n in (0..=u8::MAX).cycle().take(writes) {
-                writer.save(vec![n; 4], Some(vec![n; 4])).unwrap();
-                let append = vec![vec![n; 4].into()];
+            for number in (0..=u8::MAX).cycle().take(writes) {
+                writer.save(vec![number; 4], Some(vec![number; 4])).unwrap();
+                let append = vec![vec![number; 4].into()];
                 writer.write(Write { append, ..Write::default() }).unwrap();
             }
         });
+
         while !task.is_finished() {
             let copy = disk.copy();
-            let (state, snapshot) = (copy.read_raft_state(), copy.read_snapshot());
+            let state = copy.read_raft_state();
+            let snapshot = copy.read_snapshot();
+            // The state is empty, a header of 4 bytes, or that header and one record.
             assert!([0, 4, 8].contains(&state.len()));
             assert_eq!(state[..state.len().min(4)], snapshot, "state and snapshot of one write");
             labrt::yield_now();
@@ -142,17 +157,21 @@ impl Medium for SlowToRead {
     }
 }
 
+/// A copy must read a released snapshot from the medium. A save during that read must not give the
+/// copy the state of one save and the snapshot of another.
 #[test]
 fn a_copy_with_a_released_snapshot_is_consistent() {
     on_both(|| {
         let disk = Persister::on(Box::<SlowToRead>::default(), Content::default());
         disk.save(vec![1], Some(vec![1])).unwrap();
         assert!(disk.release_snapshot());
+
         let writer = disk.clone();
         let task = labrt::spawn(move || {
             labrt::sleep(ms(2));
             writer.save(vec![2], Some(vec![2])).unwrap();
         });
+
         let copy = disk.copy();
         assert_eq!(copy.read_raft_state(), copy.read_snapshot());
         task.join().unwrap();
@@ -163,34 +182,34 @@ fn a_copy_with_a_released_snapshot_is_consistent() {
 #[test]
 fn a_failed_write_poisons_the_disk() {
     on_both(|| {
-        for (left, expected) in [
+        for (surviving, expected) in [
             (TornWrite::Nothing, vec![record("a")]),
             (TornWrite::Part(500), vec![record("a"), record("bb")]),
             (TornWrite::Everything, vec![record("a"), record("bb"), record("cc")]),
         ] {
             let disk = Persister::new();
-            disk.fail_write(2, WriteError::NoSpace, left);
-            let append =
-                |records: &[&str]| disk.write(Write { append: new(records), ..Write::default() });
-            assert_eq!(append(&["a"]), Ok(()));
+            disk.fail_write(2, WriteError::NoSpace, surviving);
+            assert_eq!(disk.write(append(&["a"])), Ok(()));
             assert_eq!(disk.failure(), None);
-            assert_eq!(append(&["bb", "cc"]), Err(WriteError::NoSpace));
+
+            // The second write fails, and leaves the planned part behind.
+            assert_eq!(disk.write(append(&["bb", "cc"])), Err(WriteError::NoSpace));
             assert_eq!(disk.records(), expected);
-            assert_eq!(append(&["d"]), Err(WriteError::NoSpace));
+
+            // All later writes fail too, and it is too late to cancel the fault.
+            assert_eq!(disk.write(append(&["d"])), Err(WriteError::NoSpace));
             assert_eq!(disk.save(Vec::new(), None), Err(WriteError::NoSpace));
             disk.fail_write(0, WriteError::Io, TornWrite::Nothing);
-            assert_eq!(
-                disk.failure(),
-                Some(WriteError::NoSpace),
-                "it cannot be called off any more"
-            );
-            assert_eq!(disk.records(), expected, "what is there can be read");
-            let other = disk.copy();
-            assert_eq!(other.write(Write::default()), Ok(()), "the content, on a sound disk");
+            assert_eq!(disk.failure(), Some(WriteError::NoSpace));
+
+            // The content can still be read, and a copy of it is a healthy disk.
+            assert_eq!(disk.records(), expected);
+            assert_eq!(disk.copy().write(Write::default()), Ok(()));
         }
     });
 }
 
+/// Writes are counted from 1, and a plan for write 0 cancels the earlier one.
 #[test]
 fn a_cancelled_failure_does_not_happen() {
     on_both(|| {

@@ -1,22 +1,26 @@
-//! The lock.
+//! [`Mutex`] excludes other tasks, forgets no waiter, and is never poisoned. [`on_both`] runs each
+//! test on threads and in the simulator.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
 use labrt::{Mutex, channel};
 
-use crate::{ms, on_both};
+use crate::{join_all, ms, on_both};
 
 /// Each task reads, switches and writes. Without the lock, increments would be lost.
 #[test]
 fn only_one_task_has_the_lock() {
+    const TASKS: u32 = 6;
+    const INCREMENTS_EACH: u32 = 20;
+
     on_both(|| {
         let counter = Arc::new(Mutex::new(0));
-        let tasks: Vec<_> = (0..6)
+        let tasks: Vec<_> = (0..TASKS)
             .map(|_| {
                 let counter = Arc::clone(&counter);
                 labrt::spawn(move || {
-                    for _ in 0..20 {
+                    for _ in 0..INCREMENTS_EACH {
                         let mut value = counter.lock();
                         let seen = *value;
                         labrt::yield_now();
@@ -25,8 +29,9 @@ fn only_one_task_has_the_lock() {
                 })
             })
             .collect();
-        tasks.into_iter().for_each(|task| task.join().unwrap());
-        assert_eq!(*counter.lock(), 120);
+
+        join_all(tasks);
+        assert_eq!(*counter.lock(), TASKS * INCREMENTS_EACH);
     });
 }
 
@@ -34,18 +39,24 @@ fn only_one_task_has_the_lock() {
 fn try_lock_fails_while_another_task_holds_it() {
     on_both(|| {
         let lock = Arc::new(Mutex::new(1));
-        let (release, released) = channel::bounded::<()>(0);
-        let (taken, is_taken) = channel::bounded::<()>(0);
-        let held = Arc::clone(&lock);
-        let task = labrt::spawn(move || {
-            let _guard = held.lock();
-            taken.send(()).unwrap();
-            released.recv().unwrap();
+        let (to_holder, from_test) = channel::bounded::<()>(0);
+        let (to_test, from_holder) = channel::bounded::<()>(0);
+        let task = labrt::spawn({
+            let lock = Arc::clone(&lock);
+            move || {
+                let _guard = lock.lock();
+                to_test.send(()).unwrap();
+                from_test.recv().unwrap();
+            }
         });
-        is_taken.recv().unwrap();
+
+        // The task holds the lock between the two messages.
+        from_holder.recv().unwrap();
+
         assert!(lock.try_lock().is_none());
         assert_eq!(format!("{lock:?}"), "Mutex(<locked>)");
-        release.send(()).unwrap();
+
+        to_holder.send(()).unwrap();
         task.join().unwrap();
         assert_eq!(lock.try_lock().map(|value| *value), Some(1));
     });
@@ -58,14 +69,17 @@ fn every_waiter_gets_its_turn() {
         let lock = Arc::new(Mutex::new(Vec::new()));
         let guard = lock.lock();
         let tasks: Vec<_> = (0..10)
-            .map(|n| {
+            .map(|number| {
                 let lock = Arc::clone(&lock);
-                labrt::spawn(move || lock.lock().push(n))
+                labrt::spawn(move || lock.lock().push(number))
             })
             .collect();
+
+        // Give all tasks the time to queue up.
         labrt::sleep(ms(3));
         drop(guard);
-        tasks.into_iter().for_each(|task| task.join().unwrap());
+        join_all(tasks);
+
         let mut order = lock.lock().clone();
         order.sort_unstable();
         assert_eq!(order, (0..10).collect::<Vec<_>>());
@@ -81,17 +95,24 @@ fn a_lock_whose_holder_unwinds_is_free_and_usable() {
             resume_unwind(Box::new("out"));
         }));
         assert!(caught.is_err());
+
         *lock.lock() += 1;
         assert_eq!(*lock.lock(), 2);
     });
 }
 
 #[test]
-fn a_lock_can_be_static_and_hold_unsized_values() {
+fn a_lock_can_hold_an_unsized_value() {
     on_both(|| {
         let mut boxed: Box<Mutex<[u8]>> = Box::new(Mutex::new([1, 2, 3]));
         boxed.get_mut()[0] = 9;
         assert_eq!(boxed.lock().iter().sum::<u8>(), 14);
+    });
+}
+
+#[test]
+fn a_lock_forwards_debug_and_default_to_its_value() {
+    on_both(|| {
         assert_eq!(format!("{:?}", Mutex::new(5)), "Mutex(5)");
         assert_eq!(*Mutex::<u32>::default().lock(), 0);
     });

@@ -21,6 +21,7 @@ mod time;
 
 use std::time::Duration;
 
+use labrt::JoinHandle;
 use labrt::sim::{self, Config};
 
 /// Runs `body` on threads, and under a dozen seeds in the simulator. The body contains the
@@ -46,6 +47,11 @@ fn in_sim(body: impl Fn() + Clone + Send + 'static) {
         }
         assert_eq!(run.report.leaked, Vec::<String>::new(), "seed {seed}");
     }
+}
+
+/// Waits for all tasks, none of which may fail, and returns their results in order.
+fn join_all<T>(tasks: Vec<JoinHandle<T>>) -> Vec<T> {
+    tasks.into_iter().map(|task| task.join().unwrap()).collect()
 }
 
 /// A duration in milliseconds.

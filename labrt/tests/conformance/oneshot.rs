@@ -1,15 +1,22 @@
-//! The channel for a single value.
+//! The channel for a single value, with sends and drops before and during the receiver's wait.
+//! [`on_both`] runs each test on threads and in the simulator.
 
 use labrt::oneshot::{self, RecvError, RecvTimeoutError, TryRecvError};
 
 use crate::{ms, on_both};
 
 #[test]
-fn the_value_arrives_sent_before_or_after_the_wait() {
+fn a_value_that_is_sent_before_the_wait_arrives() {
     on_both(|| {
         let (sender, receiver) = oneshot::channel();
         sender.send(1).unwrap();
         assert_eq!(receiver.recv(), Ok(1));
+    });
+}
+
+#[test]
+fn a_value_that_is_sent_during_the_wait_arrives() {
+    on_both(|| {
         let (sender, receiver) = oneshot::channel();
         labrt::spawn(move || {
             labrt::sleep(ms(2));
@@ -20,12 +27,18 @@ fn the_value_arrives_sent_before_or_after_the_wait() {
 }
 
 #[test]
-fn a_sender_dropped_before_or_during_the_wait_ends_it() {
+fn a_receiver_without_a_sender_does_not_wait() {
     on_both(|| {
         let (sender, receiver) = oneshot::channel::<()>();
         drop(sender);
         assert_eq!(receiver.try_recv(), Err(TryRecvError::Disconnected));
         assert_eq!(receiver.recv(), Err(RecvError));
+    });
+}
+
+#[test]
+fn dropping_the_sender_ends_the_wait() {
+    on_both(|| {
         let (sender, receiver) = oneshot::channel::<()>();
         labrt::spawn(move || {
             labrt::sleep(ms(2));
@@ -40,6 +53,7 @@ fn a_receiver_dropped_first_gives_the_value_back() {
     on_both(|| {
         let (sender, receiver) = oneshot::channel();
         assert!(!sender.is_closed());
+
         drop(receiver);
         assert!(sender.is_closed());
         assert_eq!(sender.send(3), Err(3));
@@ -55,8 +69,11 @@ fn recv_timeout_can_be_repeated() {
         assert_eq!(receiver.recv_timeout(ms(3)), Err(RecvTimeoutError::Timeout));
         assert!(start.elapsed() >= ms(3));
         assert_eq!(receiver.try_recv(), Err(TryRecvError::Empty));
+
         labrt::after(ms(2), move || sender.send(4).unwrap());
         assert_eq!(receiver.recv_timeout(ms(60_000)), Ok(4));
+
+        // The value is received only once.
         assert_eq!(receiver.recv_timeout(ms(1)), Err(RecvTimeoutError::Disconnected));
     });
 }
@@ -65,10 +82,12 @@ fn recv_timeout_can_be_repeated() {
 #[test]
 fn an_untaken_value_is_dropped_with_the_receiver() {
     on_both(|| {
-        let (probe, gone) = oneshot::channel::<()>();
+        // The value is itself a sender, so its own channel shows whether it has been dropped.
+        let (probe, probe_receiver) = oneshot::channel::<()>();
         let (sender, receiver) = oneshot::channel();
         sender.send(probe).unwrap();
+
         drop(receiver);
-        assert_eq!(gone.recv(), Err(RecvError));
+        assert_eq!(probe_receiver.recv(), Err(RecvError));
     });
 }

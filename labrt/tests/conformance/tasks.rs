@@ -1,15 +1,18 @@
-//! Spawning and joining.
+//! Spawning and joining tasks, including the *brief* ones that share a few OS threads. [`on_both`]
+//! runs a test on threads and in the simulator.
+
+use std::sync::Arc;
 
 use labrt::{JoinError, channel};
 
-use crate::{ms, on_both};
+use crate::{join_all, ms, on_both};
 
 #[test]
 fn join_gives_what_the_task_returned() {
     on_both(|| {
-        let tasks: Vec<_> = (0..8_u64).map(|n| labrt::spawn(move || n * n)).collect();
-        let squares: Vec<u64> = tasks.into_iter().map(|task| task.join().unwrap()).collect();
-        assert_eq!(squares, [0, 1, 4, 9, 16, 25, 36, 49]);
+        let tasks: Vec<_> =
+            (0..8_u64).map(|number| labrt::spawn(move || number * number)).collect();
+        assert_eq!(join_all(tasks), [0, 1, 4, 9, 16, 25, 36, 49]);
     });
 }
 
@@ -20,6 +23,7 @@ fn is_finished_turns_true_when_the_task_ends() {
         let task = labrt::spawn_named("waiter", move || wait.recv());
         labrt::yield_now();
         assert!(!task.is_finished());
+
         go.send(()).unwrap();
         while !task.is_finished() {
             labrt::sleep(ms(1));
@@ -58,10 +62,12 @@ fn a_task_joined_long_after_its_end_still_gives_its_result() {
 /// (`simulator/reports.rs`).
 #[test]
 fn on_threads_join_returns_a_panic() {
+    // The message of a panic is either a `&str` or a `String`.
     let task = labrt::spawn(|| -> u32 { std::panic::resume_unwind(Box::new("at the wheel")) });
     assert_eq!(task.join(), Err(JoinError::Panicked("at the wheel".into())));
     let task = labrt::spawn(|| -> u32 { std::panic::resume_unwind(Box::new("twice".to_owned())) });
     assert_eq!(task.join(), Err(JoinError::Panicked("twice".into())));
+
     // The thread in the pool has survived the panic.
     assert_eq!(labrt::spawn(|| 5).join(), Ok(5));
 }
@@ -69,15 +75,17 @@ fn on_threads_join_returns_a_panic() {
 #[test]
 fn tasks_spawn_tasks() {
     on_both(|| {
-        fn tree(depth: u32) -> u64 {
+        /// Counts the leaves of a binary tree that has a task for each of its nodes.
+        fn count_leaves(depth: u32) -> u64 {
             if depth == 0 {
                 return 1;
             }
-            let left = labrt::spawn(move || tree(depth - 1));
-            let right = labrt::spawn(move || tree(depth - 1));
+            let left = labrt::spawn(move || count_leaves(depth - 1));
+            let right = labrt::spawn(move || count_leaves(depth - 1));
             left.join().unwrap() + right.join().unwrap()
         }
-        assert_eq!(tree(5), 32);
+
+        assert_eq!(count_leaves(5), 32);
     });
 }
 
@@ -88,17 +96,19 @@ fn brief_tasks_run_on_their_node() {
     on_both(|| {
         let node = labrt::Node::new("shop");
         let (done, results) = channel::unbounded();
-        for n in 0..100_u64 {
+        for number in 0..100_u64 {
             let done = done.clone();
             node.spawn_brief("errand", move || {
-                done.send((n, labrt::Node::current().name().to_owned())).unwrap();
+                done.send((number, labrt::Node::current().name().to_owned())).unwrap();
             });
         }
         drop(done);
+
         let mut ran: Vec<_> = results.iter().collect();
         ran.sort_unstable();
-        assert_eq!(ran.len(), 100);
-        assert!(ran.iter().zip(0..).all(|((n, node), i)| *n == i && node == "shop"), "{ran:?}");
+        let expected: Vec<_> = (0..100).map(|number| (number, "shop".to_owned())).collect();
+        assert_eq!(ran, expected);
+
         while node.live_tasks() > 0 {
             labrt::sleep(ms(1));
         }
@@ -108,37 +118,48 @@ fn brief_tasks_run_on_their_node() {
 /// Other tasks run, however many brief tasks wait. Here the last tasks release the first ones.
 #[test]
 fn blocked_brief_tasks_do_not_delay_others() {
+    // There are more tasks than threads that serve them, of which each processor has one.
+    const RECEIVERS: usize = 50;
+    const LOCKERS: usize = 10;
+
     on_both(|| {
         let node = labrt::Node::current();
-        let (ring, bell) = channel::bounded::<()>(0);
         let (done, finished) = channel::unbounded();
-        for n in 0..50 {
-            let (bell, done) = (bell.clone(), done.clone());
-            node.spawn_brief("waiter", move || {
-                let rung = bell.recv();
-                done.send((n, rung.is_ok())).unwrap();
+
+        // Block some tasks on a channel, and others on a lock.
+        let (sender, receiver) = channel::bounded::<()>(0);
+        for _ in 0..RECEIVERS {
+            let receiver = receiver.clone();
+            let done = done.clone();
+            node.spawn_brief("receiver", move || {
+                receiver.recv().unwrap();
+                done.send("received").unwrap();
             });
         }
-        let lock = std::sync::Arc::new(labrt::Mutex::new(()));
+        let lock = Arc::new(labrt::Mutex::new(()));
         let held = lock.lock();
-        for n in 50..60 {
-            let (lock, done) = (lock.clone(), done.clone());
-            node.spawn_brief("waiter", move || {
+        for _ in 0..LOCKERS {
+            let lock = Arc::clone(&lock);
+            let done = done.clone();
+            node.spawn_brief("locker", move || {
                 let _held = lock.lock();
-                done.send((n, true)).unwrap();
+                done.send("locked").unwrap();
             });
         }
-        node.spawn_brief("ringer", move || {
-            for _ in 0..50 {
-                ring.send(()).unwrap();
+
+        // The task that releases the receivers is queued behind all of them.
+        node.spawn_brief("sender", move || {
+            for _ in 0..RECEIVERS {
+                sender.send(()).unwrap();
             }
         });
-        for _ in 0..50 {
-            assert!(finished.recv_timeout(ms(5000)).unwrap().1, "the ringer ran");
+        for _ in 0..RECEIVERS {
+            assert_eq!(finished.recv_timeout(ms(5000)), Ok("received"));
         }
+
         drop(held);
-        for _ in 0..10 {
-            assert!(finished.recv_timeout(ms(5000)).unwrap().0 >= 50);
+        for _ in 0..LOCKERS {
+            assert_eq!(finished.recv_timeout(ms(5000)), Ok("locked"));
         }
     });
 }
@@ -165,8 +186,11 @@ fn random_numbers_stay_in_their_range_and_differ() {
         distinct.sort_unstable();
         distinct.dedup();
         assert_eq!(distinct.len(), draws.len());
+
         assert!((0..1000).all(|_| (10..20).contains(&labrt::random_range(10..20))));
         assert!((0..100).all(|_| labrt::random_bool(1.0) && !labrt::random_bool(0.0)));
+
+        // The bounds are nine standard deviations from the mean, so chance never exceeds them.
         let heads = (0..1000).filter(|_| labrt::random_bool(0.5)).count();
         assert!((350..650).contains(&heads), "{heads} of 1000");
     });

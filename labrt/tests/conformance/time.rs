@@ -1,4 +1,7 @@
-//! Clock, sleep and timers.
+//! The clock, sleeps and timer callbacks.
+//!
+//! [`on_both`] runs a test on threads and in the simulator. Threads may always be late, so exact
+//! times are checked only [`in_sim`].
 
 use std::time::Duration;
 
@@ -58,6 +61,7 @@ fn simulated_sleepers_wake_in_order_of_their_deadlines() {
                 sender.send(delay).unwrap();
             });
         }
+
         drop(sender);
         assert_eq!(receiver.iter().collect::<Vec<_>>(), [0, 30, 60]);
     });
@@ -70,16 +74,23 @@ fn instants_saturate() {
     assert_eq!(late - early, Duration::from_nanos(4));
     assert_eq!(early - late, Duration::ZERO);
     assert_eq!(early + Duration::MAX, Instant::from_nanos(u64::MAX));
-    // As with `std::time::Instant`, which learners know.
+
+    // These methods match those of `std::time::Instant`, which learners know.
     assert_eq!(early.saturating_duration_since(late), Duration::ZERO);
     assert_eq!(early.checked_duration_since(late), None);
     assert_eq!(late.checked_duration_since(early), Some(Duration::from_nanos(4)));
+
     assert_eq!(late - Duration::from_nanos(4), early);
     assert_eq!(early - Duration::from_secs(1), Instant::from_nanos(0));
+
     let mut timer = early;
     timer += Duration::from_nanos(6);
     timer -= Duration::from_nanos(2);
     assert_eq!(timer, late);
+}
+
+#[test]
+fn an_instant_is_shown_in_seconds() {
     assert_eq!(format!("{:?}", Instant::from_nanos(1_500_000_000)), "1.500000s");
 }
 
@@ -98,7 +109,11 @@ fn a_callback_comes_after_its_delay_and_may_send() {
 fn callbacks_come_in_order_and_may_spawn_and_call_again() {
     on_both(|| {
         let (sender, receiver) = channel::unbounded();
-        let (third, second, first) = (sender.clone(), sender.clone(), sender);
+        let third = sender.clone();
+        let second = sender.clone();
+        let first = sender;
+
+        // The values are due after 2, 17 and 40 ms.
         labrt::after(ms(40), move || {
             third.send(3).unwrap();
         });
@@ -106,6 +121,7 @@ fn callbacks_come_in_order_and_may_spawn_and_call_again() {
             labrt::after(ms(15), move || second.send(2).unwrap());
             labrt::spawn(move || first.send(1).unwrap());
         });
+
         let mut order: Vec<_> = receiver.iter().collect();
         // A busy machine may delay any thread, so only the simulator promises the order.
         if !labrt::is_simulated() {
@@ -130,6 +146,8 @@ fn an_infinite_delay_does_not_panic() {
     on_both(|| {
         labrt::after(Duration::MAX, || unreachable!("it is never called"));
         labrt::after(ms(2), || ());
+
+        // Other timers still fire, and a wait without an effective deadline gets its value.
         let (sender, receiver) = oneshot::channel();
         labrt::after(ms(1), move || sender.send(1).unwrap());
         assert_eq!(receiver.recv_timeout(Duration::MAX), Ok(1));

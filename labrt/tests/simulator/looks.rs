@@ -1,38 +1,62 @@
-//! Looks between the steps of a node.
+//! Inspection callbacks (*looks*), which the simulator calls between the steps of a node.
+//!
+//! A look must never see a change that is half done, and must not affect the run. The tests check
+//! the latter by comparing trace hashes with and without looks.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use labrt::sim::{self, Config, Pauses, Received};
+use labrt::sim::Received::{self, Count, Number};
+use labrt::sim::{self, Config, Pauses};
 use labrt::{Mutex, Node, channel};
 
-use crate::ms;
+use crate::{join_all, ms};
 
-/// Four tasks of a node, and the test, count up two numbers under one lock, and sleep in between.
-/// Returns the hash of the run.
-fn counting(seed: u64, looks: bool, look: impl Fn(&Mutex<(u64, u64)>) + Send + 'static) -> u64 {
-    let mut config = Config::new(seed).pauses(Pauses::LABS);
-    config.looks = looks;
+const SERVER_TASKS: u64 = 4;
+const INCREMENTS_EACH: u64 = 10;
+
+fn without_looks(seed: u64) -> Config {
+    Config::new(seed).pauses(Pauses::LABS)
+}
+
+fn with_looks(seed: u64) -> Config {
+    let mut config = without_looks(seed);
+    config.looks = true;
+    config
+}
+
+/// Two counters that are equal whenever their lock is free.
+#[derive(Clone, Copy, Default)]
+struct Counters {
+    started: u64,
+    completed: u64,
+}
+
+/// Lets the test and the tasks of a server increment the counters, while `look` inspects the
+/// server. Returns the trace hash.
+fn run_counters(config: Config, look: impl Fn(&Mutex<Counters>) + Send + 'static) -> u64 {
     let run = sim::run(config, move || {
-        let (node, pair) = (Node::new("server"), Arc::new(Mutex::new((0, 0))));
-        let seen = Arc::clone(&pair);
+        let node = Node::new("server");
+        let counters = Arc::new(Mutex::new(Counters::default()));
         node.enter(|| {
+            let counters = Arc::clone(&counters);
             sim::look_between_steps(move |_| {
-                look(&seen);
-                true
+                look(&counters);
+                true // keeps the look registered
             });
         });
-        let count = move || {
-            for _ in 0..10 {
-                let mut pair = pair.lock();
-                pair.0 += 1;
+
+        let increment = move || {
+            for _ in 0..INCREMENTS_EACH {
+                let mut counters = counters.lock();
+                counters.started += 1;
                 labrt::sleep(ms(1));
-                pair.1 += 1;
+                counters.completed += 1;
             }
         };
-        let tasks: Vec<_> = (0..4).map(|_| node.spawn("counter", count.clone())).collect();
-        count();
-        tasks.into_iter().for_each(|task| task.join().expect("it ends"));
+        let tasks = (0..SERVER_TASKS).map(|_| node.spawn("counter", increment.clone())).collect();
+        increment();
+        join_all(tasks);
     });
     run.result.expect("the run passes");
     run.report.trace_hash
@@ -41,77 +65,118 @@ fn counting(seed: u64, looks: bool, look: impl Fn(&Mutex<(u64, u64)>) + Send + '
 #[test]
 fn looks_see_only_finished_changes_and_leave_no_trace() {
     for seed in 1..=10 {
-        let (most, torn) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
-        let (seen, differs) = (Arc::clone(&most), Arc::clone(&torn));
-        let hash = counting(seed, true, move |pair| {
-            let (first, second) = *pair.lock();
-            seen.store(first, Ordering::SeqCst);
-            differs.fetch_add(first - second, Ordering::SeqCst);
+        let seen = Arc::new(parking_lot::Mutex::new(Vec::new()));
+        let hash = run_counters(with_looks(seed), {
+            let seen = Arc::clone(&seen);
+            move |counters| {
+                let counters = *counters.lock();
+                seen.lock().push(counters);
+            }
         });
-        assert_eq!((most.load(Ordering::SeqCst), torn.load(Ordering::SeqCst)), (50, 0));
-        assert_eq!(hash, counting(seed, false, |_| std::process::abort()));
+
+        let seen = seen.lock();
+        assert!(seen.iter().all(|counters| counters.started == counters.completed));
+        assert_eq!(seen.last().unwrap().started, (SERVER_TASKS + 1) * INCREMENTS_EACH);
+
+        // A disabled look is never called. It has to abort, because a panic would be caught.
+        assert_eq!(hash, run_counters(without_looks(seed), |_| std::process::abort()));
     }
 }
 
 #[test]
 fn a_look_that_sends_waits_or_panics_changes_nothing() {
-    let plain = counting(1, false, |_| {});
-    let has_sent = Arc::new(AtomicU64::new(0));
-    let sent = Arc::clone(&has_sent);
-    let sends = move |_: &_| {
+    static HAS_SENT: AtomicBool = AtomicBool::new(false);
+    let plain_hash = run_counters(without_looks(1), |_| {});
+
+    let hash = run_counters(with_looks(1), |_| {
         let (sender, _receiver) = channel::unbounded();
         let _ = sender.send(());
-        sent.store(1, Ordering::SeqCst);
-    };
-    assert_eq!(counting(1, true, sends), plain);
-    assert_eq!(has_sent.load(Ordering::SeqCst), 0);
-    assert_eq!(counting(1, true, |_| labrt::sleep(ms(1))), plain);
-    assert_eq!(counting(1, true, |_| panic!("not written yet")), plain);
+        HAS_SENT.store(true, Ordering::SeqCst);
+    });
+    assert_eq!(hash, plain_hash);
+    assert!(!HAS_SENT.load(Ordering::SeqCst), "the look is aborted at its send");
+
+    assert_eq!(run_counters(with_looks(1), |_| labrt::sleep(ms(1))), plain_hash);
+    assert_eq!(run_counters(with_looks(1), |_| panic!("not written yet")), plain_hash);
 }
 
-/// A node makes channels for `u32`, and receives 10, 20 and 30 from the first. Returns the
-/// different results of its looks, and the hash of the run.
-fn receiving(looks: bool, channels: usize, is_numbered: bool) -> (Vec<Received>, u64) {
-    let mut config = Config::new(1).pauses(Pauses::LABS);
-    config.looks = looks;
-    let results = Arc::new(parking_lot::Mutex::new(Vec::new()));
-    let seen = Arc::clone(&results);
-    let run = sim::run(config, move || {
-        sim::watch_channels::<u32>();
-        let _of_another_node = channel::unbounded::<u32>();
-        let task = Node::new("server").spawn("reader", move || {
-            let (other, of_another_type) = channel::unbounded::<u8>();
-            let ends: Vec<_> = (0..channels).map(|_| channel::unbounded::<u32>()).collect();
-            let (sender, receiver) = &ends[0];
-            if is_numbered {
-                receiver.number_by(|value| u64::from(*value));
-            }
-            sim::look_between_steps(move |_| {
-                seen.lock().extend(sim::received());
-                true
+/// A server that creates channels of the watched type, and receives 10, 20 and 30 from the first.
+#[derive(Clone, Copy)]
+struct Reader {
+    channels: usize,
+    /// Whether the server declares that each value is its own number.
+    numbers_values: bool,
+}
+
+struct Observed {
+    /// What the looks have seen, without repetitions.
+    progress: Vec<Received>,
+    trace_hash: u64,
+}
+
+impl Reader {
+    fn observe(self, config: Config) -> Observed {
+        let run = sim::run(config, move || {
+            sim::watch_channels::<u32>();
+            let _channel_of_another_node = channel::unbounded::<u32>();
+
+            let progress = Arc::new(parking_lot::Mutex::new(Vec::new()));
+            let task = Node::new("server").spawn("reader", {
+                let progress = Arc::clone(&progress);
+                move || {
+                    sim::look_between_steps(move |_| {
+                        progress.lock().extend(sim::received());
+                        true
+                    });
+                    self.send_and_receive();
+                }
             });
-            for value in [10, 20, 30] {
-                sender.send(value).unwrap();
-                other.send(1).unwrap();
-                labrt::sleep(ms(1));
-                assert_eq!((receiver.recv(), of_another_type.recv()), (Ok(value), Ok(1)));
-            }
+            task.join().unwrap();
+            progress
         });
-        task.join().expect("it ends");
-    });
-    run.result.expect("the run passes");
-    let mut results = results.lock().clone();
-    results.dedup();
-    (results, run.report.trace_hash)
+
+        let mut progress = run.result.expect("the run passes").lock().clone();
+        progress.dedup();
+        Observed { progress, trace_hash: run.report.trace_hash }
+    }
+
+    fn send_and_receive(self) {
+        let (unwatched_sender, unwatched_receiver) = channel::unbounded::<u8>();
+        let channels: Vec<_> = (0..self.channels).map(|_| channel::unbounded::<u32>()).collect();
+        let (sender, receiver) = &channels[0];
+        if self.numbers_values {
+            receiver.number_by(|value| u64::from(*value));
+        }
+
+        for value in [10, 20, 30] {
+            sender.send(value).unwrap();
+            unwatched_sender.send(1).unwrap();
+            labrt::sleep(ms(1));
+            assert_eq!(receiver.recv(), Ok(value));
+            assert_eq!(unwatched_receiver.recv(), Ok(1));
+        }
+    }
 }
 
 #[test]
 fn looks_see_what_a_node_has_received_from_a_watched_channel() {
-    use Received::{Count, Number};
-    let (_, plain) = receiving(false, 1, false);
-    assert_eq!(receiving(true, 1, false), ([0, 1, 2, 3].map(Count).to_vec(), plain));
-    let numbers = [Count(0), Number(10), Number(20), Number(30)];
-    assert_eq!(receiving(true, 1, true), (numbers.to_vec(), plain));
-    assert_eq!(receiving(true, 2, true).0, numbers[1..]);
-    assert_eq!(receiving(true, 2, false).0, [], "nobody knows which of the two matters");
+    let reader = Reader { channels: 1, numbers_values: false };
+    let plain_hash = reader.observe(without_looks(1)).trace_hash;
+
+    let counted = reader.observe(with_looks(1));
+    assert_eq!(counted.progress, [0, 1, 2, 3].map(Count));
+    assert_eq!(counted.trace_hash, plain_hash);
+
+    let numbered = Reader { numbers_values: true, ..reader }.observe(with_looks(1));
+    assert_eq!(numbered.progress, [Count(0), Number(10), Number(20), Number(30)]);
+    assert_eq!(numbered.trace_hash, plain_hash);
+}
+
+#[test]
+fn of_several_watched_channels_only_numbered_values_are_seen() {
+    let numbered = Reader { channels: 2, numbers_values: true }.observe(with_looks(1));
+    assert_eq!(numbered.progress, [10, 20, 30].map(Number));
+
+    let counted = Reader { channels: 2, numbers_values: false }.observe(with_looks(1));
+    assert_eq!(counted.progress, [], "nobody knows which of the two matters");
 }

@@ -19,21 +19,22 @@ mod reports;
 use std::process::{Command, Output};
 use std::time::Duration;
 
+use labrt::JoinHandle;
 use labrt::sim::{self, Config, Failure};
 
 /// Set in a child process. The test then executes its body and starts no further child.
 const CHILD: &str = "LABRT_TEST_CHILD";
 
-/// The argument for the child process, or `None` in the parent.
-fn child_argument() -> Option<String> {
-    std::env::var(CHILD).ok()
+/// Whether this process was started by [`in_child`].
+fn is_child() -> bool {
+    std::env::var_os(CHILD).is_some()
 }
 
-/// Runs only the test `name` (with its module) of this binary in another process, with `argument`.
-fn in_child(name: &str, argument: &str) -> Output {
+/// Runs only the test `name` (with its module) of this binary in another process.
+fn in_child(name: &str) -> Output {
     Command::new(std::env::current_exe().expect("this binary has a path"))
         .args([name, "--exact", "--nocapture", "--test-threads=1"])
-        .env(CHILD, argument)
+        .env(CHILD, "1")
         .env("RUST_BACKTRACE", "0")
         .output()
         .expect("this binary starts again")
@@ -62,6 +63,33 @@ fn value_of<T: Send + 'static>(seed: u64, body: impl FnOnce() -> T + Send + 'sta
     match sim::run(Config::new(seed), body).result {
         Ok(value) => value,
         Err(failure) => panic!("{failure}"),
+    }
+}
+
+/// Waits for all tasks, none of which may fail, and returns their results in order.
+fn join_all<T>(tasks: Vec<JoinHandle<T>>) -> Vec<T> {
+    tasks.into_iter().map(|task| task.join().unwrap()).collect()
+}
+
+/// The time since the start of the run, for a caller whose node has no clock of its own.
+fn virtual_time() -> Duration {
+    Duration::from_nanos(labrt::now().as_nanos())
+}
+
+/// The number of the line of `source` that ends with a comment that says `marker`. Tests use it to
+/// check that a report names the right line.
+fn marked_line(source: &str, marker: &str) -> usize {
+    let comment = format!("// {marker}");
+    let index = source.lines().position(|line| line.ends_with(&comment));
+    index.expect("the marker is in the file") + 1
+}
+
+/// Calls its function when it is dropped.
+struct OnDrop<F: FnMut()>(F);
+
+impl<F: FnMut()> Drop for OnDrop<F> {
+    fn drop(&mut self) {
+        (self.0)();
     }
 }
 

@@ -1,4 +1,7 @@
 //! No memory of a run remains after its end, and no memory of a task remains after its crash.
+//!
+//! The tests measure a whole process through Linux's /proc, so each repeats itself in a child
+//! process in which no other test runs. [`value_of`] runs a simulation that must pass.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,7 +9,24 @@ use std::time::Duration;
 use labrt::sim::{self, Config};
 use labrt::{Condvar, Mutex, Node, channel};
 
-use crate::{child_argument, in_child, ms, output_of, value_of};
+use crate::{in_child, is_child, ms, output_of, value_of};
+
+/// By how much memory may grow after a warm-up. It allows for noise in the allocator, but not for a
+/// leak of a dozen bytes for each wait, or of a few KiB for each run.
+const MAX_GROWTH_KIB: u64 = 2048;
+
+/// Calls `measure` in a process of its own, which runs only the test `name` of this module.
+fn measure_in_child(name: &str, measure: fn()) {
+    // A wrong name would select no test and pass, so the child confirms that it has measured.
+    const CONFIRMATION: &str = "the measurement is complete";
+    if is_child() {
+        measure();
+        println!("{CONFIRMATION}");
+    } else {
+        let output = output_of(in_child(&format!("memory::{name}")));
+        assert!(output.contains(CONFIRMATION), "{output}");
+    }
+}
 
 /// A line of /proc/self/status, in KiB.
 fn status_kib(field: &str) -> u64 {
@@ -15,116 +35,149 @@ fn status_kib(field: &str) -> u64 {
     line.split_whitespace().nth(1).and_then(|kib| kib.parse().ok()).expect("a number")
 }
 
-fn mappings() -> usize {
+fn resident_kib() -> u64 {
+    status_kib("VmRSS:")
+}
+
+fn peak_resident_kib() -> u64 {
+    status_kib("VmHWM:")
+}
+
+/// The number of memory mappings. Each stack has its own, so a lost stack shows here even if its
+/// pages were never touched.
+fn mapping_count() -> usize {
     std::fs::read_to_string("/proc/self/maps").expect("Linux").lines().count()
 }
 
-/// 1,000 crashes of nodes with 100 tasks. Each task has data on its stack, locks and ends of
-/// channels. The process must stay within 100 MiB, and no stack may be lost.
+/// Starts a node with 100 tasks in five kinds of waits, and crashes it. Each task has data on its
+/// stack, and holds ends of a channel.
+fn crash_a_busy_node(lock: &Arc<Mutex<()>>, condition: &Arc<Condvar>) {
+    let node = Node::new("victim");
+    let (sender, receiver) = channel::bounded::<u8>(0);
+    for number in 0..100_u8 {
+        let sender = sender.clone();
+        let receiver = receiver.clone();
+        let lock = Arc::clone(lock);
+        let condition = Arc::clone(condition);
+        node.spawn_detached("victim", move || {
+            let frame = std::hint::black_box([number; 4096]);
+            match number % 5 {
+                0 => labrt::sleep(Duration::from_secs(60)),
+                1 => drop(sender.send(frame[5])),
+                2 => condition.wait(&mut lock.lock()),
+                3 => {
+                    let _held = lock.lock();
+                    let _ = receiver.recv_timeout(ms(60_000));
+                }
+                _ => drop(labrt::spawn(|| labrt::sleep(ms(50_000))).join()),
+            }
+        });
+    }
+
+    labrt::sleep(ms(1));
+    node.crash().unwrap();
+    assert_eq!(node.live_tasks(), 0);
+}
+
+/// After 1,000 crashes, the process must have stayed within 100 MiB, and no stack may be lost.
 #[test]
 fn a_hundred_thousand_crashed_tasks_leave_nothing() {
-    let name = "memory::a_hundred_thousand_crashed_tasks_leave_nothing";
-    if child_argument().is_none() {
-        let text = output_of(in_child(name, "measure"));
-        assert!(text.contains("100000 tasks"), "{text}");
-        return;
-    }
-    let run = sim::run(Config::new(1), || {
-        let mut after_first = 0;
-        let lock = Arc::new((Mutex::new(0), Condvar::new()));
-        for round in 0..1000 {
-            let node = Node::new("victim");
-            let (sender, receiver) = channel::bounded::<u8>(0);
-            for n in 0..100 {
-                let (sender, receiver, lock) = (sender.clone(), receiver.clone(), lock.clone());
-                node.spawn_detached("victim", move || {
-                    let frame = std::hint::black_box([n as u8; 4096]);
-                    match n % 5 {
-                        0 => labrt::sleep(Duration::from_secs(60)),
-                        1 => drop(sender.send(frame[5])),
-                        2 => lock.1.wait(&mut lock.0.lock()),
-                        3 => drop((lock.0.lock(), receiver.recv_timeout(ms(60_000)))),
-                        _ => drop(labrt::spawn(|| labrt::sleep(ms(50_000))).join()),
-                    }
-                });
+    measure_in_child("a_hundred_thousand_crashed_tasks_leave_nothing", || {
+        let run = sim::run(Config::new(1), || {
+            let lock = Arc::new(Mutex::new(()));
+            let condition = Arc::new(Condvar::new());
+
+            // The first node allocates the stacks, which all later ones must reuse.
+            crash_a_busy_node(&lock, &condition);
+            let before = mapping_count();
+            for _ in 1..1000 {
+                crash_a_busy_node(&lock, &condition);
             }
-            labrt::sleep(ms(1));
-            node.crash().unwrap();
-            assert_eq!(node.live_tasks(), 0);
-            if round == 0 {
-                after_first = mappings();
-            }
-        }
-        assert!(mappings() < after_first + 50, "stacks are used again: {}", mappings());
+            let after = mapping_count();
+            assert!(after < before + 50, "{before} mappings, then {after}");
+        });
+
+        assert!(run.result.is_ok(), "{:?}", run.result);
+        assert_eq!(run.report.leaked, Vec::<String>::new());
+        let peak = peak_resident_kib();
+        assert!(peak < 100 * 1024, "{peak} KiB at most");
     });
-    assert!(run.result.is_ok(), "{:?}", run.result);
-    assert_eq!(run.report.leaked, Vec::<String>::new());
-    let peak = status_kib("VmHWM:");
-    assert!(peak < 100 * 1024, "{peak} KiB at most");
-    println!("100000 tasks, {peak} KiB at most");
+}
+
+/// The body of a run that ends while its tasks still sleep and a callback is pending.
+fn leave_work_unfinished() {
+    const WORKERS: u64 = 20;
+    let node = Node::new("server");
+    let (sender, receiver) = channel::unbounded();
+    for worker in 0..WORKERS {
+        let sender = sender.clone();
+        node.spawn_detached("worker", move || {
+            labrt::sleep(ms(worker));
+            let _ = sender.send(vec![0_u8; 10_000]);
+            labrt::sleep(Duration::from_secs(50));
+        });
+    }
+    labrt::after(Duration::from_secs(9), move || drop(sender));
+
+    for _ in 0..WORKERS {
+        receiver.recv().unwrap();
+    }
 }
 
 #[test]
 fn memory_is_flat_over_thousands_of_runs() {
-    let name = "memory::memory_is_flat_over_thousands_of_runs";
-    if child_argument().is_none() {
-        let text = output_of(in_child(name, "measure"));
-        assert!(text.contains("2000 runs"), "{text}");
-        return;
+    measure_in_child("memory_is_flat_over_thousands_of_runs", || {
+        // Warm up the allocator and the pool of stacks.
+        for seed in 0..300 {
+            value_of(seed, leave_work_unfinished);
+        }
+        let kib_before = resident_kib();
+        let maps_before = mapping_count();
+
+        for seed in 300..2300 {
+            value_of(seed, leave_work_unfinished);
+        }
+
+        let kib_after = resident_kib();
+        let maps_after = mapping_count();
+        assert!(kib_after < kib_before + MAX_GROWTH_KIB, "{kib_before} KiB, then {kib_after} KiB");
+        assert!(maps_after < maps_before + 20, "{maps_before} mappings, then {maps_after}");
+    });
+}
+
+/// Each round has two waits that time out, and one that ends long before its deadline.
+fn wait_with_deadlines(rounds: u32, silent: &channel::Receiver<()>, condition: &Condvar) {
+    const MOMENT: Duration = Duration::from_micros(1);
+    let lock = Mutex::new(());
+    for _ in 0..rounds {
+        assert!(silent.recv_timeout(MOMENT).is_err());
+        condition.wait_until(&mut lock.lock(), labrt::now() + MOMENT);
+
+        let (sender, receiver) = labrt::oneshot::channel();
+        labrt::after(MOMENT, move || sender.send(1).unwrap());
+        assert_eq!(receiver.recv_timeout(Duration::from_secs(3600)), Ok(1));
     }
-    let one = |seed| {
-        value_of(seed, || {
-            let node = Node::new("server");
-            let (sender, receiver) = channel::unbounded();
-            for n in 0..20_u64 {
-                let sender = sender.clone();
-                node.spawn_detached("worker", move || {
-                    labrt::sleep(ms(n));
-                    let _ = sender.send(vec![0_u8; 10_000]);
-                    labrt::sleep(Duration::from_secs(50));
-                });
-            }
-            labrt::after(Duration::from_secs(9), move || drop(sender));
-            receiver.iter().take(20).map(|bytes| bytes.len()).sum::<usize>()
-        });
-    };
-    (0..300).for_each(one);
-    let (before, maps_before) = (status_kib("VmRSS:"), mappings());
-    (300..2300).for_each(one);
-    let (after, maps_after) = (status_kib("VmRSS:"), mappings());
-    assert!(after < before + 2048, "{before} KiB, then {after} KiB");
-    assert!(maps_after < maps_before + 20, "{maps_before} mappings, then {maps_after}");
-    println!("2000 runs: {before} KiB, then {after} KiB");
 }
 
 /// A wait that times out leaves no entry in the object's list of waiters, and an unused deadline
 /// leaves none among the timers.
 #[test]
 fn waits_that_time_out_leave_nothing_behind() {
-    if child_argument().is_none() {
-        let text = output_of(in_child("memory::waits_that_time_out_leave_nothing_behind", "go"));
-        assert!(text.contains("flat"), "{text}");
-        return;
-    }
-    value_of(1, || {
-        let (sender, receiver) = channel::unbounded::<()>();
-        let (lock, condition) = (Mutex::new(()), Condvar::new());
-        let other = receiver.clone();
-        labrt::spawn(move || while other.recv().is_ok() {});
-        let one = || {
-            assert!(receiver.recv_timeout(Duration::from_micros(1)).is_err());
-            condition.wait_until(&mut lock.lock(), labrt::now() + Duration::from_micros(1));
-            // The deadline is far in the future, and the value arrives long before it.
-            let (answer, asked) = labrt::oneshot::channel();
-            labrt::after(Duration::from_micros(1), move || answer.send(1).unwrap());
-            assert_eq!(asked.recv_timeout(Duration::from_secs(3600)), Ok(1));
-        };
-        (0..20_000).for_each(|_| one());
-        let before = status_kib("VmRSS:");
-        (0..200_000).for_each(|_| one());
-        let after = status_kib("VmRSS:");
-        assert!(after < before + 2048, "{before} KiB, then {after} KiB");
-        drop(sender);
-        println!("flat");
+    measure_in_child("waits_that_time_out_leave_nothing_behind", || {
+        value_of(1, || {
+            let (_sender, receiver) = channel::unbounded::<()>();
+            let condition = Condvar::new();
+            // Another task waits all the time, so the channel's list is never empty.
+            labrt::spawn({
+                let receiver = receiver.clone();
+                move || while receiver.recv().is_ok() {}
+            });
+
+            wait_with_deadlines(20_000, &receiver, &condition);
+            let before = resident_kib();
+            wait_with_deadlines(200_000, &receiver, &condition);
+            let after = resident_kib();
+            assert!(after < before + MAX_GROWTH_KIB, "{before} KiB, then {after} KiB");
+        });
     });
 }

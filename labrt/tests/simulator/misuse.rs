@@ -1,18 +1,22 @@
 //! Code that bypasses the simulation is reported with its source line.
+//!
+//! Such code computes forever, sleeps on the real clock, or uses real threads. Each test commits
+//! one of these mistakes on a line that a trailing comment marks, and expects that line in the
+//! report. [`failure_of`] runs a simulation that must fail. Its limits are in real time, so the
+//! tests lower them to fractions of a second.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use labrt::sim::{self, Config, Failure, FailureKind};
+use labrt::sim::{self, Config, FailureKind};
 use labrt::{Condvar, Mutex, Node, channel, oneshot};
 
-use crate::{failure_of, ms, value_of};
+use crate::{failure_of, marked_line, ms, value_of};
 
-/// The number of the line of this file that ends with `marker`.
-fn line(marker: &str) -> String {
-    let found = include_str!("misuse.rs").lines().position(|line| line.ends_with(marker));
-    format!("misuse.rs:{}", found.expect("the marker is in this file") + 1)
+/// How a report names the line of this file that has the comment `marker`.
+fn place_of(marker: &str) -> String {
+    format!("misuse.rs:{}", marked_line(include_str!("misuse.rs"), marker))
 }
 
 /// A real sleep, which tested code must not use.
@@ -38,16 +42,19 @@ fn computing_without_end_at_one_instant_is_reported_with_the_busiest_line() {
             let lock = Arc::clone(&lock);
             labrt::spawn_named("busy", move || {
                 loop {
-                    (0..10_000).for_each(|_| std::hint::spin_loop());
+                    for _ in 0..10_000 {
+                        std::hint::spin_loop();
+                    }
                     *lock.lock() += 1; // busiest
                 }
             });
         }
         labrt::sleep(ms(5));
     });
+
     assert_eq!((failure.kind, failure.at), (FailureKind::Livelock, ms(0)), "{failure}");
     assert!(failure.message.contains("virtual time has not moved for 300ms of CPU time"));
-    assert!(failure.message.contains(&line("// busiest")), "{failure}");
+    assert!(failure.message.contains(&place_of("busiest")), "{failure}");
     assert!(failure.to_string().contains("test/busy: ready to run"), "{failure}");
     assert!(start.elapsed() >= ms(300));
 }
@@ -62,9 +69,10 @@ fn a_real_sleep_in_a_loop_that_takes_a_lock_is_reported_with_its_line() {
             *lock.lock() += 1; // sleeper
         }
     });
+
     assert_eq!(failure.kind, FailureKind::Runaway, "{failure}");
     assert!(failure.message.contains("in which its OS thread slept"), "{failure}");
-    assert!(failure.message.contains(&line("// sleeper")), "{failure}");
+    assert!(failure.message.contains(&place_of("sleeper")), "{failure}");
 }
 
 /// A real sleep, while another task is ready. There are switches, so only virtual time stands
@@ -84,8 +92,9 @@ fn a_real_sleep_among_tasks_that_switch_is_reported_with_its_line() {
         }
         labrt::sleep(ms(1));
     });
+
     assert_eq!(failure.kind, FailureKind::Livelock, "{failure}");
-    assert!(failure.message.contains(&line("// sleepers")), "{failure}");
+    assert!(failure.message.contains(&place_of("sleepers")), "{failure}");
 }
 
 /// A task alternates between a real sleep and a short virtual one. So virtual time advances, but
@@ -97,9 +106,10 @@ fn real_sleeps_between_virtual_ones_end_the_run() {
     let failure = failure_of(config, || {
         loop {
             really_sleep(ms(20));
-            labrt::sleep(ms(1)); // a moment
+            labrt::sleep(ms(1));
         }
     });
+
     assert_eq!(failure.kind, FailureKind::Livelock, "{failure}");
     assert!(failure.message.contains("in which its OS thread slept"), "{failure}");
 }
@@ -108,6 +118,7 @@ fn real_sleeps_between_virtual_ones_end_the_run() {
 /// times the limit passes in wall-clock time, but almost no CPU time.
 #[test]
 fn wall_clock_time_alone_is_not_a_runaway() {
+    // Overload the machine, so that the simulation gets only a fraction of a processor.
     let stop = Arc::new(AtomicBool::new(false));
     let rivals = 4 * std::thread::available_parallelism().map_or(1, usize::from);
     for _ in 0..rivals {
@@ -118,12 +129,13 @@ fn wall_clock_time_alone_is_not_a_runaway() {
             }
         });
     }
+
     let config = Config::new(1).runaway(ms(400)).standstill(Duration::from_secs(60));
     let run = sim::run(config, || {
         // About 300 ms of CPU time, however long this takes.
         let mut sum = 0_u64;
-        let cpu = cpu_time();
-        while cpu_time() - cpu < 300 {
+        let cpu_at_start = cpu_time();
+        while cpu_time() - cpu_at_start < ms(300) {
             for number in 0..10_000_u64 {
                 sum = std::hint::black_box(sum.wrapping_add(number));
             }
@@ -131,66 +143,69 @@ fn wall_clock_time_alone_is_not_a_runaway() {
         sum
     });
     stop.store(true, Ordering::Relaxed);
+
     if let Err(failure) = run.result {
         panic!("{failure}");
     }
 }
 
-/// CPU time of the calling thread in milliseconds.
-fn cpu_time() -> u64 {
+/// The CPU time of the calling thread.
+fn cpu_time() -> Duration {
     let stat = std::fs::read_to_string("/proc/thread-self/stat").expect("Linux");
-    let fields: Vec<&str> = stat.rsplit_once(')').expect("a name").1.split_whitespace().collect();
-    let ticks = |field: usize| fields[field].parse::<u64>().expect("a number");
-    (ticks(11) + ticks(12)) * 10
+    let (_, after_name) = stat.rsplit_once(')').expect("a name");
+    let fields: Vec<&str> = after_name.split_whitespace().collect();
+
+    // See proc(5). A tick is 10 ms.
+    let user_ticks: u32 = fields[11].parse().expect("a number");
+    let system_ticks: u32 = fields[12].parse().expect("a number");
+    ms(10) * (user_ticks + system_ticks)
 }
 
-/// The failure of a run in which an OS thread executes `misuse` while the simulation continues.
-fn escaped(misuse: impl FnOnce() -> Box<dyn FnOnce() + Send> + Send + 'static) -> Failure {
-    failure_of(Config::new(1), move || {
-        let misuse = misuse();
-        on_os_thread(misuse);
-        labrt::sleep(ms(1));
-    })
+/// Checks that a run fails because `body` lets an OS thread use an `object` of the simulation, on
+/// the line that is marked with "a" and the name of the object.
+#[track_caller]
+fn assert_foreign_use(object: &str, body: fn()) {
+    let failure = failure_of(Config::new(1), move || {
+        body();
+        labrt::sleep(ms(1)); // the run stops at its next switch
+    });
+
+    assert_eq!(failure.kind, FailureKind::ForeignThread, "{failure}");
+    assert!(failure.message.contains(&format!("used its {object} at")), "{failure}");
+    let place = place_of(&format!("a {object}"));
+    assert!(failure.message.contains(&place), "{place} is not in: {failure}");
 }
 
 #[test]
 fn an_os_thread_that_uses_an_object_of_the_simulation_is_reported_with_its_line() {
-    let cases = [
-        escaped(|| {
-            let lock = Arc::new(Mutex::new(1));
-            drop(lock.lock());
-            Box::new(move || *lock.lock() += 1) // a lock
-        }),
-        escaped(|| {
-            let (sender, receiver) = channel::unbounded();
-            labrt::spawn(move || receiver.recv());
-            Box::new(move || assert!(sender.send(1).is_ok())) // a channel
-        }),
-        escaped(|| {
-            let (sender, receiver) = oneshot::channel();
-            labrt::spawn(move || receiver.recv());
-            Box::new(move || assert!(sender.send(1).is_ok())) // a oneshot channel
-        }),
-        escaped(|| {
-            let pair = Arc::new((Mutex::new(()), Condvar::new()));
-            let other = Arc::clone(&pair);
-            labrt::spawn(move || other.1.wait(&mut other.0.lock()));
-            labrt::sleep(ms(1));
-            Box::new(move || pair.1.notify_all()) // a condition variable
-        }),
-        escaped(|| {
-            let node = Node::new("server");
-            Box::new(move || node.spawn_detached("task", || ())) // a node
-        }),
-    ];
-    let objects = ["lock", "channel", "oneshot channel", "condition variable", "node"];
-    for (failure, object) in cases.iter().zip(objects) {
-        assert_eq!(failure.kind, FailureKind::ForeignThread, "{object}: {failure}");
-        let used = format!("used its {object} at");
-        assert!(failure.message.contains(&used), "{object}: {failure}");
-        let line = line(&format!("// a {object}"));
-        assert!(failure.message.contains(&line), "{line} is not in: {failure}");
-    }
+    assert_foreign_use("lock", || {
+        let lock = Arc::new(Mutex::new(1));
+        drop(lock.lock());
+        on_os_thread(move || *lock.lock() += 1); // a lock
+    });
+    assert_foreign_use("channel", || {
+        let (sender, receiver) = channel::unbounded();
+        labrt::spawn(move || receiver.recv());
+        on_os_thread(move || assert!(sender.send(1).is_ok())); // a channel
+    });
+    assert_foreign_use("oneshot channel", || {
+        let (sender, receiver) = oneshot::channel();
+        labrt::spawn(move || receiver.recv());
+        on_os_thread(move || assert!(sender.send(1).is_ok())); // a oneshot channel
+    });
+    assert_foreign_use("condition variable", || {
+        let condition = Arc::new(Condvar::new());
+        labrt::spawn({
+            let condition = Arc::clone(&condition);
+            move || condition.wait(&mut Mutex::new(()).lock())
+        });
+        labrt::sleep(ms(1));
+        on_os_thread(move || condition.notify_all()); // a condition variable
+    });
+    assert_foreign_use("node", || {
+        let node = Node::new("server");
+        on_os_thread(move || node.spawn_detached("task", || ())); // a node
+    });
 }
 
 /// Waiting for a channel that was created outside of the simulation would block the whole run.
@@ -201,8 +216,9 @@ fn a_wait_for_a_channel_of_the_threads_back_end_is_reported_with_its_line() {
         labrt::sleep(ms(3));
         let _ = receiver.recv(); // outside
     });
+
     assert_eq!((failure.kind, failure.at), (FailureKind::ForeignThread, ms(3)));
-    assert!(failure.message.contains(&line("// outside")), "{failure}");
+    assert!(failure.message.contains(&place_of("outside")), "{failure}");
 }
 
 /// Objects of a run that has ended belong to no run, so any thread may use them.
@@ -216,10 +232,12 @@ fn objects_of_a_run_that_has_ended_may_be_used() {
         labrt::sleep(ms(1));
         (lock, sender, receiver, task)
     });
+
     assert_eq!(*lock.lock(), 2);
     assert!(sender.send(1).is_ok());
     assert_eq!(receiver.try_recv(), Ok(1));
     assert_eq!(task.join(), Ok(5));
-    // And in the next run.
+
+    // A later run may use them too.
     assert_eq!(value_of(2, move || *lock.lock()), 2);
 }

@@ -1,4 +1,7 @@
 //! A run that cannot continue is stopped, and the report explains why.
+//!
+//! Each test makes a typical mistake in a simulation, which must fail ([`failure_of`]), and checks
+//! the report. Where that must name a source line, a trailing comment marks it for [`place_of`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,58 +10,91 @@ use std::time::Duration;
 use labrt::sim::{self, Config, FailureKind};
 use labrt::{Condvar, Mutex, Node, Persister, channel, oneshot};
 
-use crate::{failure_of, ms, value_of};
+use crate::{failure_of, marked_line, ms, value_of};
+
+/// How a report names the line of this file that has the comment `marker`, up to the column.
+fn place_of(marker: &str) -> String {
+    let line = marked_line(include_str!("reports.rs"), marker);
+    format!("labrt/tests/simulator/reports.rs:{line}:")
+}
+
+#[track_caller]
+fn assert_contains(text: &str, part: &str) {
+    assert!(text.contains(part), "{part} is not in: {text}");
+}
+
+/// Never returns. While a task does this, a stuck run ends at its time limit, not as a deadlock.
+fn tick_forever(interval: Duration) {
+    loop {
+        labrt::sleep(interval);
+    }
+}
+
+fn receive_forever() {
+    let (_sender, receiver) = channel::unbounded::<()>();
+    let _ = receiver.recv();
+}
+
+fn await_answer_forever() {
+    let (_sender, receiver) = oneshot::channel::<()>();
+    let _ = receiver.recv();
+}
+
+/// Two tasks each take one lock, and then request the other's. The cycle closes after 20 ms.
+fn take_locks_in_opposite_orders() {
+    let first = Arc::new(Mutex::new("first")); // the lock of forth
+    let second = Arc::new(Mutex::new("second")); // the lock of back
+    let node = Node::new("server-7");
+
+    let forth = node.spawn("forth", {
+        let first = Arc::clone(&first);
+        let second = Arc::clone(&second);
+        move || {
+            let _first = first.lock(); // forth takes
+            labrt::sleep(ms(10));
+            let _second = second.lock(); // forth waits
+        }
+    });
+    let back = node.spawn("back", move || {
+        let _second = second.lock(); // back takes
+        labrt::sleep(ms(20));
+        let _first = first.lock(); // back waits
+    });
+
+    let _ = forth.join();
+    let _ = back.join();
+}
 
 /// The classic deadlock: two locks are taken in different orders. The report comes at once. It
 /// names both tasks, both locks, and the lines that created, took and requested them.
 #[test]
 fn a_deadlock_of_two_locks_names_tasks_locks_and_lines() {
     let start = labrt::now();
-    let failure = failure_of(Config::new(1), || {
-        let first = Arc::new(Mutex::new("first")); // line A
-        let second = Arc::new(Mutex::new("second")); // line B
-        let (a, b) = (Arc::clone(&first), Arc::clone(&second));
-        let node = Node::new("server-7");
-        let forth = node.spawn("forth", move || {
-            let _a = a.lock(); // line C
-            labrt::sleep(ms(10));
-            let _b = b.lock(); // line D
-        });
-        let back = node.spawn("back", move || {
-            let _b = second.lock(); // line E
-            labrt::sleep(ms(20));
-            let _a = first.lock(); // line F
-        });
-        let _ = (forth.join(), back.join());
-    });
+    let failure = failure_of(Config::new(1), take_locks_in_opposite_orders);
     assert!(start.elapsed() < Duration::from_secs(1));
     assert_eq!((failure.kind, failure.seed, failure.at), (FailureKind::Deadlock, 1, ms(20)));
-    let line = |marker: &str| {
-        let found = include_str!("reports.rs").lines().position(|line| line.ends_with(marker));
-        format!("reports.rs:{}", found.expect("the marker is in this file") + 1)
-    };
+
     let message = &failure.message;
-    let back = format!("server-7/back at labrt/tests/simulator/{}", line("// line F"));
-    let forth = format!("server-7/forth at labrt/tests/simulator/{}", line("// line D"));
-    for (task, taken) in [(&back, "// line C"), (&forth, "// line E")] {
-        let (_, rest) = message.split_once(task.as_str()).expect(message);
-        let (_, rest) = rest.split_once(" for the lock taken at ").expect(message);
-        let taken = format!("labrt/tests/simulator/{}:", line(taken));
-        assert!(rest.starts_with(&taken), "{taken} is not in: {message}");
-    }
     let text = failure.to_string();
-    let forth = text.lines().find(|line| line.contains("server-7/forth: waits")).expect(&text);
-    let back = text.lines().find(|line| line.contains("server-7/back: waits")).expect(&text);
-    for (task, wanted, other, at, held, taken) in [
-        (forth, "// line B", "back", "// line D", "// line A", "// line C"),
-        (back, "// line A", "forth", "// line F", "// line B", "// line E"),
-    ] {
-        let want = format!("waits for the lock of labrt/tests/simulator/{}", line(wanted));
-        assert!(task.contains(&want), "{want} is not in: {text}");
-        assert!(task.contains(&format!("server-7/{other}) at")), "{text}");
-        assert!(task.contains(&line(at)), "{text}");
-        let hold = format!("holds the lock of labrt/tests/simulator/{}", line(held));
-        assert!(task.contains(&hold) && task.contains(&line(taken)), "{hold} is not in: {text}");
+    for (task, other) in [("forth", "back"), ("back", "forth")] {
+        // The message says where each task waits, and where the other one took that lock.
+        let waits_at = place_of(&format!("{task} waits"));
+        let (_, rest) =
+            message.split_once(&format!("server-7/{task} at {waits_at}")).expect(message);
+        let (_, rest) = rest.split_once(" for the lock taken at ").expect(message);
+        assert!(rest.starts_with(&place_of(&format!("{other} takes"))), "{message}");
+
+        // The task's own line names the lock that it wants, and who holds it.
+        let heading = format!("server-7/{task}: waits");
+        let line = text.lines().find(|line| line.contains(&heading)).expect(&text);
+        let wanted_lock = place_of(&format!("the lock of {other}"));
+        assert_contains(line, &format!("waits for the lock of {wanted_lock}"));
+        assert_contains(line, &format!("server-7/{other}) at {waits_at}"));
+
+        // It also names the lock that the task holds.
+        let held_lock = place_of(&format!("the lock of {task}"));
+        assert_contains(line, &format!("holds the lock of {held_lock}"));
+        assert_contains(line, &place_of(&format!("{task} takes")));
     }
 }
 
@@ -67,17 +103,13 @@ fn a_deadlock_of_two_locks_names_tasks_locks_and_lines() {
 #[test]
 fn a_deadlock_of_locks_is_found_among_tasks_that_run() {
     let failure = failure_of(Config::new(1), || {
-        labrt::spawn(|| {
-            loop {
-                labrt::sleep(ms(1));
-            }
-        });
-        let lock = Arc::new(Mutex::new(()));
-        let other = Arc::clone(&lock);
+        labrt::spawn(|| tick_forever(ms(1)));
+        let lock = Mutex::new(());
         labrt::sleep(ms(5));
         let _held = lock.lock();
-        let _ = other.lock();
+        let _held_again = lock.lock();
     });
+
     assert_eq!((failure.kind, failure.at), (FailureKind::Deadlock, ms(5)));
     let message = &failure.message;
     assert!(message.starts_with("a task waits at ") && message.contains("already took at "));
@@ -89,20 +121,20 @@ fn a_deadlock_of_locks_is_found_among_tasks_that_run() {
 #[test]
 fn nothing_runnable_lists_every_task_and_its_wait() {
     let failure = failure_of(Config::new(1), || {
-        let (sender, receiver) = channel::bounded::<()>(0);
-        let (_answer, asked) = oneshot::channel::<()>();
-        let pair = Arc::new((Mutex::new(()), Condvar::new()));
-        let (full, _never_read) = channel::bounded(1);
+        let (_sender, receiver) = channel::bounded::<()>(0);
         labrt::spawn_named("receiver", move || receiver.recv());
-        labrt::spawn_named("asker", move || asked.recv());
-        labrt::spawn_named("waiter", move || pair.1.wait(&mut pair.0.lock()));
+        labrt::spawn_named("asker", await_answer_forever);
+        labrt::spawn_named("waiter", || Condvar::new().wait(&mut Mutex::new(()).lock()));
+
+        let (full, _never_read) = channel::bounded(1);
         let sending = labrt::spawn_named("sender", move || {
-            full.send(1).and_then(|()| full.send(2)).map_err(|error| error.0)
+            full.send(1)?;
+            full.send(2)
         });
         labrt::sleep(ms(4));
         let _ = sending.join();
-        drop(sender);
     });
+
     assert_eq!((failure.kind, failure.at), (FailureKind::Deadlock, ms(4)));
     let text = failure.to_string();
     for wait in [
@@ -112,121 +144,121 @@ fn nothing_runnable_lists_every_task_and_its_wait() {
         "#3 test/waiter: waits to be notified at",
         "#4 test/sender: waits to send at",
     ] {
-        assert!(text.contains(wait), "{wait} is not in: {text}");
+        assert_contains(&text, wait);
     }
     assert!(text.contains("since 0.000000 s") && text.contains("since 0.004000 s"), "{text}");
 }
 
-/// The report's first line names the most relevant wait: that of a task that holds a lock, of a
-/// server that does not answer, or of the test itself.
+/// The message of a run that gets stuck, which begins with the most likely cause. The time limit
+/// leaves room for a wait to become suspicious, which takes 5 s.
+fn diagnosis_of(body: impl FnOnce() + Send + 'static) -> String {
+    let failure = failure_of(Config::new(1).time_limit(Duration::from_secs(9)), body);
+    assert!(matches!(failure.kind, FailureKind::Deadlock | FailureKind::TimeLimit));
+    failure.message
+}
+
 #[test]
-fn a_run_that_stands_still_names_the_most_likely_cause() {
-    let ends_with = |body: fn()| {
-        let failure = failure_of(Config::new(1).time_limit(Duration::from_secs(9)), body);
-        assert!(matches!(failure.kind, FailureKind::Deadlock | FailureKind::TimeLimit));
-        failure.message
-    };
-    let holds = ends_with(|| {
+fn a_stuck_run_blames_a_blocked_task_whose_lock_is_needed() {
+    let message = diagnosis_of(|| {
         let lock = Arc::new(Mutex::new(()));
-        let other = Arc::clone(&lock);
-        let holder = labrt::spawn_named("holder", move || {
-            let _held = lock.lock();
-            let (_sender, receiver) = channel::unbounded::<()>();
-            let _ = receiver.recv();
+        labrt::spawn_named("holder", {
+            let lock = Arc::clone(&lock);
+            move || {
+                let _held = lock.lock();
+                receive_forever();
+            }
         });
         labrt::sleep(ms(1));
-        drop(other.lock());
-        let _ = holder.join();
+        drop(lock.lock());
     });
-    assert!(holds.contains("test/holder waits to receive at"), "{holds}");
-    assert!(holds.contains("for which 1 tasks wait; no task can run"), "{holds}");
+
+    assert_contains(&message, "test/holder waits to receive at");
+    assert_contains(&message, "for which 1 tasks wait; no task can run");
+}
+
+#[test]
+fn a_stuck_run_blames_a_request_that_is_not_answered() {
     fn send_unanswered_request() {
         // The network spawns a task for each request in a timer callback.
         let server = Node::new("server-1");
-        let handle = || {
-            let (_answer, asked) = oneshot::channel::<()>();
-            let _ = asked.recv();
-        };
-        labrt::after(ms(1), move || drop(server.enter(|| labrt::spawn_named("Put", handle))));
-        let (_sender, receiver) = channel::unbounded::<()>();
-        let _ = receiver.recv();
-    }
-    let with_a_ticker = || {
-        labrt::spawn(|| {
-            loop {
-                labrt::sleep(ms(100));
-            }
+        labrt::after(ms(1), move || {
+            server.enter(|| labrt::spawn_named("Put", await_answer_forever));
         });
+        receive_forever();
+    }
+
+    let at_deadlock = diagnosis_of(send_unanswered_request);
+    let at_time_limit = diagnosis_of(|| {
+        labrt::spawn(|| tick_forever(ms(100)));
         send_unanswered_request();
-    };
-    for request in [ends_with(send_unanswered_request), ends_with(with_a_ticker)] {
-        let expected = "a request is not answered: task #";
-        assert!(request.starts_with(expected) && request.contains("server-1/Put"), "{request}");
-    }
-    let test = ends_with(|| {
-        let client = labrt::spawn_named("client", || {
-            let (_answer, asked) = oneshot::channel::<()>();
-            let _ = asked.recv();
-        });
-        let _ = client.join();
     });
-    assert!(test.starts_with("task #1 test/client waits for an answer at "), "{test}");
+
+    for message in [at_deadlock, at_time_limit] {
+        assert!(message.starts_with("a request is not answered: task #"), "{message}");
+        assert_contains(&message, "server-1/Put");
+    }
 }
 
-/// A server sends to a channel, and no task ever receives: it has forgotten the channel, or has
-/// dropped the receiver. A channel that is read is not blamed.
+#[test]
+fn a_stuck_run_otherwise_blames_the_task_that_the_test_joins() {
+    let message = diagnosis_of(|| {
+        let _ = labrt::spawn_named("client", await_answer_forever).join();
+    });
+    assert!(message.starts_with("task #1 test/client waits for an answer at "), "{message}");
+}
+
+/// The diagnosis of a stuck run in which a server keeps sending to a channel. The server gives the
+/// receiver to `use_receiver`, whose result lives until the end of the run.
+fn diagnosis_with_receiver<T: 'static>(use_receiver: fn(channel::Receiver<u8>) -> T) -> String {
+    diagnosis_of(move || {
+        let _kept = Node::new("server-1").enter(|| {
+            let (sender, receiver) = channel::unbounded(); // the channel
+            labrt::spawn_named("applier", move || {
+                while sender.send(1).is_ok() {
+                    labrt::sleep(ms(100));
+                }
+                tick_forever(ms(100));
+            });
+            use_receiver(receiver)
+        });
+
+        // The test behaves like a client that asks again and again.
+        let (_sender, answer) = oneshot::channel::<()>();
+        while answer.recv_timeout(ms(500)).is_err() {}
+    })
+}
+
 #[test]
 fn a_channel_that_nobody_reads_is_named() {
-    fn waits(start: fn(channel::Receiver<u8>) -> Option<channel::Receiver<u8>>) -> String {
-        let body = move || {
-            let kept = Node::new("server-1").enter(|| {
-                let (sender, receiver) = channel::unbounded(); // the channel
-                labrt::spawn_named("applier", move || {
-                    while sender.send(1).is_ok() {
-                        labrt::sleep(ms(100));
-                    }
-                    loop {
-                        labrt::sleep(ms(100));
-                    }
-                });
-                start(receiver)
-            });
-            // Like a client that asks again and again.
-            let (_answer, asked) = oneshot::channel::<()>();
-            while asked.recv_timeout(ms(500)).is_err() {}
-            drop(kept);
-        };
-        failure_of(Config::new(1).time_limit(Duration::from_secs(9)), body).message
-    }
-    let line = include_str!("reports.rs").lines().position(|line| line.ends_with("// the channel"));
-    let place =
-        format!("channel created at labrt/tests/simulator/reports.rs:{}:", line.unwrap() + 1);
-    let forgotten = waits(Some);
-    assert!(forgotten.starts_with("server-1 never receives from the "), "{forgotten}");
-    let dropped = waits(|receiver| {
-        drop(receiver);
-        None
-    });
-    assert!(dropped.starts_with("server-1 has dropped the receiver of the "), "{dropped}");
-    assert!(forgotten.contains(&place) && dropped.contains(&place), "{forgotten} {dropped}");
-    let read = waits(|receiver| {
-        labrt::spawn(move || receiver.iter().for_each(drop));
-        None
-    });
-    assert!(!read.contains("channel"), "{read}");
+    let channel = format!("the channel created at {}", place_of("the channel"));
+
+    let message = diagnosis_with_receiver(|receiver| receiver);
+    assert!(message.starts_with(&format!("server-1 never receives from {channel}")), "{message}");
+
+    let message = diagnosis_with_receiver(drop);
+    let expected = format!("server-1 has dropped the receiver of {channel}");
+    assert!(message.starts_with(&expected), "{message}");
+}
+
+#[test]
+fn a_channel_that_is_read_is_not_blamed() {
+    let message = diagnosis_with_receiver(|receiver| labrt::spawn(move || receiver.iter().count()));
+    assert!(!message.contains("channel"), "{message}");
 }
 
 /// Each task starts the next one before it ends.
 #[test]
 fn tasks_that_multiply_are_counted_and_named() {
-    fn beat() {
-        labrt::spawn_named("heartbeats", beat);
+    fn spawn_successor() {
+        labrt::spawn_named("heartbeats", spawn_successor);
         labrt::sleep(ms(100));
     }
+
     let failure = failure_of(Config::new(1).tasks(500), || {
-        Node::new("server-4").spawn_detached("first", beat);
+        Node::new("server-4").spawn_detached("first", spawn_successor);
         labrt::sleep(Duration::from_secs(60));
     });
+
     assert_eq!(failure.kind, FailureKind::TooManyTasks);
     let message = &failure.message;
     assert!(message.starts_with("more than 500 tasks at the same time: "), "{message}");
@@ -241,10 +273,9 @@ fn a_loop_that_waits_for_the_clock_is_stopped_and_named() {
         let due = labrt::now() + ms(5);
         while labrt::now() < due {} // the clock
     });
+
     assert_eq!(failure.kind, FailureKind::Runaway);
-    let line = include_str!("reports.rs").lines().position(|line| line.ends_with("// the clock"));
-    let place = format!("simulator/reports.rs:{}:", line.expect("it is in this file") + 1);
-    assert!(failure.message.contains(&place), "{failure}");
+    assert_contains(&failure.message, &place_of("the clock"));
 }
 
 /// Tasks wake each other all the time while virtual time stands still.
@@ -260,22 +291,22 @@ fn time_that_never_moves_is_a_livelock_that_names_the_hottest_task() {
         });
         let _ = quiet.join();
     });
+
     assert_eq!((failure.kind, failure.at), (FailureKind::Livelock, ms(3)));
     assert_eq!(failure.tasks[0].name, "hot");
     assert!(failure.tasks[0].recent_switches > 9_900, "{failure}");
-    let line = include_str!("reports.rs").lines().position(|line| line.ends_with("// the loop"));
-    let place = format!("simulator/reports.rs:{}:", line.expect("it is in this file") + 1);
-    assert!(failure.message.contains(&place), "{failure}");
+    assert_contains(&failure.message, &place_of("the loop"));
 }
 
 /// The same happens with callbacks, which are not tasks.
 #[test]
 fn callbacks_that_call_each_other_without_delay_are_a_livelock() {
-    fn again() {
-        labrt::after(Duration::ZERO, again);
+    fn set_next_timer() {
+        labrt::after(Duration::ZERO, set_next_timer);
     }
+
     let failure = failure_of(Config::new(1).switches_at_once(10_000), || {
-        again();
+        set_next_timer();
         labrt::sleep(ms(1));
     });
     assert_eq!(failure.kind, FailureKind::Livelock);
@@ -295,14 +326,16 @@ fn a_task_that_never_yields_is_a_runaway_and_named() {
         });
         let _ = endless.join();
     });
+    // The simulator has abandoned its thread, which would otherwise spin until the process exits.
     STOP.store(true, Ordering::Relaxed);
+
     assert!(start.elapsed() >= ms(200));
     assert_eq!((failure.kind, failure.at), (FailureKind::Runaway, ms(30)));
     let text = failure.to_string();
     assert!(text.contains("task #1 server-2/endless (spawned at") && text.contains("200ms"));
 }
 
-/// Node, task, virtual time, message and line.
+/// The report gives the node, the task, the virtual time, the message and the source line.
 #[test]
 fn a_panicking_task_stops_the_run() {
     let failure = failure_of(Config::new(9), || {
@@ -312,11 +345,13 @@ fn a_panicking_task_stops_the_run() {
         let _ = task.join();
         unreachable!("nobody runs after the panic");
     });
+
     assert_eq!((failure.kind, failure.at), (FailureKind::TaskPanic, ms(12)));
     assert_eq!(failure.task.as_deref(), Some("task #1 server-3/applier"));
     let text = failure.to_string();
     assert!(text.contains("index 5 is not there at labrt/tests/simulator/reports.rs:"), "{text}");
     assert!(text.starts_with("task panic at 0.012000 s (seed 9)"), "{text}");
+
     assert_eq!(failure.observation.text, "index 5 is not there");
     let place = failure.observation.place.unwrap();
     assert!(place.starts_with("labrt/tests/simulator/reports.rs:"), "{place}");
@@ -336,6 +371,8 @@ fn an_index_out_of_range_after_a_snapshot_is_explained() {
         });
         failure.message
     };
+
+    // The log has one entry, so a base of 0 gives an index beyond it, and 2 a negative one.
     let hint = "; server-3 has saved a snapshot\nhint: ";
     assert!(message_of(Some(vec![5]), 0).contains(&format!("{hint}is the snapshot's index")));
     assert!(message_of(Some(vec![5]), 2).contains(&format!("{hint}does the index lie before")));
@@ -373,6 +410,7 @@ fn a_callback_that_fails_for_a_node_names_it() {
             labrt::sleep(ms(5));
         })
     };
+
     for fail in [|| panic!("too late"), || labrt::sim::breach("order", "2 before 1")] {
         let failure = fail_with(fail);
         assert_eq!(failure.task.as_deref(), Some("a callback of server-3"), "{failure}");
@@ -393,13 +431,11 @@ fn a_callback_that_waits_is_told_that_it_may_not() {
 
 #[test]
 fn the_time_limit_ends_a_run() {
-    let failure = failure_of(Config::new(1).time_limit(Duration::from_secs(2)), || {
-        loop {
-            labrt::sleep(ms(300));
-        }
-    });
+    let config = Config::new(1).time_limit(Duration::from_secs(2));
+    let failure = failure_of(config, || tick_forever(ms(300)));
     assert_eq!((failure.kind, failure.at), (FailureKind::TimeLimit, Duration::from_secs(2)));
     assert!(failure.to_string().contains("after 2 s"), "{failure}");
+
     // The default is the course's limit of 120 s. It can also be turned off.
     let default = failure_of(Config::new(1), || labrt::sleep(Duration::from_secs(121)));
     assert_eq!(default.at, Duration::from_secs(120));
@@ -425,6 +461,7 @@ fn a_breach_stops_the_run_by_name() {
             }
             labrt::sleep(ms(9));
         });
+
         assert_eq!((failure.kind, failure.at), (FailureKind::Breach, ms(1)));
         assert_eq!(failure.message, "election safety: two leaders in term 3");
         assert_eq!(failure.observation.text, "two leaders in term 3");
@@ -446,19 +483,20 @@ fn a_simulation_inside_another_one_is_refused() {
 /// The first failure is reported. Failures that its unwinding causes are not.
 #[test]
 fn the_first_failure_counts() {
-    struct Loud;
-    impl Drop for Loud {
+    struct BusyOnDrop;
+    impl Drop for BusyOnDrop {
         fn drop(&mut self) {
             labrt::sleep(ms(1));
             sim::message("late", b"");
         }
     }
+
     let failure = failure_of(Config::new(1), || {
         labrt::spawn(|| {
-            let _loud = Loud;
+            let _guard = BusyOnDrop;
             labrt::sleep(ms(50));
         });
-        let _loud = Loud;
+        let _guard = BusyOnDrop;
         labrt::sleep(ms(1));
         panic!("first");
     });
@@ -470,26 +508,32 @@ fn the_first_failure_counts() {
 #[test]
 fn a_lost_wake_up_is_found_by_some_seed_and_again_by_the_same() {
     fn buggy() {
-        let shared = Arc::new((Mutex::new(0_u32), Condvar::new()));
-        let other = Arc::clone(&shared);
-        let consumer = labrt::spawn_named("consumer", move || {
-            let (items, added) = &*other;
-            if *items.lock() == 0 {
-                // The lock is free for a moment here, which is the bug.
-                added.wait(&mut items.lock());
+        let items = Arc::new(Mutex::new(0_u32));
+        let added = Arc::new(Condvar::new());
+        let consumer = labrt::spawn_named("consumer", {
+            let items = Arc::clone(&items);
+            let added = Arc::clone(&added);
+            move || {
+                if *items.lock() == 0 {
+                    // The lock is free for a moment here, which is the bug.
+                    added.wait(&mut items.lock());
+                }
+                *items.lock() -= 1;
             }
-            *items.lock() -= 1;
         });
-        *shared.0.lock() += 1;
-        shared.1.notify_one();
+
+        *items.lock() += 1;
+        added.notify_one();
         consumer.join().unwrap();
     }
-    let fails = |seed| sim::run(Config::new(seed), buggy).result.err();
-    let seeds: Vec<u64> = (0..1000).filter(|seed| fails(*seed).is_some()).collect();
+
+    let failure_under = |seed| sim::run(Config::new(seed), buggy).result.err();
+    let seeds: Vec<u64> = (0..1000).filter(|seed| failure_under(*seed).is_some()).collect();
     let seed = *seeds.first().expect("some seed below 1,000 finds it");
     assert!(seeds.len() < 900, "and not nearly every one does: {}", seeds.len());
+
     for _ in 0..3 {
-        let failure = fails(seed).expect("the seed that found it finds it again");
+        let failure = failure_under(seed).expect("the seed that found it finds it again");
         assert_eq!(failure.kind, FailureKind::Deadlock);
         assert!(failure.to_string().contains("test/consumer: waits to be notified"), "{failure}");
     }
