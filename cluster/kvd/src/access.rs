@@ -8,7 +8,8 @@ use anyhow::{Context as _, ensure};
 use rustls::ServerConfig;
 use wire::tls::Tls;
 
-const MIN_TOKEN: usize = 16;
+/// The minimum length of a token, which makes it too long to guess.
+const MIN_TOKEN_BYTES: usize = 16;
 
 /// The TLS settings for the client protocols.
 #[derive(Clone, Debug)]
@@ -29,21 +30,41 @@ struct Token {
 }
 
 impl Token {
-    fn of(file: &[u8]) -> Token {
-        let (bytes, text) = (file.trim_ascii().to_vec(), wire::text::decode(file));
+    fn from_file(content: &[u8]) -> Token {
+        let bytes = content.trim_ascii().to_vec();
+        let text = wire::text::decode(content);
         let is_text = !text.contains(char::REPLACEMENT_CHARACTER);
         Token { text: if is_text { text.trim().into() } else { bytes.clone() }, bytes }
     }
 
-    fn is(&self, token: &[u8]) -> bool {
-        let is = |known: &[u8]| {
-            let differences = known.iter().zip(token).fold(0, |all, (a, b)| all | (a ^ b));
-            known.len() == token.len() && std::hint::black_box(differences) == 0
-        };
-        is(&self.text) | is(&self.bytes)
+    /// Reads a token file, and checks that the token is long enough.
+    fn load(path: &Path) -> anyhow::Result<Token> {
+        let file =
+            std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+        let token = Token::from_file(&file);
+        let length = token.text.len();
+        ensure!(
+            length >= MIN_TOKEN_BYTES,
+            "{}: the token must have at least {MIN_TOKEN_BYTES} bytes, but has {length}",
+            path.display()
+        );
+        Ok(token)
+    }
+
+    /// Whether `candidate` is either form of the token. Both are always compared, so that the time
+    /// reveals nothing.
+    fn matches(&self, candidate: &[u8]) -> bool {
+        constant_time_eq(&self.text, candidate) | constant_time_eq(&self.bytes, candidate)
     }
 }
 
+/// Compares two byte strings without stopping at their first difference.
+fn constant_time_eq(secret: &[u8], candidate: &[u8]) -> bool {
+    let differences = secret.iter().zip(candidate).fold(0, |bits, (a, b)| bits | (a ^ b));
+    secret.len() == candidate.len() && std::hint::black_box(differences) == 0
+}
+
+/// Keeps the secret out of logs.
 impl fmt::Debug for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Token")
@@ -56,18 +77,7 @@ impl Access {
     /// # Errors
     /// If the token file is unusable. The message names the file.
     pub fn new(tls: &Tls, token: Option<&Path>) -> anyhow::Result<Access> {
-        let token = token.map(|path| {
-            let file =
-                std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-            let token = Token::of(&file);
-            let length = token.text.len();
-            ensure!(
-                length >= MIN_TOKEN,
-                "{}: the token must have at least {MIN_TOKEN} bytes, but has {length}",
-                path.display()
-            );
-            anyhow::Ok(token)
-        });
+        let token = token.map(Token::load);
         Ok(Access {
             text: tls.for_clients(b"http/1.1")?,
             grpc: tls.for_clients(grpc::PROTOCOL)?,
@@ -77,7 +87,7 @@ impl Access {
 
     /// Whether this is the token. The comparison takes the same time for every wrong token.
     pub fn accepts(&self, token: &[u8]) -> bool {
-        self.token.as_ref().is_some_and(|known| known.is(token))
+        self.token.as_ref().is_some_and(|secret| secret.matches(token))
     }
 }
 
@@ -89,12 +99,14 @@ mod tests {
     fn a_token_file_may_be_text_in_any_encoding_or_binary() {
         let saved = "\u{feff}secret \r\n";
         let utf16: Vec<u8> = saved.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        assert!(Token::of(&utf16).is(b"secret"));
-        let token = Token::of(saved.as_bytes());
-        assert!(
-            token.is(b"secret") && token.is("\u{feff}secret".as_bytes()) && !token.is(b"secre")
-        );
-        let binary = Token::of(b"a\xff\x80z\n");
-        assert!(binary.is(b"a\xff\x80z") && !binary.is("a\u{fffd}\u{fffd}z".as_bytes()));
+        assert!(Token::from_file(&utf16).matches(b"secret"));
+
+        let token = Token::from_file(saved.as_bytes());
+        assert!(token.matches(b"secret"));
+        assert!(token.matches("\u{feff}secret".as_bytes()));
+        assert!(!token.matches(b"secre"));
+
+        let binary = Token::from_file(b"a\xff\x80z\n");
+        assert!(binary.matches(b"a\xff\x80z") && !binary.matches("a\u{fffd}\u{fffd}z".as_bytes()));
     }
 }

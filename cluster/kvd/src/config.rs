@@ -1,5 +1,9 @@
 //! Options of kvd: the options of any server (`daemon::config`), and some of its own.
+//!
+//! [`Settings`] holds the options as the user gave them, where the command line overrides the file
+//! in `--config`. Completing them with defaults and checking them yields a [`Config`].
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
@@ -69,24 +73,12 @@ impl Settings {
     /// If the options are invalid. The message names the option or the file.
     pub fn client(self) -> anyhow::Result<wire::Options> {
         let server = self.with_file()?.server;
-        // On a server's machine, the data directory has the current members.
-        let known = server.data.as_deref().and_then(|dir| identity::members(dir).ok()?);
-        let saved = || identity::addresses(server.data.as_deref()?).ok()?;
-        let written = || {
-            server
-                .cluster
-                .map(|it| it.0)
-                .or_else(saved)
-                .context("--cluster is required, such as 1=host:port,2=…")
-        };
-        let members = known.map_or_else(written, |peers| Ok(present(&peers)))?;
-        let tls = server.tls.map(|dir| {
-            // On a server's machine, the server's certificate can be used instead of a client's.
-            let own = server.id.filter(|_| !certs::identity(&dir, "client").0.exists());
-            certs::load(&dir, &own.map_or_else(|| "client".to_owned(), server_name))
-        });
+        let members = known_members(&server)?;
+        let tls = server.tls.map(|dir| certs::load(&dir, &certificate_name(&dir, server.id)));
+
         let name = server.name.unwrap_or_else(|| NAME.to_owned());
-        let members = members.iter().map(|(id, at)| (*id, for_servers(at).to_owned())).collect();
+        let members =
+            members.iter().map(|(id, address)| (*id, for_servers(address).to_owned())).collect();
         let options = wire::Options::new(name, wire::CLIENT, members);
         Ok(wire::Options { tls: tls.transpose()?, ..options })
     }
@@ -97,7 +89,7 @@ impl Settings {
     /// # Errors
     /// If the file is unusable. The message names it.
     pub fn founding(&self, waits_for_all: bool) -> anyhow::Result<Founding> {
-        let file = self.file()?;
+        let file = self.read_file()?;
         let joins = self.join.is_some() || file.join.is_some();
         Ok(Founding::of(joins, waits_for_all || file.wait_for_all))
     }
@@ -108,23 +100,29 @@ impl Settings {
         waits_for_all: bool,
     ) -> anyhow::Result<(ServerOptions, Option<PathBuf>)> {
         // A pipe, as in `--config <(…)`, can be read only once.
-        let (mut options, file) = (ServerOptions::default(), self.file()?);
+        let file = self.read_file()?;
+        let mut options = ServerOptions::default();
         options.wait_for_all = waits_for_all || file.wait_for_all;
-        let Settings { server, metrics, token_file, join } = self.or(file)?;
-        (options.settings, options.metrics, options.join) = (server, metrics, join);
+
+        let Settings { server, metrics, token_file, join } = self.merge(file)?;
+        options.settings = server;
+        options.metrics = metrics;
+        options.join = join;
         Ok((options, token_file))
     }
 
-    fn file(&self) -> anyhow::Result<File> {
+    /// Reads the file in `--config`. Without that option, the result is empty.
+    fn read_file(&self) -> anyhow::Result<File> {
         Ok(self.server.config.as_deref().map(read).transpose()?.unwrap_or_default())
     }
 
     fn with_file(self) -> anyhow::Result<Settings> {
-        let file = self.file()?;
-        self.or(file)
+        let file = self.read_file()?;
+        self.merge(file)
     }
 
-    fn or(self, file: File) -> anyhow::Result<Settings> {
+    /// Takes each option that the command line lacks from `file`, and expands `~` in paths.
+    fn merge(self, file: File) -> anyhow::Result<Settings> {
         let mut token_file = self.token_file.or(file.token_file);
         expand_home(&mut token_file, "--token-file")?;
         Ok(Settings {
@@ -143,7 +141,8 @@ impl Settings {
     /// Those of [`complete`](Settings::complete), and [`daemon::identity::Removed`].
     pub fn complete_to_serve(self) -> anyhow::Result<Config> {
         let mut settings = self.with_file()?;
-        let lookup = settings.join.as_deref().map(|at| join::lookup(&settings.server, at));
+        let lookup =
+            settings.join.as_deref().map(|address| join::lookup(&settings.server, address));
         find_members(&mut settings.server, NAME, lookup.transpose()?.as_deref())?;
         settings.complete()
     }
@@ -158,8 +157,35 @@ impl Settings {
         Ok(Config {
             access: access(&server, token.as_deref())?,
             server,
-            metrics: metrics.map(|at| resolve(&at, "--metrics")).transpose()?,
+            metrics: metrics.map(|address| resolve(&address, "--metrics")).transpose()?,
         })
+    }
+}
+
+/// The addresses by id at which a client looks for the cluster.
+fn known_members(server: &daemon::config::Settings) -> anyhow::Result<BTreeMap<u32, String>> {
+    // On a server's machine, the data directory has the current members.
+    let data_dir = server.data.as_deref();
+    if let Some(dir) = data_dir
+        && let Ok(Some(peers)) = identity::members(dir)
+    {
+        return Ok(present(&peers));
+    }
+    if let Some(daemon::config::Members(members)) = &server.cluster {
+        return Ok(members.clone());
+    }
+
+    let saved_addresses = data_dir.and_then(|dir| identity::addresses(dir).ok().flatten());
+    saved_addresses.context("--cluster is required, such as 1=host:port,2=…")
+}
+
+/// The certificate in `dir` that a client presents. On a server's machine, the server's own can be
+/// used if there is none for clients.
+fn certificate_name(dir: &Path, server_id: Option<u32>) -> String {
+    let (client_certificate, _) = certs::identity(dir, "client");
+    match server_id {
+        Some(id) if !client_certificate.exists() => server_name(id),
+        _ => "client".to_owned(),
     }
 }
 
@@ -188,6 +214,7 @@ mod tests {
         assert_eq!((file.server.id, file.server.log_bytes), (Some(2), Some(20_000)));
         assert_eq!(file.metrics.as_deref(), Some("c:1"));
         assert_eq!(file.server.cluster.unwrap().to_string(), "1=a:1,2=b:1");
+
         for unknown in ["listn = \"a:1\"", "id = 1\ndatas = 1"] {
             let error = toml::from_str::<File>(unknown).err().unwrap().to_string();
             assert!(error.contains("unknown field"), "{error}");

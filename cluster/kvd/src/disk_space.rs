@@ -4,6 +4,9 @@
 //! the next snapshot, and for that snapshot in addition to the last one. Otherwise the leader
 //! accepts only deletes, for as long as those can be logged. If only its own disk is full, it
 //! transfers its leadership.
+//!
+//! A disk's [`capacity`] is the size to which it lets the store grow. Each server measures its own,
+//! and the leader collects them into the [`Limit`] against which the router checks writes.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,8 +34,10 @@ use crate::store::{Bytes, Keys, Op, Store, Txn};
 /// snapshot after that must fit together with the next. The second limit stays the same however far
 /// the server lags behind. Each keeps a margin of an eighth.
 fn capacity(free: u64, snapshot: u64) -> u64 {
-    let lasting = free.saturating_add(snapshot) / 15 * 7;
-    (free - free / 8).min(lasting).max(1)
+    let next_snapshot_limit = free - free / 8;
+    // A store may take 7/8 of what another of its size leaves free, which is 7/15 of the whole.
+    let lasting_limit = free.saturating_add(snapshot) / 15 * 7;
+    next_snapshot_limit.min(lasting_limit).max(1)
 }
 
 /// The shortest time between two warnings about a full disk.
@@ -43,27 +48,41 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// An entry that is not committed after this time is assumed to be waiting for disk space.
-const STUCK: Duration = Duration::from_secs(1);
+const STUCK_AFTER: Duration = Duration::from_secs(1);
 
 /// Watches the disks. A server whose disk is full pauses its writes, and once a majority has, not
 /// even deletes can be committed. So the leader restricts writes to deletes before that.
 #[derive(Debug)]
 pub(crate) struct Disks {
     disk: Persister,
-    /// `None`: everything is in memory.
+    /// The data directory, or `None` if everything is in memory.
     data: Option<PathBuf>,
     /// The size of the log at which a snapshot is taken.
     log_bytes: usize,
     /// The size of the store at the last snapshot that was taken to free space.
-    saved: u64,
+    snapshotted_bytes: u64,
     warned_at: Option<Instant>,
     asked_at: Option<Instant>,
-    may_be_full: bool,
+    /// Whether the store has reached half of its limit.
+    may_fill_soon: bool,
     /// The latest capacity that each other server has reported to this leader, by index, or 0 if it
     /// did not reply.
     others: Arc<Mutex<BTreeMap<usize, u64>>>,
-    /// The commit index, and since when it has not advanced although the log has later entries.
-    commit: Option<(Index, Instant)>,
+    /// Only a leader tracks this.
+    commit: Option<CommitProgress>,
+}
+
+/// The commit index, and since when it has not advanced although the log has later entries.
+#[derive(Clone, Copy, Debug)]
+struct CommitProgress {
+    index: Index,
+    since: Instant,
+}
+
+struct VoterCapacity {
+    id: u32,
+    /// 0 if the voter does not reply, and `u64::MAX` if its capacity is unknown.
+    bytes: u64,
 }
 
 impl Disks {
@@ -72,10 +91,10 @@ impl Disks {
             disk,
             data: config.data.clone(),
             log_bytes: config.log_bytes,
-            saved: 0,
+            snapshotted_bytes: 0,
             warned_at: None,
             asked_at: None,
-            may_be_full: false,
+            may_fill_soon: false,
             others: Arc::default(),
             commit: None,
         }
@@ -83,12 +102,12 @@ impl Disks {
 
     /// The free bytes that a snapshot could use. The log knows whether there are inodes for one.
     fn free_bytes(&self) -> u64 {
-        let folder = self.data.as_deref().and_then(|dir| labrt::files::open(dir).ok());
-        if self.disk.has_room(0) { folder.map_or(u64::MAX, |it| it.free_bytes()) } else { 0 }
+        let dir = self.data.as_deref().and_then(|dir| labrt::files::open(dir).ok());
+        if self.disk.has_room(0) { dir.map_or(u64::MAX, |dir| dir.free_bytes()) } else { 0 }
     }
 
-    /// The log may grow by this number of bytes before the next snapshot.
-    fn log_to_come(&self) -> u64 {
+    /// The bytes by which the log may grow before the next snapshot, with a margin of a quarter.
+    fn expected_log_growth(&self) -> u64 {
         let log = self.log_bytes.saturating_sub(self.disk.raft_state_size()) + self.log_bytes / 4;
         log as u64
     }
@@ -99,25 +118,31 @@ impl Disks {
     pub(crate) fn poll(&mut self, service: &Service) {
         let Service { router, stats, .. } = service;
         let rsm = router.rsm();
-        let (bytes, free) = (rsm.with_machine(Store::bytes), self.free_bytes());
+        let bytes = rsm.with_machine(Store::bytes);
+        let free = self.free_bytes();
         let snapshot = self.disk.snapshot_size() as u64;
-        let capacity = capacity(free.saturating_sub(self.log_to_come()), snapshot);
+        let capacity = capacity(free.saturating_sub(self.expected_log_growth()), snapshot);
         router.space.capacity.store(capacity, Ordering::Relaxed);
+
         if self.data.is_some() {
-            self.ask(service);
+            self.request_capacities(service);
             let limit = self.limit(service, bytes, capacity);
-            self.may_be_full = limit.bytes < 2 * bytes;
+            self.may_fill_soon = limit.bytes < 2 * bytes;
             *router.space.limit.lock() = Some(limit);
         }
+
         let is_full = bytes >= capacity || rsm.raft().lacks_room();
         let was_full = stats.is_full.swap(is_full, Ordering::Relaxed);
-        if is_full && self.warned_at.is_none_or(|at| at.elapsed() > WARNING_INTERVAL) {
+        if is_full && self.warned_at.is_none_or(|time| time.elapsed() > WARNING_INTERVAL) {
             self.warned_at = Some(labrt::now());
             warn!(target: "kvd", "the disk is nearly full: delete keys, or free some disk space");
         }
-        self.saved = if is_full || was_full { self.saved.max(bytes) } else { bytes };
-        if bytes < free && bytes < self.saved - self.saved / 8 {
-            self.saved = bytes;
+
+        self.snapshotted_bytes =
+            if is_full || was_full { self.snapshotted_bytes.max(bytes) } else { bytes };
+        let has_shrunk_by_an_eighth = bytes < self.snapshotted_bytes - self.snapshotted_bytes / 8;
+        if bytes < free && has_shrunk_by_an_eighth {
+            self.snapshotted_bytes = bytes;
             rsm.take_snapshot();
             // The snapshot is taken at the next entry, so submit a delete that deletes nothing.
             let nothing = Keys::Span(Bytes::default(), Bytes::default());
@@ -125,7 +150,8 @@ impl Disks {
         }
     }
 
-    /// See [`daemon::host::Running::successors`].
+    /// The servers that should take over the leadership because this disk is full, with their
+    /// capacities. See [`daemon::host::Running::successors`].
     pub(crate) fn successors(&self, service: &Service) -> BTreeMap<u32, u64> {
         if !service.stats.is_full.load(Ordering::Relaxed) {
             return BTreeMap::new();
@@ -135,18 +161,21 @@ impl Disks {
     }
 
     /// On a leader: asks the other servers for their capacity, without waiting for the answers.
-    fn ask(&mut self, service: &Service) {
+    fn request_capacities(&mut self, service: &Service) {
         let router = &service.router;
         if router.leader() != Leader::Me {
             self.others.lock().clear();
-            (self.asked_at, self.commit) = Default::default();
+            self.asked_at = None;
+            self.commit = None;
             return;
         }
+
         let (commit, last) = router.rsm().raft().inspect(|node| (node.commit(), node.last().index));
-        if commit == last || self.commit.is_none_or(|(before, _)| before != commit) {
-            self.commit = Some((commit, labrt::now()));
+        if commit == last || self.commit.is_none_or(|progress| progress.index != commit) {
+            self.commit = Some(CommitProgress { index: commit, since: labrt::now() });
         }
-        if !self.may_be_full && self.asked_at.is_some_and(|at| at.elapsed() < POLL_INTERVAL) {
+
+        if !self.may_fill_soon && self.asked_at.is_some_and(|time| time.elapsed() < POLL_INTERVAL) {
             return;
         }
         self.asked_at = Some(labrt::now());
@@ -163,32 +192,41 @@ impl Disks {
         }
     }
 
-    /// A write needs space on this disk and on a majority of the disks.
-    fn limit(&self, service: &Service, bytes: u64, own: u64) -> Limit {
-        let (peers, others) = (service.group.peers(), self.others.lock());
-        let voters = peers.iter().filter(|peer| peer.role == Role::Voter);
-        let mut capacities: Vec<(u64, u32)> = voters
-            .map(|peer| match others.get(&(peer.number as usize)) {
-                _ if peer.id == service.id => (own, peer.id),
-                capacity => (capacity.copied().unwrap_or(u64::MAX), peer.id),
-            })
-            .collect();
-        capacities.sort_unstable_by_key(|(capacity, _)| Reverse(*capacity));
-        let most = capacities.get(capacities.len() / 2).map_or(own, |(capacity, _)| *capacity);
-        let capacity = own.min(most);
-        let is_reason = |(its, _): &&(u64, u32)| (1..=capacity.max(bytes)).contains(its);
-        Limit {
-            // Until the next poll, allow the store only half of the remaining space, because its
-            // snapshot grows too.
-            bytes: if capacity <= bytes { capacity } else { bytes + (capacity - bytes) / 2 },
-            servers: capacities
-                .iter()
-                .filter(is_reason)
-                .map(|(_, id)| *id)
-                .collect::<BTreeSet<_>>(),
-            is_stuck: most <= bytes
-                && self.commit.is_some_and(|(_, since)| since.elapsed() > STUCK),
+    /// The limit for writes, which need space on this disk and on a majority of the disks.
+    fn limit(&self, service: &Service, store_bytes: u64, own_capacity: u64) -> Limit {
+        let peers = service.group.peers();
+        let others = self.others.lock();
+        let mut voters = Vec::new();
+        for peer in peers.iter().filter(|peer| peer.role == Role::Voter) {
+            let reported = others.get(&(peer.number as usize)).copied().unwrap_or(u64::MAX);
+            let bytes = if peer.id == service.id { own_capacity } else { reported };
+            voters.push(VoterCapacity { id: peer.id, bytes });
         }
+
+        voters.sort_unstable_by_key(|voter| Reverse(voter.bytes));
+        let majority_capacity =
+            voters.get(voters.len() / 2).map_or(own_capacity, |voter| voter.bytes);
+        let capacity = own_capacity.min(majority_capacity);
+
+        // Until the next poll, allow the store only half of the remaining space, because its
+        // snapshot grows too.
+        let bytes = if capacity <= store_bytes {
+            capacity
+        } else {
+            store_bytes + (capacity - store_bytes) / 2
+        };
+
+        // A server that does not reply is not blamed for a full disk.
+        let limiting_capacities = 1..=capacity.max(store_bytes);
+        let servers: BTreeSet<u32> = voters
+            .iter()
+            .filter(|voter| limiting_capacities.contains(&voter.bytes))
+            .map(|voter| voter.id)
+            .collect();
+
+        let is_stuck = majority_capacity <= store_bytes
+            && self.commit.is_some_and(|progress| progress.since.elapsed() > STUCK_AFTER);
+        Limit { bytes, servers, is_stuck }
     }
 }
 

@@ -13,19 +13,30 @@ use crate::members::options;
 /// The longest wait for one answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// See [`daemon::host::Program::join`].
-pub(crate) fn lookup(settings: &Settings, at: &str) -> anyhow::Result<Lookup> {
-    let with_ids = at.contains('=').then(|| at.parse::<Members>()).transpose();
-    let with_ids = with_ids.map_err(|problem| problem.context("--join"))?;
-    let (settings, at) = (settings.clone(), at.to_owned());
-    Ok(Box::new(move || with_ids.clone().map_or_else(|| listed_by(&settings, &at), |it| Ok(it.0))))
+/// Returns a function that finds the members of the cluster from `addresses`, the value of
+/// `--join`. See [`daemon::host::Program::join`].
+pub(crate) fn lookup(settings: &Settings, addresses: &str) -> anyhow::Result<Lookup> {
+    let has_ids = addresses.contains('=');
+    if has_ids {
+        let Members(members) =
+            addresses.parse::<Members>().map_err(|problem| problem.context("--join"))?;
+        return Ok(Box::new(move || Ok(members.clone())));
+    }
+
+    let settings = settings.clone();
+    let addresses = addresses.to_owned();
+    Ok(Box::new(move || fetch_members(&settings, &addresses)))
 }
 
 /// The members that one of the servers at these addresses lists.
-fn listed_by(settings: &Settings, at: &str) -> anyhow::Result<BTreeMap<u32, String>> {
-    let own = settings.tls.as_deref().zip(settings.id.map(server_name));
-    let credentials = own.map(|(dir, name)| Credentials::of(dir, Some(&name))).transpose()?;
-    let servers = at.split(',').map(|at| at.trim().to_owned()).collect();
+fn fetch_members(settings: &Settings, addresses: &str) -> anyhow::Result<BTreeMap<u32, String>> {
+    let credentials = match (&settings.tls, settings.id) {
+        (Some(dir), Some(id)) => Some(Credentials::of(dir, Some(&server_name(id)))?),
+        _ => None,
+    };
+    let servers = addresses.split(',').map(|address| address.trim().to_owned()).collect();
     let mut client = Client::new(servers, ANSWER_TIMEOUT).with_credentials(credentials);
+
+    // Only the members are used, so the options need neither the cluster's name nor certificates.
     Ok(options(&mut client, "peerURLs", String::new(), None)?.members)
 }

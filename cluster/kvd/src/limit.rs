@@ -46,22 +46,27 @@ impl Limit {
     /// The error message for a transaction that there is no disk space for, or `None` if it may
     /// proceed. Deletes usually may.
     pub(crate) fn obstacle(&self, txn: &Txn, rsm: &Rsm<Store>) -> Option<String> {
-        let adds = |op: &Op| !matches!(op, Op::Delete(_) | Op::Range(_));
-        let fits = || {
-            self.bytes > MAX_STORE_BYTES
-                || !txn.then.iter().chain(&txn.otherwise).any(adds)
-                || rsm.with_machine(Store::bytes) < self.bytes
-        };
-        let remedy = if self.servers.is_empty() {
+        if self.servers.is_empty() {
             return None;
-        } else if self.is_stuck {
+        }
+
+        let remedy = if self.is_stuck {
             "free disk space there; even deletes cannot be logged"
-        } else if fits() {
+        } else if self.allows(txn, rsm) {
             return None;
         } else {
             "delete something first, or free disk space there"
         };
         let servers: Vec<String> = self.servers.iter().map(u32::to_string).collect();
         Some(format!("the disk is full on server {}: {remedy}", servers.join(", ")))
+    }
+
+    /// Whether the store is below the limit, or the transaction cannot make it grow. The store is
+    /// consulted last, because that takes its lock.
+    fn allows(&self, txn: &Txn, rsm: &Rsm<Store>) -> bool {
+        let adds_data = |op: &Op| !matches!(op, Op::Delete(_) | Op::Range(_));
+        self.bytes > MAX_STORE_BYTES
+            || !txn.then.iter().chain(&txn.otherwise).any(adds_data)
+            || rsm.with_machine(Store::bytes) < self.bytes
     }
 }

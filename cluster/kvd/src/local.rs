@@ -35,19 +35,51 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// no data either.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The server processes. Dropping this value kills them.
-struct Servers(Vec<Child>);
+/// The number of lines of a server's log that are shown if it cannot start.
+const SHOWN_LOG_LINES: usize = 3;
+
+/// The server processes, in the order of their ids. Dropping this value kills them.
+struct Servers {
+    processes: Vec<Child>,
+}
 
 impl Servers {
-    fn running(&mut self) -> usize {
-        let is_running = |server: &mut Child| matches!(server.try_wait(), Ok(None));
-        self.0.iter_mut().map(is_running).filter(|is_running| *is_running).count()
+    /// Starts a server at each address, with its data and its log in `dir`.
+    fn start(addresses: &[String], dir: &Path, record: Option<&Path>) -> anyhow::Result<Servers> {
+        let members = (1..).zip(addresses).map(|(id, address)| format!("{id}={address}"));
+        let members = members.collect::<Vec<String>>().join(",");
+        fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
+
+        let mut servers = Servers { processes: Vec::new() };
+        for id in 1..=addresses.len() {
+            let data = dir.join(id.to_string());
+            servers.processes.push(spawn_server(id, &members, &data, record, &log_path(dir, id))?);
+        }
+        Ok(servers)
+    }
+
+    fn count_running(&mut self) -> usize {
+        self.processes
+            .iter_mut()
+            .map(Child::try_wait)
+            .filter(|exit| matches!(exit, Ok(None)))
+            .count()
+    }
+
+    /// Fails if a server has exited, with the end of its log in `dir`.
+    fn ensure_all_running(&mut self, dir: &Path) -> anyhow::Result<()> {
+        for (id, server) in (1..).zip(&mut self.processes) {
+            if let Some(status) = server.try_wait()? {
+                bail!("server {id} has stopped ({status}): {}", last_lines(&log_path(dir, id)));
+            }
+        }
+        Ok(())
     }
 }
 
 impl Drop for Servers {
     fn drop(&mut self) {
-        for server in &mut self.0 {
+        for server in &mut self.processes {
             let _ = server.kill(); // it may have exited
             let _ = server.wait();
         }
@@ -65,47 +97,67 @@ pub fn run(options: &Local) -> anyhow::Result<()> {
 /// [`run`], with `--record` for each server if there is a directory for it.
 pub(crate) fn run_recording(options: &Local, record: Option<&Path>) -> anyhow::Result<()> {
     let Local { dir, port } = options;
-    ensure!(
-        *port <= u16::MAX - (SERVERS - 1),
-        "--port {port} is too high: the next two ports are needed too"
-    );
-    let addresses: Vec<String> =
-        (*port..*port + SERVERS).map(|port| format!("127.0.0.1:{port}")).collect();
-    let members = (1..).zip(&addresses).map(|(id, address)| format!("{id}={address}"));
-    let members = members.collect::<Vec<String>>().join(",");
-    // Otherwise the leader of another cluster could be mistaken for one of these servers.
-    for address in &addresses {
-        let free = TcpListener::bind(address);
-        free.with_context(|| format!("cannot listen at {address}: choose another --port"))?;
-    }
-    daemon::keep_ignoring_hangups();
-    let asked = Arc::new(AtomicBool::new(false));
-    let at_signal = Arc::clone(&asked);
-    ctrlc::set_handler(move || at_signal.store(true, Ordering::Release))
-        .context("cannot install the signal handler")?;
+    let addresses = free_addresses(*port)?;
+    let should_stop = install_signal_handler()?;
+    let mut servers = Servers::start(&addresses, dir, record)?;
 
-    fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
-    let log_of = |id: usize| dir.join(format!("{id}.log"));
-    let mut servers = Servers(Vec::new());
-    for id in 1..=addresses.len() {
-        let data = dir.join(id.to_string());
-        servers.0.push(start(id, &members, &data, record, &log_of(id))?);
-    }
     let leader = loop {
         if let Some(leader) = addresses.iter().find(|address| leads(address)) {
             break leader;
         }
-        for (at, server) in servers.0.iter_mut().enumerate() {
-            if let Some(status) = server.try_wait()? {
-                let log = log_of(at + 1);
-                bail!("server {} has stopped ({status}): {}", at + 1, last_lines(&log));
-            }
-        }
-        if asked.load(Ordering::Acquire) {
+        servers.ensure_all_running(dir)?;
+        if should_stop.load(Ordering::Acquire) {
             return Ok(());
         }
         labrt::sleep(POLL_INTERVAL);
     };
+    print_instructions(options, &addresses, leader);
+
+    while !should_stop.load(Ordering::Acquire) {
+        ensure!(
+            servers.count_running() > 0,
+            "all servers have stopped: see {}",
+            log_path(dir, 1).display()
+        );
+        labrt::sleep(POLL_INTERVAL);
+    }
+
+    // Ctrl-C on a terminal has reached the servers, too.
+    let began = labrt::now();
+    while servers.count_running() > 0 && began.elapsed() < STOP_TIMEOUT {
+        labrt::sleep(POLL_INTERVAL);
+    }
+    Ok(())
+}
+
+/// The servers' addresses, from `port` on. They must be free, because otherwise the leader of
+/// another cluster could be mistaken for one of these servers.
+fn free_addresses(port: u16) -> anyhow::Result<Vec<String>> {
+    ensure!(
+        port <= u16::MAX - (SERVERS - 1),
+        "--port {port} is too high: the next two ports are needed too"
+    );
+    let addresses: Vec<String> =
+        (port..port + SERVERS).map(|port| format!("127.0.0.1:{port}")).collect();
+    for address in &addresses {
+        let free = TcpListener::bind(address);
+        free.with_context(|| format!("cannot listen at {address}: choose another --port"))?;
+    }
+    Ok(addresses)
+}
+
+/// Returns a flag that Ctrl-C sets.
+fn install_signal_handler() -> anyhow::Result<Arc<AtomicBool>> {
+    daemon::keep_ignoring_hangups();
+    let should_stop = Arc::new(AtomicBool::new(false));
+    let handler_flag = Arc::clone(&should_stop);
+    ctrlc::set_handler(move || handler_flag.store(true, Ordering::Release))
+        .context("cannot install the signal handler")?;
+    Ok(should_stop)
+}
+
+fn print_instructions(options: &Local, addresses: &[String], leader: &str) {
+    let Local { dir, port } = options;
     // The reader of the output may have exited.
     let _ = writeln!(
         std::io::stdout(),
@@ -117,19 +169,14 @@ pub(crate) fn run_recording(options: &Local, record: Option<&Path>) -> anyhow::R
         addresses.join(", "),
         dir.display()
     );
-    while !asked.load(Ordering::Acquire) {
-        ensure!(servers.running() > 0, "all servers have stopped: see {}", log_of(1).display());
-        labrt::sleep(POLL_INTERVAL);
-    }
-    // Ctrl-C on a terminal has reached the servers, too.
-    let began = labrt::now();
-    while servers.running() > 0 && began.elapsed() < STOP_TIMEOUT {
-        labrt::sleep(POLL_INTERVAL);
-    }
-    Ok(())
 }
 
-fn start(
+fn log_path(dir: &Path, id: usize) -> PathBuf {
+    dir.join(format!("{id}.log"))
+}
+
+/// Starts this program again, as server `id`.
+fn spawn_server(
     id: usize,
     members: &str,
     data: &Path,
@@ -141,6 +188,7 @@ fn start(
         .append(true)
         .open(log)
         .with_context(|| format!("cannot open {}", log.display()))?;
+
     let mut server = Command::new(std::env::current_exe()?);
     server.args(["--id", &id.to_string(), "--cluster", members, "--data"]).arg(data);
     if let Some(record) = record {
@@ -160,6 +208,6 @@ fn leads(address: &str) -> bool {
 /// The last lines of a log, or an empty string if it cannot be read.
 fn last_lines(log: &Path) -> String {
     let text = fs::read_to_string(log).unwrap_or_default();
-    let lines: Vec<&str> = text.lines().rev().take(3).collect();
-    lines.into_iter().rev().collect::<Vec<&str>>().join("\n")
+    let lines: Vec<&str> = text.lines().collect();
+    lines[lines.len().saturating_sub(SHOWN_LOG_LINES)..].join("\n")
 }

@@ -24,23 +24,37 @@ pub const SKIPPED_REVISIONS: u64 = 1 << 40;
 /// # Errors
 /// If the directory has data, or if the backup cannot be read or lacks data.
 pub fn restore(config: &Config, from: &Path) -> anyhow::Result<String> {
-    let jump = |store: &mut Store| store.skip_revisions(SKIPPED_REVISIONS);
-    if labrt::files::open(from).is_ok() {
-        let about =
-            backup::check(from).map_err(|error| identity::unreadable_backup(from, error))?;
-        identity::restore_with(config, from, |disk| {
-            Ok(Rsm::replay(disk, Store::default(), jump)?)
-        })?;
-        return Ok(about);
-    }
+    let is_directory = labrt::files::open(from).is_ok();
+    if is_directory { restore_directory(config, from) } else { restore_file(config, from) }
+}
+
+/// Rebuilds the store from the snapshot and the log in a copy of a data directory.
+fn restore_directory(config: &Config, from: &Path) -> anyhow::Result<String> {
+    let description =
+        backup::check(from).map_err(|error| identity::unreadable_backup(from, error))?;
+    identity::restore_with(config, from, |disk| {
+        Ok(Rsm::replay(disk, Store::default(), skip_lost_revisions)?)
+    })?;
+    Ok(description)
+}
+
+/// Turns a backup file into the server's first snapshot. The store may have gigabytes, so each copy
+/// of it is dropped as soon as the next one exists.
+fn restore_file(config: &Config, from: &Path) -> anyhow::Result<String> {
     let (title, state) = backup::read(from)?;
     let mut store = Store::default();
     store.restore(&state)?;
     drop(state);
-    jump(&mut store);
+
+    skip_lost_revisions(&mut store);
     let mut snapshot = Vec::new();
     labgob::encode_into(&store, labgob::NO_LIMIT, &mut snapshot)?;
     drop(store);
+
     identity::restore(config, Backup::State(snapshot))?;
     Ok(title)
+}
+
+fn skip_lost_revisions(store: &mut Store) {
+    store.skip_revisions(SKIPPED_REVISIONS);
 }

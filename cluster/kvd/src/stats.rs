@@ -11,8 +11,8 @@ use labrt::Instant;
 pub struct Count(AtomicU64);
 
 impl Count {
-    pub fn add(&self, more: u64) {
-        self.0.fetch_add(more, Ordering::Relaxed);
+    pub fn add(&self, amount: u64) {
+        self.0.fetch_add(amount, Ordering::Relaxed);
     }
 
     pub fn get(&self) -> u64 {
@@ -21,7 +21,7 @@ impl Count {
 }
 
 /// Upper limits of the buckets, in microseconds. The last bucket has none.
-const LIMITS: [u64; 14] = [
+const BUCKET_LIMITS: [u64; 14] = [
     100, 250, 500, 1000, 2500, 5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000,
     2_500_000,
 ];
@@ -29,29 +29,32 @@ const LIMITS: [u64; 14] = [
 /// A histogram of durations.
 #[derive(Debug, Default)]
 pub struct Times {
-    classes: [Count; LIMITS.len() + 1],
-    micros: Count,
+    /// Each duration is counted in one bucket. Prometheus wants cumulative counts, which `write`
+    /// computes.
+    buckets: [Count; BUCKET_LIMITS.len() + 1],
+    total_micros: Count,
 }
 
 impl Times {
     pub fn add(&self, time: Duration) {
         let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-        self.classes[LIMITS.partition_point(|limit| *limit < micros)].add(1);
-        self.micros.add(micros);
+        self.buckets[BUCKET_LIMITS.partition_point(|limit| *limit < micros)].add(1);
+        self.total_micros.add(micros);
     }
 
-    fn write(&self, text: &mut Page, name: &str, help: &str) {
-        text.head(name, "histogram", help);
+    fn write(&self, page: &mut Page, name: &str, help: &str) {
+        page.head(name, "histogram", help);
         let mut total = 0;
-        for (class, limit) in self.classes.iter().zip(LIMITS) {
-            total += class.get();
+        for (bucket, limit) in self.buckets.iter().zip(BUCKET_LIMITS) {
+            total += bucket.get();
             let seconds = limit as f64 / 1e6;
-            text.line(&format!("{name}_bucket{{le=\"{seconds}\"}}"), total as f64);
+            page.line(&format!("{name}_bucket{{le=\"{seconds}\"}}"), total as f64);
         }
-        total += self.classes[LIMITS.len()].get();
-        text.line(&format!("{name}_bucket{{le=\"+Inf\"}}"), total as f64);
-        text.line(&format!("{name}_sum"), self.micros.get() as f64 / 1e6);
-        text.line(&format!("{name}_count"), total as f64);
+
+        total += self.buckets[BUCKET_LIMITS.len()].get();
+        page.line(&format!("{name}_bucket{{le=\"+Inf\"}}"), total as f64);
+        page.line(&format!("{name}_sum"), self.total_micros.get() as f64 / 1e6);
+        page.line(&format!("{name}_count"), total as f64);
     }
 }
 
@@ -62,14 +65,19 @@ pub struct Stats {
     pub writes: Times,
     /// From the arrival of a read at the leader to its answer.
     pub reads: Times,
+    /// The time that each sync of the log takes.
     pub syncs: Times,
     /// Transactions without a reply.
     pub failures: Count,
+    /// Connections that were accepted.
     pub accepted: Count,
     /// Client connections that were closed because of a limit.
     pub refused: Count,
+    /// Commands of Redis clients.
     pub resp: Count,
+    /// HTTP requests, including those for etcd's JSON gateway.
     pub http: Count,
+    /// Calls over gRPC.
     pub grpc: Count,
     /// Whether the store, or what the leader sends, is too large for the disk.
     pub(crate) is_full: AtomicBool,
@@ -84,10 +92,12 @@ impl Stats {
         }
     }
 
+    /// Appends all histograms and counters to the page `/metrics`.
     pub fn write(&self, page: &mut Page) {
         self.writes.write(page, "kvd_write_seconds", "Latency of writes on the leader.");
         self.reads.write(page, "kvd_read_seconds", "Latency of reads on the leader.");
         self.syncs.write(page, "kvd_fsync_seconds", "Latency of syncs of the log.");
+
         let counts = [
             ("kvd_failures_total", "Transactions without a reply.", &self.failures),
             ("kvd_connections_total", "Client connections accepted.", &self.accepted),
@@ -112,6 +122,7 @@ mod tests {
         for micros in [50, 100, 101, 3_000_000] {
             times.add(Duration::from_micros(micros));
         }
+
         let mut page = Page::default();
         times.write(&mut page, "t", "Help.");
         for line in [
@@ -120,7 +131,7 @@ mod tests {
             "t_bucket{le=\"+Inf\"} 4",
             "t_count 4",
         ] {
-            assert!(page.0.lines().any(|have| have == line), "{line} is not in {}", page.0);
+            assert!(page.0.lines().any(|actual| actual == line), "{line} is not in {}", page.0);
         }
     }
 }

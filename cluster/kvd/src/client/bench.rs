@@ -7,12 +7,19 @@ use serde_json::{Value, json};
 
 use super::{Client, Credentials, Error, base64};
 
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The pause after a failed call, which keeps a client from spinning while the servers are down.
+const ERROR_PAUSE: Duration = Duration::from_millis(10);
+
 /// The load to generate.
 #[derive(Clone, Debug)]
 pub struct Load {
     pub servers: Vec<String>,
     pub clients: usize,
+    /// How long each client keeps sending.
     pub time: Duration,
+    /// Whether to send Gets instead of Puts.
     pub reads: bool,
     pub value_bytes: usize,
     pub credentials: Option<Credentials>,
@@ -21,24 +28,25 @@ pub struct Load {
 /// The result of a run. The latencies are sorted.
 #[derive(Clone, Debug, Default)]
 pub struct Measured {
-    times: Vec<Duration>,
+    latencies: Vec<Duration>,
     errors: u64,
-    took: Duration,
+    elapsed: Duration,
     last_error: String,
 }
 
 impl Measured {
+    /// The throughput, in successful calls per second.
     pub fn per_second(&self) -> f64 {
-        self.times.len() as f64 / self.took.as_secs_f64()
+        self.latencies.len() as f64 / self.elapsed.as_secs_f64()
     }
 
     /// The latency within which this fraction (0 to 1) of the calls completed.
-    pub fn within(&self, part: f64) -> Duration {
-        let last = self.times.len().saturating_sub(1);
-        self.times.get((last as f64 * part) as usize).copied().unwrap_or_default()
+    pub fn within(&self, fraction: f64) -> Duration {
+        let last = self.latencies.len().saturating_sub(1);
+        self.latencies.get((last as f64 * fraction) as usize).copied().unwrap_or_default()
     }
 
-    fn note(&mut self, error: &Error) {
+    fn record_error(&mut self, error: &Error) {
         self.errors += 1;
         self.last_error = error.to_string();
     }
@@ -46,14 +54,14 @@ impl Measured {
 
 impl fmt::Display for Measured {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let millis = |part| self.within(part).as_secs_f64() * 1000.0;
+        let millis = |fraction| self.within(fraction).as_secs_f64() * 1000.0;
         write!(
             f,
             "{:.0}/s, p50 {:.2} ms, p99 {:.2} ms, {} calls, {} errors",
             self.per_second(),
             millis(0.5),
             millis(0.99),
-            self.times.len(),
+            self.latencies.len(),
             self.errors
         )?;
         if self.errors > 0 { write!(f, " (the last: {})", self.last_error) } else { Ok(()) }
@@ -67,30 +75,32 @@ pub fn run(load: &Load) -> Measured {
     let clients: Vec<_> = (0..load.clients)
         .map(|number| {
             let load = load.clone();
-            labrt::spawn(move || one(&load, number))
+            labrt::spawn(move || run_client(&load, number))
         })
         .collect();
-    let mut all = Measured::default();
+
+    let mut total = Measured::default();
     for client in clients {
         let Ok(measured) = client.join() else { continue };
-        all.times.extend(measured.times);
-        all.errors += measured.errors;
+        total.latencies.extend(measured.latencies);
+        total.errors += measured.errors;
         if measured.errors > 0 {
-            all.last_error = measured.last_error;
+            total.last_error = measured.last_error;
         }
     }
-    all.took = began.elapsed();
-    all.times.sort_unstable();
-    all
+    total.elapsed = began.elapsed();
+    total.latencies.sort_unstable();
+    total
 }
 
-fn one(load: &Load, number: usize) -> Measured {
+/// Runs the client with this number until its time is up.
+fn run_client(load: &Load, number: usize) -> Measured {
     // Clients are spread over the servers.
     let mut servers = load.servers.clone();
     let count = servers.len().max(1);
     servers.rotate_left(number % count);
-    let mut client =
-        Client::new(servers, Duration::from_secs(5)).with_credentials(load.credentials.clone());
+    let mut client = Client::new(servers, CALL_TIMEOUT).with_credentials(load.credentials.clone());
+
     let key = base64(format!("bench/{number}"));
     let value = base64(vec![b'x'; load.value_bytes]);
     let put = json!({ "key": key, "value": value });
@@ -99,20 +109,23 @@ fn one(load: &Load, number: usize) -> Measured {
     } else {
         ("/v3/kv/put", put.clone())
     };
+
+    // A reader first creates the key that it will read.
     let mut measured = Measured::default();
     if load.reads
         && let Err(error) = client.call("/v3/kv/put", &put)
     {
-        measured.note(&error);
+        measured.record_error(&error);
     }
+
     let began = labrt::now();
     while began.elapsed() < load.time {
-        let call = labrt::now();
+        let sent_at = labrt::now();
         match client.call(path, &body) {
-            Ok(_) => measured.times.push(call.elapsed()),
+            Ok(_) => measured.latencies.push(sent_at.elapsed()),
             Err(error) => {
-                measured.note(&error);
-                labrt::sleep(Duration::from_millis(10));
+                measured.record_error(&error);
+                labrt::sleep(ERROR_PAUSE);
             }
         }
     }

@@ -1,12 +1,14 @@
 //! A blocking client of etcd's JSON gateway, for the command `kv`, the load generator and the
 //! tests. It works with kvd and with etcd.
+//!
+//! The client never repeats a write that may have taken effect. Its [`Error`] tells the caller
+//! whether a failed request is safe to send again.
 
 pub mod bench;
+mod http;
 pub mod members;
 
-use std::fmt::Debug;
-use std::io::{self, BufRead as _, BufReader, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +19,11 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use daemon::affinity::{Affinity, ClusterId, FOREIGN};
 use daemon::certs;
 use daemon::health::still_serves;
-use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use rustls::ClientConfig;
 use serde_json::Value;
 use wire::tls::{TlsError, client_config};
+
+use http::{Connection, Response};
 
 /// The reason why a call has no answer.
 #[derive(Debug, thiserror::Error)]
@@ -52,15 +55,21 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(2500);
 /// The time for a byte on the slowest supported link.
 const BYTE_TIME: Duration = Duration::from_micros(1);
 
+/// A longer request gets [`BYTE_TIME`] for each byte, in addition to the client's timeout.
+const LARGE_REQUEST_BYTES: usize = 64 << 10;
+
 /// Calls one server after the other until one answers. It stays with the cluster that it has
 /// reached first, as a [`daemon::Client`] does.
 #[derive(Debug)]
 pub struct Client {
     servers: Vec<String>,
-    at: usize,
+    /// The index of the server that gets the next request.
+    current: usize,
+    /// The connection to that server, if one is open.
     connection: Option<Connection>,
     timeout: Duration,
     credentials: Option<Credentials>,
+    /// Remembers the cluster that was reached first.
     affinity: Affinity,
 }
 
@@ -79,44 +88,36 @@ impl Credentials {
     /// # Errors
     /// If a file is unusable. The message names the file.
     pub fn load(dir: &Path, token: Option<&Path>) -> anyhow::Result<Credentials> {
-        let read = |path: &Path| {
-            let at = path.display();
-            let text = wire::text::read(path).with_context(|| format!("cannot read {at}"))?;
-            anyhow::ensure!(
-                !text.trim().contains(['\n', char::REPLACEMENT_CHARACTER]),
-                "{at}: the token must be one line of text, because it is sent in an HTTP header"
-            );
-            anyhow::Ok(text.trim().to_owned())
-        };
-        let known = Credentials::of(dir, Some("client").filter(|_| token.is_none()))?;
-        Ok(Credentials { token: token.map(read).transpose()?, ..known })
+        let certificate_name = if token.is_none() { Some("client") } else { None };
+        let credentials = Credentials::of(dir, certificate_name)?;
+        Ok(Credentials { token: token.map(read_token).transpose()?, ..credentials })
     }
 
     /// Loads the credentials from the directory, with the certificate `name` or without one.
     pub(crate) fn of(dir: &Path, name: Option<&str>) -> Result<Credentials, TlsError> {
-        let own = name.map(|name| certs::identity(dir, name));
-        let own = own.as_ref().map(|(certificate, key)| (certificate.as_path(), key.as_path()));
-        let tls = client_config(&certs::authority(dir), own)?;
+        let identity = name.map(|name| certs::identity(dir, name));
+        let identity =
+            identity.as_ref().map(|(certificate, key)| (certificate.as_path(), key.as_path()));
+        let tls = client_config(&certs::authority(dir), identity)?;
         Ok(Credentials { tls, token: None })
     }
 }
 
-#[derive(Debug)]
-struct Connection {
-    tcp: TcpStream,
-    /// The same connection, with or without TLS.
-    stream: BufReader<Box<dyn Stream>>,
+fn read_token(path: &Path) -> anyhow::Result<String> {
+    let name = path.display();
+    let text = wire::text::read(path).with_context(|| format!("cannot read {name}"))?;
+    anyhow::ensure!(
+        !text.trim().contains(['\n', char::REPLACEMENT_CHARACTER]),
+        "{name}: the token must be one line of text, because it is sent in an HTTP header"
+    );
+    Ok(text.trim().to_owned())
 }
-
-trait Stream: Read + Write + Send + Sync + Debug {}
-
-impl<T: Read + Write + Send + Sync + Debug> Stream for T {}
 
 impl Client {
     /// A client of these servers (`host:port`), which waits at most `timeout` for an answer.
     pub fn new(servers: Vec<String>, timeout: Duration) -> Client {
         let affinity = Affinity::default();
-        Client { servers, at: 0, connection: None, timeout, credentials: None, affinity }
+        Client { servers, current: 0, connection: None, timeout, credentials: None, affinity }
     }
 
     /// Uses TLS from the next connection on.
@@ -128,7 +129,7 @@ impl Client {
 
     /// The address of the server that answered last.
     pub fn server(&self) -> &str {
-        self.servers.get(self.at).map_or("", String::as_str)
+        self.servers.get(self.current).map_or("", String::as_str)
     }
 
     /// Posts `body` to `path`. Tries each server once, but moves on only if the request has
@@ -138,7 +139,7 @@ impl Client {
     /// The error of the last server. If all servers were tried in vain, its text gives the reason
     /// for each, because one that is running may know more than one that is down.
     pub fn call(&mut self, path: &str, body: &Value) -> Result<Value, Error> {
-        let writes =
+        let is_write =
             !matches!(path, "/v3/kv/range" | "/v3/maintenance/status" | "/v3/cluster/member/list");
         let mut errors = Vec::new();
         let mut is_any_ready = false;
@@ -150,12 +151,12 @@ impl Client {
                 Err(error) => error,
                 Ok(()) => match self.call_here(path, body) {
                     Err(error @ Error::Unavailable(_)) => error,
-                    Err(error @ Error::Unknown(_)) if !writes => error,
+                    Err(error @ Error::Unknown(_)) if !is_write => error,
                     outcome => return outcome,
                 },
             };
             errors.push(error);
-            self.at = (self.at + 1) % self.servers.len();
+            self.current = (self.current + 1) % self.servers.len();
             self.connection = None;
         }
 
@@ -179,50 +180,48 @@ impl Client {
         if self.connection.is_some() || self.servers.len() == 1 {
             return Ok(());
         }
-        let ask = || {
-            let mut connection = self.connect()?;
-            connection.tcp.set_read_timeout(Some(PROBE_TIMEOUT.min(self.timeout)))?;
-            let answer = connection.ask("GET /health HTTP/1.1\r\nHost: kvd\r\n\r\n")?;
-            connection.tcp.set_read_timeout(Some(self.timeout))?;
-            io::Result::Ok((connection, answer))
-        };
-        match ask() {
+
+        let server = self.server().to_owned();
+        let (connection, health) =
+            self.fetch_health().map_err(|error| match rustls_error(&error) {
+                Some(problem) => Error::Rejected(format!("{server}: {problem}")),
+                None => Error::Unavailable(describe(&server, &error)),
+            })?;
+
+        if health.status == 400 {
             // For example, the port accepts only TLS.
-            Ok((_, answer)) if answer.status == 400 => {
-                let text = String::from_utf8_lossy(&answer.body);
-                Err(Error::Rejected(format!("{}: {}", self.server(), text.trim_end())))
-            }
-            Ok((_, answer)) if !self.admits(&answer) => {
-                Err(Error::Unavailable(format!("{}: {FOREIGN}", self.server())))
-            }
-            Ok((_, answer))
-                if answer.closes || answer.status == 503 && !still_serves(&answer.reason()) =>
-            {
-                Err(Error::Unavailable(format!(
-                    "{} is not ready: {}",
-                    self.server(),
-                    answer.reason()
-                )))
-            }
-            Ok((connection, _)) => {
-                self.connection = Some(connection);
-                Ok(())
-            }
-            Err(error) => Err(match rustls_error(&error) {
-                Some(problem) => Error::Rejected(format!("{}: {problem}", self.server())),
-                None => Error::Unavailable(describe(self.server(), &error)),
-            }),
+            let text = String::from_utf8_lossy(&health.body);
+            return Err(Error::Rejected(format!("{server}: {}", text.trim_end())));
         }
+        if !self.admits(&health) {
+            return Err(Error::Unavailable(format!("{server}: {FOREIGN}")));
+        }
+        let is_out_of_service = health.status == 503 && !still_serves(&unready_reason(&health));
+        if health.closes || is_out_of_service {
+            let reason = unready_reason(&health);
+            return Err(Error::Unavailable(format!("{server} is not ready: {reason}")));
+        }
+
+        self.connection = Some(connection);
+        Ok(())
+    }
+
+    /// Connects to the current server, and requests `/health`.
+    fn fetch_health(&self) -> io::Result<(Connection, Response)> {
+        let mut connection = self.connect()?;
+        connection.set_read_timeout(PROBE_TIMEOUT.min(self.timeout))?;
+        let health = connection.request("GET /health HTTP/1.1\r\nHost: kvd\r\n\r\n")?;
+        connection.set_read_timeout(self.timeout)?;
+        Ok((connection, health))
     }
 
     /// Whether the current server, which has given this answer to `/health`, belongs to the
     /// client's cluster. etcd and earlier releases do not say.
-    fn admits(&mut self, health: &Answer) -> bool {
+    fn admits(&mut self, health: &Response) -> bool {
         let mut json = serde_json::from_slice::<Value>(&health.body).unwrap_or_default();
-        let cluster = json.get_mut("cluster").map(|it| serde_json::from_value(it.take()));
-        cluster.and_then(Result::ok).is_none_or(|cluster: ClusterId| {
-            self.affinity.admits(self.at as u32, self.servers.len(), cluster, health.status == 200)
-        })
+        let Some(field) = json.get_mut("cluster") else { return true };
+        let Ok(cluster) = serde_json::from_value::<ClusterId>(field.take()) else { return true };
+        self.affinity.admits(self.current as u32, self.servers.len(), cluster, health.status == 200)
     }
 
     /// Like [`call`](Client::call), but tries only the current server.
@@ -230,63 +229,71 @@ impl Client {
     /// # Errors
     /// [`Error`].
     pub fn call_here(&mut self, path: &str, body: &Value) -> Result<Value, Error> {
-        let body = body.to_string();
-        let token = self.credentials.as_ref().and_then(|credentials| credentials.token.as_ref());
-        let token = token.map(|token| format!("Authorization: {token}\r\n")).unwrap_or_default();
-        let request = format!(
-            "POST {path} HTTP/1.1\r\nHost: kvd\r\nContent-Type: application/json\r\n{token}\
-             Content-Length: {}\r\n\r\n{body}",
-            body.len()
-        );
+        let request = self.format_post(path, body);
         let server = self.server().to_owned();
         let unavailable = |error: io::Error| Error::Unavailable(format!("{server}: {error}"));
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => self.connect().map_err(unavailable)?,
         };
+
         // A large request may still be in the system's buffers when the wait for its answer begins.
-        let is_large = request.len() > 64 << 10;
+        let is_large = request.len() > LARGE_REQUEST_BYTES;
         if is_large {
             let timeout = self.timeout.saturating_add(BYTE_TIME * request.len() as u32);
-            connection.tcp.set_read_timeout(Some(timeout)).map_err(unavailable)?;
+            connection.set_read_timeout(timeout).map_err(unavailable)?;
         }
+
         // From here on, the server may have received the request.
         let unknown = |error: io::Error| match rustls_error(&error) {
             // The handshake has failed, or the server has rejected the certificate after it.
             Some(problem) => Error::Rejected(format!("{server}: {problem}")),
             None => Error::Unknown(describe(&server, &error)),
         };
-        let Answer { status, body, closes } = connection.ask(&request).map_err(unknown)?;
-        let is_usable = !is_large || connection.tcp.set_read_timeout(Some(self.timeout)).is_ok();
-        self.connection = Some(connection).filter(|_| is_usable && !closes);
-        let value = serde_json::from_slice::<Value>(&body).ok();
-        // Other servers, and servers that require TLS, answer with plain text.
-        let reason = value.as_ref().and_then(|value| value["error"].as_str());
-        let text = reason.map_or_else(|| String::from_utf8_lossy(&body), Into::into);
-        let text = text.trim_end().to_owned();
-        match (status, value) {
-            (200, Some(value)) => Ok(value),
-            // etcd also returns this status for writes that may still take effect.
-            (503, _) if text.starts_with("kvd: ") => {
-                Err(Error::Unavailable(format!("{server}: {text}")))
-            }
-            (400..=499 | 501, _) => Err(Error::Rejected(text)),
-            _ => Err(Error::Unknown(format!("{server}: {text}"))),
+        let response = connection.request(&request).map_err(unknown)?;
+
+        let is_usable = !is_large || connection.set_read_timeout(self.timeout).is_ok();
+        if is_usable && !response.closes {
+            self.connection = Some(connection);
         }
+        interpret_response(&server, response)
+    }
+
+    fn format_post(&self, path: &str, body: &Value) -> String {
+        let body = body.to_string();
+        let token = self.credentials.as_ref().and_then(|credentials| credentials.token.as_ref());
+        let token = token.map(|token| format!("Authorization: {token}\r\n")).unwrap_or_default();
+        format!(
+            "POST {path} HTTP/1.1\r\nHost: kvd\r\nContent-Type: application/json\r\n{token}\
+             Content-Length: {}\r\n\r\n{body}",
+            body.len()
+        )
     }
 
     fn connect(&self) -> io::Result<Connection> {
-        let tcp = connect(self.server(), self.timeout)?;
-        let copy = tcp.try_clone()?;
-        let Some(credentials) = &self.credentials else {
-            return Ok(Connection { tcp, stream: BufReader::new(Box::new(copy)) });
-        };
-        let host = self.server().rsplit_once(':').map_or("", |(host, _)| host);
-        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
-        let tls =
-            ClientConnection::new(Arc::clone(&credentials.tls), name.map_err(io::Error::other)?);
-        let stream = StreamOwned::new(tls.map_err(io::Error::other)?, copy);
-        Ok(Connection { tcp, stream: BufReader::new(Box::new(stream)) })
+        let tls = self.credentials.as_ref().map(|credentials| &credentials.tls);
+        Connection::open(self.server(), self.timeout, tls)
+    }
+}
+
+/// Extracts the JSON of a successful response, or decides what a failed one says about the effect
+/// of the request.
+fn interpret_response(server: &str, response: Response) -> Result<Value, Error> {
+    let Response { status, body, .. } = response;
+    let value = serde_json::from_slice::<Value>(&body).ok();
+    // Other servers, and servers that require TLS, answer with plain text.
+    let reason = value.as_ref().and_then(|value| value["error"].as_str());
+    let text = reason.map_or_else(|| String::from_utf8_lossy(&body), Into::into);
+    let text = text.trim_end().to_owned();
+
+    match (status, value) {
+        (200, Some(value)) => Ok(value),
+        // etcd also returns this status for writes that may still take effect.
+        (503, _) if text.starts_with("kvd: ") => {
+            Err(Error::Unavailable(format!("{server}: {text}")))
+        }
+        (400..=499 | 501, _) => Err(Error::Rejected(text)),
+        _ => Err(Error::Unknown(format!("{server}: {text}"))),
     }
 }
 
@@ -305,95 +312,14 @@ fn rustls_error(error: &io::Error) -> Option<&rustls::Error> {
     error.get_ref()?.downcast_ref()
 }
 
-fn connect(server: &str, timeout: Duration) -> io::Result<TcpStream> {
-    let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
-    for address in server.to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, timeout) {
-            Ok(stream) => {
-                stream.set_nodelay(true)?;
-                stream.set_read_timeout(Some(timeout))?;
-                stream.set_write_timeout(Some(timeout))?;
-                return Ok(stream);
-            }
-            Err(error) => last = error,
-        }
+/// Why `/health` has failed, in the server's own words.
+fn unready_reason(health: &Response) -> String {
+    let json = serde_json::from_slice::<Value>(&health.body).unwrap_or_default();
+    match ["reason", "error"].iter().find_map(|field| json[field].as_str()) {
+        Some("") => "it is closing the connection".to_owned(),
+        Some(reason) => reason.to_owned(),
+        None => String::from_utf8_lossy(&health.body).trim_end().to_owned(),
     }
-    Err(last)
-}
-
-struct Answer {
-    status: u16,
-    body: Vec<u8>,
-    closes: bool,
-}
-
-impl Answer {
-    /// Why `/health` has failed, in the server's own words.
-    fn reason(&self) -> String {
-        let json = serde_json::from_slice::<Value>(&self.body).unwrap_or_default();
-        match ["reason", "error"].iter().find_map(|field| json[field].as_str()) {
-            Some("") => "it is closing the connection".to_owned(),
-            Some(reason) => reason.to_owned(),
-            None => String::from_utf8_lossy(&self.body).trim_end().to_owned(),
-        }
-    }
-}
-
-/// The maximum length of a line in the head of a response, in bytes.
-const MAX_LINE: u64 = 64 << 10;
-
-impl Connection {
-    fn ask(&mut self, request: &str) -> io::Result<Answer> {
-        self.stream.get_mut().write_all(request.as_bytes())?;
-        self.stream.get_mut().flush()?;
-        let status = self.line()?;
-        let status = status.strip_prefix("http/1.").and_then(|rest| rest.get(2..5)?.parse().ok());
-        let status = status.ok_or_else(|| bad("the response is not HTTP"))?;
-        let (mut length, mut closes, mut is_chunked) = (None, false, false);
-        while let Some((name, value)) = self.line()?.split_once(':') {
-            match (name, value.trim()) {
-                ("content-length", value) => length = value.parse().ok(),
-                ("connection", value) => closes = value == "close",
-                ("transfer-encoding", value) => is_chunked = value == "chunked",
-                _ => {}
-            }
-        }
-        let mut body = Vec::new();
-        if !is_chunked {
-            self.read(length.ok_or_else(|| bad("the response has no Content-Length"))?, &mut body)?;
-            return Ok(Answer { status, body, closes });
-        }
-        // Servers written in Go send long responses in chunks, each preceded by its length.
-        loop {
-            let length = u64::from_str_radix(&self.line()?, 16);
-            let length = length.map_err(|_| bad("the response has an invalid chunk length"))?;
-            self.read(length, &mut body)?;
-            self.line()?;
-            if length == 0 {
-                return Ok(Answer { status, body, closes });
-            }
-        }
-    }
-
-    /// Reads a line of the response head, and returns it in lower case without the line ending.
-    fn line(&mut self) -> io::Result<String> {
-        let mut line = Vec::new();
-        (&mut self.stream).take(MAX_LINE).read_until(b'\n', &mut line)?;
-        match line.pop() {
-            Some(b'\n') => Ok(String::from_utf8_lossy(line.trim_ascii()).to_ascii_lowercase()),
-            _ => Err(io::ErrorKind::UnexpectedEof.into()),
-        }
-    }
-
-    /// Appends exactly `length` bytes to `to`.
-    fn read(&mut self, length: u64, to: &mut Vec<u8>) -> io::Result<()> {
-        let bytes = (&mut self.stream).take(length).read_to_end(to)?;
-        if bytes as u64 == length { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
-    }
-}
-
-fn bad(text: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
 /// Encodes bytes as the gateway expects them.

@@ -1,4 +1,7 @@
 //! Answers that arrive later, from other threads.
+//!
+//! Whichever thread finishes a request gives its [`Output`] to the request's [`Answer`]. That puts
+//! it into the queue [`Answers`], and wakes the front end, whose thread alone writes to sockets.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -43,12 +46,14 @@ impl Answers {
         Answers { ready: Mutex::default(), woken: AtomicBool::new(false), waker }
     }
 
+    /// Wakes the front end, unless that has happened since it last took the answers.
     pub(crate) fn wake(&self) {
         if !self.woken.swap(true, Ordering::AcqRel) {
             let _ = self.waker.wake(); // the front also wakes up by itself
         }
     }
 
+    /// Removes all answers. The flag is cleared first, so that a later answer wakes it again.
     pub(crate) fn take(&self) -> Vec<(Place, Output)> {
         self.woken.store(false, Ordering::Release);
         std::mem::take(&mut *self.ready.lock())
@@ -59,6 +64,7 @@ impl Answers {
 /// the connection is closed, so that the client does not wait forever.
 pub struct Answer {
     place: Place,
+    /// `None` once the answer has been given.
     answers: Option<Arc<Answers>>,
 }
 
@@ -69,10 +75,10 @@ impl Answer {
 
     /// Sends the answer.
     pub fn give(mut self, output: impl Into<Output>) {
-        self.end(output.into());
+        self.send_once(output.into());
     }
 
-    fn end(&mut self, output: Output) {
+    fn send_once(&mut self, output: Output) {
         if let Some(answers) = self.answers.take() {
             answers.ready.lock().push((self.place, output));
             answers.wake();
@@ -82,6 +88,6 @@ impl Answer {
 
 impl Drop for Answer {
     fn drop(&mut self) {
-        self.end(Output { close: true, ..Output::default() });
+        self.send_once(Output { close: true, ..Output::default() });
     }
 }

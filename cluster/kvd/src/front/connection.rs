@@ -1,10 +1,15 @@
 //! One client connection: its buffers, and the path from received bytes to answers.
 //!
+//! The event loop calls [`Connection::advance`] to give a connection a *turn*. In it, the
+//! connection sends pending output, parses its next request, and reads more input if that request
+//! is incomplete. The [`NextStep`] tells the event loop what the connection is waiting for.
+//!
 //! The connection grows its share of the memory budget before it grows its input buffer. If the
 //! budget is exhausted, it reads nothing, so TCP slows the client down. While a request is in
 //! progress, the share belongs to that request.
 
 use std::io::{self, ErrorKind, Read, Write};
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use grpc::Share;
@@ -20,19 +25,24 @@ use super::stream::{ConnectionType, Stream};
 use crate::router::Deadline;
 
 /// The number of bytes that one connection may read before the others get their turn.
-pub(super) const TURN: usize = 64 << 10;
+pub(super) const READ_BYTES: usize = 64 << 10;
+
+/// The number of steps, such as a read or a request, after which a turn ends.
+const STEPS_PER_TURN: usize = 16;
 
 /// This many bytes of a request are read even if the budget is exhausted, so that monitoring keeps
 /// working.
-const ALWAYS_READ: usize = 1024;
+const ALWAYS_READ_BYTES: usize = 1024;
 
 /// The state of a client's connection, starting with its first byte.
 pub(super) struct Connection {
     pub(super) stream: Stream,
+    /// Counts the accepted connections, so a lower number means an older one.
     pub(super) serial: u64,
     protocol: Protocol,
     /// Only GET over HTTP is allowed.
     monitoring: bool,
+    /// A Redis client has authenticated itself.
     knows_token: bool,
     /// The client has had its last answer. Further input is dropped: if the connection were closed
     /// with unread input, it would be reset, and the client would not receive the answer.
@@ -43,17 +53,19 @@ pub(super) struct Connection {
     session: Session,
     input: Vec<u8>,
     output: Vec<u8>,
+    /// The number of bytes of `output` that have been sent.
     sent: usize,
     /// Whether the socket may have unread input.
     pub(super) readable: bool,
     /// The client has closed its side of the connection.
     pub(super) is_read_closed: bool,
     /// A request is in progress.
-    pub(super) busy: bool,
-    close: bool,
+    pub(super) awaits_answer: bool,
+    /// The connection is closed once `output` has been sent.
+    closes_after_output: bool,
     pub(super) share: Share,
     /// The size of the share that the connection is waiting for.
-    needs: Option<usize>,
+    needed_share: Option<usize>,
     /// How long the first request in `input` has waited while others were served.
     waited: Duration,
     /// When this connection's last turn ended.
@@ -111,10 +123,10 @@ impl Connection {
             sent: 0,
             readable: false,
             is_read_closed: false,
-            busy: false,
-            close: false,
+            awaits_answer: false,
+            closes_after_output: false,
             share,
-            needs: None,
+            needed_share: None,
             waited: Duration::ZERO,
             served_at: labrt::now(),
             deadline: None,
@@ -130,7 +142,7 @@ impl Connection {
 
     /// Whether a request is in progress, or its answer has not been sent yet.
     pub(super) fn is_busy(&self) -> bool {
-        self.busy || !self.output.is_empty()
+        self.awaits_answer || !self.output.is_empty()
     }
 
     /// Logs why this connection is closed after the server has waited `timeout` for its client.
@@ -149,15 +161,17 @@ impl Connection {
 
     /// Sends, receives and executes as much as is possible in one turn.
     pub(super) fn advance(&mut self, context: &Context<'_>) -> NextStep {
-        if !self.busy {
+        if !self.awaits_answer {
             self.waited += context.events_since.max(self.served_at).elapsed();
         }
+
         let next_step = self.take_turn(context);
         self.served_at = labrt::now();
+
         if self.input.is_empty() {
             self.waited = Duration::ZERO;
         }
-        if !self.busy {
+        if !self.awaits_answer {
             // Count the input only once, because an incomplete request has not been copied into a
             // transaction yet.
             self.share.set(self.held() - self.input.capacity() + self.progress.held());
@@ -166,7 +180,7 @@ impl Connection {
     }
 
     fn take_turn(&mut self, context: &Context<'_>) -> NextStep {
-        for _ in 0..16 {
+        for _ in 0..STEPS_PER_TURN {
             if self.draining {
                 return self.drain();
             }
@@ -175,89 +189,103 @@ impl Connection {
                 Ok(false) => return NextStep::AwaitEvent,
                 Err(problem) => return self.fail(&problem),
             }
-            if self.close {
+            if self.closes_after_output {
                 return self.begin_draining();
             }
-            if self.busy {
+            if self.awaits_answer {
                 return NextStep::AwaitEvent;
             }
+
             if self.protocol == Protocol::Unknown {
-                match self.recognise(context) {
-                    Ok(NextStep::Continue) => {
-                        self.is_over_limit = context.clients > context.limits.connections;
-                        if self.is_over_limit && !self.monitoring {
-                            context.service.stats.refused.add(1);
-                        }
-                        return NextStep::Continue; // the next turn's context has the new flag
-                    }
-                    Ok(next_step) => return next_step,
-                    Err(problem) => return self.fail(&problem),
-                }
+                return self.admit(context);
             }
-            if let Some(next_step) = self.wait_for_memory(context).or_else(|| self.next(context)) {
+            if let ControlFlow::Break(next_step) = self.wait_for_memory(context) {
+                return next_step;
+            }
+            if let ControlFlow::Break(next_step) = self.serve_next(context) {
                 return next_step;
             }
         }
         NextStep::Continue
     }
 
-    /// Grows the connection's share of the memory budget, if it needs more. Returns `None` if the
-    /// connection can continue.
-    fn wait_for_memory(&mut self, context: &Context<'_>) -> Option<NextStep> {
-        if self.share.grow_to(self.needs?) {
-            self.needs = None;
-            return None;
+    /// Finds out who has connected. If it is a client of Redis or HTTP, checks the limit of
+    /// connections.
+    fn admit(&mut self, context: &Context<'_>) -> NextStep {
+        match self.detect_type(context) {
+            Ok(NextStep::Continue) => {
+                self.is_over_limit = context.clients > context.limits.connections;
+                if self.is_over_limit && !self.monitoring {
+                    context.service.stats.refused.add(1);
+                }
+                NextStep::Continue // the next turn's context has the new flag
+            }
+            Ok(next_step) => next_step,
+            Err(problem) => self.fail(&problem),
         }
+    }
+
+    /// Grows the connection's share of the memory budget, if it needs more. If that fails, the turn
+    /// ends, and a request that has waited too long is refused.
+    fn wait_for_memory(&mut self, context: &Context<'_>) -> ControlFlow<NextStep> {
+        if self.needed_share.is_none_or(|bytes| self.share.grow_to(bytes)) {
+            self.needed_share = None;
+            return ControlFlow::Continue(());
+        }
+
         let deadline = self.deadline.get_or_insert_with(|| Deadline::after_waiting(self.waited));
         if deadline.may_wait_for_room() {
-            return Some(NextStep::AwaitMemory);
+            return ControlFlow::Break(NextStep::AwaitMemory);
         }
+
         context.service.stats.refused.add(1);
-        self.needs = None;
-        self.add(if self.protocol == Protocol::Http {
+        self.needed_share = None;
+        self.queue_output(if self.protocol == Protocol::Http {
             http::out_of_memory()
         } else {
             resp::out_of_memory(self.session.is_in_transaction())
         });
-        Some(NextStep::Continue)
+        ControlFlow::Break(NextStep::Continue)
     }
 
-    /// Serves the next request, or receives more of it. Returns `None` if the connection can
-    /// continue.
-    fn next(&mut self, context: &Context<'_>) -> Option<NextStep> {
+    /// Serves the next request, or receives more of it. Ends the turn if there is no more input.
+    fn serve_next(&mut self, context: &Context<'_>) -> ControlFlow<NextStep> {
         context.held.set(self.held());
         context.waited.set(self.waited);
         context.deadline.set(self.deadline);
+
         // A queued transaction grows with each command, even if that command is already in the
         // input buffer.
-        let more = self.held() + resp::STEP_BYTES;
+        let next_share = self.held() + resp::STEP_BYTES;
         let is_full =
-            self.session.held() > 0 && !self.input.is_empty() && !self.share.grow_to(more);
-        match if is_full { Parsed::Needs(more) } else { self.parse(context) } {
+            self.session.held() > 0 && !self.input.is_empty() && !self.share.grow_to(next_share);
+        let parsed = if is_full { Parsed::Needs(next_share) } else { self.parse(context) };
+
+        match parsed {
             Parsed::Done(used, output) => {
-                self.used(used);
-                self.add(output);
+                self.consume_input(used);
+                self.queue_output(output);
             }
             Parsed::Later(used) => {
                 self.deadline = context.deadline.get(); // the request may be parsed again
-                self.used(used);
-                self.busy = true;
+                self.consume_input(used);
+                self.awaits_answer = true;
             }
-            Parsed::Needs(bytes) => self.needs = Some(bytes),
+            Parsed::Needs(bytes) => self.needed_share = Some(bytes),
             Parsed::Incomplete if self.input.len() > context.limits.request_bytes => {
                 let limit = context.limits.request_bytes;
                 self.input = Vec::new();
-                self.add(refusal(&format!(
+                self.queue_output(refusal(&format!(
                     "the request is too long: it has more than {limit} bytes"
                 )));
             }
             Parsed::Incomplete => match self.receive(context) {
                 Ok(true) => {}
-                Ok(false) => return Some(NextStep::AwaitEvent),
-                Err(problem) => return Some(self.fail(&problem)),
+                Ok(false) => return ControlFlow::Break(NextStep::AwaitEvent),
+                Err(problem) => return ControlFlow::Break(self.fail(&problem)),
             },
         }
-        None
+        ControlFlow::Continue(())
     }
 
     /// Closes a connection that has failed. After a TLS error, the client is first told the reason.
@@ -266,10 +294,13 @@ impl Connection {
             info!(target: "kvd", "refused a client: {problem}");
             return self.begin_draining();
         }
+
         // It is no error if a client leaves between two requests.
-        let has_left = [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset];
-        if self.is_busy() || !self.input.is_empty() || !has_left.contains(&problem.kind()) {
-            let (input, output) = (self.input.len(), self.output.len() - self.sent);
+        let has_left =
+            matches!(problem.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset);
+        if self.is_busy() || !self.input.is_empty() || !has_left {
+            let input = self.input.len();
+            let output = self.output.len() - self.sent;
             info!(
                 target: "kvd",
                 "closed a client's connection with {input} bytes of requests and {output} bytes \
@@ -283,14 +314,17 @@ impl Connection {
     fn begin_draining(&mut self) -> NextStep {
         self.stream.finish();
         self.draining = true;
-        (self.input, self.progress, self.session) = Default::default();
+        self.input = Vec::new();
+        self.progress = http::Progress::default();
+        self.session = Session::default();
         self.waits_since = Some(labrt::now());
         self.drain()
     }
 
+    /// Reads and discards input until the client closes the connection.
     fn drain(&mut self) -> NextStep {
         let mut bytes = [0; 4096];
-        for _ in 0..16 {
+        for _ in 0..STEPS_PER_TURN {
             match self.stream.tcp.read(&mut bytes) {
                 Ok(1..) => {}
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return NextStep::AwaitEvent,
@@ -313,44 +347,46 @@ impl Connection {
 
     /// Takes the answer to the request that was in progress.
     pub(super) fn finish(&mut self, output: Output) {
-        self.busy = false;
-        self.used(output.used);
-        self.add(output);
+        self.awaits_answer = false;
+        self.consume_input(output.used);
+        self.queue_output(output);
         self.share.set(self.held());
     }
 
-    fn used(&mut self, bytes: usize) {
+    /// Removes served requests from the input, so that the clock starts anew for the next one.
+    fn consume_input(&mut self, bytes: usize) {
         self.waits_since = None;
         if bytes > 0 {
-            (self.waited, self.deadline) = (Duration::ZERO, None);
+            self.waited = Duration::ZERO;
+            self.deadline = None;
         }
         self.input.drain(..bytes);
-        if bytes > 0 && self.input.capacity() > 2 * TURN {
+        if bytes > 0 && self.input.capacity() > 2 * READ_BYTES {
             self.input.shrink_to_fit();
         }
     }
 
-    fn add(&mut self, output: Output) {
+    fn queue_output(&mut self, output: Output) {
         if self.output.is_empty() {
             self.output = output.bytes;
         } else {
             self.output.extend_from_slice(&output.bytes);
         }
-        self.close |= output.close;
+        self.closes_after_output |= output.close;
     }
 
     /// Sends as much as possible. Returns `true` if nothing is left.
     fn send(&mut self) -> io::Result<bool> {
         loop {
             // TLS may still hold bytes that it has accepted.
-            let is_taken = self.sent == self.output.len();
+            let is_all_written = self.sent == self.output.len();
             let step = match &self.output[self.sent..] {
-                [] if self.close => self.stream.flush_last().map(|()| 0),
+                [] if self.closes_after_output => self.stream.flush_last().map(|()| 0),
                 [] => self.stream.flush().map(|()| 0),
                 rest => self.stream.write(rest),
             };
             match step {
-                Ok(_) if is_taken => break,
+                Ok(_) if is_all_written => break,
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),
                 Ok(bytes) => {
                     self.sent += bytes;
@@ -364,7 +400,9 @@ impl Connection {
                 Err(error) => return Err(error),
             }
         }
-        (self.output, self.sent) = (Vec::new(), 0);
+
+        self.output = Vec::new();
+        self.sent = 0;
         Ok(true)
     }
 
@@ -379,28 +417,35 @@ impl Connection {
             self.waits_since = is_waiting.then(|| self.waits_since.unwrap_or_else(labrt::now));
             return Ok(false);
         }
+
         // Grow the buffer by half each time, so that each byte is copied only a few times.
-        let (length, capacity) = (self.input.len(), self.input.capacity());
+        let length = self.input.len();
+        let has_space = length + READ_BYTES <= self.input.capacity();
         let capacity =
-            if length + TURN <= capacity { capacity } else { length + length / 2 + TURN };
-        let most = if self.share.grow_to(self.held_with(capacity)) {
-            TURN
-        } else if length < ALWAYS_READ {
-            ALWAYS_READ - length
+            if has_space { self.input.capacity() } else { length + length / 2 + READ_BYTES };
+        let max_read = if self.share.grow_to(self.held_with(capacity)) {
+            READ_BYTES
+        } else if length < ALWAYS_READ_BYTES {
+            ALWAYS_READ_BYTES - length
         } else {
-            self.needs = Some(self.held_with(capacity));
+            self.needed_share = Some(self.held_with(capacity));
             return Ok(true);
         };
+
         let mut received = context.gathered.received.borrow_mut();
-        match self.stream.read(&mut received[..most]) {
+        match self.stream.read(&mut received[..max_read]) {
             Ok(0) => Err(ErrorKind::UnexpectedEof.into()),
             Ok(bytes) => {
-                self.input.reserve_exact(if length < TURN { bytes } else { capacity - length });
+                self.input.reserve_exact(if length < READ_BYTES {
+                    bytes
+                } else {
+                    capacity - length
+                });
                 self.input.extend_from_slice(&received[..bytes]);
                 self.share.set(self.held());
                 // All input has been read. Further bytes, or the end of the stream, cause a new
                 // event.
-                if bytes < most && !self.is_read_closed && !self.stream.is_secure() {
+                if bytes < max_read && !self.is_read_closed && !self.stream.is_secure() {
                     self.readable = false;
                 }
                 self.waits_since.get_or_insert_with(labrt::now);
@@ -416,7 +461,8 @@ impl Connection {
         }
     }
 
-    fn recognise(&mut self, context: &Context<'_>) -> io::Result<NextStep> {
+    /// Peeks at the first bytes to decide who handles the connection, and starts TLS if needed.
+    fn detect_type(&mut self, context: &Context<'_>) -> io::Result<NextStep> {
         if !self.readable {
             return Ok(NextStep::AwaitEvent);
         }
@@ -425,6 +471,7 @@ impl Connection {
             self.readable = false; // until more comes
             return Ok(NextStep::AwaitEvent);
         };
+
         match connection_type {
             ConnectionType::Peer | ConnectionType::Grpc if self.monitoring => Ok(NextStep::Close),
             ConnectionType::Peer => Ok(NextStep::Peer),
@@ -439,21 +486,16 @@ impl Connection {
         }
     }
 
+    /// Passes the input to the parser of its protocol, if the client may use that protocol.
     fn parse(&mut self, context: &Context<'_>) -> Parsed {
         if self.protocol == Protocol::Text {
             // Empty lines before a request are ignored (RFC 9112, 2.2).
             let blank = self.input.iter().take_while(|byte| b"\r\n".contains(byte)).count();
             self.input.drain(..blank);
-            let line = self.input.split(|byte| *byte == b'\n').next().unwrap_or_default();
-            if self.input.first() == Some(&b'*') {
-                self.protocol = Protocol::Resp;
-            } else if line.len() < self.input.len() {
-                let is_http = line.windows(8).any(|word| word == b" HTTP/1.");
-                self.protocol = if is_http { Protocol::Http } else { Protocol::Resp };
-            } else {
-                return Parsed::Incomplete;
-            }
+            let Some(protocol) = text_protocol_of(&self.input) else { return Parsed::Incomplete };
+            self.protocol = protocol;
         }
+
         let needs_tls = context.service.access.is_some() && !self.monitoring;
         if needs_tls && !self.stream.is_secure() {
             let text = "this port accepts TLS only, and this is plain text";
@@ -462,19 +504,18 @@ impl Connection {
                 if is_http { http::refuse("400 Bad Request", text) } else { refusal(text) };
             return Parsed::Done(self.input.len(), output);
         }
+
         context.trusted.set(!needs_tls || self.knows_token || self.stream.is_certified());
         match self.protocol {
             Protocol::Http => {
                 let monitoring = self.monitoring || self.is_over_limit;
                 http::parse(&self.input, monitoring, &mut self.progress, context)
             }
-            _ if self.monitoring || self.is_over_limit => {
-                let reason = if self.monitoring {
-                    "this port is for monitoring over HTTP"
-                } else {
-                    "max number of clients reached"
-                };
-                Parsed::Done(self.input.len(), refusal(reason))
+            _ if self.monitoring => {
+                Parsed::Done(self.input.len(), refusal("this port is for monitoring over HTTP"))
+            }
+            _ if self.is_over_limit => {
+                Parsed::Done(self.input.len(), refusal("max number of clients reached"))
             }
             _ => {
                 let parsed = resp::parse(&self.input, &mut self.session, context);
@@ -483,6 +524,18 @@ impl Connection {
             }
         }
     }
+}
+
+/// Tells HTTP from RESP by the first line. Returns `None` if more input is needed.
+fn text_protocol_of(input: &[u8]) -> Option<Protocol> {
+    const HTTP_MARKER: &[u8] = b" HTTP/1.";
+
+    if input.starts_with(b"*") {
+        return Some(Protocol::Resp);
+    }
+    let line_end = input.iter().position(|byte| *byte == b'\n')?;
+    let is_http = input[..line_end].windows(HTTP_MARKER.len()).any(|word| word == HTTP_MARKER);
+    Some(if is_http { Protocol::Http } else { Protocol::Resp })
 }
 
 /// An error for a Redis client, after which the connection is closed.

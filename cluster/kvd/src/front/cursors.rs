@@ -14,9 +14,13 @@ use crate::store::Bytes;
 const MAX_POSITIONS: usize = 10_000;
 const MAX_BYTES: usize = 4 << 20;
 
-pub(super) struct Cursors(Mutex<Known>);
+/// The positions of all iterations on this server, by their cursors.
+pub(super) struct Cursors {
+    state: Mutex<State>,
+}
 
-struct Known {
+struct State {
+    /// The cursor that was handed out last.
     last: u64,
     /// One position for each iteration that is in progress or was abandoned.
     fresh: Positions,
@@ -29,6 +33,7 @@ struct Known {
 #[derive(Default)]
 struct Positions {
     keys: BTreeMap<u64, Bytes>,
+    /// The total length of the keys.
     bytes: usize,
 }
 
@@ -48,26 +53,28 @@ impl Default for Cursors {
     fn default() -> Cursors {
         // Keep cursors below 2^53, the limit up to which JavaScript's numbers are exact.
         let last = (1 << 32) + (labrt::random_u64() >> 12);
-        Cursors(Mutex::new(Known { last, fresh: Positions::default(), used: Positions::default() }))
+        let state = State { last, fresh: Positions::default(), used: Positions::default() };
+        Cursors { state: Mutex::new(state) }
     }
 }
 
 impl Cursors {
     /// Keeps a position. Returns its cursor, which is not 0.
     pub(super) fn add(&self, next: Bytes) -> u64 {
-        let known = &mut *self.0.lock();
-        known.last += 1;
-        known.fresh.insert(known.last, next);
-        known.last
+        let state = &mut *self.state.lock();
+        state.last += 1;
+        state.fresh.insert(state.last, next);
+        state.last
     }
 
+    /// The key at which an iteration continues, unless it has been forgotten. Marks it as used.
     pub(super) fn get(&self, cursor: u64) -> Option<Bytes> {
-        let known = &mut *self.0.lock();
-        let Some(key) = known.fresh.keys.remove(&cursor) else {
-            return known.used.keys.get(&cursor).cloned();
+        let state = &mut *self.state.lock();
+        let Some(key) = state.fresh.keys.remove(&cursor) else {
+            return state.used.keys.get(&cursor).cloned();
         };
-        known.fresh.bytes -= key.len();
-        known.used.insert(cursor, key.clone());
+        state.fresh.bytes -= key.len();
+        state.used.insert(cursor, key.clone());
         Some(key)
     }
 }
@@ -82,20 +89,23 @@ mod tests {
         let slow = cursors.add("a".into());
         for _ in 0..2 * MAX_POSITIONS {
             let cursor = cursors.add("b".into());
-            assert_eq!(
-                [cursors.get(cursor), cursors.get(cursor)],
-                [(); 2].map(|()| Some("b".into()))
-            );
+            assert_eq!(cursors.get(cursor), Some("b".into()));
+            assert_eq!(cursors.get(cursor), Some("b".into()), "a call can be retried");
         }
-        assert_eq!((cursors.get(slow), cursors.get(slow + 1)), (Some("a".into()), None));
+
+        assert_eq!(cursors.get(slow), Some("a".into()));
+        assert_eq!(cursors.get(slow + 1), None, "the oldest used position is forgotten");
     }
 
     #[test]
     fn positions_are_limited() {
+        // Short keys reach `MAX_POSITIONS` first, whereas 64 long ones fill `MAX_BYTES`.
         for (length, kept) in [(1, MAX_POSITIONS), (64 << 10, 64)] {
-            let (cursors, key) = (Cursors::default(), Bytes::from(vec![0; length]));
+            let cursors = Cursors::default();
+            let key = Bytes::from(vec![0; length]);
             let all: Vec<u64> = (0..=kept).map(|_| cursors.add(key.clone())).collect();
-            assert!(cursors.get(all[0]).is_none() && cursors.get(all[1]).is_some());
+            assert!(cursors.get(all[0]).is_none());
+            assert!(cursors.get(all[1]).is_some());
         }
     }
 }

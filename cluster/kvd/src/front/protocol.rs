@@ -1,4 +1,7 @@
 //! The interface between the front end and its protocols.
+//!
+//! A protocol is a function that gets a connection's input and a [`Context`], and returns
+//! [`Parsed`]. All of this runs on the front end's one thread, hence the cells instead of locks.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -53,10 +56,12 @@ pub(super) struct Gathered {
 /// Everything that a protocol needs to answer requests.
 pub(crate) struct Context<'a> {
     pub(crate) service: &'a Arc<Service>,
+    /// The number of connected clients, of all protocols.
     pub(crate) clients: usize,
     /// This client exceeds the connection limit, so it may only make one monitoring request.
     pub(super) is_over_limit: bool,
     pub(super) is_stopping: bool,
+    /// Whether the client has access: it has authenticated itself, or nobody needs to.
     pub(crate) trusted: Cell<bool>,
     pub(super) limits: &'a Limits,
     pub(super) gathered: &'a Gathered,
@@ -82,19 +87,20 @@ impl Context<'_> {
 
     /// The deadline of the current request.
     pub(super) fn deadline(&self) -> Deadline {
-        let first = || Deadline::after_waiting(self.waited.get());
-        let deadline = self.deadline.get().unwrap_or_else(first);
+        let start_clock = || Deadline::after_waiting(self.waited.get());
+        let deadline = self.deadline.get().unwrap_or_else(start_clock);
         self.deadline.set(Some(deadline));
         deadline
     }
 
+    /// The leader, which is looked up only once for all the connections of a turn.
     pub(crate) fn leader(&self) -> Leader {
         let leader = self.gathered.leader.get().unwrap_or_else(|| self.service.router.leader());
         self.gathered.leader.set(Some(leader));
         leader
     }
 
-    /// Reads from the store of this server, which must lead.
+    /// Queues a read from the store of this server, which must lead.
     pub(super) fn read(&self, reading: Reading) {
         self.gathered.reads.borrow_mut().push(reading);
     }
@@ -102,6 +108,7 @@ impl Context<'_> {
 
 /// The result of parsing the bytes received so far.
 pub(crate) enum Parsed {
+    /// More input must arrive.
     Incomplete,
     /// This many bytes were consumed, and this is the answer.
     Done(usize, Output),

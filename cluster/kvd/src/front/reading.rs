@@ -17,7 +17,7 @@ use crate::store::{Query, Reply};
 
 /// A reply's *weight* is its estimated memory, in bytes. Replies up to this weight are built
 /// without asking the budget first.
-const LIGHT: u64 = 64 << 10;
+const LIGHT_WEIGHT: u64 = 64 << 10;
 
 /// While an answer is being built, it needs this multiple of its weight, because it exists as the
 /// store's reply, as a message, and as bytes.
@@ -58,7 +58,7 @@ impl Reading {
     ) -> Reading {
         Reading {
             router: router.clone(),
-            queries: Arc::new(Queries { queries, max_weight: LIGHT }),
+            queries: Arc::new(Queries { queries, max_weight: LIGHT_WEIGHT }),
             share: share.clone(),
             request_bytes: share.bytes(),
             deadline,
@@ -68,23 +68,26 @@ impl Reading {
 
     /// Sends the queries to the leader, which may be this server.
     pub(super) fn begin(self) {
-        let (router, queries) = (self.router.clone(), Arc::clone(&self.queries));
-        router.query(queries, self.deadline, Box::new(|result| self.finish(result)));
+        let router = self.router.clone();
+        let queries = Arc::clone(&self.queries);
+        router.query(queries, self.deadline, Box::new(|result| self.on_result(result)));
     }
 
     /// Converts the queries into an argument for [`Router::query_here`]. If this server turns out
     /// not to lead, they are sent to the leader instead.
-    pub(super) fn here(self) -> (Arc<Queries>, QueryCallback) {
-        let (router, deadline) = (self.router.clone(), self.deadline);
+    pub(super) fn into_local_query(self) -> (Arc<Queries>, QueryCallback) {
+        let router = self.router.clone();
+        let deadline = self.deadline;
         let queries = Arc::clone(&self.queries);
         let then = move |result| match result {
             QueryResult::Unavailable if deadline.may_try_again() => self.begin(),
-            result => self.finish(result),
+            result => self.on_result(result),
         };
         (queries, Box::new(router.in_time(deadline, Leader::Me, QueryResult::Unavailable, then)))
     }
 
-    fn finish(self, result: QueryResult) {
+    /// Passes on the result of an attempt if there is memory for it, or else waits for memory.
+    fn on_result(self, result: QueryResult) {
         let weight = match result {
             QueryResult::Unavailable => return (self.then)(Err(ReadFailure::NoLeader)),
             QueryResult::TooHeavy(weight) => weight as usize,
@@ -96,15 +99,19 @@ impl Reading {
                 weight
             }
         };
+
+        // Hold no memory for the reply while waiting, because other readers may need it to finish.
         self.share.set(self.request_bytes);
         // Add a margin, because the range may grow before it is read again.
         self.wait_for_memory(weight + weight / 8);
     }
 
+    /// Tries to grow the share for a reply of this weight.
     fn reserve_memory(&self, weight: usize) -> bool {
         self.share.grow_to(self.request_bytes + COPIES * weight)
     }
 
+    /// Polls the budget until it allows for `weight`, and then reads again.
     fn wait_for_memory(mut self, weight: usize) {
         // A read needs no sync, so it may wait longer than a request that is not parsed yet.
         if !self.deadline.may_try_again() {

@@ -64,27 +64,43 @@ impl Deadline {
 #[derive(Default)]
 pub(super) struct Attempts {
     list: Vec<Attempt>,
+    /// Whether the timer is running.
     is_polled: bool,
 }
 
+/// One try to have a request executed, on this server or on another one.
 struct Attempt {
     deadline: Deadline,
-    /// The server to which the request was forwarded, and when.
-    sent: Option<(Leader, Instant)>,
+    /// `None` if this server executes the request itself.
+    forwarding: Option<Forwarding>,
     /// Gone once the attempt has ended.
     caller: Weak<dyn Caller>,
 }
 
+#[derive(Clone, Copy)]
+struct Forwarding {
+    leader: Leader,
+    sent_at: Instant,
+}
+
+/// A callback that has not been called yet. The real result and the timer race to take it.
+struct Waiting<T, F> {
+    then: F,
+    /// The result that it gets if the real one is late.
+    fallback: T,
+}
+
+/// Hides the type of a callback's result, so that one list can hold all attempts.
 trait Caller: Send + Sync {
+    /// Calls the callback with its fallback result, unless it has been called already.
     fn give_up(&self);
 }
 
-/// A callback, and the result that it gets if the real one is late.
-impl<T: Send, F: FnOnce(T) + Send> Caller for Mutex<Option<(F, T)>> {
+impl<T: Send, F: FnOnce(T) + Send> Caller for Mutex<Option<Waiting<T, F>>> {
     fn give_up(&self) {
         let waiting = self.lock().take();
-        if let Some((then, late)) = waiting {
-            then(late);
+        if let Some(Waiting { then, fallback }) = waiting {
+            then(fallback);
         }
     }
 }
@@ -93,24 +109,38 @@ impl Attempt {
     /// A leader that hangs would keep a forwarded request for as long as a slow disk may, so the
     /// attempt also ends once that server is silent and has been replaced.
     fn is_overdue(&self, now: Instant, leader: Leader) -> bool {
-        now >= self.deadline.began + ANSWER_TIMEOUT
-            || self.sent.is_some_and(|(to, at)| to != leader && now >= at + SILENCE_TIMEOUT)
+        let has_lost_leader = self.forwarding.is_some_and(|forwarding| {
+            forwarding.leader != leader && now >= forwarding.sent_at + SILENCE_TIMEOUT
+        });
+        has_lost_leader || now >= self.deadline.began + ANSWER_TIMEOUT
     }
 }
 
 impl Router {
-    /// Wraps the callback of an attempt on `leader`, so that it gets `late` if no result comes in
-    /// time. The real result is then dropped.
+    /// Wraps the callback of an attempt on `leader`, so that it gets `fallback` if no result comes
+    /// in time. The real result is then dropped.
     pub(crate) fn in_time<T: Send + 'static, F: FnOnce(T) + Send + 'static>(
         &self,
         deadline: Deadline,
         leader: Leader,
-        late: T,
+        fallback: T,
         then: F,
     ) -> impl FnOnce(T) + Send + use<T, F> {
-        let waiting = Arc::new(Mutex::new(Some((then, late))));
-        let sent = (leader != Leader::Me).then(|| (leader, labrt::now()));
-        let attempt = Attempt { deadline, sent, caller: Arc::downgrade(&waiting) as _ };
+        let waiting = Arc::new(Mutex::new(Some(Waiting { then, fallback })));
+        let forwarding =
+            (leader != Leader::Me).then(|| Forwarding { leader, sent_at: labrt::now() });
+        self.track(Attempt { deadline, forwarding, caller: Arc::downgrade(&waiting) as _ });
+
+        move |result| {
+            let waiting = waiting.lock().take();
+            if let Some(Waiting { then, .. }) = waiting {
+                then(result);
+            }
+        }
+    }
+
+    /// Adds an attempt to the list, and starts the timer unless it is running.
+    fn track(&self, attempt: Attempt) {
         let mut attempts = self.attempts.lock();
         attempts.list.push(attempt);
         let was_polled = std::mem::replace(&mut attempts.is_polled, true);
@@ -118,22 +148,22 @@ impl Router {
         if !was_polled {
             self.clone().poll_later();
         }
-        move |result| {
-            let waiting = waiting.lock().take();
-            if let Some((then, _)) = waiting {
-                then(result);
-            }
-        }
     }
 
     /// Ends the overdue attempts soon, and again for as long as any are left.
     fn poll_later(self) {
         labrt::later(POLL_INTERVAL, move || {
-            let (now, leader) = (labrt::now(), self.leader());
+            let now = labrt::now();
+            let leader = self.leader();
+
+            // The callbacks run without the lock, because they may begin new attempts.
             let mut list = std::mem::take(&mut self.attempts.lock().list);
             list.retain(|attempt| attempt.caller.strong_count() > 0);
             let overdue = list.extract_if(.., |attempt| attempt.is_overdue(now, leader));
-            overdue.filter_map(|attempt| attempt.caller.upgrade()).for_each(|it| it.give_up());
+            for caller in overdue.filter_map(|attempt| attempt.caller.upgrade()) {
+                caller.give_up();
+            }
+
             let mut attempts = self.attempts.lock();
             attempts.list.append(&mut list);
             attempts.is_polled = !attempts.list.is_empty();

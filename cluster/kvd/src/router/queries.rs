@@ -22,6 +22,7 @@ pub(crate) struct Queries {
     pub(crate) max_weight: u64,
 }
 
+/// The leader's answer to [`Queries`].
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename = "Seen")] // as in earlier releases
 pub(crate) enum QueryResult {
@@ -38,9 +39,9 @@ pub(crate) enum QueryResult {
 pub(crate) type QueryCallback = Box<dyn FnOnce(QueryResult) + Send>;
 
 #[derive(Debug)]
-struct Ask;
+struct QueryRpc;
 
-impl Method for Ask {
+impl Method for QueryRpc {
     const SERVICE: &'static str = "Store";
     const METHOD: &'static str = "Query";
     type Args = Queries;
@@ -51,7 +52,7 @@ impl Router {
     /// Adds the RPC to the service for the other servers.
     pub(super) fn with_queries(&self, service: Service) -> Service {
         let router = self.clone();
-        service.deferred_method::<Ask>(move |queries, caller| {
+        service.deferred_method::<QueryRpc>(move |queries, caller| {
             let respond = Box::new(move |result: QueryResult| caller.respond(&result));
             router.query_here(vec![(Arc::new(queries), respond)]);
         })
@@ -59,82 +60,108 @@ impl Router {
 
     /// Executes queries on this server. A majority confirms once, for all of them, that it leads.
     pub(crate) fn query_here(&self, clients: Vec<(Arc<Queries>, QueryCallback)>) {
-        let (all, callers): (Vec<Arc<Queries>>, Vec<QueryCallback>) = clients.into_iter().unzip();
-        let (began, router) = (labrt::now(), self.clone());
-        let execute_all = move |store: &Store| {
-            all.iter().map(|it| execute_queries(store, it)).collect::<Vec<QueryResult>>()
+        let (batches, callers): (Vec<Arc<Queries>>, Vec<QueryCallback>) =
+            clients.into_iter().unzip();
+        let execute_all = move |store: &Store| -> Vec<QueryResult> {
+            batches.iter().map(|queries| execute_queries(store, queries)).collect()
         };
-        self.rsm.read_then(MAJORITY_TIMEOUT, execute_all, move |all| {
+
+        let began = labrt::now();
+        let router = self.clone();
+        self.rsm.read_then(MAJORITY_TIMEOUT, execute_all, move |results| {
             // A new leader must first commit an entry of its own term. The callers will retry.
-            if matches!(all, Err(ReadError::NothingCommitted)) {
+            if matches!(results, Err(ReadError::NothingCommitted)) {
                 router.submit(Txn::default(), |_| ());
             }
-            let (stats, mut all) = (&router.stats, all.unwrap_or_default().into_iter());
+
+            // If the read has failed, there are no results, and every caller gets `Unavailable`.
+            let mut results = results.unwrap_or_default().into_iter();
             for then in callers {
-                let result = all.next().unwrap_or(QueryResult::Unavailable);
-                match &result {
-                    QueryResult::Outcomes(outcomes) => {
-                        outcomes.iter().for_each(|it| stats.count(&stats.reads, began, it));
-                    }
-                    QueryResult::Unavailable => stats.failures.add(1),
-                    QueryResult::TooHeavy(_) => {}
-                }
+                let result = results.next().unwrap_or(QueryResult::Unavailable);
+                router.record_stats(&result, began);
                 then(result);
             }
         });
     }
 
+    fn record_stats(&self, result: &QueryResult, began: labrt::Instant) {
+        let stats = &self.stats;
+        match result {
+            QueryResult::Outcomes(outcomes) => {
+                for outcome in outcomes {
+                    stats.count(&stats.reads, began, outcome);
+                }
+            }
+            QueryResult::Unavailable => stats.failures.add(1),
+            QueryResult::TooHeavy(_) => {}
+        }
+    }
+
     /// Executes queries on the leader, wherever it is.
     pub(crate) fn query(&self, queries: Arc<Queries>, deadline: Deadline, then: QueryCallback) {
-        let (router, again, leader) = (self.clone(), Arc::clone(&queries), self.leader());
-        let decide = move |result| match result {
+        let router = self.clone();
+        let queries_for_retry = Arc::clone(&queries);
+        let leader = self.leader();
+        let retry_or_finish = move |result| match result {
             QueryResult::Unavailable if router.may_search(deadline) => {
-                labrt::later(RETRY_PAUSE, move || router.query(again, deadline, then));
+                labrt::later(RETRY_PAUSE, move || router.query(queries_for_retry, deadline, then));
             }
             result => then(result),
         };
-        let decide = Box::new(self.in_time(deadline, leader, QueryResult::Unavailable, decide));
+        let retry_or_finish =
+            Box::new(self.in_time(deadline, leader, QueryResult::Unavailable, retry_or_finish));
+
         match (leader, self.connected_end(leader)) {
-            (Leader::Me, _) => self.query_here(vec![(queries, decide)]),
-            (_, Some(end)) => ask(&end, queries, decide),
-            (_, None) => decide(QueryResult::Unavailable),
+            (Leader::Me, _) => self.query_here(vec![(queries, retry_or_finish)]),
+            (_, Some(end)) => forward_queries(&end, queries, retry_or_finish),
+            (_, None) => retry_or_finish(QueryResult::Unavailable),
         }
     }
 }
 
+/// Executes the queries in order, for as long as their replies stay within the maximum weight.
 fn execute_queries(store: &Store, queries: &Queries) -> QueryResult {
     let mut weight_left = usize::try_from(queries.max_weight).unwrap_or(usize::MAX);
     let mut outcomes = Vec::with_capacity(queries.queries.len());
     for Query { txn, choices } in &queries.queries {
-        match store::check(txn).map(|()| store.query(txn, choices, weight_left)) {
-            Ok(Ok(reply)) => {
+        if let Err(rejected) = store::check(txn) {
+            outcomes.push(Err(rejected.into()));
+            continue;
+        }
+        match store.query(txn, choices, weight_left) {
+            Ok(reply) => {
                 weight_left -= reply.weight();
                 outcomes.push(Ok(reply));
             }
-            Ok(Err(weight)) if outcomes.is_empty() => return QueryResult::TooHeavy(weight as u64),
-            Ok(Err(_)) => break,
-            Err(rejected) => outcomes.push(Err(rejected.into())),
+            Err(weight) if outcomes.is_empty() => return QueryResult::TooHeavy(weight as u64),
+            Err(_) => break,
         }
     }
     QueryResult::Outcomes(outcomes)
 }
 
 /// Sends queries to the leader. A leader of another build gets the first one as a transaction.
-fn ask(leader: &ClientEnd, queries: Arc<Queries>, then: QueryCallback) {
-    let (end, kept) = (leader.clone(), Arc::clone(&queries));
-    leader.call_then::<Ask>(&queries, move |result| match result {
+fn forward_queries(leader: &ClientEnd, queries: Arc<Queries>, then: QueryCallback) {
+    let end = leader.clone();
+    let queries_for_retry = Arc::clone(&queries);
+    leader.call_then::<QueryRpc>(&queries, move |result| match result {
         Ok(result) => then(result),
         Err(CallError::NoReply) => then(QueryResult::Unavailable),
-        Err(_) => {
-            let Query { txn, choices } = kept.queries.first().cloned().unwrap_or_default();
-            forward(&end, txn, move |ending| {
-                then(match outcome_of(ending) {
-                    Err(Failure::Unavailable | Failure::Unknown) => QueryResult::Unavailable,
-                    outcome => {
-                        QueryResult::Outcomes(vec![outcome.map(|reply| choices.apply(reply))])
-                    }
-                });
-            });
-        }
+        Err(_) => forward_as_txn(
+            &end,
+            queries_for_retry.queries.first().cloned().unwrap_or_default(),
+            then,
+        ),
+    });
+}
+
+/// Sends a query with `Store.Txn`, which every build has, and filters and sorts the reply here.
+fn forward_as_txn(leader: &ClientEnd, query: Query, then: QueryCallback) {
+    let Query { txn, choices } = query;
+    forward(leader, txn, move |ending| {
+        then(match outcome_of(ending) {
+            Err(Failure::Unavailable | Failure::Unknown) => QueryResult::Unavailable,
+            outcome => QueryResult::Outcomes(vec![outcome.map(|reply| choices.apply(reply))]),
+        });
     });
 }

@@ -21,8 +21,13 @@ use super::{Bytes, Entry};
 /// chunk fills its allocation exactly.
 const MAX_CHUNK_ENTRIES: usize = 255;
 
+/// A full chunk's allocation doubles, but grows by at least this many entries.
+const MIN_CHUNK_GROWTH: usize = 4;
+
+/// Consecutive entries, sorted by key.
 type Chunk = Vec<(Bytes, Entry)>;
 
+/// An ordered map from keys to entries, with copy-on-write chunks.
 #[derive(Clone, Default)]
 pub(super) struct Entries {
     /// Each chunk is stored under a lower bound of its keys, and the next chunk's bound is above
@@ -48,7 +53,8 @@ impl Entries {
 
     pub(super) fn get(&self, key: &[u8]) -> Option<&Entry> {
         let (_, chunk) = self.chunk(key)?;
-        find(chunk, key).ok().map(|at| &chunk[at].1)
+        let (_, entry) = &chunk[find(chunk, key).ok()?];
+        Some(entry)
     }
 
     /// Adds or replaces an entry. Returns the previous one.
@@ -56,35 +62,45 @@ impl Entries {
         if self.chunks.is_empty() {
             self.chunks.insert(Bytes::default(), Arc::default());
         }
-        let until = (Unbounded, Included(key.as_slice()));
-        let (_, chunk) = self.chunks.range_mut::<[u8], _>(until).next_back()?;
+
+        let up_to_key = (Unbounded, Included(key.as_slice()));
+        let (_, chunk) = self.chunks.range_mut::<[u8], _>(up_to_key).next_back()?;
         let chunk = Arc::make_mut(chunk);
-        let at = match find(chunk, key.as_slice()) {
-            Ok(at) => return Some(std::mem::replace(&mut chunk[at].1, entry)),
-            Err(at) => at,
+        let position = match find(chunk, key.as_slice()) {
+            Ok(position) => return Some(std::mem::replace(&mut chunk[position].1, entry)),
+            Err(position) => position,
         };
+
         if chunk.len() == chunk.capacity() {
-            chunk.reserve_exact((MAX_CHUNK_ENTRIES + 1 - chunk.len()).min(chunk.len().max(4)));
+            let growth = chunk.len().max(MIN_CHUNK_GROWTH);
+            chunk.reserve_exact(growth.min(MAX_CHUNK_ENTRIES + 1 - chunk.len()));
         }
-        chunk.insert(at, (key, entry));
+        chunk.insert(position, (key, entry));
         self.len += 1;
+
         if chunk.len() > MAX_CHUNK_ENTRIES {
             // If keys are inserted in order, split at the end, so that the chunks stay full.
-            let half =
-                if at == MAX_CHUNK_ENTRIES { MAX_CHUNK_ENTRIES } else { MAX_CHUNK_ENTRIES / 2 };
-            let rest = chunk.split_off(half);
-            self.chunks.insert(rest[0].0.clone(), Arc::new(rest));
+            let split_position = if position == MAX_CHUNK_ENTRIES {
+                MAX_CHUNK_ENTRIES
+            } else {
+                MAX_CHUNK_ENTRIES / 2
+            };
+            let rest = chunk.split_off(split_position);
+            let (first_key, _) = &rest[0];
+            self.chunks.insert(first_key.clone(), Arc::new(rest));
         }
         None
     }
 
     pub(super) fn remove(&mut self, key: &[u8]) -> Option<Entry> {
-        let until = (Unbounded, Included(key));
-        let (bound, chunk) = self.chunks.range_mut::<[u8], _>(until).next_back()?;
-        let at = find(chunk, key).ok()?;
+        let up_to_key = (Unbounded, Included(key));
+        let (bound, chunk) = self.chunks.range_mut::<[u8], _>(up_to_key).next_back()?;
+        let position = find(chunk, key).ok()?;
         let chunk = Arc::make_mut(chunk);
-        let (_, entry) = chunk.remove(at);
+        let (_, entry) = chunk.remove(position);
         self.len -= 1;
+
+        // The first chunk, whose bound is empty, has no predecessor to merge with.
         if chunk.len() < MAX_CHUNK_ENTRIES / 4 && !bound.is_empty() {
             let bound = bound.clone();
             self.merge(bound);
@@ -95,13 +111,12 @@ impl Entries {
     /// Moves the entries of a small chunk into the one before it, if they fit.
     fn merge(&mut self, bound: Bytes) {
         let Some(small) = self.chunks.remove(&bound) else { return };
-        let before =
-            self.chunks.range_mut::<Bytes, _>(..&bound).next_back().map(|(_, before)| before);
-        match before
-            .filter(|it| small.is_empty() || it.len() + small.len() <= MAX_CHUNK_ENTRIES / 2)
+        if let Some((_, previous)) = self.chunks.range_mut::<Bytes, _>(..&bound).next_back()
+            && (small.is_empty() || previous.len() + small.len() <= MAX_CHUNK_ENTRIES / 2)
         {
-            Some(before) => Arc::make_mut(before).extend(Arc::unwrap_or_clone(small)),
-            None => _ = self.chunks.insert(bound, small),
+            Arc::make_mut(previous).extend(Arc::unwrap_or_clone(small));
+        } else {
+            self.chunks.insert(bound, small);
         }
     }
 
@@ -129,24 +144,29 @@ impl Entries {
             }
             Unbounded => Unbounded,
         };
-        let is_before = move |key: &Bytes| match from {
+        let is_before_start = move |key: &Bytes| match from {
             Included(from) => key.as_slice() < from,
             Excluded(from) => key.as_slice() <= from,
             Unbounded => false,
         };
-        let is_within = move |key: &Bytes| match to {
+        let is_before_end = move |key: &Bytes| match to {
             Included(to) => key.as_slice() <= to,
             Excluded(to) => key.as_slice() < to,
             Unbounded => true,
         };
+
         let chunks = self.chunks.range::<[u8], _>((first, Unbounded));
-        chunks.take_while(move |(bound, _)| is_within(bound)).map(move |(bound, chunk)| {
+        chunks.take_while(move |(bound, _)| is_before_end(bound)).map(move |(bound, chunk)| {
             // Only the first chunk has entries before the range, and only the last one after it.
-            let before = |(key, _): &(Bytes, Entry)| is_before(key);
-            let rest = &chunk[if is_before(bound) { chunk.partition_point(before) } else { 0 }..];
+            let start = if is_before_start(bound) {
+                chunk.partition_point(|(key, _)| is_before_start(key))
+            } else {
+                0
+            };
+            let rest = &chunk[start..];
             match rest.last() {
-                Some((last, _)) if !is_within(last) => {
-                    &rest[..rest.iter().take_while(|(key, _)| is_within(key)).count()]
+                Some((last, _)) if !is_before_end(last) => {
+                    &rest[..rest.iter().take_while(|(key, _)| is_before_end(key)).count()]
                 }
                 _ => rest,
             }
@@ -177,16 +197,18 @@ impl Serialize for Entries {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         use serde::ser::SerializeMap as _;
         let mut map = serializer.serialize_map(Some(self.len))?;
-        self.iter().try_for_each(|(key, entry)| map.serialize_entry(key, entry))?;
+        for (key, entry) in self.iter() {
+            map.serialize_entry(key, entry)?;
+        }
         map.end()
     }
 }
 
 impl<'de> Deserialize<'de> for Entries {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Entries, D::Error> {
-        struct Map;
+        struct EntriesVisitor;
 
-        impl<'de> Visitor<'de> for Map {
+        impl<'de> Visitor<'de> for EntriesVisitor {
             type Value = Entries;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -202,7 +224,7 @@ impl<'de> Deserialize<'de> for Entries {
             }
         }
 
-        deserializer.deserialize_map(Map)
+        deserializer.deserialize_map(EntriesVisitor)
     }
 }
 
@@ -218,7 +240,8 @@ mod tests {
     /// Compares random changes with a `BTreeMap`, and checks the copies made earlier, too.
     #[test]
     fn entries_behave_like_a_map() {
-        let (mut entries, mut model) = (Entries::default(), BTreeMap::new());
+        let mut entries = Entries::default();
+        let mut model = BTreeMap::new();
         let mut copies = Vec::new();
         for step in 0..60_000_u64 {
             // The number of keys grows and shrinks again.
@@ -230,6 +253,7 @@ mod tests {
                 (entries.remove(key.as_slice()), model.remove(&key))
             };
             assert_eq!(found, expected);
+
             if step % 6000 == 0 {
                 copies.push((entries.clone(), model.clone()));
             }
@@ -242,6 +266,7 @@ mod tests {
                 assert_eq!(entries.count(range), model.range::<[u8], _>(range).count());
             }
         }
+
         copies.push((entries, model));
         for (entries, model) in copies {
             assert_eq!(entries.len(), model.len());

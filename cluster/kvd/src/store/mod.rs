@@ -9,6 +9,9 @@
 //!
 //! The machine is deterministic. It has no clock, so keys do not expire. Its limits cannot be
 //! configured, because all servers must decide in the same way.
+//!
+//! The fields and operations under `#[cfg(test)]` let the unit tests play a later release of kvd,
+//! for the rolling upgrade in `tests/next_release.rs`.
 
 mod entries;
 mod query;
@@ -120,27 +123,31 @@ impl Store {
         if txn.is_read() {
             return Ok(self.read(&txn));
         }
+
         let succeeded = txn.compares.iter().all(|compare| self.holds(compare));
         let steps = if succeeded { txn.then } else { txn.otherwise };
-        let (mut results, mut undo) = (Vec::with_capacity(steps.len()), Undo::new());
+        let mut results = Vec::with_capacity(steps.len());
+        let mut undo = Undo::new();
         let mut budget = ReplyBudget::new(usize::MAX);
         let revision = self.revision + 1;
         for step in steps {
-            match self.step(step, revision, &mut undo, &mut budget) {
+            match self.execute_step(step, revision, &mut undo, &mut budget) {
                 Ok(result) => results.push(result),
                 Err(rejected) => {
-                    self.undo(undo);
+                    self.roll_back(undo);
                     return Err(rejected);
                 }
             }
         }
+
         // Only the result of the whole transaction counts, so a transaction that makes the store
         // smaller is accepted.
-        if self.bytes > self.max_bytes && self.grew(&undo) {
+        if self.bytes > self.max_bytes && self.has_grown(&undo) {
             let bytes = self.bytes;
-            self.undo(undo);
+            self.roll_back(undo);
             return Err(Rejected::Full(bytes));
         }
+
         if !undo.is_empty() {
             self.revision = revision;
             #[cfg(test)]
@@ -155,9 +162,10 @@ impl Store {
             .expect("no reply exceeds a weight of usize::MAX")
     }
 
+    /// Whether a comparison is true. All numbers of an absent key are 0.
     fn holds(&self, compare: &Compare) -> bool {
         let entry = self.entries.get(compare.key.as_slice());
-        let number = |of: fn(&Entry) -> u64| entry.map_or(0, of);
+        let number = |field: fn(&Entry) -> u64| entry.map_or(0, field);
         let order = match &compare.to {
             Operand::Version(to) => number(|entry| entry.version).cmp(to),
             Operand::CreateRevision(to) => number(|entry| entry.create_revision).cmp(to),
@@ -175,7 +183,8 @@ impl Store {
         }
     }
 
-    fn step(
+    /// Executes one step of the transaction with this revision, and records its changes in `undo`.
+    fn execute_step(
         &mut self,
         step: Op,
         revision: u64,
@@ -189,28 +198,27 @@ impl Store {
                 Ok(OpResult::Put(before))
             }
             Op::Append { key, value } => {
-                let mut whole =
-                    self.entries.get(key.as_slice()).map(|entry| entry.value.as_slice().to_vec());
-                whole.get_or_insert_default().extend_from_slice(value.as_slice());
-                let whole = whole.unwrap_or_default();
-                let length = whole.len() as u64;
-                self.put(&key, whole.into(), revision, undo)?;
+                let entry = self.entries.get(key.as_slice());
+                let current = entry.map(|entry| entry.value.as_slice()).unwrap_or_default();
+                let appended = [current, value.as_slice()].concat();
+                let length = appended.len() as u64;
+                self.put(&key, appended.into(), revision, undo)?;
                 Ok(OpResult::Appended(length))
             }
             Op::Add { key, by } => {
-                let now = match self.entries.get(key.as_slice()) {
+                let current = match self.entries.get(key.as_slice()) {
                     Some(entry) => number(entry.value.as_slice()).ok_or(Rejected::NotANumber)?,
                     None => 0,
                 };
-                let sum = now.checked_add(by).ok_or(Rejected::NotANumber)?;
+                let sum = current.checked_add(by).ok_or(Rejected::NotANumber)?;
                 self.put(&key, sum.to_string().as_str().into(), revision, undo)?;
                 Ok(OpResult::Added(sum))
             }
             Op::Delete(keys) => {
                 let range = self.entries.range(bounds(&keys));
-                let gone: Vec<Bytes> = range.map(|(key, _)| key.clone()).collect();
-                let count = gone.len() as u64;
-                for key in gone {
+                let deleted_keys: Vec<Bytes> = range.map(|(key, _)| key.clone()).collect();
+                let count = deleted_keys.len() as u64;
+                for key in deleted_keys {
                     let entry = self.replace(&key, None);
                     undo.push((key, entry));
                 }
@@ -240,6 +248,7 @@ impl Store {
         if value.len() > MAX_VALUE_BYTES {
             return Err(Rejected::Value(value.len() as u64));
         }
+
         let before = self.entries.get(key.as_slice());
         let (create_revision, version) = match before {
             Some(entry) => (entry.create_revision, entry.version + 1),
@@ -253,6 +262,7 @@ impl Store {
             #[cfg(test)]
             lease: 0,
         };
+
         let before = self.replace(key, Some(entry));
         undo.push((key.clone(), before));
         Ok(())
@@ -261,30 +271,31 @@ impl Store {
     /// Sets or removes an entry and updates the size. Returns the previous entry.
     fn replace(&mut self, key: &Bytes, entry: Option<Entry>) -> Option<Entry> {
         let overhead = key.len() as u64 + ENTRY_BYTES;
-        let counted = |entry: &Entry| entry.value.len() as u64 + overhead;
-        let added = entry.as_ref().map_or(0, counted);
+        let size_with_key = |entry: &Entry| entry.value.len() as u64 + overhead;
+        let added = entry.as_ref().map_or(0, size_with_key);
         let before = match entry {
             Some(entry) => self.entries.insert(key.clone(), entry),
             None => self.entries.remove(key.as_slice()),
         };
-        self.bytes = self.bytes + added - before.as_ref().map_or(0, counted);
+        self.bytes = self.bytes + added - before.as_ref().map_or(0, size_with_key);
         before
     }
 
     /// Whether the store is larger than before the changes in `undo`.
-    fn grew(&self, undo: &Undo) -> bool {
+    fn has_grown(&self, undo: &Undo) -> bool {
         // The first change of each key records the entry as it was before the transaction.
         let mut before = BTreeMap::new();
         for (key, entry) in undo {
-            before.entry(key).or_insert(entry.as_ref().map_or(0, size));
+            before.entry(key).or_insert(entry.as_ref().map_or(0, size_without_key));
         }
-        let now = |key: &Bytes| self.entries.get(key.as_slice()).map_or(0, size);
-        let (old, new): (usize, usize) =
-            before.iter().fold((0, 0), |(old, new), (key, size)| (old + size, new + now(key)));
-        new > old
+
+        let size_now = |key: &Bytes| self.entries.get(key.as_slice()).map_or(0, size_without_key);
+        let old_size: usize = before.values().sum();
+        let new_size: usize = before.into_keys().map(size_now).sum();
+        new_size > old_size
     }
 
-    fn undo(&mut self, undo: Undo) {
+    fn roll_back(&mut self, undo: Undo) {
         for (key, entry) in undo.into_iter().rev() {
             self.replace(&key, entry);
         }
@@ -300,21 +311,21 @@ pub fn check(txn: &Txn) -> Result<(), Rejected> {
     if steps > MAX_STEPS && !txn.is_read() {
         return Err(Rejected::Steps(steps as u64));
     }
-    let key = |key: &Bytes| match key.len() {
-        1..=MAX_KEY_BYTES => Ok(()),
-        bytes => Err(Rejected::Key(bytes as u64)),
-    };
-    txn.compares.iter().try_for_each(|compare| key(&compare.key))?;
+
+    for compare in &txn.compares {
+        check_key(&compare.key)?;
+    }
     for op in txn.then.iter().chain(&txn.otherwise) {
         match op {
-            Op::Put { key: at, value } | Op::Append { key: at, value } => {
-                key(at)?;
+            Op::Put { key, value } | Op::Append { key, value } => {
+                check_key(key)?;
                 if value.len() > MAX_VALUE_BYTES {
                     return Err(Rejected::Value(value.len() as u64));
                 }
             }
-            Op::Add { key: at, .. } => key(at)?,
-            Op::Delete(Keys::One(at)) | Op::Range(Range { keys: Keys::One(at), .. }) => key(at)?,
+            Op::Add { key, .. }
+            | Op::Delete(Keys::One(key))
+            | Op::Range(Range { keys: Keys::One(key), .. }) => check_key(key)?,
             Op::Delete(_) | Op::Range(_) => {}
             #[cfg(test)]
             Op::Lease { .. } | Op::Writes => {}
@@ -323,7 +334,14 @@ pub fn check(txn: &Txn) -> Result<(), Rejected> {
     Ok(())
 }
 
-fn size(entry: &Entry) -> usize {
+fn check_key(key: &Bytes) -> Result<(), Rejected> {
+    match key.len() {
+        1..=MAX_KEY_BYTES => Ok(()),
+        bytes => Err(Rejected::Key(bytes as u64)),
+    }
+}
+
+fn size_without_key(entry: &Entry) -> usize {
     entry.value.len() + ENTRY_BYTES as usize
 }
 
@@ -334,6 +352,7 @@ pub(crate) fn number(bytes: &[u8]) -> Option<i64> {
     (number.to_string() == text).then_some(number)
 }
 
+/// The lower and the upper bound of a set of keys.
 fn bounds(keys: &Keys) -> (Bound<&[u8]>, Bound<&[u8]>) {
     match keys {
         Keys::One(key) => (Bound::Included(key.as_slice()), Bound::Included(key.as_slice())),

@@ -1,4 +1,8 @@
 //! The only operation of the store, the transaction, and its parts.
+//!
+//! A [`Txn`] has [comparisons](Compare) and two lists of [steps](Op), and yields a [`Reply`] or is
+//! [`Rejected`]. These types are stored in logs and snapshots, so their names and the order of
+//! their fields must not change. The parts under `#[cfg(test)]` play a later release in a test.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -11,55 +15,58 @@ use serde::{Deserialize, Serialize};
 
 /// A key or a value, which may contain any bytes. Clones of a long one share its memory.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub struct Bytes(#[serde(with = "held_bytes")] Held);
+pub struct Bytes(#[serde(with = "held_bytes")] Storage);
 
-/// Up to this many bytes are stored inline. A longer array would make `Held` larger.
-const SHORT: usize = 22;
+/// Up to this many bytes are stored inline. A longer array would make `Storage` larger.
+const MAX_INLINE_BYTES: usize = 22;
 
+/// The memory of [`Bytes`]. Most keys are short, and need no allocation.
 #[derive(Clone)]
-enum Held {
-    Short(u8, [u8; SHORT]),
-    Long(Arc<[u8]>),
+enum Storage {
+    /// The length, and a buffer that begins with the bytes.
+    Inline(u8, [u8; MAX_INLINE_BYTES]),
+    Shared(Arc<[u8]>),
 }
 
+/// Serialises both variants alike, as a plain byte string.
 mod held_bytes {
     use serde::{Deserializer, Serializer};
 
-    use super::Held;
+    use super::Storage;
 
-    pub(super) fn serialize<S: Serializer>(bytes: &Held, to: S) -> Result<S::Ok, S::Error> {
+    pub(super) fn serialize<S: Serializer>(bytes: &Storage, to: S) -> Result<S::Ok, S::Error> {
         serde_bytes::serialize(bytes.as_slice(), to)
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Held, D::Error> {
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Storage, D::Error> {
         serde_bytes::deserialize::<Vec<u8>, D>(from).map(|bytes| bytes.as_slice().into())
     }
 }
 
-impl Held {
+impl Storage {
     fn as_slice(&self) -> &[u8] {
         match self {
-            Held::Short(length, bytes) => &bytes[..usize::from(*length)],
-            Held::Long(bytes) => bytes,
+            Storage::Inline(length, bytes) => &bytes[..usize::from(*length)],
+            Storage::Shared(bytes) => bytes,
         }
     }
 }
 
-impl Default for Held {
-    fn default() -> Held {
-        Held::Short(0, [0; SHORT])
+impl Default for Storage {
+    fn default() -> Storage {
+        Storage::Inline(0, [0; MAX_INLINE_BYTES])
     }
 }
 
-impl From<&[u8]> for Held {
-    fn from(bytes: &[u8]) -> Held {
-        let mut short = [0; SHORT];
-        match short.get_mut(..bytes.len()) {
+impl From<&[u8]> for Storage {
+    fn from(bytes: &[u8]) -> Storage {
+        let mut buffer = [0; MAX_INLINE_BYTES];
+        match buffer.get_mut(..bytes.len()) {
             Some(start) => {
                 start.copy_from_slice(bytes);
-                Held::Short(bytes.len() as u8, short)
+                Storage::Inline(bytes.len() as u8, buffer)
             }
-            None => Held::Long(bytes.into()),
+            None => Storage::Shared(bytes.into()),
         }
     }
 }
@@ -321,6 +328,7 @@ pub enum OpResult {
     Appended(u64),
     /// The new number.
     Added(i64),
+    /// The number of deleted keys.
     Deleted(u64),
     Range(Found),
 }

@@ -45,7 +45,9 @@ fn server_process() {
     daemon::logs::start(daemon::logs::Form::Text);
     let config = options.settings.complete().unwrap();
     let (front, service) = server::start(&config, Limits::default()).unwrap();
-    let (stopper, rsm) = (front.stopper(), service.router.rsm().clone());
+
+    let stopper = front.stopper();
+    let rsm = service.router.rsm().clone();
     let stop = move || {
         rsm.shutdown();
         stopper.stop();
@@ -59,10 +61,12 @@ fn server_process() {
 enum Build {
     /// The program kvd, without the parts for tests.
     Present,
+    /// This test program.
     Next,
 }
 
-fn run(servers: &Servers, id: usize, build: Build) {
+/// Starts a server. Its log is short, so that the builds also read each other's snapshots.
+fn spawn_server(servers: &Servers, id: usize, build: Build) {
     let options = format!("{} --log-bytes 20000", servers.options(id, 3).join(" "));
     match build {
         Build::Present => {
@@ -77,33 +81,41 @@ fn run(servers: &Servers, id: usize, build: Build) {
     }
 }
 
-struct Cluster(Servers);
+/// Three server processes, which begin with the present build.
+struct Cluster {
+    servers: Servers,
+}
 
 impl Cluster {
     fn start() -> Cluster {
-        let launch = |servers: &Servers| (1..=3).for_each(|id| run(servers, id, Build::Present));
-        let servers = Servers::start("kvd-next", STEP_TIMEOUT, launch);
-        (1..=3).for_each(|id| rig::wait_until_ready(servers.addresses[id], STEP_TIMEOUT));
-        Cluster(servers)
+        let servers = Servers::start("kvd-next", STEP_TIMEOUT, |servers: &Servers| {
+            for id in 1..=3 {
+                spawn_server(servers, id, Build::Present);
+            }
+        });
+        for id in 1..=3 {
+            rig::wait_until_ready(servers.addresses[id], STEP_TIMEOUT);
+        }
+        Cluster { servers }
     }
 
     fn addresses(&self) -> Vec<String> {
-        self.0.addresses[1..=3].iter().map(ToString::to_string).collect()
+        self.servers.addresses[1..=3].iter().map(ToString::to_string).collect()
     }
 
     /// Restarts a server with another build, as `systemctl restart` would.
-    fn replace(&self, id: usize, build: Build) {
-        assert!(self.0.is_running(id), "server {id} has stopped");
-        self.0.signal(id, "TERM");
-        assert_eq!(self.0.exit_code(id), Some(0));
-        run(&self.0, id, build);
-        self.0.listens_at(id);
-        rig::wait_until_ready(self.0.addresses[id], STEP_TIMEOUT);
+    fn restart_as(&self, id: usize, build: Build) {
+        assert!(self.servers.is_running(id), "server {id} has stopped");
+        self.servers.signal(id, "TERM");
+        assert_eq!(self.servers.exit_code(id), Some(0));
+        spawn_server(&self.servers, id, build);
+        self.servers.listens_at(id);
+        rig::wait_until_ready(self.servers.addresses[id], STEP_TIMEOUT);
     }
 
     /// Sends a transaction of the next release to one server after the other.
     fn call(&self, op: Op) -> Outcome {
-        let members = Options::parse_from(["kvd", "--cluster", &self.0.members(1..=3)]);
+        let members = Options::parse_from(["kvd", "--cluster", &self.servers.members(1..=3)]);
         let endpoint = wire::Endpoint::start(members.settings.client().unwrap()).unwrap();
         let began = labrt::now();
         for end in endpoint.ends().iter().cycle() {
@@ -120,11 +132,13 @@ impl Cluster {
 
     /// Writes one key after another until the test is over, trying server `first` first. Returns
     /// the number of keys.
-    fn write(&self, first: usize, is_over: &Arc<AtomicBool>) -> JoinHandle<u64> {
-        let (mut servers, is_over) = (self.addresses(), Arc::clone(is_over));
+    fn spawn_writer(&self, first: usize, is_over: &Arc<AtomicBool>) -> JoinHandle<u64> {
+        let is_over = Arc::clone(is_over);
+        let mut servers = self.addresses();
         servers.rotate_left(first);
         labrt::spawn(move || {
-            let (mut client, mut written) = (Client::new(servers, STEP_TIMEOUT), 0);
+            let mut client = Client::new(servers, STEP_TIMEOUT);
+            let mut written = 0;
             let mut is_first_loss = true;
             while !is_over.load(Ordering::Relaxed) {
                 let put = json!({
@@ -153,30 +167,38 @@ impl Cluster {
     }
 }
 
+/// An operation that only the next release knows.
+fn lease() -> Op {
+    Op::Lease { key: "client 0/0".into(), lease: 7 }
+}
+
+/// Checks that the new operation is rejected, and that the error names a server that lacks it.
+fn check_rejected(cluster: &Cluster) {
+    let outcome = cluster.call(lease());
+    let text = outcome.as_ref().map_or_else(ToString::to_string, |reply| format!("{reply:?}"));
+    let names_a_server = (1..=3).any(|id| text.contains(&format!("server {id} ")));
+    assert!(matches!(outcome, Err(Failure::NotYet(_))) && names_a_server, "{text}");
+}
+
 #[test]
 fn servers_get_the_next_release_while_clients_write() {
     let cluster = Cluster::start();
     let is_over = Arc::default();
     let clients: Vec<JoinHandle<u64>> =
-        (0..3).map(|first| cluster.write(first, &is_over)).collect();
-    let lease = || Op::Lease { key: "client 0/0".into(), lease: 7 };
-    // The request is rejected while any server does not know it, and the error names that server.
-    let check_rejected = |cluster: &Cluster| {
-        let outcome = cluster.call(lease());
-        let text = outcome.as_ref().map_or_else(ToString::to_string, |reply| format!("{reply:?}"));
-        let names_a_server = (1..=3).any(|id| text.contains(&format!("server {id} ")));
-        assert!(matches!(outcome, Err(Failure::NotYet(_))) && names_a_server, "{text}");
-    };
+        (0..3).map(|first| cluster.spawn_writer(first, &is_over)).collect();
+
     // Before the first new request, the servers can be rolled back.
     for build in [Build::Next, Build::Present] {
         for server in [1, 2] {
-            cluster.replace(server, build);
+            cluster.restart_as(server, build);
             check_rejected(&cluster);
         }
     }
+
+    // The new operation is accepted only once the last server has been upgraded.
     for server in 1..=3 {
         check_rejected(&cluster);
-        cluster.replace(server, Build::Next);
+        cluster.restart_as(server, Build::Next);
     }
     assert!(matches!(cluster.call(lease()), Ok(reply) if reply.succeeded));
     is_over.store(true, Ordering::Relaxed);
@@ -191,10 +213,12 @@ fn servers_get_the_next_release_while_clients_write() {
         let found = readers.call("/v3/kv/range", &range).unwrap();
         assert_eq!(number(&found["count"]), *written, "client {client}");
     }
+
     for server in 1..=3 {
-        cluster.replace(server, Build::Next);
+        cluster.restart_as(server, Build::Next);
         assert_eq!(cluster.call(Op::Writes).unwrap().results, writes, "after server {server}");
     }
+
     let read = cluster.call(Op::Range(Range::one("client 0/0".into()))).unwrap();
     let OpResult::Range(found) = &read.results[0] else { panic!("{read:?}") };
     assert_eq!(found.entries[0].1.lease, 7);

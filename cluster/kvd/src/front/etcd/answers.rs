@@ -1,4 +1,8 @@
 //! Builds etcd's responses from the replies of the store.
+//!
+//! The store executes every call as a transaction, whose reply does not say what the client asked
+//! for. So the translation of a request also yields a [`Form`], which has a [`Shape`] for each
+//! range, put or deletion, and turns the reply into the response that the client expects.
 
 use grpc::messages::{
     DeleteRangeResponse, KeyValue, PutResponse, RangeResponse, ResponseHeader, ResponseKind,
@@ -29,8 +33,10 @@ pub(super) enum Shape {
     },
     /// Holds the key if the client wants the previous entry.
     Put(Option<Bytes>),
-    /// `true` if an extra step before the deletion has read the entries.
-    Delete(bool),
+    Delete {
+        /// The client wants the deleted entries, so an extra step has read them first.
+        reads_first: bool,
+    },
 }
 
 impl Form {
@@ -47,34 +53,47 @@ impl Form {
     }
 
     /// Builds the response from a reply that has been through [`trim`](Form::trim).
-    pub(super) fn answer(self, reply: Reply, about: ResponseHeader) -> Result<Response, Status> {
-        let changes = has_changed(&reply);
-        let previous = |result: &OpResult| match result {
-            OpResult::Put(Some(before)) => before.value.len(),
-            _ => 0,
-        };
-        if reply.bytes() + reply.results.iter().map(previous).sum::<usize>() > MAX_RANGE_BYTES {
-            return Err(too_large(changes));
+    /// `header` describes this server, and gets its revision from the reply.
+    pub(super) fn answer(self, reply: Reply, header: ResponseHeader) -> Result<Response, Status> {
+        let has_effect = has_changed(&reply);
+        if response_bytes(&reply) > MAX_RANGE_BYTES {
+            return Err(too_large(has_effect));
         }
+
         let Reply { revision, succeeded, results } = reply;
-        let header = ResponseHeader { revision: revision as i64, ..about };
-        let (mut results, mut changed, mut responses) = (results.into_iter(), false, Vec::new());
-        for shape in if succeeded { self.then } else { self.otherwise } {
-            let read = matches!(shape, Shape::Delete(true)).then(|| results.next()).flatten();
+        let header = ResponseHeader { revision: revision as i64, ..header };
+        let shapes = if succeeded { self.then } else { self.otherwise };
+        let mut results = results.into_iter();
+        let mut is_before_first_change = has_effect;
+        let mut responses = Vec::new();
+        for shape in shapes {
+            let read = match shape {
+                Shape::Delete { reads_first: true } => results.next(),
+                _ => None,
+            };
             let result = results.next();
-            changed |= result.as_ref().is_some_and(is_change);
+            if result.as_ref().is_some_and(is_change) {
+                is_before_first_change = false;
+            }
+
             // Within a transaction, each response's header contains only the revision after its own
             // step.
-            let revision = header.revision - i64::from(changes && !changed);
-            let inner = ResponseHeader { revision, ..Default::default() };
-            let inner = if self.is_txn { inner } else { header.clone() };
+            let step_header = if self.is_txn {
+                let revision =
+                    if is_before_first_change { header.revision - 1 } else { header.revision };
+                ResponseHeader { revision, ..Default::default() }
+            } else {
+                header.clone()
+            };
             if let Shape::Range { revision, .. } = shape {
                 check_revision(revision, header.revision)?;
             }
-            responses.push(shape.answer(read, result, inner).ok_or_else(|| too_large(changes))?);
+            let response = shape.answer(read, result, step_header);
+            responses.push(response.ok_or_else(|| too_large(has_effect))?);
         }
+
         if self.is_txn {
-            let responses = responses.into_iter().map(|it| ResponseOp { response: Some(it) });
+            let responses = responses.into_iter().map(|kind| ResponseOp { response: Some(kind) });
             let responses = responses.collect();
             return Ok(Response::Txn(TxnResponse { header: Some(header), succeeded, responses }));
         }
@@ -99,22 +118,25 @@ impl Shape {
         let header = Some(header);
         match self {
             Shape::Range { is_limited, .. } => {
-                let Found { entries, count, more } = found(result);
+                let Found { entries, count, more } = range_result(result);
                 if more && (!is_limited || entries.is_empty()) {
                     return None;
                 }
-                let (kvs, count) = (entries.into_iter().map(key_value).collect(), count as i64);
-                Some(ResponseKind::Range(RangeResponse { header, kvs, more, count }))
+                let kvs = entries.into_iter().map(key_value).collect();
+                Some(ResponseKind::Range(RangeResponse { header, kvs, more, count: count as i64 }))
             }
             Shape::Put(key) => {
                 let before = if let Some(OpResult::Put(before)) = result { before } else { None };
                 let prev_kv = key.zip(before).map(key_value);
                 Some(ResponseKind::Put(PutResponse { header, prev_kv }))
             }
-            Shape::Delete(_) => {
+            Shape::Delete { .. } => {
                 let deleted = if let Some(OpResult::Deleted(count)) = result { count } else { 0 };
-                let gone = Some(found(read)).filter(|gone| !gone.more)?;
-                let prev_kvs = gone.entries.into_iter().map(key_value).collect();
+                let previous = range_result(read);
+                if previous.more {
+                    return None;
+                }
+                let prev_kvs = previous.entries.into_iter().map(key_value).collect();
                 let answer = DeleteRangeResponse { header, deleted: deleted as i64, prev_kvs };
                 Some(ResponseKind::DeleteRange(answer))
             }
@@ -122,13 +144,21 @@ impl Shape {
     }
 }
 
-/// Only the current revision is kept, so to a client the store appears to be compacted immediately.
-fn check_revision(wanted: i64, present: i64) -> Result<(), Status> {
-    let problem = match wanted {
-        _ if wanted <= 0 || wanted == present => return Ok(()),
-        _ if wanted < present => "has been compacted",
-        _ => "is a future revision",
+/// The bytes of keys and values in the response, including the previous values of puts.
+fn response_bytes(reply: &Reply) -> usize {
+    let previous = |result: &OpResult| match result {
+        OpResult::Put(Some(before)) => before.value.len(),
+        _ => 0,
     };
+    reply.bytes() + reply.results.iter().map(previous).sum::<usize>()
+}
+
+/// Only the current revision is kept, so to a client the store appears to be compacted immediately.
+fn check_revision(wanted: i64, current: i64) -> Result<(), Status> {
+    if wanted <= 0 || wanted == current {
+        return Ok(());
+    }
+    let problem = if wanted < current { "has been compacted" } else { "is a future revision" };
     Err(Status::out_of_range(format!("etcdserver: mvcc: required revision {problem}")))
 }
 
@@ -136,15 +166,16 @@ fn is_change(result: &OpResult) -> bool {
     !matches!(result, OpResult::Range(_) | OpResult::Deleted(0))
 }
 
+/// Whether the transaction has changed the store.
 pub(super) fn has_changed(reply: &Reply) -> bool {
     reply.results.iter().any(is_change)
 }
 
 /// The error for a truncated range. It must not pass for a complete one, and clients that set no
 /// limit do not check `more`.
-fn too_large(changes: bool) -> Status {
+fn too_large(has_effect: bool) -> Status {
     let limit = MAX_RANGE_BYTES >> 20;
-    if changes {
+    if has_effect {
         let text = "the request has taken effect, but its answer would have more than";
         return Status::unknown(format!("kvd: {text} {limit} MiB"));
     }
@@ -153,7 +184,7 @@ fn too_large(changes: bool) -> Status {
 }
 
 /// The entries that a step has read, if there was such a step.
-fn found(result: Option<OpResult>) -> Found {
+fn range_result(result: Option<OpResult>) -> Found {
     match result {
         Some(OpResult::Range(found)) => found,
         _ => Found::default(),

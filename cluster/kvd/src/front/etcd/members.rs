@@ -2,6 +2,8 @@
 //!
 //! A new member is always a learner, whether the client asks for one or not, and gets the next id.
 //! Errors that also exist in etcd use its codes and messages.
+//!
+//! A request is translated into a [`Wish`], the server framework's name for a membership change.
 
 use std::sync::Arc;
 
@@ -22,63 +24,72 @@ const UNHEALTHY: &str = "etcdserver: unhealthy cluster";
 /// Executes one of these calls. Only `list` is answered immediately; a change waits for the leader
 /// on a separate thread.
 pub(super) fn call(service: &Arc<Service>, request: Request, is_grpc: bool, then: grpc::Then) {
-    let wish = match wish(&request) {
-        Ok(Some(wish)) => wish,
-        Ok(None) => {
-            let members = members(service, service.members());
-            let revision = service.router.rsm().with_machine(|store| store.revision());
-            let header = Some(header(service, revision));
-            return then(Ok(Response::Members(MemberListResponse { header, members })));
+    match requested_change(&request) {
+        Ok(Some(wish)) => {
+            let service = Arc::clone(service);
+            labrt::spawn_named("member", move || then(change_members(&service, &wish, is_grpc)));
         }
-        Err(problem) => return then(Err(problem)),
-    };
-    let service = Arc::clone(service);
-    labrt::spawn_named("member", move || {
-        if let Err(problem) = service.group.check_address(&wish) {
-            return then(Err(Status::failed_precondition(format!("kvd: {problem}"))));
+        Ok(None) => then(Ok(list_members(service))),
+        Err(problem) => then(Err(problem)),
+    }
+}
+
+fn list_members(service: &Service) -> Response {
+    let members = to_messages(service, service.members());
+    let revision = service.router.rsm().with_machine(|store| store.revision());
+    let header = Some(header(service, revision));
+    Response::Members(MemberListResponse { header, members })
+}
+
+/// Asks the leader for a change, and blocks until its outcome is known.
+fn change_members(service: &Service, wish: &Wish, is_grpc: bool) -> Result<Response, Status> {
+    if let Err(problem) = service.group.check_address(wish) {
+        return Err(Status::failed_precondition(format!("kvd: {problem}")));
+    }
+
+    match Cluster::of(service.router.rsm().raft()).change(wish) {
+        Ok(peers) => {
+            let present = peers.iter().filter(|peer| peer.is_member());
+            let members = to_messages(service, present.map(service::Member::from).collect());
+            Ok(change_response(wish, Some(header(service, 0)), members))
         }
-        then(match Cluster::of(service.router.rsm().raft()).change(&wish) {
-            Ok(peers) => {
-                let present = peers.iter().filter(|peer| peer.is_member());
-                let members = members(&service, present.map(service::Member::from).collect());
-                Ok(answer(&wish, Some(header(&service, 0)), members))
-            }
-            // Over gRPC, `Unavailable` would invite the client to repeat the change.
-            Err(Problem::Unknown) if is_grpc => Err(Status::unknown(UNHEALTHY)),
-            Err(problem) => Err(status(&problem)),
-        });
-    });
+        // Over gRPC, `Unavailable` would invite the client to repeat the change.
+        Err(Problem::Unknown) if is_grpc => Err(Status::unknown(UNHEALTHY)),
+        Err(problem) => Err(error_status(&problem)),
+    }
 }
 
 /// The change that a request asks for. `None` if it asks for the list.
-fn wish(request: &Request) -> Result<Option<Wish>, Status> {
+fn requested_change(request: &Request) -> Result<Option<Wish>, Status> {
     // kvd's ids have 32 bits, so a larger id becomes 0, which no server has.
     let id = |id: u64| u32::try_from(id).unwrap_or(0);
     Ok(Some(match request {
-        Request::AddMember(add) => Wish::Add { id: None, address: address(&add.peer_urls)? },
+        Request::AddMember(add) => Wish::Add { id: None, address: single_address(&add.peer_urls)? },
         Request::RemoveMember(remove) => Wish::Remove(id(remove.id)),
         Request::PromoteMember(promote) => Wish::Promote(id(promote.id)),
         Request::UpdateMember(update) => {
-            Wish::Move { id: id(update.id), address: address(&update.peer_urls)? }
+            Wish::Move { id: id(update.id), address: single_address(&update.peer_urls)? }
         }
         _ => return Ok(None),
     }))
 }
 
 /// The address in `urls`, which must contain exactly one URL.
-fn address(urls: &[String]) -> Result<String, Status> {
-    let host_and_port = |url: &String| {
-        let (_, address) = url.split_once("://")?;
-        let (host, port) = address.trim_end_matches('/').rsplit_once(':')?;
-        let is_valid =
-            !host.is_empty() && !host.contains(['/', '=']) && port.parse::<u16>().is_ok();
-        is_valid.then(|| format!("{host}:{port}"))
-    };
+fn single_address(urls: &[String]) -> Result<String, Status> {
     let [url] = urls else { return Err(invalid("given member URLs are invalid")) };
     host_and_port(url).ok_or_else(|| invalid("given member URLs are invalid"))
 }
 
-fn members(service: &Service, members: Vec<service::Member>) -> Vec<Member> {
+/// Extracts `host:port` from a URL such as `http://host:7001/`.
+fn host_and_port(url: &str) -> Option<String> {
+    let (_, address) = url.split_once("://")?;
+    let (host, port) = address.trim_end_matches('/').rsplit_once(':')?;
+    let is_valid = !host.is_empty() && !host.contains(['/', '=']) && port.parse::<u16>().is_ok();
+    is_valid.then(|| format!("{host}:{port}"))
+}
+
+/// Converts members into etcd's messages. A member's name is its id.
+fn to_messages(service: &Service, members: Vec<service::Member>) -> Vec<Member> {
     let member = |member: service::Member| Member {
         id: member.id.into(),
         name: member.id.to_string(),
@@ -89,7 +100,8 @@ fn members(service: &Service, members: Vec<service::Member>) -> Vec<Member> {
     members.into_iter().map(member).collect()
 }
 
-fn answer(
+/// The response to a change that has succeeded. `members` are the members after it.
+fn change_response(
     wish: &Wish,
     header: Option<grpc::messages::ResponseHeader>,
     members: Vec<Member>,
@@ -106,7 +118,8 @@ fn answer(
     }
 }
 
-fn status(problem: &Problem) -> Status {
+/// The error that etcd returns in the same situation.
+fn error_status(problem: &Problem) -> Status {
     let failed = |text: &str| Status::failed_precondition(format!("etcdserver: {text}"));
     match problem {
         Problem::NoMember(_) => Status::not_found("etcdserver: member not found"),

@@ -20,14 +20,17 @@ use grpc::{Budget, Request, Response, Share, Status};
 use super::reading::{COPIES, ReadFailure, Reading};
 use crate::router::{Deadline, Ending, Failure, Outcome, outcome_of};
 use crate::service::Service;
-use crate::store::Query;
+use crate::store::{Query, Reply};
+use answers::Form;
 
 /// The version of etcd whose API this is. Clients use it to choose the form of their requests.
 pub(super) const VERSION: &str = "3.5.0";
 
 /// Bytes in one part of a backup. Many clients accept no message of more than 4 MB.
-const BACKUP_PART: usize = 1 << 20;
+const BACKUP_PART_BYTES: usize = 1 << 20;
 
+/// Executes etcd's calls on this server. Each call passes its result to a callback, `then`, and has
+/// a [`Share`] of the memory budget, which must grow before a large answer is built.
 pub(super) struct Calls {
     pub(super) service: Arc<Service>,
     /// Whether the calls arrive over gRPC. Those of the JSON gateway are counted with HTTP.
@@ -43,7 +46,10 @@ impl grpc::Backend for Calls {
 
     fn call_within(&self, request: Request, share: &Share, then: grpc::Then) {
         let service = &self.service;
-        service.stats.grpc.add(u64::from(self.are_grpc));
+        if self.are_grpc {
+            service.stats.grpc.add(1);
+        }
+
         match request {
             Request::Range(request) => self.execute(RequestKind::Range(request), share, then),
             Request::Put(request) => self.execute(RequestKind::Put(request), share, then),
@@ -76,13 +82,16 @@ impl grpc::Backend for Calls {
         send: &mut dyn FnMut(Result<SnapshotResponse, Status>) -> bool,
     ) {
         self.service.stats.grpc.add(1);
-        let passed = self.service.backups.pass_on_while(is_awaited, |part, left| {
-            let mut after = left + part.len() as u64;
-            part.as_slice().chunks(BACKUP_PART).all(|blob| {
-                after -= blob.len() as u64;
+        let passed = self.service.backups.pass_on_while(is_awaited, |part, bytes_left| {
+            let mut remaining_bytes = bytes_left + part.len() as u64;
+            for blob in part.as_slice().chunks(BACKUP_PART_BYTES) {
+                remaining_bytes -= blob.len() as u64;
                 let header = Some(header(&self.service, 0));
-                send(Ok(SnapshotResponse { header, remaining_bytes: after, blob: blob.to_vec() }))
-            })
+                if !send(Ok(SnapshotResponse { header, remaining_bytes, blob: blob.to_vec() })) {
+                    return false;
+                }
+            }
+            true
         });
         if let Err(problem) = passed {
             send(Err(Status::unavailable(format!("kvd: {problem}"))));
@@ -101,55 +110,73 @@ impl Calls {
             Ok(call) => call,
             Err(problem) => return then(Err(problem)),
         };
-        let (router, header) = (&self.service.router, header(&self.service, 0));
-        let (is_grpc, deadline) = (self.are_grpc, self.deadline.unwrap_or_else(Deadline::start));
+        let router = &self.service.router;
+        let header = header(&self.service, 0); // the reply will supply the revision
+        let is_grpc = self.are_grpc;
+        let deadline = self.deadline.unwrap_or_else(Deadline::start);
+
         if query.txn.is_read() {
-            let answer = move |read: Result<Vec<Outcome>, ReadFailure>| {
-                then(match read.map(|mut outcomes| outcomes.pop()) {
-                    Ok(Some(Ok(reply))) => form.answer(reply, header),
-                    Ok(Some(Err(failure))) => Err(problem(&failure, is_grpc)),
-                    Ok(None) | Err(ReadFailure::NoLeader) => {
-                        Err(problem(&Failure::Unavailable, is_grpc))
-                    }
-                    Err(ReadFailure::OutOfMemory) => Err(grpc::no_room()),
-                });
+            let answer = move |read| {
+                then(reply_of_read(read, is_grpc).and_then(|reply| form.answer(reply, header)));
             };
             return Reading::new(router, vec![query], share, deadline, Box::new(answer)).begin();
         }
-        let (Query { txn, choices }, share) = (query, share.clone());
-        let answer = move |ending: Ending| {
-            let mut reply = match outcome_of(ending) {
-                Ok(reply) => choices.apply(reply),
-                Err(failure) => return then(Err(problem(&failure, is_grpc))),
-            };
-            form.trim(&mut reply);
-            then(if share.grow_to(COPIES * reply.weight()) {
-                form.answer(reply, header)
-            } else if answers::has_changed(&reply) {
-                let text = "the request has taken effect, but there is no memory for its answer";
-                Err(Status::unknown(format!("kvd: {text}")))
-            } else {
-                Err(grpc::no_room())
-            });
-        };
-        router.anywhere_until(txn, deadline, answer);
+
+        let Query { txn, choices } = query;
+        let share = share.clone();
+        router.anywhere_until(txn, deadline, move |ending: Ending| match outcome_of(ending) {
+            Ok(reply) => then(answer_write(choices.apply(reply), form, header, &share)),
+            Err(failure) => then(Err(error_status(&failure, is_grpc))),
+        });
     }
 }
 
+/// The store's reply to a single query, or the error for its client.
+fn reply_of_read(read: Result<Vec<Outcome>, ReadFailure>, is_grpc: bool) -> Result<Reply, Status> {
+    let outcome = match read {
+        Ok(mut outcomes) => outcomes.pop().unwrap_or(Err(Failure::Unavailable)),
+        Err(ReadFailure::NoLeader) => Err(Failure::Unavailable),
+        Err(ReadFailure::OutOfMemory) => return Err(grpc::no_room()),
+    };
+    outcome.map_err(|failure| error_status(&failure, is_grpc))
+}
+
+/// Builds the response to a write that has been executed, if there is memory for it. Otherwise the
+/// error invites a retry only if the write has changed nothing.
+fn answer_write(
+    mut reply: Reply,
+    form: Form,
+    header: ResponseHeader,
+    share: &Share,
+) -> Result<Response, Status> {
+    form.trim(&mut reply);
+    if share.grow_to(COPIES * reply.weight()) {
+        form.answer(reply, header)
+    } else if answers::has_changed(&reply) {
+        let text = "the request has taken effect, but there is no memory for its answer";
+        Err(Status::unknown(format!("kvd: {text}")))
+    } else {
+        Err(grpc::no_room())
+    }
+}
+
+/// Accepts the server's token as the password of any user, and returns it as the session's token.
 fn authenticate(service: &Service, request: AuthenticateRequest) -> Result<Response, Status> {
     match &service.access {
         // When it receives this message, etcd's Go client continues without a token.
         None => Err(Status::failed_precondition("etcdserver: authentication is not enabled")),
         Some(access) if access.accepts(request.password.as_bytes()) => {
             let revision = service.router.rsm().with_machine(|store| store.revision());
-            let (header, token) = (Some(header(service, revision)), request.password);
+            let header = Some(header(service, revision));
+            let token = request.password;
             Ok(Response::Authenticate(AuthenticateResponse { header, token }))
         }
         Some(_) => Err(Status::unauthenticated("the password is not this server's token")),
     }
 }
 
-fn problem(failure: &Failure, is_grpc: bool) -> Status {
+/// The error for a failed transaction. Its code decides whether clients send the request again.
+fn error_status(failure: &Failure, is_grpc: bool) -> Status {
     let text = format!("kvd: {failure}");
     match failure {
         Failure::Rejected(_) => Status::invalid_argument(text),
@@ -165,10 +192,12 @@ fn problem(failure: &Failure, is_grpc: bool) -> Status {
 fn header(service: &Service, revision: u64) -> ResponseHeader {
     // Any number that identifies this cluster.
     let cluster_id = daemon::identity::digest(service.cluster.as_bytes());
-    let (member_id, raft_term) = (service.id.into(), service.term());
+    let member_id = service.id.into();
+    let raft_term = service.term();
     ResponseHeader { cluster_id, member_id, revision: revision as i64, raft_term }
 }
 
+/// This server's own view of the cluster, for which it does not ask the leader.
 fn status(service: &Service) -> StatusResponse {
     let rsm = service.router.rsm();
     let (commit, applied) = rsm.raft().inspect(|node| (node.commit(), node.applied()));

@@ -1,5 +1,8 @@
 //! Translates etcd's requests into transactions of the store.
 //!
+//! Each translation has two results: a [`Query`], which is the transaction with the filters and
+//! order (the [`Choice`]) of each range, and a [`Form`], which says how to build the response.
+//!
 //! An unsupported field is rejected by name. Otherwise a client might believe, for example, that
 //! its lease is in force.
 
@@ -17,10 +20,26 @@ use crate::store::{
     Txn,
 };
 
+// The values of etcd's `RangeRequest.SortOrder`. The one in between means ascending.
+const SORT_NONE: i32 = 0;
+const SORT_DESCENDING: i32 = 2;
+
+/// The orders, indexed by etcd's `RangeRequest.SortTarget`.
+const SORT_TARGETS: [Order; 5] =
+    [Order::Key, Order::Version, Order::CreateRevision, Order::ModRevision, Order::Value];
+
+// The values of etcd's `Compare.CompareTarget`.
+const TARGET_VERSION: i32 = 0;
+const TARGET_CREATE: i32 = 1;
+const TARGET_MOD: i32 = 2;
+const TARGET_VALUE: i32 = 3;
+const TARGET_LEASE: i32 = 4;
+
 /// The store's steps for a list of requests, and the shapes of their responses.
 #[derive(Default)]
 struct Branch {
     steps: Vec<Op>,
+    /// The filters and orders, by the position of their step.
     choices: BTreeMap<u64, Choice>,
     shapes: Vec<Shape>,
 }
@@ -29,29 +48,33 @@ struct Branch {
 pub(super) fn translate(request: RequestKind) -> Result<(Query, Form), Status> {
     let is_txn = matches!(request, RequestKind::Txn(_));
     let (compares, then, otherwise) = match request {
-        RequestKind::Txn(request) => txn(request)?,
+        RequestKind::Txn(request) => translate_txn(request)?,
         request => {
             let mut then = Branch::default();
             then.add(request)?;
             (Vec::new(), then, Branch::default())
         }
     };
+
     let txn = Txn { compares, then: then.steps, otherwise: otherwise.steps };
     let choices = Choices { then: then.choices, otherwise: otherwise.choices };
     let form = Form { then: then.shapes, otherwise: otherwise.shapes, is_txn };
+
     // The revision is checked only after execution, which is too late to stop a write.
     let has_revision = |shape: &Shape| matches!(shape, Shape::Range { revision: 1.., .. });
-    let is_late = form.then.iter().chain(&form.otherwise).any(has_revision) && !txn.is_read();
-    only("range in a txn that writes", &[("revision", is_late)])?;
+    let writes_with_revision =
+        form.then.iter().chain(&form.otherwise).any(has_revision) && !txn.is_read();
+    reject_unsupported("range in a txn that writes", &[("revision", writes_with_revision)])?;
     Ok((Query { txn, choices }, form))
 }
 
+/// An error that etcd also has, with etcd's prefix.
 pub(super) fn invalid(text: &str) -> Status {
     Status::invalid_argument(format!("etcdserver: {text}"))
 }
 
 /// Rejects the first unsupported field that has a value.
-fn only(call: &str, fields: &[(&str, bool)]) -> Result<(), Status> {
+fn reject_unsupported(call: &str, fields: &[(&str, bool)]) -> Result<(), Status> {
     match fields.iter().find(|(_, is_used)| *is_used) {
         None => Ok(()),
         Some((name, _)) => {
@@ -62,14 +85,14 @@ fn only(call: &str, fields: &[(&str, bool)]) -> Result<(), Status> {
 }
 
 /// An empty key is an error. Otherwise a script whose variable is empty could delete everything.
-fn key(key: Vec<u8>) -> Result<Bytes, Status> {
+fn non_empty_key(key: Vec<u8>) -> Result<Bytes, Status> {
     if key.is_empty() { Err(invalid("key is not provided")) } else { Ok(key.into()) }
 }
 
 /// Converts a range from etcd's form. An empty `end` means the single key `from`, and a zero byte
 /// means all keys from `from` on.
-fn keys(from: Vec<u8>, end: Vec<u8>) -> Result<Keys, Status> {
-    let from = key(from)?;
+fn translate_keys(from: Vec<u8>, end: Vec<u8>) -> Result<Keys, Status> {
+    let from = non_empty_key(from)?;
     Ok(match (from.as_slice(), end.as_slice()) {
         (_, []) => Keys::One(from),
         ([0], [0]) => Keys::From(Bytes::default()),
@@ -81,9 +104,9 @@ fn keys(from: Vec<u8>, end: Vec<u8>) -> Result<Keys, Status> {
 impl Branch {
     fn add(&mut self, request: RequestKind) -> Result<(), Status> {
         match request {
-            RequestKind::Range(request) => self.range(request),
-            RequestKind::Put(request) => self.put(request),
-            RequestKind::DeleteRange(request) => self.delete(request),
+            RequestKind::Range(request) => self.add_range(request),
+            RequestKind::Put(request) => self.add_put(request),
+            RequestKind::DeleteRange(request) => self.add_delete(request),
             RequestKind::Txn(_) => {
                 Err(Status::unimplemented("kvd does not support request_txn in txn"))
             }
@@ -91,24 +114,28 @@ impl Branch {
     }
 
     /// All reads are linearizable, which also satisfies a request for a serializable read.
-    fn range(&mut self, request: RangeRequest) -> Result<(), Status> {
-        let choice = choice(&request)?;
+    fn add_range(&mut self, request: RangeRequest) -> Result<(), Status> {
+        let choice = translate_choice(&request)?;
         let needs_values = choice.as_ref().is_some_and(|choice| choice.order == Order::Value);
         let range = Range {
-            keys: keys(request.key, request.range_end)?,
+            keys: translate_keys(request.key, request.range_end)?,
+            // A choice applies the limit itself, after it has filtered and sorted.
             limit: if choice.is_some() { 0 } else { request.limit.max(0) as u64 },
             keys_only: request.keys_only && !needs_values,
             count_only: request.count_only,
         };
-        self.choices.extend(choice.map(|choice| (self.steps.len() as u64, choice)));
+
+        if let Some(choice) = choice {
+            self.choices.insert(self.steps.len() as u64, choice);
+        }
         self.steps.push(Op::Range(range));
         self.shapes
             .push(Shape::Range { is_limited: request.limit > 0, revision: request.revision });
         Ok(())
     }
 
-    fn put(&mut self, request: PutRequest) -> Result<(), Status> {
-        only(
+    fn add_put(&mut self, request: PutRequest) -> Result<(), Status> {
+        reject_unsupported(
             "put",
             &[
                 ("lease", request.lease != 0),
@@ -116,59 +143,70 @@ impl Branch {
                 ("ignore_lease", request.ignore_lease),
             ],
         )?;
-        let key = key(request.key)?;
+
+        let key = non_empty_key(request.key)?;
         self.shapes.push(Shape::Put(request.prev_kv.then(|| key.clone())));
         self.steps.push(Op::Put { key, value: request.value.into() });
         Ok(())
     }
 
-    fn delete(&mut self, request: DeleteRangeRequest) -> Result<(), Status> {
-        let keys = keys(request.key, request.range_end)?;
-        self.steps.extend(request.prev_kv.then(|| Op::Range(Range::all(keys.clone()))));
+    fn add_delete(&mut self, request: DeleteRangeRequest) -> Result<(), Status> {
+        let keys = translate_keys(request.key, request.range_end)?;
+        if request.prev_kv {
+            self.steps.push(Op::Range(Range::all(keys.clone())));
+        }
         self.steps.push(Op::Delete(keys));
-        self.shapes.push(Shape::Delete(request.prev_kv));
+        self.shapes.push(Shape::Delete { reads_first: request.prev_kv });
         Ok(())
     }
 }
 
 /// The filters and the order of a range. `None`: all its entries, in the order of their keys.
-fn choice(request: &RangeRequest) -> Result<Option<Choice>, Status> {
-    let order = match (request.sort_order, request.sort_target) {
-        (0..=2, 0) => Order::Key,
-        (0..=2, 1) => Order::Version,
-        (0..=2, 2) => Order::CreateRevision,
-        (0..=2, 3) => Order::ModRevision,
-        (0..=2, 4) => Order::Value,
-        _ => return Err(invalid("invalid sort option")),
+fn translate_choice(request: &RangeRequest) -> Result<Option<Choice>, Status> {
+    let target =
+        usize::try_from(request.sort_target).ok().and_then(|index| SORT_TARGETS.get(index));
+    let (SORT_NONE..=SORT_DESCENDING, Some(&order)) = (request.sort_order, target) else {
+        return Err(invalid("invalid sort option"));
     };
+
+    // A maximum of 0 means that there is none.
     let span = |min, max| (min, if max == 0 { i64::MAX } else { max });
     let choice = Choice {
         modified: span(request.min_mod_revision, request.max_mod_revision),
         created: span(request.min_create_revision, request.max_create_revision),
         order,
-        is_descending: request.sort_order == 2,
+        is_descending: request.sort_order == SORT_DESCENDING,
         limit: request.limit.max(0) as u64,
         keys_only: request.keys_only,
     };
+
     let is_filtered = [choice.modified, choice.created] != [span(0, 0); 2];
     let is_needed = is_filtered || choice.is_descending || order != Order::Key;
     Ok((is_needed && !request.count_only).then_some(choice))
 }
 
-fn txn(request: TxnRequest) -> Result<(Vec<Compare>, Branch, Branch), Status> {
+/// Returns the comparisons, the branch for their success, and the branch for their failure.
+fn translate_txn(request: TxnRequest) -> Result<(Vec<Compare>, Branch, Branch), Status> {
     if request.compare.len().max(request.success.len()).max(request.failure.len()) > MAX_STEPS {
         return Err(invalid("too many operations in txn request"));
     }
-    let compares = request.compare.into_iter().map(compare).collect::<Result<_, _>>()?;
-    Ok((compares, branch(request.success)?, branch(request.failure)?))
+    let compares = request.compare.into_iter().map(translate_compare).collect::<Result<_, _>>()?;
+    Ok((compares, translate_branch(request.success)?, translate_branch(request.failure)?))
 }
 
-fn branch(requests: Vec<RequestOp>) -> Result<Branch, Status> {
+fn translate_branch(requests: Vec<RequestOp>) -> Result<Branch, Status> {
     let mut branch = Branch::default();
     for RequestOp { request } in requests {
-        branch
-            .add(request.ok_or_else(|| Status::invalid_argument("a request of txn is empty"))?)?;
+        let request =
+            request.ok_or_else(|| Status::invalid_argument("a request of txn is empty"))?;
+        branch.add(request)?;
     }
+    reject_duplicate_keys(&branch)?;
+    Ok(branch)
+}
+
+/// etcd does not let one branch put a key twice, or both put and delete it.
+fn reject_duplicate_keys(branch: &Branch) -> Result<(), Status> {
     let mut written = BTreeSet::new();
     for step in &branch.steps {
         let Op::Put { key, .. } = step else { continue };
@@ -182,11 +220,11 @@ fn branch(requests: Vec<RequestOp>) -> Result<Branch, Status> {
             return Err(invalid("duplicate key given in txn request"));
         }
     }
-    Ok(branch)
+    Ok(())
 }
 
-fn compare(message: CompareMessage) -> Result<Compare, Status> {
-    only("compare", &[("range_end", !message.range_end.is_empty())])?;
+fn translate_compare(message: CompareMessage) -> Result<Compare, Status> {
+    reject_unsupported("compare", &[("range_end", !message.range_end.is_empty())])?;
     let is = match CompareResult::try_from(message.result) {
         Ok(CompareResult::Equal) => Relation::Equal,
         Ok(CompareResult::Greater) => Relation::Greater,
@@ -194,29 +232,42 @@ fn compare(message: CompareMessage) -> Result<Compare, Status> {
         Ok(CompareResult::NotEqual) => Relation::NotEqual,
         Err(_) => return Err(Status::invalid_argument("compare has an unknown result")),
     };
-    // Builds a comparison that is always true or always false, by using a version that no key
-    // reaches.
-    let always = |holds| {
-        (if holds { Relation::Less } else { Relation::Greater }, Operand::Version(u64::MAX))
-    };
-    let number = |of: fn(u64) -> Operand, number: i64| match u64::try_from(number) {
-        Ok(number) => (is, of(number)),
-        Err(_) => always(matches!(is, Relation::Greater | Relation::NotEqual)),
+
+    // A key's numbers are unsigned, so they are greater than any negative operand.
+    let numeric = |operand: fn(u64) -> Operand, number: i64| match u64::try_from(number) {
+        Ok(number) => (is, operand(number)),
+        Err(_) => constant_comparison(matches!(is, Relation::Greater | Relation::NotEqual)),
     };
     // An absent operand is 0 or empty, depending on the target.
     let (is, to) = match (message.target, message.operand) {
-        (0, None) => (is, Operand::Version(0)),
-        (1, None) => (is, Operand::CreateRevision(0)),
-        (2, None) => (is, Operand::ModRevision(0)),
-        (3, None) => (is, Operand::Value(Bytes::default())),
-        (0, Some(CompareOperand::Version(n))) => number(Operand::Version, n),
-        (1, Some(CompareOperand::CreateRevision(n))) => number(Operand::CreateRevision, n),
-        (2, Some(CompareOperand::ModRevision(n))) => number(Operand::ModRevision, n),
-        (3, Some(CompareOperand::Value(value))) => (is, Operand::Value(value.into())),
+        (TARGET_VERSION, None) => (is, Operand::Version(0)),
+        (TARGET_CREATE, None) => (is, Operand::CreateRevision(0)),
+        (TARGET_MOD, None) => (is, Operand::ModRevision(0)),
+        (TARGET_VALUE, None) => (is, Operand::Value(Bytes::default())),
+        (TARGET_VERSION, Some(CompareOperand::Version(version))) => {
+            numeric(Operand::Version, version)
+        }
+        (TARGET_CREATE, Some(CompareOperand::CreateRevision(revision))) => {
+            numeric(Operand::CreateRevision, revision)
+        }
+        (TARGET_MOD, Some(CompareOperand::ModRevision(revision))) => {
+            numeric(Operand::ModRevision, revision)
+        }
+        (TARGET_VALUE, Some(CompareOperand::Value(value))) => (is, Operand::Value(value.into())),
         // No key has a lease.
-        (4, None | Some(CompareOperand::Lease(0))) => always(is == Relation::Equal),
-        (4, _) => return Err(Status::unimplemented("kvd does not support leases in compare")),
+        (TARGET_LEASE, None | Some(CompareOperand::Lease(0))) => {
+            constant_comparison(is == Relation::Equal)
+        }
+        (TARGET_LEASE, _) => {
+            return Err(Status::unimplemented("kvd does not support leases in compare"));
+        }
         _ => return Err(Status::invalid_argument("target and operand of compare do not match")),
     };
-    Ok(Compare { key: key(message.key)?, is, to })
+    Ok(Compare { key: non_empty_key(message.key)?, is, to })
+}
+
+/// A comparison that is always true or always false, because it uses a version that no key reaches.
+fn constant_comparison(holds: bool) -> (Relation, Operand) {
+    let relation = if holds { Relation::Less } else { Relation::Greater };
+    (relation, Operand::Version(u64::MAX))
 }

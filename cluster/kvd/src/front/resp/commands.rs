@@ -1,18 +1,16 @@
 //! The commands: what each does in the store, and the form of its answer.
+//!
+//! [`translate`] turns a command into a transaction and a [`Form`]. Once the store has executed the
+//! transaction, [`answer`] writes its results in that form.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
-use super::batch::STEP_BYTES;
 use super::command_table::wrong_number;
 use super::glob;
+use super::watch::Watched;
 use super::writer::Writer;
 use crate::front::cursors::Cursors;
-use crate::store::{
-    Bytes, Compare, Entry, Found, Keys, Op, OpResult, Operand, Range, Relation, Txn, number,
-};
+use crate::store::{Bytes, Compare, Entry, Found, Keys, Op, OpResult, Range, Txn, number};
 
 /// A command as a transaction, with the form of its answer.
 pub(super) struct Step {
@@ -20,61 +18,13 @@ pub(super) struct Step {
     pub(super) form: Form,
 }
 
-/// The keys that a connection watches. Clones are handles to the same keys.
-#[derive(Clone, Default)]
-pub(super) struct Watched(Arc<Mutex<Watches>>);
-
-#[derive(Default)]
-struct Watches {
-    /// Comparisons with the revisions that the keys had at WATCH.
-    compares: Vec<Compare>,
-    /// The keys whose WATCH is in progress or has failed, so that their revisions are unknown.
-    missing: BTreeSet<Bytes>,
-    /// The memory that both use, in bytes.
-    bytes: usize,
-}
-
-impl Watched {
-    /// The memory that a watched key uses, in bytes.
-    fn bytes_of(key: &[u8]) -> usize {
-        key.len() + STEP_BYTES
-    }
-
-    pub(super) fn bytes(&self) -> usize {
-        self.0.lock().bytes
-    }
-
-    /// The memory that would be used with these keys too.
-    pub(super) fn bytes_with(&self, keys: &[Bytes]) -> usize {
-        let watches = self.0.lock();
-        let new = keys.iter().filter(|key| !watches.missing.contains(*key));
-        watches.bytes + new.map(|key| Watched::bytes_of(key.as_slice())).sum::<usize>()
-    }
-
-    /// Records that a WATCH of these keys begins. Repeating this changes nothing.
-    pub(super) fn begin(&self, keys: &[Bytes]) {
-        let watches = &mut *self.0.lock();
-        for key in keys.iter().filter(|key| watches.missing.insert((*key).clone())) {
-            watches.bytes += Watched::bytes_of(key.as_slice());
-        }
-    }
-
-    fn add(&self, key: Bytes, revision: u64) {
-        let watches = &mut *self.0.lock();
-        if !watches.missing.remove(&key) {
-            watches.bytes += Watched::bytes_of(key.as_slice());
-        }
-        let to = Operand::ModRevision(revision);
-        watches.compares.push(Compare { key, is: Relation::Equal, to });
-    }
-
-    /// Stops watching the keys, and returns their comparisons. `None` if a WATCH has failed.
-    pub(super) fn take(&self) -> Option<Vec<Compare>> {
-        let Watches { compares, missing, .. } = std::mem::take(&mut *self.0.lock());
-        missing.is_empty().then_some(compares)
+impl Step {
+    fn unconditional(ops: Vec<Op>, form: Form) -> Step {
+        Step { txn: Txn { then: ops, ..Txn::default() }, form }
     }
 }
 
+/// How the results of a transaction become the answer to its command.
 pub(super) enum Form {
     /// An answer that needs nothing from the store.
     Known(Vec<u8>),
@@ -82,23 +32,22 @@ pub(super) enum Form {
     Ok,
     /// The previous value, or the value that was read.
     Value,
+    /// A list with the value of each key.
     Values,
+    /// The length of the value.
     Length,
     /// The sum of all results.
     Number,
     /// Whether the condition held.
     Condition,
+    /// `string`, or `empty_page` if the key is absent.
     Type,
     /// The keys that match a pattern.
     Keys(Vec<u8>),
-    Scan {
-        pattern: Vec<u8>,
-        cursors: Arc<Cursors>,
-    },
-    Watch {
-        keys: Vec<Bytes>,
-        watched: Watched,
-    },
+    /// A cursor, and the keys of this page that match the pattern.
+    Scan { pattern: Vec<u8>, cursors: Arc<Cursors> },
+    /// `OK`, after the revisions of the keys have been recorded in `watched`.
+    Watch { keys: Vec<Bytes>, watched: Watched },
 }
 
 impl Form {
@@ -112,83 +61,113 @@ impl Form {
 const SCAN_COUNT: u64 = 100;
 
 /// A key to read or delete. The store has no empty key, so an empty `key` becomes an empty range.
-pub(super) fn one(key: &[u8]) -> Keys {
+fn single_key(key: &[u8]) -> Keys {
     let key = Bytes::from(key);
     if key.is_empty() { Keys::Span(key.clone(), key) } else { Keys::One(key) }
 }
 
-/// Translates a command that needs the store. `words` are its arguments. The error is a message for
-/// the client.
-pub(super) fn step(name: &str, words: &[&[u8]], cursors: &Arc<Cursors>) -> Result<Step, String> {
-    let key = || Bytes::from(words[0]);
-    let all = |then, form| Ok(Step { txn: Txn { then, ..Txn::default() }, form });
-    let only_new = |keys: Vec<Bytes>, then| {
-        let compares = keys.into_iter().map(Compare::is_absent).collect();
-        Ok(Step { txn: Txn { compares, then, otherwise: Vec::new() }, form: Form::Condition })
-    };
-    // Values are read only if they are part of the answer.
-    let read = |keys_only| {
-        let range = |key: &&[u8]| Op::Range(Range { keys_only, ..Range::all(one(key)) });
-        words.iter().map(range).collect()
-    };
-    let delete = || words.iter().map(|key| Op::Delete(one(key))).collect();
-    let put = |pair: &[&[u8]]| Op::Put { key: pair[0].into(), value: pair[1].into() };
-    let pairs = || {
-        if words.len().is_multiple_of(2) {
-            Ok(words.chunks(2).map(put).collect())
-        } else {
-            Err(wrong_number(name))
-        }
-    };
-    match name {
-        "GET" => all(read(false), Form::Value),
-        "MGET" => all(read(false), Form::Values),
-        "STRLEN" => all(read(false), Form::Length),
-        "EXISTS" => all(read(true), Form::Number),
-        "TYPE" => all(read(true), Form::Type),
+/// Translates a command that needs the store. `words` are its arguments, whose number the command
+/// table has already checked. The error is a message for the client.
+pub(super) fn translate(
+    name: &str,
+    words: &[&[u8]],
+    cursors: &Arc<Cursors>,
+) -> Result<Step, String> {
+    let (ops, form) = match name {
+        "GET" => (read_values(words), Form::Value),
+        "MGET" => (read_values(words), Form::Values),
+        "STRLEN" => (read_values(words), Form::Length),
+        "EXISTS" => (read_without_values(words), Form::Number),
+        "TYPE" => (read_without_values(words), Form::Type),
         "DBSIZE" => {
             let keys = Range { count_only: true, ..Range::all(Keys::From(Bytes::default())) };
-            all(vec![Op::Range(keys)], Form::Number)
+            (vec![Op::Range(keys)], Form::Number)
         }
         "KEYS" => {
             let keys = Keys::prefix(&glob::prefix(words[0]));
             let range = Range { keys_only: true, ..Range::all(keys) };
-            all(vec![Op::Range(range)], Form::Keys(words[0].to_vec()))
+            (vec![Op::Range(range)], Form::Keys(words[0].to_vec()))
         }
-        "SCAN" => scan(words, cursors),
-        "SET" => set(words),
-        "GETSET" => all(vec![put(words)], Form::Value),
-        "SETNX" => only_new(vec![key()], vec![put(words)]),
-        "MSET" => all(pairs()?, Form::Ok),
-        "MSETNX" => only_new(words.iter().step_by(2).map(|key| (*key).into()).collect(), pairs()?),
-        "DEL" | "UNLINK" => all(delete(), Form::Number),
-        "GETDEL" => all(read(false).into_iter().chain(delete()).collect(), Form::Value),
-        "FLUSHALL" | "FLUSHDB" => match words.first().map(|mode| mode.to_ascii_uppercase()) {
-            Some(mode) if words.len() > 1 || mode != b"SYNC" && mode != b"ASYNC" => {
-                Err("syntax error".to_owned())
-            }
-            _ => all(vec![Op::Delete(Keys::From(Bytes::default()))], Form::Ok),
-        },
-        "APPEND" => all(vec![Op::Append { key: key(), value: words[1].into() }], Form::Number),
-        _ => {
-            let by = words.get(1).map_or(Some(1), |word| number(word));
-            let by = if name.starts_with('D') { by.and_then(i64::checked_neg) } else { by };
-            let by = by.ok_or("value is not an integer or out of range")?;
-            all(vec![Op::Add { key: key(), by }], Form::Number)
+        "SCAN" => return scan(words, cursors),
+        "SET" => return set(words),
+        "SETNX" | "MSETNX" => return set_if_all_absent(name, words),
+        "GETSET" => (put_pairs(name, words)?, Form::Value),
+        "MSET" => (put_pairs(name, words)?, Form::Ok),
+        "DEL" | "UNLINK" => (delete_keys(words), Form::Number),
+        "GETDEL" => {
+            (read_values(words).into_iter().chain(delete_keys(words)).collect(), Form::Value)
         }
-    }
+        "FLUSHALL" | "FLUSHDB" => (vec![flush(words)?], Form::Ok),
+        "APPEND" => {
+            (vec![Op::Append { key: words[0].into(), value: words[1].into() }], Form::Number)
+        }
+        // Only INCR, INCRBY, DECR and DECRBY remain in the command table.
+        _ => (vec![increment(name, words)?], Form::Number),
+    };
+    Ok(Step::unconditional(ops, form))
 }
 
+fn read_values(keys: &[&[u8]]) -> Vec<Op> {
+    keys.iter().map(|key| Op::Range(Range::all(single_key(key)))).collect()
+}
+
+/// Reads only whether the keys exist, and their revisions.
+pub(super) fn read_without_values(keys: &[&[u8]]) -> Vec<Op> {
+    keys.iter()
+        .map(|key| Op::Range(Range { keys_only: true, ..Range::all(single_key(key)) }))
+        .collect()
+}
+
+fn delete_keys(keys: &[&[u8]]) -> Vec<Op> {
+    keys.iter().map(|key| Op::Delete(single_key(key))).collect()
+}
+
+/// The puts for `words`, in which keys and values alternate.
+fn put_pairs(name: &str, words: &[&[u8]]) -> Result<Vec<Op>, String> {
+    if !words.len().is_multiple_of(2) {
+        return Err(wrong_number(name));
+    }
+    Ok(words.chunks(2).map(|pair| Op::Put { key: pair[0].into(), value: pair[1].into() }).collect())
+}
+
+/// `MSETNX key value [key value …]`, of which SETNX is the case with one key.
+fn set_if_all_absent(name: &str, words: &[&[u8]]) -> Result<Step, String> {
+    let then = put_pairs(name, words)?;
+    let compares = words.iter().step_by(2).map(|key| Compare::is_absent(key.into())).collect();
+    Ok(Step { txn: Txn { compares, then, otherwise: Vec::new() }, form: Form::Condition })
+}
+
+/// `FLUSHALL [SYNC | ASYNC]`. Both modes delete the keys before the answer.
+fn flush(words: &[&[u8]]) -> Result<Op, String> {
+    match words {
+        [] => {}
+        [mode] if mode.eq_ignore_ascii_case(b"SYNC") || mode.eq_ignore_ascii_case(b"ASYNC") => {}
+        _ => return Err("syntax error".to_owned()),
+    }
+    Ok(Op::Delete(Keys::From(Bytes::default())))
+}
+
+/// `INCR key`, `INCRBY key amount`, and their counterparts DECR and DECRBY.
+fn increment(name: &str, words: &[&[u8]]) -> Result<Op, String> {
+    let amount = words.get(1).map_or(Some(1), |word| number(word));
+    let by = if name.starts_with("DECR") { amount.and_then(i64::checked_neg) } else { amount };
+    let by = by.ok_or("value is not an integer or out of range")?;
+    Ok(Op::Add { key: words[0].into(), by })
+}
+
+/// `SET key value [NX | XX] [GET] [KEEPTTL]`
 fn set(words: &[&[u8]]) -> Result<Step, String> {
-    let (mut only_new, mut only_old, mut get) = (false, false, false);
+    let mut only_if_absent = false;
+    let mut only_if_present = false;
+    let mut returns_previous = false;
     for option in &words[2..] {
         match option.to_ascii_uppercase().as_slice() {
-            b"NX" => only_new = true,
-            b"XX" => only_old = true,
-            b"GET" => get = true,
+            b"NX" => only_if_absent = true,
+            b"XX" => only_if_present = true,
+            b"GET" => returns_previous = true,
             b"KEEPTTL" => {} // no key expires
             other => {
-                let option = other[..other.len().min(40)].escape_ascii();
+                let option = other[..other.len().min(super::MAX_QUOTED_BYTES)].escape_ascii();
                 return Err(format!(
                     "SET does not support the option {option}, only NX, XX and GET. Keys never \
                      expire"
@@ -196,43 +175,49 @@ fn set(words: &[&[u8]]) -> Result<Step, String> {
             }
         }
     }
-    if only_new && only_old {
+    if only_if_absent && only_if_present {
         return Err("syntax error: NX and XX cannot be used together".to_owned());
     }
-    let (key, value) = (Bytes::from(words[0]), words[1].into());
-    let compares = match (only_new, only_old) {
+
+    let key = Bytes::from(words[0]);
+    let value = words[1].into();
+    let compares = match (only_if_absent, only_if_present) {
         (true, _) => vec![Compare::is_absent(key.clone())],
         (_, true) => vec![Compare::exists(key.clone())],
         _ => Vec::new(),
     };
-    let otherwise = if get { vec![Op::Range(Range::one(key.clone()))] } else { Vec::new() };
+    let otherwise =
+        if returns_previous { vec![Op::Range(Range::one(key.clone()))] } else { Vec::new() };
     let txn = Txn { compares, then: vec![Op::Put { key, value }], otherwise };
-    Ok(Step { txn, form: if get { Form::Value } else { Form::Ok } })
+    Ok(Step { txn, form: if returns_previous { Form::Value } else { Form::Ok } })
 }
 
+/// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
 fn scan(words: &[&[u8]], cursors: &Arc<Cursors>) -> Result<Step, String> {
-    let (mut pattern, mut count) = (b"*".to_vec(), SCAN_COUNT);
+    let mut pattern = b"*".to_vec();
+    let mut count = SCAN_COUNT;
     for option in words[1..].chunks(2) {
         let [name, value] = option else { return Err("syntax error".to_owned()) };
         match name.to_ascii_uppercase().as_slice() {
             b"MATCH" => pattern = value.to_vec(),
             b"COUNT" => match number(value) {
-                Some(wish @ 1..) => count = wish as u64,
+                Some(requested @ 1..) => count = requested as u64,
                 Some(_) => return Err("syntax error".to_owned()),
                 None => return Err("value is not an integer or out of range".to_owned()),
             },
             b"TYPE" if value.eq_ignore_ascii_case(b"string") => {}
             // All values are strings.
             b"TYPE" => {
-                let mut none = Writer::default();
-                none.list(2);
-                none.bulk(b"0");
-                none.list(0);
-                return Ok(Step { txn: Txn::default(), form: Form::Known(none.bytes) });
+                let mut empty_page = Writer::default();
+                empty_page.list(2);
+                empty_page.bulk(b"0");
+                empty_page.list(0);
+                return Ok(Step { txn: Txn::default(), form: Form::Known(empty_page.bytes) });
             }
             _ => return Err("syntax error".to_owned()),
         }
     }
+
     let keys = Keys::prefix(&glob::prefix(&pattern));
     let cursor = std::str::from_utf8(words[0]).ok().and_then(|digits| digits.parse().ok());
     let keys = match cursor.ok_or("invalid cursor")? {
@@ -246,6 +231,7 @@ fn scan(words: &[&[u8]], cursors: &Arc<Cursors>) -> Result<Step, String> {
             }
         }
     };
+
     let range = Range { keys, limit: count, keys_only: true, count_only: false };
     let form = Form::Scan { pattern, cursors: Arc::clone(cursors) };
     Ok(Step { txn: Txn::of(Op::Range(range)), form })
@@ -254,66 +240,57 @@ fn scan(words: &[&[u8]], cursors: &Arc<Cursors>) -> Result<Step, String> {
 const TOO_LARGE: &str = "the reply would be too large: ask for fewer keys at once, or use SCAN";
 
 /// Writes the answer to a command that was executed.
-pub(super) fn answer(to: &mut Writer, form: Form, succeeded: bool, results: Vec<OpResult>) {
-    let is_cut = |result: &OpResult| matches!(result, OpResult::Range(found) if found.more);
-    if !matches!(form, Form::Scan { .. } | Form::Number) && results.iter().any(is_cut) {
-        return to.error(TOO_LARGE);
+pub(super) fn answer(output: &mut Writer, form: Form, succeeded: bool, results: Vec<OpResult>) {
+    let is_truncated = |result: &OpResult| matches!(result, OpResult::Range(found) if found.more);
+    if !matches!(form, Form::Scan { .. } | Form::Number) && results.iter().any(is_truncated) {
+        return output.error(TOO_LARGE);
     }
+
     match form {
-        Form::Known(bytes) => to.bytes.extend(bytes),
-        Form::Ok if succeeded => to.line("+OK"),
-        Form::Ok => to.value(None),
+        Form::Known(bytes) => output.bytes.extend(bytes),
+        Form::Ok if succeeded => output.line("+OK"),
+        Form::Ok => output.value(None),
         Form::Value => {
             let entry = results.into_iter().next().and_then(entry);
-            to.value(entry.as_ref().map(|entry| entry.value.as_slice()));
+            output.value(entry.as_ref().map(|entry| entry.value.as_slice()));
         }
         Form::Values => {
-            to.list(results.len());
+            output.list(results.len());
             for entry in results.into_iter().map(entry) {
-                to.value(entry.as_ref().map(|entry| entry.value.as_slice()));
+                output.value(entry.as_ref().map(|entry| entry.value.as_slice()));
             }
         }
         Form::Length => {
             let entry = results.into_iter().next().and_then(entry);
-            to.number(entry.map_or(0, |entry| entry.value.len()) as i64);
+            output.number(entry.map_or(0, |entry| entry.value.len()) as i64);
         }
-        Form::Number => {
-            let of = |result: &OpResult| match result {
-                OpResult::Put(_) => 1,
-                OpResult::Appended(length) => *length as i64,
-                OpResult::Added(number) => *number,
-                OpResult::Deleted(count) => *count as i64,
-                OpResult::Range(found) => found.count as i64,
-            };
-            to.number(results.iter().map(of).sum());
-        }
-        Form::Condition => to.number(succeeded.into()),
+        Form::Number => output.number(results.iter().map(as_number).sum()),
+        Form::Condition => output.number(succeeded.into()),
         Form::Type => {
             let exists = results.into_iter().next().and_then(entry).is_some();
-            to.line(if exists { "+string" } else { "+none" });
+            output.line(if exists { "+string" } else { "+none" });
         }
-        Form::Keys(pattern) => write_keys(to, &keys(results).0, &pattern),
+        Form::Keys(pattern) => write_keys(output, &first_range(results), &pattern),
         Form::Scan { pattern, cursors } => {
-            let (keys, more) = keys(results);
-            // Earlier commands of the transaction have used up the size limit of its reply.
-            // Returning cursor 0 would end the iteration.
-            if more && keys.is_empty() {
-                return to.error(TOO_LARGE);
-            }
-            let next = keys.last().filter(|_| more).map(|last| {
-                let next = [last.as_slice(), &[0]].concat(); // the first key after it
-                cursors.add(next.into())
-            });
-            to.list(2);
-            to.bulk(next.unwrap_or(0).to_string().as_bytes());
-            write_keys(to, &keys, &pattern);
+            write_scan_page(output, &first_range(results), &pattern, &cursors)
         }
         Form::Watch { keys, watched } => {
             for (key, result) in keys.into_iter().zip(results) {
                 watched.add(key, entry(result).map_or(0, |entry| entry.mod_revision));
             }
-            to.line("+OK");
+            output.line("+OK");
         }
+    }
+}
+
+/// What a result contributes to an answer of [`Form::Number`].
+fn as_number(result: &OpResult) -> i64 {
+    match result {
+        OpResult::Put(_) => 1,
+        OpResult::Appended(length) => *length as i64,
+        OpResult::Added(number) => *number,
+        OpResult::Deleted(count) => *count as i64,
+        OpResult::Range(found) => found.count as i64,
     }
 }
 
@@ -326,18 +303,37 @@ fn entry(result: OpResult) -> Option<Entry> {
     }
 }
 
-/// The keys of a range, and whether there are more.
-fn keys(results: Vec<OpResult>) -> (Vec<Bytes>, bool) {
-    let found = match results.into_iter().next() {
+fn first_range(results: Vec<OpResult>) -> Found {
+    match results.into_iter().next() {
         Some(OpResult::Range(found)) => found,
         _ => Found::default(),
-    };
-    (found.entries.into_iter().map(|(key, _)| key).collect(), found.more)
+    }
 }
 
-fn write_keys(to: &mut Writer, keys: &[Bytes], pattern: &[u8]) {
-    let matches = |key: &&Bytes| glob::matches(pattern, key.as_slice());
-    let chosen: Vec<&Bytes> = keys.iter().filter(matches).collect();
-    to.list(chosen.len());
-    chosen.iter().for_each(|key| to.bulk(key.as_slice()));
+/// Writes the answer to SCAN: the next cursor, or 0 at the end, and the matching keys.
+fn write_scan_page(output: &mut Writer, page: &Found, pattern: &[u8], cursors: &Cursors) {
+    let mut cursor = 0;
+    if page.more {
+        let Some((last, _)) = page.entries.last() else {
+            // Earlier commands of the transaction have used up the size limit of its reply.
+            // Returning cursor 0 would end the iteration.
+            return output.error(TOO_LARGE);
+        };
+        let next = [last.as_slice(), &[0]].concat(); // the first key after it
+        cursor = cursors.add(next.into());
+    }
+
+    output.list(2);
+    output.bulk(cursor.to_string().as_bytes());
+    write_keys(output, page, pattern);
+}
+
+/// Writes a list of the keys in `range` that match the pattern.
+fn write_keys(output: &mut Writer, range: &Found, pattern: &[u8]) {
+    let keys = range.entries.iter().map(|(key, _)| key.as_slice());
+    let matching: Vec<&[u8]> = keys.filter(|key| glob::matches(pattern, key)).collect();
+    output.list(matching.len());
+    for key in matching {
+        output.bulk(key);
+    }
 }

@@ -2,7 +2,8 @@
 
 /// Whether the whole text matches. The time is at most proportional to the product of both lengths.
 pub(super) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
-    // After a mismatch, the last `*` takes one byte more.
+    // The pattern after the last `*`, and the text that this `*` has not consumed. After a
+    // mismatch, matching resumes there, with the `*` consuming one more byte.
     let mut last_star: Option<(&[u8], &[u8])> = None;
     loop {
         if let [b'*', rest @ ..] = pattern {
@@ -10,8 +11,9 @@ pub(super) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
             last_star = Some((pattern, text));
             continue;
         }
+
         let [byte, after @ ..] = text else { return pattern.is_empty() };
-        if let Some(rest) = one(pattern, *byte) {
+        if let Some(rest) = match_element(pattern, *byte) {
             (pattern, text) = (rest, after);
         } else {
             let Some((after_star, [_, shorter @ ..])) = last_star else { return false };
@@ -22,21 +24,24 @@ pub(super) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
 }
 
 /// If the first element of `pattern` matches `byte`, returns the rest of the pattern.
-fn one(pattern: &[u8], byte: u8) -> Option<&[u8]> {
+fn match_element(pattern: &[u8], byte: u8) -> Option<&[u8]> {
     match pattern {
         [] => None,
         [b'?', rest @ ..] => Some(rest),
-        [b'[', rest @ ..] => class(rest, byte),
+        [b'[', rest @ ..] => match_class(rest, byte),
         [b'\\', letter, rest @ ..] | [letter, rest @ ..] => (*letter == byte).then_some(rest),
     }
 }
 
-/// Like `one`, for the character class after a `[`. Without a closing `]`, the class extends to the
-/// end of the pattern.
-fn class(mut pattern: &[u8], byte: u8) -> Option<&[u8]> {
+/// Like `match_element`, for the character class after a `[`. Without a closing `]`, the class
+/// extends to the end of the pattern.
+fn match_class(mut pattern: &[u8], byte: u8) -> Option<&[u8]> {
     let is_inverted = pattern.first() == Some(&b'^');
-    pattern = &pattern[usize::from(is_inverted)..];
-    let mut is_in = false;
+    if is_inverted {
+        pattern = &pattern[1..];
+    }
+
+    let mut is_in_class = false;
     loop {
         let (from, to, rest) = match pattern {
             [] => break,
@@ -48,10 +53,10 @@ fn class(mut pattern: &[u8], byte: u8) -> Option<&[u8]> {
             [from, b'-', to, rest @ ..] => (from.min(to), from.max(to), rest),
             [letter, rest @ ..] => (letter, letter, rest),
         };
-        is_in |= (*from..=*to).contains(&byte);
+        is_in_class |= (*from..=*to).contains(&byte);
         pattern = rest;
     }
-    (is_in != is_inverted).then_some(pattern)
+    (is_in_class != is_inverted).then_some(pattern)
 }
 
 /// The bytes with which each matching text begins.
@@ -82,11 +87,16 @@ mod tests {
         ] {
             assert_eq!(matches(pattern.as_bytes(), text.as_bytes()), expected, "{pattern} {text}");
         }
+    }
+
+    #[test]
+    fn many_stars_do_not_take_exponential_time() {
         let slow = ["*a".repeat(50), "b".to_owned()].concat();
-        assert!(
-            !matches(slow.as_bytes(), "a".repeat(2000).as_bytes()),
-            "matching must not take exponential time"
-        );
+        assert!(!matches(slow.as_bytes(), "a".repeat(2000).as_bytes()));
+    }
+
+    #[test]
+    fn the_prefix_ends_at_the_first_wildcard() {
         assert_eq!(prefix(b"user:*"), b"user:");
     }
 }

@@ -1,5 +1,7 @@
 //! Information about the server and the cluster, in the formats of Redis 7.0: HELLO, INFO, CONFIG
 //! GET and CLUSTER. Fields about features of Redis that kvd lacks are left out.
+//!
+//! kvd presents itself as a Redis Cluster with one shard, whose master is the leader.
 
 use super::command_table::wrong_number;
 use super::glob;
@@ -12,18 +14,20 @@ use crate::store::MAX_STORE_BYTES;
 /// The version of Redis whose protocol this is.
 const VERSION: &str = "7.0.0";
 
+/// Redis Cluster hashes each key to one of this many slots.
 const SLOTS: i64 = 16384;
 
-pub(super) fn hello(to: &mut Writer, context: &Context<'_>) {
-    to.map(7);
-    to.text_field("server", "kvd");
-    to.text_field("version", VERSION);
-    to.number_field("proto", if to.is_v3 { 3 } else { 2 });
-    to.number_field("id", context.place.serial as i64);
-    to.text_field("mode", "cluster");
-    to.text_field("role", if context.leader() == Leader::Me { "master" } else { "replica" });
-    to.bulk(b"modules");
-    to.list(0);
+/// Answers HELLO.
+pub(super) fn hello(output: &mut Writer, context: &Context<'_>) {
+    output.map(7);
+    output.text_field("server", "kvd");
+    output.text_field("version", VERSION);
+    output.number_field("proto", if output.is_v3 { 3 } else { 2 });
+    output.number_field("id", context.place.serial as i64);
+    output.text_field("mode", "cluster");
+    output.text_field("role", if context.leader() == Leader::Me { "master" } else { "replica" });
+    output.bulk(b"modules");
+    output.list(0);
 }
 
 /// The sections of INFO with these names, or all of them.
@@ -37,16 +41,19 @@ pub(super) fn info(wanted: &[&[u8]], context: &Context<'_>) -> String {
         std::process::id(),
         service.started.elapsed().as_secs(),
     );
-    let (clients, most) = (context.clients, context.limits.connections);
+    let clients = context.clients;
+    let max_clients = context.limits.connections;
     let memory =
         format!("used_memory:{bytes}\nmaxmemory:{MAX_STORE_BYTES}\nmaxmemory_policy:noeviction\n");
-    let (accepted, commands) = (service.stats.accepted.get(), service.stats.resp.get());
+    let accepted = service.stats.accepted.get();
+    let commands = service.stats.resp.get();
     let stats =
         format!("total_connections_received:{accepted}\ntotal_commands_processed:{commands}\n");
     let keyspace = (keys > 0).then(|| format!("db0:keys={keys},expires=0,avg_ttl=0\n"));
+
     let sections = [
         ("Server", server),
-        ("Clients", format!("connected_clients:{clients}\nmaxclients:{most}\n")),
+        ("Clients", format!("connected_clients:{clients}\nmaxclients:{max_clients}\n")),
         ("Memory", memory),
         ("Persistence", "loading:0\n".to_owned()),
         ("Stats", stats),
@@ -54,6 +61,7 @@ pub(super) fn info(wanted: &[&[u8]], context: &Context<'_>) -> String {
         ("Cluster", "cluster_enabled:1\n".to_owned()),
         ("Keyspace", keyspace.unwrap_or_default()),
     ];
+
     let is_named =
         |name: &str| wanted.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
     let is_all = wanted.is_empty() || ["all", "default", "everything"].into_iter().any(is_named);
@@ -62,6 +70,7 @@ pub(super) fn info(wanted: &[&[u8]], context: &Context<'_>) -> String {
     texts.join("\n").replace('\n', "\r\n")
 }
 
+/// The section `Replication` of INFO.
 fn replication(service: &Service) -> String {
     let nodes = nodes(service);
     let leader = nodes.iter().find(|node| node.leads);
@@ -85,14 +94,16 @@ fn replication(service: &Service) -> String {
 
 /// Answers CONFIG GET with the settings of Redis that describe kvd.
 pub(super) fn config(
-    to: &mut Writer,
+    output: &mut Writer,
     patterns: &[&[u8]],
     context: &Context<'_>,
 ) -> Result<(), String> {
     if patterns.is_empty() {
         return Err(wrong_number("config|get"));
     }
-    let (clients, memory) = (context.limits.connections.to_string(), MAX_STORE_BYTES.to_string());
+
+    let clients = context.limits.connections.to_string();
+    let memory = MAX_STORE_BYTES.to_string();
     let mut settings = vec![
         ("appendfsync", "always"),
         ("appendonly", "yes"),
@@ -104,10 +115,15 @@ pub(super) fn config(
         ("save", ""),
         ("timeout", "0"),
     ];
-    let patterns: Vec<Vec<u8>> = patterns.iter().map(|it| it.to_ascii_lowercase()).collect();
-    settings.retain(|(name, _)| patterns.iter().any(|it| glob::matches(it, name.as_bytes())));
-    to.map(settings.len());
-    settings.iter().for_each(|(name, value)| to.text_field(name, value));
+
+    let patterns: Vec<Vec<u8>> =
+        patterns.iter().map(|pattern| pattern.to_ascii_lowercase()).collect();
+    settings
+        .retain(|(name, _)| patterns.iter().any(|pattern| glob::matches(pattern, name.as_bytes())));
+    output.map(settings.len());
+    for (name, value) in settings {
+        output.text_field(name, value);
+    }
     Ok(())
 }
 
@@ -137,21 +153,29 @@ fn node_id(id: u32) -> String {
     format!("{id:040x}")
 }
 
-pub(super) fn cluster(to: &mut Writer, words: &[&[u8]], service: &Service) -> Result<(), String> {
+/// Answers CLUSTER. `words` begin with the subcommand.
+pub(super) fn cluster(
+    output: &mut Writer,
+    words: &[&[u8]],
+    service: &Service,
+) -> Result<(), String> {
     let nodes = nodes(service);
     let is_served = nodes.first().is_some_and(|first| first.leads && first.is_up);
     // Some clients wait until they are connected to each server that is named.
     let serving: Vec<&Node> = nodes.iter().filter(|node| is_served && node.is_up).collect();
+
     match (words[0].to_ascii_uppercase().as_slice(), &words[1..]) {
-        (b"KEYSLOT", [key]) => to.number(slot(key).into()),
-        (b"MYID", []) => to.bulk(node_id(service.id).as_bytes()),
-        (b"INFO", []) => to.text(&cluster_info(is_served, nodes.len(), service.term())),
+        (b"KEYSLOT", [key]) => output.number(slot(key).into()),
+        (b"MYID", []) => output.bulk(node_id(service.id).as_bytes()),
+        (b"INFO", []) => output.text(&cluster_info(is_served, nodes.len(), service.term())),
         (b"NODES", []) => {
-            to.text(&nodes.iter().map(|it| line(it, &nodes[0], service)).collect::<String>())
+            let lines: String =
+                nodes.iter().map(|node| node_line(node, &nodes[0], service)).collect();
+            output.text(&lines);
         }
-        (b"SLOTS" | b"SHARDS", []) if serving.is_empty() => to.list(0),
-        (b"SLOTS", []) => slots(to, &serving),
-        (b"SHARDS", []) => shards(to, &serving),
+        (b"SLOTS" | b"SHARDS", []) if serving.is_empty() => output.list(0),
+        (b"SLOTS", []) => write_slots(output, &serving),
+        (b"SHARDS", []) => write_shards(output, &serving),
         _ => {
             return Err(
                 "CLUSTER supports only SLOTS, SHARDS, NODES, INFO, MYID and KEYSLOT".to_owned()
@@ -175,50 +199,53 @@ fn cluster_info(is_served: bool, nodes: usize, term: u64) -> String {
 
 /// A line of CLUSTER NODES. `first` is the first node of the list, which is the leader if there is
 /// one.
-fn line(node: &Node, first: &Node, service: &Service) -> String {
+fn node_line(node: &Node, first: &Node, service: &Service) -> String {
     let (host, port) = host_and_port(&node.member.address);
     let myself = if node.member.id == service.id { "myself," } else { "" };
     let (role, slots) = if node.leads { ("master", " 0-16383") } else { ("slave", "") };
     let (fail, link) = if node.is_up { ("", "connected") } else { (",fail", "disconnected") };
     let master = if first.leads && !node.leads { node_id(first.member.id) } else { "-".to_owned() };
-    let (id, term) = (node_id(node.member.id), service.term());
+    let id = node_id(node.member.id);
+    let term = service.term();
     format!("{id} {host}:{port}@{port} {myself}{role}{fail} {master} 0 0 {term} {link}{slots}\n")
 }
 
-fn slots(to: &mut Writer, nodes: &[&Node]) {
-    to.list(1);
-    to.list(2 + nodes.len());
-    to.number(0);
-    to.number(SLOTS - 1);
+/// Answers CLUSTER SLOTS with a single range: its first and last slot, and then its servers.
+fn write_slots(output: &mut Writer, nodes: &[&Node]) {
+    output.list(1);
+    output.list(2 + nodes.len());
+    output.number(0);
+    output.number(SLOTS - 1);
     for Node { member, .. } in nodes {
         let (host, port) = host_and_port(&member.address);
-        to.list(4);
-        to.bulk(host.as_bytes());
-        to.number(port.parse().unwrap_or(0));
-        to.bulk(node_id(member.id).as_bytes());
-        to.map(0); // further names of the host
+        output.list(4);
+        output.bulk(host.as_bytes());
+        output.number(port.parse().unwrap_or(0));
+        output.bulk(node_id(member.id).as_bytes());
+        output.map(0); // further names of the host
     }
 }
 
-fn shards(to: &mut Writer, nodes: &[&Node]) {
-    to.list(1);
-    to.map(2);
-    to.bulk(b"slots");
-    to.list(2);
-    to.number(0);
-    to.number(SLOTS - 1);
-    to.bulk(b"nodes");
-    to.list(nodes.len());
+/// Answers CLUSTER SHARDS with a single shard, which has all slots.
+fn write_shards(output: &mut Writer, nodes: &[&Node]) {
+    output.list(1);
+    output.map(2);
+    output.bulk(b"slots");
+    output.list(2);
+    output.number(0);
+    output.number(SLOTS - 1);
+    output.bulk(b"nodes");
+    output.list(nodes.len());
     for Node { member, leads, .. } in nodes {
         let (host, port) = host_and_port(&member.address);
-        to.map(7);
-        to.text_field("id", &node_id(member.id));
-        to.number_field("port", port.parse().unwrap_or(0));
-        to.text_field("ip", host);
-        to.text_field("endpoint", host);
-        to.text_field("role", if *leads { "master" } else { "replica" });
-        to.number_field("replication-offset", 0); // no server answers with older data
-        to.text_field("health", "online");
+        output.map(7);
+        output.text_field("id", &node_id(member.id));
+        output.number_field("port", port.parse().unwrap_or(0));
+        output.text_field("ip", host);
+        output.text_field("endpoint", host);
+        output.text_field("role", if *leads { "master" } else { "replica" });
+        output.number_field("replication-offset", 0); // no server answers with older data
+        output.text_field("health", "online");
     }
 }
 
@@ -235,6 +262,7 @@ fn slot(key: &[u8]) -> u16 {
         let close = rest.iter().position(|byte| *byte == b'}')?;
         (close > 0).then(|| &rest[..close])
     });
+
     let mut crc = 0_u16;
     for byte in tag.unwrap_or(key) {
         crc ^= u16::from(*byte) << 8;
@@ -242,7 +270,7 @@ fn slot(key: &[u8]) -> u16 {
             crc = if crc & 0x8000 == 0 { crc << 1 } else { crc << 1 ^ 0x1021 };
         }
     }
-    crc % 16384
+    crc % SLOTS as u16
 }
 
 #[cfg(test)]

@@ -19,15 +19,22 @@ use crate::store::{self, Compare, MAX_STEPS, Op, Txn};
 #[derive(Default)]
 pub(super) struct Queue {
     steps: Vec<Op>,
-    /// For each command, the number of its steps and the form of its answer.
-    forms: Vec<(usize, Form)>,
+    commands: Vec<QueuedCommand>,
     /// The memory of the commands and of the answers that are already known, in bytes.
     pub(super) bytes: usize,
     /// A command was refused, so the transaction will be.
     pub(super) is_refused: bool,
 }
 
+/// What is needed to answer one command from the results of the whole transaction.
+struct QueuedCommand {
+    /// How many of the transaction's steps, and thus of its results, belong to this command.
+    step_count: usize,
+    form: Form,
+}
+
 impl Queue {
+    /// Drops the queued commands, and makes EXEC fail.
     pub(super) fn refuse(&mut self) {
         *self = Queue { is_refused: true, ..Queue::default() };
     }
@@ -45,10 +52,12 @@ impl Queue {
         if !txn.compares.is_empty() {
             return Err("a transaction cannot contain NX and XX: use WATCH".to_owned());
         }
-        let known = if let Form::Known(answer) = &form { answer.capacity() } else { 0 };
-        self.bytes += bytes.max(known) + STEP_BYTES * txn.then.len().max(1);
-        self.forms.push((txn.then.len(), form));
+
+        let answer_bytes = if let Form::Known(answer) = &form { answer.capacity() } else { 0 };
+        self.bytes += bytes.max(answer_bytes) + STEP_BYTES * txn.then.len().max(1);
+        self.commands.push(QueuedCommand { step_count: txn.then.len(), form });
         self.steps.extend(txn.then);
+
         if self.steps.len() > MAX_STEPS || self.bytes > max_bytes {
             let limits = format!("{MAX_STEPS} operations and {max_bytes} bytes");
             return Err(format!("a transaction has at most {limits}"));
@@ -65,32 +74,39 @@ impl Queue {
         setback: &LastSetback,
         context: &Context<'_>,
     ) {
-        let (setback, deadline) = (Arc::clone(setback), context.deadline());
-        let (right, share) = (context.answer(), context.share.clone());
+        let setback = Arc::clone(setback);
+        let deadline = context.deadline();
+        let client = context.answer();
+        let share = context.share.clone();
         let has_watches = !watched.is_empty();
         let txn = Txn { compares: watched, then: self.steps, otherwise: Vec::new() };
-        let (router, forms) = (&context.service.router, self.forms);
+        let router = &context.service.router;
+        let commands = self.commands;
+
         let finish = move |mut output: Writer, ending: Ending| match Refusal::of(&ending) {
             Some(refusal) => {
                 *setback.lock() = Some(Setback::Refused(refusal));
                 output.refusal_of_exec(refusal, has_watches);
                 output.bytes
             }
-            None => finish(output, forms, outcome_of(ending), &share),
+            None => write_exec_answer(output, commands, outcome_of(ending), &share),
         };
+
         if !txn.is_read() {
-            let then = move |ending| right.give(finish(output, ending));
+            let then = move |ending| client.give(finish(output, ending));
             return router.anywhere_until(txn, deadline, then);
         }
+
+        // A transaction that only reads needs no log entry, but must wait for memory for its reply.
         let then = move |read: Result<Vec<Outcome>, ReadFailure>| match read {
             Err(ReadFailure::OutOfMemory) => {
                 output.bytes.extend(out_of_memory(has_watches).bytes);
-                right.give(output.into_last());
+                client.give(output.into_last());
             }
             read => {
                 let outcome = read.ok().and_then(|mut outcomes| outcomes.pop());
                 let outcome = outcome.unwrap_or(Err(Failure::Unavailable));
-                right.give(finish(output, Ok(outcome)));
+                client.give(finish(output, Ok(outcome)));
             }
         };
         Reading::new(router, vec![txn.into()], &context.share, deadline, Box::new(then)).begin();
@@ -98,25 +114,26 @@ impl Queue {
 }
 
 /// Appends the answer to EXEC.
-fn finish(
+fn write_exec_answer(
     mut output: Writer,
-    forms: Vec<(usize, Form)>,
+    commands: Vec<QueuedCommand>,
     outcome: Outcome,
     share: &Share,
 ) -> Vec<u8> {
-    let returns_values = forms.iter().any(|(_, form)| form.returns_values());
+    let returns_values = commands.iter().any(|command| command.form.returns_values());
     match outcome {
         Ok(reply) if returns_values && !output.reserve_memory(&reply, share) => {
             output.out_of_memory_after_write();
         }
         Ok(reply) if reply.succeeded => {
-            output.list(forms.len());
+            output.list(commands.len());
             let mut results = reply.results.into_iter();
-            for (count, form) in forms {
-                answer(&mut output, form, true, results.by_ref().take(count).collect());
+            for QueuedCommand { step_count, form } in commands {
+                let own_results = results.by_ref().take(step_count).collect();
+                answer(&mut output, form, reply.succeeded, own_results);
             }
         }
-        Ok(_) => output.no_list(),
+        Ok(_) => output.null_list(),
         Err(problem @ (Failure::Rejected(_) | Failure::NotYet(_))) => {
             output.line(format_args!("-EXECABORT nothing took effect: {problem}"));
         }

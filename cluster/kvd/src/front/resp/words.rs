@@ -1,7 +1,11 @@
 //! Splits the input into commands and their words.
+//!
+//! Libraries send a command as an array of bulk strings, such as `*2\r\n$3\r\nGET\r\n$1\r\nk\r\n`.
+//! Any line that does not begin with `*` is an inline command, such as `GET k`.
 
 use std::borrow::Cow;
 
+/// The maximum number of words in a command.
 const MAX_WORDS: usize = 1 << 16;
 
 /// The maximum length of an inline command, such as a line typed into telnet, in bytes.
@@ -15,42 +19,51 @@ pub(super) type Words<'a> = Vec<Cow<'a, [u8]>>;
 ///
 /// # Errors
 /// If the input is not a command. The next one cannot be found either.
-pub(super) fn words(input: &[u8], max_word: usize) -> Result<Option<(Words<'_>, usize)>, String> {
-    let Some((line, mut used)) = line(input, 0)? else { return Ok(None) };
-    let Some(count) = line.strip_prefix(b"*") else { return Ok(Some((split(line)?, used))) };
-    let count = match number(count).ok_or("invalid multibulk length")? {
+pub(super) fn parse_command(
+    input: &[u8],
+    max_word: usize,
+) -> Result<Option<(Words<'_>, usize)>, String> {
+    let Some((line, mut used)) = line_at(input, 0)? else { return Ok(None) };
+    let Some(count) = line.strip_prefix(b"*") else { return Ok(Some((split_inline(line)?, used))) };
+    let count = match parse_number(count).ok_or("invalid multibulk length")? {
         ..=0 => return Ok(Some((Vec::new(), used))), // Redis ignores it, too
-        count => length(count, MAX_WORDS, "a command has at most", "words")?,
+        count => check_length(count, MAX_WORDS, "a command has at most", "words")?,
     };
+
+    // The count is only the client's claim, so allocate little in advance.
     let mut words = Vec::with_capacity(count.min(64));
     for _ in 0..count {
-        let Some((header, after)) = self::line(input, used)? else { return Ok(None) };
+        let Some((header, start)) = line_at(input, used)? else { return Ok(None) };
         let size = header.strip_prefix(b"$").ok_or("expected '$'")?;
-        let size = number(size).filter(|size| *size >= 0).ok_or("invalid bulk length")?;
-        let size = length(size, max_word, "invalid bulk length: a command has at most", "bytes")?;
-        let Some(word) = input.get(after..after + size) else { return Ok(None) };
-        match input.get(after + size..after + size + 2) {
+        let size = parse_number(size).filter(|size| *size >= 0).ok_or("invalid bulk length")?;
+        let size =
+            check_length(size, max_word, "invalid bulk length: a command has at most", "bytes")?;
+
+        let end = start + size;
+        let Some(word) = input.get(start..end) else { return Ok(None) };
+        used = end + b"\r\n".len();
+        match input.get(end..used) {
             None => return Ok(None),
             Some(b"\r\n") => {}
             Some(_) => return Err("a bulk string does not end after its length".to_owned()),
         }
         words.push(word.into());
-        used = after + size + 2;
     }
     Ok(Some((words, used)))
 }
 
-fn number(digits: &[u8]) -> Option<i64> {
+fn parse_number(digits: &[u8]) -> Option<i64> {
     std::str::from_utf8(digits).ok()?.parse().ok()
 }
 
-fn length(number: i64, max: usize, limit: &str, unit: &str) -> Result<usize, String> {
+/// Checks that a length is at most `max`. The error has `limit` before and `unit` after that bound.
+fn check_length(number: i64, max: usize, limit: &str, unit: &str) -> Result<usize, String> {
     let number = usize::try_from(number).ok().filter(|number| *number <= max);
     number.ok_or_else(|| format!("{limit} {max} {unit}"))
 }
 
 /// The line that begins at `from`, without its line end, and the start of the next line.
-fn line(input: &[u8], from: usize) -> Result<Option<(&[u8], usize)>, String> {
+fn line_at(input: &[u8], from: usize) -> Result<Option<(&[u8], usize)>, String> {
     let rest = input.get(from..).unwrap_or_default();
     let Some(end) = rest.iter().take(MAX_LINE).position(|byte| *byte == b'\n') else {
         let too_long = rest.len() >= MAX_LINE;
@@ -62,11 +75,12 @@ fn line(input: &[u8], from: usize) -> Result<Option<(&[u8], usize)>, String> {
 
 /// Splits a line at its spaces. Quoting follows Redis: `"a\tb\x00"` has escapes, and `'a b'` has
 /// none except `\'`.
-fn split(line: &[u8]) -> Result<Words<'_>, String> {
+fn split_inline(line: &[u8]) -> Result<Words<'_>, String> {
     if !line.iter().any(|byte| matches!(byte, b'"' | b'\'')) {
         let words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
         return Ok(words.map(Cow::from).collect());
     }
+
     let mut words = Vec::new();
     let mut rest = line.trim_ascii_start();
     while !rest.is_empty() {
@@ -76,7 +90,9 @@ fn split(line: &[u8]) -> Result<Words<'_>, String> {
         {
             rest = after;
             match byte {
-                b'"' | b'\'' => rest = quoted(*byte, rest, &mut word).ok_or("unbalanced quotes")?,
+                b'"' | b'\'' => {
+                    rest = read_quoted(*byte, rest, &mut word).ok_or("unbalanced quotes")?
+                }
                 byte => word.push(*byte),
             }
         }
@@ -88,7 +104,7 @@ fn split(line: &[u8]) -> Result<Words<'_>, String> {
 
 /// Adds the text up to the closing quote to `word`. Returns the rest of the line, which must begin
 /// with a space.
-fn quoted<'a>(quote: u8, mut rest: &'a [u8], word: &mut Vec<u8>) -> Option<&'a [u8]> {
+fn read_quoted<'a>(quote: u8, mut rest: &'a [u8], word: &mut Vec<u8>) -> Option<&'a [u8]> {
     loop {
         let (byte, used) = match (quote, rest) {
             (b'"', [b'\\', b'x', high, low, ..])
@@ -102,8 +118,8 @@ fn quoted<'a>(quote: u8, mut rest: &'a [u8], word: &mut Vec<u8>) -> Option<&'a [
                     b'n' => b'\n',
                     b'r' => b'\r',
                     b't' => b'\t',
-                    b'b' => 8,
-                    b'a' => 7,
+                    b'b' => 0x08, // backspace
+                    b'a' => 0x07, // bell
                     other => *other,
                 };
                 (byte, 2)
@@ -126,7 +142,7 @@ mod tests {
     use super::*;
 
     fn split(text: &str) -> Option<(Vec<String>, usize)> {
-        let (words, used) = words(text.as_bytes(), 1000).unwrap()?;
+        let (words, used) = parse_command(text.as_bytes(), 1000).unwrap()?;
         Some((words.iter().map(|word| String::from_utf8_lossy(word).into_owned()).collect(), used))
     }
 
@@ -138,6 +154,7 @@ mod tests {
         for end in 0..set.len() {
             assert_eq!(split(&set[..end]), None, "{end} bytes are no command");
         }
+
         let words = ["get", "k"].map(str::to_owned).to_vec();
         assert_eq!(split("get  k\r\nPING"), Some((words, 8)));
         assert_eq!(split("*-1\r\nPING"), Some((Vec::new(), 5)));
@@ -146,21 +163,21 @@ mod tests {
     /// `redis-cli --pipe` sends the lines of a file as they are.
     #[test]
     fn quotes_are_those_of_redis() {
-        let of = |text: &str| split(&format!("{text}\n")).unwrap().0;
-        assert_eq!(of(r#"SET k "a b\x41\n""#), ["SET", "k", "a bA\n"]);
-        assert_eq!(of(r#"SET k 'a \n \' "' ""  "#), ["SET", "k", r#"a \n ' ""#, ""]);
+        let words_of = |text: &str| split(&format!("{text}\n")).unwrap().0;
+        assert_eq!(words_of(r#"SET k "a b\x41\n""#), ["SET", "k", "a bA\n"]);
+        assert_eq!(words_of(r#"SET k 'a \n \' "' ""  "#), ["SET", "k", r#"a \n ' ""#, ""]);
         for text in ["SET k \"a", "SET k 'a'b"] {
-            assert!(words(format!("{text}\n").as_bytes(), 100).is_err(), "{text}");
+            assert!(parse_command(format!("{text}\n").as_bytes(), 100).is_err(), "{text}");
         }
     }
 
     #[test]
     fn damaged_commands_are_errors() {
         for text in ["*x\r\n", "*99999\r\n", "*1\r\n:1\r\n", "*1\r\n$-1\r\n", "*1\r\n$1\r\nabc"] {
-            assert!(words(text.as_bytes(), 1000).is_err(), "{text:?}");
+            assert!(parse_command(text.as_bytes(), 1000).is_err(), "{text:?}");
         }
-        let problem = words(b"*1\r\n$1001\r\n", 1000).unwrap_err();
+        let problem = parse_command(b"*1\r\n$1001\r\n", 1000).unwrap_err();
         assert_eq!(problem, "invalid bulk length: a command has at most 1000 bytes");
-        assert!(words(&vec![b'a'; MAX_LINE], 1000).is_err(), "a line without an end");
+        assert!(parse_command(&vec![b'a'; MAX_LINE], 1000).is_err(), "a line without an end");
     }
 }

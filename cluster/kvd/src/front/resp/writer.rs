@@ -1,4 +1,7 @@
-//! Writes answers in both versions of the protocol.
+//! Writes answers in versions 2 and 3 of Redis' protocol, RESP.
+//!
+//! The first byte of a line gives its type, such as `+` for a status, `-` for an error and `:` for
+//! a number. A list, set or map is only a line with its length, so the caller writes the elements.
 
 use std::fmt::Display;
 use std::io::Write as _;
@@ -21,7 +24,8 @@ pub(super) struct Writer {
 /// An answer that closes the connection because the command exceeds the memory budget. That ends a
 /// WATCH or a MULTI, so in a transaction it must not invite a retry of this one command.
 pub(in crate::front) fn out_of_memory(is_in_transaction: bool) -> Output {
-    let (mut output, problem) = (Writer::default(), grpc::no_room());
+    let mut output = Writer::default();
+    let problem = grpc::no_room();
     if is_in_transaction {
         output.line(format_args!("-EXECABORT {} from WATCH or MULTI on", problem.message()));
     } else {
@@ -45,6 +49,7 @@ impl Writer {
         self.line(format_args!("-ERR {text}"));
     }
 
+    /// Writes the error for a failed transaction. Its first word tells clients whether to retry.
     pub(super) fn failure(&mut self, problem: &Failure) {
         let kind = match problem {
             Failure::Rejected(_) | Failure::NotYet(_) => "ERR",
@@ -54,8 +59,8 @@ impl Writer {
         self.line(format_args!("-{kind} {problem}"));
     }
 
-    /// CLUSTERDOWN makes a cluster client ask for the slots again, which would only add to an
-    /// overload.
+    /// Writes the error for a command that has had no effect. An overload is not CLUSTERDOWN, which
+    /// makes a cluster client ask for the slots again, and so would only add to the load.
     pub(super) fn refusal(&mut self, refusal: Refusal) {
         match refusal {
             Refusal::NoLeader => self.line(format_args!("-CLUSTERDOWN {}", Failure::Unavailable)),
@@ -69,13 +74,14 @@ impl Writer {
     /// and EXEC again, which would then be unconditional. So if keys were watched, this gives the
     /// answer for a changed key, after which clients begin again with WATCH.
     pub(super) fn refusal_of_exec(&mut self, refusal: Refusal, has_watches: bool) {
-        if has_watches { self.no_list() } else { self.refusal(refusal) }
+        if has_watches { self.null_list() } else { self.refusal(refusal) }
     }
 
     /// Reserves memory for the values of a reply. Returns `false` if the budget is exhausted. That
     /// can happen only after a write, because a read has already grown the share.
     pub(super) fn reserve_memory(&mut self, reply: &Reply, share: &Share) -> bool {
         let weight = reply.weight();
+        // The values exist twice: in the reply, and in this buffer.
         let has_grown = share.grow_to(2 * weight);
         if has_grown {
             self.bytes.reserve(weight);
@@ -91,12 +97,14 @@ impl Writer {
         self.line(format_args!(":{number}"));
     }
 
+    /// Writes a bulk string, which may contain any bytes.
     pub(super) fn bulk(&mut self, bytes: &[u8]) {
         self.line(format_args!("${}", bytes.len()));
         self.bytes.extend_from_slice(bytes);
         self.bytes.extend_from_slice(b"\r\n");
     }
 
+    /// Writes a bulk string, or null.
     pub(super) fn value(&mut self, value: Option<&[u8]>) {
         match value {
             Some(value) => self.bulk(value),
@@ -104,6 +112,7 @@ impl Writer {
         }
     }
 
+    /// Begins a list.
     pub(super) fn list(&mut self, length: usize) {
         self.line(format_args!("*{length}"));
     }
@@ -116,17 +125,19 @@ impl Writer {
     /// Writes human-readable text. Version 3 has a type for it, and version 2 uses a plain value.
     pub(super) fn text(&mut self, text: &str) {
         if self.is_v3 {
-            self.line(format_args!("={}\r\ntxt:{text}", text.len() + 4));
+            self.line(format_args!("={}\r\ntxt:{text}", "txt:".len() + text.len()));
         } else {
             self.bulk(text.as_bytes());
         }
     }
 
+    /// Writes an entry of a map whose value is a string.
     pub(super) fn text_field(&mut self, name: &str, value: &str) {
         self.bulk(name.as_bytes());
         self.bulk(value.as_bytes());
     }
 
+    /// Writes an entry of a map whose value is a number.
     pub(super) fn number_field(&mut self, name: &str, value: i64) {
         self.bulk(name.as_bytes());
         self.number(value);
@@ -142,7 +153,7 @@ impl Writer {
     }
 
     /// The answer to a transaction whose watched keys have changed.
-    pub(super) fn no_list(&mut self) {
+    pub(super) fn null_list(&mut self) {
         self.line(if self.is_v3 { "_" } else { "*-1" });
     }
 }
