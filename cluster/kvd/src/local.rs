@@ -97,7 +97,8 @@ pub fn run(options: &Local) -> anyhow::Result<()> {
 /// [`run`], with `--record` for each server if there is a directory for it.
 pub(crate) fn run_recording(options: &Local, record: Option<&Path>) -> anyhow::Result<()> {
     let Local { dir, port } = options;
-    let addresses = free_addresses(*port)?;
+    let addresses = addresses_from(*port)?;
+    ensure_free(&addresses)?;
     let should_stop = install_signal_handler()?;
     let mut servers = Servers::start(&addresses, dir, record)?;
 
@@ -130,20 +131,23 @@ pub(crate) fn run_recording(options: &Local, record: Option<&Path>) -> anyhow::R
     Ok(())
 }
 
-/// The servers' addresses, from `port` on. They must be free, because otherwise the leader of
-/// another cluster could be mistaken for one of these servers.
-fn free_addresses(port: u16) -> anyhow::Result<Vec<String>> {
+/// The servers' addresses, from `port` on.
+fn addresses_from(port: u16) -> anyhow::Result<Vec<String>> {
     ensure!(
         port <= u16::MAX - (SERVERS - 1),
         "--port {port} is too high: the next two ports are needed too"
     );
-    let addresses: Vec<String> =
-        (port..port + SERVERS).map(|port| format!("127.0.0.1:{port}")).collect();
-    for address in &addresses {
+    Ok((0..SERVERS).map(|offset| format!("127.0.0.1:{}", port + offset)).collect())
+}
+
+/// Fails if an address is in use, because the leader of another cluster could then be mistaken for
+/// one of these servers.
+fn ensure_free(addresses: &[String]) -> anyhow::Result<()> {
+    for address in addresses {
         let free = TcpListener::bind(address);
         free.with_context(|| format!("cannot listen at {address}: choose another --port"))?;
     }
-    Ok(addresses)
+    Ok(())
 }
 
 /// Returns a flag that Ctrl-C sets.
@@ -210,4 +214,16 @@ fn last_lines(log: &Path) -> String {
     let text = fs::read_to_string(log).unwrap_or_default();
     let lines: Vec<&str> = text.lines().collect();
     lines[lines.len().saturating_sub(SHOWN_LOG_LINES)..].join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_server_may_have_the_highest_port() {
+        let addresses = addresses_from(65533).unwrap();
+        assert_eq!(addresses, ["127.0.0.1:65533", "127.0.0.1:65534", "127.0.0.1:65535"]);
+        assert!(addresses_from(65534).is_err());
+    }
 }
