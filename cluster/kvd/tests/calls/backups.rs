@@ -1,4 +1,7 @@
 //! Backups that have to wait for their turn.
+//!
+//! The leader holds one backup at a time. A client's *turn* lasts until it has fetched the last
+//! part, or until it has been silent for 30 s.
 
 use std::net::TcpStream;
 use std::process::Command;
@@ -13,6 +16,7 @@ use crate::servers::{Servers, TIMEOUT};
 /// More than one part of a backup, so that the leader has to keep it between two requests.
 const STORE_BYTES: usize = 5_000_000;
 
+/// Starts `count` servers, whose store has [`STORE_BYTES`] in the keys 0 to 9.
 fn start_filled(count: usize) -> Servers {
     let servers = Servers::start(count);
     let value = base64(vec![b'x'; STORE_BYTES / 10]);

@@ -17,11 +17,13 @@ fn backups_and_restored_directories_are_private() {
         "$KVD" backup second --cluster "1=$SERVERS"
         "$KVD" restore first --id 1 --cluster "1=$SERVERS" --data restored"#;
     rig::succeeds(&mut servers.shell(script));
+
     let restored = std::fs::read_dir(servers.rig.folder.join("restored")).unwrap();
     let named = ["first", "second", "restored"].map(|name| servers.rig.folder.join(name));
     for path in restored.map(|file| file.unwrap().path()).chain(named) {
         let mode = path.metadata().unwrap().permissions().mode();
-        assert_eq!(mode & 0o077, 0, "{} has the mode {mode:o}", path.display());
+        let access_for_others = mode & 0o077;
+        assert_eq!(access_for_others, 0, "{} has the mode {mode:o}", path.display());
     }
 }
 
@@ -57,6 +59,7 @@ fn a_failed_restore_leaves_no_data() {
     servers.call("/v3/kv/put", &json!({ "key": base64("k"), "value": base64(vec![0; 500_000]) }));
     rig::succeeds(&mut servers.shell(r#""$KV" --servers "$SERVERS" backup backup"#));
 
+    // 200 blocks hold only a fifth of the value. Afterwards, a second attempt must succeed.
     let restore = r#""$KVD" restore backup --id 1 --cluster "1=$SERVERS" --data out"#;
     assert_eq!(files_left_by(&servers, restore, 200), ["lock", "restoring"]);
     rig::succeeds(&mut servers.shell(restore));

@@ -1,11 +1,35 @@
-//! Redis clients that are connected to followers.
+//! Clients that are connected to followers, which forward their requests to the leader.
+//!
+//! Servers are named by index. `servers.redis` sends Redis commands on a new connection and returns
+//! the raw answers, whereas `servers.send` returns the open connection.
 
 use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpStream;
 
 use kvd::client::{base64, bytes};
 use serde_json::json;
 
-use crate::servers::{Servers, until_closed, wait_for};
+use crate::servers::{Servers, until_closed, wait_for, wait_until};
+
+/// Returns a connection to the first server that is watching the key `n`.
+fn connect_and_watch(servers: &Servers) -> TcpStream {
+    wait_for("a watch", || {
+        let mut stream = BufReader::new(servers.send(0, "WATCH n\r\n"));
+        let mut answer = String::new();
+        stream.read_line(&mut answer).unwrap();
+        (answer == "+OK\r\n").then_some(stream.into_inner())
+    })
+}
+
+/// The servers that `CLUSTER SLOTS` lists when it is sent to the server `asked`.
+fn servers_in_slots(servers: &Servers, asked: usize) -> Vec<usize> {
+    let slots = servers.redis(asked, "CLUSTER SLOTS");
+    let is_listed = |server: &usize| {
+        let (_, port) = servers.addresses[*server].split_once(':').unwrap();
+        slots.contains(&format!(":{port}\r\n"))
+    };
+    (0..servers.addresses.len()).filter(is_listed).collect()
+}
 
 /// A busy machine may hold an election in between, so each attempt begins with an empty store.
 #[test]
@@ -21,11 +45,12 @@ fn every_server_answers_a_plain_client() {
         "+OK\r\n{lengths}{value}+OK\r\n+OK\r\n+QUEUED\r\n+QUEUED\r\n\
          *2\r\n:1\r\n{value}*1\r\n$1\r\nn\r\n"
     );
+
     for server in 0..3 {
-        let is_calm =
+        let had_no_election =
             |answers: &String| !answers.contains("-UNKNOWN") && !answers.contains("-CLUSTER");
         let answers =
-            wait_for("answers", || Some(servers.redis(server, &commands)).filter(is_calm));
+            wait_for("answers", || Some(servers.redis(server, &commands)).filter(had_no_election));
         assert_eq!(answers, expected);
     }
 }
@@ -36,9 +61,11 @@ fn every_server_answers_a_plain_client() {
 fn a_refusal_applies_to_the_rest_of_a_pipeline() {
     let servers = Servers::start(2);
     servers.signal(1, "KILL");
-    wait_for("no leader", || servers.redis(0, "INCR n").starts_with("-CLUSTERDOWN").then_some(()));
+    wait_until("no leader", || servers.redis(0, "INCR n").starts_with("-CLUSTERDOWN"));
+
     let began = labrt::now();
     let answers = servers.redis(0, &"INCR n\r\nGET n\r\nMULTI\r\nINCR n\r\nEXEC\r\n".repeat(4));
+
     let kinds: Vec<&str> = answers.lines().filter_map(|line| line.split(' ').next()).collect();
     let refused = "-CLUSTERDOWN";
     assert_eq!(kinds, [refused, refused, "+OK", "+QUEUED", refused].repeat(4));
@@ -49,22 +76,24 @@ fn a_refusal_applies_to_the_rest_of_a_pipeline() {
 #[test]
 fn a_refused_transaction_with_a_watch_invites_no_retry() {
     let servers = Servers::start(2);
-    let [mut writes, mut reads, mut later] = [(); 3].map(|()| {
-        wait_for("a watch", || {
-            let mut stream = BufReader::new(servers.send(0, "WATCH n\r\n"));
-            let mut answer = String::new();
-            stream.read_line(&mut answer).unwrap();
-            (answer == "+OK\r\n").then_some(stream.into_inner())
-        })
-    });
+    let mut writes = connect_and_watch(&servers);
+    let mut reads = connect_and_watch(&servers);
+    let mut later = connect_and_watch(&servers);
     servers.signal(1, "KILL");
     wait_for("no leader", || rig::get(&servers.addresses[0], "/metrics")?.find("leader_id 0"));
+
+    // Without a leader, send a transaction that writes, one that reads, and one that follows a
+    // refused command.
     writes.write_all(b"MULTI\r\nINCR n\r\nEXEC\r\nQUIT\r\n").unwrap();
     reads.write_all(b"MULTI\r\nGET n\r\nEXEC\r\nQUIT\r\n").unwrap();
     later.write_all(b"GET n\r\nMULTI\r\nINCR n\r\nEXEC\r\nQUIT\r\n").unwrap();
+
+    // If the WATCH itself is refused, the transaction is aborted.
     let refused_watch = servers.send(0, "WATCH n\r\nMULTI\r\nINCR n\r\nEXEC\r\nQUIT\r\n");
     let answers = until_closed(refused_watch);
     assert!(answers.contains("+QUEUED\r\n-EXECABORT nothing took effect"), "{answers}");
+
+    // The others get nil, as for a changed key, which makes a client begin again with WATCH.
     for stream in [writes, reads, later] {
         let answers = until_closed(stream);
         assert!(answers.ends_with("+QUEUED\r\n*-1\r\n+OK\r\n"), "{answers}");
@@ -74,12 +103,16 @@ fn a_refused_transaction_with_a_watch_invites_no_retry() {
 /// The leader filters and sorts, and the other server gets only the result.
 #[test]
 fn every_server_filters_and_sorts_a_large_range() {
+    const DESCEND: u8 = 2;
     let servers = Servers::start(2);
+    // 9 MB are more than one reply may have.
     let value = base64(vec![b'x'; 1_000_000]);
     for key in 0..9 {
         servers.call("/v3/kv/put", &json!({ "key": base64(key.to_string()), "value": value }));
     }
-    let last = json!({ "key": base64("0"), "range_end": base64("9"), "sort_order": 2, "limit": 1 });
+
+    let last =
+        json!({ "key": base64("0"), "range_end": base64("9"), "sort_order": DESCEND, "limit": 1 });
     for address in &servers.addresses {
         let timeout = std::time::Duration::from_secs(10);
         let mut client = kvd::client::Client::new(vec![address.clone()], timeout);
@@ -92,15 +125,10 @@ fn every_server_filters_and_sorts_a_large_range() {
 fn a_connection_outlives_the_leader() {
     let servers = Servers::start(3);
     let leader = servers.leader();
-    let other = (leader + 1) % 3;
-    let listed = || {
-        let slots = servers.redis(other, "CLUSTER SLOTS");
-        let is_listed =
-            |at: &String| slots.contains(&format!("{}\r\n", &at[at.find(':').unwrap()..]));
-        servers.addresses.iter().map(is_listed).collect::<Vec<bool>>()
-    };
-    wait_for("all servers in the slots", || (listed() == [true; 3]).then_some(()));
-    let mut stream = servers.send(other, "");
+    let follower = (leader + 1) % 3;
+    wait_until("all servers in the slots", || servers_in_slots(&servers, follower) == [0, 1, 2]);
+
+    let mut stream = servers.send(follower, "");
     let mut answers = BufReader::new(stream.try_clone().unwrap()).lines();
     let mut increment = || {
         stream.write_all(b"INCR n\r\n").unwrap();
@@ -109,7 +137,9 @@ fn a_connection_outlives_the_leader() {
     let before = wait_for("a write", &mut increment);
     servers.signal(leader, "KILL");
     assert!(wait_for("a write with the next leader", &mut increment) > before);
-    let alive = [0, 1, 2].map(|server| server != leader);
-    wait_for("slots without the dead server", || (listed() == alive).then_some(()));
-    assert!(servers.redis(other, "CLUSTER NODES").contains("slave,fail"));
+
+    // Cluster clients are told that the old leader is gone.
+    let alive: Vec<usize> = (0..3).filter(|server| *server != leader).collect();
+    wait_until("slots without the dead server", || servers_in_slots(&servers, follower) == alive);
+    assert!(servers.redis(follower, "CLUSTER NODES").contains("slave,fail"));
 }

@@ -5,18 +5,42 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::net::TcpStream;
 
+// The types of frames (RFC 9113, section 6).
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const SETTINGS: u8 = 4;
 const WINDOW_UPDATE: u8 = 8;
+
+// The flags of frames.
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 
-/// Encodes a protobuf field of less than 16 KiB.
-pub fn field(tag: u8, content: &[u8]) -> Vec<u8> {
-    [&[tag << 3 | 2, content.len() as u8 | 128, (content.len() >> 7) as u8], content].concat()
+/// Frames for this stream concern the whole connection.
+const CONNECTION_STREAM: u32 = 0;
+
+/// The header of a received frame.
+struct Frame {
+    kind: u8,
+    ends_stream: bool,
+    stream: u32,
+    length: usize,
 }
 
+/// Encodes a protobuf field of less than 16 KiB.
+pub fn field(tag: u8, content: &[u8]) -> Vec<u8> {
+    const LENGTH_DELIMITED: u8 = 2;
+    // The length is always a varint of two bytes, with seven bits in each.
+    let header =
+        [tag << 3 | LENGTH_DELIMITED, content.len() as u8 | 0x80, (content.len() >> 7) as u8];
+    [&header, content].concat()
+}
+
+/// The streams of a client's first calls, which have the odd ids.
+fn stream_ids(calls: u32) -> impl Iterator<Item = u32> {
+    (1..2 * calls).step_by(2)
+}
+
+/// Encodes a frame. Its length field has three bytes.
 fn frame(kind: u8, flags: u8, stream: u32, content: &[u8]) -> Vec<u8> {
     let length = (content.len() as u32).to_be_bytes();
     [&length[1..], &[kind, flags], &stream.to_be_bytes(), content].concat()
@@ -30,19 +54,22 @@ pub fn calls(method: &str, message: &[u8], count: u32) -> Vec<u8> {
 /// Like `calls`, for a message that already has its length prefix.
 pub fn calls_with_prefix(method: &str, message: &[u8], count: u32) -> Vec<u8> {
     let mut bytes = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
-    bytes.extend(frame(SETTINGS, 0, 0, &[]));
-    bytes.extend((1..2 * count).step_by(2).flat_map(|stream| call(method, message, stream)));
+    bytes.extend(frame(SETTINGS, 0, CONNECTION_STREAM, &[]));
+    bytes.extend(stream_ids(count).flat_map(|stream| call(method, message, stream)));
     bytes
 }
 
+/// Adds gRPC's prefix to a message: a zero for "not compressed", and the length.
 pub fn with_prefix(message: &[u8]) -> Vec<u8> {
     [&[0][..], &(message.len() as u32).to_be_bytes(), message].concat()
 }
 
 /// One call, with a message that has its length prefix.
 pub fn call(method: &str, message: &[u8], stream: u32) -> Vec<u8> {
-    let (mut head, path) = (Vec::new(), format!("/etcdserverpb.{method}"));
+    let mut head = Vec::new();
+    let path = format!("/etcdserverpb.{method}");
     for (name, value) in [(":method", "POST"), (":scheme", "http"), (":path", &path)] {
+        // In HPACK, a zero introduces a literal name and value, each preceded by its length.
         head.extend([&[0, name.len() as u8], name.as_bytes()].concat());
         head.extend([&[value.len() as u8], value.as_bytes()].concat());
     }
@@ -51,19 +78,20 @@ pub fn call(method: &str, message: &[u8], stream: u32) -> Vec<u8> {
 
 /// Lets the server send so many more bytes on the connection, and for each of the first calls.
 pub fn open_windows(bytes: u32, calls: u32) -> Vec<u8> {
-    let streams = [0].into_iter().chain((1..2 * calls).step_by(2));
+    let streams = [CONNECTION_STREAM].into_iter().chain(stream_ids(calls));
     streams.flat_map(|stream| frame(WINDOW_UPDATE, 0, stream, &bytes.to_be_bytes())).collect()
 }
 
-/// The kind, flags, stream and length of each frame, until the connection closes.
-fn frames(mut from: impl Read) -> impl Iterator<Item = (u8, u8, u32, usize)> {
+/// The frames that arrive until the connection closes. Their content is discarded.
+fn frames(mut connection: impl Read) -> impl Iterator<Item = Frame> {
     std::iter::from_fn(move || {
         let mut head = [0; 9];
-        from.read_exact(&mut head).ok()?;
+        connection.read_exact(&mut head).ok()?;
         let [high, middle, low, kind, flags, stream @ ..] = head;
         let length = u32::from_be_bytes([0, high, middle, low]) as usize;
-        from.read_exact(&mut vec![0; length]).ok()?;
-        Some((kind, flags, u32::from_be_bytes(stream), length))
+        connection.read_exact(&mut vec![0; length]).ok()?;
+        let ends_stream = flags & END_STREAM != 0;
+        Some(Frame { kind, ends_stream, stream: u32::from_be_bytes(stream), length })
     })
 }
 
@@ -71,18 +99,30 @@ fn frames(mut from: impl Read) -> impl Iterator<Item = (u8, u8, u32, usize)> {
 /// answer with a message, and `false` for each error.
 pub fn answers(stream: TcpStream, count: usize) -> Vec<bool> {
     let mut seen = BTreeSet::new();
-    let first = frames(stream).filter(|(kind, _, id, _)| *kind == HEADERS && seen.insert(*id));
-    first.take(count).map(|(_, flags, ..)| flags & END_STREAM == 0).collect()
+    let mut frames = frames(stream);
+    let mut has_message = Vec::new();
+    while has_message.len() < count
+        && let Some(frame) = frames.next()
+    {
+        // An error consists of a single frame of headers, which also ends the stream.
+        if frame.kind == HEADERS && seen.insert(frame.stream) {
+            has_message.push(!frame.ends_stream);
+        }
+    }
+    has_message
 }
 
 /// Reads until `count` answers have ended. Returns the sizes of their messages, 0 for an error.
 pub fn sizes(stream: impl Read, count: usize) -> Vec<usize> {
-    let (mut frames, mut open, mut ended) = (frames(stream), BTreeMap::new(), Vec::new());
+    let mut frames = frames(stream);
+    let mut bytes_by_stream = BTreeMap::new();
+    let mut ended = Vec::new();
     while ended.len() < count {
-        match frames.next().expect("the connection stays open") {
-            (DATA, _, id, length) => *open.entry(id).or_default() += length,
-            (HEADERS, flags, id, _) if flags & END_STREAM != 0 => {
-                ended.push(open.remove(&id).unwrap_or(0));
+        let frame = frames.next().expect("the connection stays open");
+        match frame.kind {
+            DATA => *bytes_by_stream.entry(frame.stream).or_default() += frame.length,
+            HEADERS if frame.ends_stream => {
+                ended.push(bytes_by_stream.remove(&frame.stream).unwrap_or(0))
             }
             _ => {}
         }

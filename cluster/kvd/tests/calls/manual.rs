@@ -7,17 +7,24 @@ use crate::servers::{Servers, wait_for};
 
 const PAGE: &str = include_str!("../../../../docs/servers/clients.md");
 
-/// The commands of the `console` blocks in a section, each with its output.
-fn commands(section: &str) -> Vec<(String, String)> {
+/// A command on the page, and the output that the page shows for it.
+struct Example {
+    command: String,
+    expected: String,
+}
+
+/// The examples in the `console` blocks of a section, with continued lines joined.
+fn examples(section: &str) -> Vec<Example> {
     let (_, text) = PAGE.split_once(&format!("\n## {section}\n")).expect("the page has it");
     let text = text.split("\n## ").next().unwrap();
     let blocks = text.split("```console").skip(1).map(|rest| rest.split("```").next().unwrap());
     let blocks = blocks.collect::<String>().replace("\\\n", "");
-    let command = |text: &str| {
+
+    let parse_example = |text: &str| {
         let (command, output) = text.split_once('\n').unwrap_or((text, ""));
-        (command.to_owned(), output.trim().to_owned())
+        Example { command: command.to_owned(), expected: output.trim().to_owned() }
     };
-    blocks.split("\n$ ").skip(1).map(command).collect()
+    blocks.split("\n$ ").skip(1).map(parse_example).collect()
 }
 
 /// Runs a command from the page, whose servers use the ports from 7001 on. Returns its output, or
@@ -27,6 +34,7 @@ fn run(servers: &rig::Servers, command: &str) -> Option<String> {
     if command.starts_with("kv ") && !command.contains("--servers") {
         command += " --servers 127.0.0.1:7001";
     }
+
     let port = servers.addresses[1].port().to_string();
     let programs = Path::new(env!("CARGO_BIN_EXE_kv")).parent().unwrap().display();
     let output = Command::new("sh")
@@ -40,17 +48,27 @@ fn run(servers: &rig::Servers, command: &str) -> Option<String> {
 }
 
 /// If an expected output contains `…`, only the text around these marks is compared.
-fn check(servers: &Servers, section: &str, count: usize) {
-    let commands = commands(section);
-    assert_eq!(commands.len(), count, "commands in the section {section}");
-    for (command, expected) in commands {
+fn matches_page(output: &str, expected: &str) -> bool {
+    if expected.contains('…') {
+        expected.split('…').all(|part| output.contains(part))
+    } else {
+        output == expected
+    }
+}
+
+/// Runs the examples of a section, except those whose program is not installed. There must be
+/// `count` of them, so that a change of the page's format cannot disable the test unnoticed.
+fn check_section(servers: &Servers, section: &str, count: usize) {
+    let examples = examples(section);
+    assert_eq!(examples.len(), count, "commands in the section {section}");
+
+    for Example { command, expected } in examples {
         let program =
             command.split(' ').find(|word| ["redis-cli", "etcdctl", "curl"].contains(word));
         if program.is_none_or(rig::is_installed) {
             let output =
                 run(&servers.rig, &command).unwrap_or_else(|| panic!("{command}: it fails"));
-            let has_parts = || expected.split('…').all(|part| output.contains(part));
-            let is_right = output == expected || expected.contains('…') && has_parts();
+            let is_right = matches_page(&output, &expected);
             assert!(is_right, "{command}: {output:?} instead of {expected:?}");
         }
     }
@@ -64,10 +82,10 @@ fn clients_connect_with_tls_and_a_token() {
         ["--tls", "certs", "--token-file", "token"].map(str::to_owned).to_vec()
     });
     wait_for("a leader", || run(&servers.rig, "kv --tls certs put ready yes"));
-    check(&servers, "Connect with TLS and a token", 8);
+    check_section(&servers, "Connect with TLS and a token", 8);
 }
 
 #[test]
 fn kv_works_as_described() {
-    check(&Servers::start(1), "The command kv", 5);
+    check_section(&Servers::start(1), "The command kv", 5);
 }

@@ -1,4 +1,5 @@
-//! Many concurrent large requests, and single requests that grow when they are decoded.
+//! A server's memory stays bounded under many concurrent large requests, and under single requests
+//! that would grow when they are decoded.
 
 use std::io::Read as _;
 use std::net::TcpStream;
@@ -7,12 +8,16 @@ use kvd::client::base64;
 use serde_json::json;
 
 use crate::http2::{self, field};
-use crate::servers::{Servers, until_closed, wait_for};
+use crate::servers::{Servers, until_closed, wait_until};
 
 /// The memory that a server may use: its budget of 128 MiB, one request beyond that, the store, the
 /// log and the program itself.
 const MAX_MIB: u64 = 256;
 
+/// The number of reads over each protocol. Their answers together would have 1.6 GB.
+const READS: usize = 200;
+
+/// Checks the peak of each server's resident memory.
 fn assert_little_memory(servers: &Servers) {
     for server in 0..servers.addresses.len() {
         let status = format!("/proc/{}/status", servers.rig.process(server + 1).child.id());
@@ -28,7 +33,8 @@ fn post(path: &str, body: &str) -> String {
     format!("POST {path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len())
 }
 
-fn beginning(stream: &mut TcpStream) -> String {
+/// Reads as much of an answer as shows whether it is a result or a refusal.
+fn read_beginning(stream: &mut TcpStream) -> String {
     let mut bytes = [0; 12];
     stream.read_exact(&mut bytes).unwrap();
     String::from_utf8_lossy(&bytes).into_owned()
@@ -44,36 +50,45 @@ fn large_reads_are_answered_or_refused() {
         servers.call("/v3/kv/put", &json!({ "key": base64(key.to_string()), "value": value }));
     }
     let leader = servers.leader();
-    let range = post("/v3/kv/range", &json!({ "key": "MA==", "range_end": "OA==" }).to_string());
-    let many = |server, request: &str| (0..200).map(|_| servers.send(server, request)).collect();
-    let mut redis: Vec<TcpStream> = many(leader, "MGET 0 1 2 3 4 5 6 7\r\n");
-    let mut json: Vec<TcpStream> = many(1 - leader, &range);
+
+    let range =
+        post("/v3/kv/range", &json!({ "key": base64("0"), "range_end": base64("8") }).to_string());
+    let send_many =
+        |server, request: &str| (0..READS).map(|_| servers.send(server, request)).collect();
+    let mut redis: Vec<TcpStream> = send_many(leader, "MGET 0 1 2 3 4 5 6 7\r\n");
+    let mut json: Vec<TcpStream> = send_many(1 - leader, &range);
     let range = [field(1, b"0"), field(2, b"8")].concat();
-    let grpc = servers.send(leader, http2::calls("KV/Range", &range, 200));
-    assert_eq!(http2::answers(grpc.try_clone().unwrap(), 200).len(), 200);
-    for (streams, known) in [
+    let grpc = servers.send(leader, http2::calls("KV/Range", &range, READS as u32));
+
+    // Every read gets the beginning of its answer, or a refusal.
+    assert_eq!(http2::answers(grpc.try_clone().unwrap(), READS).len(), READS);
+    for (streams, allowed) in [
         (&mut redis, ["*8\r\n$1000000", "-TRYAGAIN kv", "-CLUSTERDOWN"].as_slice()),
         (&mut json, &["HTTP/1.1 200", "HTTP/1.1 503"]),
     ] {
-        let answers: Vec<String> = streams.iter_mut().map(beginning).collect();
-        assert!(answers.iter().all(|answer| known.contains(&answer.as_str())), "{answers:?}");
+        let answers: Vec<String> = streams.iter_mut().map(read_beginning).collect();
+        assert!(answers.iter().all(|answer| allowed.contains(&answer.as_str())), "{answers:?}");
     }
     assert!(servers.version("ready") > 0, "small reads must still work");
     assert_little_memory(&servers);
+
     // Closing the connections frees the memory.
     drop((redis, json, grpc));
-    wait_for("a large answer", || {
-        (servers.redis(leader, "MGET 0 1 2 3 4 5 6 7").len() > 8_000_000).then_some(())
+    wait_until("a large answer", || {
+        servers.redis(leader, "MGET 0 1 2 3 4 5 6 7").len() > 8_000_000
     });
 }
 
 #[test]
 fn a_request_beyond_a_limit_is_refused_before_it_is_decoded() {
     let servers = Servers::start(1);
+
+    // So many steps keep the request just below the limit of 16 MiB.
     let steps = vec![r#"{"request_range":{"key":"YQ=="}}"#; 480_000].join(",");
     let txn = post("/v3/kv/txn", &format!(r#"{{"success":[{steps}]}}"#));
     let answer = until_closed(servers.send(0, txn));
     assert!(answer.contains("too many operations in txn request"), "{answer}");
+
     // Send only the length prefix of a 4 GB message.
     let long = servers.send(0, http2::calls_with_prefix("KV/Put", &[0, 255, 0, 0, 0], 1));
     assert_eq!(http2::answers(long, 1), [false]);

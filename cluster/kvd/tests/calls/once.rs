@@ -1,11 +1,12 @@
-//! A client's call is executed at most once, whatever its library retries.
+//! Calls over gRPC, mostly from `etcdctl`. Above all, a call is executed at most once, whatever
+//! the client's library retries.
 
 use std::time::Duration;
 
 use rig::is_installed;
 
 use crate::http2::{self, field};
-use crate::servers::{Servers, etcdctl, printed, wait_for};
+use crate::servers::{Servers, etcdctl, printed, wait_until};
 
 /// The leader has both writes in its log, and cannot tell their outcome.
 #[test]
@@ -14,21 +15,32 @@ fn etcdctl_repeats_no_write_with_an_unknown_outcome() {
         return;
     }
     let servers = Servers::start(3);
+
     // On a busy machine, the leader may step down before the calls arrive.
     for round in 0..10 {
         let leader = servers.leader();
-        let (address, followers) = (&servers.addresses[leader], [1, 2].map(|n| (leader + n) % 3));
-        let (key, lock) = (format!("key-{round}"), format!("lock-{round}"));
-        followers.iter().for_each(|follower| servers.signal(*follower, "STOP"));
+        let address = &servers.addresses[leader];
+        let followers = [1, 2].map(|n| (leader + n) % 3);
+        let key = format!("key-{round}");
+        let lock = format!("lock-{round}");
+
+        // Pause the followers for longer than a leader keeps leading without a majority.
+        for &follower in &followers {
+            servers.signal(follower, "STOP");
+        }
         let put = etcdctl(address, &["put", &key, "x"], "");
-        let take = format!("create(\"{lock}\") = \"0\"\n\nput {lock} me\n\n\n");
-        let take = etcdctl(address, &["txn"], &take);
+        let take_lock = format!("create(\"{lock}\") = \"0\"\n\nput {lock} me\n\n\n");
+        let take_lock = etcdctl(address, &["txn"], &take_lock);
         labrt::sleep(Duration::from_millis(1500));
-        followers.iter().for_each(|follower| servers.signal(*follower, "CONT"));
-        let (put, take) = (printed(put), printed(take));
+        for &follower in &followers {
+            servers.signal(follower, "CONT");
+        }
+        let put = printed(put);
+        let take_lock = printed(take_lock);
+
         servers.leader();
         assert!(servers.version(&key) <= 1, "written twice: {put}");
-        assert!(!take.contains("FAILURE"), "nobody else has taken the lock: {take}");
+        assert!(!take_lock.contains("FAILURE"), "nobody else has taken the lock: {take_lock}");
         if put.contains("may or may not take effect") {
             assert!(put.contains("code = Unknown") && !put.contains("OK"), "{put}");
             return;
@@ -55,16 +67,19 @@ fn an_orderly_stop_finishes_open_grpc_calls() {
     let servers = Servers::start(3);
     let leader = servers.leader();
     let follower = (leader + 1) % 3;
+
     servers.signal(leader, "STOP");
     let stream = servers.send(follower, http2::calls("KV/Put", &field(1, b"k"), 1));
-    wait_for("the call", || {
-        let metrics = rig::get(&servers.addresses[follower], "/metrics")?;
-        metrics.contains("kvd_grpc_calls_total 1").then_some(())
+    wait_until("the call", || {
+        let metrics = rig::get(&servers.addresses[follower], "/metrics");
+        metrics.is_some_and(|metrics| metrics.contains("kvd_grpc_calls_total 1"))
     });
+
     servers.signal(follower, "TERM");
     servers
         .rig
         .wait_until("the stop begins", || servers.rig.log(follower + 1).contains("stopping"));
+
     // A server that did not wait for its calls would exit during this pause.
     labrt::sleep(Duration::from_millis(400));
     servers.signal(leader, "CONT");

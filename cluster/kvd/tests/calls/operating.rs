@@ -1,4 +1,7 @@
 //! What an operator sees of a server: its log, its probes, and the command `snapshot`.
+//!
+//! [`Servers`] names a server by its index, whereas `servers.rig` and the logs use its id, which is
+//! higher by one. `wait_for` polls until its closure returns `Some`.
 
 use std::io::Read as _;
 use std::process::{Command, Stdio};
@@ -23,19 +26,30 @@ fn address(kvd: &Process) -> String {
     kvd.listens_at().expect("it starts").to_string()
 }
 
+/// Runs `kv`, which must succeed, and returns its output.
+fn kv(servers: &Servers, words: &[&str]) -> String {
+    let mut kv = Command::new(env!("CARGO_BIN_EXE_kv"));
+    rig::succeeds(kv.args(["--servers", &servers.addresses.join(",")]).args(words))
+}
+
 #[test]
 fn the_log_names_the_version_and_each_leader() {
     let servers = Servers::start(3);
     let first = servers.leader();
     let other = (first + 1) % 3;
     let log = || servers.rig.log(other + 1);
-    let names = |leader: usize| {
-        let (own, id) = (if leader == other { " (this server)" } else { "" }, leader + 1);
+    let find_announcement = |leader: usize| {
+        let own = if leader == other { " (this server)" } else { "" };
+        let id = leader + 1;
         log().find(&format!("server {id}{own} is the leader in term "))
     };
-    wait_for("the first leader in the log", || names(first));
+
+    wait_for("the first leader in the log", || find_announcement(first));
     servers.signal(first, "KILL");
-    wait_for("the next leader in the log", || names(other).or(names((first + 2) % 3)));
+    wait_for("the next leader in the log", || {
+        find_announcement(other).or(find_announcement((first + 2) % 3))
+    });
+
     assert!(log().contains(&format!("kvd {VERSION} starts as server {}", other + 1)), "{}", log());
     let metrics = get(&servers.addresses[other], "/metrics").unwrap();
     assert!(metrics.contains(&format!("\nkvd_build_info{{version=\"{VERSION}\"}} 1\n")));
@@ -56,12 +70,14 @@ fn a_server_whose_log_is_not_read_keeps_serving() {
     let mut kvd = start("--id 1 --cluster 1=127.0.0.1:0 --unsafe-memory");
     let address = address(&kvd);
     let options = wire::Options::new("x".repeat(64), wire::CLIENT, [(1, address.clone())].into());
+
     for _ in 0..20 {
         let start = |_| wire::Endpoint::start(options.clone()).unwrap();
         for foreign in (0..50).map(start).collect::<Vec<_>>() {
             wait_for("a refusal", || foreign.peers()[0].problem.clone()?.find("refused: cluster"));
         }
     }
+
     let mut client = Client::new(vec![address], Duration::from_secs(10));
     wait_for("a write", || client.call("/v3/kv/put", &json!({ "key": base64("k") })).ok());
     kvd.signal("TERM");
@@ -71,20 +87,19 @@ fn a_server_whose_log_is_not_read_keeps_serving() {
 #[test]
 fn a_server_that_waits_to_join_is_alive_and_not_ready() {
     let servers = Servers::start(1);
-    let (data, metrics) = (servers.rig.data(2), servers.rig.addresses[3]);
-    let (join, data) = (&servers.addresses[0], data.display());
+    let data = servers.rig.data(2);
+    let metrics = servers.rig.addresses[3];
+    let join = &servers.addresses[0];
+    let data = data.display();
     let _kvd = start(&format!("--id 2 --join {join} --data {data} --metrics {metrics}"));
+
     assert!(wait_for("/livez", || get(metrics, "/livez")).starts_with("HTTP/1.1 200"));
     assert!(get(metrics, "/readyz").unwrap().starts_with("HTTP/1.1 503"));
+
     kv(&servers, &["member", "add", &servers.rig.members([2])]);
     wait_for("a learner", || get(metrics, "/readyz")?.find("has no vote"));
     kv(&servers, &["member", "promote", "2"]);
     wait_for("a voter", || get(metrics, "/readyz")?.find("200 OK"));
-}
-
-fn kv(servers: &Servers, words: &[&str]) -> String {
-    let mut kv = Command::new(env!("CARGO_BIN_EXE_kv"));
-    rig::succeeds(kv.args(["--servers", &servers.addresses.join(",")]).args(words))
 }
 
 #[test]
@@ -94,6 +109,7 @@ fn the_command_snapshot_leaves_a_snapshot_on_every_disk() {
         let mut files = std::fs::read_dir(servers.rig.data(id)).unwrap();
         files.any(|file| file.unwrap().file_name().to_string_lossy().starts_with("snapshot-"))
     };
+
     assert!(!has_snapshot(servers.leader() + 1));
     assert_eq!(kv(&servers, &["snapshot"]).lines().count(), 3);
     assert!((1..=3).all(has_snapshot));
@@ -102,18 +118,25 @@ fn the_command_snapshot_leaves_a_snapshot_on_every_disk() {
 /// Each of the two servers is a cluster of its own, so both have a leader.
 #[test]
 fn an_expired_certificate_takes_only_its_server_out_of_service() {
-    let (folder, ports) = (Folder::new("kvd-expired"), Ports::reserve(1));
+    let folder = Folder::new("kvd-expired");
+    let ports = Ports::reserve(1);
+    // Server 2's certificate is valid for ten days, and server 1's for none.
     certs::create(&folder, &"2=127.0.0.1:0".parse().unwrap(), 10).unwrap();
     certs::create(&folder, &"1=127.0.0.1:0".parse().unwrap(), 0).unwrap();
+
     let metrics = ports[0];
     let options = |id| {
         format!("--id {id} --cluster {id}=127.0.0.1:0 --unsafe-memory --tls {}", folder.display())
     };
-    let servers = [format!("{} --metrics {metrics}", options(1)), options(2)].map(|it| start(&it));
+    let servers =
+        [format!("{} --metrics {metrics}", options(1)), options(2)].map(|options| start(&options));
     let addresses: Vec<String> = servers.iter().map(address).collect();
+
     wait_for("the reason", || {
         get(metrics, "/readyz")?.find("certificate of this server has expired")
     });
+
+    // The client tries server 1 first, and moves on.
     let credentials = Credentials::load(&folder, None).ok();
     let mut client = Client::new(addresses, Duration::from_secs(10)).with_credentials(credentials);
     wait_for("a write", || client.call("/v3/kv/put", &json!({ "key": base64("k") })).ok());

@@ -12,44 +12,59 @@ const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/kv
 /// The text before this line is written by hand.
 const GENERATED: &str = "<!-- `make record` generates the rest of this page from the help. -->\n";
 
-/// Each has a name, such as `--id ID`, and a description.
-type Rows = Vec<(String, String)>;
+/// The indentation of a description that does not fit next to a long name.
+const CONTINUATION_INDENT: &str = "        ";
+
+/// This many names of options fit into a line of the page.
+const NAMES_PER_LINE: usize = 6;
+
+/// An argument, an option or a subcommand in the help.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Row {
+    /// For example, `--id ID`.
+    name: String,
+    about: String,
+}
 
 /// What `-h` prints for a command.
 struct Help {
     about: String,
     subcommands: Vec<String>,
-    arguments: Rows,
+    arguments: Vec<Row>,
 }
 
+/// Runs a command such as `kv member` with `-h`, and parses its output.
 fn help(command: &str) -> Help {
     let (program, words) = command.split_once(' ').unwrap_or((command, ""));
     let path = if program == "kv" { env!("CARGO_BIN_EXE_kv") } else { env!("CARGO_BIN_EXE_kvd") };
     let text = rig::succeeds(Command::new(path).args(words.split_whitespace()).arg("-h"));
-    let rows = |heading: &str| {
-        let section = text.split("\n\n").find_map(|it| it.strip_prefix(heading)).unwrap_or("");
-        let mut rows = Rows::new();
-        for line in section.lines().skip(1) {
-            // After a long name, the description has a line of its own.
-            if line.starts_with("        ") {
-                rows.last_mut().unwrap().1 += line.trim();
-            } else {
-                let (name, about) = line.trim().split_once("  ").unwrap_or((line.trim(), ""));
-                rows.push((name.replace(['<', '>', '[', ']'], ""), about.trim().to_owned()));
-            }
-        }
-        rows.retain(|(name, _)| !["help", "-h, --help", "-V, --version"].contains(&&**name));
-        rows
-    };
     Help {
         about: text.lines().next().unwrap().trim_end_matches('.').to_owned(),
-        subcommands: rows("Commands:").into_iter().map(|(name, _)| name).collect(),
-        arguments: [rows("Arguments:"), rows("Options:")].concat(),
+        subcommands: parse_rows(&text, "Commands:").into_iter().map(|row| row.name).collect(),
+        arguments: [parse_rows(&text, "Arguments:"), parse_rows(&text, "Options:")].concat(),
     }
 }
 
+/// The rows under a heading of the help, except those that every command has.
+fn parse_rows(text: &str, heading: &str) -> Vec<Row> {
+    let section =
+        text.split("\n\n").find_map(|section| section.strip_prefix(heading)).unwrap_or("");
+    let mut rows: Vec<Row> = Vec::new();
+    for line in section.lines().skip(1) {
+        if line.starts_with(CONTINUATION_INDENT) {
+            rows.last_mut().unwrap().about += line.trim();
+        } else {
+            let (name, about) = line.trim().split_once("  ").unwrap_or((line.trim(), ""));
+            let name = name.replace(['<', '>', '[', ']'], "");
+            rows.push(Row { name, about: about.trim().to_owned() });
+        }
+    }
+    rows.retain(|row| !["help", "-h, --help", "-V, --version"].contains(&row.name.as_str()));
+    rows
+}
+
 /// The line of `kvd.toml` for an option of the server, with a placeholder for its value.
-fn in_file(option: &str) -> Option<String> {
+fn toml_line(option: &str) -> Option<String> {
     let option = option.trim_start_matches('-');
     Some(match option.split_once(' ') {
         Some(("config", _)) => return None,
@@ -62,48 +77,51 @@ fn in_file(option: &str) -> Option<String> {
 
 /// The sections of a command and its subcommands. Options that were `shown` before are only named,
 /// and `inherited` ones are left out.
-fn sections(
-    command: &str,
-    inherited: &[(String, String)],
-    shown: &mut BTreeSet<(String, String)>,
-) -> String {
+fn render_sections(command: &str, inherited: &[Row], shown: &mut BTreeSet<Row>) -> String {
     let Help { about, subcommands, arguments } = help(command);
     let level = if command.contains(' ') { "###" } else { "##" };
-    let (mut page, mut table, mut known) =
-        (format!("\n{level} {command}\n\n{about}.\n"), String::new(), Vec::new());
-    for (name, about) in arguments.iter().filter(|it| !inherited.contains(it)) {
+    let mut page = format!("\n{level} {command}\n\n{about}.\n");
+
+    let mut table = String::new();
+    let mut shown_before = Vec::new();
+    for row in arguments.iter().filter(|row| !inherited.contains(row)) {
+        let Row { name, about } = row;
         let is_option = name.starts_with('-');
-        if is_option && !shown.insert((name.clone(), about.clone())) {
-            known.push(format!("`{}`", name.split(' ').next().unwrap()));
+        if is_option && !shown.insert(row.clone()) {
+            shown_before.push(format!("`{}`", name.split(' ').next().unwrap()));
             continue;
         }
-        let line = in_file(name).map_or_else(String::new, |line| format!("`{line}` "));
+        let line = toml_line(name).map_or_else(String::new, |line| format!("`{line}` "));
         let column = if command == "kvd" { format!("{line}| ") } else { String::new() };
         table += &format!("| `{name}` | {column}{} |\n", about.replace('|', "\\|"));
     }
+
     if command == "kvd" {
         page += &format!("\n| Option | In `kvd.toml` | Meaning |\n|---|---|---|\n{table}");
     } else if !table.is_empty() {
         page += &format!("\n| Argument | Meaning |\n|---|---|\n{table}");
     }
-    if !known.is_empty() {
-        let lines: Vec<String> = known.chunks(6).map(|names| names.join(", ")).collect();
+    if !shown_before.is_empty() {
+        let lines: Vec<String> =
+            shown_before.chunks(NAMES_PER_LINE).map(|names| names.join(", ")).collect();
         page += &format!("\nAs above: {}.\n", lines.join(",\n"));
     }
+
     // The options of `kvd` itself are those of a server, which not every command takes.
     let inherited = if command == "kvd" { &[] } else { &arguments[..] };
-    page.extend(
-        subcommands.iter().map(|name| sections(&format!("{command} {name}"), inherited, shown)),
-    );
+    for name in subcommands {
+        page += &render_sections(&format!("{command} {name}"), inherited, shown);
+    }
     page
 }
 
 #[test]
 fn the_page_of_options_is_as_recorded() {
     let generated =
-        ["kvd", "kv"].map(|program| sections(program, &[], &mut BTreeSet::new())).concat();
+        ["kvd", "kv"].map(|program| render_sections(program, &[], &mut BTreeSet::new())).concat();
     let page = fs::read_to_string(PAGE).unwrap().replace("\r\n", "\n");
     let (by_hand, recorded) = page.split_once(GENERATED).unwrap();
+
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
         return fs::write(PAGE, format!("{by_hand}{GENERATED}{generated}")).unwrap();
     }
@@ -115,9 +133,11 @@ fn the_file_takes_every_option_in_the_form_that_the_page_shows() {
     let folder = rig::Folder::new("kvd-options");
     let mut settings = Settings::default();
     let file = settings.server.config.insert(folder.join("kvd.toml")).clone();
-    for line in help("kvd").arguments.iter().filter_map(|(name, _)| in_file(name)) {
+
+    for line in help("kvd").arguments.iter().filter_map(|row| toml_line(&row.name)) {
         let line = line.replace("= ID", "= 1").replace("BYTES", "1").replace("FORMAT", "json");
         fs::write(&file, line.replace("[cluster]", "[cluster]\n1 = \"a:1\"")).unwrap();
+        // This method parses the file without requiring the options to be complete.
         settings.founding(false).unwrap_or_else(|problem| panic!("{problem:#}"));
     }
 }

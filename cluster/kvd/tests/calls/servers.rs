@@ -8,10 +8,13 @@ use std::time::Duration;
 use kvd::client::{Client, base64, number};
 use serde_json::{Value, json};
 
+/// The limit for every wait. It is generous, because the machine may be busy with other tests.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The methods take an index in `addresses`, which is the server's id minus one.
+/// A cluster of kvd processes. The methods take an index in `addresses`, which is the server's id
+/// minus one.
 pub struct Servers {
+    /// Owns the processes, their logs and their directory. Its methods take ids.
     pub rig: rig::Servers,
     pub addresses: Vec<String>,
 }
@@ -56,6 +59,7 @@ impl Servers {
         wait_for("a leader", || {
             self.call("/v3/kv/put", &json!({ "key": base64("ready") }));
             let status = self.call("/v3/maintenance/status", &json!({}));
+            // The id is 0 while there is no leader.
             (number(&status["leader"]) as usize).checked_sub(1)
         })
     }
@@ -92,6 +96,13 @@ impl Servers {
     }
 }
 
+/// Polls until `holds` is true. Panics after [`TIMEOUT`], with `what` in the message.
+#[track_caller]
+pub fn wait_until(what: &str, holds: impl FnMut() -> bool) {
+    rig::wait_until(what, TIMEOUT, holds);
+}
+
+/// Like [`wait_until`], for a `poll` that returns a value.
 #[track_caller]
 pub fn wait_for<T>(what: &str, poll: impl FnMut() -> Option<T>) -> T {
     rig::wait_for(what, TIMEOUT, poll)

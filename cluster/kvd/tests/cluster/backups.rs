@@ -6,9 +6,10 @@ use kvd::client::Client;
 use kvd::store::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::members::{Servers, TIMEOUT};
+use crate::fixed_ports::{Servers, TIMEOUT};
 
-/// The RPC with which every release fetches the parts of a backup.
+/// The RPC with which every release fetches the parts of a backup. It is private in kvd, so it is
+/// repeated here, with the same names for its request and its reply.
 #[derive(Debug)]
 struct Part;
 
@@ -33,10 +34,12 @@ impl labrpc::Method for Part {
 }
 
 /// Three servers with one key, and the id of a follower that knows the leader.
-fn with_follower() -> (Servers, usize) {
+fn start_with_follower() -> (Servers, usize) {
     let servers = Servers::start();
     servers.put(1, "old");
-    (1..=3).for_each(|id| rig::wait_until_ready(servers.addresses[id], TIMEOUT));
+    for id in 1..=3 {
+        rig::wait_until_ready(servers.addresses[id], TIMEOUT);
+    }
     let follower = servers.leader() % 3 + 1;
     (servers, follower)
 }
@@ -45,27 +48,30 @@ fn with_follower() -> (Servers, usize) {
 /// forwarded that request, the new leader would not have the backup.
 #[test]
 fn a_follower_does_not_forward_requests_for_a_backup() {
-    let (servers, _) = with_follower();
-    let mut client = Client::new(servers.all(), TIMEOUT);
+    let (servers, _) = start_with_follower();
+    let mut client = Client::new(servers.running_addresses(), TIMEOUT);
     let options = kvd::members::options_for_client(&mut client, "kvd".into(), None);
     let endpoint = wire::Endpoint::for_operator(options.unwrap()).unwrap();
+
     // Other calls are forwarded from the second one on. A round starts over after an election.
-    let made = servers.wait_for("a round of requests in one term", || {
-        let (term, follower) = (servers.term(), servers.leader() % 3 + 1);
+    let backups_made = servers.wait_for("a round of requests in one term", || {
+        let term = servers.term();
+        let follower = servers.leader() % 3 + 1;
         let ask = |_| endpoint.end(follower as u32).call::<Part>(&Wanted { backup: None, from: 0 });
         let replies = (0..3).map(ask).collect::<Result<Vec<_>, _>>().ok()?;
         (servers.term() == term).then(|| replies.iter().flatten().count())
     });
-    assert_eq!(made, 0);
+    assert_eq!(backups_made, 0);
 }
 
 /// The operator's options predate the server that now leads.
 #[test]
 fn a_backup_finds_a_leader_that_the_options_do_not_list() {
-    let (servers, follower) = with_follower();
+    let (servers, follower) = start_with_follower();
+
     let file = servers.folder.join("backup");
     let mut backup = Command::new(env!("CARGO_BIN_EXE_kvd"));
-    backup.arg("backup").arg(&file).args(["--cluster", &servers.server(follower)]);
+    backup.arg("backup").arg(&file).args(["--cluster", &servers.member_entry(follower)]);
     let title = rig::succeeds(&mut backup);
     assert!(title.contains(" 1 keys"), "{title}");
 }

@@ -1,4 +1,7 @@
 //! Clients that use the store during faults and record the answers.
+//!
+//! Each client sends random Gets, Puts and conditional Puts, and moves to the next server after an
+//! error. The recorded history is the input of the linearizability checker.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -10,13 +13,15 @@ use porcupine::{Operation, Recorder};
 use serde_json::{Value, json};
 
 use crate::model::{Input, Op, Output};
-use crate::processes::Addresses;
+use crate::processes::SharedAddress;
 
+/// There are few keys, so that clients often use the same one concurrently.
 const KEYS: usize = 4;
 
 /// A history with fewer answers proves little about the servers.
 pub const ANSWERS_MIN: usize = 100;
 
+/// The running clients.
 pub struct Load {
     recorder: Recorder<Input, Output>,
     stop: Arc<AtomicBool>,
@@ -24,16 +29,18 @@ pub struct Load {
     clients: Vec<JoinHandle<()>>,
 }
 
-/// Starts the clients. All times come from one monotonic clock.
-pub fn start(servers: &[Addresses], count: usize) -> Load {
+/// Starts `count` clients. All times come from one monotonic clock.
+pub fn start(servers: &[SharedAddress], count: usize) -> Load {
     let began = labrt::now();
     let recorder = Recorder::with_clock(move || began.elapsed().as_nanos() as u64);
     let stop = Arc::new(AtomicBool::new(false));
     let answered = Arc::new(AtomicUsize::new(0));
     let clients = (0..count)
         .map(|client| {
-            let (recorder, stop) = (recorder.clone(), Arc::clone(&stop));
-            let (servers, answered) = (servers.to_vec(), Arc::clone(&answered));
+            let recorder = recorder.clone();
+            let stop = Arc::clone(&stop);
+            let servers = servers.to_vec();
+            let answered = Arc::clone(&answered);
             labrt::spawn(move || use_store(client, &servers, &recorder, &stop, &answered))
         })
         .collect();
@@ -64,36 +71,42 @@ impl Load {
     }
 }
 
+/// Runs the client with this number until `stop` is set.
 fn use_store(
     client: usize,
-    servers: &[Addresses],
+    servers: &[SharedAddress],
     recorder: &Recorder<Input, Output>,
     stop: &AtomicBool,
     answered: &AtomicUsize,
 ) {
-    let mut me = recorder.client();
+    let mut history = recorder.client();
     let mut connection: Option<(String, Client)> = None;
     let mut server = client % servers.len();
+    // The version that this client has read last, which its conditional Puts expect.
     let mut version = 0;
-    for n in 0.. {
+    for sequence in 0.. {
         if stop.load(Ordering::Acquire) {
             return;
         }
         labrt::sleep(Duration::from_millis(random_range(0..6)));
-        let value = format!("{client}.{n}");
+
+        let value = format!("{client}.{sequence}");
         let op = match random_range(0..4) {
             0 | 1 => Op::Get,
             2 => Op::Put(value),
             _ => Op::PutVersion(version, value),
         };
         let input = Input { key: random_range(0..KEYS).to_string(), op };
+
+        // A server gets a new address whenever it restarts.
         let address = servers[server].lock().to_string();
-        let here = match connection.take() {
+        let gateway = match connection.take() {
             Some((known, client)) if known == address => client,
             _ => Client::new(vec![address.clone()], Duration::from_secs(5)),
         };
-        let (_, here) = connection.insert((address, here));
-        match execute(&mut me, here, input) {
+        let (_, gateway) = connection.insert((address, gateway));
+
+        match execute(&mut history, gateway, input) {
             Ok(output) => {
                 answered.fetch_add(1, Ordering::AcqRel);
                 version = output.found.map_or(version, |(_, version)| version);
@@ -108,17 +121,18 @@ fn use_store(
     }
 }
 
-/// Executes one operation at one server, and records the result for the client `me`.
+/// Executes one operation at one server, and records its call and its result in `history`.
 pub fn execute(
-    me: &mut porcupine::Client<Input, Output>,
-    here: &mut Client,
+    history: &mut porcupine::Client<Input, Output>,
+    gateway: &mut Client,
     input: Input,
 ) -> Result<Output, Error> {
     let (path, body) = request(&input);
     let is_read = input.op == Op::Get;
     let is_txn = matches!(input.op, Op::PutVersion(..));
-    let call = me.call(input);
-    let answer = here.call_here(path, &body);
+
+    let call = history.call(input);
+    let answer = gateway.call_here(path, &body);
     match &answer {
         Ok(answer) => call.returned(output(is_txn, answer)),
         Err(Error::Rejected(reason)) => panic!("the request is rejected: {reason}"),
@@ -129,6 +143,7 @@ pub fn execute(
     answer.map(|answer| output(is_txn, &answer))
 }
 
+/// The path and the body of the gateway's call for an operation.
 fn request(input: &Input) -> (&'static str, Value) {
     let key = base64(&input.key);
     match &input.op {
@@ -143,6 +158,7 @@ fn request(input: &Input) -> (&'static str, Value) {
     }
 }
 
+/// Converts the gateway's answer into the model's terms.
 fn output(is_txn: bool, answer: &Value) -> Output {
     let found = answer["kvs"].get(0).map(|entry| {
         let value = String::from_utf8(bytes(&entry["value"])).expect("texts only");

@@ -1,13 +1,16 @@
 //! Data directories that change under a running server, and crashes at points where the manual
 //! assumes a clean stop. Renaming a directory stands in for mounting a volume, which needs root.
+//!
+//! A server exits with code 1 if systemd should restart it, and with code 2 if an operator must
+//! look first. `servers.put` and `servers.has` write and read a key through the given server.
 
 use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
 
-use crate::disks::copy;
-use crate::members::{Servers, TIMEOUT, run_as};
+use crate::disks::copy_files;
+use crate::fixed_ports::{Servers, TIMEOUT, run_as};
 
 impl Servers {
     /// Puts `volume` at the path of a server's data directory, without stopping the server. The
@@ -23,7 +26,7 @@ impl Servers {
     }
 
     /// The `--join` option for server `id`: the addresses of the other two.
-    fn others(&self, id: usize) -> String {
+    fn join_addresses(&self, id: usize) -> String {
         let others = (1..=3).filter(|other| *other != id);
         others.map(|other| self.addresses[other].to_string()).collect::<Vec<_>>().join(",")
     }
@@ -43,15 +46,27 @@ impl Servers {
     }
 }
 
+/// Starts three servers, writes the key `old`, and waits until each has recorded a commit.
+fn start_with_saved_write() -> Servers {
+    let servers = Servers::start();
+    servers.put(1, "old");
+    for id in 1..=3 {
+        servers.wait_for_commit(id, 1);
+    }
+    servers
+}
+
 /// All servers start before their volumes are mounted, and bootstrap a second cluster.
 #[test]
 fn servers_exit_when_their_volumes_arrive_and_restart_on_them() {
-    let servers = Servers::start();
-    servers.put(1, "old");
-    (1..=3).for_each(|id| servers.wait_for_commit(id, 1));
+    let servers = start_with_saved_write();
     let volumes = [1, 2, 3].map(|id| servers.move_data_aside(id));
-    (1..=3).for_each(|id| servers.run(id));
+    for id in 1..=3 {
+        servers.run(id);
+    }
     servers.put(1, "second");
+
+    // Each server exits when its volume arrives, without writing to it.
     for (id, volume) in (1..).zip(&volumes) {
         let identity = |path: &Path| std::fs::read(path.join("identity.json")).unwrap();
         let before = identity(Path::new(volume));
@@ -60,22 +75,28 @@ fn servers_exit_when_their_volumes_arrive_and_restart_on_them() {
         servers.wait_for_log(id, "the path now leads to another directory. Restart the server");
         assert_eq!(identity(&servers.data(id)), before);
     }
-    (1..=3).for_each(|id| servers.run(id));
+
+    for id in 1..=3 {
+        servers.run(id);
+    }
     assert!(servers.has(1, "old") && !servers.has(1, "second"));
 }
 
 /// With exit code 1, systemd would restart them, and they would bootstrap an empty cluster.
 #[test]
 fn servers_whose_data_vanishes_exit_and_stay_down() {
-    let servers = Servers::start();
-    servers.put(1, "old");
-    (1..=3).for_each(|id| servers.wait_for_commit(id, 1));
-    (1..=3).for_each(|id| servers.signal(id, "STOP"));
+    let servers = start_with_saved_write();
+
+    // The three directories are deleted, moved and emptied.
+    for id in 1..=3 {
+        servers.signal(id, "STOP");
+    }
     std::fs::remove_dir_all(servers.data(1)).unwrap();
     std::fs::rename(servers.data(2), servers.folder.join("moved")).unwrap();
     for file in std::fs::read_dir(servers.data(3)).unwrap() {
         std::fs::remove_file(file.unwrap().path()).unwrap();
     }
+
     for id in 1..=3 {
         servers.signal(id, "CONT");
         assert_eq!(servers.exit_code(id), Some(2), "{}", servers.log(id));
@@ -86,13 +107,14 @@ fn servers_whose_data_vanishes_exit_and_stay_down() {
 /// The server waits in `--join` with an empty directory when its volume arrives.
 #[test]
 fn a_waiting_server_picks_up_its_volume() {
-    let servers = Servers::start();
-    servers.put(1, "old");
-    (1..=3).for_each(|id| servers.wait_for_commit(id, 1));
-    (1..=2).for_each(|id| servers.kill(id));
+    let servers = start_with_saved_write();
+    for id in 1..=2 {
+        servers.kill(id);
+    }
     let volume = servers.move_data_aside(3);
     servers.run_with(3, &["--join", &servers.dead_address().to_string()]);
     servers.wait_for_log(3, "no server lists the members");
+
     servers.mount(3, &volume);
     servers.run(1);
     assert!(servers.has(3, "old"));
@@ -103,28 +125,44 @@ fn a_waiting_server_picks_up_its_volume() {
 fn machines_that_have_joined_survive_a_power_cut() {
     let servers = Servers::start();
     servers.put(1, "old");
-    let join = |id| servers.run_with(id, &["--join", &servers.others(id)]);
+
+    let join = |id| servers.run_with(id, &["--join", &servers.join_addresses(id)]);
     for id in 1..=3 {
-        (1..=3).for_each(|id| servers.wait_for_readiness(id));
+        for id in 1..=3 {
+            servers.wait_for_readiness(id);
+        }
         servers.move_data_aside(id);
         join(id);
     }
+
+    // Now no server has `--cluster` in its options. Only two come back after the power cut.
     servers.wait_for_readiness(3);
-    (1..=3).for_each(|id| servers.kill(id));
-    (1..=2).for_each(join);
+    for id in 1..=3 {
+        servers.kill(id);
+    }
+    for id in 1..=2 {
+        join(id);
+    }
     assert!(servers.has(1, "old"));
 
     // The other commands need no `--cluster` on such a machine either.
     let file = servers.folder.join("backup");
     let mut backup = Command::new(env!("CARGO_BIN_EXE_kvd"));
-    backup.arg("backup").arg(&file).args(["--join", &servers.others(1), "--data"]);
+    backup.arg("backup").arg(&file).args(["--join", &servers.join_addresses(1), "--data"]);
     rig::succeeds(backup.arg(servers.data(1)));
+
     for id in 1..=3 {
         servers.kill(id);
         std::fs::remove_dir_all(servers.data(id)).unwrap();
-        servers.prepare(id, &["restore", file.to_str().unwrap()], &servers.list(&[1, 2, 3]));
+        servers.run_offline(
+            id,
+            &["restore", file.to_str().unwrap()],
+            &servers.member_entries(&[1, 2, 3]),
+        );
     }
-    (1..=3).for_each(join);
+    for id in 1..=3 {
+        join(id);
+    }
     assert!(servers.has(2, "old"));
 }
 
@@ -132,25 +170,34 @@ fn machines_that_have_joined_survive_a_power_cut() {
 /// that lacks an acknowledged write.
 #[test]
 fn a_crashed_server_keeps_the_last_copy_of_a_write() {
-    let servers = Servers::start();
-    servers.put(1, "old");
-    (1..=3).for_each(|id| servers.wait_for_commit(id, 1));
+    let servers = start_with_saved_write();
+
+    // Copy server 2's directory while server 3 is down.
     servers.kill(3);
     servers.put(1, "before the copy");
     let stale = servers.folder.join("stale");
     std::fs::create_dir(&stale).unwrap();
     servers.signal(2, "STOP");
-    copy(&servers.data(2), &stale);
+    copy_files(&servers.data(2), &stale);
     servers.signal(2, "CONT");
+
     // Each write takes at least one entry, so this index is beyond the end of the copy.
     let beyond = wal::check(&stale).unwrap().entries as u64 + 1;
-    (0..3).for_each(|_| _ = servers.put(1, "only on server 1"));
+    for _ in 0..3 {
+        servers.put(1, "only on server 1");
+    }
     servers.wait_for_commit(1, beyond);
+
+    // Form the stale majority.
     servers.kill(1);
     servers.move_data_aside(2);
     std::fs::rename(stale, servers.data(2)).unwrap();
-    (2..=3).for_each(|id| servers.run(id));
+    for id in 2..=3 {
+        servers.run(id);
+    }
     servers.put(2, "another history");
+
+    // Server 1 exits instead of letting the new leader overwrite its committed entries.
     servers.run(1);
     assert_eq!(servers.exit_code(1), Some(2));
     servers.wait_for_log(1, "a leader has contradicted entry");
@@ -161,11 +208,17 @@ fn a_crashed_server_keeps_the_last_copy_of_a_write() {
 fn a_copied_id_does_not_stop_the_real_server() {
     let servers = Servers::start();
     servers.put(1, "old");
-    (1..=3).for_each(|id| servers.wait_for_readiness(id));
+    for id in 1..=3 {
+        servers.wait_for_readiness(id);
+    }
+
     servers.kill(3);
     let listen = servers.addresses[4].to_string();
-    run_as(&servers, 4, 3, &["--listen", &listen, "--join", &servers.others(3)]);
-    (1..=2).for_each(|id| servers.wait_for_log(id, "give it an id of its own"));
+    run_as(&servers, 4, 3, &["--listen", &listen, "--join", &servers.join_addresses(3)]);
+    for id in 1..=2 {
+        servers.wait_for_log(id, "give it an id of its own");
+    }
+
     servers.run(3);
     servers.wait_for_readiness(3);
     assert!(servers.has(3, "old"));

@@ -22,8 +22,9 @@ use serde::{Deserialize, Serialize};
 use crate::power::{PowerFolder, Syncs};
 
 /// The environment variable with the [`Setup`] of the process.
-const VARIABLE: &str = "KVD_TEST_SERVER";
+const SETUP_VARIABLE: &str = "KVD_TEST_SERVER";
 
+/// The options of the server process.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Setup {
     pub id: u32,
@@ -51,29 +52,75 @@ pub enum Bug {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Disturbance {
     /// Each write takes a time in this range, in microseconds.
-    Slow(u64, u64),
+    Slow { min_micros: u64, max_micros: u64 },
+    /// Whether writes block until further notice.
     Hanging(bool),
     /// The write with this number, counted from 1, and all later writes fail. If the number is
     /// even, the error is a full disk.
     Failing(u64),
 }
 
-/// Starts such a process.
+/// The command that starts such a process.
 pub fn command(setup: &Setup) -> Command {
     let mut command = rig::this_test("disturbed::a_server_in_a_process");
-    command.env(VARIABLE, serde_json::to_string(setup).unwrap());
+    command.env(SETUP_VARIABLE, serde_json::to_string(setup).unwrap());
     command
 }
 
 /// The body of the process. In a normal test run it does nothing.
 #[test]
 fn a_server_in_a_process() {
-    let Ok(setup) = std::env::var(VARIABLE) else { return };
+    let Ok(setup) = std::env::var(SETUP_VARIABLE) else { return };
     let setup: Setup = serde_json::from_str(&setup).unwrap();
     daemon::logs::start(daemon::logs::Form::Text);
+
     let leads = Arc::new(AtomicBool::new(false));
-    let is_leader = Arc::clone(&leads);
-    let syncs = match setup.bug {
+    let syncs = syncs_with_bug(setup.bug, Arc::clone(&leads));
+    let options = wal::Options { file_bytes: 100_000, ..wal::Options::default() };
+    let folder = Arc::new(PowerFolder::open(&setup.data, syncs).unwrap());
+    let persister = wal::open_on(folder, options).unwrap();
+
+    let daemon::config::Members(members) = setup.members.parse().unwrap();
+    let server = daemon::config::Config {
+        id: setup.id,
+        members,
+        name: "kvd".to_owned(),
+        data: None,
+        listen: vec![([127, 0, 0, 1], 0).into()],
+        log_bytes: 100_000,
+        tls: None,
+        record: Some(setup.record),
+    };
+
+    // Open the connections as kvd would, and then substitute the disk and the client ends.
+    let mut ground = daemon::open(&server, wal::AfterSync::default(), BTreeMap::new()).unwrap();
+    let forges_heartbeats = setup.bug == Some(Bug::ReadWithoutMajority);
+    let wrap = |peer: ClientEnd| {
+        if forges_heartbeats { ClientEnd::new(Arc::new(HeartbeatForger { peer })) } else { peer }
+    };
+    let disk = persister.clone();
+    ground.options.persister = persister;
+    ground.options.peers = ground.options.peers.into_iter().map(wrap).collect();
+
+    let config = Config { server, metrics: None, access: None };
+    let started = kvd::server::start_on(&config, Limits::default(), Arc::default(), ground);
+    let (front, service) = started.unwrap();
+    println!("server {} listens at {}", setup.id, front.address().unwrap());
+
+    labrt::spawn(move || {
+        let raft = service.router.rsm().raft();
+        while !raft.state().is_stopped() {
+            leads.store(raft.state().is_leader(), Ordering::Relaxed);
+            labrt::sleep(Duration::from_millis(1));
+        }
+    });
+    labrt::spawn(move || obey_disturbances(&disk));
+    front.run().unwrap();
+}
+
+/// The syncs that a server with this bug executes. `is_leader` tracks its role.
+fn syncs_with_bug(bug: Option<Bug>, is_leader: Arc<AtomicBool>) -> Syncs {
+    match bug {
         Some(Bug::NoDirectorySync) => Syncs { names: false, ..Syncs::default() },
         Some(Bug::ReplyBeforeSync) => Syncs {
             is_awaited: Arc::new(move || !is_leader.load(Ordering::Relaxed)),
@@ -84,74 +131,47 @@ fn a_server_in_a_process() {
             ..Syncs::default()
         },
         _ => Syncs::default(),
-    };
-    let options = wal::Options { file_bytes: 100_000, ..wal::Options::default() };
-    let folder = Arc::new(PowerFolder::open(&setup.data, syncs).unwrap());
-    let persister = wal::open_on(folder, options).unwrap();
-    let members: daemon::config::Members = setup.members.parse().unwrap();
-    let server = daemon::config::Config {
-        id: setup.id,
-        members: members.0,
-        name: "kvd".to_owned(),
-        data: None,
-        listen: vec![([127, 0, 0, 1], 0).into()],
-        log_bytes: 100_000,
-        tls: None,
-        record: Some(setup.record),
-    };
-    let mut ground = daemon::open(&server, wal::AfterSync::default(), BTreeMap::new()).unwrap();
-    let lies = setup.bug == Some(Bug::ReadWithoutMajority);
-    let wrap = |end: ClientEnd| if lies { ClientEnd::new(Arc::new(Liar(end))) } else { end };
-    let disk = persister.clone();
-    ground.options.persister = persister;
-    ground.options.peers = ground.options.peers.into_iter().map(wrap).collect();
-    let config = Config { server, metrics: None, access: None };
-    let started = kvd::server::start_on(&config, Limits::default(), Arc::default(), ground);
-    let (front, service) = started.unwrap();
-    println!("server {} listens at {}", setup.id, front.address().unwrap());
-    labrt::spawn(move || {
-        let raft = service.router.rsm().raft();
-        while !raft.state().is_stopped() {
-            leads.store(raft.state().is_leader(), Ordering::Relaxed);
-            labrt::sleep(Duration::from_millis(1));
-        }
-    });
-    labrt::spawn(move || {
-        for line in std::io::stdin().lock().lines().map_while(Result::ok) {
-            match serde_json::from_str(&line).unwrap() {
-                Disturbance::Slow(from, to) => {
-                    let micros = Duration::from_micros;
-                    disk.set_write_times(micros(from)..=micros(to.max(from)));
-                }
-                Disturbance::Hanging(hangs) => disk.set_hanging(hangs),
-                Disturbance::Failing(nth) => {
-                    let is_full = nth.is_multiple_of(2);
-                    let error = if is_full { WriteError::NoSpace } else { WriteError::Io };
-                    disk.fail_write(nth, error, TornWrite::Nothing);
-                }
+    }
+}
+
+/// Applies each [`Disturbance`] on the standard input to the disk.
+fn obey_disturbances(disk: &labrt::Persister) {
+    for line in std::io::stdin().lock().lines().map_while(Result::ok) {
+        match serde_json::from_str(&line).unwrap() {
+            Disturbance::Slow { min_micros, max_micros } => {
+                let micros = Duration::from_micros;
+                disk.set_write_times(micros(min_micros)..=micros(max_micros.max(min_micros)));
+            }
+            Disturbance::Hanging(hangs) => disk.set_hanging(hangs),
+            Disturbance::Failing(nth) => {
+                let is_full = nth.is_multiple_of(2);
+                let error = if is_full { WriteError::NoSpace } else { WriteError::Io };
+                disk.fail_write(nth, error, TornWrite::Nothing);
             }
         }
-    });
-    front.run().unwrap();
+    }
 }
 
 /// A client end that answers heartbeats itself, as if the other server had answered:
 /// [`Bug::ReadWithoutMajority`].
-struct Liar(ClientEnd);
+struct HeartbeatForger {
+    peer: ClientEnd,
+}
 
-impl Transport for Liar {
+impl Transport for HeartbeatForger {
     fn send(&self, request: Request, answer: Answer) {
         if request.method != AppendEntries::METHOD {
-            return self.0.forward(request, answer);
+            return self.peer.forward(request, answer);
         }
         let args = labgob::decode::<<AppendEntries as Method>::Args>(&request.args).unwrap();
         if !args.entries.is_empty() {
-            return self.0.forward(request, answer);
+            return self.peer.forward(request, answer);
         }
+
         // Claims that the other server follows, but nothing about its log.
         let outcome = AppendOutcome::TooShort { last: args.prev.index };
         let reply = AppendEntriesReply { term: args.term, outcome, recovering: None };
-        self.0.call_then::<AppendEntries>(&args, |_| ());
+        self.peer.call_then::<AppendEntries>(&args, |_| ());
         answer.give(Ok(labgob::encode(&reply).unwrap()));
     }
 }

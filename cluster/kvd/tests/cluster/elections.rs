@@ -7,18 +7,19 @@ use std::time::Duration;
 use kvd::client::{Client, base64, number};
 use serde_json::json;
 
+use crate::number_from_env;
 use crate::processes::{Cluster, Program};
-use crate::variable;
 
 /// Waits until another server leads and has executed a write.
-fn wait_for_another(cluster: &Cluster, old: usize) {
+fn wait_for_successor(cluster: &Cluster, old_leader: usize) {
     let began = labrt::now();
-    let others: Vec<usize> = (0..cluster.len()).filter(|server| *server != old).collect();
+    let others: Vec<usize> = (0..cluster.len()).filter(|server| *server != old_leader).collect();
     let client = |server: &usize| {
         Client::new(vec![cluster.address(*server).to_string()], Duration::from_secs(5))
     };
     let mut clients: Vec<Client> = others.iter().map(client).collect();
     let put = json!({ "key": base64("probe"), "value": base64("x") });
+
     loop {
         for (server, client) in others.iter().zip(&mut clients) {
             let Ok(status) = client.call_here("/v3/maintenance/status", &json!({})) else {
@@ -34,31 +35,39 @@ fn wait_for_another(cluster: &Cluster, old: usize) {
     }
 }
 
+/// Takes the leader out with `signal`, which is `KILL` or `STOP`, and measures the time until its
+/// successor has executed a write. Then brings the old leader back.
+fn measure_failover(cluster: &Cluster, signal: &str) -> Duration {
+    let old_leader = cluster.wait_for_leader();
+    // The kill comes at a random moment between two heartbeats.
+    labrt::sleep(Duration::from_millis(labrt::random_range(300..500)));
+
+    let began = labrt::now();
+    if signal == "KILL" {
+        cluster.kill(old_leader);
+    } else {
+        cluster.signal(old_leader, signal);
+    }
+    wait_for_successor(cluster, old_leader);
+    let failover_time = began.elapsed();
+
+    if signal == "KILL" {
+        cluster.start_server(old_leader);
+    } else {
+        cluster.signal(old_leader, "CONT");
+    }
+    failover_time
+}
+
 #[test]
 fn another_server_leads_soon() {
-    let count = variable("CLUSTER_ELECTIONS").unwrap_or(5) as usize;
+    let count = number_from_env("CLUSTER_ELECTIONS").unwrap_or(5) as usize;
     let cluster = Cluster::running(Program::Kvd, 3);
     for signal in ["KILL", "STOP"] {
-        let mut times = Vec::new();
-        for _ in 0..count {
-            let old = cluster.wait_for_leader();
-            // The kill comes at a random moment between two heartbeats.
-            labrt::sleep(Duration::from_millis(labrt::random_range(300..500)));
-            let began = labrt::now();
-            if signal == "KILL" {
-                cluster.kill(old);
-            } else {
-                cluster.signal(old, signal);
-            }
-            wait_for_another(&cluster, old);
-            times.push(began.elapsed());
-            if signal == "KILL" {
-                cluster.start_server(old);
-            } else {
-                cluster.signal(old, "CONT");
-            }
-        }
+        let mut times: Vec<Duration> =
+            (0..count).map(|_| measure_failover(&cluster, signal)).collect();
         times.sort_unstable();
+
         // The 99th percentile. With fewer than 100 samples, this is the maximum.
         let p99 = times[(count * 99).div_ceil(100) - 1];
         println!(

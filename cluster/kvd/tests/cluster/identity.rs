@@ -1,4 +1,7 @@
-//! A server with a data directory mismatch stays out of the cluster, and logs what to do.
+//! A server whose data directory does not belong to it stays out of the cluster, logs what to do,
+//! and exits with code 2, after which systemd does not restart it.
+//!
+//! [`Cluster`] numbers its servers from 0, whereas their ids in options and messages start at 1.
 
 use std::ffi::OsStr;
 use std::os::unix::fs::chown;
@@ -7,36 +10,35 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use kvd::client::{Client, base64};
+use kvd::client::base64;
 use labrt::random_u64;
 use serde_json::json;
 
-use crate::disks::copy;
+use crate::disks::copy_files;
 use crate::processes::{Cluster, Program};
 use crate::protocols::get;
 
 /// Writes a key, and returns it once it is acknowledged.
-fn put(cluster: &Cluster) -> String {
-    let servers = (0..cluster.len()).map(|server| cluster.address(server).to_string()).collect();
+fn put_random_key(cluster: &Cluster) -> String {
     let key = format!("{:x}", random_u64());
     let put = json!({ "key": base64(&key), "value": base64("x") });
-    Client::new(servers, Duration::from_secs(10)).call("/v3/kv/put", &put).unwrap();
+    cluster.client().call("/v3/kv/put", &put).unwrap();
     key
 }
 
 fn assert_has(cluster: &Cluster, server: usize, keys: &[String]) {
-    let mut client =
-        Client::new(vec![cluster.address(server).to_string()], Duration::from_secs(10));
+    let mut client = cluster.client_of(&[server]);
     for key in keys {
         let found = client.call("/v3/kv/range", &json!({ "key": base64(key) })).unwrap();
         assert!(!found["kvs"].is_null(), "an acknowledged write was lost");
     }
 }
 
-fn replace(folder: &Path, by: &Path) {
+/// Replaces the files in `folder` with copies of those in `source`.
+fn replace_files(folder: &Path, source: &Path) {
     std::fs::remove_dir_all(folder).unwrap();
     std::fs::create_dir_all(folder).unwrap();
-    copy(by, folder);
+    copy_files(source, folder);
 }
 
 /// Waits until a server exits because of a data directory mismatch. Returns its log.
@@ -47,14 +49,17 @@ fn wait_for_mismatch_exit(cluster: &Cluster, server: usize) -> String {
 
 #[test]
 fn the_data_directory_of_another_cluster_is_refused() {
-    let (cluster, other) = (Cluster::start(3), Cluster::start(3));
-    let keys = [put(&cluster)];
-    put(&other);
+    let cluster = Cluster::start(3);
+    let other = Cluster::start(3);
+    let keys = [put_random_key(&cluster)];
+    put_random_key(&other);
+
     let wrong = (cluster.wait_for_leader() + 1) % 3;
     cluster.stop(wrong);
     other.stop(wrong);
-    replace(&cluster.data_dir(wrong), &other.data_dir(wrong));
+    replace_files(&cluster.data_dir(wrong), &other.data_dir(wrong));
     cluster.start_server(wrong);
+
     let log = wait_for_mismatch_exit(&cluster, wrong);
     assert!(log.contains("belong to different clusters"), "{log}");
     for server in (0..3).filter(|server| *server != wrong) {
@@ -68,43 +73,67 @@ fn the_data_directory_of_another_cluster_is_refused() {
 fn a_stale_data_directory_is_refused() {
     let cluster = Cluster::start(3);
     let leader = cluster.wait_for_leader();
-    let (old, other) = ((leader + 1) % 3, (leader + 2) % 3);
-    let mut keys = vec![put(&cluster)];
-    cluster.stop(old);
+    let stale = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
+    let mut keys = vec![put_random_key(&cluster)];
+
+    // Take the copy. The restart lets the other servers see a newer state of the directory.
+    cluster.stop(stale);
     let backup = cluster.file("copy");
     std::fs::create_dir_all(&backup).unwrap();
-    copy(&cluster.data_dir(old), &backup);
-    cluster.start_server(old);
-    rig::wait_until_ready(cluster.address(old), Duration::from_secs(20));
+    copy_files(&cluster.data_dir(stale), &backup);
+    cluster.start_server(stale);
+    rig::wait_until_ready(cluster.address(stale), Duration::from_secs(20));
+
+    // Commit a write without the third server.
     cluster.stop(other);
-    keys.push(put(&cluster));
-    cluster.kill(old);
+    keys.push(put_random_key(&cluster));
+
+    // The stale server and the third one would form a majority that lacks this write.
+    cluster.kill(stale);
     cluster.kill(leader);
-    replace(&cluster.data_dir(old), &backup);
+    replace_files(&cluster.data_dir(stale), &backup);
     cluster.start_server(other);
-    cluster.start_server(old);
-    let log = wait_for_mismatch_exit(&cluster, old);
+    cluster.start_server(stale);
+    let log = wait_for_mismatch_exit(&cluster, stale);
     assert!(log.contains("this data directory is stale, or was replaced"), "{log}");
+
     cluster.start_server(leader);
     cluster.wait_for_leader();
     assert_has(&cluster, other, &keys);
 }
 
 /// The options of server 1, for a command that opens no port.
-const FIRST: [&str; 4] = ["--id", "1", "--cluster", "1=127.0.0.1:0,2=127.0.0.1:0,3=127.0.0.1:0"];
+const SERVER_1_OPTIONS: [&str; 4] =
+    ["--id", "1", "--cluster", "1=127.0.0.1:0,2=127.0.0.1:0,3=127.0.0.1:0"];
 
-/// Runs a command of kvd that is expected to fail. Returns its exit code and its message.
-fn fails(words: &[&OsStr], options: &[&str]) -> (Option<i32>, String) {
+/// How a command has failed.
+struct Failure {
+    code: Option<i32>,
+    text: String,
+}
+
+/// Runs a command of kvd that is expected to fail.
+fn run_failing(words: &[&OsStr], options: &[&str]) -> Failure {
     let kvd = env!("CARGO_BIN_EXE_kvd");
     let output =
         Command::new("timeout").args(["10", kvd]).args(words).args(options).output().unwrap();
     assert!(!output.status.success(), "{words:?} succeeds");
-    (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
+    Failure {
+        code: output.status.code(),
+        text: String::from_utf8_lossy(&output.stderr).into_owned(),
+    }
+}
+
+/// Runs a restore that is expected to fail, and returns its message.
+fn restore_error(backup: &Path, data_dir: &Path) -> String {
+    let words = ["restore".as_ref(), backup.as_os_str(), "--data".as_ref(), data_dir.as_ref()];
+    run_failing(&words, &SERVER_1_OPTIONS).text
 }
 
 /// Starts a server with options that do not match its data directory. Returns its error message.
-fn refused(folder: &Path, options: &[&str]) -> String {
-    let (code, text) = fails(&["--data".as_ref(), folder.as_ref()], options);
+fn start_error(folder: &Path, options: &[&str]) -> String {
+    let Failure { code, text } = run_failing(&["--data".as_ref(), folder.as_ref()], options);
     assert_eq!(code, Some(2), "{text}");
     text
 }
@@ -112,17 +141,23 @@ fn refused(folder: &Path, options: &[&str]) -> String {
 #[test]
 fn options_that_do_not_match_the_data_directory_are_refused() {
     let cluster = Cluster::start(3);
-    put(&cluster);
-    (0..3).for_each(|server| cluster.kill(server));
+    put_random_key(&cluster);
+    cluster.kill_all();
     let three = "1=127.0.0.1:0,2=127.0.0.1:0,3=127.0.0.1:0";
-    let text = refused(&cluster.data_dir(0), &["--id", "1", "--cluster", "1=127.0.0.1:0"]);
+
+    // Other members.
+    let text = start_error(&cluster.data_dir(0), &["--id", "1", "--cluster", "1=127.0.0.1:0"]);
     assert!(text.contains("a cluster of the servers 1, 2, 3, and --cluster lists 1."), "{text}");
     assert!(text.contains("the command `members`") && text.contains("`restore`"), "{text}");
-    let text = refused(&cluster.data_dir(0), &["--id", "2", "--cluster", three]);
+
+    // Another id.
+    let text = start_error(&cluster.data_dir(0), &["--id", "2", "--cluster", three]);
     assert!(text.contains("belongs to server 1, and this is server 2"), "{text}");
     assert!(text.contains("from a copy of one directory, or to open a backup, use the"), "{text}");
+
+    // Another name for the cluster.
     let text =
-        refused(&cluster.data_dir(0), &["--id", "1", "--cluster", three, "--name", "staging"]);
+        start_error(&cluster.data_dir(0), &["--id", "1", "--cluster", three, "--name", "staging"]);
     assert!(text.contains(r#"the cluster "kvd", and this server to "staging""#), "{text}");
 }
 
@@ -130,11 +165,12 @@ fn options_that_do_not_match_the_data_directory_are_refused() {
 #[test]
 fn an_empty_directory_above_or_below_the_data_is_refused() {
     let cluster = Cluster::start(3);
-    put(&cluster);
-    (0..3).for_each(|server| cluster.kill(server));
+    put_random_key(&cluster);
+    cluster.kill_all();
+
     let data = cluster.data_dir(0);
     for wrong in [data.parent().unwrap(), &data.join("data")] {
-        let text = refused(wrong, &FIRST);
+        let text = start_error(wrong, &SERVER_1_OPTIONS);
         assert!(text.contains("has the data of a server: correct --data"), "{text}");
     }
 }
@@ -144,18 +180,21 @@ fn an_empty_directory_above_or_below_the_data_is_refused() {
 #[test]
 fn an_incomplete_copy_is_refused() {
     let cluster = Cluster::start(3);
-    (0..20).for_each(|_| drop(put(&cluster)));
+    for _ in 0..20 {
+        put_random_key(&cluster);
+    }
     cluster.stop(0);
+
+    // Cut the newest log file in half, at the boundary of a sector.
     let files = std::fs::read_dir(cluster.data_dir(0)).unwrap().map(|entry| entry.unwrap().path());
     let last = files.filter(|path| path.to_str().unwrap().contains("/log-")).max().unwrap();
     let file = std::fs::File::options().write(true).open(&last).unwrap();
     file.set_len(file.metadata().unwrap().len() / 1024 * 512).unwrap();
+
     let incomplete = "was copied incompletely: its log ends with entry";
-    let text = refused(&cluster.data_dir(0), &FIRST);
+    let text = start_error(&cluster.data_dir(0), &SERVER_1_OPTIONS);
     assert!(text.contains(incomplete), "{text}");
-    let (folder, new) = (cluster.data_dir(0), cluster.file("new"));
-    let restore = ["restore".as_ref(), folder.as_os_str(), "--data".as_ref(), new.as_ref()];
-    let (_, text) = fails(&restore, &FIRST);
+    let text = restore_error(&cluster.data_dir(0), &cluster.file("new"));
     assert!(text.contains(incomplete), "{text}");
 }
 
@@ -163,22 +202,23 @@ fn an_incomplete_copy_is_refused() {
 #[test]
 fn a_directory_without_data_is_not_a_usable_backup() {
     let cluster = Cluster::start(3);
-    put(&cluster);
+    put_random_key(&cluster);
     let leader = cluster.wait_for_leader();
     let summary = || {
         let mut check = Command::new(env!("CARGO_BIN_EXE_kvd"));
         String::from_utf8(check.arg("check").arg(cluster.data_dir(leader)).output().unwrap().stdout)
             .unwrap()
     };
-    (0..3).for_each(|server| cluster.kill(server));
+    cluster.kill_all();
     assert!(!summary().contains("lacks data"), "{}", summary());
+
     std::fs::remove_dir_all(cluster.data_dir(leader)).unwrap();
     cluster.start_server(leader);
     cluster.kill(leader);
     assert!(summary().contains("lacks data"), "{}", summary());
-    let (folder, new) = (cluster.data_dir(leader), cluster.file("new"));
-    let restore = ["restore".as_ref(), folder.as_os_str(), "--data".as_ref(), new.as_ref()];
-    let (_, text) = fails(&restore, &FIRST);
+
+    let new = cluster.file("new");
+    let text = restore_error(&cluster.data_dir(leader), &new);
     assert!(text.contains("is not a usable backup") && !new.exists(), "{text}");
 }
 
@@ -186,24 +226,28 @@ fn a_directory_without_data_is_not_a_usable_backup() {
 #[test]
 fn backups_and_restores_exclude_each_other() {
     let cluster = Cluster::start(3);
-    put(&cluster);
+    put_random_key(&cluster);
     let member = |server: usize| format!("{}={}", server + 1, cluster.address(server));
     let members = [0, 1, 2].map(member).join(",");
-    let (backup, new) = (cluster.file("backup"), cluster.file("new"));
+    let backup = cluster.file("backup");
+    let new = cluster.file("new");
     std::fs::create_dir_all(&new).unwrap();
+
+    // Hold the locks that a running backup and a running restore would hold.
     let locks = [cluster.file("backup.part"), new.join("restoring")].map(|path| {
         let file = std::fs::File::create(path).unwrap();
         file.lock().unwrap();
         file
     });
     let words = ["backup".as_ref(), backup.as_os_str()];
-    let (_, text) = fails(&words, &["--cluster", &members]);
+    let text = run_failing(&words, &["--cluster", &members]).text;
     assert!(text.contains("another backup is being written to"), "{text}");
+
     let folder = cluster.data_dir(0);
     cluster.stop(0);
-    let restore = ["restore".as_ref(), folder.as_os_str(), "--data".as_ref(), new.as_ref()];
-    let (_, text) = fails(&restore, &FIRST);
+    let text = restore_error(&folder, &new);
     assert!(text.contains("another `restore` is running"), "{text}");
+
     drop(locks);
     // Files that interrupted commands have left behind do not block the next attempt.
     cluster.restore_to(&new, 0, &folder);
@@ -213,8 +257,9 @@ fn backups_and_restores_exclude_each_other() {
 #[test]
 fn files_of_another_user_are_reported() {
     let cluster = Cluster::start(3);
-    put(&cluster);
+    put_random_key(&cluster);
     cluster.stop(0);
+
     let nobody = 65534;
     let folder = cluster.data_dir(0);
     if chown(&folder, Some(nobody), None).is_err() {
@@ -225,10 +270,11 @@ fn files_of_another_user_are_reported() {
         let is_log = entry.file_name().to_str().unwrap().starts_with("log-");
         chown(entry.path(), Some(if is_log { 0 } else { nobody }), None).unwrap();
     }
+
     let output = Command::new("timeout")
         .args(["10", env!("CARGO_BIN_EXE_kvd"), "--data"])
         .arg(&folder)
-        .args(FIRST)
+        .args(SERVER_1_OPTIONS)
         .uid(nobody)
         .output()
         .unwrap();
@@ -241,10 +287,13 @@ fn files_of_another_user_are_reported() {
 fn a_server_with_a_new_disk_does_not_report_recovery_too_early() {
     let cluster = Cluster::running(Program::Kvd, 3);
     let empty = (cluster.wait_for_leader() + 1) % 3;
-    let keys = [put(&cluster)];
+    let keys = [put_random_key(&cluster)];
+
     cluster.kill(empty);
     std::fs::remove_dir_all(cluster.data_dir(empty)).unwrap();
     cluster.start_server(empty);
+
+    // Poll without a pause, so that even a brief wrong report is noticed.
     let began = labrt::now();
     loop {
         let refilling = !get(cluster.address(empty), "/metrics").contains("\nkvd_refilling 0\n");

@@ -26,6 +26,7 @@ mod disks;
 mod disturbed;
 mod elections;
 mod environment;
+mod fixed_ports;
 mod identity;
 mod manual;
 mod members;
@@ -52,7 +53,7 @@ use tester::nemesis::Schedule;
 const CLIENTS: usize = 5;
 
 /// The number in an environment variable.
-fn variable(name: &str) -> Option<u64> {
+fn number_from_env(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
     Some(text.parse().unwrap_or_else(|_| panic!("{name} must be a number, not {text:?}")))
 }
@@ -60,72 +61,118 @@ fn variable(name: &str) -> Option<u64> {
 /// The combined results of all runs.
 #[derive(Default)]
 struct Total {
+    /// The number of runs that have started.
     begun: u64,
+    /// The number of runs that have passed.
     done: u64,
     operations: usize,
+    /// The number of operations with an unknown outcome.
     unknown: usize,
+    /// For each kind of fault, the number of runs that had it.
     occurred: BTreeMap<String, u64>,
     failures: Vec<String>,
+}
+
+impl Total {
+    fn add(&mut self, outcome: Outcome) {
+        for kind in outcome.occurred {
+            *self.occurred.entry(kind).or_default() += 1;
+        }
+        self.operations += outcome.operations;
+        self.unknown += outcome.unknown;
+        self.done += 1;
+    }
+}
+
+/// The runs that the environment variables ask for, and their results so far.
+struct Campaign {
+    runs: u64,
+    /// If this is set, it replaces `runs`.
+    time_limit: Option<Duration>,
+    first_seed: u64,
+    /// A schedule that replaces the generated ones.
+    given_schedule: Option<Schedule>,
+    kinds: Vec<&'static str>,
+    began: labrt::Instant,
+    total: Mutex<Total>,
+}
+
+impl Campaign {
+    fn from_env() -> Campaign {
+        // Each run has two kinds of faults, so by default each kind occurs once.
+        let runs =
+            number_from_env("CLUSTER_RUNS").unwrap_or(schedule::KINDS.len().div_ceil(2) as u64);
+        let time_limit =
+            number_from_env("CLUSTER_MINUTES").map(|minutes| Duration::from_secs(60 * minutes));
+        let first_seed = number_from_env("CLUSTER_SEED").unwrap_or(1);
+        let given_schedule = std::env::var("CLUSTER_SCHEDULE").ok().map(|path| {
+            let text =
+                std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
+            Schedule::from_json(&text).unwrap_or_else(|error| panic!("{path}: {error}"))
+        });
+
+        let chosen = std::env::var("CLUSTER_FAULTS").ok();
+        let is_chosen = |kind: &&str| {
+            chosen.as_ref().is_none_or(|names| names.split(',').any(|name| name == *kind))
+        };
+        let kinds: Vec<&str> = schedule::KINDS.into_iter().filter(is_chosen).collect();
+        assert!(
+            !kinds.is_empty(),
+            "CLUSTER_FAULTS={chosen:?} selects none of {:?}",
+            schedule::KINDS
+        );
+
+        let total = Mutex::new(Total::default());
+        Campaign { runs, time_limit, first_seed, given_schedule, kinds, began: labrt::now(), total }
+    }
+
+    /// Claims the seed of the next run. Returns `None` after the last run or the first failure.
+    fn next_seed(&self) -> Option<u64> {
+        let mut total = self.total.lock();
+        let is_over = match self.time_limit {
+            Some(limit) => self.began.elapsed() >= limit,
+            None => total.begun >= self.runs,
+        };
+        if is_over || !total.failures.is_empty() {
+            return None;
+        }
+        total.begun += 1;
+        Some(self.first_seed + total.begun - 1)
+    }
+
+    /// Makes one run after the other. Several threads do this concurrently.
+    fn work(&self) {
+        while let Some(seed) = self.next_seed() {
+            let plan = self
+                .given_schedule
+                .clone()
+                .unwrap_or_else(|| schedule::generate(seed, &self.kinds));
+            match run(&plan) {
+                Ok(outcome) => self.total.lock().add(outcome),
+                Err(problem) => self.total.lock().failures.push(problem),
+            }
+        }
+    }
 }
 
 /// Runs with all kinds of faults. A separate check makes sure that every kind has occurred.
 #[test]
 fn acknowledged_writes_survive_every_fault() {
-    let runs = variable("CLUSTER_RUNS").unwrap_or(schedule::KINDS.len().div_ceil(2) as u64);
-    let until = variable("CLUSTER_MINUTES").map(|minutes| Duration::from_secs(60 * minutes));
-    let first = variable("CLUSTER_SEED").unwrap_or(1);
+    let campaign = Arc::new(Campaign::from_env());
     let processors = std::thread::available_parallelism().map_or(1, |count| count.get() as u64);
-    let given = std::env::var("CLUSTER_SCHEDULE").ok().map(|path| {
-        let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
-        Schedule::from_json(&text).unwrap_or_else(|error| panic!("{path}: {error}"))
-    });
-    let chosen = std::env::var("CLUSTER_FAULTS").ok();
-    let is_chosen = |kind: &&str| {
-        chosen.as_ref().is_none_or(|names| names.split(',').any(|name| name == *kind))
-    };
-    let kinds: Vec<&str> = schedule::KINDS.into_iter().filter(is_chosen).collect();
-    assert!(!kinds.is_empty(), "CLUSTER_FAULTS={chosen:?} selects none of {:?}", schedule::KINDS);
+    let mut jobs = Vec::new();
+    for _ in 0..number_from_env("CLUSTER_JOBS").unwrap_or(processors) {
+        let campaign = Arc::clone(&campaign);
+        jobs.push(labrt::spawn(move || campaign.work()));
+    }
 
-    let (began, total) = (labrt::now(), Arc::new(Mutex::new(Total::default())));
-    let jobs = (0..variable("CLUSTER_JOBS").unwrap_or(processors)).map(|_| {
-        let (total, kinds, given) = (Arc::clone(&total), kinds.clone(), given.clone());
-        labrt::spawn(move || {
-            loop {
-                let seed = {
-                    let mut total = total.lock();
-                    let is_over = match until {
-                        Some(time) => began.elapsed() >= time,
-                        None => total.begun >= runs,
-                    };
-                    if is_over || !total.failures.is_empty() {
-                        return;
-                    }
-                    total.begun += 1;
-                    first + total.begun - 1
-                };
-                let plan = given.clone().unwrap_or_else(|| schedule::generate(seed, &kinds));
-                let outcome = run(&plan);
-                let mut total = total.lock();
-                match outcome {
-                    Ok(Outcome { occurred, operations, unknown }) => {
-                        occurred.into_iter().for_each(|kind| {
-                            *total.occurred.entry(kind).or_default() += 1;
-                        });
-                        total.operations += operations;
-                        total.unknown += unknown;
-                        total.done += 1;
-                    }
-                    Err(problem) => total.failures.push(problem),
-                }
-            }
-        })
-    });
-    let jobs: Vec<_> = jobs.collect();
+    let Campaign { given_schedule, kinds, began, total, .. } = &*campaign;
     for job in jobs {
         if let Err(problem) = job.join() {
             total.lock().failures.push(problem.to_string());
         }
     }
+
     let total = total.lock();
     let Total { done, operations, unknown, occurred, failures, .. } = &*total;
     println!(
@@ -134,14 +181,17 @@ fn acknowledged_writes_survive_every_fault() {
     );
     println!("faults: {occurred:?}");
     assert!(failures.is_empty(), "{}", failures.join("\n"));
-    if given.is_none() && *done >= kinds.len().div_ceil(2) as u64 {
-        for kind in kinds {
+
+    if given_schedule.is_none() && *done >= kinds.len().div_ceil(2) as u64 {
+        for &kind in kinds {
+            // A schedule records the crash of a majority as an ordinary crash.
             let name = if kind == "majority" { "crash" } else { kind };
             assert!(occurred.contains_key(name), "{kind} never occurred: nothing was tested");
         }
     }
 }
 
+/// What a run that has passed adds to the [`Total`].
 struct Outcome {
     occurred: BTreeSet<String>,
     operations: usize,
@@ -155,33 +205,48 @@ fn run(plan: &Schedule) -> Result<Outcome, String> {
     let disturbed = schedule::needs_disks(plan) || plan.seed.is_multiple_of(2);
     let program = if disturbed { Program::Disturbed(None) } else { Program::Kvd };
     let cluster = Cluster::running(program, plan.servers);
+
     let load = clients::start(&cluster.addresses(), CLIENTS);
     let occurred = schedule::execute(plan, &cluster);
     cluster.wait_for_leader();
     labrt::sleep(Duration::from_millis(500));
-    let enough = load.wait_for_answers();
+    let has_enough_answers = load.wait_for_answers();
     let history = load.finish();
+
     let unknown = history.iter().filter(|op| op.output().is_none()).count();
     let operations = history.len();
-    let judged = judge(&history).and_then(|()| {
-        if enough { Ok(()) } else { Err("too few operations were answered".to_owned()) }
-    });
-    let Err(problem) = judged else { return Ok(Outcome { occurred, operations, unknown }) };
+    match check_history(&history) {
+        Ok(()) if has_enough_answers => Ok(Outcome { occurred, operations, unknown }),
+        Ok(()) => Err(save_failure(&cluster, plan, "too few operations were answered")),
+        Err(problem) => Err(save_failure(&cluster, plan, &problem)),
+    }
+}
+
+/// Keeps the cluster's files, adds the schedule to them, and returns the report.
+fn save_failure(cluster: &Cluster, plan: &Schedule, problem: &str) -> String {
     let folder = cluster.rig.folder.keep();
     let file = folder.join("schedule.json");
-    std::fs::write(&file, Schedule { fails: problem.clone(), ..plan.clone() }.to_json()).unwrap();
-    let (seed, folder, file) = (plan.seed, folder.display(), file.display());
-    Err(format!(
+    std::fs::write(&file, Schedule { fails: problem.to_owned(), ..plan.clone() }.to_json())
+        .unwrap();
+
+    let seed = plan.seed;
+    let folder = folder.display();
+    let file = file.display();
+    format!(
         "seed {seed}: {problem}\n\
          data, logs and schedule: {folder}\n\
          what happened: cargo lab page {folder}/events\n\
          again: CLUSTER_SCHEDULE={file} cargo test -p kvd --test cluster acknowledged\n\
          in the simulation: LAB_SCHEDULE={file} LAB_SEEDS=1000 cargo test -p kvd --test lab"
-    ))
+    )
 }
 
-fn judge(history: &[porcupine::Operation<model::Input, model::Output>]) -> Result<(), String> {
+/// Checks the revisions and the linearizability of a history, within a minute and 1 GiB.
+fn check_history(
+    history: &[porcupine::Operation<model::Input, model::Output>],
+) -> Result<(), String> {
     model::check_revisions(history)?;
+
     let stop_at = labrt::now() + Duration::from_secs(60);
     let stop = move || labrt::now() > stop_at;
     let budget = Budget { steps: None, memory: Some(1 << 30), stop: Some(&stop) };

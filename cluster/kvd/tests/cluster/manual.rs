@@ -36,6 +36,16 @@ const PAGE: &str = concat!(
 /// The longest time until the cluster serves.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The id of the operator's own machine, which runs no server.
+const OPERATOR: u32 = 0;
+
+/// Whether a random server crashes during a procedure.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Crashes {
+    None,
+    Random,
+}
+
 /// Stand-ins for the machine's own programs. `R` is the machine's directory.
 const PRELUDE: &str = r#"
 set -eu
@@ -90,18 +100,25 @@ struct Block {
 fn blocks(heading: &str) -> Vec<Block> {
     let section = PAGE.split("\n## ").find(|section| section.starts_with(heading));
     let section = section.unwrap_or_else(|| panic!("the page has no section {heading:?}"));
+    // Text and code alternate between the fences.
     let parts: Vec<&str> = section.split("```").collect();
-    let block = |pair: &[&str]| {
-        let lines = pair[1].strip_prefix("console")?.lines();
-        let commands = lines.filter_map(|line| Some(line.split_once(['#', '$'])?.1.to_owned()));
-        let text = pair[0].trim().rsplit("\n\n").next().unwrap_or_default().replace('\n', " ");
-        Some(Block { text, commands: commands.collect() })
-    };
-    let found: Vec<Block> = parts.chunks_exact(2).filter_map(block).collect();
+    let found: Vec<Block> =
+        parts.chunks_exact(2).filter_map(|pair| parse_block(pair[0], pair[1])).collect();
     assert!(!found.is_empty(), "{heading:?} has no commands");
     found
 }
 
+/// Takes the commands after the prompts in `code`, and the last paragraph of `prose`. Returns
+/// `None` unless this is a `console` block.
+fn parse_block(prose: &str, code: &str) -> Option<Block> {
+    let lines = code.strip_prefix("console")?.lines();
+    let commands =
+        lines.filter_map(|line| line.split_once(['#', '$'])).map(|(_, command)| command.to_owned());
+    let text = prose.trim().rsplit("\n\n").next().unwrap_or_default().replace('\n', " ");
+    Some(Block { text, commands: commands.collect() })
+}
+
+/// The imitated machines. Dropping this value stops their servers.
 struct Machines {
     folder: Folder,
     /// The servers' addresses, indexed by id. The last one is the new address of server 3.
@@ -110,26 +127,30 @@ struct Machines {
     metrics: Ports,
     /// The ids of the running machines.
     ids: Vec<u32>,
+    /// The current addresses of the running machines, in the order of `ids`.
     servers: Arc<Mutex<Vec<String>>>,
 }
 
 impl Machines {
     fn new() -> Machines {
-        let (folder, [addresses, metrics]) =
-            (Folder::new("kvd-manual"), [10, 10].map(Ports::reserve));
-        let machines =
-            Machines { folder, addresses, metrics, ids: Vec::new(), servers: Arc::default() };
-        std::fs::create_dir_all(machines.root(0)).unwrap();
+        let machines = Machines {
+            folder: Folder::new("kvd-manual"),
+            addresses: Ports::reserve(10),
+            metrics: Ports::reserve(10),
+            ids: Vec::new(),
+            servers: Arc::default(),
+        };
+        std::fs::create_dir_all(machines.root(OPERATOR)).unwrap();
         machines
     }
 
-    /// The directory of a machine, where id 0 is the operator's machine.
+    /// The directory of a machine.
     fn root(&self, id: u32) -> PathBuf {
         self.folder.join(id.to_string())
     }
 
     /// Replaces the manual's paths and addresses in `text` with those of the test's machine `id`.
-    fn here(&self, id: u32, text: &str) -> String {
+    fn localise(&self, id: u32, text: &str) -> String {
         let root = self.root(id).display().to_string();
         let mut text = text.replace("/etc/systemd/system", "/etc");
         for (from, to) in [
@@ -149,7 +170,7 @@ impl Machines {
 
     /// Runs commands on a machine.
     fn run(&self, id: u32, commands: &[String]) {
-        let script = self.here(id, &commands.join("\n"));
+        let script = self.localise(id, &commands.join("\n"));
         let output = Command::new("timeout")
             .args(["90", "bash", "-c", &format!("{PRELUDE}\n{script}")])
             .env("R", self.root(id))
@@ -161,6 +182,7 @@ impl Machines {
         assert!(output.status.success(), "machine {id}: {script}\n{}", rig::text(&output));
     }
 
+    /// `PATH`, preceded by the directory with `kvd` and `kv`.
     fn path(&self) -> String {
         let programs = std::path::Path::new(env!("CARGO_BIN_EXE_kvd")).parent().unwrap();
         format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default())
@@ -173,13 +195,17 @@ impl Machines {
             if let Some((_, id)) = text.split_once("On server ") {
                 self.run(id.trim_end_matches(':').parse().unwrap(), &commands);
             } else if text.ends_with("folder `certs`:") {
-                self.run(0, &commands);
+                self.run(OPERATOR, &commands);
             } else if text.ends_with("on all machines before the next one:") {
                 for command in commands {
-                    ids.iter().for_each(|id| self.run(*id, std::slice::from_ref(&command)));
+                    for &id in ids {
+                        self.run(id, std::slice::from_ref(&command));
+                    }
                 }
             } else {
-                ids.iter().for_each(|id| self.run(*id, &commands));
+                for &id in ids {
+                    self.run(id, &commands);
+                }
             }
         }
     }
@@ -189,11 +215,12 @@ impl Machines {
         let section = PAGE.split("```toml").nth(1).unwrap().split("```").next().unwrap();
         let (options, _) = section.split_once("[cluster]").unwrap();
         let options = options.replace("id = 1", &format!("id = {id}"));
+
         let lines: String =
             members.iter().map(|id| format!("{id} = \"10.0.0.{id}:7001\"\n")).collect();
         let join = PAGE.split('`').find(|code| code.starts_with("join = ")).unwrap();
         let cluster = if members.is_empty() { join } else { &format!("[cluster]\n{lines}") };
-        let file = self.here(id, &format!("{options}{cluster}"));
+        let file = self.localise(id, &format!("{options}{cluster}"));
         std::fs::write(self.root(id).join("kvd.toml"), file).unwrap();
     }
 
@@ -202,7 +229,7 @@ impl Machines {
         let root = self.root(id);
         std::fs::create_dir_all(root.join("data")).unwrap();
         let programs = std::path::Path::new(env!("CARGO_BIN_EXE_kvd")).parent().unwrap();
-        let certs = self.root(0).join("certs");
+        let certs = self.root(OPERATOR).join("certs");
         let name = format!("server-{id}");
         let mut files = vec![programs.join("kvd"), programs.join("kv"), certs.join("ca.pem")];
         files.extend(["pem", "key"].map(|kind| certs.join(format!("{name}.{kind}"))));
@@ -210,6 +237,7 @@ impl Machines {
         for file in files {
             let _ = std::os::unix::fs::symlink(&file, root.join(file.file_name().unwrap()));
         }
+
         self.configure(id, members);
         self.run(id, &blocks("Set up three machines")[1].commands);
         self.ids.push(id);
@@ -218,18 +246,19 @@ impl Machines {
 
     /// Takes a machine out of use.
     fn forget(&mut self, id: u32) {
-        let at = self.ids.iter().position(|other| *other == id).unwrap();
-        self.ids.remove(at);
-        self.servers.lock().remove(at);
+        let position = self.ids.iter().position(|other| *other == id).unwrap();
+        self.ids.remove(position);
+        self.servers.lock().remove(position);
     }
 
     fn credentials(&self) -> Credentials {
-        Credentials::load(&self.root(0).join("certs"), None).unwrap()
+        Credentials::load(&self.root(OPERATOR).join("certs"), None).unwrap()
     }
 
     /// Writes until the end of the procedure. Returns the acknowledged keys.
-    fn write(&self, stop: &Arc<AtomicBool>) -> JoinHandle<Vec<String>> {
-        let (stop, servers) = (Arc::clone(stop), self.servers.lock().clone());
+    fn spawn_writer(&self, stop: &Arc<AtomicBool>) -> JoinHandle<Vec<String>> {
+        let stop = Arc::clone(stop);
+        let servers = self.servers.lock().clone();
         let credentials = self.credentials();
         labrt::spawn(move || {
             let mut client =
@@ -248,25 +277,28 @@ impl Machines {
     }
 
     /// Kills the process of a random server at a random moment, as a crash does.
-    fn crash(&self, stop: &Arc<AtomicBool>) -> JoinHandle<()> {
-        let (stop, ids) = (Arc::clone(stop), self.ids.clone());
+    fn spawn_crash(&self, stop: &Arc<AtomicBool>) -> JoinHandle<()> {
+        let stop = Arc::clone(stop);
+        let ids = self.ids.clone();
         let files: Vec<PathBuf> = ids.iter().map(|id| self.root(*id).join("pid")).collect();
         labrt::spawn(move || {
             labrt::sleep(Duration::from_millis(labrt::random_range(0..4000)));
             let file = &files[labrt::random_range(0..files.len())];
             let id = std::fs::read_to_string(file).unwrap_or_default();
             if !stop.load(Ordering::Acquire) && !id.trim().is_empty() {
-                let _ = Command::new("kill").args(["-KILL", id.trim()]).output(); // it may have ended
+                // The process may have exited already.
+                let _ = Command::new("kill").args(["-KILL", id.trim()]).output();
             }
         })
     }
 
     /// Checks that the store has these keys.
-    fn check(&self, heading: &str, keys: &[String]) {
+    fn assert_has_keys(&self, heading: &str, keys: &[String]) {
         let mut client = Client::new(self.servers.lock().clone(), Duration::from_secs(5))
             .with_credentials(Some(self.credentials()));
         let all = json!({ "key": base64("\0"), "range_end": base64("\0"), "keys_only": true });
         let found = rig::wait_for_ok(heading, TIMEOUT, || client.call("/v3/kv/range", &all));
+
         let found = found["kvs"].as_array().expect("there are keys");
         let found: BTreeSet<Vec<u8>> = found.iter().map(|entry| bytes(&entry["key"])).collect();
         let lost = keys.iter().filter(|key| !found.contains(key.as_bytes())).count();
@@ -274,18 +306,25 @@ impl Machines {
     }
 
     /// Follows a section while clients write. Adds the acknowledged keys.
-    fn under_load(&self, heading: &str, ids: &[u32], crashes: bool, keys: &mut Vec<String>) {
+    fn follow_under_load(
+        &self,
+        heading: &str,
+        ids: &[u32],
+        crashes: Crashes,
+        keys: &mut Vec<String>,
+    ) {
         let stop = Arc::new(AtomicBool::new(false));
-        let writer = self.write(&stop);
-        let crash = crashes.then(|| self.crash(&stop));
+        let writer = self.spawn_writer(&stop);
+        let crash = (crashes == Crashes::Random).then(|| self.spawn_crash(&stop));
         self.follow(heading, ids);
+
         stop.store(true, Ordering::Release);
         keys.extend(writer.join().unwrap());
         if let Some(crash) = crash {
             crash.join().unwrap();
         }
         println!("{heading}: {} acknowledged writes", keys.len());
-        self.check(heading, keys);
+        self.assert_has_keys(heading, keys);
     }
 }
 
@@ -299,72 +338,84 @@ impl Drop for Machines {
 }
 
 /// Follows the whole page.
-fn follow_all(crashes: bool) {
+fn follow_all(crashes: Crashes) {
     let mut machines = Machines::new();
     let mut keys = Vec::new();
-    machines.run(0, &blocks("Set up three machines")[0].commands);
+    machines.run(OPERATOR, &blocks("Set up three machines")[0].commands);
     for id in 1..=3 {
         machines.set_up(id, &[1, 2, 3]);
     }
+
     let greeting = json!({ "key": base64("greeting"), "value": base64("hello") });
     let servers = machines.servers.lock().clone();
     let mut client =
         Client::new(servers, Duration::from_secs(5)).with_credentials(Some(machines.credentials()));
     rig::wait_for_ok("the first write", TIMEOUT, || client.call("/v3/kv/put", &greeting));
+
     let three = [1, 2, 3];
-    machines.under_load("Restart, and roll out a new build", &three, crashes, &mut keys);
-    machines.under_load("Replace a disk", &three, crashes, &mut keys);
+    machines.follow_under_load("Restart, and roll out a new build", &three, crashes, &mut keys);
+    machines.follow_under_load("Replace a disk", &three, crashes, &mut keys);
     machines.follow("Certificates and tokens", &[]);
-    machines.under_load("Restart, and roll out a new build", &[3], crashes, &mut keys);
-    machines.under_load("Change an address", &three, crashes, &mut keys);
+    machines.follow_under_load("Restart, and roll out a new build", &[3], crashes, &mut keys);
+    machines.follow_under_load("Change an address", &three, crashes, &mut keys);
     machines.servers.lock()[2] = machines.addresses[9].to_string();
 
+    // Server 4 replaces server 3. Server 5 is added, and removed again.
     let new = "4=10.0.0.4:7001,5=10.0.0.5:7001";
-    machines.run(0, &[format!("kvd certs certs --cluster {new}")]);
+    machines.run(OPERATOR, &[format!("kvd certs certs --cluster {new}")]);
     machines.set_up(4, &[]);
-    machines.under_load("Replace a machine", &three, crashes, &mut keys);
+    machines.follow_under_load("Replace a machine", &three, crashes, &mut keys);
     machines.forget(3);
     machines.set_up(5, &[]);
-    machines.under_load("Add servers", &three, crashes, &mut keys);
-    machines.under_load("Remove a server", &three, crashes, &mut keys);
+    machines.follow_under_load("Add servers", &three, crashes, &mut keys);
+    machines.follow_under_load("Remove a server", &three, crashes, &mut keys);
     machines.forget(5);
 
-    machines.under_load("Back up", &[], crashes, &mut Vec::new());
-    machines.under_load("Look into a backup", &[], false, &mut Vec::new());
+    // Writes from here on may be missing from the backup, so they are not added to `keys`.
+    machines.follow_under_load("Back up", &[], crashes, &mut Vec::new());
+    machines.follow_under_load("Look into a backup", &[], Crashes::None, &mut Vec::new());
     for id in [2, 4] {
         std::fs::copy(machines.root(1).join("data/backup"), machines.root(id).join("data/backup"))
             .unwrap();
     }
-    [1, 2, 4].into_iter().for_each(|id| machines.configure(id, &[1, 2, 4]));
+    for id in [1, 2, 4] {
+        machines.configure(id, &[1, 2, 4]);
+    }
     machines.follow("Restore", &[1, 2, 4]);
-    machines.check("Restore", &keys);
+    machines.assert_has_keys("Restore", &keys);
     assert!(machines.root(1).join("data/backup-after-restore").exists());
 }
 
 /// `CLUSTER_RUNS=20` follows the page 20 times.
 fn runs() -> u64 {
-    crate::variable("CLUSTER_RUNS").unwrap_or(1)
+    crate::number_from_env("CLUSTER_RUNS").unwrap_or(1)
 }
 
 #[test]
 fn the_manual_can_be_followed() {
-    (0..runs()).for_each(|_| follow_all(false));
+    for _ in 0..runs() {
+        follow_all(Crashes::None);
+    }
 }
 
 #[test]
 fn the_manual_can_be_followed_during_crashes() {
-    (0..runs()).for_each(|_| follow_all(true));
+    for _ in 0..runs() {
+        follow_all(Crashes::Random);
+    }
 }
 
 /// One server becomes three without losing a write.
 #[test]
 fn a_single_server_becomes_three() {
     let mut machines = Machines::new();
-    machines.run(0, &blocks("Set up three machines")[0].commands);
+    machines.run(OPERATOR, &blocks("Set up three machines")[0].commands);
     machines.set_up(1, &[1]);
+
     let stop = Arc::new(AtomicBool::new(false));
-    let writer = machines.write(&stop);
+    let writer = machines.spawn_writer(&stop);
     machines.run(1, &blocks("Restart, and roll out a new build")[0].commands[2..]);
+
     let add = blocks("Add servers");
     for id in [2, 3] {
         machines.set_up(id, &[]);
@@ -372,10 +423,11 @@ fn a_single_server_becomes_three() {
             let command = command.replace("add 5=10.0.0.5", &format!("add {id}=10.0.0.{id}"));
             command.replace("promote 5", &format!("promote {id}")).replace(",10.0.0.2:7001", "")
         });
-        machines.run(0, &commands.collect::<Vec<_>>());
+        machines.run(OPERATOR, &commands.collect::<Vec<_>>());
     }
+
     stop.store(true, Ordering::Release);
     let keys = writer.join().unwrap();
     assert!(!keys.is_empty());
-    machines.check("Add servers", &keys);
+    machines.assert_has_keys("Add servers", &keys);
 }

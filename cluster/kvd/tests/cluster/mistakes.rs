@@ -1,48 +1,17 @@
 //! Operator mistakes, and procedures in which an empty or restored data directory meets old data.
+//!
+//! Servers are named by id. `servers.put` and `servers.has` write and read a key through the given
+//! server, and `servers.member` runs `kv member`.
 
 use std::net::TcpListener;
 use std::process::Command;
 
-use kvd::client::{Client, base64, number};
+use kvd::client::{base64, number};
 use kvd::restore::SKIPPED_REVISIONS;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::disks::copy;
-use crate::members::{Servers, TIMEOUT};
-
-impl Servers {
-    pub fn list(&self, ids: &[usize]) -> Vec<String> {
-        ids.iter().map(|id| self.server(*id)).collect()
-    }
-
-    /// Repeats a request to one server until it is answered.
-    fn ask(&self, id: usize, path: &str, body: &Value) -> Value {
-        let call = || Client::new(vec![self.addresses[id].to_string()], TIMEOUT).call(path, body);
-        self.wait_for(&format!("an answer of server {id}"), || call().ok())
-    }
-
-    /// Returns the revision of the write.
-    pub fn put(&self, id: usize, key: &str) -> u64 {
-        let put = json!({ "key": base64(key), "value": base64("x") });
-        number(&self.ask(id, "/v3/kv/put", &put)["header"]["revision"])
-    }
-
-    pub fn has(&self, id: usize, key: &str) -> bool {
-        number(&self.ask(id, "/v3/kv/range", &json!({ "key": base64(key) }))["count"]) == 1
-    }
-
-    /// Stops a server, and moves its data directory aside. Returns the new path.
-    pub fn move_data_aside(&self, id: usize) -> String {
-        self.kill(id);
-        let aside = self.folder.join(format!("aside-{id}"));
-        std::fs::rename(self.data(id), &aside).unwrap();
-        aside.to_str().unwrap().to_owned()
-    }
-
-    pub fn wait_for_log(&self, id: usize, words: &str) {
-        self.wait_until(words, || self.log(id).contains(words));
-    }
-}
+use crate::disks::copy_files;
+use crate::fixed_ports::Servers;
 
 /// The old options of server 1 lack server 4, so its restored roster marks server 4 as removed.
 /// That must not make the real server 4 exit.
@@ -50,31 +19,35 @@ impl Servers {
 fn a_restore_on_one_server_disturbs_no_other() {
     let servers = Servers::start();
     servers.run(4);
-    servers.member(&["replace", "3", &servers.server(4)]);
+    servers.member(&["replace", "3", &servers.member_entry(4)]);
     servers.put(1, "old");
+
     let aside = servers.move_data_aside(1);
-    servers.prepare(1, &["restore", &aside], &servers.list(&[1, 2, 3]));
+    servers.run_offline(1, &["restore", &aside], &servers.member_entries(&[1, 2, 3]));
     servers.run(1);
+
     servers.wait_for_log(1, "belong to different clusters");
     servers.wait_for_log(4, "does not belong to a cluster yet");
     servers.put(4, "new");
     assert!(servers.is_running(2) && servers.has(2, "old"));
 }
 
+/// Server 1 loses its disk while its options still list only itself. It must not bootstrap again.
 #[test]
 fn the_first_server_of_a_grown_cluster_recovers_from_the_leader() {
-    let servers = Servers::none();
-    let alone = || servers.run_with(1, &["--cluster", &servers.server(1)]);
-    alone();
+    let servers = Servers::unstarted();
+    let start_alone = || servers.run_with(1, &["--cluster", &servers.member_entry(1)]);
+    start_alone();
     servers.put(1, "old");
     for id in [2, 3] {
-        servers.member(&["add", &servers.server(id)]);
-        servers.run_with(id, &["--join", &servers.server(1)]);
+        servers.member(&["add", &servers.member_entry(id)]);
+        servers.run_with(id, &["--join", &servers.member_entry(1)]);
         servers.member(&["promote", &id.to_string()]);
     }
+
     servers.move_data_aside(1);
     servers.put(2, "new");
-    alone();
+    start_alone();
     assert!(servers.has(1, "old") && servers.has(1, "new"), "it bootstrapped a second cluster");
 }
 
@@ -83,12 +56,17 @@ fn the_first_server_of_a_grown_cluster_recovers_from_the_leader() {
 fn late_volumes_bootstrap_no_cluster_with_wait_for_all() {
     let servers = Servers::start();
     servers.put(1, "old");
+
     servers.kill(3);
     let aside = [1, 2].map(|id| servers.move_data_aside(id));
-    let options = ["--wait-for-all", "--cluster", &servers.list(&[1, 2, 3]).join(",")];
-    (1..=2).for_each(|id| servers.run_with(id, &options));
+    let options = ["--wait-for-all", "--cluster", &servers.member_entries(&[1, 2, 3]).join(",")];
+    for id in 1..=2 {
+        servers.run_with(id, &options);
+    }
     servers.wait_for_log(1, "Start server 3. If the cluster had data, check that the volumes");
     servers.run_with(3, &options);
+
+    // The volumes arrive.
     for id in 1..=2 {
         servers.kill(id);
         std::fs::remove_dir_all(servers.data(id)).unwrap();
@@ -105,7 +83,8 @@ fn a_server_asks_for_its_address_before_it_listens() {
     servers.put(1, "old");
     servers.kill(3);
     servers.member(&["move", &format!("3={}", servers.addresses[5])]);
-    let _gone = TcpListener::bind(servers.addresses[3]).unwrap();
+
+    let _occupies_old_address = TcpListener::bind(servers.addresses[3]).unwrap();
     servers.run(3);
     servers.rig.addresses.swap(3, 5);
     assert!(servers.has(3, "old"));
@@ -115,38 +94,53 @@ fn a_server_asks_for_its_address_before_it_listens() {
 /// undo the change.
 #[test]
 fn a_wrong_address_can_be_corrected() {
-    let servers = Servers::none();
-    let alone = || servers.run_with(1, &["--cluster", &servers.server(1)]);
-    alone();
+    let servers = Servers::unstarted();
+    let start_alone = || servers.run_with(1, &["--cluster", &servers.member_entry(1)]);
+    start_alone();
     servers.put(1, "old");
+
     servers.member(&["move", &format!("1={}", servers.dead_address())]);
     servers.kill(1);
-    alone();
+    start_alone();
     assert!(servers.has(1, "old"));
-    assert_eq!(servers.member(&["move", &servers.server(1)]).trim(), servers.server(1));
+
+    assert_eq!(servers.member(&["move", &servers.member_entry(1)]).trim(), servers.member_entry(1));
 }
 
 #[test]
 fn no_revision_is_used_again_after_a_restore() {
     let servers = Servers::start();
-    let saved = servers.put(1, "old");
-    let (file, folder) = (servers.folder.join("file"), servers.folder.join("copy"));
+    let saved_revision = servers.put(1, "old");
+
+    // Make both kinds of backup: a file, and a copy of a data directory.
+    let file = servers.folder.join("file");
+    let folder = servers.folder.join("copy");
     let mut backup = Command::new(env!("CARGO_BIN_EXE_kv"));
-    backup.args(["--servers", &servers.all().join(","), "backup"]).arg(&file);
+    backup.args(["--servers", &servers.running_addresses().join(","), "backup"]).arg(&file);
     assert!(backup.output().unwrap().status.success());
     let leader = servers.leader();
-    (1..=3).for_each(|id| servers.kill(id));
+    for id in 1..=3 {
+        servers.kill(id);
+    }
     std::fs::create_dir(&folder).unwrap();
-    copy(&servers.data(leader), &folder);
+    copy_files(&servers.data(leader), &folder);
+
     for backup in [file, folder] {
         for id in 1..=3 {
             servers.kill(id);
             std::fs::remove_dir_all(servers.data(id)).unwrap();
-            servers.prepare(id, &["restore", backup.to_str().unwrap()], &servers.list(&[1, 2, 3]));
+            servers.run_offline(
+                id,
+                &["restore", backup.to_str().unwrap()],
+                &servers.member_entries(&[1, 2, 3]),
+            );
         }
-        (1..=3).for_each(|id| servers.run(id));
+        for id in 1..=3 {
+            servers.run(id);
+        }
+
         let old = servers.ask(1, "/v3/kv/range", &json!({ "key": base64("old") }));
-        assert_eq!(number(&old["kvs"][0]["mod_revision"]), saved);
-        assert_eq!(number(&old["header"]["revision"]), saved + SKIPPED_REVISIONS);
+        assert_eq!(number(&old["kvs"][0]["mod_revision"]), saved_revision);
+        assert_eq!(number(&old["header"]["revision"]), saved_revision + SKIPPED_REVISIONS);
     }
 }

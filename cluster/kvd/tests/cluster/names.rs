@@ -22,7 +22,8 @@ done"#;
 /// The longest time for a start.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-fn start(servers: &Servers, id: usize) {
+/// Starts [`MACHINE`] for server `id`, in namespaces of its own.
+fn start_machine(servers: &Servers, id: usize) {
     let member = |id: usize| format!("{id}=kv{id}.test:{}", servers.addresses[id].port());
     let mut machine = Command::new("unshare");
     machine
@@ -43,22 +44,28 @@ fn servers_start_when_their_names_resolve() {
     let servers = Servers::new("kvd-names", TIMEOUT);
     std::fs::write(servers.folder.join("nsswitch"), "hosts: files\n").unwrap();
     // Makes the host names of these servers resolve.
-    let name = |ids: &[usize]| {
+    let publish_names = |ids: &[usize]| {
         let lines: String = ids.iter().map(|id| format!("127.0.0.1 kv{id}.test\n")).collect();
         std::fs::write(servers.folder.join("hosts"), lines).unwrap();
     };
     let prints = |text| servers.process(1).line_with(text, TIMEOUT).is_some();
-    name(&[]);
-    start(&servers, 1);
+
+    // A server whose own name does not resolve says so, and is restarted.
+    publish_names(&[]);
+    start_machine(&servers, 1);
     if !prints("ready") {
         return println!("SKIPPED: files of /etc can be replaced only by root");
     }
     servers.wait_until("the log names the reason", || servers.log(1).contains("kv1.test"));
+
     // A server also waits until the names of the others resolve.
-    name(&[1]);
+    publish_names(&[1]);
     assert!(prints("listens at"), "it was not started again");
-    (2..=3).for_each(|id| start(&servers, id));
-    name(&[1, 2, 3]);
+
+    for id in 2..=3 {
+        start_machine(&servers, id);
+    }
+    publish_names(&[1, 2, 3]);
     let addresses = servers.addresses[1..=3].iter().map(ToString::to_string).collect();
     let mut client = Client::new(addresses, Duration::from_secs(20));
     let put = json!({ "key": base64("k"), "value": base64("v") });

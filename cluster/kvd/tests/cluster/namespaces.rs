@@ -17,11 +17,12 @@ use kvd::client::{Client, number};
 use labrt::Mutex;
 use serde_json::json;
 
-use crate::{clients, judge};
+use crate::{check_history, clients};
 
 /// The longest time for an election or a start.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Three servers, each in a namespace. Dropping this value removes the whole network.
 struct Machines {
     /// The N in the names and addresses of this test's network.
     number: u32,
@@ -41,33 +42,43 @@ fn run(line: &str) -> Result<(), String> {
 
 impl Machines {
     fn start() -> Result<Machines, String> {
+        // Concurrent runs of this test should not share a network.
         let number = std::process::id() % 250;
         let machines = Machines { number, servers: rig::Servers::new("kvd-machines", TIMEOUT) };
-        let n = number;
-        run(&format!("ip link add kvd{n} type bridge"))?;
-        run(&format!("ip address add 10.213.{n}.254/24 dev kvd{n}"))?;
-        run(&format!("ip link set kvd{n} up"))?;
-        for id in 1..=3 {
-            run(&format!("ip netns add kvd{n}-{id}"))?;
-            let near = format!("kvd{n}-{id}");
-            run(&format!("ip link add {near} type veth peer name eth0 netns kvd{n}-{id}"))?;
-            run(&format!("ip link set {near} master kvd{n} up"))?;
-            run(&machines.inside(id, &format!("ip address add 10.213.{n}.{id}/24 dev eth0")))?;
-            run(&machines.inside(id, "ip link set eth0 up"))?;
-            run(&machines.inside(id, "iptables -L INPUT"))?;
-        }
+        machines.create_network()?;
+
         let member = |id| format!("{id}={}", machines.address(id));
         let members: Vec<String> = (1..=3).map(member).collect();
         for id in 1..=3 {
             let mut server = Command::new("ip");
             server
-                .args(["netns", "exec", &format!("kvd{n}-{id}"), env!("CARGO_BIN_EXE_kvd")])
+                .args(["netns", "exec", &format!("kvd{number}-{id}"), env!("CARGO_BIN_EXE_kvd")])
                 .args(["--insecure", "--id", &id.to_string(), "--cluster", &members.join(",")]);
             machines.servers.spawn(id, server.arg("--data").arg(machines.servers.data(id)));
         }
         Ok(machines)
     }
 
+    /// Creates the bridge, and connects a namespace for each server to it.
+    fn create_network(&self) -> Result<(), String> {
+        let net = self.number;
+        run(&format!("ip link add kvd{net} type bridge"))?;
+        run(&format!("ip address add 10.213.{net}.254/24 dev kvd{net}"))?;
+        run(&format!("ip link set kvd{net} up"))?;
+
+        for id in 1..=3 {
+            run(&format!("ip netns add kvd{net}-{id}"))?;
+            let veth = format!("kvd{net}-{id}");
+            run(&format!("ip link add {veth} type veth peer name eth0 netns kvd{net}-{id}"))?;
+            run(&format!("ip link set {veth} master kvd{net} up"))?;
+            run(&self.inside(id, &format!("ip address add 10.213.{net}.{id}/24 dev eth0")))?;
+            run(&self.inside(id, "ip link set eth0 up"))?;
+            run(&self.inside(id, "iptables -L INPUT"))?; // checks that iptables works here
+        }
+        Ok(())
+    }
+
+    /// The command line that runs `line` in the namespace of a server.
     fn inside(&self, id: u32, line: &str) -> String {
         format!("ip netns exec kvd{}-{id} {line}", self.number)
     }
@@ -90,12 +101,15 @@ impl Machines {
 
 impl Drop for Machines {
     fn drop(&mut self) {
-        (1..=3).for_each(|id| self.servers.kill(id));
-        let n = self.number;
         for id in 1..=3 {
-            let _ = run(&format!("ip netns delete kvd{n}-{id}")); // the start may have failed before
+            self.servers.kill(id);
         }
-        let _ = run(&format!("ip link delete kvd{n}"));
+        let net = self.number;
+        for id in 1..=3 {
+            // The start may have failed before this namespace was created.
+            let _ = run(&format!("ip netns delete kvd{net}-{id}"));
+        }
+        let _ = run(&format!("ip link delete kvd{net}"));
     }
 }
 
@@ -109,29 +123,35 @@ fn lost_packets_lose_no_writes() {
     machines.wait_for_leader(&all);
     // A server that has missed the first election does not vote until it has recovered from the
     // leader.
-    (1..=3).for_each(|id| rig::wait_until_ready(machines.address(id), TIMEOUT));
+    for id in 1..=3 {
+        rig::wait_until_ready(machines.address(id), TIMEOUT);
+    }
     let addresses = all.map(|id| Arc::new(Mutex::new(machines.address(id))));
     let load = clients::start(&addresses, 4);
-    for lost in ["", " -m statistic --mode random --probability 0.3"] {
+
+    // The leader first loses all packets from the other servers, and then 30 % of them.
+    for packet_filter in ["", " -m statistic --mode random --probability 0.3"] {
         let leader = machines.wait_for_leader(&all);
         let others: Vec<u32> = all.into_iter().filter(|id| *id != leader).collect();
-        let rules = |action: &str| {
+        let change_rules = |action: &str| {
             for other in &others {
                 let from = machines.address(*other).ip();
-                let rule = format!("iptables {action} INPUT -s {from}{lost} -j DROP");
+                let rule = format!("iptables {action} INPUT -s {from}{packet_filter} -j DROP");
                 run(&machines.inside(leader, &rule)).unwrap();
             }
         };
-        rules("-A");
-        if lost.is_empty() {
+
+        change_rules("-A");
+        if packet_filter.is_empty() {
             // The leader can still send but receives nothing, so it must step down.
             machines.wait_for_leader(&others);
         }
         labrt::sleep(Duration::from_secs(2));
-        rules("-D");
+        change_rules("-D");
     }
+
     machines.wait_for_leader(&all);
     labrt::sleep(Duration::from_secs(1));
     assert!(load.wait_for_answers(), "too few operations were answered");
-    judge(&load.finish()).unwrap();
+    check_history(&load.finish()).unwrap();
 }

@@ -10,6 +10,7 @@
 //! ```
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fs::OpenOptions;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt as _;
@@ -20,17 +21,21 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use labrt::Mutex;
 use labrt::files::{File, Folder, Lock, StdFolder};
 
+/// A directory whose unsynced changes exist only in this process.
 pub struct PowerFolder {
+    /// The real directory, which provides the lock.
     real: StdFolder,
     path: PathBuf,
     names: Mutex<BTreeMap<String, Inode>>,
-    last: AtomicU64,
+    /// The highest number that an inode has had.
+    last_inode: AtomicU64,
     syncs: Syncs,
 }
 
 /// Which syncs are executed. By default, all of them are.
 #[derive(Clone)]
 pub struct Syncs {
+    /// Whether a sync of the directory saves the names of its files.
     pub names: bool,
     /// Whether a sync of a file returns only when the file is synced.
     pub is_awaited: Arc<dyn Fn() -> bool + Send + Sync>,
@@ -42,6 +47,7 @@ impl Default for Syncs {
     }
 }
 
+/// A file, independent of its name. Clones share its content.
 #[derive(Clone)]
 struct Inode {
     path: PathBuf,
@@ -58,22 +64,29 @@ struct Content {
 }
 
 impl PowerFolder {
+    /// Loads what the previous process has synced, or creates an empty directory.
     pub fn open(path: &Path, syncs: Syncs) -> io::Result<PowerFolder> {
         let real = StdFolder::create(path)?;
         let mut names = BTreeMap::new();
-        let mut last = 0;
+        let mut last_inode = 0;
         for line in std::fs::read_to_string(path.join("names")).unwrap_or_default().lines() {
             let (name, number) = line.split_once(' ').ok_or(ErrorKind::InvalidData)?;
             let number = number.parse().map_err(|_| ErrorKind::InvalidData)?;
-            last = last.max(number);
-            let inode = inode(path, number);
+            last_inode = last_inode.max(number);
+            let inode = inode_path(path, number);
             let bytes = std::fs::read(&inode).unwrap_or_default();
             let content = Arc::new(Mutex::new(Content { synced: bytes.len(), bytes }));
             let syncs = syncs.clone();
             names.insert(name.to_owned(), Inode { path: inode, number, content, syncs });
         }
-        let (path, names, last) = (path.to_owned(), Mutex::new(names), AtomicU64::new(last));
-        Ok(PowerFolder { real, path, names, last, syncs })
+
+        Ok(PowerFolder {
+            real,
+            path: path.to_owned(),
+            names: Mutex::new(names),
+            last_inode: AtomicU64::new(last_inode),
+            syncs,
+        })
     }
 
     fn find(&self, name: &str) -> io::Result<Inode> {
@@ -81,21 +94,21 @@ impl PowerFolder {
     }
 }
 
-fn inode(folder: &Path, number: u64) -> PathBuf {
+fn inode_path(folder: &Path, number: u64) -> PathBuf {
     folder.join(format!("inode-{number}"))
 }
 
 impl Folder for PowerFolder {
     fn create(&self, name: &str) -> io::Result<Box<dyn File>> {
-        let number = self.last.fetch_add(1, Ordering::Relaxed) + 1;
-        let path = inode(&self.path, number);
-        let _ = std::fs::remove_file(&path); // one whose name was never synced
+        let number = self.last_inode.fetch_add(1, Ordering::Relaxed) + 1;
+        let path = inode_path(&self.path, number);
+        // An earlier process may have left an inode with this number, whose name it never synced.
+        let _ = std::fs::remove_file(&path);
+
         let inode = Inode { path, number, content: Arc::default(), syncs: self.syncs.clone() };
         match self.names.lock().entry(name.to_owned()) {
-            std::collections::btree_map::Entry::Occupied(_) => Err(ErrorKind::AlreadyExists.into()),
-            std::collections::btree_map::Entry::Vacant(place) => {
-                Ok(Box::new(place.insert(inode).clone()))
-            }
+            Entry::Occupied(_) => Err(ErrorKind::AlreadyExists.into()),
+            Entry::Vacant(place) => Ok(Box::new(place.insert(inode).clone())),
         }
     }
 
@@ -118,6 +131,7 @@ impl Folder for PowerFolder {
         if !self.syncs.names {
             return Ok(());
         }
+
         let names = self.names.lock();
         let line = |(name, inode): (&String, &Inode)| format!("{name} {}\n", inode.number);
         let lines: String = names.iter().map(line).collect();
@@ -173,6 +187,7 @@ impl File for Inode {
         if !(self.syncs.is_awaited)() {
             return Ok(());
         }
+
         let Content { bytes, synced } = &mut *self.content.lock();
         let file = OpenOptions::new().create(true).write(true).truncate(false).open(&self.path)?;
         file.write_all_at(&bytes[*synced..], *synced as u64)?;

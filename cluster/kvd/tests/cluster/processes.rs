@@ -1,7 +1,6 @@
 //! Servers as processes, each with its own data directory, and links between them into which faults
 //! can be injected.
 
-use std::ffi::OsStr;
 use std::io::Write as _;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -23,11 +22,15 @@ pub const TOKEN: &str = "a-token-for-the-tests";
 /// The longest time for an election, a start, or a stop.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The methods number the servers from 0, as schedules do. Their ids are higher by one.
+/// The size of the log at which a server takes a snapshot. It is small, so that tests have many.
+const LOG_BYTES: &str = "100000";
+
+/// A cluster whose servers call each other through proxies. The methods number the servers from 0,
+/// as schedules do. Their ids are higher by one.
 pub struct Cluster {
     pub rig: rig::Servers,
     /// The addresses change with each start.
-    addresses: Vec<Addresses>,
+    addresses: Vec<SharedAddress>,
     /// The links, indexed by caller and then by callee. A server has no link to itself.
     links: Vec<Vec<Option<Proxy>>>,
     /// The credentials that clients need with TLS.
@@ -44,46 +47,58 @@ pub enum Program {
 }
 
 /// The current address of a server, for clients.
-pub type Addresses = Arc<Mutex<SocketAddr>>;
+pub type SharedAddress = Arc<Mutex<SocketAddr>>;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Security {
+    Plain,
+    Tls,
+}
+
+/// Writes certificates for `count` servers, and the token. Returns the credentials for a client.
+fn create_credentials(rig: &rig::Servers, count: usize) -> Credentials {
+    let members: Vec<String> = (1..=count).map(|id| format!("{id}=localhost:0")).collect();
+    let certs = rig.folder.join("certs");
+    certs::create(&certs, &members.join(",").parse().unwrap(), 1).unwrap();
+    std::fs::write(rig.folder.join("token"), format!("{TOKEN}\n")).unwrap();
+    Credentials::load(&certs, None).unwrap()
+}
 
 impl Cluster {
     /// Starts `count` servers and waits until one leads.
     pub fn start(count: usize) -> Cluster {
-        Cluster::start_with(count, false, Program::Kvd)
+        Cluster::start_with(count, Security::Plain, Program::Kvd)
     }
 
     /// Starts servers with certificates in the directory `certs` and a token in the file `token`.
     pub fn start_secure(count: usize) -> Cluster {
-        Cluster::start_with(count, true, Program::Kvd)
+        Cluster::start_with(count, Security::Tls, Program::Kvd)
     }
 
     /// Like `start`, with servers that run this program.
     pub fn running(program: Program, count: usize) -> Cluster {
-        Cluster::start_with(count, false, program)
+        Cluster::start_with(count, Security::Plain, program)
     }
 
-    fn start_with(count: usize, secure: bool, program: Program) -> Cluster {
+    fn start_with(count: usize, security: Security, program: Program) -> Cluster {
         let rig = rig::Servers::new("kvd-test", TIMEOUT);
         let link = |from, to| (from != to).then(Proxy::start);
         let links = (0..count).map(|from| (0..count).map(|to| link(from, to)).collect()).collect();
         let nowhere = SocketAddr::from(([127, 0, 0, 1], 0));
         let addresses = (0..count).map(|_| Arc::new(Mutex::new(nowhere))).collect();
-        let credentials = secure.then(|| {
-            let members: Vec<String> = (1..=count).map(|id| format!("{id}=localhost:0")).collect();
-            let certs = rig.folder.join("certs");
-            certs::create(&certs, &members.join(",").parse().unwrap(), 1).unwrap();
-            std::fs::write(rig.folder.join("token"), format!("{TOKEN}\n")).unwrap();
-            Credentials::load(&certs, None).unwrap()
-        });
+        let credentials = (security == Security::Tls).then(|| create_credentials(&rig, count));
         let cluster = Cluster { rig, addresses, links, credentials, program };
+
         for server in 0..count {
             cluster.start_server(server);
         }
         cluster.wait_for_leader();
-        if !secure && program == Program::Kvd {
+        if security == Security::Plain && program == Program::Kvd {
             // A server that meets its first leader late cannot vote until it has caught up, so
             // until then the cluster would not survive the loss of that leader.
-            (0..count).for_each(|server| rig::wait_until_ready(cluster.address(server), TIMEOUT));
+            for server in 0..count {
+                rig::wait_until_ready(cluster.address(server), TIMEOUT);
+            }
         }
         cluster
     }
@@ -102,7 +117,7 @@ impl Cluster {
         self.rig.data(server + 1)
     }
 
-    pub fn addresses(&self) -> Vec<Addresses> {
+    pub fn addresses(&self) -> Vec<SharedAddress> {
         self.addresses.clone()
     }
 
@@ -110,39 +125,58 @@ impl Cluster {
         *self.addresses[server].lock()
     }
 
+    /// A client without TLS, for the current addresses of these servers.
+    pub fn client_of(&self, servers: &[usize]) -> Client {
+        let addresses = servers.iter().map(|server| self.address(*server).to_string()).collect();
+        Client::new(addresses, Duration::from_secs(10))
+    }
+
+    /// Like `client_of`, for all servers.
+    pub fn client(&self) -> Client {
+        self.client_of(&Vec::from_iter(0..self.len()))
+    }
+
+    /// The proxy that carries the calls from one server to another, and their replies.
     pub fn link(&self, from: usize, to: usize) -> &Proxy {
         self.links[from][to].as_ref().expect("a server has no link to itself")
     }
 
-    /// Starts a server from its data directory. It gets a new port.
-    pub fn start_server(&self, server: usize) {
+    /// The command that runs a server. Its options name the proxies in place of the other servers.
+    fn server_command(&self, server: usize) -> Command {
         let member = |other: usize| match &self.links[server][other] {
             Some(link) => format!("{}={}", other + 1, link.address),
             None => format!("{}=127.0.0.1:0", other + 1),
         };
         let members: Vec<String> = (0..self.len()).map(member).collect();
-        let (certs, token) = (self.file("certs"), self.file("token"));
-        let access = [OsStr::new("--tls"), certs.as_ref(), "--token-file".as_ref(), token.as_ref()];
-        let access = if self.credentials.is_some() { &access[..] } else { &[] };
-        let mut command = match self.program {
+
+        match self.program {
             Program::Kvd => {
                 let mut command = Command::new(env!("CARGO_BIN_EXE_kvd"));
+                if self.credentials.is_some() {
+                    command.arg("--tls").arg(self.file("certs"));
+                    command.arg("--token-file").arg(self.file("token"));
+                }
                 command
-                    .args(access)
                     .args(["--id", &(server + 1).to_string(), "--cluster", &members.join(",")])
-                    .args(["--listen", "127.0.0.1:0", "--log-bytes", "100000", "--record"])
+                    .args(["--listen", "127.0.0.1:0", "--log-bytes", LOG_BYTES, "--record"])
                     .arg(self.file("events"))
                     .arg("--data")
                     .arg(self.data_dir(server));
                 command
             }
             Program::Disturbed(bug) => {
-                let (id, data) = (server as u32 + 1, self.data_dir(server));
-                let (members, record) = (members.join(","), self.file("events"));
+                let id = server as u32 + 1;
+                let data = self.data_dir(server);
+                let members = members.join(",");
+                let record = self.file("events");
                 disturbed::command(&Setup { id, members, data, record, bug })
             }
-        };
-        self.rig.spawn(server + 1, &mut command);
+        }
+    }
+
+    /// Starts a server from its data directory. It gets a new port, to which its links then lead.
+    pub fn start_server(&self, server: usize) {
+        self.rig.spawn(server + 1, &mut self.server_command(server));
         let address = self.rig.listens_at(server + 1);
         *self.addresses[server].lock() = address;
         for from in (0..self.len()).filter(|from| *from != server) {
@@ -188,6 +222,12 @@ impl Cluster {
         self.rig.kill(server + 1);
     }
 
+    pub fn kill_all(&self) {
+        for server in 0..self.len() {
+            self.kill(server);
+        }
+    }
+
     /// Sends a signal by name, such as `STOP`.
     pub fn signal(&self, server: usize, signal: &str) {
         self.rig.signal(server + 1, signal);
@@ -202,16 +242,19 @@ impl Cluster {
 
     /// The server that claims to lead in the highest term.
     pub fn leader(&self) -> Option<usize> {
-        let leads = |server: &usize| {
-            let address = self.address(*server).to_string();
-            let mut client = Client::new(vec![address], Duration::from_millis(200))
-                .with_credentials(self.credentials.clone());
-            let status = client.call_here("/v3/maintenance/status", &json!({})).ok()?;
-            let leads = number(&status["leader"]) == *server as u64 + 1;
-            leads.then(|| number(&status["raftTerm"]))
-        };
-        let leaders = (0..self.len()).filter_map(|server| Some((leads(&server)?, server)));
-        leaders.max().map(|(_, server)| server)
+        let claims =
+            (0..self.len()).filter_map(|server| Some((self.term_as_leader(server)?, server)));
+        claims.max().map(|(_, server)| server)
+    }
+
+    /// The term of a server, if it answers promptly that it leads.
+    fn term_as_leader(&self, server: usize) -> Option<u64> {
+        let address = self.address(server).to_string();
+        let mut client = Client::new(vec![address], Duration::from_millis(200))
+            .with_credentials(self.credentials.clone());
+        let status = client.call_here("/v3/maintenance/status", &json!({})).ok()?;
+        let leads = number(&status["leader"]) == server as u64 + 1;
+        leads.then(|| number(&status["raftTerm"]))
     }
 
     pub fn wait_for_leader(&self) -> usize {

@@ -1,4 +1,5 @@
-//! Common clients, and clients that misbehave.
+//! Common clients, and clients that misbehave, against three real servers. The parts that need
+//! `redis-cli`, `curl` or `etcdctl` are skipped if that program is not installed.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -10,6 +11,7 @@ use serde_json::json;
 
 use crate::processes::Cluster;
 
+/// Opens a connection whose reads time out instead of hanging the test.
 pub fn connect(address: SocketAddr) -> TcpStream {
     let stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
@@ -25,7 +27,7 @@ fn exchange(stream: &mut TcpStream, request: &str, expected: &str) {
 }
 
 /// Runs a program. `None`, with a message, if it is not installed.
-pub fn tool(program: &str, arguments: &[&str]) -> Option<Output> {
+pub fn run_if_installed(program: &str, arguments: &[&str]) -> Option<Output> {
     rig::is_installed(program).then(|| Command::new(program).args(arguments).output().unwrap())
 }
 
@@ -42,6 +44,7 @@ fn redis_clients_are_answered() {
     let address = cluster.address(leader);
     let mut stream = connect(address);
     exchange(&mut stream, "PING\r\n", "+PONG\r\n");
+
     // Several commands in one packet: each sees the effects of the earlier ones, and the answers
     // are in order.
     let pipeline = "SET a 1\r\nINCR a\r\nGET a\r\nSET a x NX\r\nSET a y XX GET\r\nAPPEND a z\r\n\
@@ -50,26 +53,37 @@ fn redis_clients_are_answered() {
                    -ERR the value is not a decimal number of 64 bits, or would not be one\r\n\
                    :1\r\n$-1\r\n+PONG\r\n";
     exchange(&mut stream, pipeline, answers);
+
     // Requests that libraries send when they connect: the protocol version, and the location of
     // keys.
     exchange(&mut stream, "HELLO 4\r\n", "-NOPROTO unsupported protocol version");
     let first = "*41\r\n*10\r\n$3\r\nget\r\n:2\r\n*1\r\n+readonly\r\n:1\r\n:1\r\n:1\r\n";
     exchange(&mut connect(address), "COMMAND\r\n", first);
+
     // A server that does not lead forwards the command.
-    let other = cluster.address((leader + 1) % 3);
-    exchange(&mut connect(other), "GET foo\r\n", "$-1\r\n");
-    let (host, port) = (address.ip().to_string(), address.port().to_string());
+    let follower = cluster.address((leader + 1) % 3);
+    exchange(&mut connect(follower), "GET foo\r\n", "$-1\r\n");
+
+    check_redis_tools(address);
+}
+
+/// Runs `redis-cli` and `redis-benchmark` against the leader at `address`.
+fn check_redis_tools(address: SocketAddr) {
+    let host = address.ip().to_string();
+    let port = address.port().to_string();
     let cli = |words: &[&str]| {
         let arguments = [&["-h", &host, "-p", &port], words].concat();
-        let output = tool("redis-cli", &arguments)?;
+        let output = run_if_installed("redis-cli", &arguments)?;
         Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     };
+
     let Some(set) = cli(&["set", "greeting", "hello"]) else { return };
     assert_eq!(set, "OK");
     assert_eq!(cli(&["get", "greeting"]).unwrap(), "hello");
     assert!(cli(&["info"]).unwrap().contains("role:master"));
+
     let arguments = ["-h", &host, "-p", &port, "-t", "set,get", "-n", "2000", "-c", "50", "-q"];
-    let Some(output) = tool("redis-benchmark", &arguments) else { return };
+    let Some(output) = run_if_installed("redis-benchmark", &arguments) else { return };
     let text = String::from_utf8_lossy(&output.stdout).replace('\r', "\n");
     assert!(text.contains("SET: ") && text.contains("GET: "), "{text}");
 }
@@ -78,21 +92,26 @@ fn redis_clients_are_answered() {
 #[test]
 fn etcds_json_gateway_is_answered() {
     let cluster = Cluster::start(3);
-    let other = cluster.address((cluster.wait_for_leader() + 1) % 3).to_string();
-    let mut client = Client::new(vec![other.clone()], Duration::from_secs(10));
+    let follower = cluster.address((cluster.wait_for_leader() + 1) % 3).to_string();
+    let mut client = Client::new(vec![follower.clone()], Duration::from_secs(10));
     for key in ["foo", "foo/1", "foo/2", "fop"] {
         client.call("/v3/kv/put", &json!({ "key": base64(key), "value": base64("bar") })).unwrap();
     }
+
     let range = json!({ "key": base64("foo"), "range_end": base64("fop"), "limit": 2 });
     let answer = client.call("/v3/kv/range", &range).unwrap();
     assert_eq!((number(&answer["count"]), answer["more"].as_bool()), (3, Some(true)));
     assert_eq!(bytes(&answer["kvs"][1]["key"]), b"foo/1");
+
     let deleted = client.call("/v3/kv/deleterange", &json!({ "key": base64("foo") })).unwrap();
     assert_eq!(number(&deleted["deleted"]), 1);
+
     let refused = client.call("/v3/lease/grant", &json!({})).unwrap_err().to_string();
     assert_eq!(refused, "kvd does not support /v3/lease/grant");
-    let url = format!("http://{other}/v3/kv/range");
-    let Some(output) = tool("curl", &["-sL", &url, "-X", "POST", "-d", r#"{"key": "Zm9w"}"#])
+
+    let url = format!("http://{follower}/v3/kv/range");
+    let Some(output) =
+        run_if_installed("curl", &["-sL", &url, "-X", "POST", "-d", r#"{"key": "Zm9w"}"#])
     else {
         return;
     };
@@ -105,33 +124,42 @@ fn etcds_json_gateway_is_answered() {
 fn etcdctl_is_answered() {
     let cluster = Cluster::start(3);
     let leader = cluster.wait_for_leader();
-    let other = cluster.address((leader + 1) % 3).to_string();
+    let follower = cluster.address((leader + 1) % 3).to_string();
     let etcdctl = |words: &[&str]| {
-        let output = tool("etcdctl", &[&["--endpoints", &other], words].concat())?;
+        let output = run_if_installed("etcdctl", &[&["--endpoints", &follower], words].concat())?;
         Some(rig::text(&output).trim().to_owned())
     };
     let Some(put) = etcdctl(&["put", "foo", "bar"]) else { return };
     assert_eq!(put, "OK");
-    let answered = |words: &[&str], expected: &str| {
+
+    let assert_prints = |words: &[&str], expected: &str| {
         let answer = etcdctl(words).unwrap();
         assert!(answer.contains(expected), "{words:?}: {answer:?} instead of {expected:?}");
     };
-    answered(&["get", "foo"], "foo\nbar");
-    answered(&["put", "foo", "new", "--prev-kv"], "OK\nfoo\nbar");
-    answered(&["put", "foo/1", "one"], "OK");
-    answered(&["get", "fo", "--prefix", "--keys-only"], "foo\n\nfoo/1");
-    answered(&["get", "fo", "--prefix", "--limit", "1", "-w", "json"], r#""more":true,"count":2"#);
-    answered(&["del", "foo/1"], "1");
-    answered(&["endpoint", "status"], ", 3.5.0, ");
-    answered(&["endpoint", "health"], "is healthy");
-    answered(&["member", "list"], "3, started, 3, http://127.0.0.1:");
-    answered(&["lease", "grant", "10"], "does not support etcdserverpb.Lease/LeaseGrant");
-    answered(&["compaction", "1"], "does not support etcdserverpb.KV/Compact");
-    answered(&["get", "foo", "--rev", "1"], "required revision has been compacted");
+    assert_prints(&["get", "foo"], "foo\nbar");
+    assert_prints(&["put", "foo", "new", "--prev-kv"], "OK\nfoo\nbar");
+    assert_prints(&["put", "foo/1", "one"], "OK");
+    assert_prints(&["get", "fo", "--prefix", "--keys-only"], "foo\n\nfoo/1");
+    assert_prints(
+        &["get", "fo", "--prefix", "--limit", "1", "-w", "json"],
+        r#""more":true,"count":2"#,
+    );
+    assert_prints(&["del", "foo/1"], "1");
+
+    // Commands for operators.
+    assert_prints(&["endpoint", "status"], ", 3.5.0, ");
+    assert_prints(&["endpoint", "health"], "is healthy");
+    assert_prints(&["member", "list"], "3, started, 3, http://127.0.0.1:");
+
+    // Features that kvd lacks are refused by name.
+    assert_prints(&["lease", "grant", "10"], "does not support etcdserverpb.Lease/LeaseGrant");
+    assert_prints(&["compaction", "1"], "does not support etcdserverpb.KV/Compact");
+    assert_prints(&["get", "foo", "--rev", "1"], "required revision has been compacted");
+
     // `etcdctl txn` reads the comparisons and the two branches, each ending with an empty line.
     let script = "val(\"foo\") = \"new\"\n\nput foo newest\nget foo\n\nget foo\n\n";
     let mut txn = Command::new("etcdctl")
-        .args(["--endpoints", &other, "txn"])
+        .args(["--endpoints", &follower, "txn"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
@@ -142,12 +170,13 @@ fn etcdctl_is_answered() {
 
     // Fetch the leader's backup through another server, and open it with a separate server.
     let backup = cluster.file("etcd-backup");
-    answered(&["snapshot", "save", backup.to_str().unwrap()], "Snapshot saved at");
+    assert_prints(&["snapshot", "save", backup.to_str().unwrap()], "Snapshot saved at");
     cluster.stop(leader);
     std::fs::remove_dir_all(cluster.data_dir(leader)).unwrap();
     cluster.restore(leader, &backup);
     let data = wal::read(cluster.data_dir(leader)).unwrap().read_snapshot();
-    assert!(data.windows(6).any(|part| part == b"newest"), "the backup has no values");
+    let has_value = data.windows(b"newest".len()).any(|part| part == b"newest");
+    assert!(has_value, "the backup has no values");
 }
 
 /// Each server records its own part of a call. The page combines them.
@@ -157,6 +186,7 @@ fn recordings_become_a_page() {
     let leader = cluster.wait_for_leader();
     let mut client = Client::new(vec![cluster.address(leader).to_string()], Duration::from_secs(5));
     client.call("/v3/kv/put", &json!({ "key": base64("k"), "value": base64("v") })).unwrap();
+
     let page = view::draw_recordings(&cluster.file("events")).unwrap();
     let page = std::fs::read_to_string(page).unwrap();
     for expected in ["server-1", "server-2", "server-3", "AppendEntries", "becomes Leader"] {
@@ -176,6 +206,7 @@ fn health_and_metrics() {
         let leads = format!("\nkvd_is_leader {}\n", u8::from(server == leader));
         assert!(metrics.contains(&leads), "{metrics}");
     }
+
     // Without a majority, a server is alive but not ready.
     cluster.kill(leader);
     cluster.kill((leader + 1) % 3);
@@ -191,9 +222,11 @@ fn a_server_that_is_asked_to_stop_hands_over() {
     let leader = cluster.wait_for_leader();
     let mut client = Client::new(vec![cluster.address(leader).to_string()], Duration::from_secs(5));
     client.call("/v3/kv/put", &json!({ "key": base64("k"), "value": base64("v") })).unwrap();
+
     let began = labrt::now();
     cluster.stop(leader);
     assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
+
     let next = cluster.wait_for_leader();
     assert_ne!(next, leader);
     let mut client = Client::new(vec![cluster.address(next).to_string()], Duration::from_secs(5));
@@ -207,6 +240,8 @@ fn bad_clients_do_not_disturb_good_ones() {
     let cluster = Cluster::start(3);
     let address = cluster.address(cluster.wait_for_leader());
     let idle: Vec<TcpStream> = (0..5000).map(|_| connect(address)).collect();
+
+    // Each damaged request gets an error, and its connection is closed.
     for damaged in [
         "*9999999\r\n",
         "*1\r\n$-5\r\n",
@@ -218,14 +253,17 @@ fn bad_clients_do_not_disturb_good_ones() {
         stream.read_to_string(&mut answer).unwrap();
         assert!(answer.starts_with("-ERR") || answer.starts_with("HTTP/1.1 413"), "{answer}");
     }
+
     // A client that requests much data and never reads it.
     let mut greedy = connect(address);
     exchange(&mut greedy, &format!("SET big {}\r\n", "x".repeat(60_000)), "+OK\r\n");
     greedy.set_write_timeout(Some(Duration::from_millis(200))).unwrap();
     while greedy.write_all("GET big\r\n".repeat(1000).as_bytes()).is_ok() {}
+
     let mut stream = connect(address);
     exchange(&mut stream, "SET a 1\r\nGET a\r\n", "+OK\r\n$1\r\n1\r\n");
     let metrics = get(address, "/metrics");
+    // The 5,000 idle connections are still open, with a few others.
     assert!(metrics.contains("kvd_clients 5"), "{metrics}");
     drop(idle);
 }
@@ -244,8 +282,10 @@ fn a_data_directory_belongs_to_one_server() {
         let output = Command::new(env!("CARGO_BIN_EXE_kvd")).args(arguments).output().unwrap();
         (output.status.code(), rig::text(&output))
     };
+
     let (code, text) = kvd(&["--id", "1", "--cluster", "1=127.0.0.1:0", "--data", "DIR"]);
     assert!(code == Some(1) && text.contains("in use"), "{code:?}: {text}");
+
     cluster.stop(0);
     let (code, text) = kvd(&["check", "DIR"]);
     assert!(code == Some(0) && text.contains(" entries ("), "{code:?}: {text}");

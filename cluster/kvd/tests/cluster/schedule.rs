@@ -33,44 +33,31 @@ pub const KINDS: [&str; 16] = [
     "empty-disk",
 ];
 
+/// The time without a fault before each fault and after the last one.
+const QUIET_MS: u64 = 500;
+
+/// The multiplier of Fibonacci hashing, which scatters consecutive numbers.
+const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// On TCP, lost messages mean a lost connection. So a lossy link is imitated by a fault that resets
+/// the connections, and is switched on and off with this period.
+const RESET_PERIOD_MS: u64 = 300;
+
 /// The schedule of this seed. Successive seeds use different kinds of faults, so that each kind
 /// occurs soon. Every fifth run has five servers.
 pub fn generate(seed: u64, kinds: &[&str]) -> Schedule {
     let servers = if seed.is_multiple_of(5) { 5 } else { 3 };
     let mut faults = Vec::new();
-    let mut at_ms = 500;
+    let mut at_ms = QUIET_MS;
     for number in 0..2 {
         let turn = seed * 2 + number;
-        let mixed = turn.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
-        let server = (mixed / 2 % servers as u64) as usize;
-        let next = (server + 1) % servers;
-        let any = Target::Server(server);
-        let who = if mixed.is_multiple_of(2) { Target::Leader } else { any };
-        let kind = match kinds[(turn % kinds.len() as u64) as usize] {
-            "crash" => FaultKind::Crash { who },
-            "slow-disk" => FaultKind::SlowDisk { who, write_us: 20_000, up_to_us: 500_000 },
-            "pause" => FaultKind::Pause { who },
-            "isolate" => FaultKind::Isolate { who },
-            "failing-disk" => FaultKind::FailingDisk { who, nth: 1 + mixed / 8 % 50, written: 0 },
-            "mute" => FaultKind::Mute { who },
-            "majority" => FaultKind::Crash { who: Target::All },
-            "deaf" => FaultKind::Deaf { who },
-            "hanging-disk" => FaultKind::HangingDisk { who },
-            "slow-server" => FaultKind::SlowServer { who, delay_ms: 40 },
-            // List the minority side of the partition.
-            "partition" if servers == 5 => FaultKind::Partition { one: vec![server, next] },
-            "partition" => FaultKind::Partition { one: vec![server] },
-            "flap" => FaultKind::Flap { who, period_ms: 250 },
-            "missing-link" => FaultKind::MissingLink { from: server, to: next },
-            "slow-link" => FaultKind::SlowLink { from: server, to: next, latency_ms: 40 },
-            "empty-disk" => FaultKind::EmptyDisk { who },
-            "links" => FaultKind::Links { messages: Messages { loss: 10, ..Messages::default() } },
-            other => panic!("{other:?} is not one of {KINDS:?}"),
-        };
-        let lasts_ms = 700 + mixed / 8 % 1500;
+        let random_bits = turn.wrapping_mul(GOLDEN_RATIO) >> 32;
+        let kind = fault_named(kinds[(turn % kinds.len() as u64) as usize], random_bits, servers);
+        let lasts_ms = 700 + random_bits / 8 % 1500;
         faults.push(Fault { at_ms, lasts_ms, kind });
-        at_ms += lasts_ms + 500;
+        at_ms += lasts_ms + QUIET_MS;
     }
+
     Schedule {
         // The test that executes the schedule in the simulation.
         package: "kvd".to_owned(),
@@ -82,6 +69,35 @@ pub fn generate(seed: u64, kinds: &[&str]) -> Schedule {
         duration_ms: at_ms,
         faults,
         ..Schedule::default()
+    }
+}
+
+/// A fault of one of the [`KINDS`], whose target and details are derived from `random_bits`.
+fn fault_named(name: &str, random_bits: u64, servers: usize) -> FaultKind {
+    let server = (random_bits / 2 % servers as u64) as usize;
+    let next = (server + 1) % servers;
+    let any = Target::Server(server);
+    let who = if random_bits.is_multiple_of(2) { Target::Leader } else { any };
+    match name {
+        "crash" => FaultKind::Crash { who },
+        "slow-disk" => FaultKind::SlowDisk { who, write_us: 20_000, up_to_us: 500_000 },
+        "pause" => FaultKind::Pause { who },
+        "isolate" => FaultKind::Isolate { who },
+        "failing-disk" => FaultKind::FailingDisk { who, nth: 1 + random_bits / 8 % 50, written: 0 },
+        "mute" => FaultKind::Mute { who },
+        "majority" => FaultKind::Crash { who: Target::All },
+        "deaf" => FaultKind::Deaf { who },
+        "hanging-disk" => FaultKind::HangingDisk { who },
+        "slow-server" => FaultKind::SlowServer { who, delay_ms: 40 },
+        // List the minority side of the partition.
+        "partition" if servers == 5 => FaultKind::Partition { one: vec![server, next] },
+        "partition" => FaultKind::Partition { one: vec![server] },
+        "flap" => FaultKind::Flap { who, period_ms: 250 },
+        "missing-link" => FaultKind::MissingLink { from: server, to: next },
+        "slow-link" => FaultKind::SlowLink { from: server, to: next, latency_ms: 40 },
+        "empty-disk" => FaultKind::EmptyDisk { who },
+        "links" => FaultKind::Links { messages: Messages { loss: 10, ..Messages::default() } },
+        other => panic!("{other:?} is not one of {KINDS:?}"),
     }
 }
 
@@ -97,62 +113,81 @@ pub fn needs_disks(schedule: &Schedule) -> bool {
 }
 
 /// A fault in progress, and the affected servers.
-struct Active {
+struct ActiveFault {
+    /// The fault's position in the schedule.
     number: usize,
     kind: FaultKind,
     who: Vec<usize>,
 }
 
+/// The start or the end of a fault. The order of the fields sorts an end before a start that has
+/// the same time.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Moment {
+    at_ms: u64,
+    begins: bool,
+    /// The fault's position in the schedule.
+    number: usize,
+}
+
+/// When the faults start and end, in order. A periodic fault does so several times.
+fn moments(schedule: &Schedule) -> Vec<Moment> {
+    let mut moments = Vec::new();
+    for (number, fault) in schedule.faults.iter().enumerate() {
+        let begin = fault.at_ms;
+        let end = fault.at_ms.saturating_add(fault.lasts_ms);
+        let period = match fault.kind {
+            FaultKind::Flap { period_ms, .. } => period_ms.max(50),
+            FaultKind::Links { .. } => RESET_PERIOD_MS,
+            _ => u64::MAX,
+        };
+        let mut at_ms = begin;
+        while at_ms < end.min(schedule.duration_ms) {
+            let until = at_ms.saturating_add(period).min(end).min(schedule.duration_ms);
+            moments.push(Moment { at_ms, begins: true, number });
+            moments.push(Moment { at_ms: until, begins: false, number });
+            at_ms = until.saturating_add(period);
+        }
+    }
+    moments.sort_unstable();
+    moments
+}
+
 /// Executes the schedule, and then ends all faults. Returns the kinds that occurred.
 pub fn execute(schedule: &Schedule, cluster: &Cluster) -> BTreeSet<String> {
     let began = labrt::now();
-    let mut moments = Vec::new();
-    for (number, fault) in schedule.faults.iter().enumerate() {
-        let (begin, end) = (fault.at_ms, fault.at_ms.saturating_add(fault.lasts_ms));
-        let period = match fault.kind {
-            FaultKind::Flap { period_ms, .. } => period_ms.max(50),
-            // On TCP, lost messages mean a lost connection.
-            FaultKind::Links { .. } => 300,
-            _ => u64::MAX,
-        };
-        let mut at = begin;
-        while at < end.min(schedule.duration_ms) {
-            let until = at.saturating_add(period).min(end).min(schedule.duration_ms);
-            moments.extend([(at, true, number), (until, false, number)]);
-            at = until.saturating_add(period);
-        }
-    }
-    // If two events have the same time, the end of a fault comes before the start of one.
-    moments.sort_unstable();
-    let mut active: Vec<Active> = Vec::new();
+    let mut active: Vec<ActiveFault> = Vec::new();
     let mut occurred = BTreeSet::new();
-    for (at, begins, number) in moments {
-        labrt::sleep(Duration::from_millis(at).saturating_sub(began.elapsed()));
+    for Moment { at_ms, begins, number } in moments(schedule) {
+        labrt::sleep(Duration::from_millis(at_ms).saturating_sub(began.elapsed()));
         if begins {
             let kind = schedule.faults[number].kind.clone();
             let who = match kind.target() {
                 None => Vec::new(),
                 Some(Target::All) => (0..cluster.len()).collect(),
                 Some(Target::Server(server)) => vec![server],
-                Some(Target::Leader) => leader_soon(cluster).into_iter().collect(),
+                Some(Target::Leader) => wait_briefly_for_leader(cluster).into_iter().collect(),
             };
-            if begin(&kind, &who, cluster) && (kind.target().is_none() || !who.is_empty()) {
+            let is_injected = begin_fault(&kind, &who, cluster);
+            let has_missed_target = kind.target().is_some() && who.is_empty();
+            if is_injected && !has_missed_target {
                 occurred.insert(name(&kind));
             }
-            active.push(Active { number, kind, who });
+            active.push(ActiveFault { number, kind, who });
         } else if let Some(place) = active.iter().position(|fault| fault.number == number) {
             let ended = active.remove(place);
-            end(&ended, &active, cluster);
+            end_fault(&ended, &active, cluster);
         }
         set_links(&active, cluster);
     }
-    let left = Duration::from_millis(schedule.duration_ms);
-    labrt::sleep(left.saturating_sub(began.elapsed()));
+
+    let duration = Duration::from_millis(schedule.duration_ms);
+    labrt::sleep(duration.saturating_sub(began.elapsed()));
     occurred
 }
 
 /// The leader. Waits for an election if there is none. `None` if there is no leader for 3 s.
-fn leader_soon(cluster: &Cluster) -> Option<usize> {
+fn wait_briefly_for_leader(cluster: &Cluster) -> Option<usize> {
     let began = labrt::now();
     loop {
         let leader = cluster.leader();
@@ -165,7 +200,7 @@ fn leader_soon(cluster: &Cluster) -> Option<usize> {
 
 /// Injects a fault into the servers `who`. Returns `false` if that is impossible with real
 /// processes.
-fn begin(kind: &FaultKind, who: &[usize], cluster: &Cluster) -> bool {
+fn begin_fault(kind: &FaultKind, who: &[usize], cluster: &Cluster) -> bool {
     for &server in who {
         match *kind {
             FaultKind::Crash { .. }
@@ -187,14 +222,16 @@ fn begin(kind: &FaultKind, who: &[usize], cluster: &Cluster) -> bool {
             _ => {}
         }
     }
+
     if let FaultKind::Links { .. } = kind {
         for from in 0..cluster.len() {
-            (0..cluster.len())
-                .filter(|to| *to != from)
-                .for_each(|to| cluster.link(from, to).reset());
+            for to in (0..cluster.len()).filter(|to| *to != from) {
+                cluster.link(from, to).reset();
+            }
         }
     }
-    let is_known = !matches!(
+
+    let is_supported = !matches!(
         kind,
         FaultKind::Clock { .. }
             | FaultKind::ClockJump { .. }
@@ -203,13 +240,14 @@ fn begin(kind: &FaultKind, who: &[usize], cluster: &Cluster) -> bool {
             | FaultKind::Reordering
             | FaultKind::LongDelays
     );
-    if !is_known {
+    if !is_supported {
         println!("skipped, because it cannot be injected into real processes: {}", name(kind));
     }
-    is_known
+    is_supported
 }
 
-fn end(fault: &Active, others: &[Active], cluster: &Cluster) {
+/// Ends a fault. A server that it has killed restarts, unless one of the `others` keeps it down.
+fn end_fault(fault: &ActiveFault, others: &[ActiveFault], cluster: &Cluster) {
     let is_down = |server| {
         others.iter().any(|other| {
             let kind = name(&other.kind);
@@ -245,13 +283,13 @@ fn end(fault: &Active, others: &[Active], cluster: &Cluster) {
 pub fn isolate(cluster: &Cluster, server: Option<usize>) {
     let fault = |server| {
         let kind = FaultKind::Isolate { who: Target::Server(server) };
-        Active { number: 0, kind, who: vec![server] }
+        ActiveFault { number: 0, kind, who: vec![server] }
     };
     set_links(&server.into_iter().map(fault).collect::<Vec<_>>(), cluster);
 }
 
 /// Sets each link to the combined effect of all faults in progress.
-fn set_links(active: &[Active], cluster: &Cluster) {
+fn set_links(active: &[ActiveFault], cluster: &Cluster) {
     let all = 0..cluster.len();
     for from in all.clone() {
         for to in all.clone().filter(|to| *to != from) {
@@ -268,12 +306,12 @@ fn set_links(active: &[Active], cluster: &Cluster) {
 }
 
 /// Whether messages from one server to another do not arrive.
-fn cuts(fault: &Active, from: usize, to: usize) -> bool {
-    let has = |server| fault.who.contains(&server);
+fn cuts(fault: &ActiveFault, from: usize, to: usize) -> bool {
+    let affects = |server| fault.who.contains(&server);
     match &fault.kind {
-        FaultKind::Isolate { .. } | FaultKind::Flap { .. } => has(from) || has(to),
-        FaultKind::Mute { .. } => has(from),
-        FaultKind::Deaf { .. } => has(to),
+        FaultKind::Isolate { .. } | FaultKind::Flap { .. } => affects(from) || affects(to),
+        FaultKind::Mute { .. } => affects(from),
+        FaultKind::Deaf { .. } => affects(to),
         FaultKind::Partition { one } => one.contains(&from) != one.contains(&to),
         FaultKind::Cut { pairs } => pairs.contains(&(from, to)),
         FaultKind::Star { center } => from != *center && to != *center,
@@ -285,7 +323,8 @@ fn cuts(fault: &Active, from: usize, to: usize) -> bool {
     }
 }
 
-fn delay(fault: &Active, from: usize, to: usize) -> Duration {
+/// The delay that a fault adds to the link between two servers.
+fn delay(fault: &ActiveFault, from: usize, to: usize) -> Duration {
     match fault.kind {
         FaultKind::SlowServer { delay_ms, .. }
             if fault.who.contains(&from) || fault.who.contains(&to) =>
@@ -297,7 +336,7 @@ fn delay(fault: &Active, from: usize, to: usize) -> Duration {
 }
 
 /// A slow link has a low bandwidth here: a KiB takes as long as a message does in the simulation.
-fn per_kib(fault: &Active, from: usize, to: usize) -> Duration {
+fn per_kib(fault: &ActiveFault, from: usize, to: usize) -> Duration {
     match fault.kind {
         FaultKind::SlowLink { from: one, to: other, latency_ms }
             if (from, to) == (one, other) || (to, from) == (one, other) =>

@@ -1,7 +1,7 @@
 //! A cluster with certificates: permitted and rejected clients, with common tools.
 
 use std::io::{Read as _, Write as _};
-use std::path::Path;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use daemon::certs;
@@ -9,7 +9,7 @@ use kvd::client::{Client, Credentials, Error, base64, bytes};
 use serde_json::json;
 
 use crate::processes::{Cluster, TOKEN};
-use crate::protocols::{connect, tool};
+use crate::protocols::{connect, run_if_installed};
 
 fn client(cluster: &Cluster, server: usize, credentials: Option<Credentials>) -> Client {
     let address = cluster.address(server).to_string();
@@ -26,10 +26,11 @@ fn clients_need_a_certificate_or_the_token() {
 
     let certified = Credentials::load(&certs, None).unwrap();
     client(&cluster, leader, Some(certified)).call("/v3/kv/put", &put).unwrap();
+
     // The other server forwards the call to the leader, also over TLS.
     let token = cluster.file("token");
-    let known = Credentials::load(&certs, Some(&token)).unwrap();
-    let mut other = client(&cluster, (leader + 1) % 3, Some(known.clone()));
+    let with_token = Credentials::load(&certs, Some(&token)).unwrap();
+    let mut other = client(&cluster, (leader + 1) % 3, Some(with_token.clone()));
     let found = other.call("/v3/kv/range", &range).unwrap();
     assert_eq!(bytes(&found["kvs"][0]["value"]), b"v");
 
@@ -38,12 +39,18 @@ fn clients_need_a_certificate_or_the_token() {
         let Err(Error::Rejected(text)) = outcome else { panic!("{outcome:?}: {reason}") };
         assert!(text.contains(reason), "{text:?} instead of {reason:?}");
     };
-    let wrong = Some(Credentials { token: Some("another-token-of-it".to_owned()), ..known });
+
+    // A wrong token is refused.
+    let wrong = Some(Credentials { token: Some("another-token-of-it".to_owned()), ..with_token });
     refused(wrong, "connect with a certificate, or send the token");
+
+    // So is a client that trusts this cluster, but has its certificate from another authority.
     let foreign = cluster.file("foreign");
     certs::create(&foreign, &"1=localhost:0".parse().unwrap(), 1).unwrap();
     std::fs::copy(certs.join("ca.pem"), foreign.join("ca.pem")).unwrap();
     refused(Some(Credentials::load(&foreign, None).unwrap()), "UnknownCA");
+
+    // Without TLS, every protocol gets the reason.
     refused(None, "this port accepts TLS only");
     for (request, reason) in [
         ("PING\r\n", "-ERR this port accepts TLS only"),
@@ -57,56 +64,85 @@ fn clients_need_a_certificate_or_the_token() {
     }
 }
 
-/// `redis-cli`, `curl` and `etcdctl` accept these files.
+/// The paths of the files that a client needs.
+struct ClientFiles {
+    ca: String,
+    cert: String,
+    key: String,
+}
+
+/// The output of a program, or `None` if it is not installed.
+fn run(program: &str, words: &[&str]) -> Option<String> {
+    Some(rig::text(&run_if_installed(program, words)?).trim().to_owned())
+}
+
+/// `redis-cli`, `curl` and `etcdctl` each get access with the certificate or the token, and are
+/// refused without both.
 #[test]
 fn tools_connect_with_tls() {
     let cluster = Cluster::start_secure(3);
     let address = cluster.address(cluster.wait_for_leader());
     let folder = cluster.file("certs");
-    let path = |file: &str| Path::new(&folder).join(file).to_str().unwrap().to_owned();
-    let (ca, own, key) = (path("ca.pem"), path("client.pem"), path("client.key"));
-    // Any of the tools may be missing.
-    let certified = Credentials::load(Path::new(&folder), None).unwrap();
+    let path = |file: &str| folder.join(file).to_str().unwrap().to_owned();
+    let files =
+        ClientFiles { ca: path("ca.pem"), cert: path("client.pem"), key: path("client.key") };
+
+    // Write the key that the tools read, because any of them may be missing.
+    let certified = Credentials::load(&folder, None).unwrap();
     let put = json!({ "key": base64("a"), "value": base64("1") });
     client(&cluster, cluster.wait_for_leader(), Some(certified)).call("/v3/kv/put", &put).unwrap();
-    let run =
-        |program: &str, words: &[&str]| Some(rig::text(&tool(program, words)?).trim().to_owned());
+
     // Python 3.13 and later verify certificates just as strictly.
-    let strict = ["verify", "-x509_strict", "-CAfile", &ca, &path("server-1.pem"), &own];
+    let strict =
+        ["verify", "-x509_strict", "-CAfile", &files.ca, &path("server-1.pem"), &files.cert];
     if let Some(verdict) = run("openssl", &strict) {
         assert_eq!(verdict.matches(": OK").count(), 2, "{verdict}");
     }
+
+    check_redis_cli(address, &files);
+    check_curl(address, &files);
+    check_etcdctl(address, &files);
+}
+
+fn check_redis_cli(address: SocketAddr, files: &ClientFiles) {
     let port = address.port().to_string();
-    let redis = ["-p", &port, "--tls", "--cacert", &ca];
-    if let Some(set) =
-        run("redis-cli", &[&redis[..], &["--cert", &own, "--key", &key, "set", "a", "1"]].concat())
-    {
-        assert_eq!(set, "OK");
-        let get = ["--no-auth-warning", "-a", TOKEN, "get", "a"];
-        assert_eq!(run("redis-cli", &[&redis[..], &get].concat()).unwrap(), "1");
-        let refused = run("redis-cli", &[&redis[..], &["get", "a"]].concat()).unwrap();
-        assert!(refused.contains("NOAUTH"), "{refused}");
-    }
+    let options = ["-p", &port, "--tls", "--cacert", &files.ca];
+    let redis = |words: &[&str]| run("redis-cli", &[&options, words].concat());
+
+    let Some(set) = redis(&["--cert", &files.cert, "--key", &files.key, "set", "a", "1"]) else {
+        return;
+    };
+    assert_eq!(set, "OK");
+    assert_eq!(redis(&["--no-auth-warning", "-a", TOKEN, "get", "a"]).unwrap(), "1");
+    let refused = redis(&["get", "a"]).unwrap();
+    assert!(refused.contains("NOAUTH"), "{refused}");
+}
+
+fn check_curl(address: SocketAddr, files: &ClientFiles) {
     let url = format!("https://{address}/v3/kv/range");
-    let curl = ["-s", "--cacert", &ca, &url, "-d", r#"{"key": "YQ=="}"#];
-    if let Some(found) = run("curl", &[&curl[..], &["--cert", &own, "--key", &key]].concat()) {
-        assert!(found.contains(r#""value":"MQ==""#), "{found}");
-        let header = format!("Authorization: Bearer {TOKEN}");
-        let found = run("curl", &[&curl[..], &["-H", &header]].concat()).unwrap();
-        assert!(found.contains(r#""value":"MQ==""#), "{found}");
-        let refused = run("curl", &curl).unwrap();
-        assert!(refused.contains("certificate, or send the token"), "{refused}");
-    }
+    // In base64, the key `a` is `YQ==`, and its value `1` is `MQ==`.
+    let options = ["-s", "--cacert", &files.ca, &url, "-d", r#"{"key": "YQ=="}"#];
+    let curl = |words: &[&str]| run("curl", &[&options, words].concat());
+
+    let Some(found) = curl(&["--cert", &files.cert, "--key", &files.key]) else { return };
+    assert!(found.contains(r#""value":"MQ==""#), "{found}");
+    let found = curl(&["-H", &format!("Authorization: Bearer {TOKEN}")]).unwrap();
+    assert!(found.contains(r#""value":"MQ==""#), "{found}");
+    let refused = curl(&[]).unwrap();
+    assert!(refused.contains("certificate, or send the token"), "{refused}");
+}
+
+fn check_etcdctl(address: SocketAddr, files: &ClientFiles) {
     let endpoint = format!("https://{address}");
-    let etcdctl = ["--endpoints", &endpoint, "--cacert", &ca];
-    if let Some(found) =
-        run("etcdctl", &[&etcdctl[..], &["--cert", &own, "--key", &key, "get", "a"]].concat())
-    {
-        assert_eq!(found, "a\n1");
-        let user = format!("anybody:{TOKEN}");
-        let found = run("etcdctl", &[&etcdctl[..], &["--user", &user, "get", "a"]].concat());
-        assert_eq!(found.unwrap(), "a\n1");
-        let refused = run("etcdctl", &[&etcdctl[..], &["get", "a"]].concat()).unwrap();
-        assert!(refused.contains("certificate, or send the token"), "{refused}");
-    }
+    let options = ["--endpoints", &endpoint, "--cacert", &files.ca];
+    let etcdctl = |words: &[&str]| run("etcdctl", &[&options, words].concat());
+
+    let Some(found) = etcdctl(&["--cert", &files.cert, "--key", &files.key, "get", "a"]) else {
+        return;
+    };
+    assert_eq!(found, "a\n1");
+    let user = format!("anybody:{TOKEN}");
+    assert_eq!(etcdctl(&["--user", &user, "get", "a"]).unwrap(), "a\n1");
+    let refused = etcdctl(&["get", "a"]).unwrap();
+    assert!(refused.contains("certificate, or send the token"), "{refused}");
 }

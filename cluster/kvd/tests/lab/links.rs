@@ -1,4 +1,7 @@
 //! Followers and backups on simulated links that are narrow or long.
+//!
+//! The servers run in the simulator, but talk through [`wire`] over simulated TCP, so bandwidth
+//! matters. The tests call their routers directly, without a front end.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -16,6 +19,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// The slowest supported link, in bytes per second.
 const NARROW: usize = 1_000_000;
 
+/// The options with which the server or client `me` reaches a cluster of `count` servers.
 fn options(count: u8, me: u32) -> wire::Options {
     let members = (1..=count).map(|id| (id.into(), format!("10.0.0.{id}:7001"))).collect();
     let deadlines = [("Store.Txn".into(), 5 * SECOND), ("Raft.AppendEntries".into(), 4 * SECOND)];
@@ -23,9 +27,10 @@ fn options(count: u8, me: u32) -> wire::Options {
 }
 
 /// Runs `test` with the network and the routers of `count` servers, the leader's first.
+/// A write to their disks takes `sync_time`.
 fn simulate<T: Send + 'static>(
     count: u8,
-    sync: Duration,
+    sync_time: Duration,
     test: impl FnOnce(&SimNet, &[Router]) -> T + Send + 'static,
 ) -> T {
     let run = sim::run(sim::Config::new(1), move || {
@@ -34,9 +39,11 @@ fn simulate<T: Send + 'static>(
         let start = |id: u8| {
             let node = Node::new(format!("server-{id}").as_str());
             net.attach(&node, [10, 0, 0, id].into());
-            node.enter(|| serve(count, id, sync))
+            node.enter(|| serve(count, id, sync_time))
         };
         let (mut routers, _endpoints): (Vec<_>, Vec<_>) = (1..=count).map(start).unzip();
+
+        // Wait until there is a leader, and the followers know it.
         while put(&routers[0], 0, 0).is_err() {}
         labrt::sleep(SECOND);
         routers.sort_by_key(|router| router.leader() != Leader::Me);
@@ -45,14 +52,18 @@ fn simulate<T: Send + 'static>(
     run.result.unwrap_or_else(|failure| panic!("{failure}"))
 }
 
-fn serve(count: u8, id: u8, sync: Duration) -> (Router, wire::Endpoint) {
+/// Starts a server on the current node. It is reachable for as long as the endpoint is kept.
+fn serve(count: u8, id: u8, sync_time: Duration) -> (Router, wire::Endpoint) {
     let endpoint = wire::Endpoint::start(options(count, id.into())).unwrap();
-    let (peers, me, persister) = (endpoint.ends(), usize::from(id - 1), Persister::default());
-    persister.set_write_time(sync);
+    let peers = endpoint.ends();
+    let me = usize::from(id - 1);
+    let persister = Persister::default();
+    persister.set_write_time(sync_time);
     let tuning = raft::Tuning::default();
     let options = rsm::Options { peers, me, persister, max_raft_state: None, tuning };
     let rsm = Rsm::start(options, Store::default()).unwrap();
     rsm.raft().tolerate_slow_disks();
+
     let router = Router::new(rsm.clone(), me, Arc::default()).over(&endpoint);
     let backups = Backups::new(&router, "kvd").service();
     let services = rsm.services(router.service()).into_iter().chain([backups]);
@@ -61,64 +72,75 @@ fn serve(count: u8, id: u8, sync: Duration) -> (Router, wire::Endpoint) {
     (router, endpoint)
 }
 
+/// Writes a value of this size, and waits for the outcome.
 fn put(router: &Router, key: usize, bytes: usize) -> Outcome {
     let txn = Txn::of(Op::Put { key: key.to_string().into(), value: vec![0; bytes].into() });
-    let (to, outcome) = labrt::oneshot::channel();
-    router.anywhere(txn, Box::new(move |outcome| _ = to.send(outcome)));
+    let (sender, outcome) = labrt::oneshot::channel();
+    router.anywhere(txn, Box::new(move |outcome| _ = sender.send(outcome)));
     outcome.recv().unwrap()
 }
 
 /// The bytes per second that are acknowledged to clients who write one value after the other.
 fn throughput(routers: &[Router], clients: usize, bytes: usize) -> usize {
+    // The clients hold only weak references, so they stop when this function returns.
     let acknowledged = Arc::new(AtomicUsize::new(0));
     for router in routers.iter().cycle().take(clients) {
-        let (router, acknowledged) = (router.clone(), Arc::downgrade(&acknowledged));
+        let router = router.clone();
+        let acknowledged = Arc::downgrade(&acknowledged);
         labrt::spawn(move || {
             while acknowledged.strong_count() > 0 {
                 let added = put(&router, 0, bytes).map_or(0, |_| bytes);
-                acknowledged.upgrade().inspect(|it| _ = it.fetch_add(added, Relaxed));
+                if let Some(acknowledged) = acknowledged.upgrade() {
+                    acknowledged.fetch_add(added, Relaxed);
+                }
             }
         });
     }
+
+    // Let the queues fill, and then measure for 8 s.
     labrt::sleep(5 * SECOND);
     acknowledged.store(0, Relaxed);
     labrt::sleep(8 * SECOND);
     acknowledged.load(Relaxed) / 8
 }
 
-/// Followers used to forward for so long that the leader worked only for callers who had left.
+/// Followers must not forward for so long that the leader works only for callers who have left.
 ///
 /// A simulated link sends in the order of the writes, so acknowledgements wait behind the data of
 /// the other direction. Two followers can therefore reach only two thirds of it here.
 #[test]
 fn overloaded_followers_forward_what_a_narrow_link_carries() {
     for (servers, clients, bytes) in [(3, 120, 100_000), (5, 300, 40_000)] {
-        let found = simulate(servers, Duration::ZERO, move |net, routers| {
+        let rate = simulate(servers, Duration::ZERO, move |net, routers| {
             net.set_delay(SECOND / 50..SECOND / 50);
             net.set_bandwidth(Some(NARROW as u64));
             throughput(&routers[1..], clients, bytes)
         });
-        assert!(found >= NARROW * 55 / 100, "{found} bytes a second in values of {bytes}");
+        assert!(rate >= NARROW * 55 / 100, "{rate} bytes a second in values of {bytes}");
     }
 }
 
 /// Many unanswered bytes need not mean that the link is narrow.
 #[test]
 fn slow_disks_hold_back_no_more_at_a_follower_than_at_the_leader() {
-    let at = |server| {
-        simulate(3, SECOND / 2, move |_, all| throughput(&all[server..=server], 60, 40_000))
+    let throughput_at = |server| {
+        simulate(3, SECOND / 2, move |_, routers| throughput(&routers[server..=server], 60, 40_000))
     };
-    let (leader, follower) = (at(0), at(1));
+    let leader = throughput_at(0);
+    let follower = throughput_at(1);
     assert!(follower >= leader * 9 / 10, "{follower} bytes a second instead of {leader}");
 }
 
-/// Each backup has two parts, and used to replace the one before it.
+/// Each backup has two parts, and must not be replaced by another one between them.
 #[test]
 fn simultaneous_backups_take_turns() {
     simulate(1, Duration::ZERO, |net, routers| {
-        (0..5).for_each(|key| _ = put(&routers[0], key, 1 << 20).unwrap());
+        for key in 0..5 {
+            put(&routers[0], key, 1 << 20).unwrap();
+        }
         net.set_delay(SECOND / 4..SECOND / 4);
         net.set_bandwidth(Some(NARROW as u64));
+
         let fetch = || labrt::spawn(|| backup::fetch_bytes(options(1, wire::CLIENT)).unwrap());
         for backup in [fetch(), fetch(), fetch()] {
             assert!(backup.join().unwrap().len() > 5 << 20);
@@ -172,6 +194,7 @@ fn the_wait_for_a_turn_does_not_use_up_the_search_for_a_leader() {
         let direct = labrt::spawn(|| backup::fetch_bytes(options(3, wire::CLIENT)));
         let follower = Backups::new(&routers[1], "kvd");
         let passed_on = labrt::spawn(move || follower.pass_on(|_, _| true));
+        // This is longer than the search for a leader (10 s), and shorter than a turn (30 s).
         labrt::sleep(15 * SECOND);
         assert!(!direct.is_finished() && !passed_on.is_finished());
 

@@ -1,4 +1,7 @@
 //! Slow disks, and more writes than they can take.
+//!
+//! A request must be executed or refused before its client gives up. The tests call the routers of
+//! three simulated servers directly, without a front end.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +18,13 @@ use crate::load::{self, MAX_RAFT_STATE};
 /// How long the command `kv` waits.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// After this time, both followers have heard from the leader.
+const TWO_HEARTBEATS: Duration = Duration::from_millis(200);
+
 /// Three servers, whose syncs take this long once they have a leader.
 fn start(
     tuning: raft::Tuning,
-    sync: Duration,
+    sync_time: Duration,
     max_raft_state: Option<usize>,
 ) -> (Cluster, Vec<Router>) {
     let routers = Arc::new(Mutex::new(Vec::new()));
@@ -32,10 +38,13 @@ fn start(
         started.lock().push(router.clone());
         vec![hosted(rsm.services(router.service()), move || rsm.kill())]
     });
+
     cluster.begin("Test: slow disks");
     let routers = routers.lock().clone();
     assert!(execute(&routers[0], put(0), labrt::now() + TIMEOUT).is_ok());
-    (0..3).for_each(|i| cluster.group(0).persister(i).set_write_time(sync));
+    for server in 0..3 {
+        cluster.group(0).persister(server).set_write_time(sync_time);
+    }
     (cluster, routers)
 }
 
@@ -43,9 +52,14 @@ fn put(number: usize) -> Txn {
     Txn::of(Op::Put { key: "k".into(), value: number.to_string().as_str().into() })
 }
 
+fn find_leader(routers: &[Router]) -> usize {
+    routers.iter().position(|router| router.leader() == Leader::Me).unwrap()
+}
+
+/// Waits for a transaction like a client, for whom the outcome is unknown after the deadline.
 fn execute(router: &Router, txn: Txn, deadline: Instant) -> Outcome {
-    let (to, outcome) = labrt::oneshot::channel();
-    router.anywhere(txn, Box::new(move |outcome| _ = to.send(outcome)));
+    let (sender, outcome) = labrt::oneshot::channel();
+    router.anywhere(txn, Box::new(move |outcome| _ = sender.send(outcome)));
     outcome
         .recv_timeout((deadline - labrt::now()).min(2 * TIMEOUT))
         .unwrap_or(Err(Failure::Unknown))
@@ -57,6 +71,7 @@ fn execute(router: &Router, txn: Txn, deadline: Instant) -> Outcome {
 fn requests_are_answered_when_a_sync_takes_a_second() {
     lab_test!(load::options(), || {
         let (cluster, routers) = start(raft::Tuning::default(), Duration::from_secs(1), None);
+
         let client = |number: usize| {
             let router = routers[number % 3].clone();
             tester::spawn(move || {
@@ -69,7 +84,9 @@ fn requests_are_answered_when_a_sync_takes_a_second() {
             })
         };
         let clients: Vec<_> = (0..12).map(client).collect();
-        clients.into_iter().for_each(|client| client.join().unwrap());
+        for client in clients {
+            client.join().unwrap();
+        }
         cluster.end();
     });
 }
@@ -77,29 +94,37 @@ fn requests_are_answered_when_a_sync_takes_a_second() {
 /// Sends `count` writes at the same time, spread over all servers. Returns their outcomes, and how
 /// long the slowest one took.
 fn burst(routers: &[Router], count: usize) -> (Vec<Outcome>, Duration) {
-    let ((to, outcomes), begun) = (labrt::channel::unbounded(), labrt::now());
+    let (sender, outcomes) = labrt::channel::unbounded();
+    let begun = labrt::now();
     for number in 0..count {
-        let to = to.clone();
-        routers[number % 3].anywhere(put(number), Box::new(move |it| _ = to.try_send(it)));
+        let sender = sender.clone();
+        routers[number % 3]
+            .anywhere(put(number), Box::new(move |outcome| _ = sender.try_send(outcome)));
     }
-    ((0..count).map(|_| outcomes.recv().unwrap()).collect(), begun.elapsed())
+    let outcomes = (0..count).map(|_| outcomes.recv().unwrap()).collect();
+    (outcomes, begun.elapsed())
 }
 
 /// A client that has given up may send its write again, so a late reply executes it twice.
 #[test]
 fn a_burst_on_slow_disks_is_executed_or_refused_before_clients_give_up() {
     lab_test!(load::options(), || {
+        // The log takes 8 writes for each slow sync, so most of a burst of 90 cannot get in.
         let tuning = raft::Tuning { max_uncommitted_entries: 8, ..raft::Tuning::default() };
         let (cluster, routers) = start(tuning, Duration::from_millis(900), None);
-        labrt::sleep(Duration::from_millis(200)); // until both followers know the leader
+        labrt::sleep(TWO_HEARTBEATS);
+
         let revision =
             || execute(&routers[0], Txn::default(), labrt::now() + TIMEOUT).unwrap().revision;
         let before = revision();
+
         let (outcomes, slowest) = burst(&routers, 90);
         assert!(slowest < Duration::from_secs(4), "{slowest:?}");
         let executed = outcomes.iter().flatten().count();
-        let refused = outcomes.iter().filter(|it| **it == Err(Failure::Unavailable)).count();
+        let refused =
+            outcomes.iter().filter(|outcome| **outcome == Err(Failure::Unavailable)).count();
         assert!(executed >= 8 && refused > 0 && executed + refused == 90, "{outcomes:?}");
+
         labrt::sleep(TIMEOUT);
         assert_eq!(revision() - before, executed as u64, "a refused write was executed");
         cluster.end();
@@ -111,12 +136,15 @@ fn a_burst_on_slow_disks_is_executed_or_refused_before_clients_give_up() {
 fn a_write_whose_reply_is_late_ends_before_clients_give_up() {
     lab_test!(load::options(), || {
         let (cluster, routers) = start(raft::Tuning::default(), Duration::ZERO, None);
-        let leader = routers.iter().position(|it| it.leader() == Leader::Me).unwrap();
-        labrt::sleep(Duration::from_millis(200)); // until both followers know it
-        let (follower, latency) = ((leader + 1) % 3, Duration::from_secs(20));
+        let leader = find_leader(&routers);
+        labrt::sleep(TWO_HEARTBEATS);
+        let follower = (leader + 1) % 3;
+        let latency = Duration::from_secs(20);
         cluster.group(0).set_link(follower, leader, LinkFaults { latency, ..Default::default() });
+
         let begun = labrt::now();
         assert_eq!(execute(&routers[follower], put(1), begun + 2 * TIMEOUT), Err(Failure::Unknown));
+        // The router's deadline is 4.5 s, and it is checked every 100 ms.
         assert!(begun.elapsed() < Duration::from_millis(4700), "{:?}", begun.elapsed());
         cluster.end();
     });
@@ -127,8 +155,9 @@ fn a_write_whose_reply_is_late_ends_before_clients_give_up() {
 fn a_leader_that_is_cut_off_gives_up_its_writes_early() {
     lab_test!(load::options(), || {
         let (cluster, routers) = start(raft::Tuning::default(), Duration::ZERO, None);
-        let leader = routers.iter().position(|it| it.leader() == Leader::Me).unwrap();
+        let leader = find_leader(&routers);
         cluster.group(0).disconnect_all(leader);
+
         let begun = labrt::now();
         assert_eq!(execute(&routers[leader], put(1), begun + TIMEOUT), Err(Failure::Unknown));
         assert!(begun.elapsed() < Duration::from_millis(1500), "{:?}", begun.elapsed());
@@ -140,16 +169,19 @@ fn a_leader_that_is_cut_off_gives_up_its_writes_early() {
 fn a_leader_that_hangs_does_not_keep_a_forwarded_write() {
     lab_test!(load::options(), || {
         let (cluster, routers) = start(raft::Tuning::default(), Duration::ZERO, None);
-        let leader = routers.iter().position(|it| it.leader() == Leader::Me).unwrap();
-        labrt::sleep(Duration::from_millis(200)); // until both followers know it
-        let (group, follower) = (cluster.group(0), (leader + 1) % 3);
+        let leader = find_leader(&routers);
+        labrt::sleep(TWO_HEARTBEATS);
+        let group = cluster.group(0);
+        let follower = (leader + 1) % 3;
         let latency = Duration::from_secs(20);
         for other in [follower, (leader + 2) % 3] {
             group.set_link(other, leader, LinkFaults { latency, ..LinkFaults::default() });
             group.set_link(leader, other, LinkFaults { latency, ..LinkFaults::default() });
         }
+
         let begun = labrt::now();
         assert_eq!(execute(&routers[follower], put(1), begun + TIMEOUT), Err(Failure::Unknown));
+        // The follower gives up once the old leader is replaced and has been silent for 1.2 s.
         assert!(begun.elapsed() < Duration::from_secs(2), "{:?}", begun.elapsed());
         cluster.end();
     });
@@ -158,6 +190,7 @@ fn a_leader_that_hangs_does_not_keep_a_forwarded_write() {
 #[test]
 fn the_store_keeps_answering_under_overload() {
     lab_test!(load::options(), || {
+        // A short queue and slow syncs keep the capacity low, so that the load soon exceeds it.
         let tuning = raft::Tuning { max_uncommitted_entries: 2, ..raft::Tuning::default() };
         let (cluster, routers) = start(tuning, Duration::from_millis(40), Some(MAX_RAFT_STATE));
         load::rise_and_fall("kvd", &cluster.group(0), TIMEOUT, |number| {

@@ -43,6 +43,7 @@ impl Model for StoreModel {
         (String::new(), 0)
     }
 
+    /// `output` is `None` if the operation's outcome is unknown.
     fn step(
         &self,
         state: &Self::State,
@@ -54,16 +55,16 @@ impl Model for StoreModel {
         match (&input.op, output) {
             (Op::Get, None) => Step::Unchanged,
             (Op::Get, Some(output)) => {
-                let right = (*version > 0).then(|| state.clone());
-                if output.found == right { Step::Unchanged } else { Step::Illegal }
+                let expected = (*version > 0).then(|| state.clone());
+                if output.found == expected { Step::Unchanged } else { Step::Illegal }
             }
             (Op::Put(value), Some(Output { done: true, .. }) | None) => write(value),
             (Op::Put(_), Some(_)) => Step::Illegal,
             (Op::PutVersion(expected, value), output) => {
-                let fits = expected == version;
+                let has_version = expected == version;
                 match output {
-                    Some(output) if output.done != fits => Step::Illegal,
-                    _ if fits => write(value),
+                    Some(output) if output.done != has_version => Step::Illegal,
+                    _ if has_version => write(value),
                     _ => Step::Unchanged,
                 }
             }
@@ -87,15 +88,19 @@ pub fn check_revisions(history: &[Operation<Input, Output>]) -> Result<(), Strin
     returned.sort_by_key(|(time, _)| *time);
     let mut called: Vec<&Operation<Input, Output>> = returned.iter().map(|(_, op)| *op).collect();
     called.sort_by_key(|op| op.call);
-    let (mut next, mut seen) = (0, 0);
+
+    // Go through the calls in order, and track the highest revision returned before each.
+    let mut returns = returned.into_iter().peekable();
+    let mut seen = 0;
     for op in called {
-        while returned[next].0 < op.call {
-            seen = seen.max(returned[next].1.output().map_or(0, |output| output.revision));
-            next += 1;
+        while let Some((_, earlier)) = returns.next_if(|(time, _)| *time < op.call) {
+            seen = seen.max(earlier.output().map_or(0, |output| output.revision));
         }
+
         let Some(output) = op.output() else { continue };
         let wrote = output.done && op.input.op != Op::Get;
-        if output.revision < seen + u64::from(wrote) {
+        let min_revision = if wrote { seen + 1 } else { seen };
+        if output.revision < min_revision {
             return Err(format!(
                 "client {} saw revision {} after {seen} had been answered: {:?} -> {output:?}",
                 op.client, output.revision, op.input
@@ -113,14 +118,16 @@ fn the_checks_reject_wrong_histories() {
     let input = |op| Input { key: "k".to_owned(), op };
     let output = |found: Option<(&str, u64)>, revision| Output {
         done: true,
-        found: found.map(|(v, n)| (v.to_owned(), n)),
+        found: found.map(|(value, version)| (value.to_owned(), version)),
         revision,
     };
+    // Client 0 writes from time 0 to 10, and client 1 reads from 20 to 30.
     let put = Operation::new(0, 0, input(Op::Put("a".to_owned())), 10, output(None, 2));
     let get = |found, revision| Operation::new(1, 20, input(Op::Get), 30, output(found, revision));
     let verdict = |history: &[_]| {
         check_operations(&StoreModel, history, &Options::default()).unwrap().verdict()
     };
+
     assert_eq!(verdict(&[put.clone(), get(Some(("a", 1)), 2)]), Verdict::Ok);
     assert_eq!(verdict(&[put.clone(), get(None, 2)]), Verdict::Illegal, "a stale read");
     assert_eq!(check_revisions(&[put.clone(), get(Some(("a", 1)), 2)]), Ok(()));

@@ -1,4 +1,6 @@
 //! etcd's API. JSON and gRPC use the same code, and `tests/clients` has clients of both.
+//!
+//! In this API, a range goes from `key` up to `range_end`, and a zero byte in both means all keys.
 
 use std::time::Duration;
 
@@ -12,67 +14,113 @@ fn connect(server: &Server) -> Client {
     Client::new(vec![server.address.to_string()], Duration::from_secs(10))
 }
 
-fn refused(outcome: Result<Value, Error>) -> String {
+/// The text of the error, which must say that the request was rejected without any effect.
+fn rejection(outcome: Result<Value, Error>) -> String {
     match outcome {
         Err(Error::Rejected(text)) => text,
         other => panic!("{other:?}"),
     }
 }
 
+/// The keys in the answer to a range.
 fn keys(answer: &Value) -> Vec<String> {
     let kvs = answer["kvs"].as_array().map_or(&[][..], Vec::as_slice);
     kvs.iter().map(|kv| String::from_utf8(bytes(&kv["key"])).unwrap()).collect()
 }
 
-/// Clients that set no limit do not check `more`.
+/// `request` with the additional fields in `options`.
+fn with_options(mut request: Value, options: &Value) -> Value {
+    request.as_object_mut().unwrap().extend(options.as_object().unwrap().clone());
+    request
+}
+
+/// The number of 1 MB values in the large range, and how many of them fit into an answer of 8 MiB.
+const BULK_KEYS: u64 = 12;
+const KEYS_PER_ANSWER: usize = 8;
+
+/// Writes the keys `bulk/10` to `bulk/21`, at the revisions 2 to 13. Returns their range.
+fn put_large_range(client: &mut Client) -> Value {
+    let value = base64(vec![b'x'; 1_000_000]);
+    for n in 10..10 + BULK_KEYS {
+        let put = json!({ "key": base64(format!("bulk/{n}")), "value": value });
+        client.call("/v3/kv/put", &put).unwrap();
+    }
+    json!({ "key": base64("bulk/"), "range_end": base64("bulk0") })
+}
+
+/// A range that does not fit into one answer is truncated only if the client has set a limit,
+/// because other clients do not check `more`.
 #[test]
 fn no_range_is_truncated_silently() {
     let server = Server::start(Limits::default());
     let mut client = connect(&server);
-    let value = base64(vec![b'x'; 1_000_000]);
-    for n in 10..22 {
-        let put = json!({ "key": base64(format!("bulk/{n}")), "value": value });
-        client.call("/v3/kv/put", &put).unwrap();
-    }
-    let (key, end) = (base64("bulk/"), base64("bulk0"));
-    let all = json!({ "key": key, "range_end": end });
-    assert!(refused(client.call("/v3/kv/range", &all)).contains("set a limit"));
+    let all = put_large_range(&mut client);
+
+    // Without a limit, the range is refused: plain, sorted, or in a transaction.
+    assert!(rejection(client.call("/v3/kv/range", &all)).contains("set a limit"));
+    let sorted = with_options(all.clone(), &json!({ "sort_order": "DESCEND" }));
+    assert!(rejection(client.call("/v3/kv/range", &sorted)).contains("set a limit"));
+    let txn = json!({ "success": [{ "request_range": all }] });
+    assert!(rejection(client.call("/v3/kv/txn", &txn)).contains("set a limit"));
+
+    // With a limit, the client gets what fits, and learns that there is more.
+    let limited = with_options(all, &json!({ "limit": 100 }));
+    let part = client.call("/v3/kv/range", &limited).unwrap();
+    assert_eq!(keys(&part).len(), KEYS_PER_ANSWER);
+    assert_eq!(part["more"], true);
+    assert_eq!(number(&part["count"]), BULK_KEYS);
+}
+
+#[test]
+fn a_large_range_is_served_if_its_selection_is_small() {
+    let server = Server::start(Limits::default());
+    let mut client = connect(&server);
+    let all = put_large_range(&mut client);
+
     // Filters, sorting and the limit for entries are applied before the limit for bytes.
-    for (choice, expected) in [
+    for (options, expected) in [
         (json!({ "limit": 1, "sort_order": "DESCEND" }), vec!["bulk/21"]),
         (json!({ "min_mod_revision": 12 }), vec!["bulk/20", "bulk/21"]),
         (json!({ "sort_target": "VALUE", "keys_only": true, "limit": 1 }), vec!["bulk/10"]),
     ] {
-        let mut range = all.clone();
-        range.as_object_mut().unwrap().extend(choice.as_object().unwrap().clone());
+        let range = with_options(all.clone(), &options);
         let answer = client.call("/v3/kv/range", &range).unwrap();
-        assert_eq!(keys(&answer), expected, "{choice}");
-        assert_eq!(number(&answer["count"]), 12);
+        assert_eq!(keys(&answer), expected, "{options}");
+        assert_eq!(number(&answer["count"]), BULK_KEYS);
     }
-    let sorted = json!({ "key": key, "range_end": end, "sort_order": "DESCEND" });
-    assert!(refused(client.call("/v3/kv/range", &sorted)).contains("set a limit"));
-    let limited = json!({ "key": key, "range_end": end, "limit": 100 });
-    let part = client.call("/v3/kv/range", &limited).unwrap();
-    assert_eq!((keys(&part).len(), &part["more"], number(&part["count"])), (8, &json!(true), 12));
-    let read = [json!({ "request_range": all })];
-    assert!(
-        refused(client.call("/v3/kv/txn", &json!({ "success": read }))).contains("set a limit")
-    );
-    // After a write, the error must not say that nothing happened.
+}
+
+#[test]
+fn a_write_whose_answer_is_too_large_says_that_it_has_taken_effect() {
+    let server = Server::start(Limits::default());
+    let mut client = connect(&server);
+    let all = put_large_range(&mut client);
+
     let write = json!({ "request_put": { "key": base64("k"), "value": base64("v") } });
-    let both = json!({ "success": [write, read[0]] });
-    let Err(Error::Unknown(text)) = client.call("/v3/kv/txn", &both) else { panic!("not refused") };
+    let two_steps = json!({ "success": [write, { "request_range": all }] });
+    let Err(Error::Unknown(text)) = client.call("/v3/kv/txn", &two_steps) else {
+        panic!("not refused")
+    };
     assert!(text.contains("has taken effect"), "{text}");
+
     let found = client.call("/v3/kv/range", &json!({ "key": base64("k") })).unwrap();
     assert_eq!(keys(&found), ["k"]);
-    // `kv` reads the parts one after the other.
+}
+
+#[test]
+fn kv_reads_a_large_range_in_parts() {
+    let server = Server::start(Limits::default());
+    put_large_range(&mut connect(&server));
+
     let servers = server.address.to_string();
     let output = std::process::Command::new(env!("CARGO_BIN_EXE_kv"))
         .args(["--servers", &servers, "get", "--prefix", "bulk/"])
         .output()
         .unwrap();
+
     let lines = output.stdout.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-    assert_eq!((lines.count(), output.status.code()), (12, Some(0)));
+    assert_eq!(lines.count() as u64, BULK_KEYS);
+    assert_eq!(output.status.code(), Some(0));
 }
 
 /// A script whose variable is empty must not lose the whole store.
@@ -81,6 +129,7 @@ fn an_empty_key_is_refused() {
     let server = Server::start(Limits::default());
     let mut client = connect(&server);
     client.call("/v3/kv/put", &json!({ "key": base64("k") })).unwrap();
+
     let end = json!({ "range_end": base64([0]) });
     for (path, body) in [
         ("/v3/kv/deleterange", end.clone()),
@@ -89,8 +138,14 @@ fn an_empty_key_is_refused() {
         ("/v3/kv/txn", json!({ "success": [{ "request_delete_range": end }] })),
         ("/v3/kv/txn", json!({ "compare": [{ "target": "VERSION" }] })),
     ] {
-        assert_eq!(refused(client.call(path, &body)), "etcdserver: key is not provided", "{path}");
+        assert_eq!(
+            rejection(client.call(path, &body)),
+            "etcdserver: key is not provided",
+            "{path}"
+        );
     }
+
+    // The key has survived, and the explicit form of "all keys" does delete it.
     let all = json!({ "key": base64([0]), "range_end": base64([0]), "prev_kv": true });
     let deleted = client.call("/v3/kv/deleterange", &all).unwrap();
     assert_eq!(bytes(&deleted["prev_kvs"][0]["key"]), b"k");
@@ -109,45 +164,53 @@ fn each_answer_within_a_transaction_has_the_revision_at_its_step() {
         { "request_range": key },
     ]);
     let answer = client.call("/v3/kv/txn", &json!({ "success": steps })).unwrap();
+
     let after = number(&answer["header"]["revision"]);
     let answers = answer["responses"].as_array().unwrap().iter();
     let revisions: Vec<_> = answers
         .flat_map(|answer| answer.as_object().unwrap().values())
         .map(|answer| number(&answer["header"]["revision"]))
         .collect();
+    // The deletion finds nothing, so the put is the first step that changes the revision.
     assert_eq!(revisions, [after - 1, after - 1, after, after]);
 }
 
-/// etcd does not check an open-ended deletion for duplicate keys.
+/// A transaction that puts a key must not also put or delete it in another step.
 #[test]
 fn a_key_is_written_once_in_a_transaction() {
     let server = Server::start(Limits::default());
     let mut client = connect(&server);
-    let mut both = |other: Value| {
+    let mut two_steps = |other: Value| {
         let put = json!({ "request_put": { "key": base64("k") } });
         client.call("/v3/kv/txn", &json!({ "success": [put, other] }))
     };
-    let (key, next) = (base64("k"), base64("l"));
+
+    let key = base64("k");
+    let next = base64("l");
     for other in [
         json!({ "request_put": { "key": key } }),
         json!({ "request_delete_range": { "key": key } }),
         json!({ "request_delete_range": { "key": key, "range_end": next } }),
     ] {
-        assert_eq!(refused(both(other)), "etcdserver: duplicate key given in txn request");
+        assert_eq!(rejection(two_steps(other)), "etcdserver: duplicate key given in txn request");
     }
+
+    // Like etcd, kvd does not check an open-ended deletion.
     let all = json!({ "key": base64([0]), "range_end": base64([0]) });
-    both(json!({ "request_delete_range": all })).unwrap();
+    two_steps(json!({ "request_delete_range": all })).unwrap();
 }
 
 #[test]
 fn ranges_are_sorted_and_filtered() {
     let server = Server::start(Limits::default());
     let mut client = connect(&server);
+    // These writes get the revisions 2 to 5, so `a` is created first and modified last.
     for (key, value) in [("a", "2"), ("b", "3"), ("c", "1"), ("a", "2")] {
         let put = json!({ "key": base64(key), "value": base64(value) });
         client.call("/v3/kv/put", &put).unwrap();
     }
-    for (choice, expected) in [
+
+    for (options, expected) in [
         (json!({ "sort_order": "ASCEND" }), "abc"),
         (json!({ "sort_order": "DESCEND", "limit": 2 }), "cb"),
         (json!({ "sort_order": 2, "sort_target": "VALUE" }), "bac"),
@@ -156,16 +219,16 @@ fn ranges_are_sorted_and_filtered() {
         (json!({ "max_create_revision": "2" }), "a"),
         (json!({ "limit": -1 }), "abc"),
     ] {
-        let mut range = json!({ "key": base64("a"), "range_end": base64([0]) });
-        range.as_object_mut().unwrap().extend(choice.as_object().unwrap().clone());
+        let range = with_options(json!({ "key": base64("a"), "range_end": base64([0]) }), &options);
         let answer = client.call("/v3/kv/range", &range).unwrap();
-        assert_eq!(keys(&answer).concat(), expected, "{choice}");
+        assert_eq!(keys(&answer).concat(), expected, "{options}");
         assert_eq!(number(&answer["count"]), 3, "the count ignores the limit");
+
         // A transaction that writes takes a different code path.
         let write = json!({ "request_delete_range": { "key": base64("none"), "prev_kv": true } });
         let txn = json!({ "success": [write, { "request_range": range }] });
-        let both = client.call("/v3/kv/txn", &txn).unwrap();
-        assert_eq!(both["responses"][1]["response_range"]["kvs"], answer["kvs"], "{choice}");
+        let two_steps = client.call("/v3/kv/txn", &txn).unwrap();
+        assert_eq!(two_steps["responses"][1]["response_range"]["kvs"], answer["kvs"], "{options}");
     }
 }
 
@@ -181,8 +244,9 @@ fn unsupported_calls_and_fields_are_refused_by_name() {
         ("/v3/maintenance/alarm", json!({ "action": "ACTIVATE" }), "the action ACTIVATE of alarm"),
     ] {
         let expected = format!("kvd does not support {name}");
-        assert_eq!(refused(client.call(path, &body)), expected);
+        assert_eq!(rejection(client.call(path, &body)), expected);
     }
+
     // `etcdctl endpoint health` asks for alarms. There are none, and nothing to defragment.
     for path in ["/v3/maintenance/alarm", "/v3/maintenance/defragment"] {
         let answer = client.call(path, &json!({})).unwrap();
@@ -197,18 +261,27 @@ fn only_the_current_revision_is_served() {
     let mut client = connect(&server);
     let put = json!({ "key": base64("k") });
     let now = number(&client.call("/v3/kv/put", &put).unwrap()["header"]["revision"]) as i64;
-    let at = |revision: i64| json!({ "key": base64("k"), "revision": revision });
+    let range_at = |revision: i64| json!({ "key": base64("k"), "revision": revision });
+
     for revision in [now, 0, -1] {
-        assert_eq!(keys(&client.call("/v3beta/kv/range", &at(revision)).unwrap()), ["k"]);
+        assert_eq!(keys(&client.call("/v3beta/kv/range", &range_at(revision)).unwrap()), ["k"]);
     }
+
     for (revision, problem) in [(now - 1, "has been compacted"), (now + 1, "is a future revision")]
     {
         let expected = format!("etcdserver: mvcc: required revision {problem}");
-        assert_eq!(refused(client.call("/v3/kv/range", &at(revision))), expected);
+        assert_eq!(rejection(client.call("/v3/kv/range", &range_at(revision))), expected);
     }
-    let both = json!({ "success": [{ "request_put": put }, { "request_range": at(now) }] });
-    assert!(refused(client.call("/v3/kv/txn", &both)).contains("the field revision"));
-    assert_eq!(keys(&client.call("/v3/kv/range", &at(now)).unwrap()), ["k"], "nothing is written");
+
+    // A transaction that writes may not name any revision.
+    let two_steps =
+        json!({ "success": [{ "request_put": put }, { "request_range": range_at(now) }] });
+    assert!(rejection(client.call("/v3/kv/txn", &two_steps)).contains("the field revision"));
+    assert_eq!(
+        keys(&client.call("/v3/kv/range", &range_at(now)).unwrap()),
+        ["k"],
+        "nothing is written"
+    );
 }
 
 #[test]
@@ -221,5 +294,29 @@ fn each_number_of_a_key_is_above_a_negative_one() {
         let compare = json!({ "key": base64("k"), "result": result, "version": -1 });
         let answer = client.call("/v3/kv/txn", &json!({ "compare": [compare] })).unwrap();
         assert_eq!(answer["succeeded"] == true, holds, "{result}");
+    }
+}
+
+#[test]
+fn each_target_of_a_comparison_selects_its_field() {
+    let server = Server::start(Limits::default());
+    let mut client = connect(&server);
+    // These writes get the revisions 2 to 4, so all three numbers of `k` differ.
+    for key in ["other", "k", "k"] {
+        client.call("/v3/kv/put", &json!({ "key": base64(key), "value": base64("v") })).unwrap();
+    }
+
+    let mut holds = |compare: &Value| {
+        client.call("/v3/kv/txn", &json!({ "compare": [compare] })).unwrap()["succeeded"] == true
+    };
+    for (target, operand) in [
+        ("VERSION", json!({ "version": "2" })),
+        ("CREATE", json!({ "create_revision": "3" })),
+        ("MOD", json!({ "mod_revision": "4" })),
+        ("VALUE", json!({ "value": base64("v") })),
+    ] {
+        let equals = json!({ "key": base64("k"), "result": "EQUAL", "target": target });
+        assert!(!holds(&equals), "{target}: an absent operand is 0 or empty");
+        assert!(holds(&with_options(equals, &operand)), "{target}");
     }
 }

@@ -1,8 +1,10 @@
-//! The protocols and the limits for clients, on a cluster of one server in this process.
+//! The protocols and the limits for clients, on a cluster of one server in this process. This file
+//! has the fixture that the tests in its modules share.
 
 mod client;
 mod etcd;
 mod http;
+mod limits;
 mod resp;
 
 use std::collections::BTreeMap;
@@ -13,27 +15,28 @@ use std::time::Duration;
 use kvd::config::Config;
 use kvd::front::{Limits, Stopper};
 
-use crate::http2;
-
+/// A server without a disk, which stops when it is dropped.
 struct Server {
     address: SocketAddr,
     stopper: Stopper,
 }
 
 impl Server {
+    /// Starts the server on a free port, and waits until it has elected itself.
     fn start(limits: Limits) -> Server {
-        let nowhere = SocketAddr::from(([127, 0, 0, 1], 0));
+        let any_port = SocketAddr::from(([127, 0, 0, 1], 0));
         let server = daemon::config::Config {
             id: 1,
-            members: BTreeMap::from([(1, nowhere.to_string())]),
+            members: BTreeMap::from([(1, any_port.to_string())]),
             name: "test".to_owned(),
             data: None,
-            listen: vec![nowhere],
+            listen: vec![any_port],
             log_bytes: 1 << 20,
             tls: None,
             record: None,
         };
         let config = Config { server, metrics: None, access: None };
+
         let (front, service) = kvd::server::start(&config, limits).unwrap();
         let server = Server { address: front.address().unwrap(), stopper: front.stopper() };
         labrt::spawn(move || front.run().unwrap());
@@ -58,7 +61,7 @@ impl Server {
     }
 
     /// The number of open connections, including the one that sends this request.
-    fn clients(&self) -> usize {
+    fn client_count(&self) -> usize {
         let mut stream = self.connect();
         stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
         let mut answer = String::new();
@@ -87,233 +90,8 @@ impl Drop for Server {
 fn until_closed(stream: &mut TcpStream) -> String {
     let mut answer = Vec::new();
     if let Err(error) = stream.read_to_end(&mut answer) {
-        let waits = matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut);
-        assert!(!waits, "the connection stays open after {} bytes", answer.len());
+        let has_timed_out = matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut);
+        assert!(!has_timed_out, "the connection stays open after {} bytes", answer.len());
     }
     String::from_utf8_lossy(&answer).into_owned()
-}
-
-#[test]
-fn connections_are_limited() {
-    let server = Server::start(Limits { connections: 3, ..Limits::default() });
-    let mut kept: Vec<TcpStream> = (0..3).map(|_| server.connect()).collect();
-    let mut refused = server.connect();
-    refused.write_all(b"PING\r\n").unwrap();
-    let answer = until_closed(&mut refused);
-    assert_eq!(answer, "-ERR max number of clients reached\r\n");
-    // Monitoring is still possible. Its connections are closed after the answer.
-    let page = server.ask("GET /metrics HTTP/1.1\r\n\r\n");
-    assert!(page.starts_with("HTTP/1.1 200") && page.contains("kvd_clients 4"), "{page}");
-    let put = "POST /v3/kv/put HTTP/1.1\r\nContent-Length: 2\r\n\r\n{}";
-    assert!(server.ask(put).starts_with("HTTP/1.1 503"));
-    kept.pop();
-    let began = labrt::now();
-    while !server.serves() {
-        assert!(began.elapsed() < Duration::from_secs(20), "the closed connection still counts");
-        labrt::sleep(Duration::from_millis(50));
-    }
-}
-
-/// However many silent connections are open, a connection that identifies itself is accepted: it
-/// may come from a server.
-#[test]
-fn silent_connections_are_closed_in_favour_of_new_ones() {
-    let server = Server::start(Limits { connections: 150, ..Limits::default() });
-    let mut silent: Vec<TcpStream> = (0..400).map(|_| server.connect()).collect();
-    let mut peer = server.connect();
-    peer.write_all(&wire::MAGIC).unwrap();
-    let began = labrt::now();
-    assert_eq!(until_closed(&mut peer), "", "wire closes the connection if no hello arrives");
-    assert!(began.elapsed() > Duration::from_secs(1), "the peer was refused immediately");
-    assert_eq!(until_closed(&mut silent[0]), "");
-}
-
-/// A request must be complete in time, even if its bytes arrive steadily. Idle clients may stay
-/// connected.
-#[test]
-fn a_slow_request_closes_its_connection() {
-    let timeout = Duration::from_millis(600);
-    let server = Server::start(Limits { patience: timeout, ..Limits::default() });
-    let mut idle = server.connect();
-    let mut slow = server.connect();
-    let began = labrt::now();
-    while slow.write_all(b"*").is_ok() {
-        assert!(began.elapsed() < Duration::from_secs(10), "the slow client was not disconnected");
-        labrt::sleep(Duration::from_millis(100));
-    }
-    assert!(began.elapsed() >= timeout);
-    idle.write_all(b"PING\r\n").unwrap();
-    let mut answer = [0; 7];
-    idle.read_exact(&mut answer).unwrap();
-    assert_eq!(&answer, b"+PONG\r\n");
-}
-
-/// The client gets the reason, even if it is still sending when the server has decided.
-#[test]
-fn a_request_that_is_too_long_is_refused() {
-    let server = Server::start(Limits { request_bytes: 100_000, ..Limits::default() });
-    let large = "x".repeat(3_000_000);
-    let reason = "-ERR Protocol error: invalid bulk length: a command has at most 100000 bytes\r\n";
-    for _ in 0..5 {
-        let set = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$3000000\r\n{large}\r\n");
-        assert_eq!(server.ask(set), reason);
-        let parts = format!("*99\r\n{}", format!("$3000\r\n{}\r\n", &large[..3000]).repeat(98));
-        assert!(server.ask(parts).contains("it has more than 100000 bytes"));
-        let put = format!("POST /v3/kv/put HTTP/1.1\r\nContent-Length: 3000000\r\n\r\n{large}");
-        let answer = server.ask(put);
-        assert!(answer.starts_with("HTTP/1.1 413") && answer.contains("more than"), "{answer}");
-    }
-    assert!(server.serves());
-}
-
-/// These requests are complete when the server first sees that they are too long.
-#[test]
-fn a_request_that_is_slightly_too_long_is_refused() {
-    let server = Server::start(Limits { request_bytes: 40_000, ..Limits::default() });
-    let text = "x".repeat(40_000);
-    let set = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$40000\r\n{text}\r\nQUIT\r\n");
-    assert!(server.ask(set).contains("it has more than 40000 bytes"));
-    let head = format!("GET /livez HTTP/1.0\r\nLong: {:.33000}\r\n\r\n", text);
-    assert!(server.ask(head).starts_with("HTTP/1.1 431"));
-    let chunked = "GET /livez HTTP/1.1\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n";
-    let trailer = format!("{chunked}0\r\nLong: {:.8000}\r\n\r\n", text);
-    assert!(server.ask(trailer).starts_with("HTTP/1.1 413"));
-}
-
-/// Otherwise the connections of machines that lost their power would stay for ever.
-#[test]
-#[cfg(target_os = "linux")]
-fn silent_clients_get_tcp_keepalive_probes() {
-    let server = Server::start(Limits::default());
-    let mut stream = server.connect();
-    stream.write_all(b"PING\r\n").unwrap();
-    stream.read_exact(&mut [0; 7]).unwrap();
-    let ends = [server.address.port(), stream.local_addr().unwrap().port()];
-    let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
-    let [from, to] = ends.map(|port| format!(":{port:04X}"));
-    let is_ours = |columns: &Vec<&str>| columns[1].ends_with(&from) && columns[2].ends_with(&to);
-    let mut lines = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-    let columns = lines.find(is_ours).expect("the connection is there");
-    // In this table, timer 02 is the keepalive timer. It counts in ticks of 10 ms.
-    let ticks = columns[5].strip_prefix("02:").map(|time| u64::from_str_radix(time, 16).unwrap());
-    assert!(ticks.is_some_and(|ticks| (28_000..=30_000).contains(&ticks)), "{columns:?}");
-}
-
-/// The memory budget fits only one of these requests at a time, so the others wait.
-#[test]
-fn large_requests_take_turns() {
-    let server = Server::start(Limits { buffered_bytes: 2 << 20, ..Limits::default() });
-    let value = format!("$1000000\r\n{}\r\n", "x".repeat(1_000_000));
-    let reads = |key| format!("GET {key}\r\nMULTI\r\nGET {key}\r\nEXEC\r\nQUIT\r\n");
-    let clients = (0..6).map(|key| {
-        let mut stream = server.connect();
-        let commands = format!("*3\r\n$3\r\nSET\r\n$1\r\n{key}\r\n{value}{}", reads(key));
-        labrt::spawn(move || {
-            stream.write_all(commands.as_bytes()).unwrap();
-            until_closed(&mut stream)
-        })
-    });
-    for client in clients.collect::<Vec<_>>() {
-        let answer = client.join().unwrap();
-        let expected = format!("+OK\r\n{value}+OK\r\n+QUEUED\r\n*1\r\n{value}+OK\r\n");
-        assert!(answer == expected, "{answer:.200}");
-    }
-}
-
-/// Unfinished requests use up the budget. Monitoring works, and other requests get the reason.
-#[test]
-fn a_request_beyond_the_memory_budget_is_refused() {
-    let server = Server::start(Limits { buffered_bytes: 8000, ..Limits::default() });
-    let set = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5000\r\n{}\r\n", "x".repeat(5000));
-    // Their connections are closed too, so these two must not simply send the command again.
-    let in_transactions = ["MULTI\r\n", "WATCH k\r\n"].map(|command| {
-        let mut stream = server.connect();
-        stream.write_all(command.as_bytes()).unwrap();
-        stream.read_exact(&mut [0; 5]).unwrap();
-        stream
-    });
-    let mut stalled = server.connect();
-    stalled.write_all(&set.as_bytes()[..4000]).unwrap();
-    assert!(server.ask("GET /readyz HTTP/1.0\r\n\r\n").starts_with("HTTP/1.1 200"));
-    let put = format!("POST /v3/kv/put HTTP/1.1\r\nContent-Length: 5000\r\n\r\n{:5000}", "{}");
-    let refused = [(&set, "-TRYAGAIN"), (&put, "HTTP/1.1 503")].map(|(request, kind)| {
-        let mut stream = server.connect();
-        stream.write_all(request.as_bytes()).unwrap();
-        (stream, kind)
-    });
-    let aborted = in_transactions.map(|mut stream| {
-        stream.write_all(set.as_bytes()).unwrap();
-        (stream, "-EXECABORT")
-    });
-    for (mut stream, kind) in refused.into_iter().chain(aborted) {
-        let answer = until_closed(&mut stream);
-        assert!(answer.starts_with(kind) && answer.contains("is used up"), "{answer}");
-    }
-}
-
-/// The client never opens its HTTP/2 window, so its answers would otherwise hold their memory
-/// forever.
-#[test]
-fn a_grpc_client_that_does_not_read_is_disconnected() {
-    let server = Server::start(Limits { patience: Duration::from_secs(1), ..Limits::default() });
-    let set = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$99999\r\n{}\r\nQUIT\r\n", "x".repeat(99_999));
-    assert_eq!(server.ask(set), "+OK\r\n+OK\r\n");
-    let mut stream = server.connect();
-    stream.write_all(&http2::calls("KV/Range", &http2::field(1, b"k"), 1)).unwrap();
-    assert_eq!(http2::answers(stream.try_clone().unwrap(), 1), [true]);
-    until_closed(&mut stream);
-}
-
-/// The answer takes several times the timeout, but it keeps moving.
-#[test]
-fn a_grpc_client_that_reads_slowly_gets_its_answer() {
-    let server = Server::start(Limits { patience: Duration::from_secs(1), ..Limits::default() });
-    let set = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$999999\r\n{}\r\n", "x".repeat(999_999));
-    assert_eq!(server.ask(set + "QUIT\r\n"), "+OK\r\n+OK\r\n");
-    let (mut stream, mut next) =
-        (server.connect(), http2::calls("KV/Range", &http2::field(1, b"k"), 1));
-    let copy = stream.try_clone().unwrap();
-    let sizes = labrt::spawn(move || http2::sizes(copy, 1));
-    while !sizes.is_finished() && stream.write_all(&next).is_ok() {
-        next = http2::open_windows(20_000, 1);
-        labrt::sleep(Duration::from_millis(50));
-    }
-    assert!(sizes.join().unwrap()[0] > 999_999);
-}
-
-/// Many clients request much data and do not read it. The answers in memory must stay below the
-/// limit.
-#[test]
-fn answers_that_nobody_reads_are_limited() {
-    let buffered_bytes = 20 << 20;
-    let limits = Limits { buffered_bytes, patience: Duration::from_secs(2), ..Limits::default() };
-    let server = Server::start(limits);
-    let mut stream = server.connect();
-    stream.write_all(b"*3\r\n$3\r\nSET\r\n$3\r\nbig\r\n$1000000\r\n").unwrap();
-    stream.write_all(&vec![b'x'; 1_000_000]).unwrap();
-    stream.write_all(b"\r\n").unwrap();
-    let mut answer = [0; 5];
-    stream.read_exact(&mut answer).unwrap();
-    // 100 clients with 7 MB each. The operating system buffers a part of this.
-    let mut greedy: Vec<TcpStream> = (0..100).map(|_| server.connect()).collect();
-    for stream in &mut greedy {
-        let _ = stream.write_all(format!("MGET{}\r\n", " big".repeat(7)).as_bytes());
-    }
-    assert!(server.serves());
-    // A busy machine needs some time for 700 MB of answers.
-    let began = labrt::now();
-    // Two connections stay: that of the writer, and the one that sends this request.
-    while server.clients() > 2 {
-        assert!(began.elapsed() < Duration::from_secs(60), "some clients were not disconnected");
-        labrt::sleep(Duration::from_millis(100));
-    }
-    for stream in &mut greedy {
-        let mut answer = Vec::new();
-        let _ = stream.read_to_end(&mut answer); // some connections are reset
-        assert!(
-            answer.len() < 7_000_000,
-            "the client got its whole answer instead of being disconnected"
-        );
-    }
-    assert!(server.serves());
 }

@@ -1,4 +1,7 @@
-//! Redis' protocol.
+//! Redis' protocol, checked byte for byte.
+//!
+//! The first byte of an answer gives its type: `+` is a status, `-` an error, `:` a number, `$n` a
+//! string of n bytes, and `*n` a list of n elements. A length of -1 means nil.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -15,6 +18,28 @@ fn exchange(stream: &mut TcpStream, request: &str, expected: &str) {
     assert_eq!(String::from_utf8_lossy(&answer), expected, "{request:?}");
 }
 
+/// Writes the keys `key:0`, `key:1` and so on. `count` must be a multiple of 100.
+fn fill(stream: &mut TcpStream, count: usize) {
+    for first in (0..count).step_by(100) {
+        let pairs: String = (first..first + 100).map(|n| format!(" key:{n} v")).collect();
+        exchange(stream, &format!("MSET{pairs}\r\n"), "+OK\r\n");
+    }
+}
+
+/// The answer to one SCAN.
+struct Page {
+    /// The next cursor, or the error if there was one.
+    cursor: String,
+    keys: Vec<String>,
+}
+
+fn scan(server: &Server, arguments: &str) -> Page {
+    let answer = server.ask(format!("SCAN {arguments}\r\nQUIT\r\n"));
+    let mut words = answer.lines().filter(|line| !line.starts_with(['$', '*', '+']));
+    let cursor = words.next().unwrap().to_owned();
+    Page { cursor, keys: words.map(str::to_owned).collect() }
+}
+
 /// Libraries send the requests of a whole program over one connection.
 #[test]
 fn each_command_has_its_own_answer() {
@@ -23,6 +48,7 @@ fn each_command_has_its_own_answer() {
     let long = "k".repeat(70_000);
     let error = "-ERR a key has 70000 bytes: 1 to 65536 are allowed\r\n";
     let get = |key: &str| format!("*2\r\n$3\r\nGET\r\n${}\r\n{key}\r\n", key.len());
+
     let pipeline =
         ["SET good 1\r\n", &get("good"), &get(""), &get(&long), "EXISTS good\r\n"].concat();
     exchange(&mut stream, &pipeline, &format!("+OK\r\n$1\r\n1\r\n$-1\r\n{error}:1\r\n"));
@@ -37,17 +63,22 @@ fn large_values_can_be_read_together() {
     let bulk = format!("$1048576\r\n{value}\r\n");
     exchange(&mut stream, &format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n{bulk}"), "+OK\r\n");
     exchange(&mut stream, &"GET k\r\n".repeat(30), &bulk.repeat(30));
+
     // One command has a limit. Its answer names it, and the next command is answered.
     let many = format!("MGET{}\r\nPING\r\n", " k".repeat(9));
     let error =
         "-ERR the reply would be too large: ask for fewer keys at once, or use SCAN\r\n+PONG\r\n";
     exchange(&mut stream, &many, error);
+
+    // So has one value.
     let long = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1048577\r\n{value}x\r\nPING\r\n");
     exchange(
         &mut stream,
         &long,
         "-ERR a value would have 1048577 bytes, more than 1048576\r\n+PONG\r\n",
     );
+
+    // The number of keys in a read is not limited like the steps of a write.
     exchange(&mut stream, &format!("MGET{}\r\n", " n".repeat(1100)), "*1100\r\n$-1\r\n");
 }
 
@@ -57,22 +88,28 @@ fn transactions_are_atomic() {
     let server = Server::start(Limits::default());
     let stream = &mut server.connect();
     exchange(stream, "MSET alice 100 bob 0\r\n", "+OK\r\n");
+
     let queued = "+QUEUED\r\n";
     let transfer = "MULTI\r\nDECRBY alice 60\r\nINCRBY bob 60\r\nGET bob\r\nEXEC\r\nGET bob\r\n";
     let answers = "*3\r\n:40\r\n:60\r\n$2\r\n60\r\n$2\r\n60\r\n";
     exchange(stream, transfer, &format!("+OK\r\n{}{answers}", queued.repeat(3)));
+
+    // An unknown command aborts the transaction before it is executed.
     let refused = "MULTI\r\nDECRBY alice 40\r\nINCRBYFLOAT bob 40\r\nEXEC\r\nMGET alice bob\r\n";
     let error = "-ERR unknown command 'INCRBYFLOAT': docs/servers/clients.md lists the commands of \
          this server\r\n";
     let abort = "-EXECABORT Transaction discarded because of previous errors.\r\n";
     let same = "*2\r\n$2\r\n40\r\n$2\r\n60\r\n";
     exchange(stream, refused, &format!("+OK\r\n{queued}{error}{abort}{same}"));
+
+    // DISCARD drops the queued commands, and ends the transaction.
     exchange(
         stream,
         "MULTI\r\nSET bob 1\r\nDISCARD\r\nGET bob\r\n",
         "+OK\r\n+QUEUED\r\n+OK\r\n$2\r\n60\r\n",
     );
     exchange(stream, "EXEC\r\n", "-ERR EXEC without MULTI\r\n");
+
     // If a command fails at the end, nothing takes effect.
     let failing = "MULTI\r\nSET t text\r\nINCR t\r\nEXEC\r\nGET t\r\n";
     let reason = "the value is not a decimal number of 64 bits, or would not be one";
@@ -83,23 +120,28 @@ fn transactions_are_atomic() {
 #[test]
 fn a_watched_key_stops_a_transaction() {
     let server = Server::start(Limits::default());
-    let (one, other) = (&mut server.connect(), &mut server.connect());
+    let watcher = &mut server.connect();
+    let other = &mut server.connect();
+
+    // EXEC succeeds if the other client leaves the key alone, and returns nil if it writes it.
     for (change, changed, answer) in
         [("PING\r\n", "+PONG\r\n", "*1\r\n+OK\r\n"), ("SET k 2\r\n", "+OK\r\n", "*-1\r\n")]
     {
-        exchange(one, "WATCH none k\r\n", "+OK\r\n");
+        exchange(watcher, "WATCH none k\r\n", "+OK\r\n");
         exchange(other, change, changed);
-        exchange(one, "MULTI\r\nSET k 1\r\nEXEC\r\n", &format!("+OK\r\n+QUEUED\r\n{answer}"));
+        exchange(watcher, "MULTI\r\nSET k 1\r\nEXEC\r\n", &format!("+OK\r\n+QUEUED\r\n{answer}"));
     }
+
     // EXEC ends the watch.
     exchange(
-        one,
+        watcher,
         "MULTI\r\nSET k 3\r\nEXEC\r\nGET k\r\n",
         "+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n$1\r\n3\r\n",
     );
 }
 
-/// Current clients begin with version 3.
+/// Current clients begin with version 3, which adds maps (`%`), sets (`~`), text (`=`) and nil
+/// (`_`).
 #[test]
 fn version_3_has_its_own_forms() {
     let server = Server::start(Limits::default());
@@ -109,6 +151,7 @@ fn version_3_has_its_own_forms() {
                  $6\r\nmaster\r\n$7\r\nmodules\r\n*0\r\n";
     exchange(stream, "HELLO 3 AUTH default any SETNAME me\r\n", hello);
     exchange(stream, "INFO cluster\r\n", "=34\r\ntxt:# Cluster\r\ncluster_enabled:1\r\n\r\n");
+
     // Redis' answer, with fewer flags and categories.
     let get = "*10\r\n$3\r\nget\r\n:2\r\n~1\r\n+readonly\r\n:1\r\n:1\r\n:1\r\n~1\r\n+@read\r\n\
                ~0\r\n~1\r\n%3\r\n$5\r\nflags\r\n~1\r\n+RO\r\n$12\r\nbegin_search\r\n%2\r\n$4\r\n\
@@ -116,6 +159,7 @@ fn version_3_has_its_own_forms() {
                %2\r\n$4\r\ntype\r\n$5\r\nrange\r\n$4\r\nspec\r\n%3\r\n$7\r\nlastkey\r\n:0\r\n\
                $7\r\nkeystep\r\n:1\r\n$5\r\nlimit\r\n:0\r\n~0\r\n";
     exchange(stream, "COMMAND INFO get none\r\n", &format!("*2\r\n{get}_\r\n"));
+
     exchange(stream, "GET none\r\nCLIENT GETNAME\r\n", "_\r\n$2\r\nme\r\n");
     exchange(stream, "CONFIG GET save\r\nHELLO 4\r\n", "%1\r\n$4\r\nsave\r\n$0\r\n\r\n-NOPROTO ");
 }
@@ -143,6 +187,7 @@ fn unsupported_commands_are_refused() {
     }
 }
 
+/// The rows share one store, so each sees the effects of those before it.
 #[test]
 fn small_commands() {
     let server = Server::start(Limits::default());
@@ -175,23 +220,38 @@ fn small_commands() {
     }
 }
 
+#[test]
+fn variants_of_set_increment_and_flush_work_as_in_redis() {
+    let server = Server::start(Limits::default());
+    let stream = &mut server.connect();
+    for (commands, answers) in [
+        ("SETNX k 1\r\nSETNX k 2\r\nGETSET k 10\r\n", ":1\r\n:0\r\n$1\r\n1\r\n"),
+        ("DECR k\r\nDECRBY k -2\r\nSTRLEN k\r\n", ":9\r\n:11\r\n:2\r\n"),
+        ("DECRBY k -9223372036854775808\r\n", "-ERR value is not an integer or out of range\r\n"),
+        ("MSET a 1 b\r\n", "-ERR wrong number of arguments for 'mset' command\r\n"),
+        ("MSETNX a 1 b\r\n", "-ERR wrong number of arguments for 'msetnx' command\r\n"),
+        ("FLUSHDB now\r\nFLUSHDB sync sync\r\n", "-ERR syntax error\r\n-ERR syntax error\r\n"),
+        ("DBSIZE\r\nFLUSHDB async\r\nDBSIZE\r\n", ":1\r\n+OK\r\n:0\r\n"),
+    ] {
+        exchange(stream, commands, answers);
+    }
+}
+
 /// SCAN returns every key that exists during the whole iteration, while other keys come and go.
 #[test]
 fn a_scan_is_complete() {
     let server = Server::start(Limits::default());
     let stream = &mut server.connect();
-    for first in (0..3000).step_by(100) {
-        let pairs: String = (first..first + 100).map(|n| format!(" key:{n} v")).collect();
-        exchange(stream, &format!("MSET{pairs}\r\n"), "+OK\r\n");
-    }
-    let (mut cursor, mut keys) = ("0".to_owned(), std::collections::BTreeSet::new());
+    fill(stream, 3000);
+
+    let mut cursor = "0".to_owned();
+    let mut keys = std::collections::BTreeSet::new();
     loop {
-        let answer = server.ask(format!("SCAN {cursor} MATCH key:*\r\nQUIT\r\n"));
-        let mut words = answer.lines().filter(|line| !line.starts_with(['$', '*', '+']));
-        cursor = words.next().unwrap().to_owned();
-        keys.extend(words.map(str::to_owned));
-        exchange(stream, &format!("SET other{cursor} v\r\nUNLINK key:0\r\n"), "+OK\r\n:");
-        exchange(stream, "", "1\r\n");
+        let page = scan(&server, &format!("{cursor} MATCH key:*"));
+        cursor = page.cursor;
+        keys.extend(page.keys);
+
+        exchange(stream, &format!("SET other{cursor} v\r\nUNLINK key:0\r\n"), "+OK\r\n:1\r\n");
         exchange(stream, "SET key:0 v\r\n", "+OK\r\n");
         if cursor == "0" {
             break;
@@ -199,20 +259,6 @@ fn a_scan_is_complete() {
     }
     assert_eq!(keys.len(), 3000);
     assert!(server.ask("SCAN 77\r\nQUIT\r\n").contains("begin again with 0"));
-}
-
-fn fill(stream: &mut TcpStream, count: usize) {
-    for first in (0..count).step_by(100) {
-        let pairs: String = (first..first + 100).map(|n| format!(" key:{n} v")).collect();
-        exchange(stream, &format!("MSET{pairs}\r\n"), "+OK\r\n");
-    }
-}
-
-/// The next cursor, and the keys.
-fn scan(server: &Server, arguments: &str) -> (String, Vec<String>) {
-    let answer = server.ask(format!("SCAN {arguments}\r\nQUIT\r\n"));
-    let mut words = answer.lines().filter(|line| !line.starts_with(['$', '*', '+']));
-    (words.next().unwrap().to_owned(), words.map(str::to_owned).collect())
 }
 
 /// Many libraries implement `clear` by deleting each page of a SCAN.
@@ -224,9 +270,10 @@ fn each_page_of_a_scan_can_be_deleted() {
         fill(stream, 600);
         let mut cursor = "0".to_owned();
         for _ in 0..600 / size {
-            let keys;
-            (cursor, keys) = scan(&server, &format!("{cursor} {option}"));
-            exchange(stream, &format!("DEL none {}\r\n", keys.join(" ")), &format!(":{size}\r\n"));
+            let page = scan(&server, &format!("{cursor} {option}"));
+            let delete = format!("DEL none {}\r\n", page.keys.join(" "));
+            exchange(stream, &delete, &format!(":{size}\r\n"));
+            cursor = page.cursor;
         }
         assert_eq!(cursor, "0");
         exchange(stream, "DBSIZE\r\n", ":0\r\n");
@@ -238,7 +285,9 @@ fn each_page_of_a_scan_can_be_deleted() {
 fn a_long_deletion_is_refused_before_its_first_part() {
     let server = Server::start(Limits::default());
     let stream = &mut server.connect();
+    // A transaction has at most 128 steps, so the invalid key is in the second part.
     fill(stream, 200);
+
     let keys = (0..200).map(|n| format!("key:{n}")).chain(["k".repeat(70_000)]);
     let words: String = keys.map(|key| format!("${}\r\n{key}\r\n", key.len())).collect();
     let answers = "-ERR a key has 70000 bytes: 1 to 65536 are allowed\r\n:200\r\n";
@@ -250,10 +299,12 @@ fn the_cursor_of_another_server_is_refused() {
     let servers = [(); 2].map(|()| Server::start(Limits::default()));
     let [cursor, _] = servers.each_ref().map(|server| {
         fill(&mut server.connect(), 1100);
-        scan(server, "0").0
+        scan(server, "0").cursor
     });
+
+    // JavaScript's numbers are exact only below 2^53.
     assert!(cursor.parse::<u64>().is_ok_and(|cursor| (1..1 << 53).contains(&cursor)), "{cursor}");
-    assert!(scan(&servers[1], &cursor).0.contains("begin again with 0"));
+    assert!(scan(&servers[1], &cursor).cursor.contains("begin again with 0"));
 }
 
 /// Watched keys and queued commands stay in the connection's memory, so the store's limits do not
@@ -261,6 +312,7 @@ fn the_cursor_of_another_server_is_refused() {
 #[test]
 fn watches_and_transactions_are_limited() {
     let server = Server::start(Limits { request_bytes: 100_000, ..Limits::default() });
+    // Each key or command counts as at least 400 bytes, so 300 of them exceed the limit.
     for (commands, problem) in [
         ("WATCH k\r\n".repeat(300), "-ERR the watched keys would need more than 100000 bytes"),
         (format!("MULTI\r\n{}", "PING\r\n".repeat(300)), "-ERR a transaction has at most"),

@@ -4,6 +4,7 @@
 mod commands;
 mod protocols;
 
+use std::net::SocketAddr;
 use std::process::Command;
 use std::time::Duration;
 
@@ -19,6 +20,10 @@ const PER_KIB: Duration = Duration::from_micros(1024);
 /// Long enough for a server to fill its socket.
 const PAUSE: Duration = Duration::from_secs(1);
 
+/// Three servers run from the start, and two more may join.
+const MAX_ID: usize = 5;
+
+/// The network of one run: whether it has TLS, and the conditions on its two kinds of links.
 #[derive(Clone, Copy, Default, Debug)]
 struct Setting {
     has_tls: bool,
@@ -28,18 +33,20 @@ struct Setting {
 
 /// Runs all parts in all these settings concurrently, because they mostly wait.
 fn run(settings: &[Setting]) {
-    let parts = [commands::of_kvd, commands::of_a_service, protocols::of_kvd];
-    let start = |&setting: &Setting| {
-        parts.map(|part| {
+    let mut tasks = Vec::new();
+    for &setting in settings {
+        for part in [commands::check_kvd, commands::check_service, protocols::check_all] {
             labrt::sleep(PAUSE / 2); // so that not all servers start at once
-            (setting, labrt::spawn(move || part(setting)))
-        })
-    };
-    let tasks: Vec<_> = settings.iter().flat_map(start).collect();
-    let failure = |(setting, task): (_, labrt::JoinHandle<()>)| {
-        task.join().err().map(|problem| format!("{setting:?}: {problem}"))
-    };
-    let failures: Vec<String> = tasks.into_iter().filter_map(failure).collect();
+            tasks.push((setting, labrt::spawn(move || part(setting))));
+        }
+    }
+
+    let mut failures = Vec::new();
+    for (setting, task) in tasks {
+        if let Err(problem) = task.join() {
+            failures.push(format!("{setting:?}: {problem}"));
+        }
+    }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
@@ -52,32 +59,26 @@ fn everything_works_with_tls_and_a_reader_that_pauses() {
 #[test]
 #[ignore = "endurance"]
 fn everything_works_over_every_supported_link() {
-    let (near, far) = (
-        Conditions::default(),
-        Conditions { delay: DELAY, per_kib: PER_KIB, ..Conditions::default() },
-    );
-    let setting = |(has_tls, link, for_servers)| Setting {
-        has_tls,
-        for_clients: Conditions { pause: PAUSE, ..link },
-        for_servers,
-    };
-    let links = [
-        (false, near, near),
-        (false, far, near),
-        (true, far, near),
-        (false, far, far),
-        (true, far, far),
-    ];
-    run(&links.map(setting));
+    let near = Conditions::default();
+    let far = Conditions { delay: DELAY, per_kib: PER_KIB, ..Conditions::default() };
+    let near_reader = Conditions { pause: PAUSE, ..near };
+    let far_reader = Conditions { pause: PAUSE, ..far };
+    run(&[
+        Setting { has_tls: false, for_clients: near_reader, for_servers: near },
+        Setting { has_tls: false, for_clients: far_reader, for_servers: near },
+        Setting { has_tls: true, for_clients: far_reader, for_servers: near },
+        Setting { has_tls: false, for_clients: far_reader, for_servers: far },
+        Setting { has_tls: true, for_clients: far_reader, for_servers: far },
+    ]);
 }
 
 /// Repeats `attempt` while the cluster itself reports a passing problem, such as the election that
 /// a busy machine can cause. Nothing else is repeated, and least of all a lost connection.
-fn settled(mut attempt: impl FnMut() -> String) -> String {
-    let passing =
+fn retry_while_unsettled(mut attempt: impl FnMut() -> String) -> String {
+    let transient =
         ["try again", "may or may not take effect", "none of these servers is the leader"];
     rig::wait_for_ok("a calm cluster", TIMEOUT, || match attempt() {
-        text if passing.iter().any(|it| text.contains(it)) => Err(format!("{text:.500}")),
+        text if transient.iter().any(|phrase| text.contains(phrase)) => Err(format!("{text:.500}")),
         text => Ok(text),
     })
 }
@@ -88,8 +89,14 @@ struct Site {
     /// `kvd`, or `service serve`.
     server: &'static str,
     setting: Setting,
-    /// By id: the link from the other servers, and that from clients.
-    links: Vec<[Proxy; 2]>,
+    /// Indexed by id, so the first element is unused.
+    links: Vec<Links>,
+}
+
+/// The proxies in front of one server.
+struct Links {
+    from_servers: Proxy,
+    from_clients: Proxy,
 }
 
 impl Site {
@@ -101,19 +108,24 @@ impl Site {
             proxy.set(conditions);
             proxy
         };
-        let links = |id| [setting.for_servers, setting.for_clients].map(|it| link(id, it));
-        let links = (0..=5).map(links).collect();
+        let links = (0..=MAX_ID)
+            .map(|id| Links {
+                from_servers: link(id, setting.for_servers),
+                from_clients: link(id, setting.for_clients),
+            })
+            .collect();
         let site = Site { rig, server, setting, links };
-        let all = site.rig.members(1..=5).parse().unwrap();
+
+        let all = site.rig.members(1..=MAX_ID).parse().unwrap();
         daemon::certs::create(&site.rig.folder.join("certs"), &all, 1).unwrap();
+
         let members = [1, 2, 3].map(|id| site.member(id)).join(",");
         for id in 1..=3 {
-            site.serve(
-                id,
-                &format!("--cluster {members} --metrics {}", site.rig.addresses[5 + id]),
-            );
+            site.serve(id, &format!("--cluster {members} --metrics {}", site.metrics_address(id)));
         }
-        (1..=3).for_each(|id| rig::wait_until_ready(site.rig.addresses[5 + id], TIMEOUT));
+        for id in 1..=3 {
+            rig::wait_until_ready(site.metrics_address(id), TIMEOUT);
+        }
         site
     }
 
@@ -128,21 +140,29 @@ impl Site {
         if self.setting.has_tls { "--tls certs" } else { "" }
     }
 
+    /// The ports for monitoring follow those of the servers. They have neither TLS nor a proxy.
+    fn metrics_address(&self, id: usize) -> SocketAddr {
+        self.rig.addresses[MAX_ID + id]
+    }
+
+    /// Starts a server with these further options.
     fn serve(&self, id: usize, options: &str) {
-        let (server, address) = (self.server, self.rig.addresses[id]);
+        let server = self.server;
+        let address = self.rig.addresses[id];
         let line = format!("{server} --id {id} --data {id} --listen {address} {options}");
         self.rig.spawn(id, &mut self.command(&line));
     }
 
     /// The address at which clients reach a server.
     fn address(&self, id: usize) -> String {
-        self.links[id][1].address.to_string()
+        self.links[id].from_clients.address.to_string()
     }
 
     /// A server's entry in the list of members.
     fn member(&self, id: usize) -> String {
         let is_near = self.setting.for_servers == Conditions::default();
-        let inner = if is_near { self.rig.addresses[id] } else { self.links[id][0].address };
+        let inner =
+            if is_near { self.rig.addresses[id] } else { self.links[id].from_servers.address };
         format!("{id}={inner}/{}", self.address(id))
     }
 
@@ -152,7 +172,11 @@ impl Site {
     }
 
     fn leader(&self) -> usize {
-        let page = |id: usize| rig::get(self.rig.addresses[5 + id], "/metrics").unwrap_or_default();
+        let page = |id: usize| rig::get(self.metrics_address(id), "/metrics").unwrap_or_default();
         self.rig.wait_for("a leader", || (1..=3).find(|id| page(*id).contains("_is_leader 1\n")))
+    }
+
+    fn follower(&self) -> usize {
+        self.leader() % 3 + 1
     }
 }

@@ -1,4 +1,8 @@
 //! The client protocols of kvd, with requests that are sent while large answers are arriving.
+//!
+//! The key `l` has a large value, which each protocol reads repeatedly while it writes a medium one
+//! to `m`. A follower has 4.5 s to pass a value on, so large writes and parallel reads go to the
+//! leader, and everything else to a follower.
 
 use std::io::{BufRead as _, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -8,7 +12,7 @@ use kvd::client::{Credentials, base64};
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::{Value, json};
 
-use super::{PAUSE, Setting, Site, TIMEOUT, settled};
+use super::{PAUSE, Setting, Site, TIMEOUT, retry_while_unsettled};
 use crate::http2::{self, field};
 use crate::servers::{etcdctl, printed};
 
@@ -54,63 +58,94 @@ fn set(key: char, value: &str) -> String {
 }
 
 fn post(call: &str, connection: &str, body: &Value) -> String {
-    let (head, body) = (format!("POST /v3/kv/{call} HTTP/1.1\r\nHost: kvd"), body.to_string());
+    let head = format!("POST /v3/kv/{call} HTTP/1.1\r\nHost: kvd");
+    let body = body.to_string();
     format!("{head}\r\nConnection: {connection}\r\nContent-Length: {}\r\n\r\n{body}", body.len())
 }
 
-pub fn of_kvd(setting: Setting) {
+/// Checks each protocol against one cluster, while another connection stays idle.
+pub fn check_all(setting: Setting) {
     let site = &Site::start("kvd", setting);
-    let (idle, began) = (connect(site, 1, ""), labrt::now());
-    let (large, medium) = ("L".repeat(1 << 20), "m".repeat(100_000));
-    // A follower has 4.5 s to pass a value on, so large writes and parallel reads go to the leader.
-    let (leader, follower) = (|| site.leader(), || site.leader() % 3 + 1);
-    let stored = settled(|| exchange(connect(site, leader(), ""), &set('l', &large), "QUIT\r\n"));
+    let idle = connect(site, 1, "");
+    let began = labrt::now();
+    let large = "L".repeat(1 << 20);
+    let medium = "m".repeat(100_000);
+    let stored = retry_while_unsettled(|| {
+        exchange(connect(site, site.leader(), ""), &set('l', &large), "QUIT\r\n")
+    });
     assert_eq!(stored, "+OK\r\n+OK\r\n");
 
-    let (gets, later) = ("GET l\r\n".repeat(ANSWERS), set('m', &medium) + "STRLEN m\r\nQUIT\r\n");
-    let answers = settled(|| exchange(connect(site, follower(), ""), &gets, &later));
-    let values = format!("${}\r\n{large}\r\n", large.len()).repeat(ANSWERS);
-    let expected = values + "+OK\r\n:100000\r\n+OK\r\n";
-    assert!(answers == expected, "Redis: {}", answers.replace('L', ""));
-
-    let range = |connection| post("range", connection, &json!({ "key": base64("l") }));
-    let put = post("put", "keep-alive", &json!({ "key": base64("m"), "value": base64(&medium) }));
-    let (ranges, later) = (range("keep-alive").repeat(ANSWERS - 2), put + &range("close"));
-    let answers = settled(|| exchange(connect(site, follower(), "http/1.1"), &ranges, &later));
-    let answers = answers.replace(base64(&large).as_str().unwrap(), "the value");
-    let counts = ["HTTP/1.1 200", "the value"].map(|it| answers.matches(it).count());
-    assert!(counts == [ANSWERS, ANSWERS - 1] && answers.ends_with('}'), "HTTP: {answers:.2000}");
-
-    let mut ranges = http2::calls("KV/Range", &field(1, b"l"), ANSWERS as u32);
-    ranges.extend(http2::open_windows(1 << 30, ANSWERS as u32));
-    let put = [field(1, b"m"), field(2, &medium.as_bytes()[..12_000])].concat();
-    let put = http2::call("KV/Put", &http2::with_prefix(&put), 2 * ANSWERS as u32 + 1);
-    let outcome = settled(|| {
-        let sizes = http2::sizes(send(connect(site, leader(), "h2"), &ranges, &put), ANSWERS + 1);
-        let values = sizes.iter().filter(|bytes| **bytes > large.len()).count();
-        if sizes.contains(&0) { "an error: try again".to_owned() } else { values.to_string() }
-    });
-    assert_eq!(outcome, ANSWERS.to_string(), "gRPC");
-
+    check_redis(site, &large, &medium);
+    check_http(site, &large, &medium);
+    check_grpc(site, &large, &medium);
     if rig::is_installed("etcdctl") {
-        let file = |name: &str| site.rig.folder.join(name).display().to_string();
-        let tls = [("cacert", "ca.pem"), ("cert", "client.pem"), ("key", "client.key")];
-        let tls = tls.map(|(option, name)| format!("--{option}={}/{name}", file("certs")));
-        let tls: Vec<&str> =
-            tls.iter().map(String::as_str).filter(|_| site.setting.has_tls).collect();
-        let run = |id, words: &[&str], input| {
-            printed(etcdctl(&site.address(id), &[&tls, words].concat(), input))
-        };
-        assert!(settled(|| run(leader(), &["put", "l2"], &large)).starts_with("OK"));
-        assert!(settled(|| run(follower(), &["get", "l2"], "")).contains(&large));
-        let saved = settled(|| run(follower(), &["snapshot", "save", &file("backup")], ""));
-        assert!(saved.contains("Snapshot saved"), "{saved}");
+        check_etcdctl(site, &large);
     }
 
-    // With TLS, the server used to mistake a client that is silent after the handshake for a slow
+    // With TLS, the server must not mistake a client that is silent after the handshake for a slow
     // one. Only the settings that take long anyway wait for that.
     if !site.setting.for_clients.delay.is_zero() {
         labrt::sleep(began + kvd::front::Limits::default().patience + PAUSE - labrt::now());
     }
     assert_eq!(exchange(idle, "PING\r\n", "QUIT\r\n"), "+PONG\r\n+OK\r\n");
+}
+
+fn check_redis(site: &Site, large: &str, medium: &str) {
+    let gets = "GET l\r\n".repeat(ANSWERS);
+    let later = set('m', medium) + "STRLEN m\r\nQUIT\r\n";
+    let answers =
+        retry_while_unsettled(|| exchange(connect(site, site.follower(), ""), &gets, &later));
+
+    let values = format!("${}\r\n{large}\r\n", large.len()).repeat(ANSWERS);
+    let expected = values + "+OK\r\n:100000\r\n+OK\r\n";
+    assert!(answers == expected, "Redis: {}", answers.replace('L', ""));
+}
+
+fn check_http(site: &Site, large: &str, medium: &str) {
+    let range = |connection| post("range", connection, &json!({ "key": base64("l") }));
+    let put = post("put", "keep-alive", &json!({ "key": base64("m"), "value": base64(medium) }));
+    let ranges = range("keep-alive").repeat(ANSWERS - 2);
+    let later = put + &range("close");
+    let answers = retry_while_unsettled(|| {
+        exchange(connect(site, site.follower(), "http/1.1"), &ranges, &later)
+    });
+
+    // All requests succeed, and all except the put return the large value.
+    let answers = answers.replace(base64(large).as_str().unwrap(), "the value");
+    let counts = ["HTTP/1.1 200", "the value"].map(|text| answers.matches(text).count());
+    assert!(counts == [ANSWERS, ANSWERS - 1] && answers.ends_with('}'), "HTTP: {answers:.2000}");
+}
+
+fn check_grpc(site: &Site, large: &str, medium: &str) {
+    let mut ranges = http2::calls("KV/Range", &field(1, b"l"), ANSWERS as u32);
+    ranges.extend(http2::open_windows(1 << 30, ANSWERS as u32));
+    // The put must fit into one frame of 16 KiB.
+    let put = [field(1, b"m"), field(2, &medium.as_bytes()[..12_000])].concat();
+    let next_stream = 2 * ANSWERS as u32 + 1;
+    let put = http2::call("KV/Put", &http2::with_prefix(&put), next_stream);
+
+    let outcome = retry_while_unsettled(|| {
+        let sizes =
+            http2::sizes(send(connect(site, site.leader(), "h2"), &ranges, &put), ANSWERS + 1);
+        let values = sizes.iter().filter(|bytes| **bytes > large.len()).count();
+        if sizes.contains(&0) { "an error: try again".to_owned() } else { values.to_string() }
+    });
+    assert_eq!(outcome, ANSWERS.to_string(), "gRPC");
+}
+
+fn check_etcdctl(site: &Site, large: &str) {
+    let file = |name: &str| site.rig.folder.join(name).display().to_string();
+    let tls = [("cacert", "ca.pem"), ("cert", "client.pem"), ("key", "client.key")];
+    let tls = tls.map(|(option, name)| format!("--{option}={}/{name}", file("certs")));
+    let tls: Vec<&str> =
+        if site.setting.has_tls { tls.iter().map(String::as_str).collect() } else { Vec::new() };
+    let run = |id, words: &[&str], input| {
+        printed(etcdctl(&site.address(id), &[&tls, words].concat(), input))
+    };
+
+    assert!(retry_while_unsettled(|| run(site.leader(), &["put", "l2"], large)).starts_with("OK"));
+    assert!(retry_while_unsettled(|| run(site.follower(), &["get", "l2"], "")).contains(large));
+    let saved =
+        retry_while_unsettled(|| run(site.follower(), &["snapshot", "save", &file("backup")], ""));
+    assert!(saved.contains("Snapshot saved"), "{saved}");
 }

@@ -60,36 +60,39 @@ impl Request {
     }
 }
 
-/// The model for the linearizability checker: counters that start at `first`.
-struct CountsFrom {
-    first: Counts,
-    /// See [`Program::has_conditional_writes`].
+/// The model for the linearizability checker: counters that start at `initial`.
+struct CounterModel {
+    initial: Counts,
+    /// Whether a repeated write has no further effect. See [`Program::has_conditional_writes`].
     is_exact: bool,
 }
 
-impl Model for CountsFrom {
+/// The weaker rule for programs in which an unanswered attempt may increment the counter too: any
+/// answer is legal unless it is below the previous count, or below the target of a write.
+fn step_at_least(counts: &Counts, request: &Request, answer: Option<&u64>) -> Step<Counts> {
+    let (key, minimum) = match *request {
+        Request::Read { key } => (key, counts[key]),
+        Request::Raise { key, to } => (key, counts[key].max(to)),
+    };
+    let mut next = *counts;
+    next[key] = answer.copied().unwrap_or(counts[key]);
+    if answer.is_none() || next[key] >= minimum { Step::To(next) } else { Step::Illegal }
+}
+
+impl Model for CounterModel {
     type State = Counts;
     type Input = Request;
     type Output = u64;
 
     fn init(&self) -> Counts {
-        self.first
+        self.initial
     }
 
     fn step(&self, counts: &Counts, request: &Request, answer: Option<&u64>) -> Step<Counts> {
-        let mut next = *counts;
         if !self.is_exact {
-            let (key, least) = match *request {
-                Request::Read { key } => (key, counts[key]),
-                Request::Raise { key, to } => (key, counts[key].max(to)),
-            };
-            next[key] = answer.copied().unwrap_or(counts[key]);
-            return if answer.is_none() || next[key] >= least {
-                Step::To(next)
-            } else {
-                Step::Illegal
-            };
+            return step_at_least(counts, request, answer);
         }
+        let mut next = *counts;
         let count = request.execute(&mut next);
         if answer.is_none_or(|answer| *answer == count) { Step::To(next) } else { Step::Illegal }
     }
@@ -99,6 +102,7 @@ impl Model for CountsFrom {
 /// writes.
 #[derive(Default)]
 pub struct Board {
+    /// The current members.
     servers: Addresses,
     /// The oldest list of servers that still contains a current member.
     pub outdated: Addresses,
@@ -122,7 +126,8 @@ impl Board {
 
     /// Resets the counters to the values with which a restored cluster begins.
     pub fn restart_at(&mut self, counts: Counts) {
-        (self.acknowledged, self.attempted) = (counts, counts);
+        self.acknowledged = counts;
+        self.attempted = counts;
     }
 }
 
@@ -139,6 +144,7 @@ pub struct Caller {
     program: Program,
     board: Arc<Mutex<Board>>,
     list: List,
+    /// The connection, and the list of servers for which it was made.
     connected: Option<(Addresses, Client)>,
 }
 
@@ -156,17 +162,22 @@ impl Caller {
                     let is_exact = self.program.has_conditional_writes();
                     board.attempted[key] = if is_exact { to } else { board.attempted[key] + 1 };
                 }
-                let is_current = self.list == List::Current;
-                (
-                    if is_current { &board.servers } else { &board.outdated }.clone(),
-                    board.fork_epoch,
-                )
+                let servers = match self.list {
+                    List::Current => board.servers.clone(),
+                    List::Outdated => board.outdated.clone(),
+                };
+                (servers, board.fork_epoch)
             };
+
+            // Connect again if the list has changed.
             self.connected.take_if(|(known, _)| *known != servers);
             let connect = || (servers.clone(), self.program.connect(servers));
-            let answer = self.connected.get_or_insert_with(connect).1.attempt(request);
-            if let Some(count) =
-                answer.filter(|_| fork_epoch % 2 == 0 && self.board.lock().fork_epoch == fork_epoch)
+            let (_, client) = self.connected.get_or_insert_with(connect);
+
+            let may_have_forked = fork_epoch % 2 == 1;
+            if let Some(count) = client.attempt(request)
+                && !may_have_forked
+                && self.board.lock().fork_epoch == fork_epoch
             {
                 return count;
             }
@@ -175,11 +186,12 @@ impl Caller {
     }
 }
 
+/// The clients that run in the background, and the history that they share with the operator.
 #[derive(Clone)]
 pub struct Clients {
     program: Program,
     board: Arc<Mutex<Board>>,
-    history: History<CountsFrom>,
+    history: History<CounterModel>,
     node: Node,
 }
 
@@ -192,34 +204,40 @@ impl Clients {
         load: Load,
         board: &Arc<Mutex<Board>>,
     ) -> Clients {
-        let (node, first) = (Node::new("clients"), board.lock().acknowledged);
+        let node = Node::new("clients");
+        let initial = board.lock().acknowledged;
         net.attach(&node, ip(OPERATOR));
-        let history =
-            History::new(cluster, CountsFrom { first, is_exact: program.has_conditional_writes() });
+        let history = History::new(
+            cluster,
+            CounterModel { initial, is_exact: program.has_conditional_writes() },
+        );
         let clients = Clients { program, board: Arc::clone(board), history, node };
+
         if load != Load::None {
-            clients.repeat(List::Outdated, |clients| Request::Read {
+            clients.spawn_client(List::Outdated, |clients| Request::Read {
                 key: random_range(0..clients.program.keys()),
             });
         }
         if load == Load::ReadersAndWriters {
-            clients.repeat(List::Current, |clients| clients.next_write(WRITERS_KEY));
+            clients.spawn_client(List::Current, |clients| clients.next_write(WRITERS_KEY));
         }
         clients
     }
 
-    fn repeat(&self, list: List, next: fn(&Clients) -> Request) {
+    /// Starts a client that keeps sending the requests that `next` creates.
+    fn spawn_client(&self, list: List, next: fn(&Clients) -> Request) {
         let clients = self.clone();
         self.node.spawn_detached("client", move || {
-            let me = clients.history.new_client();
+            let client_id = clients.history.new_client();
             let mut caller = Caller::new(clients.program, &clients.board, list);
             loop {
-                clients.record(me, &mut caller, next(&clients));
+                clients.record(client_id, &mut caller, next(&clients));
                 labrt::sleep(Duration::from_millis(random_range(0..400)));
             }
         });
     }
 
+    /// The request that increments a counter beyond its acknowledged value.
     pub fn next_write(&self, key: usize) -> Request {
         let key = key % self.program.keys();
         Request::Raise { key, to: self.board.lock().acknowledged[key] + 1 }
@@ -231,8 +249,10 @@ impl Clients {
         self.record(self.history.new_client(), &mut caller, request);
     }
 
-    fn record(&self, me: i64, caller: &mut Caller, request: Request) {
-        let answer = self.history.record(me, request, |request| Ok::<_, ()>(caller.call(request)));
+    /// Makes a call, adds it to the history, and checks whether its answer is plausible.
+    fn record(&self, client_id: i64, caller: &mut Caller, request: Request) {
+        let answer =
+            self.history.record(client_id, request, |request| Ok::<_, ()>(caller.call(request)));
         let attempted = self.board.lock().attempted[request.key()];
         match (request, answer) {
             (_, Ok(count)) if count > attempted => {
@@ -245,7 +265,7 @@ impl Clients {
                 let acknowledged = &mut self.board.lock().acknowledged[key];
                 *acknowledged = count.max(*acknowledged);
             }
-            (Request::Read { key }, Ok(count)) if count >= self.floor(key) => {}
+            (Request::Read { key }, Ok(count)) if count >= self.lowest_readable(key) => {}
             // The history is probably not linearizable. Check it now, because the first wrong
             // answer is the most informative.
             _ => self.history.check(),
@@ -254,7 +274,7 @@ impl Clients {
 
     /// The lowest value that a read may have returned. It may miss the last write, which may have
     /// overtaken it.
-    fn floor(&self, key: usize) -> u64 {
+    fn lowest_readable(&self, key: usize) -> u64 {
         self.board.lock().acknowledged[key].saturating_sub(1)
     }
 

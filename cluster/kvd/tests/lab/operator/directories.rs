@@ -1,4 +1,7 @@
 //! Data directories that are mounted over, unmounted, deleted or cleaned up under running servers.
+//!
+//! Such a server is *displaced*, and must exit without touching what is now at its path. A machine
+//! is named by its `index` in [`World::machines`], and [`breach`] fails the run.
 
 use std::path::Path;
 use std::time::Duration;
@@ -7,6 +10,7 @@ use labrt::files::{self, Folder as _, SimFolder};
 use labrt::sim::breach;
 use labrt::{Node, random_range};
 
+use super::machines::EXIT_MISMATCH;
 use super::plan::Removal;
 use super::program::DATA;
 use super::world::World;
@@ -30,67 +34,80 @@ impl World {
     /// Gives a machine another data directory, and returns the previous one. Afterwards the server
     /// is stopped, and its directory counts as wrong. In a rough step, the operator swaps the
     /// directory under the running server, which must then exit by itself.
-    pub fn exchange(&mut self, at: usize, dir: SimFolder) -> SimFolder {
-        let running = if self.is_rough { self.holder_of_directory(at) } else { None };
+    pub fn swap_directory(&mut self, index: usize, dir: SimFolder) -> SimFolder {
+        let running = if self.is_rough { self.holder_of_directory(index) } else { None };
         match running {
             Some(node) => {
                 let before = contents(&dir);
                 dir.mount(&node, DATA);
-                self.await_exit(at, &node);
+                self.await_exit(index, &node);
                 if contents(&dir) != before {
-                    let name = &self.machines[at].name;
+                    let name = &self.machines[index].name;
                     breach(RULE, &format!("{name} has changed a volume that it never opened"));
                 }
             }
-            None => self.stop(at),
+            None => self.stop(index),
         }
-        self.machines[at].correct_since = None;
-        std::mem::replace(&mut self.machines[at].dir, dir)
+
+        self.machines[index].correct_since = None;
+        std::mem::replace(&mut self.machines[index].dir, dir)
     }
 
     /// Takes a directory away from a running server, and repairs the damage after `lasts`.
-    pub fn remove_directory(&mut self, at: usize, removal: Removal, lasts: Duration) {
+    pub fn remove_directory(&mut self, index: usize, removal: Removal, lasts: Duration) {
         let members = self.members();
         let affected = match removal {
             Removal::Unmounted => members,
-            _ if members.len() > 2 => vec![at],
+            // Only a cluster of three or more can lose a server's data and keep its majority.
+            _ if members.len() > 2 => vec![index],
             _ => return,
         };
         self.settle();
-        self.pass(Duration::from_millis(random_range(0..500)));
-        for at in affected {
-            let node = self.holder_of_directory(at).expect("the server is ready");
-            match removal {
-                Removal::Unmounted => SimFolder::new().mount(&node, DATA),
-                Removal::Deleted | Removal::Emptied => self.machines[at].dir.delete_files(),
-            }
-            if removal == Removal::Deleted {
-                files::unmount(&node, Path::new(DATA));
-            }
-            let since = self.machines[at].correct_since;
-            let code = self.await_exit(at, &node);
-            if code != Some(2) {
-                let name = &self.machines[at].name;
-                breach(
-                    RULE,
-                    &format!("{name} lost its data, but exited with code {code:?} instead of 2"),
-                );
-            }
-            self.machines[at].correct_since = since.filter(|_| removal == Removal::Unmounted);
+        self.pass_time(Duration::from_millis(random_range(0..500)));
+
+        for index in affected {
+            self.displace(index, removal);
         }
-        self.pass(lasts);
+
+        self.pass_time(lasts);
         match removal {
             Removal::Unmounted => self.undo_mistake(),
-            Removal::Deleted | Removal::Emptied => self.empty_the_disk(at),
+            Removal::Deleted | Removal::Emptied => self.empty_the_disk(index),
         }
+    }
+
+    /// Takes the directory from one server, which must exit in a way that prevents its restart.
+    fn displace(&mut self, index: usize, removal: Removal) {
+        let node = self.holder_of_directory(index).expect("the server is ready");
+        match removal {
+            Removal::Unmounted => SimFolder::new().mount(&node, DATA),
+            Removal::Deleted | Removal::Emptied => self.machines[index].dir.delete_files(),
+        }
+        if removal == Removal::Deleted {
+            files::unmount(&node, Path::new(DATA));
+        }
+
+        let since = self.machines[index].correct_since;
+        let code = self.await_exit(index, &node);
+        if code != Some(EXIT_MISMATCH) {
+            let name = &self.machines[index].name;
+            breach(
+                RULE,
+                &format!("{name} lost its data, but exited with code {code:?} instead of 2"),
+            );
+        }
+
+        // An unmounted volume still has the server's data.
+        self.machines[index].correct_since =
+            if removal == Removal::Unmounted { since } else { None };
     }
 
     /// Deletes every file of the running servers except the newest log file. Once the servers are
     /// ready again, they must survive a power cut.
     pub fn clean_up(&mut self) {
         self.settle();
-        for at in self.members() {
-            let dir = self.machines[at].dir.clone();
+        for index in self.members() {
+            let dir = self.machines[index].dir.clone();
             let mut names = dir.list().expect("no fault is planned");
             let newest = names.iter().rfind(|name| name.starts_with("log-")).cloned();
             names.retain(|name| Some(name) != newest.as_ref() && !name.ends_with("tmp"));
@@ -98,36 +115,43 @@ impl World {
                 let _ = dir.remove(&name); // the server may have been quicker
             }
         }
-        self.pass(IDENTITY_SAVED);
+
+        self.pass_time(IDENTITY_SAVED);
         self.settle();
         self.power_cut();
     }
 
     /// Waits until the faults are over. Returns the process that then has the machine's directory
     /// open. A server that is still searching for its members has not opened it yet.
-    fn holder_of_directory(&mut self, at: usize) -> Option<Node> {
+    fn holder_of_directory(&mut self, index: usize) -> Option<Node> {
         self.await_end_of_faults();
-        let machine = &self.machines[at];
-        let running = machine.running.as_ref().filter(|_| machine.dir.lock("lock").is_err())?;
-        Some(running.job.node.clone())
+        let machine = &self.machines[index];
+        let running = machine.running.as_ref()?;
+        let is_locked = machine.dir.lock("lock").is_err();
+        is_locked.then(|| running.job.node.clone())
     }
 
     /// Waits for the exit of a server whose directory was displaced, and keeps it from restarting.
     /// Returns its exit code.
-    fn await_exit(&mut self, at: usize, node: &Node) -> Option<u8> {
-        self.machines[at].correct_since = None;
+    fn await_exit(&mut self, index: usize, node: &Node) -> Option<u8> {
+        self.machines[index].correct_since = None;
         let deadline = labrt::now() + EXIT_LIMIT;
-        while self.machines[at].running.as_ref().is_some_and(|it| it.job.node.id() == node.id()) {
+        while self.machines[index]
+            .running
+            .as_ref()
+            .is_some_and(|running| running.job.node.id() == node.id())
+        {
             if labrt::now() > deadline {
-                let name = &self.machines[at].name;
+                let name = &self.machines[index].name;
                 breach(
                     RULE,
                     &format!("{name} keeps running although {DATA} is no longer its directory"),
                 );
             }
-            self.pass(Duration::from_millis(50));
+            self.pass_time(Duration::from_millis(50));
         }
-        self.machines[at].starts_at = None;
-        self.machines[at].exit.as_ref().map(|exit| exit.code)
+
+        self.machines[index].starts_at = None;
+        self.machines[index].exit.as_ref().map(|exit| exit.code)
     }
 }

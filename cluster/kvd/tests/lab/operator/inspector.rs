@@ -1,4 +1,7 @@
 //! What the test sees inside the servers: their advice, their numbers in Raft, and who leads.
+//!
+//! The inspector also tells raftcheck, which checks Raft's invariants, to which cluster each
+//! process belongs. A process is a simulated [`Node`], so a restarted server is a new one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,11 +13,13 @@ use raft::observer::{self, Observer, Step};
 use raftcheck::{Checker, GroupId};
 
 /// An upper bound for the server numbers that Raft assigns in one cluster during a run.
-const NUMBERS: usize = 32;
+const MAX_SERVER_NUMBERS: usize = 32;
 
 /// Clones are handles to the same inspector. Nodes are named by their ids.
 #[derive(Clone, Default)]
-pub struct Inspector(Arc<Mutex<Seen>>);
+pub struct Inspector {
+    seen: Arc<Mutex<Seen>>,
+}
 
 #[derive(Default)]
 struct Seen {
@@ -23,9 +28,11 @@ struct Seen {
     /// The cluster of each process that may take part in one. Processes with a wrong data directory
     /// are not listed.
     groups: BTreeMap<u64, GroupId>,
+    /// The number that each process has inside Raft.
     numbers: BTreeMap<u64, usize>,
     /// The last process that has taken a step as a leader.
     leader: Option<u64>,
+    /// The advice for the operator that processes have logged, and that has not been taken yet.
     advice: Vec<(u64, Advice)>,
 }
 
@@ -33,46 +40,53 @@ impl Inspector {
     /// Observes all servers of this run.
     pub fn of_run() -> Inspector {
         let inspector = Inspector::default();
-        let (listening, watching) = (inspector.clone(), inspector.clone());
+
+        let for_advice = inspector.clone();
         advice::observe(move |advice| {
             let node = Node::current().id();
-            listening.0.lock().advice.push((node, advice.clone()));
+            for_advice.seen.lock().advice.push((node, advice.clone()));
         });
+
+        // This runs whenever a Raft starts. `home` is its process, and `node` its state.
+        let for_raft = inspector.clone();
         observer::register(move |start| {
-            let (mut seen, number) = (watching.0.lock(), start.node.id().get());
+            let mut seen = for_raft.seen.lock();
+            let number = start.node.id().get();
             seen.numbers.insert(start.home.id(), number);
             match seen.groups.get(&start.home.id()) {
                 Some(group) => checker().assign(start.home, *group, number),
                 None => checker().ignore(start.home),
             }
-            Box::new(watching.clone())
+            Box::new(for_raft.clone())
         });
         inspector
     }
 
     /// Call this when a cluster is bootstrapped or restored.
     pub fn begin_cluster(&self) {
-        self.0.lock().group = Some(checker().add_group("the cluster", NUMBERS));
+        self.seen.lock().group = Some(checker().add_group("the cluster", MAX_SERVER_NUMBERS));
     }
 
     /// Records that the Raft which starts on `node` belongs to the current cluster.
     pub fn expect(&self, node: &Node) {
-        let mut seen = self.0.lock();
+        let mut seen = self.seen.lock();
         let group = seen.group.expect("a cluster was bootstrapped");
         seen.groups.insert(node.id(), group);
     }
 
+    /// A process's number inside Raft, once its Raft has started.
     pub fn number_of(&self, node: &Node) -> Option<usize> {
-        self.0.lock().numbers.get(&node.id()).copied()
+        self.seen.lock().numbers.get(&node.id()).copied()
     }
 
+    /// Whether this process was the last to take a step as a leader.
     pub fn has_led_last(&self, node: &Node) -> bool {
-        self.0.lock().leader == Some(node.id())
+        self.seen.lock().leader == Some(node.id())
     }
 
     /// The advice since the last call, with the node that gave it.
     pub fn take_advice(&self) -> Vec<(u64, Advice)> {
-        std::mem::take(&mut self.0.lock().advice)
+        std::mem::take(&mut self.seen.lock().advice)
     }
 }
 
@@ -83,7 +97,7 @@ fn checker() -> Arc<Checker> {
 impl Observer for Inspector {
     fn step(&mut self, step: &Step<'_>) {
         if step.node.is_leader() {
-            self.0.lock().leader = Some(step.home.id());
+            self.seen.lock().leader = Some(step.home.id());
         }
     }
 }

@@ -1,4 +1,7 @@
 //! A simulated machine: its address, the options of its server, its data directory, and systemd.
+//!
+//! Each process on a machine is a [`Node`] of the simulator. It is crashed when the process exits,
+//! whereas the data directory, a [`SimFolder`], outlives it.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -28,6 +31,15 @@ pub const RESTART_PAUSE: Duration = Duration::from_secs(1);
 
 const METRICS_PORT: u16 = 9479;
 
+/// The exit code of a server that systemd should restart. It does not after a higher one.
+pub const EXIT_RESTART: u8 = 1;
+
+/// The exit code of a server whose options or data directory are wrong.
+pub const EXIT_MISMATCH: u8 = 2;
+
+/// The exit code of a server that was removed from its cluster.
+pub const EXIT_REMOVED: u8 = 3;
+
 pub fn ip(host: u8) -> IpAddr {
     [10, 0, 0, host].into()
 }
@@ -56,7 +68,8 @@ impl<T: Send + 'static> Job<T> {
         command: impl FnOnce() -> T + Send + 'static,
     ) -> Job<T> {
         net.attach(&node, ip(host));
-        let ((done, result), net) = (channel::bounded(1), net.clone());
+        let (done, result) = channel::bounded(1);
+        let net = net.clone();
         node.spawn_detached("main", move || {
             let _ = done.try_send(command()); // nobody may wait for it
             kill(&net, &Node::current());
@@ -74,13 +87,17 @@ pub fn kill(net: &SimNet, node: &Node) {
 /// A server's process, from one start until it exits or is killed.
 pub struct ServerProcess {
     pub job: Job<Exit>,
+    /// The handle through which the server is asked to stop.
     pub process: Process,
 }
 
+/// A machine, together with what the test knows about it.
 pub struct Machine {
+    /// The id of its server. After a mistake or a restore, several machines may have the same.
     pub id: u32,
     /// The name of its nodes.
     pub name: String,
+    /// The last byte of its IP address.
     pub host: u8,
     pub port: u16,
     /// The servers in `--join` if it `joins`, otherwise those in `--cluster`.
@@ -141,9 +158,22 @@ impl Machine {
         SocketAddr::new(ip(self.host), METRICS_PORT)
     }
 
+    /// Puts `--cluster` with these servers into the options.
+    pub fn set_cluster(&mut self, servers: Addresses) {
+        self.listed = servers;
+        self.joins = false;
+    }
+
+    /// Puts `--join` with these servers into the options.
+    pub fn set_join(&mut self, servers: Addresses) {
+        self.listed = servers;
+        self.joins = true;
+    }
+
     /// The options that all commands of its server have.
     pub fn options(&self) -> String {
-        let (id, listed) = (self.id, Members(self.listed.clone()));
+        let id = self.id;
+        let listed = Members(self.listed.clone());
         let list = if self.joins { "--join" } else { "--cluster" };
         let listen =
             if self.listens { format!("--listen {}", self.address()) } else { String::new() };
@@ -164,14 +194,16 @@ impl Machine {
         let options = format!("{} --metrics {} {wait}", self.options(), self.metrics());
         log::info!(target: "operator", "starts {}: {options}", self.name);
         events::emit(|| Event::Started { node: self.name.clone() });
+
         let process = Process::default();
         let serve = {
             let process = process.clone();
             move || program.serve(&options, &process)
         };
         let job = Job::start(node, net, self.host, serve);
-        (self.running, self.starts_at, self.exit) =
-            (Some(ServerProcess { job, process }), None, None);
+        self.running = Some(ServerProcess { job, process });
+        self.starts_at = None;
+        self.exit = None;
     }
 
     /// Kills the server's process. Returns whether there was one.
@@ -188,9 +220,9 @@ impl Machine {
             events::emit(|| Event::Crashed { node: self.name.clone() });
             net.vanish(&running.job.node);
         }
-        let has_run = self.kill(net);
+        let was_running = self.kill(net);
         self.dir = self.dir.after_power_cut();
-        has_run
+        was_running
     }
 
     /// If the process has exited, schedules its restart as systemd would, and returns its result.
@@ -206,7 +238,8 @@ impl Machine {
             }
             None => self.cut_power(net), // at a planned switch point
         };
-        let is_final = self.exit.as_ref().is_some_and(|exit| exit.code >= 2);
+
+        let is_final = self.exit.as_ref().is_some_and(|exit| exit.code > EXIT_RESTART);
         self.starts_at = (!is_final).then(|| labrt::now() + RESTART_PAUSE);
         self.exit.clone()
     }

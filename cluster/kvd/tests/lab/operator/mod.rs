@@ -36,6 +36,7 @@
 //! TLS, host names, kvd's client protocols, signals, file ownership, and earlier releases. The
 //! tests in `tests/cluster` cover them with real processes.
 
+mod backups;
 mod clients;
 mod directories;
 mod inspector;
@@ -54,7 +55,7 @@ use std::time::Duration;
 use tester::{Cluster, ClusterOptions, TestOptions, lab_test};
 
 use inspector::Inspector;
-use plan::{Action, Outage, Plan};
+use plan::{Action, Outage, Plan, Step};
 use program::Program;
 use world::World;
 
@@ -91,41 +92,49 @@ fn run(program: Program, generate: fn(u64) -> Plan) {
         tester::inconclusive("the operator's machines exist only in the simulation");
     }
     let plan = report::plan(generate);
+
     // Create the inspector first: it must assign each Raft to a cluster before the checks of
     // `Cluster` see that Raft.
     let inspector = Inspector::of_run();
     let cluster = Cluster::new(ClusterOptions::new(0).time_limit(TIME_LIMIT), |_| Vec::new());
     cluster.begin(&format!("Test: {} with an operator", program.name()));
+
     let mut world = World::new(cluster.clone(), inspector, program, &plan);
     world.bootstrap(plan.servers, plan.at_first);
     for step in &plan.steps {
-        world.begin(step);
-        match step.action {
-            Action::Nothing => {}
-            Action::RollOut => world.roll_out(),
-            Action::PowerCut => world.power_cut(),
-            Action::ReplaceDisk => world.replace_disk(step),
-            Action::ReplaceMachine { is_dead } => world.replace_machine(step, is_dead),
-            Action::ReplaceInPlace { count } => world.replace_in_place(step, count),
-            Action::Add { edits_options } => world.add(edits_options),
-            Action::Remove => world.remove(step),
-            Action::Move { to_other_host } => world.change_address(step, to_other_host),
-            Action::MoveAll => world.change_all_addresses(),
-            Action::Restore { from_file, lost } => world.restore(step, from_file, lost),
-            Action::Mistake { mistake, lasts_ms, obeys } => {
-                world.make(mistake, step, Duration::from_millis(lasts_ms), obeys);
-            }
-        }
-        if step.outage == Some(Outage::Immediate) {
-            world.power_cut();
-        }
-        world.settle();
-        if step.outage == Some(Outage::WhenReady) {
-            world.power_cut_with_straggler(step);
-            world.settle();
-        }
-        world.must_serve_outdated_client();
+        run_step(&mut world, step);
     }
     world.end();
     cluster.end();
+}
+
+/// Executes one step with its power cut, if it has one, and checks that the cluster recovers.
+fn run_step(world: &mut World, step: &Step) {
+    world.begin(step);
+    match step.action {
+        Action::Nothing => {}
+        Action::RollOut => world.roll_out(),
+        Action::PowerCut => world.power_cut(),
+        Action::ReplaceDisk => world.replace_disk(step),
+        Action::ReplaceMachine { is_dead } => world.replace_machine(step, is_dead),
+        Action::ReplaceInPlace { count } => world.replace_in_place(step, count),
+        Action::Add { edits_options } => world.add(edits_options),
+        Action::Remove => world.remove(step),
+        Action::Move { to_other_host } => world.change_address(step, to_other_host),
+        Action::MoveAll => world.change_all_addresses(),
+        Action::Restore { from_file, lost } => world.restore(step, from_file, lost),
+        Action::Mistake { mistake, lasts_ms, obeys } => {
+            world.make_mistake(mistake, step, Duration::from_millis(lasts_ms), obeys);
+        }
+    }
+
+    if step.outage == Some(Outage::Immediate) {
+        world.power_cut();
+    }
+    world.settle();
+    if step.outage == Some(Outage::WhenReady) {
+        world.power_cut_with_straggler(step);
+        world.settle();
+    }
+    world.must_serve_outdated_client();
 }

@@ -3,6 +3,8 @@
 //!
 //! A step that makes no sense for the cluster at that moment is skipped, such as the removal of the
 //! only server. So any part of a plan is also a plan, and a failing plan can be shrunk.
+//!
+//! Saved plans must stay readable, so some items have older names in the files.
 
 use std::fmt;
 
@@ -39,10 +41,12 @@ pub enum Load {
     ReadersAndWriters,
 }
 
+/// One procedure or mistake, and the circumstances in which it happens.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Step {
     #[serde(rename = "deed")]
     pub action: Action,
+    /// The member that the action concerns, if it needs one.
     pub who: Who,
     /// A fault during the step.
     pub meanwhile: Option<Fault>,
@@ -86,10 +90,12 @@ pub enum Who {
     Nth(usize),
 }
 
+/// A procedure of the manual, or a mistake.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
     Nothing,
+    /// The servers restart one after the other, as for a new build.
     RollOut,
     /// All machines lose their power, and boot again.
     PowerCut,
@@ -133,6 +139,7 @@ pub enum Action {
 #[serde(rename_all = "snake_case")]
 pub enum Lost {
     None,
+    /// The restored cluster has one member less.
     LeftOut,
     /// A new machine takes over its id.
     Replaced,
@@ -147,6 +154,7 @@ pub enum Mistake {
     /// The server gets the data directory with its id from another cluster of the same name.
     #[serde(rename = "strangers_folder")]
     ForeignDirectory,
+    /// The server gets an old copy of its own data directory.
     #[serde(rename = "old_copy")]
     StaleCopy,
     /// A server with a stale data directory and a server that was down form a majority, while the
@@ -159,12 +167,15 @@ pub enum Mistake {
         count: usize,
         first: bool,
     },
+    /// `restore` is run on one machine instead of all.
     RestoreOnOne {
         from_file: bool,
     },
     /// The machines of former members boot.
     RetiredBoot,
+    /// A member is moved to an address that no machine has.
     MistypedMove,
+    /// A server is added with such an address.
     MistypedAdd,
     /// The disk has only `free` bytes left. If `restarts`, the server is restarted meanwhile.
     FullDisk {
@@ -191,6 +202,7 @@ pub enum Mistake {
     RestartOnSlowDisks,
 }
 
+/// Something that goes wrong during a step, through no fault of the operator.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Fault {
     pub kind: FaultKind,
@@ -223,9 +235,11 @@ impl Plan {
     /// Generates a plan from the run's random numbers.
     pub fn generate(seed: u64) -> Plan {
         let servers = one_of(&[1, 1, 2, 3, 3, 3, 3, 5]);
+
         // Most past bugs appeared only in a cluster whose members had changed.
-        let (edits_options, is_dead) = (random_bool(0.3), random_bool(0.5));
-        let history = match servers {
+        let edits_options = random_bool(0.3);
+        let is_dead = random_bool(0.5);
+        let opening = match servers {
             _ if random_bool(0.3) => vec![],
             // Replace every machine. The new servers have only `join` in their options, and the
             // membership has never changed, so neither their options nor their logs list the
@@ -239,7 +253,39 @@ impl Plan {
             _ => vec![Action::ReplaceMachine { is_dead }],
         };
         let later = (0..random_range(3..=6)).map(|_| Action::generate());
-        let step = |action| Step {
+
+        Plan {
+            waits_for_all: random_bool(0.5),
+            load: one_of(&[Load::None, Load::Readers, Load::ReadersAndWriters]),
+            at_first: random_bool(0.3).then(Fault::generate),
+            ..Plan::of(
+                seed,
+                servers,
+                opening.into_iter().chain(later).map(Step::generate).collect(),
+            )
+        }
+    }
+
+    /// A plan with these steps, during which readers and writers run.
+    pub fn of(seed: u64, servers: u32, steps: Vec<Step>) -> Plan {
+        Plan {
+            package: String::new(),
+            test: String::new(),
+            fails: String::new(),
+            seed,
+            servers,
+            waits_for_all: false,
+            load: Load::ReadersAndWriters,
+            at_first: None,
+            steps,
+        }
+    }
+}
+
+impl Step {
+    /// Chooses random circumstances for an action.
+    fn generate(action: Action) -> Step {
+        Step {
             action,
             who: Who::generate(),
             meanwhile: match action {
@@ -252,34 +298,48 @@ impl Plan {
                 Action::ReplaceDisk | Action::Mistake { .. } => Outage::WhenReady,
                 _ => one_of(&[Outage::Immediate, Outage::WhenReady]),
             }),
-        };
-        Plan {
-            waits_for_all: random_bool(0.5),
-            load: one_of(&[Load::None, Load::Readers, Load::ReadersAndWriters]),
-            at_first: random_bool(0.3).then(Fault::generate),
-            ..Plan::of(seed, servers, history.into_iter().chain(later).map(step).collect())
         }
-    }
-
-    /// A plan with these steps, during which readers and writers run.
-    pub fn of(seed: u64, servers: u32, steps: Vec<Step>) -> Plan {
-        let [package, test, fails] = Default::default();
-        let (waits_for_all, load, at_first) = (false, Load::ReadersAndWriters, None);
-        Plan { package, test, fails, seed, servers, waits_for_all, load, at_first, steps }
     }
 }
 
+/// A random element. Repeating an element makes it more likely.
 fn one_of<T: Copy>(choices: &[T]) -> T {
     choices[random_range(0..choices.len())]
 }
 
 impl Who {
     fn generate() -> Who {
+        // Every size of a cluster divides 60, so all members are equally likely.
         one_of(&[Who::Leader, Who::Nth(0), Who::Nth(random_range(0..60))])
     }
 }
 
 impl Mistake {
+    /// The size of the smallest cluster in which the operator makes this mistake.
+    pub fn min_members(self) -> usize {
+        match self {
+            Mistake::RetiredBoot
+            | Mistake::LateVolumes { .. }
+            | Mistake::FullDisk { .. }
+            | Mistake::MistypedAdd
+            | Mistake::Remove(_)
+            | Mistake::Cleanup
+            | Mistake::RestartOnSlowDisks => 1,
+            // A single server cannot know that its data directory is the wrong one.
+            Mistake::PeersDirectory
+            | Mistake::ForeignDirectory
+            | Mistake::StaleCopy
+            | Mistake::RestoreOnOne { .. }
+            | Mistake::CopiedId
+            | Mistake::Rehearsal => 2,
+            // These need a majority without one of the servers.
+            Mistake::StaleMajority
+            | Mistake::MistypedMove
+            | Mistake::RemoveWhileDegraded { .. }
+            | Mistake::LostChange => 3,
+        }
+    }
+
     /// Whether the step may also have a fault: the mistake can be repaired in spite of one, and
     /// does not depend on a particular order of events.
     pub fn tolerates_faults(self) -> bool {
@@ -289,8 +349,11 @@ impl Mistake {
 }
 
 impl Action {
+    /// Chooses a procedure or a mistake, with equal probability.
     fn generate() -> Action {
-        let (yes, other) = (random_bool(0.5), random_bool(0.5));
+        // The value for the boolean field of whichever action is chosen.
+        let flag = random_bool(0.5);
+        let obeys = random_bool(0.5);
         if random_bool(0.5) {
             let lost = one_of(&[Lost::None, Lost::LeftOut, Lost::Replaced]);
             return one_of(&[
@@ -299,37 +362,38 @@ impl Action {
                 Action::PowerCut,
                 Action::ReplaceDisk,
                 Action::ReplaceDisk,
-                Action::ReplaceMachine { is_dead: yes },
+                Action::ReplaceMachine { is_dead: flag },
                 Action::ReplaceInPlace { count: random_range(1..=3) },
-                Action::Add { edits_options: yes },
+                Action::Add { edits_options: flag },
                 Action::Remove,
-                Action::Move { to_other_host: yes },
+                Action::Move { to_other_host: flag },
                 Action::MoveAll,
-                Action::Restore { from_file: yes, lost },
-                Action::Restore { from_file: yes, lost },
+                Action::Restore { from_file: flag, lost },
+                Action::Restore { from_file: flag, lost },
             ]);
         }
+
         let mistake = one_of(&[
             Mistake::PeersDirectory,
             Mistake::ForeignDirectory,
             Mistake::StaleCopy,
             Mistake::StaleMajority,
-            Mistake::LateVolumes { count: random_range(1..=3), first: yes },
+            Mistake::LateVolumes { count: random_range(1..=3), first: flag },
             Mistake::LateVolumes { count: 2, first: true },
-            Mistake::RestoreOnOne { from_file: yes },
+            Mistake::RestoreOnOne { from_file: flag },
             Mistake::RestoreOnOne { from_file: false },
             Mistake::RetiredBoot,
             Mistake::MistypedMove,
             Mistake::MistypedAdd,
-            Mistake::FullDisk { free: one_of(&[0, 4_000, 40_000]), restarts: yes },
-            Mistake::RemoveWhileDegraded { is_full: yes },
+            Mistake::FullDisk { free: one_of(&[0, 4_000, 40_000]), restarts: flag },
+            Mistake::RemoveWhileDegraded { is_full: flag },
             Mistake::LostChange,
             Mistake::Remove(one_of(&[Removal::Unmounted, Removal::Deleted, Removal::Emptied])),
             Mistake::CopiedId,
             Mistake::Cleanup,
             Mistake::RestartOnSlowDisks,
         ]);
-        Action::Mistake { mistake, lasts_ms: one_of(&[500, 4_000, 12_000]), obeys: other }
+        Action::Mistake { mistake, lasts_ms: one_of(&[500, 4_000, 12_000]), obeys }
     }
 }
 
@@ -338,14 +402,14 @@ impl Fault {
         use FaultKind::{
             CutOff, InNextStart, Kill, Pause, PowerCut, SlowDisks, SlowNetwork, SlowTasks,
         };
-        let early = InNextStart(random_range(1..one_of(&[40, 400])));
+        let crash_in_start = InNextStart(random_range(1..one_of(&[40, 400])));
         Fault {
             kind: one_of(&[
                 Kill,
                 PowerCut,
                 CutOff,
                 Pause,
-                early,
+                crash_in_start,
                 SlowNetwork,
                 SlowTasks,
                 SlowDisks,
@@ -360,9 +424,16 @@ impl Fault {
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?} on {:?}", self.action, self.who)?;
-        f.write_str(if self.is_rough { " (rough)" } else { "" })?;
-        self.meanwhile.map_or(Ok(()), |fault| write!(f, ", meanwhile {fault}"))?;
-        self.outage.map_or(Ok(()), |outage| write!(f, ", then a power cut ({outage:?})"))
+        if self.is_rough {
+            f.write_str(" (rough)")?;
+        }
+        if let Some(fault) = self.meanwhile {
+            write!(f, ", meanwhile {fault}")?;
+        }
+        if let Some(outage) = self.outage {
+            write!(f, ", then a power cut ({outage:?})")?;
+        }
+        Ok(())
     }
 }
 
@@ -377,7 +448,12 @@ impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let option = if self.waits_for_all { " with wait-for-all" } else { "" };
         write!(f, "{} servers{option}; clients: {:?}", self.servers, self.load)?;
-        self.at_first.map_or(Ok(()), |fault| write!(f, "; during the bootstrap {fault}"))?;
-        self.steps.iter().try_for_each(|step| write!(f, "\n  {step}"))
+        if let Some(fault) = self.at_first {
+            write!(f, "; during the bootstrap {fault}")?;
+        }
+        for step in &self.steps {
+            write!(f, "\n  {step}")?;
+        }
+        Ok(())
     }
 }

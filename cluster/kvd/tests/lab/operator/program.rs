@@ -34,7 +34,7 @@ pub const BACKUP: &str = "/backup";
 pub const BACKUP_FILE: &str = "file";
 
 /// The timeout for one attempt of a client.
-const ATTEMPT: Duration = Duration::from_secs(2);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The padding in each write, in bytes, so that servers take a snapshot within seconds.
 const PADDING: usize = 200;
@@ -74,12 +74,14 @@ impl Service for Counters {
     const NAME: &'static str = "Counters";
 }
 
+/// The arguments of `kv member`.
 #[derive(Parser)]
 struct MemberLine {
     #[command(subcommand)]
     command: member_command::Command,
 }
 
+/// Splits a command line for clap, which expects the program's name first.
 fn words(line: &str) -> impl Iterator<Item = &str> {
     ["program"].into_iter().chain(line.split_whitespace())
 }
@@ -117,7 +119,7 @@ impl Program {
         }
     }
 
-    fn client_of(self, servers: Addresses) -> wire::Options {
+    fn client_options(self, servers: Addresses) -> wire::Options {
         wire::Options::new(self.name(), wire::CLIENT, servers)
     }
 
@@ -135,12 +137,12 @@ impl Program {
         }
         let MemberLine { command } = MemberLine::parse_from(words(command));
         let tell = |line: &str| log::info!(target: "operator", "kv: {line}");
-        Exit::of(member_command::run(&command, self.client_of(servers), &tell), 1)
+        Exit::of(member_command::run(&command, self.client_options(servers), &tell), 1)
     }
 
     /// The content of a backup file. Only kvd makes one.
     pub fn back_up(self, servers: Addresses) -> anyhow::Result<Vec<u8>> {
-        kvd::backup::fetch_bytes(self.client_of(servers))
+        kvd::backup::fetch_bytes(self.client_options(servers))
     }
 
     /// The command `restore`, with the options of a server.
@@ -155,8 +157,9 @@ impl Program {
 
     /// A client of these servers.
     pub fn connect(self, servers: Addresses) -> Client {
-        let endpoint = wire::Endpoint::start(self.client_of(servers)).expect("valid options");
-        let (ends, reason) = (endpoint.ends(), "a cluster has servers");
+        let endpoint = wire::Endpoint::start(self.client_options(servers)).expect("valid options");
+        let ends = endpoint.ends();
+        let reason = "a cluster has servers";
         let protocol = match self {
             Program::Kvd => Protocol::Kvd { next: 0 },
             Program::Service => Protocol::Service(Clerk::new(ends).expect(reason)),
@@ -169,18 +172,24 @@ impl Program {
 
 /// What `/readyz` answers at a server's `--metrics` address. The error is its text.
 pub fn ask_readiness(address: SocketAddr) -> Result<(), String> {
-    let get = || {
-        let (mut stream, mut text) = (Stream::connect_timeout(&address, ATTEMPT)?, String::new());
-        stream.set_read_timeout(Some(2 * ATTEMPT))?;
-        stream.write_all(b"GET /readyz HTTP/1.1\r\n\r\n")?;
-        stream.read_to_string(&mut text).map(|_| text)
-    };
-    match get().map_err(|error| error.to_string())? {
-        text if text.starts_with("HTTP/1.1 200") => Ok(()),
-        text => Err(text.lines().last().unwrap_or_default().to_owned()),
+    let text = fetch_readyz(address).map_err(|error| error.to_string())?;
+    if text.starts_with("HTTP/1.1 200") {
+        Ok(())
+    } else {
+        Err(text.lines().last().unwrap_or_default().to_owned())
     }
 }
 
+fn fetch_readyz(address: SocketAddr) -> std::io::Result<String> {
+    let mut stream = Stream::connect_timeout(&address, ATTEMPT_TIMEOUT)?;
+    stream.set_read_timeout(Some(2 * ATTEMPT_TIMEOUT))?;
+    stream.write_all(b"GET /readyz HTTP/1.1\r\n\r\n")?;
+    let mut text = String::new();
+    stream.read_to_string(&mut text)?;
+    Ok(text)
+}
+
+/// A client that translates the test's requests for counters into those of one program.
 pub struct Client {
     endpoint: wire::Endpoint,
     protocol: Protocol,
@@ -197,15 +206,18 @@ enum Protocol {
 }
 
 impl Client {
-    /// Sends a request. `None`: it may or may not take effect.
+    /// Sends a request, and returns the count after it. Without an answer, the request may or may
+    /// not take effect.
     pub fn attempt(&mut self, request: Request) -> Option<u64> {
-        let deadline = labrt::now() + ATTEMPT;
+        let deadline = labrt::now() + ATTEMPT_TIMEOUT;
         let is_write = matches!(request, Request::Raise { .. });
         match &mut self.protocol {
             Protocol::Kvd { next } => {
                 let ends = self.endpoint.ends();
                 let answer = ask_kvd(&ends[*next % ends.len()], request);
-                *next += usize::from(answer.is_none());
+                if answer.is_none() {
+                    *next += 1;
+                }
                 answer
             }
             Protocol::Service(clerk) => {
@@ -235,7 +247,9 @@ impl Client {
 }
 
 fn ask_kvd(server: &ClientEnd, request: Request) -> Option<u64> {
-    let reply = server.call_within::<Forward>(ATTEMPT, &txn(request).into()).ok()?.ok()?;
+    let Ok(Ok(reply)) = server.call_within::<Forward>(ATTEMPT_TIMEOUT, &txn(request).into()) else {
+        return None;
+    };
     match reply.results.last() {
         Some(OpResult::Range(Found { entries, .. })) => {
             Some(entries.first().map_or(0, |(_, entry)| entry.version))
@@ -250,7 +264,8 @@ fn txn(request: Request) -> Txn {
     match request {
         Request::Read { key } => Txn::of(read(key)),
         Request::Raise { key, to } => {
-            let (name, version) = (|| key.to_string().into(), Operand::Version(to - 1));
+            let name = || key.to_string().into();
+            let version = Operand::Version(to - 1);
             Txn {
                 compares: vec![Compare { key: name(), is: Relation::Equal, to: version }],
                 then: vec![Op::Put { key: name(), value: [0; PADDING].into() }, read(key)],

@@ -19,11 +19,13 @@ pub fn plan(generate: fn(u64) -> Plan) -> Plan {
         Some(Err(error)) => fatal!("the input is not a valid plan for the operator: {error}"),
         None => generated,
     };
+
     let failing = plan.clone();
     run.on_failure(move |failed| report(failing, failed));
     plan
 }
 
+/// The lines about the plan in a failure's report. A generated plan is also shrunk and saved.
 fn report(plan: Plan, failed: &FailedRun<'_>) -> Vec<String> {
     let mut text = format!("plan: {plan}");
     if !failed.input_given {
@@ -61,17 +63,24 @@ impl Shrinkable for Plan {
 /// All plans that have one step, fault or kind of client less, beginning with those that lack a
 /// late step.
 fn smaller_plans(plan: &Plan) -> Vec<Plan> {
-    let changed = |change: &dyn Fn(&mut Plan)| {
-        let mut smaller = plan.clone();
-        change(&mut smaller);
-        smaller
-    };
-    let steps = || (0..plan.steps.len()).rev();
-    let shorter = steps().map(|at| changed(&|plan| _ = plan.steps.remove(at)));
-    let calmer = steps().map(|at| changed(&|plan| plan.steps[at].meanwhile = None));
-    let gentler = steps().map(|at| changed(&|plan| plan.steps[at].is_rough = false));
-    let powered = steps().map(|at| changed(&|plan| plan.steps[at].outage = None));
-    let rest = [changed(&|plan| plan.at_first = None), changed(&|plan| plan.load = Load::None)];
-    let all = shorter.chain(calmer).chain(gentler).chain(powered).chain(rest);
-    all.filter(|smaller| smaller != plan).collect()
+    let step_reductions: [fn(&mut Plan, usize); 4] = [
+        |plan, step| _ = plan.steps.remove(step),
+        |plan, step| plan.steps[step].meanwhile = None,
+        |plan, step| plan.steps[step].is_rough = false,
+        |plan, step| plan.steps[step].outage = None,
+    ];
+
+    let mut candidates = Vec::new();
+    for reduce in step_reductions {
+        for step in (0..plan.steps.len()).rev() {
+            let mut candidate = plan.clone();
+            reduce(&mut candidate, step);
+            candidates.push(candidate);
+        }
+    }
+    candidates.push(Plan { at_first: None, ..plan.clone() });
+    candidates.push(Plan { load: Load::None, ..plan.clone() });
+
+    candidates.retain(|candidate| candidate != plan);
+    candidates
 }

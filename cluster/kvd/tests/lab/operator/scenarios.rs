@@ -1,5 +1,8 @@
 //! Fixed plans, which together cover every procedure and every mistake, in orders that have exposed
 //! bugs. The seed still decides the timing.
+//!
+//! `Plan::of` takes the seed, the initial number of servers, and the steps. The tests have no
+//! assertions of their own, because [`run`] checks the rules of the parent module at every step.
 
 use tester::lab_test;
 
@@ -8,16 +11,20 @@ use super::plan::{Fault, FaultKind, Load, Lost, Mistake, Outage, Plan, Removal, 
 use super::program::Program;
 use super::{options, run};
 
+/// The member with the lowest id.
 const FIRST: Who = Who::Nth(0);
 
-fn on(who: Who, action: Action) -> Step {
+/// A step without any fault.
+fn action_on(who: Who, action: Action) -> Step {
     Step { action, who, meanwhile: None, is_rough: false, outage: None }
 }
 
-fn wrong(who: Who, mistake: Mistake) -> Step {
-    on(who, Action::Mistake { mistake, lasts_ms: 4_000, obeys: true })
+/// A mistake that lasts 4 s, after which the operator follows the servers' advice.
+fn mistake_on(who: Who, mistake: Mistake) -> Step {
+    action_on(who, Action::Mistake { mistake, lasts_ms: 4_000, obeys: true })
 }
 
+/// The same step, by an operator who crashes servers instead of stopping them.
 fn roughly(step: Step) -> Step {
     Step { is_rough: true, ..step }
 }
@@ -32,15 +39,15 @@ fn directories_change_under_running_servers() {
             Mistake::Remove(Removal::Deleted),
             Mistake::Remove(Removal::Emptied),
         ];
-        Plan::of(seed, 3, mistakes.map(|mistake| roughly(wrong(Who::Leader, mistake))).into())
+        Plan::of(seed, 3, mistakes.map(|mistake| roughly(mistake_on(Who::Leader, mistake))).into())
     }));
 }
 
 #[test]
 fn slow_disks_and_a_cleanup_job_lose_no_data() {
     lab_test!(options(), || run(Program::Kvd, |seed| {
-        let slow = wrong(Who::Leader, Mistake::RestartOnSlowDisks);
-        Plan::of(seed, 3, vec![roughly(slow), slow, wrong(FIRST, Mistake::Cleanup)])
+        let slow = mistake_on(Who::Leader, Mistake::RestartOnSlowDisks);
+        Plan::of(seed, 3, vec![roughly(slow), slow, mistake_on(FIRST, Mistake::Cleanup)])
     }));
 }
 
@@ -48,10 +55,10 @@ fn slow_disks_and_a_cleanup_job_lose_no_data() {
 #[test]
 fn machines_replaced_in_place_survive_a_power_cut_and_a_restore() {
     lab_test!(options(), || run(Program::Tally, |seed| {
-        let replace = on(FIRST, Action::ReplaceInPlace { count: 3 });
+        let replace = action_on(FIRST, Action::ReplaceInPlace { count: 3 });
         let steps = vec![
             Step { outage: Some(Outage::WhenReady), ..replace },
-            roughly(on(FIRST, Restore { from_file: false, lost: Lost::None })),
+            roughly(action_on(FIRST, Restore { from_file: false, lost: Lost::None })),
         ];
         Plan::of(seed, 3, steps)
     }));
@@ -61,7 +68,7 @@ fn machines_replaced_in_place_survive_a_power_cut_and_a_restore() {
 fn crashes_and_a_copied_id_lose_no_data() {
     lab_test!(options(), || run(Program::Jobs, |seed| {
         let mistakes = [Mistake::CopiedId, Mistake::StaleMajority];
-        Plan::of(seed, 3, mistakes.map(|mistake| roughly(wrong(Who::Leader, mistake))).into())
+        Plan::of(seed, 3, mistakes.map(|mistake| roughly(mistake_on(Who::Leader, mistake))).into())
     }));
 }
 
@@ -69,12 +76,12 @@ fn crashes_and_a_copied_id_lose_no_data() {
 fn foreign_servers_make_no_healthy_server_exit() {
     lab_test!(options(), || run(Program::Kvd, |seed| {
         let steps = vec![
-            on(FIRST, ReplaceMachine { is_dead: true }),
-            wrong(FIRST, Mistake::RestoreOnOne { from_file: false }),
-            on(Who::Nth(2), Restore { from_file: true, lost: Lost::Replaced }),
-            wrong(Who::Leader, Mistake::ForeignDirectory),
-            wrong(Who::Leader, Mistake::PeersDirectory),
-            wrong(FIRST, Mistake::RetiredBoot),
+            action_on(FIRST, ReplaceMachine { is_dead: true }),
+            mistake_on(FIRST, Mistake::RestoreOnOne { from_file: false }),
+            action_on(Who::Nth(2), Restore { from_file: true, lost: Lost::Replaced }),
+            mistake_on(Who::Leader, Mistake::ForeignDirectory),
+            mistake_on(Who::Leader, Mistake::PeersDirectory),
+            mistake_on(FIRST, Mistake::RetiredBoot),
         ];
         Plan::of(seed, 3, steps)
     }));
@@ -85,9 +92,9 @@ fn foreign_servers_make_no_healthy_server_exit() {
 fn copies_of_an_idle_cluster_make_no_original_exit() {
     lab_test!(options(), || run(Program::Kvd, |seed| {
         let steps = vec![
-            on(FIRST, ReplaceMachine { is_dead: true }),
-            wrong(FIRST, Mistake::Rehearsal),
-            on(FIRST, RollOut),
+            action_on(FIRST, ReplaceMachine { is_dead: true }),
+            mistake_on(FIRST, Mistake::Rehearsal),
+            action_on(FIRST, RollOut),
         ];
         Plan { load: Load::None, ..Plan::of(seed, 3, steps) }
     }));
@@ -98,7 +105,7 @@ fn the_last_copy_of_a_write_is_kept() {
     lab_test!(options(), || run(Program::Kvd, |seed| {
         let late = Mistake::LateVolumes { count: 2, first: true };
         let mistakes = [late, Mistake::StaleCopy, Mistake::StaleMajority];
-        Plan::of(seed, 3, mistakes.map(|mistake| wrong(FIRST, mistake)).into())
+        Plan::of(seed, 3, mistakes.map(|mistake| mistake_on(FIRST, mistake)).into())
     }));
 }
 
@@ -107,7 +114,7 @@ fn the_last_copy_of_a_write_is_kept() {
 #[test]
 fn no_snapshot_replaces_the_last_copy_of_a_write() {
     lab_test!(options(), || run(Program::Tally, |seed| {
-        let step = |who| roughly(wrong(who, Mistake::StaleMajority));
+        let step = |who| roughly(mistake_on(who, Mistake::StaleMajority));
         let steps = [Who::Leader, FIRST, Who::Nth(1)].map(step).into();
         Plan { load: Load::None, ..Plan::of(seed, 3, steps) }
     }));
@@ -121,7 +128,7 @@ fn a_service_grows_from_one_server_and_shrinks_again() {
         let actions = [grow, grow, ReplaceDisk, ReplaceDisk, RollOut, Remove, ReplaceDisk, Remove];
         Plan {
             load: Load::Readers,
-            ..Plan::of(seed, 1, actions.map(|action| on(FIRST, action)).into())
+            ..Plan::of(seed, 1, actions.map(|action| action_on(FIRST, action)).into())
         }
     }));
 }
@@ -130,17 +137,17 @@ fn a_service_grows_from_one_server_and_shrinks_again() {
 fn mistaken_changes_of_an_idle_cluster_are_undone() {
     lab_test!(options(), || run(Program::Kvd, |seed| {
         let steps = vec![
-            wrong(Who::Leader, Mistake::FullDisk { free: 0, restarts: false }),
-            wrong(FIRST, Mistake::MistypedAdd),
-            wrong(Who::Leader, Mistake::LostChange),
+            mistake_on(Who::Leader, Mistake::FullDisk { free: 0, restarts: false }),
+            mistake_on(FIRST, Mistake::MistypedAdd),
+            mistake_on(Who::Leader, Mistake::LostChange),
             // This server has only `join` in its options.
-            wrong(Who::Nth(4), Mistake::MistypedMove),
-            on(Who::Leader, Action::Move { to_other_host: true }),
-            on(FIRST, Action::MoveAll),
-            on(FIRST, Action::PowerCut),
-            on(FIRST, Remove),
-            on(FIRST, Remove),
-            wrong(FIRST, Mistake::RemoveWhileDegraded { is_full: true }),
+            mistake_on(Who::Nth(4), Mistake::MistypedMove),
+            action_on(Who::Leader, Action::Move { to_other_host: true }),
+            action_on(FIRST, Action::MoveAll),
+            action_on(FIRST, Action::PowerCut),
+            action_on(FIRST, Remove),
+            action_on(FIRST, Remove),
+            mistake_on(FIRST, Mistake::RemoveWhileDegraded { is_full: true }),
         ];
         Plan { load: Load::None, ..Plan::of(seed, 3, steps) }
     }));
@@ -150,9 +157,14 @@ fn mistaken_changes_of_an_idle_cluster_are_undone() {
 #[test]
 fn all_addresses_change_twice_in_a_row() {
     lab_test!(options(), || run(Program::Kvd, |seed| {
-        let change = roughly(on(FIRST, Action::MoveAll));
-        let steps =
-            vec![on(FIRST, ReplaceMachine { is_dead: true }), change, change, change, change];
+        let change = roughly(action_on(FIRST, Action::MoveAll));
+        let steps = vec![
+            action_on(FIRST, ReplaceMachine { is_dead: true }),
+            change,
+            change,
+            change,
+            change,
+        ];
         Plan { load: Load::None, ..Plan::of(seed, 3, steps) }
     }));
 }
@@ -162,7 +174,8 @@ fn all_addresses_change_twice_in_a_row() {
 fn two_servers_wait_for_disk_space() {
     lab_test!(options(), || run(Program::Kvd, |seed| {
         let mistake = Mistake::FullDisk { free: 0, restarts: true };
-        let full = on(Who::Leader, Action::Mistake { mistake, lasts_ms: 20_000, obeys: false });
+        let full =
+            action_on(Who::Leader, Action::Mistake { mistake, lasts_ms: 20_000, obeys: false });
         Plan::of(seed, 2, vec![full])
     }));
 }
@@ -173,7 +186,7 @@ fn two_servers_wait_for_disk_space() {
 fn a_single_server_crashes_with_a_full_disk() {
     lab_test!(options(), || run(Program::Service, |seed| {
         let kill = Fault { kind: FaultKind::Kill, who: FIRST, at_ms: 1_500, lasts_ms: 100 };
-        let full = wrong(FIRST, Mistake::FullDisk { free: 0, restarts: true });
+        let full = mistake_on(FIRST, Mistake::FullDisk { free: 0, restarts: true });
         Plan::of(seed, 1, vec![Step { meanwhile: Some(kill), ..full }])
     }));
 }

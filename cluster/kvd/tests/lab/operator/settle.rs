@@ -1,5 +1,8 @@
 //! The end of each step: the operator follows the servers' advice until all members are ready, and
 //! then checks them.
+//!
+//! [`Advice`] is what a server's log tells the operator to do. A machine is named by its `index` in
+//! [`World::machines`], and [`breach`] fails the run with the name of the broken rule.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -32,34 +35,40 @@ impl World {
     pub fn settle(&mut self) {
         self.await_end_of_faults();
         self.board.lock().announce(self.addresses());
-        while let Some(at) = self.members().into_iter().find(|at| self.readiness(*at).is_err()) {
-            self.await_readiness(at);
+        while let Some(index) =
+            self.members().into_iter().find(|index| self.readiness(*index).is_err())
+        {
+            self.await_readiness(index);
         }
         self.pending_advice.clear();
         self.check_one_cluster();
     }
 
     /// Polls `/readyz` until the server is ready, and follows the advice in the logs meanwhile.
-    pub fn await_readiness(&mut self, at: usize) {
+    pub fn await_readiness(&mut self, index: usize) {
         let deadline = labrt::now() + READY_LIMIT;
-        while let Err(reason) = self.readiness(at) {
+        while let Err(reason) = self.readiness(index) {
             if labrt::now() > deadline {
-                let (name, limit) = (self.machines[at].name.clone(), READY_LIMIT.as_secs());
+                let name = self.machines[index].name.clone();
+                let limit = READY_LIMIT.as_secs();
                 breach("liveness", &format!("{name} is not ready after {limit} s: {reason}"));
             }
-            self.pass(POLL_INTERVAL);
+            self.pass_time(POLL_INTERVAL);
             self.follow_advice();
         }
     }
 
+    /// Checks that all members have the same founders, different numbers in Raft, and no leak.
     fn check_one_cluster(&mut self) {
         let mut numbers = BTreeSet::new();
-        for machine in self.members().into_iter().map(|at| &self.machines[at]) {
-            let (name, founders) = (machine.name.clone(), machine.identity("founders"));
+        for machine in self.members().into_iter().map(|index| &self.machines[index]) {
+            let name = machine.name.clone();
+            let founders = machine.identity("founders");
             let first = self.founders.get_or_insert_with(|| founders.clone());
             if founders != *first {
                 breach("one cluster", &format!("{name} has the founders {founders}, not {first}"));
             }
+
             let running = machine.running.as_ref();
             let tasks = running.map_or(0, |running| running.job.node.live_tasks());
             if tasks > MAX_TASKS {
@@ -68,8 +77,11 @@ impl World {
                     &format!("{name} leaks tasks: it has {tasks}"),
                 );
             }
+
             let number = running.and_then(|running| self.inspector.number_of(&running.job.node));
-            if let Some(number) = number.filter(|number| !numbers.insert(*number)) {
+            if let Some(number) = number
+                && !numbers.insert(number)
+            {
                 breach(
                     "one cluster",
                     &format!("{name} and another member both have the number {number} in Raft"),
@@ -86,31 +98,38 @@ impl World {
             }
             let name = self.machines[from].name.clone();
             log::info!(target: "operator", "follows the advice of {name}: {advice}");
+
             match advice {
-                Advice::Start(_) if self.remaining().is_some() => {
+                // Starting servers cannot help if most of them have lost their data.
+                Advice::Start(_) if self.survivor_of_lost_majority().is_some() => {
                     return self.undo_or_restore(&name);
                 }
+                // The adviser waits for a former member, so its options are out of date.
                 Advice::Start(ids) if ids.iter().any(|id| self.member_with(*id).is_none()) => {
                     self.start_members(&ids);
                     self.machines[from].joins = true;
-                    self.edit(from);
+                    self.update_options(from);
                 }
                 Advice::Start(ids) => self.start_members(&ids),
                 Advice::Restart(id) => self.start_members(&[id]),
-                Advice::EditOptions => self.members().into_iter().for_each(|at| self.edit(at)),
-                Advice::Join(_) => self.edit(from),
+                Advice::EditOptions => {
+                    for index in self.members() {
+                        self.update_options(index);
+                    }
+                }
+                Advice::Join(_) => self.update_options(from),
                 Advice::Refill(id) => {
                     // Several servers may give the same advice, so empty the disk only if it is
                     // still wrong.
-                    let is_wrong = |at: &usize| self.machines[*at].correct_since.is_none();
-                    if let Some(at) = self.member_with(id).filter(is_wrong) {
-                        self.empty_the_disk(at);
+                    let is_wrong = |index: &usize| self.machines[*index].correct_since.is_none();
+                    if let Some(index) = self.member_with(id).filter(is_wrong) {
+                        self.empty_the_disk(index);
                     }
                 }
                 Advice::Restore => return self.undo_or_restore(&name),
                 Advice::MakeRoom(ids) => {
-                    for at in ids.into_iter().filter_map(|id| self.member_with(id)) {
-                        self.machines[at].dir.set_free_bytes(u64::MAX);
+                    for index in ids.into_iter().filter_map(|id| self.member_with(id)) {
+                        self.machines[index].dir.set_free_bytes(u64::MAX);
                     }
                 }
                 Advice::Choose(..) => self.undo_mistake(),
@@ -123,52 +142,57 @@ impl World {
     fn start_members(&mut self, ids: &[u32]) {
         for id in ids {
             // A machine that a fault has switched off comes back by itself.
-            let is_stopped = |at: &usize| self.machines[*at].starts_at.is_none();
-            if let Some(at) = self.member_with(*id).filter(is_stopped) {
-                self.start(at);
+            let is_stopped = |index: &usize| self.machines[*index].starts_at.is_none();
+            if let Some(index) = self.member_with(*id).filter(is_stopped) {
+                self.start(index);
             }
         }
     }
 
     /// Writes the current members into the options of a server. Restarts it if it is not ready.
-    fn edit(&mut self, at: usize) {
+    fn update_options(&mut self, index: usize) {
         let listed = self.addresses();
-        if std::mem::replace(&mut self.machines[at].listed, listed) != self.machines[at].listed
-            && self.readiness(at).is_err()
-        {
-            self.stop(at);
-            self.start(at);
+        let has_changed = self.machines[index].listed != listed;
+        self.machines[index].listed = listed;
+        if has_changed && self.readiness(index).is_err() {
+            self.stop(index);
+            self.start(index);
         }
     }
 
     /// Stops the server, moves its data directory aside permanently, and starts it with an empty
     /// one.
-    pub fn empty_the_disk(&mut self, at: usize) {
-        self.stop(at);
+    pub fn empty_the_disk(&mut self, index: usize) {
+        self.stop(index);
         // Vary the downtime, because after a few seconds the others try to connect only once a
         // second.
-        self.pass(Duration::from_millis(labrt::random_range(0..4_000)));
-        let machine = &mut self.machines[at];
-        (machine.dir, machine.aside) = (empty_volume(machine.id), None);
+        self.pass_time(Duration::from_millis(labrt::random_range(0..4_000)));
+        let machine = &mut self.machines[index];
+        machine.dir = empty_volume(machine.id);
+        machine.aside = None;
         machine.correct_since = Some(labrt::now());
-        self.start(at);
+        self.start(index);
     }
 
     /// A member that still has its data, if too few do to form a majority.
-    fn remaining(&self) -> Option<usize> {
+    fn survivor_of_lost_majority(&self) -> Option<usize> {
         let mut members = self.members();
         let count = members.len();
-        members
-            .retain(|at| self.machines[*at].has_its_data() || self.machines[*at].aside.is_some());
-        members.first().copied().filter(|_| self.founders.is_some() && members.len() <= count / 2)
+        members.retain(|index| {
+            self.machines[*index].has_its_data() || self.machines[*index].aside.is_some()
+        });
+        let has_lost_majority = self.founders.is_some() && members.len() <= count / 2;
+        if has_lost_majority { members.first().copied() } else { None }
     }
 
+    /// Reacts to a lost majority: brings back the directories that were only set aside, or else
+    /// restores the cluster from a survivor.
     fn undo_or_restore(&mut self, adviser: &str) {
-        if self.members().iter().any(|at| self.machines[*at].aside.is_some()) {
+        if self.members().iter().any(|index| self.machines[*index].aside.is_some()) {
             return self.undo_mistake();
         }
-        match self.remaining() {
-            Some(at) => self.restore_from_directory_of(at),
+        match self.survivor_of_lost_majority() {
+            Some(index) => self.restore_from_directory_of(index),
             None => breach(
                 "harmless advice",
                 &format!("{adviser} advises a restore, although no data is lost"),
@@ -180,24 +204,27 @@ impl World {
     /// switches other machines off.
     pub fn undo_mistake(&mut self) {
         self.note("undoes the mistake");
-        for at in 0..self.machines.len() {
-            self.machines[at].dir.set_free_bytes(u64::MAX);
-            if !self.machines[at].is_member {
-                self.stop(at);
+        for index in 0..self.machines.len() {
+            self.machines[index].dir.set_free_bytes(u64::MAX);
+            if !self.machines[index].is_member {
+                self.stop(index);
             }
         }
-        for at in self.members() {
-            if let Some(own) = self.machines[at].aside.take() {
-                self.exchange(at, own);
-                self.machines[at].correct_since = Some(labrt::now());
+        for index in self.members() {
+            if let Some(own) = self.machines[index].aside.take() {
+                self.swap_directory(index, own);
+                self.machines[index].correct_since = Some(labrt::now());
             }
         }
+
         // Wait a moment, because a server may be about to exit over a handshake that it has already
         // received.
-        self.pass(POLL_INTERVAL);
+        self.pass_time(POLL_INTERVAL);
         self.set_may_fork(false);
         self.pending_advice.clear();
-        self.members().into_iter().for_each(|at| self.start(at));
+        for index in self.members() {
+            self.start(index);
+        }
     }
 
     /// The cluster must answer a request of the operator. `rule` and `when` are for the report.
@@ -211,11 +238,7 @@ impl World {
         if outdated != self.addresses() {
             let request = match self.load {
                 Load::Readers => Request::Read { key: OPERATORS_KEY },
-                _ => self
-                    .clients
-                    .as_ref()
-                    .expect("the clients have started")
-                    .next_write(OPERATORS_KEY),
+                Load::None | Load::ReadersAndWriters => self.next_write(),
             };
             let when = format!("for a client that lists {}", Members(outdated));
             self.must_answer_with(List::Outdated, request, "outdated lists work", &when);
@@ -233,11 +256,14 @@ impl World {
         }
     }
 
+    /// The request that increments the operator's counter.
+    fn next_write(&self) -> Request {
+        self.clients.as_ref().expect("the clients have started").next_write(OPERATORS_KEY)
+    }
+
     /// Checks that the cluster accepts a write.
     pub fn must_accept_write(&mut self, when: &str) {
-        let write =
-            self.clients.as_ref().expect("the clients have started").next_write(OPERATORS_KEY);
-        self.must_answer(write, "a majority serves", when);
+        self.must_answer(self.next_write(), "a majority serves", when);
     }
 
     /// [`must_accept_write`](World::must_accept_write), or a read if the run has only readers.
@@ -258,6 +284,8 @@ impl World {
         }
         self.must_accept_write("at the end");
         self.end_clients();
-        (0..self.machines.len()).for_each(|at| self.switch_off(at));
+        for index in 0..self.machines.len() {
+            self.switch_off(index);
+        }
     }
 }

@@ -14,6 +14,7 @@ use etcd_client::{
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
+/// Connects with TLS if there are `certs`, and then uses `$TOKEN` or else the client's certificate.
 async fn connect(servers: &str, certs: Option<&String>) -> Result<Client> {
     let mut options = ConnectOptions::new();
     let mut scheme = "http";
@@ -27,15 +28,19 @@ async fn connect(servers: &str, certs: Option<&String>) -> Result<Client> {
         };
         scheme = "https";
     }
+
     let servers: Vec<String> =
         servers.split(',').map(|server| format!("{scheme}://{server}")).collect();
     Ok(Client::connect(servers, Some(options)).await?)
 }
 
-async fn use_it(mut client: Client) -> Result<()> {
+/// Makes the common calls once, and checks their answers.
+async fn check_common_calls(mut client: Client) -> Result<()> {
     client.put("greeting", "grüezi", None).await?;
     let found = client.get("greeting", None).await?;
     assert_eq!(found.kvs()[0].value(), "grüezi".as_bytes());
+
+    // The transaction creates its key, so its comparison holds only the first time.
     let put = |value: &str| vec![TxnOp::put("{p}a", value, None)];
     for expected in [true, false] {
         let txn = Txn::new()
@@ -46,6 +51,7 @@ async fn use_it(mut client: Client) -> Result<()> {
         assert_eq!(answer.succeeded(), expected);
         assert!(answer.header().is_some_and(|header| header.revision() > 1));
     }
+
     assert!(
         client
             .alarm(etcd_client::AlarmAction::Get, etcd_client::AlarmType::None, None)
@@ -57,8 +63,10 @@ async fn use_it(mut client: Client) -> Result<()> {
     Ok(())
 }
 
+/// Writes numbered keys and prints each outcome, at least 200 latencies and until `$STOP` exists.
 async fn count(mut client: Client) -> Result<()> {
-    let (run, stop) = (std::env::var("RUN")?, std::env::var("STOP")?);
+    let run = std::env::var("RUN")?;
+    let stop = std::env::var("STOP")?;
     let mut number = 0;
     while number < 200 || !std::fs::exists(&stop)? {
         number += 1;
@@ -74,47 +82,63 @@ async fn count(mut client: Client) -> Result<()> {
 /// Each client has a connection and a key of its own, and waits for each answer.
 async fn bench(clients: usize, seconds: u64, servers: &str) -> Result<()> {
     for reads in [false, true] {
-        let (began, time) = (Instant::now(), Duration::from_secs(seconds));
+        let began = Instant::now();
+        let time = Duration::from_secs(seconds);
         let tasks = (0..clients).map(|number| {
             let servers: Vec<&str> = servers.split(',').collect();
             let server = servers[number % servers.len()].to_owned();
-            tokio::spawn(async move {
-                let mut client = connect(&server, None).await?;
-                let (key, mut times) = (format!("bench/{number}"), Vec::new());
-                client.put(key.clone(), "x".repeat(16), None).await?;
-                while began.elapsed() < time {
-                    let call = Instant::now();
-                    if reads {
-                        client.get(key.clone(), None).await?;
-                    } else {
-                        client.put(key.clone(), "x".repeat(16), None).await?;
-                    }
-                    times.push(call.elapsed());
-                }
-                Ok::<_, Box<dyn std::error::Error + Send + Sync>>(times)
-            })
+            tokio::spawn(measure_latencies(server, number, reads, began + time))
         });
-        let mut all = Vec::new();
+
+        let mut latencies = Vec::new();
         for task in tasks.collect::<Vec<_>>() {
-            all.extend(task.await??);
+            latencies.extend(task.await??);
         }
-        all.sort_unstable();
-        let within = |part: f64| all[((all.len() - 1) as f64 * part) as usize].as_secs_f64() * 1e3;
-        let (name, rate) = (if reads { "Get" } else { "Put" }, all.len() as f64 / seconds as f64);
+
+        latencies.sort_unstable();
+        let percentile_ms = |fraction: f64| {
+            latencies[((latencies.len() - 1) as f64 * fraction) as usize].as_secs_f64() * 1e3
+        };
+        let name = if reads { "Get" } else { "Put" };
+        let rate = latencies.len() as f64 / seconds as f64;
         println!(
             "{name} {clients:4} clients  {rate:.0}/s, p50 {:.2} ms, p99 {:.2} ms",
-            within(0.5),
-            within(0.99)
+            percentile_ms(0.5),
+            percentile_ms(0.99)
         );
     }
     Ok(())
+}
+
+/// Runs one client of the benchmark until `end`. Returns the duration of each call.
+async fn measure_latencies(
+    server: String,
+    number: usize,
+    reads: bool,
+    end: Instant,
+) -> Result<Vec<Duration>> {
+    let mut client = connect(&server, None).await?;
+    let key = format!("bench/{number}");
+    let mut latencies = Vec::new();
+    client.put(key.clone(), "x".repeat(16), None).await?;
+
+    while Instant::now() < end {
+        let sent_at = Instant::now();
+        if reads {
+            client.get(key.clone(), None).await?;
+        } else {
+            client.put(key.clone(), "x".repeat(16), None).await?;
+        }
+        latencies.push(sent_at.elapsed());
+    }
+    Ok(latencies)
 }
 
 #[tokio::main]
 async fn main() -> Result<()> {
     let words: Vec<String> = std::env::args().skip(1).collect();
     match &words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["use", servers, ..] => use_it(connect(servers, words.get(2)).await?).await,
+        ["use", servers, ..] => check_common_calls(connect(servers, words.get(2)).await?).await,
         ["count", servers, ..] => count(connect(servers, words.get(2)).await?).await,
         ["bench", clients, seconds, servers] => {
             bench(clients.parse()?, seconds.parse()?, servers).await

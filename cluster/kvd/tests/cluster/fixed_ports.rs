@@ -1,0 +1,195 @@
+//! A cluster of kvd processes for tests that change its members. The servers keep their ports
+//! across restarts, because their addresses are in the log. All methods name servers by their ids.
+
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::ops::Deref;
+use std::process::{Command, Output};
+use std::time::Duration;
+
+use kvd::client::{Client, base64, number};
+use serde_json::{Value, json};
+
+/// The longest time for an election, a start, or a change.
+pub const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Adds kvd's commands to [`rig::Servers`], which owns the processes and their logs.
+pub struct Servers {
+    pub rig: rig::Servers,
+    /// One end of an open connection. Its port accepts no connections, and no other test can bind
+    /// it.
+    dead_end: TcpStream,
+    /// Keeps that connection open.
+    _dead_end_peer: TcpListener,
+}
+
+impl Deref for Servers {
+    type Target = rig::Servers;
+
+    fn deref(&self) -> &rig::Servers {
+        &self.rig
+    }
+}
+
+/// Starts a server with the files of server `id`, and with `claimed` as its `--id`.
+pub fn run_as(servers: &rig::Servers, id: usize, claimed: usize, options: &[&str]) {
+    let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
+    kvd.args(options).args(["--id", &claimed.to_string(), "--log-bytes", "100000", "--data"]);
+    servers.spawn(id, kvd.arg(servers.data(id)));
+}
+
+impl Servers {
+    /// Starts servers 1 to 3. Up to nine can run.
+    pub fn start() -> Servers {
+        let servers = Servers::with_rig(rig::Servers::start("kvd-members", TIMEOUT, |rig| {
+            for id in 1..=3 {
+                run_as(rig, id, id, &["--cluster", &rig.members(1..=3)]);
+            }
+        }));
+        servers.leader();
+        servers
+    }
+
+    /// Chooses the addresses, and starts no server.
+    pub fn unstarted() -> Servers {
+        Servers::with_rig(rig::Servers::new("kvd-members", TIMEOUT))
+    }
+
+    fn with_rig(rig: rig::Servers) -> Servers {
+        let peer = TcpListener::bind("127.0.0.1:0").unwrap();
+        let dead_end = TcpStream::connect(peer.local_addr().unwrap()).unwrap();
+        Servers { rig, dead_end, _dead_end_peer: peer }
+    }
+
+    /// An address at which nobody answers, and nobody can listen.
+    pub fn dead_address(&self) -> SocketAddr {
+        self.dead_end.local_addr().unwrap()
+    }
+
+    /// A server as the options and commands name it: `ID=ADDRESS`.
+    pub fn member_entry(&self, id: usize) -> String {
+        self.members([id])
+    }
+
+    pub fn member_entries(&self, ids: &[usize]) -> Vec<String> {
+        ids.iter().map(|id| self.member_entry(*id)).collect()
+    }
+
+    /// Starts a server. Servers 1 to 3 know each other, and later ones join through one of them.
+    /// Their `--join` also lists a server that is not running.
+    pub fn run(&self, id: usize) {
+        let running = [3, 2, 1].into_iter().filter(|id| self.is_running(*id));
+        let contacts =
+            [self.dead_address()].into_iter().chain(running.map(|id| self.addresses[id]));
+        let contacts: Vec<String> = contacts.map(|address| address.to_string()).collect();
+        let (option, value) = match id {
+            1..=3 => ("--cluster", self.members(1..=3)),
+            _ => ("--join", contacts.join(",")),
+        };
+        self.run_with(id, &[option, &value]);
+    }
+
+    /// Starts a server with these options.
+    pub fn run_with(&self, id: usize, options: &[&str]) {
+        run_as(self, id, id, options);
+    }
+
+    /// The ids of the running servers.
+    fn running_ids(&self) -> impl Iterator<Item = usize> {
+        (1..self.addresses.len()).filter(|id| self.is_running(*id))
+    }
+
+    pub fn running_addresses(&self) -> Vec<String> {
+        self.running_ids().map(|id| self.addresses[id].to_string()).collect()
+    }
+
+    /// The id of the server that leads in the highest term.
+    pub fn leader(&self) -> usize {
+        self.wait_for("a leader", || {
+            let claims = self.running_ids().filter_map(|id| Some((self.term_as_leader(id)?, id)));
+            claims.max().map(|(_, id)| id)
+        })
+    }
+
+    /// The term of a server, if it answers promptly that it leads.
+    fn term_as_leader(&self, id: usize) -> Option<u64> {
+        let address = self.addresses[id].to_string();
+        let mut client = Client::new(vec![address], Duration::from_millis(300));
+        let status = client.call_here("/v3/maintenance/status", &json!({})).ok()?;
+        let leads = number(&status["leader"]) == id as u64;
+        leads.then(|| number(&status["raftTerm"]))
+    }
+
+    /// The leader's term.
+    pub fn term(&self) -> u64 {
+        let mut client = Client::new(vec![self.addresses[self.leader()].to_string()], TIMEOUT);
+        number(&client.call_here("/v3/maintenance/status", &json!({})).unwrap()["raftTerm"])
+    }
+
+    /// The command `kv member` with these arguments, which is killed after a minute.
+    pub fn member_command(&self, words: &[&str]) -> Command {
+        let mut command = Command::new("timeout");
+        command.args([
+            "60",
+            env!("CARGO_BIN_EXE_kv"),
+            "--servers",
+            &self.running_addresses().join(","),
+            "member",
+        ]);
+        command.args(words);
+        command
+    }
+
+    /// Runs `kv member …`, and returns its output.
+    pub fn member(&self, words: &[&str]) -> String {
+        rig::succeeds(&mut self.member_command(words))
+    }
+
+    /// Runs `kv member …`, which must fail. Returns the reason.
+    pub fn member_error(&self, words: &[&str]) -> String {
+        let Output { status, stdout, stderr } = self.member_command(words).output().unwrap();
+        assert_eq!(status.code(), Some(2), "{words:?}: {}", String::from_utf8_lossy(&stdout));
+        String::from_utf8_lossy(&stderr).into_owned()
+    }
+
+    /// Runs a command of kvd on the data directory of a stopped server.
+    pub fn run_offline(&self, id: usize, words: &[&str], members: &[String]) {
+        let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
+        kvd.args(words).args(["--id", &id.to_string(), "--cluster", &members.join(",")]);
+        rig::succeeds(kvd.arg("--data").arg(self.data(id)));
+    }
+
+    /// The ids in the output of `kv member list`.
+    pub fn member_ids(&self) -> Vec<String> {
+        let list = self.member(&["list"]);
+        list.lines().filter_map(|line| line.split_once('=')).map(|(id, _)| id.to_owned()).collect()
+    }
+
+    /// Repeats a request to one server until it is answered.
+    pub fn ask(&self, id: usize, path: &str, body: &Value) -> Value {
+        let call = || Client::new(vec![self.addresses[id].to_string()], TIMEOUT).call(path, body);
+        self.wait_for(&format!("an answer of server {id}"), || call().ok())
+    }
+
+    /// Writes a key through server `id`, and returns the revision of the write.
+    pub fn put(&self, id: usize, key: &str) -> u64 {
+        let put = json!({ "key": base64(key), "value": base64("x") });
+        number(&self.ask(id, "/v3/kv/put", &put)["header"]["revision"])
+    }
+
+    /// Whether a read through server `id` finds the key.
+    pub fn has(&self, id: usize, key: &str) -> bool {
+        number(&self.ask(id, "/v3/kv/range", &json!({ "key": base64(key) }))["count"]) == 1
+    }
+
+    /// Stops a server, and moves its data directory aside. Returns the new path.
+    pub fn move_data_aside(&self, id: usize) -> String {
+        self.kill(id);
+        let aside = self.folder.join(format!("aside-{id}"));
+        std::fs::rename(self.data(id), &aside).unwrap();
+        aside.to_str().unwrap().to_owned()
+    }
+
+    pub fn wait_for_log(&self, id: usize, words: &str) {
+        self.wait_until(words, || self.log(id).contains(words));
+    }
+}

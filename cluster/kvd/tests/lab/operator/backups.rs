@@ -1,0 +1,186 @@
+//! The manual's procedures "Back up" and "Restore", as the operator follows them.
+//!
+//! A restore begins a new cluster, with new clients and a new history. Each of its counters must be
+//! at least what was acknowledged before the backup, and at most what clients have attempted. A
+//! machine is named by its `index` in [`World::machines`], and [`breach`] fails the run.
+
+use std::path::Path;
+use std::time::Duration;
+
+use daemon::Exit;
+use labrt::files::SimFolder;
+use labrt::random_range;
+use labrt::sim::breach;
+
+use super::clients::{Caller, Counts, KEYS, List, Request};
+use super::machines::{Job, empty_volume};
+use super::plan::{Lost, Step, Who};
+use super::program::{BACKUP, BACKUP_FILE, Program};
+use super::settle::SERVE_LIMIT;
+use super::world::World;
+
+pub struct Backup {
+    /// A copy of a data directory, or a directory with a backup file.
+    dir: SimFolder,
+    is_file: bool,
+    /// The counts that were acknowledged before the backup.
+    min_counts: Counts,
+}
+
+impl World {
+    /// "Back up". For a service, the only backup is a copy of a data directory. `index` is the
+    /// server whose directory is copied.
+    pub fn back_up(&mut self, index: usize, from_file: bool) -> Backup {
+        let min_counts = self.board.lock().acknowledged;
+        if !from_file || self.program != Program::Kvd {
+            self.await_readiness(index); // so it has what was acknowledged
+            self.stop_cleanly(index);
+            let dir = self.machines[index].dir.after_kill();
+            self.start(index);
+            return Backup { dir, is_file: false, min_counts };
+        }
+
+        // The step's fault may make the command fail, and then it is repeated.
+        loop {
+            let servers = self.addresses();
+            let program = self.program;
+            let dir = SimFolder::new();
+            let filled = dir.clone();
+            let job = self.command(move || {
+                let keep = |bytes| filled.put(BACKUP_FILE, bytes);
+                Exit::of(program.back_up(servers).map(keep).map(|()| String::new()), 1)
+            });
+            if self.await_success(&job, "kvd backup") {
+                return Backup { dir, is_file: true, min_counts };
+            }
+        }
+    }
+
+    /// Runs the command `restore` on a stopped machine, into an empty data directory.
+    pub fn run_restore(&mut self, index: usize, backup: &Backup) {
+        self.machines[index].dir = empty_volume(self.machines[index].id);
+        loop {
+            let node = self.node_of(index);
+            let program = self.program;
+            backup.dir.after_kill().mount(&node, BACKUP);
+            let options = self.machines[index].options();
+            let host = self.machines[index].host;
+            let from =
+                if backup.is_file { Path::new(BACKUP).join(BACKUP_FILE) } else { BACKUP.into() };
+            let job = Job::start(node, &self.net, host, move || program.restore(&from, &options));
+            let has_succeeded = self.await_success(&job, "restore");
+
+            let machine = &mut self.machines[index];
+            machine.dir = machine.dir.after_power_cut();
+            // The command may have been interrupted after its last write, when the restore was
+            // complete.
+            let is_complete = machine.dir.read("restoring").is_none()
+                && machine.identity("id") != serde_json::Value::Null;
+            if has_succeeded || is_complete {
+                return;
+            }
+        }
+    }
+
+    /// "Back up", and "Restore" a little later. A lost machine boots afterwards.
+    pub fn restore(&mut self, step: &Step, from_file: bool, lost: Lost) {
+        let index = self.choose(step.who);
+        let backup = self.back_up(self.choose(Who::Nth(1)), from_file);
+        self.pass_time(Duration::from_millis(random_range(0..2_000)));
+
+        let is_lost = lost != Lost::None && self.members().len() > 2;
+        if is_lost {
+            self.switch_off(index);
+            self.machines[index].is_member = false;
+            self.machines[index].correct_since = None;
+            if lost == Lost::Replaced {
+                let new = self.add_machine(self.machines[index].id);
+                self.machines[new].is_member = true;
+            }
+        }
+        self.restore_all(&backup);
+
+        if is_lost {
+            self.note("the lost machine boots");
+            self.start(index);
+            self.pass_time(Duration::from_secs(4));
+            self.must_serve("while a machine from before the restore is running");
+            self.stop(index);
+        }
+    }
+
+    /// Restores all servers from the data directory of machine `index`, which is the remedy if most
+    /// disks are lost.
+    pub fn restore_from_directory_of(&mut self, index: usize) {
+        for index in self.members() {
+            self.stop(index);
+        }
+        let dir = self.machines[index].dir.after_kill();
+        let min_counts = self.board.lock().acknowledged;
+        self.restore_all(&Backup { dir, is_file: false, min_counts });
+    }
+
+    /// Replaces the cluster by one that is restored from `backup`, and checks its counters.
+    fn restore_all(&mut self, backup: &Backup) {
+        self.note("restores all servers");
+        self.end_clients();
+        let members = self.members();
+        for &index in &members {
+            self.stop(index);
+        }
+        for machine in &mut self.machines {
+            if machine.is_member && machine.has_its_data() {
+                self.former_dirs.push((machine.id, machine.dir.after_kill()));
+            }
+            machine.correct_since = machine.is_member.then(labrt::now);
+        }
+
+        let listed = self.addresses();
+        // A rough operator gives `--cluster` to `restore` only, and leaves `join` in the files.
+        let keeps_join = |index: &usize| self.is_rough && self.machines[*index].joins;
+        let joining: Vec<usize> = members.iter().copied().filter(keeps_join).collect();
+        for index in &members {
+            self.machines[*index].set_cluster(listed.clone());
+            self.run_restore(*index, backup);
+        }
+
+        self.inspector.begin_cluster();
+        self.founders = None;
+        self.pending_advice = Vec::new();
+        self.start_as_cluster(&members);
+        for index in joining {
+            self.machines[index].joins = true;
+        }
+        self.board.lock().outdated.clear(); // former members might answer for the old cluster
+        self.settle();
+
+        let counts = self.read_counts();
+        self.check_restored_counts(backup, counts);
+        self.board.lock().restart_at(counts);
+        self.start_clients();
+    }
+
+    fn check_restored_counts(&self, backup: &Backup, counts: Counts) {
+        let max_counts = self.board.lock().attempted;
+        if (0..KEYS).any(|key| !(backup.min_counts[key]..=max_counts[key]).contains(&counts[key])) {
+            let min_counts = backup.min_counts;
+            let detail = format!(
+                "the restored counters are {counts:?}, but the backup had at least \
+                 {min_counts:?}, and the recorded writes allow at most {max_counts:?}"
+            );
+            breach("procedures work", &detail);
+        }
+    }
+
+    /// Reads the counters of a cluster that has no clients yet.
+    fn read_counts(&mut self) -> Counts {
+        let mut caller = Caller::new(self.program, &self.board, List::Current);
+        let keys = self.program.keys();
+        let read = move |key| if key < keys { caller.call(Request::Read { key }) } else { 0 };
+        let job = self.command(move || std::array::from_fn(read));
+        let counts = self.wait_for(&job.result, SERVE_LIMIT);
+        counts.unwrap_or_else(|| {
+            breach("liveness", "the restored servers are ready, but answer no read")
+        })
+    }
+}
