@@ -1,7 +1,7 @@
 //! A counter on three servers: `cargo run --profile test -p rsm --example counter`.
 //!
 //! The example runs in the simulator, so it takes no time and always prints the same lines. Call
-//! `story` directly, and the same code runs on threads.
+//! `run_group` directly, and the same code runs on threads.
 
 use std::time::Duration;
 
@@ -26,16 +26,23 @@ impl StateMachine for Counter {
 }
 
 fn main() -> Result<()> {
-    labrt::sim::run(labrt::sim::Config::new(1), story).result.map_err(|error| error.to_string())?
+    labrt::sim::run(labrt::sim::Config::new(1), run_group)
+        .result
+        .map_err(|error| error.to_string())?
 }
 
-fn story() -> Result<()> {
+/// Starts three servers, submits one request to each, and prints their states.
+fn run_group() -> Result<()> {
     let group = Group::new(3); // a network, and three disks that are declared new
     let mut servers = Vec::new();
     for host in group.hosts() {
-        let (peers, me, persister) = (host.peers(), host.index(), host.disk());
-        let (max_raft_state, tuning) = (Some(1000), Default::default());
-        let options = Options { peers, me, persister, max_raft_state, tuning };
+        let options = Options {
+            peers: host.peers(),
+            me: host.index(),
+            persister: host.disk(),
+            max_raft_state: Some(1000), // bytes of log, after which a snapshot is taken
+            tuning: Default::default(),
+        };
         let rsm = Rsm::start(options, Counter::default())?;
         host.serve([rsm.raft().service()]);
         servers.push(rsm);
@@ -49,6 +56,7 @@ fn story() -> Result<()> {
             Err(error) => println!("S{me} refuses: {error}"),
         }
     }
+
     labrt::sleep(Duration::from_secs(1)); // the followers learn that the request is committed
     for (me, rsm) in servers.iter().enumerate() {
         println!("S{me} has the total {}", rsm.with_machine(|counter| counter.0));

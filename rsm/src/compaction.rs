@@ -1,9 +1,12 @@
-//! When to take a snapshot.
+//! Decides when to take a snapshot, which lets Raft discard the log up to it (§7).
+//!
+//! A snapshot writes the whole state, so it should be taken only when it frees enough space.
 
 /// Compares the size of the saved Raft state with its limit, and with the bytes that a snapshot
 /// would free.
 #[derive(Debug)]
 pub(crate) struct Compaction {
+    /// The size in bytes below which the saved Raft state should stay. `None` disables snapshots.
     limit: Option<usize>,
     /// Bytes of the commands executed since the last snapshot. The next snapshot frees about as
     /// many.
@@ -33,6 +36,7 @@ impl Compaction {
     /// of a quarter of the limit makes a snapshot due, too.
     pub(crate) fn is_due(&self, raft_state: impl FnOnce() -> usize) -> bool {
         let Some(limit) = self.limit else { return false };
+
         let is_worth_it = |bytes: usize| bytes > 0 && bytes >= limit / 4;
         if is_worth_it(self.freed) {
             return true;
@@ -40,6 +44,7 @@ impl Compaction {
         if !is_worth_it(self.reclaimable) {
             return false;
         }
+
         let raft_state = raft_state();
         raft_state >= limit - limit / 10 && self.reclaimable >= raft_state / 8
     }

@@ -1,4 +1,4 @@
-//! What only programs of earlier releases need. You can skip this file.
+//! Old names and paths, which keep programs of earlier releases compiling. You can skip this file.
 
 use crate::{Rsm, StateMachine, SubmitFailure};
 

@@ -24,7 +24,10 @@ pub trait Query<M>: Request<M> {
 
 /// The machine accepts requests of type `Q`. [`requests!`](crate::requests) implements it.
 pub trait Accepts<Q: Request<Self>>: StateMachine + Sized {
+    /// Wraps a request of this kind in the machine's enum of requests.
     fn request(request: Q) -> Self::Request;
+
+    /// Unwraps the reply to such a request. Panics if it is the reply to another kind.
     fn reply(reply: Self::Reply) -> Q::Reply;
 }
 

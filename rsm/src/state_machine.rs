@@ -180,7 +180,7 @@ impl<S: Serialize + DeserializeOwned + 'static> Snapshot for S {
         *self = decoder.decode()?;
         match snapshot.len() - decoder.position() {
             0 => Ok(()),
-            left => Err(RestoreError { reason: format!("{left} bytes are left over") }),
+            unread => Err(RestoreError { reason: format!("{unread} bytes are left over") }),
         }
     }
 
@@ -196,15 +196,19 @@ impl<S: Serialize + DeserializeOwned + 'static> Snapshot for S {
         &self,
         older: Option<&[labgob::Fingerprint]>,
     ) -> Result<Vec<u8>, labgob::Error> {
-        let current = || labgob::encode_with_limit(self, labgob::NO_LIMIT);
-        let Some([definition]) = older else { return current() };
-        let older = labgob::encode_as(self, *definition, labgob::NewFields::Drop, labgob::NO_LIMIT);
-        // This fails if the machine has stored a new variant in an old field before the upgrade,
-        // which it must not do.
-        let Err(error) = older else { return older };
-        let snapshot = current()?;
-        log::error!(target: "rsm", "older builds cannot read the state: {error}");
-        Ok(snapshot)
+        let encode_current = || labgob::encode_with_limit(self, labgob::NO_LIMIT);
+        let Some([definition]) = older else { return encode_current() };
+
+        match labgob::encode_as(self, *definition, labgob::NewFields::Drop, labgob::NO_LIMIT) {
+            Ok(snapshot) => Ok(snapshot),
+            // The machine has stored a new variant in an old field before the upgrade, which it
+            // must not do.
+            Err(error) => {
+                let snapshot = encode_current()?;
+                log::error!(target: "rsm", "older builds cannot read the state: {error}");
+                Ok(snapshot)
+            }
+        }
     }
 
     fn snapshot_as(&self, definitions: &[labgob::Fingerprint]) -> Vec<u8> {

@@ -72,18 +72,19 @@ impl<M: StateMachine> Rsm<M> {
         request: M::Request,
         then: impl FnOnce(Result<M::Reply, SubmitError>) + Send + 'static,
     ) {
-        self.propose(timeout, request, |outcome| then(outcome.map_err(|it| it.error)));
+        self.propose(timeout, request, |outcome| then(outcome.map_err(|failure| failure.error)));
     }
 
+    /// Proposes the request, and blocks until it has been executed or has failed.
     #[track_caller]
     pub(crate) fn propose_and_wait(
         &self,
         timeout: Option<Duration>,
         request: M::Request,
     ) -> Result<M::Reply, SubmitFailure> {
-        let (to, outcome) = oneshot::channel();
+        let (sender, outcome) = oneshot::channel();
         self.propose(timeout, request, move |outcome| {
-            let _ = to.send(outcome); // the caller's node may have crashed
+            let _ = sender.send(outcome); // the caller's node may have crashed
         });
         outcome.recv().unwrap_or(Err(SubmitFailure::proposed(SubmitError::ShutDown)))
     }
@@ -102,6 +103,7 @@ impl<M: StateMachine> Rsm<M> {
         let Some((request, then)) = hooks::before_submit(self, timeout, request, then) else {
             return;
         };
+
         let id = shared.ids.next();
         let operation = Operation { id, request };
         match operation.encode() {
@@ -121,9 +123,10 @@ impl<M: StateMachine> Rsm<M> {
     ) {
         let shared = &self.shared;
         if command.len() > MAX_REQUEST_BYTES {
-            let (bytes, limit) = (command.len(), MAX_REQUEST_BYTES);
-            return then(Err(SubmitFailure::refused(SubmitError::TooLarge { bytes, limit })));
+            let error = SubmitError::TooLarge { bytes: command.len(), limit: MAX_REQUEST_BYTES };
+            return then(Err(SubmitFailure::refused(error)));
         }
+
         let deadline = timeout.map(|timeout| shared.now() + timeout);
         // The caller is registered first, because the entry may be executed before its index is
         // known here.
@@ -133,6 +136,7 @@ impl<M: StateMachine> Rsm<M> {
             Ok(Some(check_at)) => Shared::expire_at(shared, check_at),
             Ok(None) => {}
         }
+
         match hooks::propose(shared, command) {
             Ok(proposed) => {
                 let mut pending = shared.pending.lock();

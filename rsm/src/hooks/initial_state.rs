@@ -37,7 +37,8 @@ impl<M: StateMachine> Rsm<M> {
     }
 }
 
-/// Called before each announcement of a release is executed.
+/// Requests the first snapshot, if the program has asked for it and the server has none yet. Called
+/// before each announcement, the log entry that activates a release, is executed.
 pub(super) fn maybe_request_snapshot<M: StateMachine>(shared: &Arc<Shared<M>>) {
     let Some(approve) = shared.hooks.first_snapshot.lock().take() else { return };
     let has_snapshot = shared.raft.inspect(|node| node.base().index) > Index::ZERO;

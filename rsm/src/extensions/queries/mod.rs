@@ -128,6 +128,7 @@ impl<M: Queries> Method for Ask<M> {
     type Reply = Answer<Option<M::Answer>>;
 }
 
+/// The arguments of the RPC. The names of this type and of [`Wait`] are part of the wire format.
 #[derive(Serialize, Deserialize)]
 struct Question<Q> {
     query: Q,
@@ -135,6 +136,7 @@ struct Question<Q> {
     wait: Option<Wait>,
 }
 
+/// Asks the leader to hold the call until the query has an answer.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 struct Wait {
     /// The session in which the client will send its next request.
@@ -156,7 +158,8 @@ pub(crate) fn serve<H: Hosts<Service = M>, M: Queries>(
     rsm: &Rsm<H>,
     service: labrpc::Service,
 ) -> labrpc::Service {
-    let (rsm, waiters) = (rsm.clone(), Arc::new(Waiters::default()));
+    let rsm = rsm.clone();
+    let waiters = Arc::new(Waiters::default());
     service.deferred_method::<Ask<M>>(move |Question { query, wait }, caller| {
         let Some(Wait { session, left }) = wait else {
             let look = move |state: &H| {
@@ -165,9 +168,13 @@ pub(crate) fn serve<H: Hosts<Service = M>, M: Queries>(
             };
             return read(&rsm, caller, look, |_, caller, answer| caller.respond(&answer));
         };
-        let (waiters, until) = (Arc::clone(&waiters), labrt::now() + left.min(HOLD_TIME));
+
+        // The task of the waiters runs the query, so this read only confirms the leadership.
+        let waiters = Arc::clone(&waiters);
+        let until = labrt::now() + left.min(HOLD_TIME);
+        let will_renew = left > HOLD_TIME;
         let hold = move |rsm: &Rsm<H>, caller, ()| {
-            waiters.add(rsm, query, Waiter::new(caller, session, until, left > HOLD_TIME));
+            waiters.add(rsm, query, Waiter::new(caller, session, until, will_renew));
         };
         read(&rsm, caller, |_| (), hold);
     })
@@ -183,22 +190,18 @@ fn read<H: Hosts, M: Queries, R: 'static>(
 ) {
     // A strong reference would be a cycle, because `shared` owns Raft, which holds this closure.
     let weak = Arc::downgrade(&rsm.shared);
-    rsm.read_for(
-        caller,
-        Responder::is_connected,
-        rsm.shared.timeout(),
-        look,
-        move |caller, seen| {
-            let Some(rsm) = Rsm::upgrade_weak(&weak) else { return };
-            match seen {
-                Ok(Some(seen)) => return then(&rsm, caller, seen),
-                Ok(None) => {
-                    return caller.refusing(Some(Refusal::Busy)).respond(&Answer::NotLeader);
-                }
-                Err(ReadError::NothingCommitted) => rsm.write_first_entry_of_term(),
-                Err(_) => {}
+    let on_outcome = move |caller: Responder<Ask<M>>, outcome| {
+        let Some(rsm) = Rsm::upgrade_weak(&weak) else { return };
+        match outcome {
+            Ok(Some(result)) => then(&rsm, caller, result),
+            // The read was skipped, because of overload or because the caller has left.
+            Ok(None) => caller.refusing(Some(Refusal::Busy)).respond(&Answer::NotLeader),
+            Err(ReadError::NothingCommitted) => {
+                rsm.write_first_entry_of_term();
+                caller.respond(&Answer::NotLeader);
             }
-            caller.respond(&Answer::NotLeader);
-        },
-    );
+            Err(_) => caller.respond(&Answer::NotLeader),
+        }
+    };
+    rsm.read_for(caller, Responder::is_connected, rsm.shared.timeout(), look, on_outcome);
 }

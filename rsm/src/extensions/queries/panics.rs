@@ -22,8 +22,13 @@ pub(super) fn run_query<R>(query: impl FnOnce() -> R) -> Result<R, String> {
     if labrt::is_simulated() {
         return Ok(query());
     }
+
     IS_IN_QUERY.set(true);
     let outcome = guarded(query);
     IS_IN_QUERY.set(false);
-    outcome.inspect_err(|problem| log::error!(target: "rsm", "rejecting a query because {problem}"))
+
+    if let Err(problem) = &outcome {
+        log::error!(target: "rsm", "rejecting a query because {problem}");
+    }
+    outcome
 }

@@ -111,14 +111,13 @@ impl RequestId {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use = "only an admitted request may be executed"]
 pub enum Admission<R = ()> {
+    /// The request is new.
     Execute,
     /// The request has already been executed, so it must change nothing. Contains the reply if this
     /// is the last request of its client. No client waits for the reply to an earlier request.
     Duplicate(Option<R>),
     /// The session has ended, or may have ended. The request must change nothing.
-    Ended {
-        now: Stamp,
-    },
+    Ended { now: Stamp },
 }
 
 /// The sessions of a service, each with the reply to its last request: part of the replicated
@@ -245,9 +244,11 @@ impl<R> Sessions<R> {
         R: Clone,
     {
         self.advance();
+
         let RequestId { session, opened, number } = id;
         let last = self.recent.remove(&session).or_else(|| self.older.remove(&session));
         let (admission, last) = match last {
+            // The session may have expired, or this is a release for an unknown session.
             None if opened < self.known_since || number == 0 => {
                 return Admission::Ended { now: self.now };
             }
@@ -348,18 +349,33 @@ impl Default for Client {
 mod tests {
     use super::*;
 
-    fn write(session: u64, opened: Stamp, number: u64) -> RequestId {
+    fn request_id(session: u64, opened: Stamp, number: u64) -> RequestId {
         RequestId { session: SessionId::new(session), opened, number }
+    }
+
+    /// A linear congruential generator with Knuth's constants, so that the tests are repeatable.
+    struct Random {
+        state: u64,
+    }
+
+    impl Random {
+        const MULTIPLIER: u64 = 6_364_136_223_846_793_005;
+        const INCREMENT: u64 = 1_442_695_040_888_963_407;
+
+        fn below(&mut self, bound: u64) -> u64 {
+            self.state = self.state.wrapping_mul(Self::MULTIPLIER).wrapping_add(Self::INCREMENT);
+            (self.state >> 33) % bound // the low bits have short periods
+        }
     }
 
     #[test]
     fn a_repeated_write_is_executed_once() {
         let mut sessions = Sessions::<()>::new(100);
-        assert_eq!(sessions.admit(write(1, Stamp::ZERO, 1)), Admission::Execute);
-        assert_eq!(sessions.admit(write(1, Stamp::ZERO, 1)), Admission::Duplicate(None));
-        assert_eq!(sessions.admit(write(1, Stamp::ZERO, 2)), Admission::Execute);
-        assert_eq!(sessions.admit(write(1, Stamp::ZERO, 1)), Admission::Duplicate(None));
-        assert_eq!(sessions.admit(write(2, Stamp::ZERO, 1)), Admission::Execute);
+        assert_eq!(sessions.admit(request_id(1, Stamp::ZERO, 1)), Admission::Execute);
+        assert_eq!(sessions.admit(request_id(1, Stamp::ZERO, 1)), Admission::Duplicate(None));
+        assert_eq!(sessions.admit(request_id(1, Stamp::ZERO, 2)), Admission::Execute);
+        assert_eq!(sessions.admit(request_id(1, Stamp::ZERO, 1)), Admission::Duplicate(None));
+        assert_eq!(sessions.admit(request_id(2, Stamp::ZERO, 1)), Admission::Execute);
         assert_eq!(sessions.len(), 2);
     }
 
@@ -370,14 +386,15 @@ mod tests {
         const WINDOW: u64 = 10;
         for silent in 0..3 * WINDOW {
             let mut sessions = Sessions::<()>::new(WINDOW);
-            assert_eq!(sessions.admit(write(1, Stamp::ZERO, 1)), Admission::Execute);
+            assert_eq!(sessions.admit(request_id(1, Stamp::ZERO, 1)), Admission::Execute);
             for number in 1..=silent {
                 // This session is opened at the current time, so it is never too old to be
                 // accepted.
-                let _ = sessions.admit(write(2, sessions.now, number));
+                let _ = sessions.admit(request_id(2, sessions.now, number));
             }
-            let late = sessions.clone().admit(write(1, Stamp::ZERO, 1));
-            let next = sessions.admit(write(1, Stamp::ZERO, 2));
+
+            let late = sessions.clone().admit(request_id(1, Stamp::ZERO, 1));
+            let next = sessions.admit(request_id(1, Stamp::ZERO, 2));
             let ended = matches!(late, Admission::Ended { .. });
             assert_eq!(ended, matches!(next, Admission::Ended { .. }), "silent for {silent}");
             assert!(silent >= WINDOW || !ended, "ended after only {silent}");
@@ -391,58 +408,56 @@ mod tests {
     fn a_refused_client_comes_back_with_the_time() {
         let mut sessions = Sessions::<()>::new(4);
         for number in 1..=20 {
-            let _ = sessions.admit(write(7, Stamp::ZERO, number));
+            let _ = sessions.admit(request_id(7, Stamp::ZERO, number));
         }
-        let Admission::Ended { now } = sessions.admit(write(8, Stamp::ZERO, 1)) else {
+        let Admission::Ended { now } = sessions.admit(request_id(8, Stamp::ZERO, 1)) else {
             panic!("a session that may have expired was admitted");
         };
-        assert_eq!(sessions.admit(write(9, now, 1)), Admission::Execute);
-        assert_eq!(sessions.admit(write(9, now, 1)), Admission::Duplicate(None));
+        assert_eq!(sessions.admit(request_id(9, now, 1)), Admission::Execute);
+        assert_eq!(sessions.admit(request_id(9, now, 1)), Admission::Duplicate(None));
     }
 
     /// No write is executed twice, however late its copies arrive. Tries random orders with a few
     /// clients and small windows.
     #[test]
     fn no_copy_is_executed_twice_however_late() {
-        let mut state = 1_u64;
-        let mut random = |below: u64| {
-            state = state
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1_442_695_040_888_963_407);
-            (state >> 33) % below
-        };
+        let mut random = Random { state: 1 };
         for window in 1..8 {
             let mut sessions = Sessions::<()>::new(window);
-            let mut clients: Vec<RequestId> = (0..5).map(|id| write(id, Stamp::ZERO, 1)).collect();
-            let mut fresh = 100;
+            let mut next_ids: Vec<_> =
+                (0..5).map(|session| request_id(session, Stamp::ZERO, 1)).collect();
+            let mut newest_session = 100;
             let mut sent: Vec<RequestId> = Vec::new();
             let mut executed = std::collections::BTreeSet::new();
+
             for _ in 0..3_000 {
-                let own = random(2) == 0 || sent.is_empty();
-                let who = random(5) as usize;
-                let now = if own { clients[who] } else { sent[random(sent.len() as u64) as usize] };
-                let admission = sessions.admit(now);
+                // Deliver a client's next request, or a late copy of any earlier one.
+                let is_new = random.below(2) == 0 || sent.is_empty();
+                let next_id = &mut next_ids[random.below(5) as usize];
+                let id =
+                    if is_new { *next_id } else { sent[random.below(sent.len() as u64) as usize] };
+                let admission = sessions.admit(id);
                 if admission == Admission::Execute {
-                    assert!(executed.insert((now.session, now.number)), "{now:?} twice");
+                    assert!(executed.insert((id.session, id.number)), "{id:?} twice");
                 }
-                if own {
-                    sent.push(now);
-                    match admission {
-                        // The client either opens a new session or renews the old one.
-                        Admission::Ended { now } if random(2) == 0 => {
-                            fresh += 1;
-                            clients[who] = write(fresh, now, 1);
-                        }
-                        admission => {
-                            clients[who].number += 1;
-                            if matches!(admission, Admission::Ended { .. }) || random(4) == 0 {
-                                // The client asked for the time a few writes ago.
-                                let past = random(window).min(sessions.now.0);
-                                let asked = Stamp(sessions.now.0 - past);
-                                clients[who].opened = clients[who].opened.max(asked);
-                            }
-                        }
-                    }
+                if !is_new {
+                    continue;
+                }
+                sent.push(id);
+
+                // A rejected client either opens a new session or renews the old one.
+                if let Admission::Ended { now } = admission
+                    && random.below(2) == 0
+                {
+                    newest_session += 1;
+                    *next_id = request_id(newest_session, now, 1);
+                    continue;
+                }
+                next_id.number += 1;
+                if matches!(admission, Admission::Ended { .. }) || random.below(4) == 0 {
+                    // The client asked for the time a few writes ago.
+                    let age = random.below(window).min(sessions.now.0);
+                    next_id.opened = next_id.opened.max(Stamp(sessions.now.0 - age));
                 }
             }
         }
@@ -453,40 +468,47 @@ mod tests {
     fn the_last_reply_is_repeated() {
         let mut sessions = Sessions::new(100);
         for number in 1..=2 {
-            assert_eq!(sessions.admit(write(1, Stamp::ZERO, number)), Admission::Execute);
+            assert_eq!(sessions.admit(request_id(1, Stamp::ZERO, number)), Admission::Execute);
             sessions.executed(SessionId::new(1), format!("reply {number}"));
         }
         let repeated = Admission::Duplicate(Some("reply 2".to_owned()));
-        assert_eq!(sessions.admit(write(1, Stamp::ZERO, 2)), repeated);
-        assert_eq!(sessions.admit(write(1, Stamp::ZERO, 1)), Admission::Duplicate(None));
+        assert_eq!(sessions.admit(request_id(1, Stamp::ZERO, 2)), repeated);
+        assert_eq!(sessions.admit(request_id(1, Stamp::ZERO, 1)), Admission::Duplicate(None));
     }
 
     /// Older versions treat a release like any other request with the number 0, as `old` does here.
     /// Both tables must execute the same requests, and hold the same sessions in the same periods.
     #[test]
     fn a_release_drops_the_reply_and_changes_no_decision() {
-        let (mut new, mut old) = (Sessions::new(7), Sessions::new(7));
-        let (mut rng, mut dropped) = (1_u64, 0);
+        let mut new = Sessions::new(7);
+        let mut old = Sessions::new(7);
+        let mut bits = 1_u64;
+        let mut dropped = 0;
         for _ in 0..5_000 {
-            rng = rng.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            let opened = Stamp(new.now.0.saturating_sub((rng >> 20) % 20));
-            let id = write((rng >> 33) % 6, opened, 1 + (rng >> 40) % 4);
-            if rng >> 62 == 0 {
+            // Different bits choose the age, the session, the number and the kind of request.
+            bits = bits.wrapping_mul(Random::MULTIPLIER).wrapping_add(1);
+            let opened = Stamp(new.now.0.saturating_sub((bits >> 20) % 20));
+            let id = request_id((bits >> 33) % 6, opened, 1 + (bits >> 40) % 4);
+            let is_release = bits >> 62 == 0;
+
+            if is_release {
                 assert!(matches!(new.admit(id.release()), Admission::Ended { .. }));
                 assert_ne!(old.admit(RequestId { number: 0, ..id }), Admission::Execute);
                 assert_eq!(new.recent.get(&id.session).and_then(|last| last.reply), None);
                 dropped += old.recent.get(&id.session).iter().flat_map(|last| last.reply).count();
             } else {
-                let executes = [&mut new, &mut old].map(|it| it.admit(id) == Admission::Execute);
-                assert_eq!(executes[0], executes[1], "{id:?}");
-                if executes[0] {
-                    new.executed(id.session, rng);
-                    old.executed(id.session, rng);
+                let is_executed = new.admit(id) == Admission::Execute;
+                assert_eq!(is_executed, old.admit(id) == Admission::Execute, "{id:?}");
+                if is_executed {
+                    new.executed(id.session, bits);
+                    old.executed(id.session, bits);
                 }
             }
+
             let numbers = |sessions: &Sessions<u64>| {
-                [&sessions.recent, &sessions.older]
-                    .map(|period| Vec::from_iter(period.iter().map(|(id, it)| (*id, it.number))))
+                [&sessions.recent, &sessions.older].map(|period| {
+                    Vec::from_iter(period.iter().map(|(id, last)| (*id, last.number)))
+                })
             };
             assert_eq!(numbers(&new), numbers(&old));
         }
@@ -498,16 +520,17 @@ mod tests {
     fn impossible_sessions_are_not_restored() {
         let mut sessions = Sessions::<()>::new(4);
         for number in 1..=10 {
-            let _ = sessions.admit(write(1, Stamp::ZERO, number));
+            let _ = sessions.admit(request_id(1, Stamp::ZERO, number));
         }
-        let _ = sessions.admit(write(2, sessions.now, 1));
-        let read = |sessions: &Sessions<()>| {
+        let _ = sessions.admit(request_id(2, sessions.now, 1));
+        let round_trip = |sessions: &Sessions<()>| {
             let bytes = labgob::encode(sessions).expect("numbers can be encoded");
             labgob::decode::<Sessions<()>>(&bytes).map_err(|error| error.to_string())
         };
-        assert_eq!(read(&sessions).as_ref(), Ok(&sessions));
-        type Break = fn(&mut Sessions<()>);
-        let broken: [(&str, Break); 6] = [
+        assert_eq!(round_trip(&sessions).as_ref(), Ok(&sessions));
+
+        type Corruption = fn(&mut Sessions<()>);
+        let corruptions: [(&str, Corruption); 6] = [
             ("a window of 0", |sessions| sessions.window = 0),
             ("the present time", |sessions| sessions.now = Stamp(sessions.period.0 - 1)),
             ("the present time", |sessions| sessions.now = Stamp(sessions.period.0 + 4)),
@@ -519,10 +542,10 @@ mod tests {
                 sessions.older = sessions.recent.clone();
             }),
         ];
-        for (why, breaks) in broken {
+        for (why, corrupt) in corruptions {
             let mut sessions = sessions.clone();
-            breaks(&mut sessions);
-            let error = read(&sessions).expect_err(why);
+            corrupt(&mut sessions);
+            let error = round_trip(&sessions).expect_err(why);
             assert!(error.contains(why), "{error}");
         }
     }

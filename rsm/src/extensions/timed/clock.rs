@@ -1,4 +1,8 @@
 //! Log time, the replicated clock that keeps it, and the leader's stopwatch that drives that clock.
+//!
+//! The leader *stamps* each entry with a [`Reading`] of its [`Stopwatch`], and every server
+//! advances its [`Clock`] by the difference between two stamps. A *tick* is an entry that has only
+//! a stamp, so that time passes without requests.
 
 use std::ops::{Add, Sub};
 use std::time::Duration;
@@ -14,7 +18,8 @@ const LONGEST_STEP: Duration = Duration::from_millis(250);
 
 /// The minimum and maximum interval between ticks while the next deadline is far away. A new leader
 /// starts with the minimum, so that time passes even if no leader lasts long.
-const TICK_INTERVALS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+const MIN_TICK_INTERVAL: Duration = Duration::from_millis(50);
+const MAX_TICK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A point in a service's time, in nanoseconds since its first entry. All servers have the same
 /// time at the same entry. It falls behind real time at each election, so you cannot use it as a
@@ -70,6 +75,7 @@ impl Stopwatch {
         Stopwatch { term, reading, read_at: now }
     }
 
+    /// Advances the stopwatch to `now`, by at most [`LONGEST_STEP`], and returns its reading.
     pub(super) fn read(&mut self, now: Instant) -> Reading {
         self.reading.elapsed += (now - self.read_at).min(LONGEST_STEP);
         self.read_at = now;
@@ -102,6 +108,7 @@ impl Clock {
         match self.last.filter(|last| last.run == stamp.run) {
             Some(last) if stamp.elapsed <= last.elapsed => return,
             Some(last) => self.now = self.now + (stamp.elapsed - last.elapsed),
+            // Readings of different stopwatches cannot be compared, so no time passes.
             None => {}
         }
         self.last = Some(stamp);
@@ -110,10 +117,14 @@ impl Clock {
     /// The time until a leader whose stopwatch shows `reading` must write a tick.
     pub(super) fn until_tick(&self, reading: Reading, deadline: LogTime) -> Duration {
         let Some(last) = self.last.filter(|last| last.run == reading.run) else {
+            // Time stands still until this leader's first stamp is in the log.
             return Duration::ZERO;
         };
-        let interval = (last.elapsed / 2).clamp(TICK_INTERVALS.0, TICK_INTERVALS.1);
-        (last.elapsed + interval.min(deadline - self.now)).saturating_sub(reading.elapsed)
+
+        // The longer this leader has lasted, the more rarely it ticks.
+        let interval = (last.elapsed / 2).clamp(MIN_TICK_INTERVAL, MAX_TICK_INTERVAL);
+        let next_tick = last.elapsed + interval.min(deadline - self.now);
+        next_tick.saturating_sub(reading.elapsed)
     }
 }
 
@@ -154,10 +165,16 @@ mod tests {
             let clock = Clock { now: LogTime::ZERO, last: Some(last) };
             clock.until_tick(now, LogTime::ZERO + millis(deadline)).as_millis()
         };
+
+        // A new leader ticks immediately.
         assert_eq!(until_tick(reading(1, 9000), reading(2, 0), 60_000), 0);
+
+        // 10 ms after a stamp, the interval is the minimum, half the leader's age, or the maximum.
         assert_eq!(until_tick(reading(1, 0), reading(1, 10), 60_000), 40);
         assert_eq!(until_tick(reading(1, 600), reading(1, 610), 60_000), 290);
         assert_eq!(until_tick(reading(1, 9000), reading(1, 9010), 60_000), 990);
+
+        // A near deadline comes first.
         assert_eq!(until_tick(reading(1, 9000), reading(1, 9010), 30), 20);
     }
 }

@@ -105,10 +105,9 @@ impl<M: Timed> Clocked<M> {
 
 impl<M: Timed + fmt::Debug> fmt::Debug for Clocked<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (clock, machine) = (&self.clock, self.machine());
         f.debug_struct("Clocked")
-            .field("clock", clock)
-            .field("machine", machine)
+            .field("clock", &self.clock)
+            .field("machine", self.machine())
             .finish_non_exhaustive()
     }
 }
@@ -123,7 +122,10 @@ impl<M: Timed> StateMachine for Clocked<M> {
     fn do_op(&mut self, Stamped { stamp, request }: Self::Request) -> Self::Reply {
         self.clock.advance(stamp);
         self.service.machine.advance(self.clock.now());
-        request.map_or(Ok(None), |request| self.service.do_op(request))
+        match request {
+            Some(request) => self.service.do_op(request),
+            None => Ok(None), // a tick only advances the time
+        }
     }
 
     fn copy_to_save(&self) -> Option<Clocked<M>> {
@@ -180,6 +182,7 @@ impl<M: Timed> Snapshot for Clocked<M> {
     }
 
     fn try_snapshot(&self, older: Option<&[Fingerprint]>) -> Result<Vec<u8>, labgob::Error> {
+        // The first definition is that of the clock, and the others belong to the service.
         let (clock, service) = older.and_then(|older| older.split_at_checked(1)).unzip();
         let mut bytes = self.service.try_snapshot(service)?;
         bytes.splice(0..0, self.clock.try_snapshot(clock)?);

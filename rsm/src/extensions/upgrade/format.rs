@@ -1,5 +1,8 @@
 //! The encoding of log entries and snapshots, which depends on the release that the group runs. For
 //! a machine that announces no releases, every method falls back to the plain encoding.
+//!
+//! A *release* is the version of a machine together with the definitions of its data, and an
+//! *announcement* is the log entry that activates one (see the [parent module](super)).
 
 use std::any::type_name;
 use std::marker::PhantomData;
@@ -69,12 +72,13 @@ impl<M: StateMachine> Format<M> {
     /// Whether the group's release may differ from this server's, or requests are waiting for an
     /// announcement.
     pub(crate) fn is_upgrading(&self) -> bool {
-        self.releases().is_some_and(|it| !it.is_current() || !it.waiting.is_empty())
+        self.releases()
+            .is_some_and(|releases| !releases.is_current() || !releases.waiting.is_empty())
     }
 
     /// Whether requests are waiting for an announcement.
     pub(crate) fn awaits_announcement(&self) -> bool {
-        self.releases().is_some_and(|it| !it.waiting.is_empty())
+        self.releases().is_some_and(|releases| !releases.waiting.is_empty())
     }
 
     /// Adds the RPC method with which other members ask whether this server can execute a release.
@@ -82,8 +86,8 @@ impl<M: StateMachine> Format<M> {
         let Some(releases) = self.releases().cloned() else { return service };
         service.method::<CanExecute>(move |release| match releases.own.check(&release) {
             Ok(()) => Ok(releases.group.lock().state()),
-            Err(Incompatible::Newer(what) | Incompatible::Changed(what)) => {
-                Err(format!("its build has version {}: {what}", releases.own.version))
+            Err(Incompatible::Newer(reason) | Incompatible::Changed(reason)) => {
+                Err(format!("its build has version {}: {reason}", releases.own.version))
             }
         })
     }
@@ -105,6 +109,7 @@ impl<M: StateMachine> Format<M> {
             let unreadable = releases.group.lock().unreadable.take();
             return releases.check_log::<M>(log, unreadable);
         }
+
         for command in log {
             let decoded = guarded(|| Operation::<M::Request>::decode(command).map(drop));
             decoded.flatten().map_err(|why| {

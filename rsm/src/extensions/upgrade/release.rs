@@ -20,6 +20,7 @@ pub(super) struct Release {
 }
 
 impl Release {
+    /// The release of this build of the machine `M`.
     pub(super) fn of<M: StateMachine>() -> Release {
         let requests = Description::of::<Operation<M::Request>>();
         Release { version: M::VERSION, requests, state: M::definitions() }
@@ -30,7 +31,8 @@ impl Release {
         self.state.iter().map(|description| description.fingerprint).collect()
     }
 
-    pub(super) fn is(&self, other: &Release) -> bool {
+    /// Whether both releases have the same version and the same definitions.
+    pub(super) fn is_same_as(&self, other: &Release) -> bool {
         self.version == other.version
             && self.requests.fingerprint == other.requests.fingerprint
             && self.state() == other.state()
@@ -39,16 +41,15 @@ impl Release {
     /// Checks that a server built for this release can execute the release `other`.
     pub(super) fn check(&self, other: &Release) -> Result<(), Incompatible> {
         if other.version > self.version {
-            let (version, known) = (other.version, self.version);
-            return Err(Incompatible::Newer(format!("version {version} is newer than {known}")));
+            let reason = format!("version {} is newer than {}", other.version, self.version);
+            return Err(Incompatible::Newer(reason));
         }
-        let incompatible = |change: Change| match change {
-            Change::Unknown { .. } => Incompatible::Newer(change.to_string()),
-            change => Incompatible::Changed(change.to_string()),
-        };
-        self.requests.check(&other.requests).map_err(incompatible)?;
-        let mut state = self.state.iter().zip(&other.state);
-        state.try_for_each(|(now, then)| now.check(then)).map_err(incompatible)
+
+        self.requests.check(&other.requests)?;
+        for (own_value, other_value) in self.state.iter().zip(&other.state) {
+            own_value.check(other_value)?;
+        }
+        Ok(())
     }
 }
 
@@ -65,6 +66,15 @@ pub(super) enum Incompatible {
          undo the change, and add new fields and variants only at the end"
     )]
     Changed(String),
+}
+
+impl From<Change> for Incompatible {
+    fn from(change: Change) -> Incompatible {
+        match change {
+            Change::Unknown { .. } => Incompatible::Newer(change.to_string()),
+            _ => Incompatible::Changed(change.to_string()),
+        }
+    }
 }
 
 /// The log entry that activates a release for the whole group.

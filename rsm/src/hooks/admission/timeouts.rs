@@ -1,12 +1,17 @@
 //! How long the request of a client may wait, in the queue and in the log.
+//!
+//! A request that waits too long in the queue is refused, and has no effect. One that waits too
+//! long in the log times out, and may still take effect. Requests have no timers of their own: one
+//! check fails all that are overdue, and schedules the next check.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use labrt::Instant;
 
-use super::State;
+use super::{Queued, State};
 use crate::marks::Mark;
+use crate::pending::Then;
 use crate::shared::{REQUEST_TIMEOUT, Shared};
 use crate::{Rsm, StateMachine, SubmitError, SubmitFailure};
 
@@ -32,21 +37,29 @@ impl<M: StateMachine> Rsm<M> {
     /// Fails the requests that have waited too long. `scheduled` is the time for which this check
     /// was scheduled.
     pub(super) fn check_timeouts(&self, scheduled: Instant) {
-        let (admission, timeout) = (&self.shared.hooks.admission, self.shared.timeout());
-        let (in_log, now) = (self.shared.time_in_log(), labrt::now());
-        let (leads, no_room) = (self.leads(), admission.no_room(timeout));
+        let admission = &self.shared.hooks.admission;
+        let timeout = self.shared.timeout();
+        let max_time_in_log = self.shared.max_time_in_log();
+        let now = labrt::now();
+        let leadership = self.leads();
+        let overload = admission.overload_failure(timeout);
+
+        // A server that no longer leads refuses its whole queue.
         let mut state = admission.state.lock();
         let load = state.load(&admission.meter, now);
-        let (refusal, in_queue) = match leads {
-            Ok(()) => (no_room, state.window.time_in_queue(timeout, load)),
+        let (refusal, max_time_in_queue) = match leadership {
+            Ok(()) => (overload, state.window.max_time_in_queue(timeout, load)),
             Err(error) => (SubmitFailure::refused(error), Duration::ZERO),
         };
-        let overdue = state.admitted.iter_mut().take_while(|it| it.ahead.at + in_log <= now);
-        let timed_out: Vec<_> = overdue.filter_map(|it| it.then.take()).collect();
-        let refused = state.queue.iter().take_while(|it| it.since + in_queue <= now).count();
-        let refused: Vec<_> = state.queue.drain(..refused).collect();
-        state.next_check.take_if(|at| *at == scheduled);
+        let timed_out = state.take_overdue_in_log(max_time_in_log, now);
+        let refused = state.take_overdue_in_queue(max_time_in_queue, now);
+
+        if state.next_check == Some(scheduled) {
+            state.next_check = None;
+        }
         self.shared.schedule(state, now);
+
+        // `schedule` has released the lock, so the callbacks can run.
         for then in timed_out {
             Mark::CallerTimedOut.reach();
             then(Err(SubmitFailure::proposed(SubmitError::TimedOut)));
@@ -58,9 +71,27 @@ impl<M: StateMachine> Rsm<M> {
 }
 
 impl<M: StateMachine> State<M> {
+    /// Takes the callbacks of the admitted requests that have waited for `max_wait`. The requests
+    /// stay, because their entries are still in the log.
+    fn take_overdue_in_log(&mut self, max_wait: Duration, now: Instant) -> Vec<Then<M::Reply>> {
+        self.admitted
+            .iter_mut()
+            .take_while(|request| request.load_ahead.measured_at + max_wait <= now)
+            .filter_map(|request| request.then.take())
+            .collect()
+    }
+
+    /// Removes the queued requests that have waited for `max_wait`.
+    fn take_overdue_in_queue(&mut self, max_wait: Duration, now: Instant) -> Vec<Queued<M>> {
+        let overdue = self.queue.iter().take_while(|request| request.queued_at + max_wait <= now);
+        let count = overdue.count();
+        self.queue.drain(..count).collect()
+    }
+
     /// When the oldest admitted request whose caller still waits was admitted.
-    fn oldest(&self) -> Option<Instant> {
-        self.admitted.iter().find(|it| it.then.is_some()).map(|it| it.ahead.at)
+    fn oldest_admission(&self) -> Option<Instant> {
+        let oldest = self.admitted.iter().find(|request| request.then.is_some())?;
+        Some(oldest.load_ahead.measured_at)
     }
 
     /// Returns the time for which you must schedule a check, unless none is needed or one is
@@ -69,29 +100,39 @@ impl<M: StateMachine> State<M> {
         if self.queue.is_empty() && self.next_check.is_some() {
             return None;
         }
-        let shortest = timeout.min(REQUEST_TIMEOUT);
-        // The wait in the queue may be as short as a tenth of the timeout.
-        let soon = now + shortest / 20;
-        let at = if self.queue.is_empty() { soon.max(self.oldest()? + shortest) } else { soon };
-        self.next_check.is_none_or(|scheduled| at < scheduled).then(|| *self.next_check.insert(at))
+
+        let shortest_timeout = timeout.min(REQUEST_TIMEOUT);
+        // The wait in the queue may be as short as a tenth of the timeout, so check twice as often.
+        let mut check_at = now + shortest_timeout / 20;
+        if self.queue.is_empty() {
+            check_at = check_at.max(self.oldest_admission()? + shortest_timeout);
+        }
+
+        if self.next_check.is_some_and(|scheduled| scheduled <= check_at) {
+            return None;
+        }
+        self.next_check = Some(check_at);
+        Some(check_at)
     }
 }
 
 impl<M: StateMachine> Shared<M> {
     /// How long an admitted request may wait, as things stand.
-    fn time_in_log(&self) -> Duration {
-        let (timeout, applied) = (self.timeout(), self.pending.lock().applied);
+    fn max_time_in_log(&self) -> Duration {
+        let timeout = self.timeout();
+        let applied = self.pending.lock().applied;
         let is_leader = self.raft.state().is_leader();
         let limit = if is_leader { timeout } else { timeout.min(REQUEST_TIMEOUT) };
-        let oldest = self.hooks.admission.state.lock().oldest();
+        let oldest_admission = self.hooks.admission.state.lock().oldest_admission();
+
         // The timeout is meant for a leader that is cut off. If entries are being committed, or the
         // request waits for an upgrade, an answer is on its way, and a retry would only add work.
         let is_working = || {
-            self.hooks.admission.meter.latest_entry().0.elapsed() < limit
+            self.hooks.admission.meter.latest_entry_began().elapsed() < limit
                 || self.hooks.format.awaits_announcement()
                 || self.raft.inspect(|node| node.last_delivered(node.commit())) > applied
         };
-        if oldest.is_some_and(|since| since.elapsed() >= limit) && is_working() {
+        if oldest_admission.is_some_and(|since| since.elapsed() >= limit) && is_working() {
             return TIMEOUTS_WHILE_EXECUTING * timeout;
         }
         limit

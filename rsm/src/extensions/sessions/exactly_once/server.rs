@@ -1,4 +1,5 @@
-//! The server of a service.
+//! The server of a service: an [`Rsm`] whose machine is wrapped in [`ExactlyOnce`], together with
+//! the RPC methods that clerks call.
 
 use std::fmt;
 
@@ -56,9 +57,9 @@ impl<M: Service> Server<M> {
     /// # Errors
     /// The same as for [`start`](Server::start).
     pub fn check(persister: &labrt::Persister, machine: M) -> Result<M, Error> {
-        let mut whole = ExactlyOnce::new(machine, SESSION_WINDOW);
-        crate::check(persister, &mut whole)?;
-        Ok(whole.machine)
+        let mut state = ExactlyOnce::new(machine, SESSION_WINDOW);
+        crate::check(persister, &mut state)?;
+        Ok(state.machine)
     }
 
     /// [`Rsm::replay`] for this kind of server.
@@ -68,7 +69,9 @@ impl<M: Service> Server<M> {
         machine: M,
         change: fn(&mut M),
     ) -> Result<Vec<u8>, Error> {
-        Rsm::replay(disk, ExactlyOnce::new(machine, SESSION_WINDOW), |it| change(&mut it.machine))
+        Rsm::replay(disk, ExactlyOnce::new(machine, SESSION_WINDOW), |state| {
+            change(&mut state.machine)
+        })
     }
 
     /// The services to register under the server's name.

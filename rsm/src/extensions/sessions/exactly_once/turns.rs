@@ -28,29 +28,32 @@ pub struct Turns {
     max_waiting: usize,
 }
 
+/// The calls that have a turn or wait for one. Calls are numbered in their order of arrival.
 #[derive(Default, Debug)]
 struct Queue {
     /// The number of turns that are taken. No call waits unless all of them are.
     taken: usize,
     /// The number of the call that arrived last.
-    last: u64,
-    /// The waiting calls by number. A call that is neither here nor in `late` has a turn.
+    last_number: u64,
+    /// The waiting calls by number. A call that is neither here nor in `set_aside` has a turn.
     waiting: BTreeMap<u64, Waiter>,
     /// The waiting calls that were set aside. The last one probably has the most time left.
-    late: BTreeMap<u64, Waiter>,
+    set_aside: BTreeMap<u64, Waiter>,
     /// A call with less time left is set aside. Zero whenever no call waits.
     time_needed: Duration,
 }
 
+/// A call that waits for a turn.
 #[derive(Debug)]
 struct Waiter {
     deadline: Instant,
+    /// Wakes the call when its turn has come.
     grant: Sender<()>,
 }
 
 impl Queue {
     fn len(&self) -> usize {
-        self.waiting.len() + self.late.len()
+        self.waiting.len() + self.set_aside.len()
     }
 
     /// Removes the call whose turn is next.
@@ -59,17 +62,21 @@ impl Queue {
             if self.time_needed.is_zero() || first.deadline - labrt::now() >= self.time_needed {
                 return Some(first);
             }
-            self.late.insert(number, first);
+            self.set_aside.insert(number, first);
         }
-        self.late.pop_last().map(|(_, last)| last)
+        self.set_aside.pop_last().map(|(_, last)| last)
     }
 
     /// Learns from a call that had to wait, and whose turn ends now.
     fn record_turn(&mut self, began: Instant, deadline: Instant) {
         let now = labrt::now();
-        let twice = 2 * (now - began);
-        self.time_needed =
-            if now >= deadline { self.time_needed.max(twice) } else { self.time_needed.min(twice) };
+        let estimate = 2 * (now - began);
+        let has_timed_out = now >= deadline;
+        self.time_needed = if has_timed_out {
+            self.time_needed.max(estimate)
+        } else {
+            self.time_needed.min(estimate)
+        };
     }
 }
 
@@ -109,8 +116,8 @@ impl Turns {
     ) -> Result<Turn<'_>, CallError> {
         let (number, granted) = {
             let mut queue = self.queue.lock();
-            queue.last += 1;
-            let number = queue.last;
+            queue.last_number += 1;
+            let number = queue.last_number;
             if queue.taken < self.turns {
                 queue.taken += 1;
                 return Ok(Turn { turns: self, number, deadline, began: None });
@@ -120,10 +127,13 @@ impl Turns {
                 let reason = format!("this client already has {calls} such calls: try again later");
                 return Err(CallError::Rejected(reason));
             }
+
             let (grant, granted) = waiting.channel();
             queue.waiting.insert(number, Waiter { deadline, grant });
             (number, granted)
         };
+
+        // Create the guard before waiting, so that a call that gives up leaves the queue.
         let mut turn = Turn { turns: self, number, deadline, began: None };
         let timeout = (deadline != labrpc::NEVER).then(|| deadline - labrt::now());
         granted.recv(timeout).await.ok_or(CallError::TimedOut)?;
@@ -139,15 +149,21 @@ impl Drop for Turn<'_> {
         if let Some(began) = self.began {
             queue.record_turn(began, self.deadline);
         }
-        let own = queue.waiting.remove(&self.number).or_else(|| queue.late.remove(&self.number));
-        let next = if own.is_none() { queue.pop() } else { None };
-        if own.is_none() && next.is_none() {
+
+        // A call that is no longer in the queue has a turn, which it passes on or gives back.
+        let own_place =
+            queue.waiting.remove(&self.number).or_else(|| queue.set_aside.remove(&self.number));
+        let had_turn = own_place.is_none();
+        let next = if had_turn { queue.pop() } else { None };
+        if had_turn && next.is_none() {
             queue.taken -= 1;
         }
         if queue.len() == 0 {
             queue.time_needed = Duration::ZERO;
         }
-        drop(queue); // first, because sending or dropping a grant may run an executor's code
+
+        // Unlock first, because sending or dropping a grant may run an executor's code.
+        drop(queue);
         if let Some(next) = next {
             next.grant.send(());
         }
