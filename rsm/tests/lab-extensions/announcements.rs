@@ -1,5 +1,8 @@
-//! Every announcement in a log counts, as it does in earlier builds. So a leader must write each
-//! release once, whatever its tasks do at the same time.
+//! A leader must activate each release only once, whatever its tasks do at the same time.
+//!
+//! An *announcement* is the log entry that activates a release. Unless its field `before` is empty,
+//! it resets the state's new fields. Servers execute every announcement, as earlier builds do, so a
+//! repeated one would reset these fields again.
 
 use std::time::Duration;
 
@@ -12,7 +15,8 @@ use serde::{Deserialize, Serialize};
 use crate::seeds::for_seeds;
 use crate::single::{Announcement, Single};
 
-/// A build whose fields count the requests.
+/// Defines one build of a counter, with this version. Each of the given fields counts the requests,
+/// so a reset shows as a lower count.
 macro_rules! build {
     ($build:ident, $version:expr, [$($field:ident)*]) => {
         #[derive(Clone, Default, Serialize, Deserialize)]
@@ -48,7 +52,8 @@ build!(First, 0, [old]);
 build!(Second, 1, [old new]);
 build!(SameVersion, 0, [old new]);
 
-fn count(single: &Single) -> Vec<u64> {
+/// Sends a request, and returns `[upgrades, old]`, or `[upgrades, old, new]` in a later build.
+fn increment(single: &Single) -> Vec<u64> {
     let clerk = Clerk::<First>::new(single.ends()).unwrap();
     clerk.call_until(labrt::now() + Duration::from_secs(20), ()).unwrap()
 }
@@ -57,7 +62,7 @@ fn count(single: &Single) -> Vec<u64> {
 fn about_to_upgrade<M: Service + Default>() -> (Single, Server<M>) {
     let single = Single::new();
     single.restart::<First>();
-    assert_eq!(count(&single), [0, 1]);
+    assert_eq!(increment(&single), [0, 1]);
     let server = single.restart();
     (single, server)
 }
@@ -65,12 +70,17 @@ fn about_to_upgrade<M: Service + Default>() -> (Single, Server<M>) {
 /// Runs the tasks at the same time, with frequent pauses.
 fn race<M: Service>(server: &Server<M>, tasks: &[fn(&Server<M>)]) {
     sim::set_pauses(Some(Pauses { one_in: 2, longest: Duration::from_millis(30) }));
-    let spawn = |&task: &fn(&Server<M>)| {
+
+    let mut running = Vec::new();
+    for &task in tasks {
         let server = server.clone();
-        labrt::spawn(move || task(&server))
-    };
-    let running: Vec<_> = tasks.iter().map(spawn).collect();
-    running.into_iter().for_each(|task| task.join().unwrap());
+        running.push(labrt::spawn(move || task(&server)));
+    }
+    for task in running {
+        task.join().unwrap();
+    }
+
+    // Let the server execute whatever the tasks have proposed.
     sim::set_pauses(Some(Pauses::NONE));
     labrt::sleep(Duration::from_secs(2));
 }
@@ -85,40 +95,50 @@ fn a_log_that_announces_a_release_twice_keeps_its_meaning() {
     for_seeds(1, |_| {
         let (single, server) = about_to_upgrade::<Second>();
         server.rsm().upgrade().unwrap();
-        assert_eq!(count(&single), [1, 2, 1]);
+        assert_eq!(increment(&single), [1, 2, 1]);
+
+        // Repeat the new release's announcement, and then both announcements.
         let raft = server.rsm().raft();
         let [first, second] = &Announcement::all_in(raft)[..] else { panic!("other entries") };
         second.write_to(raft);
-        assert_eq!(count(&single), [1, 3, 1], "the new field is reset again");
+        assert_eq!(increment(&single), [1, 3, 1], "the new field is reset again");
         first.write_to(raft);
         second.write_to(raft);
-        assert_eq!(count(&single), [2, 4, 1], "the release ends, and begins again");
+        assert_eq!(increment(&single), [2, 4, 1], "the release ends, and begins again");
+
         single.restart::<Second>();
-        assert_eq!(count(&single), [2, 5, 2], "after a replay");
+        assert_eq!(increment(&single), [2, 5, 2], "after a replay");
         single.end();
     });
 }
 
+/// Three concurrent upgrades may write three announcements, but only one may reset the new fields.
 #[test]
 fn attempts_that_overlap_begin_a_release_once() {
     for_seeds(20, |_| {
         let (single, server) = about_to_upgrade::<Second>();
         race(&server, &[upgrade, upgrade, upgrade]);
+
         let announced = Announcement::all_in(server.rsm().raft());
-        let resets = announced.iter().filter(|it| !it.before.is_empty()).count();
+        let resets =
+            announced.iter().filter(|announcement| !announcement.before.is_empty()).count();
         assert_eq!(resets, 1, "the entries that reset new fields");
         single.end();
     });
 }
 
+/// A new leader's no-op entry repeats the latest announcement. If it races with an upgrade, it must
+/// not put the old release behind the new one.
 #[test]
 fn the_first_entry_of_a_term_takes_no_release_back() {
     for_seeds(100, |_| {
         let (single, server) = about_to_upgrade::<Second>();
         let first_entry = |server: &Server<Second>| server.rsm().write_first_entry_of_term();
         race(&server, &[upgrade, first_entry, first_entry]);
+
         let announced = Announcement::all_in(server.rsm().raft());
-        let versions: Vec<u32> = announced.iter().map(|it| it.release.version).collect();
+        let versions: Vec<u32> =
+            announced.iter().map(|announcement| announcement.release.version).collect();
         assert!(versions.is_sorted() && versions.ends_with(&[1]), "versions: {versions:?}");
         single.end();
     });
@@ -135,8 +155,12 @@ fn a_leader_that_replays_its_log_does_not_take_its_release_for_that_of_the_group
         };
         race(&server, &[submit; 3]);
         server.rsm().upgrade().unwrap();
+
         let announced = Announcement::all_in(server.rsm().raft());
-        assert!(announced.iter().any(|it| !it.before.is_empty()), "the release never begins");
+        assert!(
+            announced.iter().any(|announcement| !announcement.before.is_empty()),
+            "the release never begins"
+        );
         single.end();
     });
 }

@@ -7,6 +7,7 @@ use rsm::{Options, Rsm, StateMachine, timed};
 use serde::{Deserialize, Serialize};
 use tester::lab_test;
 
+/// A machine that does nothing, but can be run by every kind of server.
 #[derive(Default, Serialize, Deserialize)]
 struct Nothing(u8);
 
@@ -38,16 +39,18 @@ impl timed::Timed for Nothing {
     }
 }
 
-fn alone() -> Options {
-    let (peers, persister) =
-        (vec![Network::new().make_end("me").unwrap()], labrt::Persister::new());
+fn single_server_options() -> Options {
+    let peers = vec![Network::new().make_end("me").unwrap()];
+    let persister = labrt::Persister::new();
     Options { peers, me: 0, persister, max_raft_state: None, tuning: raft::Tuning::default() }
 }
 
-/// Drops all of a server but `part`, and then that. The run fails if one of its tasks remains.
-fn runs_while_held<T>(raft: raft::Raft, part: T) {
+/// Checks that a server runs while only `part` of it is held, and stops once that is dropped.
+/// `raft` must be an unowned handle, which observes the server without keeping it alive.
+fn check_runs_while_held<T>(raft: raft::Raft, part: T) {
     labrt::sleep(Duration::from_secs(1));
     assert!(!raft.state().is_stopped(), "a part of the server is still held");
+
     drop(part);
     labrt::sleep(Duration::from_secs(1));
     assert!(raft.state().is_stopped(), "nobody holds the server, but it still runs");
@@ -56,7 +59,7 @@ fn runs_while_held<T>(raft: raft::Raft, part: T) {
 #[test]
 fn a_server_stops_with_its_last_handle_or_service() {
     lab_test!(|| {
-        let start = || Rsm::start(alone(), Nothing::default()).unwrap();
+        // Each function keeps one part of a server, and drops the rest.
         type Part = Box<dyn Send>;
         let parts: [fn(Rsm<Nothing>) -> Part; 3] = [
             |rsm| Box::new(rsm),
@@ -64,11 +67,13 @@ fn a_server_stops_with_its_last_handle_or_service() {
             |rsm| Box::new(rsm.raft().clone()),
         ];
         for part in parts {
-            let rsm = start();
-            runs_while_held(rsm.raft().unowned(), part(rsm));
+            let rsm = Rsm::start(single_server_options(), Nothing::default()).unwrap();
+            check_runs_while_held(rsm.raft().unowned(), part(rsm));
         }
-        let server = timed::Server::start(alone(), Nothing::default()).unwrap();
-        runs_while_held(server.rsm().raft().unowned(), server);
+
+        // The task that writes the ticks of a timed server must not keep it alive either.
+        let server = timed::Server::start(single_server_options(), Nothing::default()).unwrap();
+        check_runs_while_held(server.rsm().raft().unowned(), server);
     });
 }
 
@@ -77,17 +82,20 @@ fn a_server_stops_with_its_last_handle_or_service() {
 fn a_dropped_server_still_calls_back_for_its_queued_requests() {
     lab_test!(|| {
         for _ in 0..20 {
-            let rsm = Rsm::start(alone(), Nothing::default()).unwrap();
+            let rsm = Rsm::start(single_server_options(), Nothing::default()).unwrap();
             while !rsm.raft().state().is_leader() {
                 labrt::sleep(Duration::from_millis(50));
             }
+
+            // With room for only one request in the log, the others wait in the queue.
             rsm.set_max_unexecuted(1);
-            let submit = |request: u8| {
-                let (to, outcome) = labrt::oneshot::channel();
-                rsm.submit_for_client(request, move |it| _ = to.send(it));
-                outcome
-            };
-            let outcomes: Vec<_> = (0..50).map(submit).collect();
+            let mut outcomes = Vec::new();
+            for request in 0..50 {
+                let (sender, receiver) = labrt::oneshot::channel();
+                rsm.submit_for_client(request, move |outcome| _ = sender.send(outcome));
+                outcomes.push(receiver);
+            }
+
             drop(rsm);
             for outcome in outcomes {
                 assert!(outcome.recv().is_ok(), "a callback was dropped without a call");

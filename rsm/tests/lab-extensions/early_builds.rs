@@ -1,7 +1,12 @@
-//! Clerks, servers and data of builds whose fingerprints end at a key such as `Uuid`.
+//! Compatibility with the clerks, servers and data of *early* builds, those up to 0.1.4.
+//!
+//! labgob prefixes each value with a fingerprint of its type, which it computes by decoding made-up
+//! values. Early builds gave up at a map key that rejects these, such as a `Uuid`, so their
+//! *shallow* fingerprints do not cover the map's values, whereas today's *full* ones do. Data with
+//! a shallow fingerprint is *ambiguous* if an older definition of the type could have written it
+//! too.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use labgob::{Fingerprint, NO_LIMIT, NewFields};
@@ -11,10 +16,11 @@ use rsm::sessions::{Client, RequestId, Sessions, Stamp};
 use rsm::{Snapshot, StateMachine};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tester::{Cluster, ClusterOptions, ServerSetup, hosted};
+use tester::{Cluster, ClusterOptions, hosted};
 
 use crate::seeds::for_seeds;
 use crate::single::{Announcement, Single};
+use crate::support::{GROUP_SIZE, cluster_with_handles, new_client_ends, server_options};
 
 /// A key that rejects the first made-up value, as a `Uuid` does.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -40,6 +46,7 @@ impl From<Name> for String {
 #[derive(Default, PartialEq, Debug, Serialize, Deserialize)]
 struct Store<T>(BTreeMap<Name, T>);
 
+/// The types that a [`Store`] can hold.
 trait Value: Clone + Default + PartialEq + Serialize + DeserializeOwned + Send + 'static {}
 impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned + Send + 'static> Value for T {}
 
@@ -57,12 +64,17 @@ impl<T: Value> Service for Store<T> {
     const NAME: &'static str = "Store";
 }
 
-pub fn map<T>(value: T) -> BTreeMap<Name, T> {
+/// A map with the only valid key.
+pub fn single_entry<T>(value: T) -> BTreeMap<Name, T> {
     BTreeMap::from([(Name("anna".into()), value)])
 }
 
-fn call<M: Service>(ends: Vec<labrpc::ClientEnd>, of: M::Request) -> Result<M::Reply, CallError> {
-    Clerk::<M>::new(ends).unwrap().call_until(labrt::now() + Duration::from_secs(20), of)
+/// Sends one request through a new clerk of the current build.
+fn call<M: Service>(
+    ends: Vec<labrpc::ClientEnd>,
+    request: M::Request,
+) -> Result<M::Reply, CallError> {
+    Clerk::<M>::new(ends).unwrap().call_until(labrt::now() + Duration::from_secs(20), request)
 }
 
 /// The clerk's side of `Store<u8>`, with another `T` in the replies. It has the same bytes and the
@@ -92,17 +104,22 @@ fn only_an_early_clerk_gets_shallow_replies() {
     for_seeds(1, |_| {
         let single = Single::new();
         let server = single.restart::<Store<u8>>();
-        let (end, mut early) = (single.ends().remove(0), Client::new());
+
+        // An early clerk numbers its requests from 1, and so gets replies that `Renamed` can read.
+        let end = single.ends().remove(0);
+        let mut early = Client::new();
         let mut call_early = || {
-            let args = Numbered { id: early.next_request(), request: map(7) };
+            let args = Numbered { id: early.next_request(), request: single_entry(7) };
             end.call::<Call<Renamed>>(&args)
         };
-        assert_eq!(call_early(), Ok(Answer::Done(map(Byte(7)))));
+        assert_eq!(call_early(), Ok(Answer::Done(single_entry(Byte(7)))));
 
-        let outcome = call::<Renamed>(single.ends(), map(8));
+        // Today's clerk gets the full fingerprint, which exposes the wrong type of `Renamed`.
+        let outcome = call::<Renamed>(single.ends(), single_entry(8));
         assert!(matches!(outcome, Err(CallError::Unreadable(_))), "{outcome:?}");
-        assert_eq!(call::<Store<u8>>(single.ends(), BTreeMap::new()), Ok(map(8)));
+        assert_eq!(call::<Store<u8>>(single.ends(), BTreeMap::new()), Ok(single_entry(8)));
 
+        // Refusals must be readable for the early clerk too.
         server.kill();
         assert_eq!(call_early(), Ok(Answer::NotLeader));
         single.end();
@@ -117,10 +134,12 @@ fn request_numbers_above_2_to_the_63_ask_for_full_fingerprints() {
     for_seeds(1, |_| {
         let single = Single::new();
         single.restart::<Store<u8>>();
-        let (end, mut client) = (single.ends().remove(0), Client::new());
+
+        let end = single.ends().remove(0);
+        let mut client = Client::new();
         let mut is_shallow = |number| {
             let id = RequestId { number, ..client.next_request() };
-            end.call::<Call<Renamed>>(&Numbered { id, request: map(7) }).is_ok()
+            end.call::<Call<Renamed>>(&Numbered { id, request: single_entry(7) }).is_ok()
         };
         assert!(is_shallow(LAST_SHALLOW));
         assert!(!is_shallow(LAST_SHALLOW + 1));
@@ -128,6 +147,7 @@ fn request_numbers_above_2_to_the_63_ask_for_full_fingerprints() {
     });
 }
 
+/// The server is a stand-in that echoes each request with a shallow fingerprint.
 #[test]
 fn a_clerk_reads_the_replies_of_an_early_server() {
     for_seeds(1, |_| {
@@ -142,12 +162,14 @@ fn a_clerk_reads_the_replies_of_an_early_server() {
                 .deferred_method(answer);
             vec![hosted([service], || {})]
         });
-        let ends = cluster.make_client().ends_to(&cluster.group(0).server_names());
-        assert_eq!(call::<Store<u8>>(ends, map(7)), Ok(map(7)));
+
+        let ends = new_client_ends(&cluster);
+        assert_eq!(call::<Store<u8>>(ends, single_entry(7)), Ok(single_entry(7)));
         cluster.cleanup();
     });
 }
 
+/// Its last field has a default, so an older build may have lacked it.
 #[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
 struct Payment {
     amount: u8,
@@ -159,13 +181,14 @@ type Ledger = (Vec<Payment>, Vec<u8>);
 
 /// With a shallow fingerprint, this could be a payment without a fee, and the list `[0]`.
 fn ambiguous() -> BTreeMap<Name, Ledger> {
-    map((vec![Payment { amount: 5, fee: 1 }], Vec::new()))
+    single_entry((vec![Payment { amount: 5, fee: 1 }], Vec::new()))
 }
 
 #[test]
 fn an_ambiguous_snapshot_is_written_for_early_builds_and_read_back() {
     let shallow = Fingerprint::shallow_of::<Store<Ledger>>().unwrap();
-    let (state, mut restored) = (Store(ambiguous()), Store::<Ledger>::default());
+    let state = Store(ambiguous());
+    let mut restored = Store::<Ledger>::default();
     let snapshot = state.snapshot_as(&[shallow]);
     assert!(labgob::is_ambiguous::<Store<Ledger>>(&snapshot));
     assert_eq!(restored.restore(&snapshot), Ok(()));
@@ -182,31 +205,36 @@ struct Operation {
     request: Numbered<BTreeMap<Name, Ledger>>,
 }
 
+/// Appends a request to the leader's log with a shallow fingerprint, as an early build would.
+fn propose_shallow(leader: &Server<Store<Ledger>>, request: Numbered<BTreeMap<Name, Ledger>>) {
+    let shallow = Fingerprint::shallow_of::<Operation>().unwrap();
+    let operation = Operation { id: OperationId(1), request };
+    let command = labgob::encode_as(&operation, shallow, NewFields::Drop, NO_LIMIT).unwrap();
+    leader.rsm().raft().propose(command).unwrap();
+}
+
 /// An early leader writes such entries during a rolling upgrade.
 #[test]
 fn an_ambiguous_request_of_an_unchanged_type_is_executed() {
     for_seeds(1, |_| {
         let single = Single::new();
         let server = single.restart::<Store<Ledger>>();
-        let (shallow, mut client) =
-            (Fingerprint::shallow_of::<Operation>().unwrap(), Client::new());
-        let mut is_usable_after = |request| {
-            let request = Numbered { id: client.next_request(), request };
-            let operation = Operation { id: OperationId(1), request };
-            let command = labgob::encode_as(&operation, shallow, NewFields::Drop, NO_LIMIT);
-            server.rsm().raft().propose(command.unwrap()).unwrap();
-            Server::check(&single.disk(), Store::<Ledger>::default()).is_ok()
-        };
-        assert!(is_usable_after(map(Ledger::default())));
-        assert!(is_usable_after(ambiguous()));
+
+        // The server must be able to restart from its disk after either request.
+        let mut client = Client::new();
+        for request in [single_entry(Ledger::default()), ambiguous()] {
+            propose_shallow(&server, Numbered { id: client.next_request(), request });
+            assert!(Server::check(&single.disk(), Store::<Ledger>::default()).is_ok());
+        }
+
         labrt::sleep(Duration::from_secs(1));
-        assert_eq!(server.rsm().with_machine(|whole| whole.machine().0.clone()), ambiguous());
+        assert_eq!(server.rsm().with_machine(|state| state.machine().0.clone()), ambiguous());
         single.end();
     });
 }
 
 /// Lets the group have the release that an early build would have announced.
-fn make_early(server: &Server<Store<Ledger>>) {
+fn announce_early_release(server: &Server<Store<Ledger>>) {
     let raft = server.rsm().raft();
     let mut early = Announcement::all_in(raft).remove(0);
     let release = &mut early.release;
@@ -224,8 +252,11 @@ fn a_group_leaves_shallow_fingerprints_with_an_ambiguous_request_and_state() {
         let single = Single::new();
         let server = single.restart::<Store<Ledger>>();
         assert_eq!(call::<Store<Ledger>>(single.ends(), ambiguous()), Ok(ambiguous()));
-        make_early(&server);
+
+        // The next ambiguous request upgrades the group, which must not damage the state.
+        announce_early_release(&server);
         assert_eq!(call::<Store<Ledger>>(single.ends(), ambiguous()), Ok(ambiguous()));
+
         single.restart::<Store<Ledger>>();
         assert_eq!(call::<Store<Ledger>>(single.ends(), BTreeMap::new()), Ok(ambiguous()));
         single.end();
@@ -236,27 +267,25 @@ fn a_group_leaves_shallow_fingerprints_with_an_ambiguous_request_and_state() {
 #[test]
 fn a_leader_among_early_servers_accepts_an_ambiguous_request() {
     for_seeds(1, |_| {
-        let servers = Arc::new(labrt::Mutex::new(Vec::new()));
-        let started = Arc::clone(&servers);
-        let cluster = Cluster::new(ClusterOptions::new(3), move |setup: ServerSetup| {
-            let ServerSetup { peers, me, persister, tuning, .. } = setup;
-            let options = rsm::Options { peers, me, persister, max_raft_state: None, tuning };
+        let cluster_options = ClusterOptions::new(GROUP_SIZE);
+        let (cluster, servers) = cluster_with_handles(cluster_options, move |setup, servers| {
+            let me = setup.me;
+            let options = server_options(setup, None);
             let server = Server::start(options, Store::<Ledger>::default()).unwrap();
-            started.lock().push(server.clone());
+            servers.insert(me, server.clone());
             // Raft's own service lacks the method with which members ask about a release.
             let [calls, _] = server.services();
             vec![hosted([calls, server.rsm().raft().service()], move || server.kill())]
         });
-        labrt::sleep(Duration::from_secs(3));
-        let servers = servers.lock().clone();
-        let leader = servers.iter().find(|it| it.rsm().raft().state().is_leader()).unwrap();
-        let request = Numbered { id: Client::new().next_request(), request: BTreeMap::new() };
-        let shallow = Fingerprint::shallow_of::<Operation>().unwrap();
-        let first = Operation { id: OperationId(1), request };
-        let first = labgob::encode_as(&first, shallow, NewFields::Drop, NO_LIMIT);
-        leader.rsm().raft().propose(first.unwrap()).unwrap();
 
-        let ends = cluster.make_client().ends_to(&cluster.group(0).server_names());
+        // After the election, give the log a first entry of an early build.
+        labrt::sleep(Duration::from_secs(3));
+        let servers = servers.all();
+        let leader = servers.iter().find(|server| server.rsm().raft().state().is_leader()).unwrap();
+        let request = Numbered { id: Client::new().next_request(), request: BTreeMap::new() };
+        propose_shallow(leader, request);
+
+        let ends = new_client_ends(&cluster);
         assert_eq!(call::<Store<Ledger>>(ends, ambiguous()), Ok(ambiguous()));
         assert!(Announcement::all_in(leader.rsm().raft()).is_empty());
         cluster.cleanup();

@@ -7,9 +7,13 @@ use std::time::Duration;
 use labrpc::LinkFaults;
 use rsm::exactly_once::{CallError, Clerk, ExactlyOnce, Numbered, Server, Service};
 use rsm::sessions::{RequestId, SessionId, Stamp};
-use rsm::{Options, Snapshot as _, StateMachine};
+use rsm::{Snapshot as _, StateMachine};
 use serde::{Deserialize, Serialize};
-use tester::{Cluster, ClusterOptions, ServerSetup, assert_eq, check_snapshots, hosted, lab_test};
+use tester::{Cluster, ClusterOptions, assert_eq, check_snapshots, hosted, lab_test};
+
+use crate::support::{
+    GROUP_SIZE, Servers, cluster_with_handles, new_client_ends, restart_server, server_options,
+};
 
 /// Returns consecutive numbers, so that a second execution of a request is visible.
 #[derive(Default, Serialize, Deserialize)]
@@ -29,18 +33,25 @@ impl Service for Tickets {
     const NAME: &'static str = "Tickets";
 }
 
-type Servers = Arc<labrt::Mutex<Vec<Option<Server<Tickets>>>>>;
+/// A session window of more requests than a test sends, so that no session expires.
+const LONG_WINDOW: u64 = 1000;
 
-fn cluster(window: u64, reliable: bool) -> (Cluster, Servers) {
-    let servers: Servers = Arc::new(labrt::Mutex::new(vec![None, None, None]));
-    let started = Arc::clone(&servers);
-    let options = ClusterOptions::new(3).reliable(reliable);
-    let cluster = Cluster::new(options, move |setup: ServerSetup| {
-        let ServerSetup { peers, me, persister, tuning, .. } = setup;
-        let options = Options { peers, me, persister, max_raft_state: Some(1000), tuning };
+#[derive(PartialEq)]
+enum Network {
+    Reliable,
+    Lossy,
+}
+
+/// Starts three servers that take frequent snapshots. An idle session expires after one to two
+/// times `window` requests.
+fn start_cluster(window: u64, network: Network) -> (Cluster, Servers<Server<Tickets>>) {
+    let options = ClusterOptions::new(GROUP_SIZE).reliable(network == Network::Reliable);
+    let (cluster, servers) = cluster_with_handles(options, move |setup, servers| {
+        let me = setup.me;
+        let options = server_options(setup, Some(1000));
         let server = Server::start_with_window(options, Tickets::default(), window)
             .unwrap_or_else(|error| panic!("server {me}: {error}"));
-        started.lock()[me] = Some(server.clone());
+        servers.insert(me, server.clone());
         vec![hosted(server.services(), move || server.kill())]
     });
     cluster.begin("Test: exactly once");
@@ -50,40 +61,40 @@ fn cluster(window: u64, reliable: bool) -> (Cluster, Servers) {
 /// The longest time of a call, in which servers restart.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-fn clerk(cluster: &Cluster) -> Clerk<Tickets> {
-    let client = cluster.make_client();
-    Clerk::new(client.ends_to(&cluster.group(0).server_names())).expect("there are servers")
+fn new_clerk(cluster: &Cluster) -> Clerk<Tickets> {
+    Clerk::new(new_client_ends(cluster)).expect("there are servers")
 }
 
-/// On a network that loses and duplicates messages, with restarts. There must be as many tickets as
-/// calls, each of them once. Three tasks make the calls with the given clerks.
-fn tickets_under_restarts(clerk_of_task: impl Fn(&Cluster) -> Arc<Clerk<Tickets>>) {
-    const CALLS: u64 = 40;
-    let (cluster, _) = cluster(1000, false);
-    let twice = LinkFaults { duplicate: 0.3, ..LinkFaults::default() };
-    cluster.set_client_links(twice);
-    let clients: Vec<_> = (0..3)
-        .map(|_| {
-            let clerk = clerk_of_task(&cluster);
-            let call = move |_| {
-                let answer = clerk.call_until(labrt::now() + CALL_TIMEOUT, ());
-                answer.unwrap_or_else(|error| match error {
-                    CallError::TimedOut => {
-                        panic!("a call has no reply at its deadline, after 60 s")
-                    }
-                    _ => panic!("a call gave {error:?}: a copy must get the reply to its original"),
-                })
-            };
-            let calls = move || (0..CALLS).map(call).collect::<Vec<_>>();
-            tester::spawn(calls)
-        })
-        .collect();
-    for server in 0..3 {
-        labrt::sleep(Duration::from_millis(300));
-        cluster.group(0).shutdown_server(server);
-        cluster.group(0).start_server(server);
-        cluster.group(0).connect_one(server);
+/// Makes a call that must succeed, whatever the faults.
+fn take_ticket(clerk: &Clerk<Tickets>) -> u64 {
+    match clerk.call_until(labrt::now() + CALL_TIMEOUT, ()) {
+        Ok(ticket) => ticket,
+        Err(CallError::TimedOut) => panic!("a call has no reply at its deadline, after 60 s"),
+        Err(error) => panic!("a call gave {error:?}: a copy must get the reply to its original"),
     }
+}
+
+/// Takes tickets from several tasks while messages are lost and duplicated, and servers restart.
+/// There must be as many tickets as calls, each of them once.
+fn tickets_under_restarts(clerk_of_task: impl Fn(&Cluster) -> Arc<Clerk<Tickets>>) {
+    const TASKS: u64 = 3;
+    const CALLS_PER_TASK: u64 = 40;
+    const CALLS: u64 = TASKS * CALLS_PER_TASK;
+
+    let (cluster, _) = start_cluster(LONG_WINDOW, Network::Lossy);
+    cluster.set_client_links(LinkFaults { duplicate: 0.3, ..LinkFaults::default() });
+
+    let mut clients = Vec::new();
+    for _ in 0..TASKS {
+        let clerk = clerk_of_task(&cluster);
+        let take_tickets = move || Vec::from_iter((0..CALLS_PER_TASK).map(|_| take_ticket(&clerk)));
+        clients.push(tester::spawn(take_tickets));
+    }
+    for server in 0..GROUP_SIZE {
+        labrt::sleep(Duration::from_millis(300));
+        restart_server(&cluster.group(0), server);
+    }
+
     let mut tickets: Vec<u64> =
         clients.into_iter().flat_map(|client| client.join().unwrap()).collect();
     tickets.sort_unstable();
@@ -92,14 +103,14 @@ fn tickets_under_restarts(clerk_of_task: impl Fn(&Cluster) -> Arc<Clerk<Tickets>
         panic!("two calls got ticket {ticket}: what was executed before is lost");
     }
     let last = tickets.last().copied().unwrap_or_default();
-    assert_eq!(last, 3 * CALLS, "so many tickets for {} calls: one was executed twice", 3 * CALLS);
+    assert_eq!(last, CALLS, "so many tickets for {CALLS} calls: one was executed twice");
     cluster.end();
 }
 
 /// Each task has a clerk of its own.
 #[test]
 fn every_call_is_executed_once() {
-    lab_test!(|| tickets_under_restarts(|cluster| Arc::new(clerk(cluster))));
+    lab_test!(|| tickets_under_restarts(|cluster| Arc::new(new_clerk(cluster))));
 }
 
 /// All tasks share a clerk and therefore a session.
@@ -108,7 +119,7 @@ fn every_call_of_a_shared_clerk_is_executed_once() {
     lab_test!(|| {
         let shared = std::cell::OnceCell::new();
         tickets_under_restarts(|cluster| {
-            Arc::clone(shared.get_or_init(|| Arc::new(clerk(cluster))))
+            Arc::clone(shared.get_or_init(|| Arc::new(new_clerk(cluster))))
         });
     });
 }
@@ -119,18 +130,20 @@ fn every_call_of_a_shared_clerk_is_executed_once() {
 fn sessions_of_departed_clients_are_freed() {
     lab_test!(|| {
         const WINDOW: u64 = 10;
-        let (cluster, servers) = cluster(WINDOW, true);
+        let (cluster, servers) = start_cluster(WINDOW, Network::Reliable);
         for number in 1..=50 {
-            assert_eq!(clerk(&cluster).call(()), Ok(number), "a new client each time");
+            assert_eq!(new_clerk(&cluster).call(()), Ok(number), "a new client each time");
         }
+
+        // Let the followers catch up, and compare their tables.
         labrt::sleep(Duration::from_secs(1));
         let sessions = |server: &Server<Tickets>| {
             server.rsm().with_machine(|machine| machine.sessions().clone())
         };
-        let all: Vec<_> = servers.lock().iter().flatten().map(sessions).collect();
-        assert!(all[0].len() as u64 <= 2 * WINDOW, "{} sessions", all[0].len());
+        let tables = servers.map(sessions);
+        assert!(tables[0].len() as u64 <= 2 * WINDOW, "{} sessions", tables[0].len());
         assert!(
-            all.iter().all(|sessions| *sessions == all[0]),
+            tables.iter().all(|sessions| *sessions == tables[0]),
             "the machines differ after the same commands and snapshots"
         );
         cluster.end();
@@ -141,13 +154,15 @@ fn sessions_of_departed_clients_are_freed() {
 #[test]
 fn a_call_ends_at_its_deadline() {
     lab_test!(|| {
-        let (cluster, _) = cluster(1000, true);
-        let clerk = clerk(&cluster);
+        let (cluster, _) = start_cluster(LONG_WINDOW, Network::Reliable);
+        let clerk = new_clerk(&cluster);
         assert_eq!(clerk.call(()), Ok(1));
+
         cluster.group(0).shutdown_server(0);
         cluster.group(0).shutdown_server(1);
         let begun = labrt::now();
         let outcome = clerk.call_until(begun + Duration::from_millis(700), ());
+
         assert_eq!(outcome, Err(CallError::TimedOut));
         let took = begun.elapsed().as_millis();
         assert!((690..900).contains(&took), "{took} ms");
@@ -159,20 +174,23 @@ fn a_call_ends_at_its_deadline() {
 #[test]
 fn a_snapshot_has_all_answers() {
     lab_test!(|| {
-        let new = || ExactlyOnce::new(Tickets::default(), 20);
+        let new_machine = || ExactlyOnce::new(Tickets::default(), 20);
         let restart = |machine: &ExactlyOnce<Tickets>| {
-            let mut restarted = new();
+            let mut restarted = new_machine();
             restarted.restore(&machine.snapshot()).expect("the machine rejects its own snapshot");
             restarted
         };
+
+        // Four sessions each repeat their last request, or send the next one, at random.
         let mut numbers = [1; 4];
         let calls = (0..300).map(|_| {
             let session = labrt::random_range(0..numbers.len());
             numbers[session] += labrt::random_range(0..2);
-            let (number, opened) = (numbers[session], Stamp::ZERO);
+            let number = numbers[session];
+            let opened = Stamp::ZERO;
             let session = SessionId::new(session as u64);
             Numbered { id: RequestId { session, opened, number }, request: () }
         });
-        check_snapshots(new(), restart, ExactlyOnce::do_op, calls);
+        check_snapshots(new_machine(), restart, ExactlyOnce::do_op, calls);
     });
 }

@@ -1,33 +1,37 @@
-//! Machines that panic. These tests run on threads, where a panic ends only one task. In a
-//! simulation it would end the run.
+//! A server whose machine panics must stop, because its state is unknown, while the others go on.
+//! These tests run on threads, where a panic ends only one task; in a simulation it would end the
+//! run. The last two tests check the errors for an oversized request and for a killed server.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use rsm::{
     Error, MAX_REQUEST_BYTES, Options, RestoreError, Rsm, Snapshot, StateMachine, SubmitError,
 };
 use serde::{Deserialize, Serialize};
-use tester::{
-    Backend, Cluster, ClusterOptions, ServerSetup, TestOptions, assert_eq, hosted, lab_test,
-};
+use tester::{Backend, Cluster, ClusterOptions, TestOptions, assert_eq, hosted, lab_test};
+
+use crate::support::{GROUP_SIZE, Servers, cluster_with_handles, server_options};
+
+/// Long enough for an election and a commit, even on a loaded machine.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Serialize, Deserialize)]
 enum Request {
+    /// Adds one to the count. The bytes only make the request larger.
     Add(Vec<u8>),
     /// The machine of the server with this number panics.
     PanicOn(usize),
 }
 
 /// Counts, and panics on request.
-struct Fussy {
+struct FaultyCounter {
     me: usize,
     count: u64,
     /// Whether `snapshot` panics.
     snapshot_panics: bool,
 }
 
-impl StateMachine for Fussy {
+impl StateMachine for FaultyCounter {
     type Request = Request;
     type Reply = u64;
 
@@ -41,7 +45,7 @@ impl StateMachine for Fussy {
     }
 }
 
-impl Snapshot for Fussy {
+impl Snapshot for FaultyCounter {
     fn snapshot(&self) -> Vec<u8> {
         assert!(!self.snapshot_panics, "a fault of snapshots");
         self.count.snapshot()
@@ -53,50 +57,49 @@ impl Snapshot for Fussy {
     }
 }
 
-type Servers = Arc<labrt::Mutex<Vec<Option<Rsm<Fussy>>>>>;
-
-fn cluster(max_raft_state: Option<usize>, panics_on: Option<usize>) -> (Cluster, Servers) {
-    let servers: Servers = Arc::new(labrt::Mutex::new(vec![None, None, None]));
-    let started = Arc::clone(&servers);
-    let cluster = Cluster::new(ClusterOptions::new(3), move |setup: ServerSetup| {
-        let ServerSetup { peers, me, persister, tuning, .. } = setup;
-        let machine = Fussy { me, count: 0, snapshot_panics: panics_on == Some(me) };
-        let rsm = Rsm::start(Options { peers, me, persister, max_raft_state, tuning }, machine)
+/// Starts three servers. The one with the index `snapshot_panics_on` panics at its first snapshot.
+fn start_cluster(
+    max_raft_state: Option<usize>,
+    snapshot_panics_on: Option<usize>,
+) -> (Cluster, Servers<Rsm<FaultyCounter>>) {
+    let cluster_options = ClusterOptions::new(GROUP_SIZE);
+    let (cluster, servers) = cluster_with_handles(cluster_options, move |setup, servers| {
+        let me = setup.me;
+        let machine =
+            FaultyCounter { me, count: 0, snapshot_panics: snapshot_panics_on == Some(me) };
+        let rsm = Rsm::start(server_options(setup, max_raft_state), machine)
             .unwrap_or_else(|error| panic!("server {me}: {error}"));
-        started.lock()[me] = Some(rsm.clone());
+        servers.insert(me, rsm.clone());
         vec![hosted([rsm.raft().service()], move || rsm.kill())]
     });
     cluster.begin("Test: a machine that fails");
     (cluster, servers)
 }
 
-fn all(servers: &Servers) -> Vec<Rsm<Fussy>> {
-    servers.lock().iter().flatten().cloned().collect()
-}
-
-/// Submits to one server after the other until one executes it.
-fn add(servers: &Servers, timeout: Duration) -> Option<u64> {
+/// Tries the servers in turn until one adds to the count, and returns the new count. Gives up after
+/// [`REQUEST_TIMEOUT`].
+fn add(servers: &Servers<Rsm<FaultyCounter>>) -> Option<u64> {
     let begun = labrt::now();
-    while begun.elapsed() < timeout {
-        let small = || Request::Add(Vec::new());
-        let second = Duration::from_secs(1);
-        let answer = |server: &Rsm<Fussy>| server.submit_within(second, small()).ok();
-        if let Some(count) = all(servers).iter().find_map(answer) {
-            return Some(count);
+    while begun.elapsed() < REQUEST_TIMEOUT {
+        for server in servers.all() {
+            if let Ok(count) =
+                server.submit_within(Duration::from_secs(1), Request::Add(Vec::new()))
+            {
+                return Some(count);
+            }
         }
         labrt::sleep(Duration::from_millis(20));
     }
     None
 }
 
-fn leader(servers: &Servers) -> usize {
-    all(servers)
+fn find_leader(servers: &Servers<Rsm<FaultyCounter>>) -> usize {
+    servers
+        .all()
         .iter()
         .position(|server| server.raft().state().is_leader())
         .expect("somebody leads")
 }
-
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn on_threads(body: impl Fn() + Clone + Send + Sync + 'static) {
     let outcome = tester::run(Backend::Threads, 1, &TestOptions::default(), body);
@@ -108,31 +111,34 @@ fn on_threads(body: impl Fn() + Clone + Send + Sync + 'static) {
 #[test]
 fn a_leader_whose_machine_panics_stops() {
     on_threads(|| {
-        let (cluster, servers) = cluster(None, None);
-        assert!(add(&servers, REQUEST_TIMEOUT).is_some());
-        let at = leader(&servers);
-        let failing = all(&servers)[at].clone();
+        let (cluster, servers) = start_cluster(None, None);
+        assert!(add(&servers).is_some());
+
+        let leader = find_leader(&servers);
+        let failing = servers.all()[leader].clone();
         let waiting = failing.clone();
-        let endless = labrt::spawn(move || waiting.submit(Request::PanicOn(at)));
-        assert_eq!(endless.join().unwrap(), Err(SubmitError::ShutDown));
+        let caller = labrt::spawn(move || waiting.submit(Request::PanicOn(leader)));
+        assert_eq!(caller.join().unwrap(), Err(SubmitError::ShutDown));
+
         assert!(!failing.raft().state().is_leader(), "a server that failed must not lead");
         let later = failing.submit(Request::Add(Vec::new()));
         assert_eq!(later, Err(SubmitError::ShutDown));
-        assert!(add(&servers, REQUEST_TIMEOUT).is_some(), "two of three servers are well");
+        assert!(add(&servers).is_some(), "two of three servers are well");
         cluster.cleanup();
     });
 }
 
-/// The same in `snapshot`.
+/// S0 panics at its first snapshot, which 50 requests are enough to cause. It must stop serving.
 #[test]
 fn a_server_whose_snapshot_panics_stops() {
     on_threads(|| {
-        let (cluster, servers) = cluster(Some(500), Some(0));
+        let (cluster, servers) = start_cluster(Some(500), Some(0));
         for _ in 0..50 {
-            assert!(add(&servers, REQUEST_TIMEOUT).is_some(), "two of three servers are well");
+            assert!(add(&servers).is_some(), "two of three servers are well");
         }
+
         // A follower applies commands later than its leader; on a busy machine, much later.
-        let failing = all(&servers)[0].clone();
+        let failing = servers.all()[0].clone();
         let small = || Request::Add(Vec::new());
         let begun = labrt::now();
         while failing.submit_within(REQUEST_TIMEOUT, small()) != Err(SubmitError::ShutDown) {
@@ -147,6 +153,7 @@ fn a_server_whose_snapshot_panics_stops() {
 #[test]
 fn a_server_whose_restore_panics_does_not_start() {
     on_threads(|| {
+        // Use Raft alone to save the snapshot that makes the machine panic.
         let network = labrpc::Network::new();
         let peers = vec![network.make_end("self").unwrap()];
         let persister = labrt::Persister::new();
@@ -162,7 +169,8 @@ fn a_server_whose_restore_panics_does_not_start() {
         }
         raft.snapshot(applied.recv().unwrap().index(), b"panic".to_vec());
         raft.kill();
-        let machine = Fussy { me: 0, count: 0, snapshot_panics: false };
+
+        let machine = FaultyCounter { me: 0, count: 0, snapshot_panics: false };
         let options =
             Options { peers, me: 0, persister, max_raft_state: None, tuning: Default::default() };
         match Rsm::start(options, machine) {
@@ -174,23 +182,26 @@ fn a_server_whose_restore_panics_does_not_start() {
     });
 }
 
-/// A request above the size limit is rejected before anything happens. One just below the limit is
-/// executed, and is read back after a restart.
+/// A request above the size limit is rejected before anything happens. A large one below the limit
+/// is executed, and is read back after a restart.
 #[test]
 fn requests_have_a_limit() {
     lab_test!(|| {
-        let (cluster, servers) = cluster(None, None);
-        assert_eq!(add(&servers, REQUEST_TIMEOUT), Some(1));
-        let server = all(&servers)[leader(&servers)].clone();
+        let (cluster, servers) = start_cluster(None, None);
+        assert_eq!(add(&servers), Some(1));
+        let server = servers.all()[find_leader(&servers)].clone();
+
         let before = server.raft().persist_bytes();
         let large = server.submit(Request::Add(vec![1; MAX_REQUEST_BYTES]));
         assert!(matches!(large, Err(SubmitError::TooLarge { limit: MAX_REQUEST_BYTES, .. })));
         assert_eq!(server.raft().persist_bytes(), before, "nothing was proposed");
+
         // Elements of a sequence take more memory than bytes.
         assert_eq!(server.submit(Request::Add(vec![1; 3 << 20])), Ok(2));
+
         cluster.group(0).shutdown();
         cluster.group(0).start_servers();
-        assert_eq!(add(&servers, REQUEST_TIMEOUT), Some(3));
+        assert_eq!(add(&servers), Some(3));
         cluster.cleanup();
     });
 }
@@ -199,9 +210,9 @@ fn requests_have_a_limit() {
 #[test]
 fn a_submit_after_a_kill_is_told() {
     lab_test!(|| {
-        let (cluster, servers) = cluster(None, None);
-        assert!(add(&servers, REQUEST_TIMEOUT).is_some());
-        for server in all(&servers) {
+        let (cluster, servers) = start_cluster(None, None);
+        assert!(add(&servers).is_some());
+        for server in servers.all() {
             server.kill();
             assert_eq!(server.submit(Request::Add(Vec::new())), Err(SubmitError::ShutDown));
             let read = server.read(REQUEST_TIMEOUT, |machine| machine.count);

@@ -1,17 +1,18 @@
 //! A machine discards much of its state, and the disk shrinks at once
 //! ([`Snapshot::take_freed_bytes`]).
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use rsm::{Options, RestoreError, Rsm, Snapshot, StateMachine};
+use rsm::{RestoreError, Rsm, Snapshot, StateMachine};
 use serde::{Deserialize, Serialize};
-use tester::{Cluster, ClusterOptions, ServerSetup, assert_eq, hosted, lab_test};
+use tester::{Cluster, ClusterOptions, assert_eq, hosted, lab_test};
+
+use crate::support::{GROUP_SIZE, Servers, cluster_with_handles, server_options};
 
 const MAX_RAFT_STATE: usize = 10_000;
 /// The size of one item in bytes.
-const ITEM: usize = 500;
-/// Enough items that a snapshot is about as large as the limit.
+const ITEM_BYTES: usize = 500;
+/// Enough items that a snapshot is larger than the limit.
 const ITEMS: usize = 40;
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -21,12 +22,19 @@ enum Request {
     Nothing,
 }
 
+/// Whether a machine tells rsm about the bytes that it has freed.
+#[derive(Clone, Copy)]
+enum FreedBytes {
+    Reported,
+    Unreported,
+}
+
 /// A heap of items. Replies with their number.
 struct Heap {
     items: Vec<Vec<u8>>,
+    /// The bytes that were freed and not reported yet.
     freed: usize,
-    /// Whether the machine reports freed memory.
-    tells: bool,
+    reporting: FreedBytes,
 }
 
 impl StateMachine for Heap {
@@ -56,52 +64,56 @@ impl Snapshot for Heap {
     }
 
     fn take_freed_bytes(&mut self) -> usize {
-        if self.tells { std::mem::take(&mut self.freed) } else { 0 }
+        match self.reporting {
+            FreedBytes::Reported => std::mem::take(&mut self.freed),
+            FreedBytes::Unreported => 0,
+        }
     }
 }
 
-type Servers = Arc<labrt::Mutex<Vec<Option<Rsm<Heap>>>>>;
-
-fn cluster(tells: bool) -> (Cluster, Servers) {
-    let servers: Servers = Arc::new(labrt::Mutex::new(vec![None, None, None]));
-    let to_starter = Arc::clone(&servers);
-    let cluster = Cluster::new(ClusterOptions::new(3), move |setup: ServerSetup| {
-        let ServerSetup { peers, me, persister, tuning, .. } = setup;
-        let max_raft_state = Some(MAX_RAFT_STATE);
-        let options = Options { peers, me, persister, max_raft_state, tuning };
-        let rsm = Rsm::start(options, Heap { items: Vec::new(), freed: 0, tells })
+fn start_cluster(reporting: FreedBytes) -> (Cluster, Servers<Rsm<Heap>>) {
+    let cluster_options = ClusterOptions::new(GROUP_SIZE);
+    let (cluster, servers) = cluster_with_handles(cluster_options, move |setup, servers| {
+        let me = setup.me;
+        let options = server_options(setup, Some(MAX_RAFT_STATE));
+        let rsm = Rsm::start(options, Heap { items: Vec::new(), freed: 0, reporting })
             .unwrap_or_else(|error| panic!("server {me}: {error}"));
-        to_starter.lock()[me] = Some(rsm.clone());
+        servers.insert(me, rsm.clone());
         vec![hosted([rsm.raft().service()], move || rsm.kill())]
     });
     cluster.begin("Test: a machine drops its state");
     (cluster, servers)
 }
 
-fn submit(servers: &Servers, request: &Request) -> usize {
+/// Tries the servers in turn until one executes the request. Returns the number of items.
+fn submit(servers: &Servers<Rsm<Heap>>, request: &Request) -> usize {
     loop {
-        let servers: Vec<Rsm<Heap>> = servers.lock().iter().flatten().cloned().collect();
-        let answer = servers.iter().find_map(|server| server.submit(request.clone()).ok());
-        match answer {
-            Some(items) => return items,
-            None => labrt::sleep(Duration::from_millis(20)),
+        for server in servers.all() {
+            if let Ok(items) = server.submit(request.clone()) {
+                return items;
+            }
         }
+        labrt::sleep(Duration::from_millis(20));
     }
 }
 
-/// Fills and clears the machine. Returns the size of the largest snapshot before and after, in
-/// bytes.
-fn fill_and_clear(tells: bool) -> (usize, usize, Cluster, Servers) {
-    let (cluster, servers) = cluster(tells);
-    for at in 0..ITEMS {
-        assert_eq!(submit(&servers, &Request::Add(vec![at as u8; ITEM])), at + 1);
+/// Fills the machine, and returns the size of the largest snapshot afterwards.
+fn fill(cluster: &Cluster, servers: &Servers<Rsm<Heap>>) -> usize {
+    for item in 0..ITEMS {
+        assert_eq!(submit(servers, &Request::Add(vec![item as u8; ITEM_BYTES])), item + 1);
     }
+    settled_snapshot_size(cluster)
+}
+
+/// Clears the machine, and returns the size of the largest snapshot afterwards.
+fn clear(cluster: &Cluster, servers: &Servers<Rsm<Heap>>) -> usize {
+    assert_eq!(submit(servers, &Request::Clear), 0);
+    settled_snapshot_size(cluster)
+}
+
+fn settled_snapshot_size(cluster: &Cluster) -> usize {
     labrt::sleep(Duration::from_millis(200)); // a follower may be late with its last snapshot
-    let full = cluster.group(0).snapshot_size();
-    assert_eq!(submit(&servers, &Request::Clear), 0);
-    labrt::sleep(Duration::from_millis(200)); // the followers, too
-    let cleared = cluster.group(0).snapshot_size();
-    (full, cleared, cluster, servers)
+    cluster.group(0).snapshot_size()
 }
 
 /// On every server, the snapshot with the discarded items is replaced without a further request.
@@ -109,9 +121,12 @@ fn fill_and_clear(tells: bool) -> (usize, usize, Cluster, Servers) {
 #[test]
 fn dropped_state_leaves_the_disk() {
     lab_test!(|| {
-        let (full, cleared, cluster, servers) = fill_and_clear(true);
+        let (cluster, servers) = start_cluster(FreedBytes::Reported);
+        let full = fill(&cluster, &servers);
+        let cleared = clear(&cluster, &servers);
         assert!(full > MAX_RAFT_STATE, "the snapshot of {ITEMS} items has {full} bytes");
-        assert!(cleared < ITEM, "the snapshot of no items has {cleared} bytes");
+        assert!(cleared < ITEM_BYTES, "the snapshot of no items has {cleared} bytes");
+
         cluster.group(0).shutdown();
         cluster.group(0).start_servers();
         assert_eq!(submit(&servers, &Request::Nothing), 0, "items are back after a restart");
@@ -123,8 +138,11 @@ fn dropped_state_leaves_the_disk() {
 #[test]
 fn untold_dropped_state_stays_on_the_disk() {
     lab_test!(|| {
-        let (full, cleared, cluster, servers) = fill_and_clear(false);
+        let (cluster, servers) = start_cluster(FreedBytes::Unreported);
+        let full = fill(&cluster, &servers);
+        let cleared = clear(&cluster, &servers);
         assert_eq!(cleared, full);
+
         cluster.group(0).shutdown();
         cluster.group(0).start_servers();
         // The log after the snapshot is executed again.

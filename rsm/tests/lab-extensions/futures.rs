@@ -1,4 +1,8 @@
 //! The calls of a clerk that return a future, and what it costs to wait for a turn.
+//!
+//! A session carries one request at a time, so a call waits for its *turn* until one of the clerk's
+//! sessions is idle. The tests poll futures with [`Executor`], whose `run` returns the number of
+//! futures that are still pending, and whose `cancel` drops one.
 
 use std::collections::BTreeSet;
 use std::pin::Pin;
@@ -9,21 +13,22 @@ use std::time::Duration;
 use labrpc::{LinkFaults, NEVER};
 use labrt::future::block_on;
 use labrt::{Node, random_range, sim, sleep};
+use rsm::StateMachine;
 use rsm::exactly_once::{
     CallError, Clerk, MAX_ASYNC_QUERIES, MAX_ASYNC_WAITS, MAX_QUEUED_CALLS, Server, Service, Turns,
 };
 use rsm::queries::Queries;
-use rsm::{Options, StateMachine};
 use serde::{Deserialize, Serialize};
 use tester::{
     Client, Cluster, ClusterOptions, ServerSetup, TestOptions, assert_eq, hosted, lab_test,
 };
 
 use crate::executor::Executor;
+use crate::support::{GROUP_SIZE, restart_server, server_options};
 
 const MS: Duration = Duration::from_millis(1);
 /// Long enough for all calls of a test.
-const GENEROUS: Duration = Duration::from_secs(60);
+const AMPLE_TIME: Duration = Duration::from_secs(60);
 
 /// Records each request, and replies with its position.
 #[derive(Default, Serialize, Deserialize)]
@@ -74,32 +79,33 @@ impl rsm::Accepts<Record> for Journal {
     }
 }
 
-/// Three servers, and a clerk with so many sessions that has found the leader.
+/// Starts three servers, and a clerk with this many sessions that has already found the leader. The
+/// `Client` controls the clerk's links.
 fn start(title: &str, sessions: usize) -> (Cluster, Client, Arc<Clerk<Journal>>) {
-    let cluster = Cluster::new(ClusterOptions::new(3), move |setup: ServerSetup| {
-        let ServerSetup { peers, me, persister, tuning, .. } = setup;
-        let options = Options { peers, me, persister, max_raft_state: None, tuning };
+    let cluster = Cluster::new(ClusterOptions::new(GROUP_SIZE), move |setup: ServerSetup| {
+        let options = server_options(setup, None);
         let server = Server::start(options, Journal::default()).unwrap();
         vec![hosted(server.services_with_queries(), move || server.kill())]
     });
     cluster.begin(title);
+
     let client = cluster.make_client();
     let ends = client.ends_to(&cluster.group(0).server_names());
     let clerk = Clerk::with_sessions(ends, sessions.try_into().unwrap()).unwrap();
-    assert!(journal(&clerk).is_empty());
+    assert!(read_journal(&clerk).is_empty());
     (cluster, client, Arc::new(clerk))
 }
 
-fn journal(clerk: &Clerk<Journal>) -> Vec<usize> {
-    clerk.wait_within(GENEROUS, 0).unwrap()
+fn read_journal(clerk: &Clerk<Journal>) -> Vec<usize> {
+    clerk.wait_within(AMPLE_TIME, 0).unwrap()
 }
 
 fn latency(latency: Duration) -> LinkFaults {
     LinkFaults { latency, ..LinkFaults::default() }
 }
 
-/// For tests that count or measure.
-fn exact() -> TestOptions {
+/// Turns off the simulator's random pauses, for tests that count or measure.
+fn exact_timing() -> TestOptions {
     TestOptions::default().without_pauses()
 }
 
@@ -107,30 +113,36 @@ fn exact() -> TestOptions {
 /// moments: in the queue, while they open a session, and with their request in flight.
 #[test]
 fn cancelled_calls_leave_the_others_executed_exactly_once() {
+    const CALLS: usize = 120;
+    const CALLS_PER_RESTART: usize = CALLS / GROUP_SIZE;
+
     lab_test!(|| {
         let (cluster, client, clerk) = start("Test: futures under faults", 4);
         cluster.set_reliable(false);
         client.set_links(&LinkFaults { duplicate: 0.3, long_delay: 0.05, ..latency(5 * MS) });
-        let (mut executor, clerk) = (Executor::new(), &*clerk);
-        for request in 0..120 {
+
+        let mut executor = Executor::new();
+        let clerk = &*clerk;
+        for request in 0..CALLS {
             executor.spawn(async move { (request, clerk.call_async(request).await) });
             executor.run(random_range(0..60) * MS);
-            let victim = request.saturating_sub(random_range(0..6));
-            if victim % 3 != 0 {
-                executor.cancel(victim);
+
+            // Every third call is never cancelled, so that there are replies to check.
+            let recent_call = request.saturating_sub(random_range(0..6));
+            if recent_call % 3 != 0 {
+                executor.cancel(recent_call);
             }
-            if request % 40 == 20 {
-                cluster.group(0).shutdown_server(request / 40);
-                cluster.group(0).start_server(request / 40);
-                cluster.group(0).connect_one(request / 40);
+            if request % CALLS_PER_RESTART == CALLS_PER_RESTART / 2 {
+                restart_server(&cluster.group(0), request / CALLS_PER_RESTART);
             }
         }
-        assert_eq!(executor.run(GENEROUS), 0, "calls that have not returned");
+        assert_eq!(executor.run(AMPLE_TIME), 0, "calls that have not returned");
         sleep(Duration::from_secs(3)); // for the delayed copies
-        let journal = journal(clerk);
+
+        let journal = read_journal(clerk);
         let distinct: BTreeSet<_> = journal.iter().collect();
         assert_eq!(distinct.len(), journal.len(), "a request was executed twice: {journal:?}");
-        assert!((40..120).contains(&executor.outputs.len()), "some calls are cancelled");
+        assert!((CALLS / 3..CALLS).contains(&executor.outputs.len()), "some calls are cancelled");
         for (request, reply) in executor.outputs {
             let executed = journal.get(reply.unwrap());
             assert_eq!(executed, Some(&request), "a call got the reply to another request");
@@ -143,65 +155,85 @@ fn cancelled_calls_leave_the_others_executed_exactly_once() {
 /// session, and must not be taken for a copy.
 #[test]
 fn the_session_of_a_cancelled_call_carries_the_next_one() {
-    lab_test!(exact(), || {
+    lab_test!(exact_timing(), || {
         let (cluster, client, clerk) = start("Test: a call after a cancelled one", 1);
         assert_eq!(clerk.call(10), Ok(0));
+
+        // After 300 ms, the first request has been executed, and its reply is still on its way.
         client.set_links(&latency(200 * MS));
         let mut executor = Executor::new();
         let [sent, queued] = [11, 12].map(|request| executor.spawn(clerk.call_async(request)));
         executor.spawn(clerk.call_async(13));
         assert_eq!(executor.run(300 * MS), 3);
+
         // This gives the turn to `queued`, which is dropped before it notices.
         executor.cancel(sent);
         executor.cancel(queued);
-        assert_eq!(executor.run(GENEROUS), 0, "the turn of a cancelled call was not passed on");
+        assert_eq!(executor.run(AMPLE_TIME), 0, "the turn of a cancelled call was not passed on");
         assert_eq!(executor.outputs, [Ok(2)], "a call got the reply to another request");
-        assert_eq!(journal(&clerk), [10, 11, 13]);
+        assert_eq!(read_journal(&clerk), [10, 11, 13]);
         cluster.end();
     });
 }
 
 #[test]
 fn calls_that_are_cancelled_during_an_outage_leave_nothing_behind() {
-    lab_test!(exact(), || {
+    const CALLS: usize = 600;
+
+    lab_test!(exact_timing(), || {
         let (cluster, _client, clerk) = start("Test: 600 cancelled calls", 64);
         cluster.group(0).shutdown();
-        let (tasks, mut executor) = (Node::current().live_tasks(), Executor::new());
-        for request in 0..600 {
+
+        let tasks = Node::current().live_tasks();
+        let mut executor = Executor::new();
+        for request in 0..CALLS {
             executor.spawn(clerk.call_async(request));
         }
-        assert_eq!(executor.run(500 * MS), 600);
+        assert_eq!(executor.run(500 * MS), CALLS);
         assert!(Node::current().live_tasks() <= tasks, "waiting calls must not need tasks");
+
+        // Cancel all of them.
         drop(executor);
         let sent = cluster.rpc_total();
         sleep(Duration::from_secs(5));
         assert_eq!(cluster.rpc_total(), sent, "cancelled calls are still being retried");
+
+        // None was executed, so the next request is the first in the journal.
         cluster.group(0).start_servers();
         cluster.group(0).connect_all();
-        assert_eq!(clerk.call_within(GENEROUS, 600), Ok(0));
+        assert_eq!(clerk.call_within(AMPLE_TIME, CALLS), Ok(0));
         cluster.end();
     });
 }
 
 /// A clerk whose first server never replies, and whose other servers work.
-fn with_a_hanging_server(cluster: &Cluster) -> Clerk<Journal> {
-    let (names, slow) = (cluster.group(0).server_names(), cluster.make_client());
-    slow.set_links(&latency(GENEROUS));
+fn clerk_with_hanging_server(cluster: &Cluster) -> Clerk<Journal> {
+    let names = cluster.group(0).server_names();
+    let slow = cluster.make_client();
+    slow.set_links(&latency(AMPLE_TIME));
     let ends = [vec![slow.end_to(names[0])], cluster.make_client().ends_to(&names)].concat();
     Clerk::new(ends).unwrap()
 }
 
 #[test]
 fn a_future_leaves_a_hanging_server_after_the_timeout() {
-    lab_test!(exact(), || {
+    lab_test!(exact_timing(), || {
         let (cluster, ..) = start("Test: a future and a hanging server", 1);
-        let new = || with_a_hanging_server(&cluster);
+        let new_clerk = || clerk_with_hanging_server(&cluster);
+
+        // The default timeout, a shorter one and a longer one.
         let timeouts = [2000 * MS, 300 * MS, 7000 * MS];
-        let clerks = [new(), new().with_timeout(timeouts[1]), new().with_timeout(timeouts[2])];
+        let clerks = [
+            new_clerk(),
+            new_clerk().with_timeout(timeouts[1]),
+            new_clerk().with_timeout(timeouts[2]),
+        ];
+
         for (number, (clerk, timeout)) in clerks.iter().zip(timeouts).enumerate() {
-            let (mut executor, begun) = (Executor::new(), labrt::now());
+            let mut executor = Executor::new();
+            let begun = labrt::now();
             executor.spawn(clerk.call_async(number));
-            executor.run(GENEROUS);
+            executor.run(AMPLE_TIME);
             assert_eq!(executor.outputs, [Ok(number)]);
             let took = begun.elapsed();
             assert!((timeout..timeout + 200 * MS).contains(&took), "{took:?}, not {timeout:?}");
@@ -213,15 +245,18 @@ fn a_future_leaves_a_hanging_server_after_the_timeout() {
 /// A leader holds a waiting call for a second, which this clerk would take for a hang.
 #[test]
 fn a_waiter_with_a_short_timeout_stays_with_the_leader() {
-    lab_test!(exact(), || {
+    lab_test!(exact_timing(), || {
         let (cluster, client, writer) = start("Test: a wait with a short timeout", 1);
         let ends = client.ends_to(&cluster.group(0).server_names());
         let clerk = Clerk::<Journal>::new(ends).unwrap().with_timeout(400 * MS);
+
         // The leader holds each call for 200 ms, and the round trip takes 100 ms.
         client.set_links(&latency(50 * MS));
         let mut executor = Executor::new();
         executor.spawn(clerk.wait_async(1));
         executor.run(Duration::from_secs(1));
+
+        // The future is polled once for each attempt.
         let before = executor.polls;
         executor.run(Duration::from_secs(6));
         let attempts = executor.polls - before;
@@ -229,8 +264,9 @@ fn a_waiter_with_a_short_timeout_stays_with_the_leader() {
             (18..=21).contains(&attempts),
             "{attempts} attempts in 6 s, instead of one in 0.3 s"
         );
+
         assert_eq!(writer.call(7), Ok(0));
-        executor.run(GENEROUS);
+        executor.run(AMPLE_TIME);
         assert_eq!(executor.outputs, [Ok(vec![7])]);
         cluster.end();
     });
@@ -239,9 +275,10 @@ fn a_waiter_with_a_short_timeout_stays_with_the_leader() {
 /// The caller's timeout is shorter than that of one attempt, so no call gets past the first server.
 #[test]
 fn calls_that_are_cancelled_early_do_not_all_ask_the_same_server() {
-    lab_test!(exact(), || {
+    lab_test!(exact_timing(), || {
         let (cluster, ..) = start("Test: short timeouts and a hanging server", 1);
-        let (clerk, mut executor) = (with_a_hanging_server(&cluster), Executor::new());
+        let clerk = clerk_with_hanging_server(&cluster);
+        let mut executor = Executor::new();
         for request in 0..2 {
             let call = executor.spawn(clerk.call_async(request));
             executor.run(500 * MS);
@@ -254,17 +291,21 @@ fn calls_that_are_cancelled_early_do_not_all_ask_the_same_server() {
 
 #[test]
 fn futures_and_blocking_calls_share_one_queue() {
-    lab_test!(exact(), || {
+    lab_test!(exact_timing(), || {
         let (cluster, client, clerk) = start("Test: the order of futures and tasks", 1);
         client.set_links(&latency(100 * MS));
-        let (mut executor, mut tasks) = (Executor::new(), Vec::new());
+        let mut executor = Executor::new();
+        let mut tasks = Vec::new();
+
+        // The even requests are futures, and the odd ones block a task each.
         for request in [0, 2, 4, 6] {
             executor.spawn(clerk.call_async(request));
             let clerk = Arc::clone(&clerk);
             tasks.push(tester::spawn(move || clerk.call(request + 1)));
             sleep(MS);
         }
-        executor.run(GENEROUS);
+        executor.run(AMPLE_TIME);
+
         assert_eq!(executor.outputs, [0, 2, 4, 6].map(Ok), "calls take turns in their order");
         let replies: Vec<_> = tasks.into_iter().map(|task| task.join().unwrap()).collect();
         assert_eq!(replies, [1, 3, 5, 7].map(Ok));
@@ -276,38 +317,45 @@ fn futures_and_blocking_calls_share_one_queue() {
 /// opened once.
 #[test]
 fn a_crowd_of_futures_needs_three_polls_for_each_call() {
-    lab_test!(exact(), || {
+    lab_test!(exact_timing(), || {
         const CALLS: usize = 1000;
         let (cluster, _client, clerk) = start("Test: 1000 futures", 64);
         let mut executor = Executor::new();
         for request in 0..CALLS {
             executor.spawn(clerk.call_async(request));
         }
-        assert_eq!(executor.run(GENEROUS), 0);
+        assert_eq!(executor.run(AMPLE_TIME), 0);
         assert!(executor.polls <= 3 * CALLS, "{} polls for {CALLS} calls", executor.polls);
-        assert_eq!(journal(&clerk).len(), CALLS);
+        assert_eq!(read_journal(&clerk).len(), CALLS);
         cluster.end();
     });
 }
 
+/// The average number of task switches for one turn, when this many tasks compete for it.
+fn switches_per_turn(tasks: u64) -> u64 {
+    const TURNS: u64 = 1024;
+
+    let run = sim::run(sim::Config::new(1), move || {
+        let turns = Arc::new(Turns::default());
+        let take_turns = move || {
+            for _ in 0..TURNS / tasks {
+                let _turn = turns.wait_until(NEVER);
+                sleep(MS);
+            }
+        };
+        let handles: Vec<_> = (0..tasks).map(|_| labrt::spawn(take_turns.clone())).collect();
+        for handle in handles {
+            handle.join().unwrap();
+        }
+    });
+    run.result.unwrap();
+    run.report.switches / TURNS
+}
+
 #[test]
 fn a_turn_wakes_one_task_however_many_are_waiting() {
-    let switches_per_turn = |tasks: u64| {
-        let run = sim::run(sim::Config::new(1), move || {
-            let turns = Arc::new(Turns::default());
-            let take_turns = move || {
-                for _ in 0..1024 / tasks {
-                    let _turn = turns.wait_until(NEVER);
-                    sleep(MS);
-                }
-            };
-            let all: Vec<_> = (0..tasks).map(|_| labrt::spawn(take_turns.clone())).collect();
-            all.into_iter().for_each(|task| task.join().unwrap());
-        });
-        run.result.unwrap();
-        run.report.switches / 1024
-    };
-    let (few, many) = (switches_per_turn(4), switches_per_turn(256));
+    let few = switches_per_turn(4);
+    let many = switches_per_turn(256);
     assert!(many <= few + 2, "a turn costs {few} switches among 4 tasks, and {many} among 256");
 }
 
@@ -316,7 +364,10 @@ fn a_turn_wakes_one_task_however_many_are_waiting() {
 #[test]
 fn a_call_with_too_little_time_left_is_passed_over() {
     let run = sim::run(sim::Config::new(1), || {
-        let (turns, begun) = (Arc::new(Turns::default()), labrt::now());
+        let turns = Arc::new(Turns::default());
+        let begun = labrt::now();
+
+        // Each call returns the millisecond at which it got its turn, if it got one.
         let call = |deadline: labrt::Instant| {
             let turns = Arc::clone(&turns);
             let task = labrt::spawn(move || {
@@ -328,6 +379,7 @@ fn a_call_with_too_little_time_left_is_passed_over() {
             sleep(MS);
             task
         };
+
         let deadlines = [NEVER, begun + 160 * MS, begun + 220 * MS, begun + 270 * MS, NEVER];
         deadlines.map(call).map(|task| task.join().unwrap())
     });
@@ -337,7 +389,7 @@ fn a_call_with_too_little_time_left_is_passed_over() {
 /// An executor may move a future to another task, whose waker then replaces the first.
 #[test]
 fn a_future_wakes_the_task_that_polled_it_last() {
-    lab_test!(exact(), || {
+    lab_test!(exact_timing(), || {
         let (cluster, _client, clerk) = start("Test: a future changes its task", 1);
         let mut executor = Executor::new();
         for request in 0..2 {
@@ -359,11 +411,13 @@ fn a_future_waits_for_an_answer_across_a_restart() {
         executor.spawn(async { clerk.wait_async(1).await.map(Some) });
         executor.spawn(clerk.query_async(1));
         assert_eq!(executor.run(Duration::from_secs(5)), 1);
+
+        // The query has returned without an answer, whereas the wait must survive the restart.
         cluster.group(0).shutdown();
         cluster.group(0).start_servers();
         cluster.group(0).connect_all();
         assert_eq!(clerk.call(7), Ok(0), "a wait must not hold the session");
-        executor.run(GENEROUS);
+        executor.run(AMPLE_TIME);
         assert_eq!(executor.outputs, [Ok(None), Ok(Some(vec![7]))]);
         cluster.end();
     });
@@ -375,14 +429,15 @@ fn a_typed_request_has_its_reply_in_every_form() {
         let (cluster, _client, clerk) = start("Test: typed requests", 1);
         let replies = [
             block_on(clerk.request_async(Record(1))),
-            block_on(clerk.request_async_within(GENEROUS, Record(2))),
+            block_on(clerk.request_async_within(AMPLE_TIME, Record(2))),
             clerk.request(Record(3)),
-            clerk.request_within(GENEROUS, Record(4)),
+            clerk.request_within(AMPLE_TIME, Record(4)),
         ];
         assert_eq!(replies, [true, false, false, false].map(Ok));
+
         let all = vec![1, 2, 3, 4];
-        assert_eq!(block_on(clerk.query_async_within(GENEROUS, 4)), Ok(Some(all.clone())));
-        assert_eq!(block_on(clerk.wait_async_within(GENEROUS, 4)), Ok(all));
+        assert_eq!(block_on(clerk.query_async_within(AMPLE_TIME, 4)), Ok(Some(all.clone())));
+        assert_eq!(block_on(clerk.wait_async_within(AMPLE_TIME, 4)), Ok(all));
         cluster.end();
     });
 }
@@ -391,50 +446,58 @@ fn a_typed_request_has_its_reply_in_every_form() {
 #[test]
 fn every_form_with_a_timeout_ends_at_its_deadline() {
     let run = sim::run(sim::Config::new(1), || {
-        let end = labrpc::ClientEnd::new(Arc::new(Silence::default()));
-        let (clerk, timeout) = (Clerk::<Journal>::new(vec![end]).unwrap(), 300 * MS);
-        let check = |call: &dyn Fn() -> Option<CallError>| {
+        let end = labrpc::ClientEnd::new(Arc::new(SilentNetwork::default()));
+        let clerk = Clerk::<Journal>::new(vec![end]).unwrap();
+        let timeout = 300 * MS;
+        let check_times_out = |call: &dyn Fn() -> Option<CallError>| {
             let begun = labrt::now();
             assert_eq!((call(), begun.elapsed()), (Some(CallError::TimedOut), timeout));
         };
-        check(&|| clerk.request_within(timeout, Record(0)).err());
-        check(&|| block_on(clerk.request_async_within(timeout, Record(0))).err());
-        check(&|| block_on(clerk.wait_async_within(timeout, 0)).err());
-        check(&|| block_on(clerk.query_async_within(timeout, 0)).err());
+
+        check_times_out(&|| clerk.request_within(timeout, Record(0)).err());
+        check_times_out(&|| block_on(clerk.request_async_within(timeout, Record(0))).err());
+        check_times_out(&|| block_on(clerk.wait_async_within(timeout, 0)).err());
+        check_times_out(&|| block_on(clerk.query_async_within(timeout, 0)).err());
         let mut executor = Executor::new();
-        (0..MAX_ASYNC_QUERIES).for_each(|_| _ = executor.spawn(clerk.query_async(0)));
-        check(&|| block_on(clerk.query_async_within(timeout, 0)).err());
+        for _ in 0..MAX_ASYNC_QUERIES {
+            executor.spawn(clerk.query_async(0));
+        }
+        check_times_out(&|| block_on(clerk.query_async_within(timeout, 0)).err());
     });
     run.result.unwrap();
 }
 
 /// A network that keeps all calls, and answers none.
 #[derive(Default)]
-struct Silence(labrt::Mutex<Vec<labrpc::Answer>>);
+struct SilentNetwork {
+    unanswered: labrt::Mutex<Vec<labrpc::Answer>>,
+}
 
-impl labrpc::Transport for Silence {
+impl labrpc::Transport for SilentNetwork {
     fn send(&self, _: labrpc::Request, answer: labrpc::Answer) {
-        self.0.lock().push(answer);
+        self.unanswered.lock().push(answer);
     }
 }
 
 /// A call that returns its error.
-type Call = Pin<Box<dyn Future<Output = Option<CallError>> + Send>>;
+type BoxedCall = Pin<Box<dyn Future<Output = Option<CallError>> + Send>>;
 
-/// Checks that so many calls are sent, that so many more wait, and that the next one is rejected.
-fn check_limits(sent: usize, queued: usize, call: fn(Arc<Clerk<Journal>>) -> Call) {
+/// Checks that a clerk sends `sent` calls of one kind, queues `queued` more, and rejects the next.
+fn check_limits(sent: usize, queued: usize, call: fn(Arc<Clerk<Journal>>) -> BoxedCall) {
     let run = sim::run(sim::Config::new(1), move || {
-        let network = Arc::new(Silence::default());
+        let network = Arc::new(SilentNetwork::default());
         let clerk = Arc::new(Clerk::new(vec![labrpc::ClientEnd::new(network.clone())]).unwrap());
         let mut executor = Executor::new();
         for _ in 0..sent + queued {
             executor.spawn(call(Arc::clone(&clerk)));
         }
-        assert_eq!((network.0.lock().len(), executor.outputs.len()), (sent, 0));
+        assert_eq!((network.unanswered.lock().len(), executor.outputs.len()), (sent, 0));
+
         executor.spawn(call(Arc::clone(&clerk)));
         let reason =
             format!("this client already has {} such calls: try again later", sent + queued);
         assert_eq!(executor.outputs, [Some(CallError::Rejected(reason))]);
+
         executor.cancel(sent + queued - 1);
         executor.spawn(call(clerk));
         assert_eq!(executor.outputs.len(), 1, "a cancelled call makes room for another");
@@ -444,9 +507,13 @@ fn check_limits(sent: usize, queued: usize, call: fn(Arc<Clerk<Journal>>) -> Cal
 
 #[test]
 fn each_kind_of_future_has_a_bound() {
-    check_limits(1, MAX_QUEUED_CALLS, |it| Box::pin(async move { it.call_async(0).await.err() }));
-    check_limits(MAX_ASYNC_QUERIES, MAX_QUEUED_CALLS, |it| {
-        Box::pin(async move { it.query_async(0).await.err() })
+    check_limits(1, MAX_QUEUED_CALLS, |clerk| {
+        Box::pin(async move { clerk.call_async(0).await.err() })
     });
-    check_limits(MAX_ASYNC_WAITS, 0, |it| Box::pin(async move { it.wait_async(0).await.err() }));
+    check_limits(MAX_ASYNC_QUERIES, MAX_QUEUED_CALLS, |clerk| {
+        Box::pin(async move { clerk.query_async(0).await.err() })
+    });
+    check_limits(MAX_ASYNC_WAITS, 0, |clerk| {
+        Box::pin(async move { clerk.wait_async(0).await.err() })
+    });
 }

@@ -1,13 +1,23 @@
-//! The optional functions of a machine are called, also below sessions, and do no harm.
+//! The optional methods of a machine (`copy_to_save`, `discard`, `take_freed_bytes` and `upgraded`)
+//! are called when they should be, even if the machine is wrapped in sessions. The tests also cover
+//! snapshots on *demand*, which a program requests with `Rsm::take_snapshot`.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use labrt::Mutex;
 use rsm::exactly_once::{Clerk, Server, Service};
-use rsm::{Options, RestoreError, Snapshot, StateMachine};
+use rsm::{RestoreError, Snapshot, StateMachine};
 use serde::{Deserialize, Serialize};
-use tester::{Cluster, ClusterOptions, ServerSetup, TestOptions, hosted, lab_test};
+use tester::{Cluster, ClusterOptions, TestOptions, hosted, lab_test};
+
+use crate::support::{
+    GROUP_SIZE, Servers, cluster_with_handles, new_client_ends, restart_all, server_options,
+};
+
+/// A limit for the Raft state that no test's log reaches. A request that frees this many bytes
+/// causes a snapshot all the same.
+const LARGE_LIMIT: usize = 1 << 20;
 
 /// Counts requests, and records the other calls.
 #[derive(Clone, Default)]
@@ -15,6 +25,7 @@ struct Spy {
     count: u64,
     is_copy: bool,
     freed: usize,
+    /// The calls of this machine and of its copies. A snapshot adds two: its start and its end.
     calls: Arc<Mutex<Vec<&'static str>>>,
 }
 
@@ -61,60 +72,72 @@ impl Service for Spy {
     const NAME: &'static str = "Spy";
 }
 
-type Servers = Arc<Mutex<Vec<Option<Server<Spy>>>>>;
-
-fn cluster(max_raft_state: usize) -> (Cluster, Servers, Clerk<Spy>) {
-    let servers: Servers = Arc::new(Mutex::new(vec![None; 3]));
-    let started = Arc::clone(&servers);
-    let cluster = Cluster::new(ClusterOptions::new(3), move |setup: ServerSetup| {
-        let ServerSetup { peers, me, persister, tuning, .. } = setup;
-        let max_raft_state = Some(max_raft_state);
-        let options = Options { peers, me, persister, max_raft_state, tuning };
+fn start_cluster(max_raft_state: usize) -> (Cluster, Servers<Server<Spy>>, Clerk<Spy>) {
+    let cluster_options = ClusterOptions::new(GROUP_SIZE);
+    let (cluster, servers) = cluster_with_handles(cluster_options, move |setup, servers| {
+        let me = setup.me;
+        let options = server_options(setup, Some(max_raft_state));
         let server = Server::start(options, Spy::default()).unwrap();
-        started.lock()[me] = Some(server.clone());
+        servers.insert(me, server.clone());
         vec![hosted(server.services(), move || server.kill())]
     });
     cluster.begin("Test: the optional functions of a machine");
-    let ends = cluster.make_client().ends_to(&cluster.group(0).server_names());
+    let ends = new_client_ends(&cluster);
     (cluster, servers, Clerk::new(ends).unwrap())
 }
 
-/// The machine of a server, after a pause.
-fn machine(servers: &Servers, at: usize) -> (u64, Vec<&'static str>) {
+/// What a [`Spy`] has seen.
+struct Observed {
+    count: u64,
+    calls: Vec<&'static str>,
+}
+
+impl Observed {
+    /// The number of snapshots that it has written, provided that it has restored none.
+    fn snapshots(&self) -> usize {
+        self.calls.len() / 2
+    }
+}
+
+/// Gives a server time to catch up and to finish its snapshots, and then reads its machine.
+fn observe(servers: &Servers<Server<Spy>>, index: usize) -> Observed {
     labrt::sleep(Duration::from_secs(1));
-    let server = servers.lock()[at].clone().unwrap();
-    let spy = server.rsm().with_machine(|whole| whole.machine().clone());
-    (spy.count, spy.calls.lock().clone())
+    let spy = servers.get(index).rsm().with_machine(|state| state.machine().clone());
+    Observed { count: spy.count, calls: spy.calls.lock().clone() }
 }
 
 #[test]
 fn copies_are_written_one_at_a_time_and_belong_to_their_index() {
     lab_test!(|| {
-        let (cluster, servers, clerk) = cluster(500);
+        let (cluster, servers, clerk) = start_cluster(500);
         let group = cluster.group(0);
+
+        // With this small limit, snapshots become due faster than they are written.
         group.shutdown_server(2);
         for count in 1..=150 {
             assert_eq!(clerk.call(0), Ok(count));
             labrt::sleep(Duration::from_millis(1));
         }
-        let (_, calls) = machine(&servers, 0);
+        let Observed { calls, .. } = observe(&servers, 0);
         let in_turn = calls.chunks(2).all(|pair| pair == ["snapshot of a copy", "written"]);
         assert!(
             in_turn && calls.len() > 2,
             "copies overlap, or fewer than two are written: {calls:?}"
         );
 
+        // S2 has missed everything, so it gets one of these snapshots.
         group.start_server(2);
         group.connect_one(2);
-        let (count, calls) = machine(&servers, 2);
+        let Observed { count, calls } = observe(&servers, 2);
         assert_eq!(&calls[..2], ["discard", "restore"], "the calls for a delivered snapshot");
         assert_eq!(count, 150, "S2 has the wrong state after it has restored a snapshot");
 
-        (0..3).for_each(|server| group.shutdown_server(server));
-        (0..3).for_each(|server| group.start_server(server));
-        group.connect_all();
+        // If a snapshot had the wrong index, a restart would skip or repeat requests.
+        restart_all(&group);
         assert_eq!(clerk.call(0), Ok(151));
-        (0..3).for_each(|server| assert_eq!(machine(&servers, server).0, 151));
+        for server in 0..GROUP_SIZE {
+            assert_eq!(observe(&servers, server).count, 151);
+        }
         cluster.end();
     });
 }
@@ -122,18 +145,21 @@ fn copies_are_written_one_at_a_time_and_belong_to_their_index() {
 #[test]
 fn a_demand_and_freed_bytes_each_cause_one_snapshot() {
     lab_test!(|| {
-        let (cluster, servers, clerk) = cluster(1 << 20);
+        let (cluster, servers, clerk) = start_cluster(LARGE_LIMIT);
+
+        // The second request frees nothing, and must not cause another snapshot.
         let snapshots_after = |freed| {
             for freed in [freed, 0] {
                 clerk.call(freed).unwrap();
                 labrt::sleep(Duration::from_secs(1));
             }
-            machine(&servers, 0).1.len() / 2
+            observe(&servers, 0).snapshots()
         };
+
         assert_eq!(snapshots_after(0), 0);
-        servers.lock()[0].clone().unwrap().rsm().take_snapshot();
+        servers.get(0).rsm().take_snapshot();
         assert_eq!(snapshots_after(0), 1, "snapshots after a demand");
-        assert_eq!(snapshots_after(1 << 20), 2, "snapshots after freed bytes");
+        assert_eq!(snapshots_after(LARGE_LIMIT), 2, "snapshots after freed bytes");
         cluster.end();
     });
 }
@@ -142,16 +168,19 @@ fn a_demand_and_freed_bytes_each_cause_one_snapshot() {
 #[test]
 fn a_snapshot_that_is_due_during_another_needs_no_further_request() {
     lab_test!(TestOptions::default().without_pauses(), || {
-        let (cluster, servers, clerk) = cluster(1 << 20);
-        let server = servers.lock()[0].clone().unwrap();
+        let (cluster, servers, clerk) = start_cluster(LARGE_LIMIT);
+        let server = servers.get(0);
+
+        // The second snapshot is caused by freed bytes in one round, and by a demand in the other.
         for (round, is_demanded) in [(1, false), (2, true)] {
-            clerk.call(1 << 20).unwrap();
+            clerk.call(LARGE_LIMIT).unwrap();
             if is_demanded {
                 labrt::sleep(Duration::from_millis(20)); // until S0 has begun to write
                 server.rsm().take_snapshot();
             }
-            clerk.call(if is_demanded { 0 } else { 1 << 20 }).unwrap();
-            assert_eq!(machine(&servers, 0).1.len() / 2, 2 * round, "the number of snapshots");
+            clerk.call(if is_demanded { 0 } else { LARGE_LIMIT }).unwrap();
+
+            assert_eq!(observe(&servers, 0).snapshots(), 2 * round, "the number of snapshots");
             let (base, last) = server.rsm().raft().inspect(|node| (node.base(), node.last()));
             assert_eq!(base, last, "the second snapshot must cover the whole log");
         }
@@ -164,15 +193,18 @@ fn a_snapshot_that_is_due_during_another_needs_no_further_request() {
 #[test]
 fn a_delayed_snapshot_does_not_use_up_a_later_demand() {
     lab_test!(TestOptions::default().without_pauses(), || {
-        let (cluster, servers, clerk) = cluster(1 << 20);
-        let server = servers.lock()[0].clone().unwrap();
-        clerk.call(1 << 20).unwrap();
-        clerk.call(1 << 20).unwrap();
+        let (cluster, servers, clerk) = start_cluster(LARGE_LIMIT);
+        let server = servers.get(0);
+
+        // The second request's snapshot has to wait for that of the first.
+        clerk.call(LARGE_LIMIT).unwrap();
+        clerk.call(LARGE_LIMIT).unwrap();
         labrt::sleep(Duration::from_millis(20)); // until S0 has executed both
         server.rsm().take_snapshot();
-        assert_eq!(machine(&servers, 0).1.len() / 2, 2, "the snapshots before the next entry");
+        assert_eq!(observe(&servers, 0).snapshots(), 2, "the snapshots before the next entry");
+
         clerk.call(0).unwrap();
-        assert_eq!(machine(&servers, 0).1.len() / 2, 3, "the snapshots after it");
+        assert_eq!(observe(&servers, 0).snapshots(), 3, "the snapshots after it");
         cluster.end();
     });
 }

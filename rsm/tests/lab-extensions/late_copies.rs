@@ -1,5 +1,7 @@
 //! Copies of requests that arrive at any time: before and after their session ends, and before and
 //! after a snapshot.
+//!
+//! The tests call the machine directly, without servers. It panics if a request is executed twice.
 
 use std::collections::BTreeSet;
 
@@ -30,30 +32,44 @@ impl Service for Executed {
     const NAME: &'static str = "Executed";
 }
 
+fn new_machine() -> ExactlyOnce<Executed> {
+    ExactlyOnce::new(Executed::default(), WINDOW)
+}
+
+/// Returns a new machine that was restored from a snapshot of `machine`.
+fn restored_from(machine: &ExactlyOnce<Executed>) -> ExactlyOnce<Executed> {
+    let mut restored = new_machine();
+    restored.restore(&machine.snapshot()).expect("its own snapshot");
+    let has_same_sessions = restored.sessions() == machine.sessions();
+    assert!(has_same_sessions, "the sessions differ after a snapshot is restored");
+    restored
+}
+
 #[test]
 fn no_copy_is_executed_however_late_it_is() {
     lab_test!(|| {
-        let new = || ExactlyOnce::new(Executed::default(), WINDOW);
-        let (mut machine, mut sent) = (new(), Vec::<RequestId>::new());
+        let mut machine = new_machine();
+        let mut sent: Vec<RequestId> = Vec::new();
+
         for _ in 0..1000 {
             if sent.is_empty() || random_bool(0.5) {
-                let (session, opened) =
-                    (SessionId::new(sent.len() as u64), machine.sessions().now());
-                let (id, request) = (RequestId { session, opened, number: 1 }, sent.len());
+                // A new client sends its only request.
+                let session = SessionId::new(sent.len() as u64);
+                let opened = machine.sessions().now();
+                let id = RequestId { session, opened, number: 1 };
+                let request = sent.len();
                 let outcome = machine.do_op(Numbered { id, request });
                 assert!(outcome.is_ok(), "a session has ended before its first request");
                 sent.push(id);
             } else {
-                let request =
-                    random_range(sent.len().saturating_sub(3 * WINDOW as usize)..sent.len());
+                // A session lasts at most two windows, so some of these copies outlive theirs.
+                let oldest = sent.len().saturating_sub(3 * WINDOW as usize);
+                let request = random_range(oldest..sent.len());
                 let _ = machine.do_op(Numbered { id: sent[request], request });
             }
+
             if random_bool(0.1) {
-                let mut restored = new();
-                restored.restore(&machine.snapshot()).expect("its own snapshot");
-                let is_whole = restored.sessions() == machine.sessions();
-                assert!(is_whole, "the sessions differ after a snapshot is restored");
-                machine = restored;
+                machine = restored_from(&machine);
             }
         }
     });
@@ -63,12 +79,14 @@ fn no_copy_is_executed_however_late_it_is() {
 #[test]
 fn a_copy_of_an_earlier_request_does_not_set_its_session_back() {
     lab_test!(|| {
-        let mut machine = ExactlyOnce::new(Executed::default(), WINDOW);
-        let (session, opened) = (SessionId::new(1), machine.sessions().now());
+        let mut machine = new_machine();
+        let session = SessionId::new(1);
+        let opened = machine.sessions().now();
         let mut send = |request: usize| {
             let id = RequestId { session, opened, number: request as u64 };
             machine.do_op(Numbered { id, request }).is_ok()
         };
+
         assert!(send(1) && send(2), "a new request of an open session is rejected");
         send(1);
         assert!(send(2), "a session keeps the reply to its last request, also after a late copy");

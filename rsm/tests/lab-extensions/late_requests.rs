@@ -10,12 +10,16 @@ use rsm::{Options, Rsm, StateMachine};
 use serde::{Deserialize, Serialize};
 use tester::{assert_eq, lab_test};
 
+/// How long a caller waits for its reply.
 const TIMEOUT: Duration = Duration::from_millis(200);
+
+/// How long a delayed request travels, which is far longer than [`TIMEOUT`].
 const DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Default, Serialize, Deserialize)]
 struct Counter(u64);
 
+/// The only request. It is also the RPC method of the test without sessions.
 #[derive(Clone, Serialize, Deserialize)]
 struct Increment;
 
@@ -55,6 +59,7 @@ impl Method for Increment {
     type Reply = ();
 }
 
+/// The options of the group's only server.
 fn options(group: &Group) -> Options {
     let host = &group.hosts()[0];
     Options {

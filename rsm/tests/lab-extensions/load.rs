@@ -2,6 +2,7 @@
 //! shardkv and kvd use this file too. It checks each kind of clerk in one environment, whereas
 //! `cluster/wire/tests/progress` checks rsm in many.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,18 +14,29 @@ pub const MAX_RAFT_STATE: usize = 4000;
 
 /// The load of each step, as a multiple of the capacity.
 const LOADS: [f64; 5] = [0.5, 1.0, 2.0, 10.0, 0.5];
+
+/// How long each load lasts.
 const STEP: Duration = Duration::from_secs(10);
+
 /// The time after a change of the load in which answers are not counted.
 const SETTLING: Duration = Duration::from_secs(5);
+
+/// The number of clients that keep the service busy while its capacity is measured.
+const MEASURING_CLIENTS: usize = 8;
+
+/// The share of the load, or of its capacity if that is less, that a service must answer.
+const MIN_ANSWERED: f64 = 0.8;
 
 /// Makes a request that no other call makes, until a deadline. Returns whether it was answered.
 pub type Client = Box<dyn FnMut(Instant) -> bool + Send>;
 
-/// Pauses would cost virtual time, and so change the capacity.
+/// The options of such a test. The simulator's pauses are off, because they would cost virtual
+/// time, and so change the capacity.
 pub fn options() -> TestOptions {
     TestOptions::default().without_pauses().time_limit(Duration::from_secs(300))
 }
 
+/// A call that has returned, with an answer or at its deadline.
 #[derive(Clone, Copy)]
 struct Call {
     began: Instant,
@@ -32,28 +44,89 @@ struct Call {
     is_answered: bool,
 }
 
-fn call(client: &mut Client, deadline: Instant) -> Call {
+fn make_call(client: &mut Client, deadline: Instant) -> Call {
     let began = labrt::now();
     let is_answered = client(deadline);
     Call { began, ended: labrt::now(), is_answered }
 }
 
 /// Answers per second between these times.
-fn rate(calls: &[Call], from: Instant, to: Instant) -> f64 {
-    let answers = calls.iter().filter(|it| it.is_answered && (from..to).contains(&it.ended));
+fn answer_rate(calls: &[Call], from: Instant, to: Instant) -> f64 {
+    let answers = calls.iter().filter(|call| call.is_answered && (from..to).contains(&call.ended));
     answers.count() as f64 / (to - from).as_secs_f64()
 }
 
 /// Each client makes one call after the other, without a deadline, until `end`.
 fn closed_loop(clients: impl Iterator<Item = Client>, end: Instant) -> Vec<Call> {
-    let run = |mut client: Client| {
-        tester::spawn(move || {
-            let next = || (labrt::now() < end).then(|| call(&mut client, labrpc::NEVER));
-            std::iter::from_fn(next).collect::<Vec<_>>()
-        })
-    };
-    let tasks: Vec<_> = clients.map(run).collect();
+    let mut tasks = Vec::new();
+    for mut client in clients {
+        tasks.push(tester::spawn(move || {
+            let mut calls = Vec::new();
+            while labrt::now() < end {
+                calls.push(make_call(&mut client, labrpc::NEVER));
+            }
+            calls
+        }));
+    }
     tasks.into_iter().flat_map(|task| task.join().unwrap()).collect()
+}
+
+/// The measurements of one pass through [`LOADS`].
+struct Measurements {
+    calls: Vec<Call>,
+    began: Instant,
+    /// The end of each step.
+    step_ends: Vec<Instant>,
+    max_log_bytes: usize,
+}
+
+impl Measurements {
+    /// The duration of the slowest call that began in `period`. An unanswered one took `timeout`.
+    fn slowest_call(&self, period: Range<Instant>, timeout: Duration) -> Duration {
+        self.calls
+            .iter()
+            .filter(|call| period.contains(&call.began))
+            .map(|call| if call.is_answered { call.ended - call.began } else { timeout })
+            .max()
+            .expect("every step has calls")
+    }
+}
+
+/// Starts calls at the fixed rate of each step, whether or not earlier ones have been answered.
+/// It takes a new one of the `clients` only if all earlier ones are busy.
+fn open_loop(
+    clients: &mut impl Iterator<Item = Client>,
+    group: &Group,
+    capacity: f64,
+    timeout: Duration,
+) -> Measurements {
+    let idle_clients = Arc::new(Mutex::new(Vec::new()));
+    let began = labrt::now();
+    let mut tasks = Vec::new();
+    let mut step_ends = Vec::new();
+    let mut max_log_bytes = 0;
+
+    for load in LOADS {
+        let end = labrt::now() + STEP;
+        while labrt::now() < end {
+            let idle_client = idle_clients.lock().pop();
+            let mut client =
+                idle_client.or_else(|| clients.next()).expect("there is no last client");
+            let idle_clients = Arc::clone(&idle_clients);
+            tasks.push(tester::spawn(move || {
+                let call = make_call(&mut client, labrt::now() + timeout);
+                idle_clients.lock().push(client);
+                call
+            }));
+
+            max_log_bytes = max_log_bytes.max(group.log_size());
+            labrt::sleep(Duration::from_secs_f64(1.0 / (load * capacity)));
+        }
+        step_ends.push(end);
+    }
+
+    let calls = tasks.into_iter().map(|task| task.join().unwrap()).collect();
+    Measurements { calls, began, step_ends, max_log_bytes }
 }
 
 /// Measures the capacity of the service of `group`, overloads it, and checks what it answers.
@@ -67,45 +140,36 @@ pub fn rise_and_fall(
     if !tester::simulator_can("measure the capacity of a service") {
         return;
     }
+
     let mut clients = (0..).map(new_client);
     let end = labrt::now() + STEP;
-    let capacity = rate(&closed_loop(clients.by_ref().take(8), end), end - SETTLING, end);
+    let calls = closed_loop(clients.by_ref().take(MEASURING_CLIENTS), end);
+    let capacity = answer_rate(&calls, end - SETTLING, end);
 
-    // Calls arrive at a fixed rate, whether or not earlier ones have been answered.
-    let (idle, begun) = (Arc::new(Mutex::new(Vec::new())), labrt::now());
-    let (mut tasks, mut ends, mut log) = (Vec::new(), Vec::new(), 0);
-    for load in LOADS {
-        let end = labrt::now() + STEP;
-        while labrt::now() < end {
-            let (client, idle) = (idle.lock().pop(), Arc::clone(&idle));
-            let mut client = client.or_else(|| clients.next()).expect("there is no last client");
-            tasks.push(tester::spawn(move || {
-                let call = call(&mut client, labrt::now() + timeout);
-                idle.lock().push(client);
-                call
-            }));
-            log = log.max(group.log_size());
-            labrt::sleep(Duration::from_secs_f64(1.0 / (load * capacity)));
-        }
-        ends.push(end);
-    }
-    let calls: Vec<Call> = tasks.into_iter().map(|task| task.join().unwrap()).collect();
-    let share = |end: &Instant| rate(&calls, *end - (STEP - SETTLING), *end) / capacity;
-    let shares: Vec<f64> = ends.iter().map(share).collect();
-    let took = |it: &Call| if it.is_answered { it.ended - it.began } else { timeout };
-    let slowest = |from: Instant, to: Instant| {
-        calls.iter().filter(|it| (from..to).contains(&it.began)).map(took).max().unwrap()
+    let measured = open_loop(&mut clients, group, capacity, timeout);
+    let share_of_capacity =
+        |&end: &Instant| answer_rate(&measured.calls, end - (STEP - SETTLING), end) / capacity;
+    let shares: Vec<f64> = measured.step_ends.iter().map(share_of_capacity).collect();
+    let [first_end, .., overload_end, last_end] = measured.step_ends[..] else {
+        unreachable!("the overload lies between two other steps")
     };
-    let (before, after) = (slowest(begun, ends[0]), slowest(ends[3] + SETTLING, ends[4]));
+    let before = measured.slowest_call(measured.began..first_end, timeout);
+    let after = measured.slowest_call(overload_end + SETTLING..last_end, timeout);
+    let log_bytes = measured.max_log_bytes;
 
     println!(
         "overload of {name}: capacity {capacity:.0}/s; at {LOADS:?} times that it answers \
          {shares:.2?}; slowest call {before:.0?} before, {after:.0?} from 5 s after; \
-         log {log} bytes"
+         log {log_bytes} bytes"
     );
+
+    // The service must keep answering, recover soon, and keep its log short.
     for (load, share) in LOADS.into_iter().zip(shares) {
-        assert!(share >= 0.8 * load.min(1.0), "at {load} times its capacity it answers {share:.2}");
+        assert!(
+            share >= MIN_ANSWERED * load.min(1.0),
+            "at {load} times its capacity it answers {share:.2}"
+        );
     }
     assert!(after < Duration::from_secs(1), "5 s after the overload, a call takes {after:?}");
-    assert!(log <= 2 * MAX_RAFT_STATE, "the log has reached {log} bytes");
+    assert!(log_bytes <= 2 * MAX_RAFT_STATE, "the log has reached {log_bytes} bytes");
 }

@@ -1,12 +1,15 @@
-//! Two builds in one group, beside the other features: learners, the first entry of a leader, the
+//! Rolling upgrades in combination with other features: learners, the first entry of a leader, the
 //! order of requests, and time.
+//!
+//! The new build adds the request `New`. Before a leader accepts one, it must *announce* the new
+//! release in the log. An old server stops at that entry, so the leader may write it only once
+//! every member runs the new build.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use labrt::{Mutex, sleep};
-use raft::consensus::{Member, MemberKind};
-use raft::{Change, Directory, Raft, ServerId};
+use raft::{Change, Directory, Raft};
 use rsm::exactly_once::{CallError, Clerk, Service};
 use rsm::queries::Queries;
 use rsm::timed::{LogTime, Server, Timed};
@@ -14,6 +17,8 @@ use rsm::{Options, Rsm, StateMachine};
 use serde::{Deserialize, Serialize};
 use tester::{Cluster, ClusterOptions, Hosted, ServerSetup, TestOptions};
 use tester::{assert_eq, fatal, hosted, lab_test};
+
+use crate::support::{GROUP_SIZE, add_learner, member_directory, server_id};
 
 /// A build of a machine that answers each request with the next number, and a query with the time.
 macro_rules! build {
@@ -75,8 +80,8 @@ const SERVERS: usize = 4;
 /// The time that a call or a change gets.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Only the test ends a leadership.
-fn calm() -> TestOptions {
+/// Turns off the simulator's pauses, so that only the test ends a leadership.
+fn without_pauses() -> TestOptions {
     TestOptions::default().without_pauses()
 }
 
@@ -90,14 +95,17 @@ enum Program {
     BareNew,
 }
 
+/// The program of one server, and the handles from its latest start.
 #[derive(Clone)]
 struct Slot {
     program: Program,
     raft: Option<Raft>,
+    /// The bare programs offer no RPCs to clients, so tests submit through these handles.
     bare_old: Option<Rsm<old::Office>>,
     bare_new: Option<Rsm<new::Office>>,
 }
 
+/// The Raft of a started server, and what the cluster hosts for it.
 type Started = (Raft, Vec<Box<dyn Hosted>>);
 
 fn start_timed<M: Timed + Default>(options: Options, directory: Directory) -> Started {
@@ -116,13 +124,12 @@ fn start_bare<M: StateMachine + Default>(
     (rsm.raft().clone(), vec![hosted(services, move || rsm.kill())])
 }
 
+/// Starts the program in the server's slot, and leaves its handles there.
 fn start(setup: ServerSetup, slots: &Mutex<Vec<Slot>>) -> Vec<Box<dyn Hosted>> {
     let ServerSetup { peers, me, persister, tuning, .. } = setup;
     let options = Options { peers: Vec::new(), me, persister, max_raft_state: None, tuning };
-    let member = |at| Member { id: id(at), kind: MemberKind::Voter, address: at.to_string() };
-    let first = if me < 3 { (0..3).map(member).collect() } else { Vec::new() };
-    let connect = move |list: &[Member]| list.iter().map(|it| peers[it.id.get()].clone()).collect();
-    let directory = Directory { first, connect: Arc::new(connect) };
+    let directory = member_directory(me, peers);
+
     let mut slot = slots.lock()[me].clone();
     let (raft, hosted) = match slot.program {
         Program::Old => start_timed::<old::Office>(options, directory),
@@ -134,10 +141,7 @@ fn start(setup: ServerSetup, slots: &Mutex<Vec<Slot>>) -> Vec<Box<dyn Hosted>> {
     hosted
 }
 
-fn id(number: usize) -> ServerId {
-    ServerId::new(number as u32)
-}
-
+/// A cluster whose servers can be restarted with other programs.
 #[derive(Clone)]
 struct Group {
     cluster: Cluster,
@@ -163,9 +167,11 @@ impl Group {
         self.slot(server).raft.expect("all were started")
     }
 
+    /// Waits until a server leads, and returns its index.
     fn leader(&self) -> usize {
         for _ in 0..1000 {
-            if let Some(leader) = (0..SERVERS).find(|at| self.raft(*at).state().is_leader()) {
+            if let Some(leader) = (0..SERVERS).find(|server| self.raft(*server).state().is_leader())
+            {
                 return leader;
             }
             sleep(Duration::from_millis(10));
@@ -183,19 +189,21 @@ impl Group {
         }
     }
 
-    /// It does not call S3, whose old build would reject a new request for the leader.
+    /// A clerk of the new build. It does not call S3, whose old build would reject a new request
+    /// before the leader has seen it.
     fn clerk(&self) -> Clerk<new::Office> {
-        let ends = self.cluster.make_client().ends_to(&self.cluster.group(0).server_names()[..3]);
+        let ends =
+            self.cluster.make_client().ends_to(&self.cluster.group(0).server_names()[..GROUP_SIZE]);
         Clerk::new(ends).unwrap()
     }
 
     /// Fails if a server has stopped, as an old one does at an entry that it cannot execute.
     fn check_all_run(&self, after: &str) {
         sleep(Duration::from_secs(1));
-        if let Some(at) = (0..SERVERS).find(|at| self.raft(*at).state().is_stopped()) {
+        if let Some(server) = (0..SERVERS).find(|server| self.raft(*server).state().is_stopped()) {
             fatal!(
-                "S{at} has the older build, and has stopped after {after}; this breaks the rule \
-                 \"a release is announced only when all members can execute it\""
+                "S{server} has the older build, and has stopped after {after}; this breaks the \
+                 rule \"a release is announced only when all members can execute it\""
             );
         }
     }
@@ -208,15 +216,19 @@ fn call(clerk: &Clerk<new::Office>, request: Request) -> Result<u64, CallError> 
 /// The leader needs an entry of its term before it answers a query.
 #[test]
 fn the_only_new_server_leads_and_announces_nothing() {
-    lab_test!(calm(), || {
+    lab_test!(without_pauses(), || {
         let group = Group::new("Test: a new build leads an old group", Program::Old);
         let clerk = group.clerk();
         assert_eq!(call(&clerk, Request::Old), Ok(1));
+
+        // Upgrade one follower, and make it the leader.
         let leader = group.leader();
-        let next = (leader + 1) % 3;
+        let next = (leader + 1) % GROUP_SIZE;
         group.restart(&[next], Program::New);
         sleep(Duration::from_secs(1));
-        group.raft(leader).transfer_leadership(Some(id(next))).unwrap();
+        group.raft(leader).transfer_leadership(Some(server_id(next))).unwrap();
+
+        // The query causes the leader's first entry, which the old servers must be able to execute.
         let answer = clerk.query_until(labrt::now() + TIMEOUT, ());
         group.check_all_run("a query to a leader with the new build");
         assert!(answer.is_ok(), "a query gives {answer:?}");
@@ -225,18 +237,22 @@ fn the_only_new_server_leads_and_announces_nothing() {
     });
 }
 
+/// A learner does not vote, but it executes the log, so its build counts too.
 #[test]
 fn a_release_waits_for_the_learners() {
-    lab_test!(calm(), || {
+    lab_test!(without_pauses(), || {
         let group = Group::new("Test: a learner with the old build", Program::Old);
         let clerk = group.clerk();
         assert_eq!(call(&clerk, Request::Old), Ok(1));
-        let add = Change::Add { id: id(3), address: "3".to_owned() };
+
+        // All voters get the new build, while the learner S3 keeps the old one.
+        let add = add_learner(3);
         group.raft(group.leader()).change_members(&add, TIMEOUT).unwrap();
         group.restart(&[0, 1, 2], Program::New);
         let outcome = call(&clerk, Request::New);
         group.check_all_run("a new request, while it was a learner");
         assert!(matches!(outcome, Err(CallError::Rejected(_))), "{outcome:?}");
+
         group.restart(&[3], Program::New);
         assert_eq!(call(&clerk, Request::New), Ok(2));
         group.cluster.end();
@@ -245,14 +261,16 @@ fn a_release_waits_for_the_learners() {
 
 #[test]
 fn a_release_does_not_wait_for_a_removed_server() {
-    lab_test!(calm(), || {
+    lab_test!(without_pauses(), || {
         let group = Group::new("Test: a release after a removal", Program::Old);
         let clerk = group.clerk();
         assert_eq!(call(&clerk, Request::Old), Ok(1));
-        for change in [Change::Add { id: id(3), address: "3".to_owned() }, Change::Remove(id(3))] {
+
+        for change in [add_learner(3), Change::Remove(server_id(3))] {
             group.raft(group.leader()).change_members(&change, TIMEOUT).unwrap();
         }
         group.cluster.group(0).shutdown_server(3);
+
         group.restart(&[0, 1, 2], Program::New);
         assert_eq!(
             call(&clerk, Request::New),
@@ -264,19 +282,22 @@ fn a_release_does_not_wait_for_a_removed_server() {
     });
 }
 
+/// The new request waits for the announcement. The old one needs none, but must not overtake it.
 #[test]
 fn requests_of_one_task_keep_their_order_at_an_announcement() {
-    lab_test!(calm(), || {
+    lab_test!(without_pauses(), || {
         let group = Group::new("Test: an old request behind a new one", Program::BareOld);
         let leader = group.slot(group.leader()).bare_old.unwrap();
         assert_eq!(leader.submit(old::Request::Old), Ok(1));
+
         group.restart(&[0, 1, 2], Program::BareNew);
         let leader = group.slot(group.leader()).bare_new.unwrap();
         let replies = [Request::New, Request::Old].map(|request| {
-            let (to, reply) = labrt::oneshot::channel();
-            leader.submit_then(None, request, move |outcome| drop(to.send(outcome)));
+            let (sender, reply) = labrt::oneshot::channel();
+            leader.submit_then(None, request, move |outcome| drop(sender.send(outcome)));
             reply
         });
+
         let tickets = replies.map(|reply| reply.recv().unwrap());
         assert_eq!(
             tickets,
@@ -291,26 +312,37 @@ fn requests_of_one_task_keep_their_order_at_an_announcement() {
 /// older stamp than the entry before it.
 #[test]
 fn a_request_that_has_waited_for_a_release_adds_no_time() {
-    lab_test!(calm(), || {
+    lab_test!(without_pauses(), || {
         let group = Group::new("Test: time during an upgrade", Program::Old);
-        let (clerk, other) = (group.clerk(), group.clerk());
+        let clerk = group.clerk();
+        let other = group.clerk();
         assert_eq!(call(&clerk, Request::Old), Ok(1));
         group.restart(&[0, 1, 2], Program::New);
-        let time = || {
+
+        // Only an entry advances the log time, so each reading sends a request first.
+        let read_log_time = || {
             call(&clerk, Request::Old).unwrap();
             clerk.query(()).unwrap().unwrap()
         };
-        time();
-        let absent = (group.leader() + 1) % 3;
+        read_log_time();
+
+        let absent = (group.leader() + 1) % GROUP_SIZE;
         group.cluster.group(0).disconnect_all(absent);
-        let (begun, before) = (labrt::now(), time());
-        let waits = tester::spawn(move || call(&other, Request::New));
+        let begun = labrt::now();
+        let before = read_log_time();
+        let waiting_call = tester::spawn(move || call(&other, Request::New));
         sleep(Duration::from_millis(500));
-        time();
+        read_log_time();
+
+        // Now the release can be announced, and the new request enters the log.
         group.cluster.group(0).connect_one(absent);
-        waits.join().unwrap().unwrap();
-        let (counted, passed) = (time() - before, begun.elapsed());
-        assert!(counted <= passed, "log time is ahead of the clocks: {counted:?} in {passed:?}");
+        waiting_call.join().unwrap().unwrap();
+        let log_time_passed = read_log_time() - before;
+        let real_time_passed = begun.elapsed();
+        assert!(
+            log_time_passed <= real_time_passed,
+            "log time is ahead of the clocks: {log_time_passed:?} in {real_time_passed:?}"
+        );
         group.cluster.end();
     });
 }

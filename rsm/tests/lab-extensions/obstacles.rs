@@ -1,15 +1,17 @@
-//! A machine that is slower than a server's timeout, and a snapshot that a server cannot read.
+//! Servers whose machine causes trouble: one that is slower than the timeouts of servers and
+//! callers, and one that cannot restore a snapshot.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use labrt::Mutex;
 use rsm::exactly_once::{CallError, Clerk, Server, Service};
-use rsm::{Options, RestoreError, Snapshot, StateMachine};
-use tester::{Cluster, ClusterOptions, ServerSetup, TestOptions, assert_eq, hosted, lab_test};
+use rsm::{RestoreError, Snapshot, StateMachine};
+use tester::{Cluster, ClusterOptions, TestOptions, assert_eq, hosted, lab_test};
 
-/// The server that reads no snapshot.
-const ILLITERATE: usize = 2;
+use crate::support::{GROUP_SIZE, Servers, cluster_with_handles, new_client_ends, server_options};
+
+/// The server whose machine fails to restore any snapshot.
+const BROKEN_SERVER: usize = 2;
 
 /// Returns consecutive numbers.
 struct Tickets {
@@ -37,7 +39,7 @@ impl Snapshot for Tickets {
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
-        self.count.restore(if self.me == ILLITERATE { &[] } else { snapshot })
+        self.count.restore(if self.me == BROKEN_SERVER { &[] } else { snapshot })
     }
 }
 
@@ -45,20 +47,20 @@ impl Service for Tickets {
     const NAME: &'static str = "Tickets";
 }
 
-type Servers = Arc<Mutex<Vec<Option<Server<Tickets>>>>>;
-
-fn cluster(title: &str, max_raft_state: Option<usize>) -> (Cluster, Servers, Clerk<Tickets>) {
-    let servers: Servers = Arc::new(Mutex::new(vec![None; 3]));
-    let started = Arc::clone(&servers);
-    let cluster = Cluster::new(ClusterOptions::new(3), move |setup: ServerSetup| {
-        let ServerSetup { peers, me, persister, tuning, .. } = setup;
-        let options = Options { peers, me, persister, max_raft_state, tuning };
+fn start_cluster(
+    title: &str,
+    max_raft_state: Option<usize>,
+) -> (Cluster, Servers<Server<Tickets>>, Clerk<Tickets>) {
+    let cluster_options = ClusterOptions::new(GROUP_SIZE);
+    let (cluster, servers) = cluster_with_handles(cluster_options, move |setup, servers| {
+        let me = setup.me;
+        let options = server_options(setup, max_raft_state);
         let server = Server::start(options, Tickets { me, count: 0 }).unwrap();
-        started.lock()[me] = Some(server.clone());
+        servers.insert(me, server.clone());
         vec![hosted(server.services(), move || server.kill())]
     });
     cluster.begin(title);
-    let ends = cluster.make_client().ends_to(&cluster.group(0).server_names());
+    let ends = new_client_ends(&cluster);
     (cluster, servers, Clerk::new(ends).unwrap())
 }
 
@@ -66,13 +68,16 @@ fn cluster(title: &str, max_raft_state: Option<usize>) -> (Cluster, Servers, Cle
 #[test]
 fn a_request_that_outlasts_the_timeout_of_its_server_is_not_rejected() {
     lab_test!(|| {
-        let (cluster, servers, clerk) = cluster("Test: a slow request", None);
+        let (cluster, servers, clerk) = start_cluster("Test: a slow request", None);
         assert_eq!(clerk.call(0), Ok(1));
-        // A server waits ten timeouts for the execution of a committed request.
-        let servers = servers.lock().clone();
-        servers.iter().flatten().for_each(|it| it.rsm().set_timeout(Duration::from_millis(100)));
+
+        // A server waits ten timeouts for the execution of a committed request, here 1 s.
+        for server in servers.all() {
+            server.rsm().set_timeout(Duration::from_millis(100));
+        }
         let outcome = clerk.call(1500);
         let next = clerk.call(0);
+
         if let Err(CallError::Rejected(why)) = &outcome {
             assert_eq!(next, Ok(2), "a request was executed, but got Rejected: {why}");
         }
@@ -85,14 +90,18 @@ fn a_request_that_outlasts_the_timeout_of_its_server_is_not_rejected() {
 #[test]
 fn a_task_that_gives_up_takes_no_turn_of_another() {
     lab_test!(TestOptions::default().without_pauses(), || {
-        let (cluster, _, clerk) = cluster("Test: a queue at a shared clerk", None);
+        let (cluster, _, clerk) = start_cluster("Test: a queue at a shared clerk", None);
         assert_eq!(clerk.call(0), Ok(1));
+
         let clerk = Arc::new(clerk);
-        let call = |after, timeout| {
-            labrt::sleep(Duration::from_millis(after));
-            let (clerk, timeout) = (Arc::clone(&clerk), Duration::from_millis(timeout));
+        let call = |delay_millis, timeout_millis| {
+            labrt::sleep(Duration::from_millis(delay_millis));
+            let clerk = Arc::clone(&clerk);
+            let timeout = Duration::from_millis(timeout_millis);
             tester::spawn(move || clerk.call_until(labrt::now() + timeout, 400))
         };
+
+        // Each request takes 400 ms, so the last call arrives and gives up during the second.
         let calls = [call(0, 5000), call(50, 5000), call(50, 5000), call(400, 50)];
         let outcomes = calls.map(|call| call.join().unwrap());
         let expected = [Ok(2), Ok(3), Ok(4), Err(CallError::TimedOut)];
@@ -104,19 +113,22 @@ fn a_task_that_gives_up_takes_no_turn_of_another() {
 #[test]
 fn a_server_that_cannot_restore_a_delivered_snapshot_stops() {
     lab_test!(|| {
-        let (cluster, servers, clerk) = cluster("Test: an unreadable snapshot", Some(500));
-        cluster.group(0).disconnect_all(ILLITERATE);
+        let (cluster, servers, clerk) = start_cluster("Test: an unreadable snapshot", Some(500));
+
+        // The server misses so many requests that it needs a snapshot.
+        cluster.group(0).disconnect_all(BROKEN_SERVER);
         for count in 1..=50 {
             assert_eq!(clerk.call(0), Ok(count));
             // The leader keeps the entries for a follower that has been silent only for a moment.
             labrt::sleep(Duration::from_millis(40));
         }
-        cluster.group(0).connect_one(ILLITERATE);
-        let raft = servers.lock()[ILLITERATE].clone().unwrap().rsm().raft().clone();
-        let until = labrt::now() + Duration::from_secs(10);
+
+        cluster.group(0).connect_one(BROKEN_SERVER);
+        let raft = servers.get(BROKEN_SERVER).rsm().raft().clone();
+        let deadline = labrt::now() + Duration::from_secs(10);
         while !raft.state().is_stopped() {
-            let is_in_time = labrt::now() < until;
-            assert!(is_in_time, "S{ILLITERATE} cannot restore a snapshot, and does not stop");
+            let is_in_time = labrt::now() < deadline;
+            assert!(is_in_time, "S{BROKEN_SERVER} cannot restore a snapshot, and does not stop");
             labrt::sleep(Duration::from_millis(50));
         }
         assert_eq!(clerk.call(0), Ok(51), "the two others go on");

@@ -1,16 +1,21 @@
 //! Servers whose machine is slow: overload, long requests, timeouts, and what an error promises.
+//!
+//! A leader admits only a *window* of unexecuted requests to its log. Further ones wait in a queue
+//! for up to half the server's timeout of 1 s, and are then refused without any effect.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use labrpc::{ClientEnd, Method, Refusal, Servers};
+use labrpc::{Method, Refusal, Servers};
+use labrt::oneshot::{self, Receiver};
 use rsm::exactly_once::{Clerk, Server, Service};
-use rsm::{Options, Rsm, SubmitError};
+use rsm::{Rsm, SubmitError, SubmitFailure};
 use serde::{Deserialize, Serialize};
-use tester::{Cluster, ClusterOptions, ServerSetup, assert_eq, hosted, lab_test};
+use tester::{Cluster, ClusterOptions, assert_eq, hosted, lab_test};
 
 use crate::load::{self, MAX_RAFT_STATE};
+use crate::support::{GROUP_SIZE, cluster_with_handles, new_client_ends, server_options};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -18,6 +23,7 @@ const SECOND: Duration = Duration::from_secs(1);
 #[derive(Default, Serialize, Deserialize)]
 struct Slow(u64);
 
+/// A request that keeps the machine busy for this long.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 struct Work {
     millis: u64,
@@ -37,16 +43,21 @@ rsm::requests! {
     enum Request for Slow => Reply { Work(Work) }
 }
 
-struct Call;
+fn work_for(millis: u64) -> Request {
+    Request::Work(Work { millis })
+}
 
-impl Method for Call {
+/// Submits a [`Work`]. The reply is the machine's count, or `None` after any error.
+struct WorkRpc;
+
+impl Method for WorkRpc {
     const SERVICE: &'static str = "Slow";
     const METHOD: &'static str = "Work";
     type Args = Work;
     type Reply = Option<u64>;
 }
 
-/// The same as a service with sessions. A request is its duration in milliseconds.
+/// A slow machine for a service with sessions. A request is its duration in milliseconds.
 #[derive(Default, Serialize, Deserialize)]
 struct Sleeper(u8);
 
@@ -63,15 +74,6 @@ impl Service for Sleeper {
     const NAME: &'static str = "Sleeper";
 }
 
-fn options(setup: ServerSetup) -> Options {
-    let ServerSetup { peers, me, persister, tuning, .. } = setup;
-    Options { peers, me, persister, max_raft_state: Some(MAX_RAFT_STATE), tuning }
-}
-
-fn ends(cluster: &Cluster) -> Vec<ClientEnd> {
-    cluster.make_client().ends_to(&cluster.group(0).server_names())
-}
-
 /// Three servers, one of which leads and has executed a request.
 struct Fixture {
     cluster: Cluster,
@@ -81,32 +83,43 @@ struct Fixture {
 
 impl Fixture {
     fn new(tuning: raft::Tuning) -> Fixture {
-        let servers = Arc::new(labrt::Mutex::new(vec![None; 3]));
-        let started = Arc::clone(&servers);
-        let cluster = Cluster::new(ClusterOptions::new(3).tuning(tuning), move |setup| {
+        let cluster_options = ClusterOptions::new(GROUP_SIZE).tuning(tuning);
+        let (cluster, servers) = cluster_with_handles(cluster_options, move |setup, servers| {
             let me = setup.me;
-            let rsm = Rsm::start(options(setup), Slow::default()).unwrap();
-            started.lock()[me] = Some(rsm.clone());
-            let service = rsm.serve::<Call>(labrpc::Service::new("Slow"), Result::ok);
+            let options = server_options(setup, Some(MAX_RAFT_STATE));
+            let rsm = Rsm::start(options, Slow::default()).unwrap();
+            servers.insert(me, rsm.clone());
+            let service = rsm.serve::<WorkRpc>(labrpc::Service::new("Slow"), Result::ok);
             vec![hosted(rsm.services(service), move || rsm.kill())]
         });
         cluster.begin("Test: a slow machine");
-        assert!(ask(&Servers::new(ends(&cluster)).unwrap(), 0).is_some());
-        let servers: Vec<Rsm<Slow>> = servers.lock().iter().flatten().cloned().collect();
-        let leader = servers.iter().position(|it| it.raft().state().is_leader()).unwrap();
+
+        assert!(ask(&Servers::new(new_client_ends(&cluster)).unwrap(), 0) != Outcome::Unanswered);
+        let servers: Vec<Rsm<Slow>> = servers.all();
+        let leader = servers.iter().position(|rsm| rsm.raft().state().is_leader()).unwrap();
         Fixture { cluster, servers, leader }
     }
 
     fn clerk(&self) -> Servers {
-        Servers::new(ends(&self.cluster)).unwrap()
+        Servers::new(new_client_ends(&self.cluster)).unwrap()
+    }
+
+    /// Submits a client's request at the leader. Its outcome arrives on the returned channel.
+    fn submit_at_leader(&self, request: Request) -> Receiver<Result<Reply, SubmitFailure>> {
+        let (sender, receiver) = oneshot::channel();
+        self.servers[self.leader]
+            .submit_for_client(request, move |outcome| _ = sender.send(outcome));
+        receiver
     }
 
     /// Submits `count` requests together, and returns how many of them entered the log at once.
-    fn burst(&self, server: usize, count: usize, millis: u64) -> usize {
+    fn submit_burst(&self, server: usize, count: usize, millis: u64) -> usize {
         let rsm = &self.servers[server];
         let last = || rsm.raft().inspect(|node| node.last().index);
         let before = last();
-        (0..count).for_each(|_| rsm.submit_for_client(Request::Work(Work { millis }), drop));
+        for _ in 0..count {
+            rsm.submit_for_client(work_for(millis), drop);
+        }
         last().distance_from(before)
     }
 
@@ -117,23 +130,35 @@ impl Fixture {
     }
 }
 
-/// The machine's count after a request, and whether the request was proposed only once.
-fn ask(clerk: &Servers, millis: u64) -> Option<(u64, bool)> {
-    let (deadline, work) = (labrt::now() + 20 * SECOND, Work { millis });
-    let answered = clerk.ask_until::<Call, _>(deadline, &work, |reply| reply).ok()?;
-    Some((answered.answer, answered.first_try))
+/// The outcome of [`ask`], with the machine's count if there is a reply.
+#[derive(PartialEq, Debug)]
+enum Outcome {
+    ProposedOnce(u64),
+    Retried(u64),
+    Unanswered,
+}
+
+/// Sends a request that takes `millis`, and retries for up to 20 s.
+fn ask(clerk: &Servers, millis: u64) -> Outcome {
+    let deadline = labrt::now() + 20 * SECOND;
+    match clerk.ask_until::<WorkRpc, _>(deadline, &Work { millis }, |reply| reply) {
+        Ok(answered) if answered.first_try => Outcome::ProposedOnce(answered.answer),
+        Ok(answered) => Outcome::Retried(answered.answer),
+        Err(_) => Outcome::Unanswered,
+    }
 }
 
 #[test]
 fn exactly_once_keeps_answering_under_overload() {
     lab_test!(load::options(), || {
-        let cluster = Cluster::new(ClusterOptions::new(3), |setup| {
-            let server = Server::start(options(setup), Sleeper::default()).unwrap();
+        let cluster = Cluster::new(ClusterOptions::new(GROUP_SIZE), |setup| {
+            let options = server_options(setup, Some(MAX_RAFT_STATE));
+            let server = Server::start(options, Sleeper::default()).unwrap();
             vec![hosted(server.services(), move || server.kill())]
         });
         cluster.begin("Test: a slow machine with sessions");
         load::rise_and_fall("exactly_once", &cluster.group(0), 3 * SECOND, |_| {
-            let clerk = Clerk::<Sleeper>::new(ends(&cluster)).unwrap();
+            let clerk = Clerk::<Sleeper>::new(new_client_ends(&cluster)).unwrap();
             Box::new(move |deadline| clerk.call_until(deadline, 40).is_ok())
         });
         labrt::sleep(SECOND);
@@ -141,33 +166,46 @@ fn exactly_once_keeps_answering_under_overload() {
     });
 }
 
-/// Nothing tells the leader that the next requests are as cheap as the last.
+/// After an idle period, nothing tells the leader that the next requests are as cheap as the last.
 #[test]
 fn a_window_that_is_not_used_closes() {
     lab_test!(load::options(), || {
         if !tester::simulator_can("admit a burst in no time") {
             return;
         }
-        let f = Fixture::new(raft::Tuning::default());
-        f.burst(f.leader, 500, 0);
+        let fixture = Fixture::new(raft::Tuning::default());
+
+        // Many cheap requests open the window.
+        fixture.submit_burst(fixture.leader, 500, 0);
         labrt::sleep(SECOND / 2);
-        assert!(f.burst(f.leader, 200, 0) == 200, "the window has not opened");
+        assert!(fixture.submit_burst(fixture.leader, 200, 0) == 200, "the window has not opened");
+
+        // After more than two idle timeouts, it is back at its minimum of 64 requests.
         labrt::sleep(3 * SECOND);
-        assert_eq!(f.burst(f.leader, 200, 0), 64);
-        f.finish();
+        assert_eq!(fixture.submit_burst(fixture.leader, 200, 0), 64);
+        fixture.finish();
     });
 }
 
 #[test]
 fn a_new_leader_counts_the_backlog_that_it_inherits() {
     lab_test!(load::options(), || {
-        let f = Fixture::new(raft::Tuning::default());
-        let (old, new) = (&f.servers[f.leader], (f.leader + 1) % 3);
-        (0..100).for_each(|_| old.submit_then(None, Request::Work(Work { millis: 40 }), drop));
+        let fixture = Fixture::new(raft::Tuning::default());
+        let old = &fixture.servers[fixture.leader];
+        let new = (fixture.leader + 1) % GROUP_SIZE;
+
+        // Commit 4 s of work, and move the leadership when 3 s of it are left.
+        for _ in 0..100 {
+            old.submit_then(None, work_for(40), drop);
+        }
         labrt::sleep(SECOND);
         old.transfer_leadership(Some(raft::ServerId::new(new as u32))).unwrap();
-        assert_eq!(f.burst(new, 20, 40), 1, "requests that were admitted behind 3 s of work");
-        f.finish();
+        assert_eq!(
+            fixture.submit_burst(new, 20, 40),
+            1,
+            "requests that were admitted behind 3 s of work"
+        );
+        fixture.finish();
     });
 }
 
@@ -177,74 +215,89 @@ fn reads_are_skipped_under_overload_and_when_their_caller_has_gone() {
         if !tester::simulator_can("time reads exactly") {
             return;
         }
-        let f = Fixture::new(raft::Tuning::default());
-        let (leader, looks) = (&f.servers[f.leader], Arc::new(AtomicU64::new(0)));
-        let look = || {
-            let looks = Arc::clone(&looks);
+        let fixture = Fixture::new(raft::Tuning::default());
+        let leader = &fixture.servers[fixture.leader];
+        let reads_run = Arc::new(AtomicU64::new(0));
+        let slow_read = || {
+            let reads_run = Arc::clone(&reads_run);
             move |_: &Slow| {
-                looks.fetch_add(1, Ordering::Relaxed);
+                reads_run.fetch_add(1, Ordering::Relaxed);
                 labrt::sleep(SECOND / 10);
             }
         };
-        leader.submit_then(None, Request::Work(Work { millis: 900 }), drop);
-        labrt::sleep(SECOND / 10);
-        assert_eq!(leader.read(SECOND / 10, look()), Err(rsm::ReadError::TimedOut));
-        labrt::sleep(SECOND);
-        assert_eq!(looks.load(Ordering::Relaxed), 0, "reads for a caller who has gone");
 
-        (0..50).for_each(|_| leader.read_then(10 * SECOND, look(), drop));
+        // A reader gives up while the machine is busy, so its read must never run.
+        leader.submit_then(None, work_for(900), drop);
+        labrt::sleep(SECOND / 10);
+        assert_eq!(leader.read(SECOND / 10, slow_read()), Err(rsm::ReadError::TimedOut));
+        labrt::sleep(SECOND);
+        assert_eq!(reads_run.load(Ordering::Relaxed), 0, "reads for a caller who has gone");
+
+        for _ in 0..50 {
+            leader.read_then(10 * SECOND, slow_read(), drop);
+        }
         labrt::sleep(6 * SECOND);
         // The last three keep the machine busy until refused clerks can be back.
-        assert_eq!(looks.load(Ordering::Relaxed), 4 + 3, "reads that begin in a third of a second");
-        f.finish();
+        assert_eq!(
+            reads_run.load(Ordering::Relaxed),
+            4 + 3,
+            "reads that begin in a third of a second"
+        );
+        fixture.finish();
     });
 }
 
-/// Otherwise a reply would come after the queue's half second and the log's 1.5 s, when many
-/// callers have left.
+/// A request is refused early if the log is slow. Otherwise its reply would come after the queue's
+/// half second and the log's 1.5 s, when many callers have left.
 #[test]
 fn the_queue_gives_way_to_a_slow_log() {
     lab_test!(load::options(), || {
         if !tester::simulator_can("time a refusal exactly") {
             return;
         }
-        let f = Fixture::new(raft::Tuning::default());
-        let leader = &f.servers[f.leader];
+        let fixture = Fixture::new(raft::Tuning::default());
+        let leader = &fixture.servers[fixture.leader];
         leader.set_max_unexecuted(1);
-        f.burst(f.leader, 1, 1500);
+        fixture.submit_burst(fixture.leader, 1, 1500);
         labrt::sleep(SECOND * 6 / 5);
-        let (began, (to, outcome)) = (labrt::now(), labrt::oneshot::channel());
-        leader.submit_for_client(Request::Work(Work { millis: 0 }), move |it| _ = to.send(it));
+
+        let began = labrt::now();
+        let outcome = fixture.submit_at_leader(work_for(0));
         assert!(outcome.recv().unwrap().is_err_and(|failure| !failure.may_take_effect));
         assert!(began.elapsed() < SECOND / 4, "refused after {:?}", began.elapsed());
-        f.finish();
+        fixture.finish();
     });
 }
 
 #[test]
 fn a_request_may_take_longer_than_the_timeout() {
     lab_test!(load::options(), || {
-        let f = Fixture::new(raft::Tuning::default());
-        assert_eq!(ask(&f.clerk(), 1100), Some((2, true)));
-        assert_eq!(ask(&f.clerk().with_timeout(10 * SECOND), 4000), Some((3, true)));
-        f.finish();
+        let fixture = Fixture::new(raft::Tuning::default());
+        assert_eq!(ask(&fixture.clerk(), 1100), Outcome::ProposedOnce(2));
+        assert_eq!(ask(&fixture.clerk().with_timeout(10 * SECOND), 4000), Outcome::ProposedOnce(3));
+        fixture.finish();
     });
 }
 
 #[test]
 fn a_longer_timeout_lets_a_slow_commit_finish() {
     lab_test!(load::options(), || {
-        let f = Fixture::new(raft::Tuning::paper());
-        let (group, leader) = (f.cluster.group(0), &f.servers[f.leader]);
-        let to_leader = ends(&f.cluster).swap_remove(f.leader);
-        let work = || to_leader.attempt::<Call>(10 * SECOND, &Work { millis: 0 });
-        for follower in (0..3).filter(|i| *i != f.leader) {
+        let fixture = Fixture::new(raft::Tuning::paper());
+        let group = fixture.cluster.group(0);
+        let leader = &fixture.servers[fixture.leader];
+        let to_leader = new_client_ends(&fixture.cluster).swap_remove(fixture.leader);
+        let work = || to_leader.attempt::<WorkRpc>(10 * SECOND, &Work { millis: 0 });
+
+        // A commit now takes longer than the default timeout. `work` returns the reply and the
+        // refusal, if any.
+        for follower in (0..GROUP_SIZE).filter(|server| *server != fixture.leader) {
             group.persister(follower).set_write_time(Duration::from_millis(1200));
         }
         assert_eq!(work(), (Ok(None), None), "it has timed out, and may take effect");
+
         leader.set_timeout(5 * SECOND);
         assert_eq!(work(), (Ok(Some(3)), None));
-        f.finish();
+        fixture.finish();
     });
 }
 
@@ -253,39 +306,41 @@ fn a_longer_timeout_lets_a_slow_commit_finish() {
 #[test]
 fn a_full_leader_that_is_cut_off_sends_its_clerks_on() {
     lab_test!(load::options(), || {
-        let f = Fixture::new(raft::Tuning::paper());
-        f.servers[f.leader].set_max_unexecuted(1);
-        let to_leader = ends(&f.cluster).swap_remove(f.leader);
-        let work = || to_leader.attempt::<Call>(10 * SECOND, &Work { millis: 0 });
-        let (majority, minority) = f.cluster.group(0).make_partition(f.leader);
-        f.cluster.group(0).partition(&majority, &minority);
+        let fixture = Fixture::new(raft::Tuning::paper());
+        fixture.servers[fixture.leader].set_max_unexecuted(1);
+        let to_leader = new_client_ends(&fixture.cluster).swap_remove(fixture.leader);
+        let work = || to_leader.attempt::<WorkRpc>(10 * SECOND, &Work { millis: 0 });
+        let (majority, minority) = fixture.cluster.group(0).make_partition(fixture.leader);
+        fixture.cluster.group(0).partition(&majority, &minority);
+
+        // The first request fills the window and times out, so the second one is refused.
         assert_eq!(work(), (Ok(None), None));
         assert_eq!(work(), (Ok(None), Some(Refusal::NotLeader)));
-        f.finish();
+        fixture.finish();
     });
 }
 
 #[test]
 fn queued_requests_keep_their_order_and_the_rest_is_refused() {
     lab_test!(load::options(), || {
-        let f = Fixture::new(raft::Tuning::default());
-        let leader = &f.servers[f.leader];
+        let fixture = Fixture::new(raft::Tuning::default());
+        let leader = &fixture.servers[fixture.leader];
         leader.set_max_unexecuted(1);
-        let submit = |_| {
-            let (to, outcome) = labrt::oneshot::channel();
-            let request = Request::Work(Work { millis: 200 });
-            leader.submit_for_client(request, move |it| _ = to.send(it));
-            outcome
-        };
-        let outcomes: Vec<_> = (0..5).map(submit).collect();
-        let outcomes = outcomes.into_iter().map(|it| match it.recv().unwrap() {
+
+        // The requests begin 200 ms apart, so only three do within the queue's 500 ms.
+        let receivers: Vec<_> = (0..5).map(|_| fixture.submit_at_leader(work_for(200))).collect();
+        let outcomes = receivers.into_iter().map(|receiver| match receiver.recv().unwrap() {
             Ok(Reply::Work(count)) => Ok(count),
             Err(failure) => Err((failure.error, failure.may_take_effect)),
         });
         let refused = Err((SubmitError::Overloaded, false));
         assert_eq!(outcomes.collect::<Vec<_>>(), [Ok(2), Ok(3), Ok(4), refused.clone(), refused]);
-        assert_eq!(ask(&f.clerk(), 0), Some((5, true)), "a refused request was executed");
-        f.finish();
+        assert_eq!(
+            ask(&fixture.clerk(), 0),
+            Outcome::ProposedOnce(5),
+            "a refused request was executed"
+        );
+        fixture.finish();
     });
 }
 
@@ -293,36 +348,41 @@ fn queued_requests_keep_their_order_and_the_rest_is_refused() {
 #[test]
 fn a_refusal_reaches_its_own_caller() {
     lab_test!(load::options(), || {
-        let f = Fixture::new(raft::Tuning { max_uncommitted_bytes: 1, ..Default::default() });
-        (0..3).for_each(|i| f.cluster.group(0).persister(i).set_write_time(SECOND / 50));
-        let outcomes = [0, 1].map(|_| {
-            let (to, outcome) = labrt::oneshot::channel();
-            let request = Request::Work(Work { millis: 0 });
-            f.servers[f.leader].submit_for_client(request, move |it| _ = to.send(it.is_ok()));
-            outcome
-        });
-        assert_eq!(outcomes.map(|it| it.recv().unwrap()), [true, false]);
-        f.finish();
+        let fixture = Fixture::new(raft::Tuning { max_uncommitted_bytes: 1, ..Default::default() });
+        for server in 0..GROUP_SIZE {
+            fixture.cluster.group(0).persister(server).set_write_time(SECOND / 50);
+        }
+
+        let first = fixture.submit_at_leader(work_for(0));
+        let second = fixture.submit_at_leader(work_for(0));
+        assert!(first.recv().unwrap().is_ok());
+        assert!(second.recv().unwrap().is_err());
+        fixture.finish();
     });
 }
 
 #[test]
 fn wrong_leader_says_whether_the_request_was_proposed() {
     lab_test!(load::options(), || {
-        let f = Fixture::new(raft::Tuning::paper());
+        let fixture = Fixture::new(raft::Tuning::paper());
         let submit = |rsm: Rsm<Slow>| {
-            let outcome = rsm.try_submit(None, Request::Work(Work { millis: 0 }));
+            let outcome = rsm.try_submit(None, work_for(0));
             outcome.err().map(|failure| (failure.error, failure.may_take_effect))
         };
-        let follower = f.servers[(f.leader + 1) % 3].clone();
+
+        // A follower proposes nothing, so the request cannot take effect.
+        let follower = fixture.servers[(fixture.leader + 1) % GROUP_SIZE].clone();
         assert_eq!(submit(follower), Some((SubmitError::WrongLeader, false)));
 
-        let (group, leader) = (f.cluster.group(0), f.servers[f.leader].clone());
-        group.disconnect_all(f.leader);
+        let group = fixture.cluster.group(0);
+        let leader = fixture.servers[fixture.leader].clone();
+
+        // A leader that is deposed during the wait cannot promise that.
+        group.disconnect_all(fixture.leader);
         let waiting = tester::spawn(move || submit(leader));
         labrt::sleep(2 * SECOND);
         group.connect_all();
         assert_eq!(waiting.join().unwrap(), Some((SubmitError::WrongLeader, true)));
-        f.finish();
+        fixture.finish();
     });
 }

@@ -1,12 +1,16 @@
-//! What the errors of a clerk promise: "not executed", "unknown", and its deadline.
+//! What the errors of a clerk promise: `Rejected` means that the request was not executed,
+//! `Unknown` and `Unreadable` leave that open, and `TimedOut` comes at the deadline. The machine
+//! hands out consecutive tickets, so the next ticket shows how many requests were executed.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use rsm::exactly_once::{CallError, Clerk, Server, Service};
-use rsm::{MAX_REQUEST_BYTES, Options, StateMachine};
+use rsm::{MAX_REQUEST_BYTES, StateMachine};
 use serde::{Deserialize, Serialize};
 use tester::{Cluster, ClusterOptions, ServerSetup, assert_eq, hosted, lab_test};
+
+use crate::support::{GROUP_SIZE, new_client_ends, restart_all, server_options};
 
 /// Returns consecutive numbers, whatever the text is.
 #[derive(Default, Serialize, Deserialize)]
@@ -30,10 +34,9 @@ impl Service for Tickets {
 const WINDOW: u64 = 10;
 
 /// Three servers that take no snapshots.
-fn cluster() -> Cluster {
-    let cluster = Cluster::new(ClusterOptions::new(3), |setup: ServerSetup| {
-        let ServerSetup { peers, me, persister, tuning, .. } = setup;
-        let options = Options { peers, me, persister, max_raft_state: None, tuning };
+fn start_cluster() -> Cluster {
+    let cluster = Cluster::new(ClusterOptions::new(GROUP_SIZE), |setup: ServerSetup| {
+        let options = server_options(setup, None);
         let server = Server::start_with_window(options, Tickets::default(), WINDOW).unwrap();
         vec![hosted(server.services(), move || server.kill())]
     });
@@ -41,28 +44,35 @@ fn cluster() -> Cluster {
     cluster
 }
 
-fn clerk<M: Service>(cluster: &Cluster) -> (tester::Client, Clerk<M>) {
+/// A new clerk, and the client through which the test can cut its links.
+fn client_and_clerk<M: Service>(cluster: &Cluster) -> (tester::Client, Clerk<M>) {
     let client = cluster.make_client();
     let ends = client.ends_to(&cluster.group(0).server_names());
     (client, Clerk::new(ends).unwrap())
 }
 
-fn ticket(clerk: &Clerk<Tickets>) -> Result<u64, CallError> {
+fn new_clerk<M: Service>(cluster: &Cluster) -> Clerk<M> {
+    Clerk::new(new_client_ends(cluster)).unwrap()
+}
+
+fn take_ticket(clerk: &Clerk<Tickets>) -> Result<u64, CallError> {
     clerk.call_until(labrt::now() + Duration::from_secs(20), String::new())
 }
 
+/// A restarted leader must replay its log before it opens a session. Otherwise the session would
+/// date from several windows ago, and count as expired.
 #[test]
 fn the_first_call_after_a_restart_has_a_reply() {
     lab_test!(|| {
-        let cluster = cluster();
-        let (group, (_, first)) = (cluster.group(0), clerk(&cluster));
+        let cluster = start_cluster();
+        let group = cluster.group(0);
+        let first = new_clerk(&cluster);
         for number in 1..=5 * WINDOW {
-            assert_eq!(ticket(&first), Ok(number));
+            assert_eq!(take_ticket(&first), Ok(number));
         }
-        (0..3).for_each(|server| group.shutdown_server(server));
-        (0..3).for_each(|server| group.start_server(server));
-        group.connect_all();
-        assert_eq!(ticket(&clerk(&cluster).1), Ok(5 * WINDOW + 1));
+
+        restart_all(&group);
+        assert_eq!(take_ticket(&new_clerk(&cluster)), Ok(5 * WINDOW + 1));
         cluster.end();
     });
 }
@@ -70,21 +80,34 @@ fn the_first_call_after_a_restart_has_a_reply() {
 #[test]
 fn a_session_that_ends_during_a_call_gives_unknown_and_after_a_pause_no_error() {
     lab_test!(|| {
-        let cluster = cluster();
-        let ((client, slow), (_, busy)) = (clerk(&cluster), clerk(&cluster));
-        let end_sessions = || (0..3 * WINDOW).for_each(|_| assert!(ticket(&busy).is_ok()));
-        assert_eq!(ticket(&slow), Ok(1));
+        let cluster = start_cluster();
+        let (client, slow) = client_and_clerk(&cluster);
+        let busy = new_clerk(&cluster);
+        // An idle session lasts for at most two windows.
+        let expire_idle_sessions = || {
+            for _ in 0..3 * WINDOW {
+                assert!(take_ticket(&busy).is_ok());
+            }
+        };
+        assert_eq!(take_ticket(&slow), Ok(1));
+
+        // The session expires while a call cannot reach the servers.
         client.disconnect_all();
-        let call = tester::spawn(move || (ticket(&slow), slow));
-        end_sessions();
+        let call = tester::spawn(move || (take_ticket(&slow), slow));
+        expire_idle_sessions();
         client.connect_all();
         let (outcome, slow) = call.join().unwrap();
         assert_eq!(outcome, Err(CallError::Unknown), "the outcome of a call whose session ends");
-        assert_eq!(ticket(&slow), Ok(3 * WINDOW + 2), "the first call after the session has ended");
+        assert_eq!(
+            take_ticket(&slow),
+            Ok(3 * WINDOW + 2),
+            "the first call after the session has ended"
+        );
 
-        end_sessions();
+        // It expires between two calls, so the clerk renews it in time.
+        expire_idle_sessions();
         labrt::sleep(Duration::from_secs(1));
-        assert_eq!(ticket(&slow), Ok(6 * WINDOW + 3), "the first call after a pause");
+        assert_eq!(take_ticket(&slow), Ok(6 * WINDOW + 3), "the first call after a pause");
         cluster.end();
     });
 }
@@ -92,12 +115,13 @@ fn a_session_that_ends_during_a_call_gives_unknown_and_after_a_pause_no_error() 
 #[test]
 fn a_rejected_request_is_not_executed() {
     lab_test!(|| {
-        let cluster = cluster();
-        let (_, clerk) = clerk::<Tickets>(&cluster);
-        assert_eq!(ticket(&clerk), Ok(1));
+        let cluster = start_cluster();
+        let clerk = new_clerk::<Tickets>(&cluster);
+        assert_eq!(take_ticket(&clerk), Ok(1));
+
         let outcome = clerk.call("x".repeat(MAX_REQUEST_BYTES));
         assert!(matches!(outcome, Err(CallError::Rejected(_))), "{outcome:?}");
-        assert_eq!(ticket(&clerk), Ok(2));
+        assert_eq!(take_ticket(&clerk), Ok(2));
         cluster.end();
     });
 }
@@ -122,14 +146,14 @@ fn a_request_whose_reply_is_unreadable_does_not_count_as_rejected() {
     }
 
     lab_test!(|| {
-        let cluster = cluster();
-        let outcome = clerk::<Other>(&cluster).1.call(String::new());
+        let cluster = start_cluster();
+        let outcome = new_clerk::<Other>(&cluster).call(String::new());
         assert!(
             matches!(outcome, Err(CallError::Unreadable(_))),
             "a call whose reply is unreadable returns {outcome:?}"
         );
         assert_eq!(
-            ticket(&clerk(&cluster).1),
+            take_ticket(&new_clerk(&cluster)),
             Ok(2),
             "the ticket after that of the unreadable reply"
         );
@@ -142,12 +166,14 @@ fn a_request_whose_reply_is_unreadable_does_not_count_as_rejected() {
 fn only_a_refusal_of_the_arguments_counts_as_rejected() {
     use labrpc::CallError::{Decode, Encode, Remote};
     let source = || labgob::Error::TooLarge { limit: 1 };
-    for what in ["arguments", "reply"] {
-        for error in [Encode { what, source: source() }, Decode { what, source: source() }] {
+    for part in ["arguments", "reply"] {
+        for error in
+            [Encode { what: part, source: source() }, Decode { what: part, source: source() }]
+        {
             for error in [Remote(error.to_string()), error] {
                 let outcome = CallError::from(labrpc::Unanswered::Rejected(error));
                 let is_rejected = matches!(outcome, CallError::Rejected(_));
-                assert_eq!(is_rejected, what == "arguments", "{outcome:?}");
+                assert_eq!(is_rejected, part == "arguments", "{outcome:?}");
             }
         }
     }
@@ -156,22 +182,31 @@ fn only_a_refusal_of_the_arguments_counts_as_rejected() {
 #[test]
 fn tasks_that_share_a_clerk_keep_their_deadlines_and_their_order() {
     lab_test!(|| {
-        let cluster = cluster();
-        let (client, clerk) = clerk::<Tickets>(&cluster);
+        let cluster = start_cluster();
+        let (client, clerk) = client_and_clerk::<Tickets>(&cluster);
         let clerk = Arc::new(clerk);
         client.disconnect_all();
+
         let call = |seconds| {
             labrt::sleep(Duration::from_millis(100));
-            let (clerk, begun) = (Arc::clone(&clerk), labrt::now());
+            let clerk = Arc::clone(&clerk);
+            let begun = labrt::now();
             let deadline = begun + Duration::from_secs(seconds);
             tester::spawn(move || (clerk.call_until(deadline, String::new()), begun.elapsed()))
         };
-        let (first, hurried, second, third) = (call(60), call(1), call(60), call(60));
+
+        // Four calls queue up during an outage of 5 s. Only one has a shorter deadline.
+        let first = call(60);
+        let hurried = call(1);
+        let second = call(60);
+        let third = call(60);
         labrt::sleep(Duration::from_secs(5));
         client.connect_all();
+
         let (outcome, took) = hurried.join().unwrap();
         assert_eq!((outcome, took.as_secs()), (Err(CallError::TimedOut), 1));
-        let tickets = [first, second, third].map(|call| call.join().unwrap().0);
+        let tickets =
+            [first, second, third].map(|call| call.join().unwrap()).map(|(ticket, _took)| ticket);
         assert_eq!(tickets, [Ok(1), Ok(2), Ok(3)]);
         cluster.end();
     });

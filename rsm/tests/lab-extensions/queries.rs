@@ -1,16 +1,22 @@
 //! Queries and waiting, on a service without time. `services/jobs` tests them under faults.
+//!
+//! A *query* returns the leader's current answer without a log entry. A *wait* blocks until there
+//! is an answer: the leader holds the call for up to a second, and the clerk then renews it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use labrt::Mutex;
+use rsm::StateMachine;
 use rsm::exactly_once::{CallError, Clerk, Server, Service};
 use rsm::queries::{MAX_WAITING_QUERY_BYTES, Queries};
-use rsm::{Options, StateMachine};
 use serde::{Deserialize, Serialize};
 use tester::{Cluster, ClusterOptions, ServerSetup, assert_eq, hosted, lab_test};
 
 use crate::executor::Executor;
+use crate::support::{
+    GROUP_SIZE, Servers, cluster_with_handles, new_client_ends, restart_all, server_options,
+};
 
 #[derive(Default, Serialize, Deserialize)]
 struct Counter(usize);
@@ -29,7 +35,8 @@ impl Service for Counter {
 }
 
 impl Queries for Counter {
-    /// Has an answer once the count has reached its length.
+    /// Has an answer once the count has reached the string's length. A string lets the tests vary a
+    /// query's size and kind too.
     type Query = String;
     type Answer = usize;
     const MAX_WAITERS: usize = 3;
@@ -45,47 +52,65 @@ impl Queries for Counter {
     }
 }
 
+/// A query whose answer goes to all waiters once the counter has reached `count`.
 fn at_least(count: usize) -> String {
     "x".repeat(count)
 }
 
+/// Like [`at_least`], but only one waiter at a time is woken.
+fn contested(count: usize) -> String {
+    "1".repeat(count)
+}
+
+/// The current leader of the group.
+struct Leader {
+    server: usize,
+    log_length: u64,
+}
+
+/// Three servers that answer queries and take snapshots, and a clerk.
 struct Fixture {
     cluster: Cluster,
-    servers: Arc<Mutex<Vec<Option<Server<Counter>>>>>,
+    servers: Servers<Server<Counter>>,
     clerk: Arc<Clerk<Counter>>,
 }
 
 impl Fixture {
     fn new() -> Fixture {
         labrt::sim::set_pauses(Some(labrt::sim::Pauses::NONE)); // the tests measure times
-        let servers = Arc::new(Mutex::new(vec![None; 3]));
-        let started = Arc::clone(&servers);
-        let cluster = Cluster::new(ClusterOptions::new(3), move |setup: ServerSetup| {
-            let ServerSetup { peers, me, persister, tuning, .. } = setup;
-            let options = Options { peers, me, persister, max_raft_state: Some(2000), tuning };
+        let cluster_options = ClusterOptions::new(GROUP_SIZE);
+        let (cluster, servers) = cluster_with_handles(cluster_options, move |setup, servers| {
+            let me = setup.me;
+            let options = server_options(setup, Some(2000));
             let server = Server::start(options, Counter::default()).unwrap();
-            started.lock()[me] = Some(server.clone());
+            servers.insert(me, server.clone());
             vec![hosted(server.services_with_queries(), move || server.kill())]
         });
         cluster.begin("Test: queries");
-        let ends = cluster.make_client().ends_to(&cluster.group(0).server_names());
+        let ends = new_client_ends(&cluster);
         Fixture { cluster, servers, clerk: Arc::new(Clerk::new(ends).unwrap()) }
     }
 
-    /// The index of a leader, and the length of its log.
-    fn leader(&self) -> (usize, u64) {
-        let servers: Vec<_> = self.servers.lock().iter().flatten().cloned().collect();
-        let at = servers.iter().position(|it| it.rsm().raft().state().is_leader()).unwrap();
-        (at, servers[at].rsm().raft().inspect(|node| node.last().index.get()))
+    fn leader(&self) -> Leader {
+        let servers = self.servers.all();
+        let server =
+            servers.iter().position(|server| server.rsm().raft().state().is_leader()).unwrap();
+        let log_length = servers[server].rsm().raft().inspect(|node| node.last().index.get());
+        Leader { server, log_length }
     }
 
     fn query(&self, count: usize) -> Result<Option<usize>, CallError> {
         self.clerk.query_until(labrt::now() + Duration::from_secs(10), at_least(count))
     }
 
-    fn wait(&self, count: usize, seconds: u64) -> labrt::JoinHandle<Result<usize, CallError>> {
-        let (clerk, deadline) =
-            (Arc::clone(&self.clerk), labrt::now() + Duration::from_secs(seconds));
+    /// Starts a task that waits for up to `timeout_secs` until the counter has reached `count`.
+    fn spawn_waiter(
+        &self,
+        count: usize,
+        timeout_secs: u64,
+    ) -> labrt::JoinHandle<Result<usize, CallError>> {
+        let clerk = Arc::clone(&self.clerk);
+        let deadline = labrt::now() + Duration::from_secs(timeout_secs);
         labrt::spawn(move || clerk.wait_until(deadline, at_least(count)))
     }
 }
@@ -93,87 +118,109 @@ impl Fixture {
 #[test]
 fn queries_need_one_entry_for_each_leader_also_in_a_new_group() {
     lab_test!(|| {
-        let f = Fixture::new();
-        assert_eq!((f.query(0), f.query(1)), (Ok(Some(0)), Ok(None)));
-        f.clerk.call(()).unwrap();
-        (0..20).for_each(|_| assert_eq!(f.query(1), Ok(Some(1))));
-        assert_eq!(f.leader().1, 2);
+        let fixture = Fixture::new();
+        assert_eq!((fixture.query(0), fixture.query(1)), (Ok(Some(0)), Ok(None)));
+        fixture.clerk.call(()).unwrap();
+        for _ in 0..20 {
+            assert_eq!(fixture.query(1), Ok(Some(1)));
+        }
 
-        // Often enough for snapshots that end with such an entry.
-        let group = f.cluster.group(0);
+        // The log has only the leader's first entry and the one request.
+        assert_eq!(fixture.leader().log_length, 2);
+
+        // Each new leader adds one entry. Eight are enough for a snapshot that ends with one.
+        let group = fixture.cluster.group(0);
         for restarts in 1..=8 {
-            (0..3).for_each(|server| group.shutdown_server(server));
-            (0..3).for_each(|server| group.start_server(server));
-            group.connect_all();
-            (0..3).for_each(|_| assert_eq!(f.query(1), Ok(Some(1))));
-            assert_eq!(f.leader().1, 2 + restarts);
+            restart_all(&group);
+            for _ in 0..3 {
+                assert_eq!(fixture.query(1), Ok(Some(1)));
+            }
+            assert_eq!(fixture.leader().log_length, 2 + restarts);
         }
         assert!(group.snapshot_size() > 0, "entries without requests fill the log");
-        f.cluster.end();
+        fixture.cluster.end();
     });
 }
 
 #[test]
 fn a_leader_that_is_cut_off_answers_no_query() {
     lab_test!(|| {
-        let f = Fixture::new();
-        f.clerk.call(()).unwrap();
-        let (group, leader) = (f.cluster.group(0), f.leader().0);
-        let ends = f.cluster.make_client().ends_to(&[group.server_name(leader)]);
+        let fixture = Fixture::new();
+        fixture.clerk.call(()).unwrap();
+        let group = fixture.cluster.group(0);
+        let leader = fixture.leader().server;
+        let ends = fixture.cluster.make_client().ends_to(&[group.server_name(leader)]);
         let clerk = Clerk::<Counter>::new(ends).unwrap();
-        group.partition(&[leader], &[(leader + 1) % 3, (leader + 2) % 3]);
+        group.partition(&[leader], &[(leader + 1) % GROUP_SIZE, (leader + 2) % GROUP_SIZE]);
+
         let soon = || labrt::now() + Duration::from_millis(100);
         let problem = "does not time out at a leader that is cut off, whose state may be stale";
         let answer = clerk.query_until(soon(), at_least(1));
         assert_eq!(answer, Err(CallError::TimedOut), "a query {problem}");
         let answer = clerk.wait_until(soon(), at_least(1));
         assert_eq!(answer, Err(CallError::TimedOut), "a wait {problem}");
-        f.cluster.end();
+        fixture.cluster.end();
     });
 }
 
 #[test]
 fn waiters_outlast_a_leader_and_write_nothing() {
     lab_test!(|| {
-        let f = Fixture::new();
-        assert_eq!(f.query(0), Ok(Some(0)));
-        let (for_one, for_two, again) = (f.wait(1, 60), f.wait(2, 60), f.wait(2, 60));
+        let fixture = Fixture::new();
+        assert_eq!(fixture.query(0), Ok(Some(0)));
+
+        let for_one = fixture.spawn_waiter(1, 60);
+        let for_two = fixture.spawn_waiter(2, 60);
+        let also_for_two = fixture.spawn_waiter(2, 60);
         labrt::sleep(Duration::from_secs(5));
-        assert_eq!(f.leader().1, 1, "entries while clients only wait");
-        f.cluster.group(0).shutdown_server(f.leader().0);
+        assert_eq!(fixture.leader().log_length, 1, "entries while clients only wait");
+
+        fixture.cluster.group(0).shutdown_server(fixture.leader().server);
         labrt::sleep(Duration::from_secs(5));
 
-        f.clerk.call(()).unwrap();
+        fixture.clerk.call(()).unwrap();
         labrt::sleep(Duration::from_millis(20));
         assert!(for_one.is_finished() && !for_two.is_finished());
-        f.clerk.call(()).unwrap();
+        fixture.clerk.call(()).unwrap();
         labrt::sleep(Duration::from_millis(20));
-        assert!(for_two.is_finished() && again.is_finished(), "all waiters get the answer");
-        assert_eq!([for_one, for_two, again].map(|it| it.join().unwrap()), [Ok(1), Ok(2), Ok(2)]);
-        f.cluster.end();
+        assert!(for_two.is_finished() && also_for_two.is_finished(), "all waiters get the answer");
+        assert_eq!(
+            [for_one, for_two, also_for_two].map(|waiter| waiter.join().unwrap()),
+            [Ok(1), Ok(2), Ok(2)]
+        );
+        fixture.cluster.end();
     });
 }
 
 #[test]
 fn waits_are_bounded_in_time_number_and_size() {
     lab_test!(|| {
-        let f = Fixture::new();
-        assert_eq!(f.query(0), Ok(Some(0)));
-        let is_rejected =
-            |count| matches!(f.wait(count, 1).join(), Ok(Err(CallError::Rejected(_))));
+        let fixture = Fixture::new();
+        assert_eq!(fixture.query(0), Ok(Some(0)));
+
+        let is_rejected = |count| {
+            matches!(fixture.spawn_waiter(count, 1).join(), Ok(Err(CallError::Rejected(_))))
+        };
         assert!(is_rejected(MAX_WAITING_QUERY_BYTES + 1));
 
-        let (begun, waiters) = (labrt::now(), [1, 1, 2].map(|count| f.wait(count, 3)));
+        // Three waiters take all places, until they time out after 3 s.
+        let begun = labrt::now();
+        let waiters = [1, 1, 2].map(|count| fixture.spawn_waiter(count, 3));
         labrt::sleep(Duration::from_millis(500));
         assert!(is_rejected(1), "a fourth waiter");
-        assert_eq!(f.query(0), Ok(Some(0)), "a query is no waiter");
+        assert_eq!(fixture.query(0), Ok(Some(0)), "a query is no waiter");
+
         for waiter in waiters {
             assert_eq!(waiter.join().unwrap(), Err(CallError::TimedOut));
         }
         assert!((3000..3050).contains(&begun.elapsed().as_millis()), "{:?}", begun.elapsed());
         labrt::sleep(Duration::from_millis(100));
-        assert_eq!(f.wait(0, 1).join().unwrap(), Ok(0), "their places are free again");
-        f.cluster.end();
+        assert_eq!(
+            fixture.spawn_waiter(0, 1).join().unwrap(),
+            Ok(0),
+            "their places are free again"
+        );
+        fixture.cluster.end();
     });
 }
 
@@ -182,39 +229,44 @@ fn waits_are_bounded_in_time_number_and_size() {
 #[test]
 fn a_waiter_keeps_its_place_when_it_renews_its_call() {
     lab_test!(|| {
-        let f = Fixture::new();
-        assert_eq!(f.query(0), Ok(Some(0)));
-        for (count, millis) in (1..).zip((0..1000).step_by(100).chain((395..460).step_by(2))) {
+        let fixture = Fixture::new();
+        assert_eq!(fixture.query(0), Ok(Some(0)));
+
+        // The first client renews its call about 400 ms after the second one has begun.
+        let whole_second = (0..1000).step_by(100);
+        let around_renewal = (395..460).step_by(2);
+        for (count, millis) in (1..).zip(whole_second.chain(around_renewal)) {
             let wait = || {
-                let ends = f
-                    .cluster
-                    .make_client()
-                    .ends_to(&[f.cluster.group(0).server_name(f.leader().0)]);
-                labrt::spawn(move || Clerk::<Counter>::new(ends).unwrap().wait("1".repeat(count)))
+                let client = fixture.cluster.make_client();
+                let leader = fixture.cluster.group(0).server_name(fixture.leader().server);
+                let ends = client.ends_to(&[leader]);
+                labrt::spawn(move || Clerk::<Counter>::new(ends).unwrap().wait(contested(count)))
             };
             let first = wait();
             labrt::sleep(Duration::from_millis(600));
             let second = wait();
+
             labrt::sleep(Duration::from_millis(millis));
-            f.clerk.call(()).unwrap();
+            fixture.clerk.call(()).unwrap();
             labrt::sleep(Duration::from_millis(100));
             assert!(first.is_finished() && !second.is_finished(), "after {millis} ms");
             assert_eq!(second.join().unwrap(), Ok(count), "the first one has not used its turn");
         }
-        f.cluster.end();
+        fixture.cluster.end();
     });
 }
 
 #[test]
 fn servers_without_queries_reject_them_unless_one_has_been_upgraded() {
     lab_test!(|| {
+        // The number of servers, from S0 on, that offer queries when they start.
         let upgraded = Arc::new(Mutex::new(0));
-        let count = Arc::clone(&upgraded);
-        let cluster = Cluster::new(ClusterOptions::new(3), move |setup: ServerSetup| {
-            let ServerSetup { peers, me, persister, tuning, .. } = setup;
-            let options = Options { peers, me, persister, max_raft_state: None, tuning };
+        let upgraded_at_start = Arc::clone(&upgraded);
+        let cluster = Cluster::new(ClusterOptions::new(GROUP_SIZE), move |setup: ServerSetup| {
+            let me = setup.me;
+            let options = server_options(setup, None);
             let server = Server::start(options, Counter::default()).unwrap();
-            let has_queries = me < *count.lock();
+            let has_queries = me < *upgraded_at_start.lock();
             let services =
                 if has_queries { server.services_with_queries() } else { server.services() };
             vec![hosted(services, move || server.kill())]
@@ -222,8 +274,11 @@ fn servers_without_queries_reject_them_unless_one_has_been_upgraded() {
         cluster.begin("Test: servers without queries");
         let group = cluster.group(0);
         let clerk = Clerk::<Counter>::new(cluster.make_client().ends_to(&group.server_names()));
-        let (clerk, soon) = (clerk.unwrap(), || labrt::now() + Duration::from_secs(10));
+        let clerk = clerk.unwrap();
+        let soon = || labrt::now() + Duration::from_secs(10);
         clerk.call(()).unwrap();
+
+        // No server that answers offers queries, so the clerk gives up.
         group.shutdown_server(0);
         for outcome in [
             clerk.query_until(soon(), at_least(1)),
@@ -232,6 +287,8 @@ fn servers_without_queries_reject_them_unless_one_has_been_upgraded() {
             assert!(matches!(outcome, Err(CallError::Rejected(_))), "{outcome:?}");
         }
         clerk.call(()).unwrap();
+
+        // S0 offers them now. It may not lead, but the clerk must keep trying.
         *upgraded.lock() = 1;
         group.start_server(0);
         group.connect_all();
@@ -245,17 +302,19 @@ fn servers_without_queries_reject_them_unless_one_has_been_upgraded() {
 #[test]
 fn a_wait_that_ends_without_an_answer_keeps_the_leader() {
     lab_test!(|| {
-        let f = Fixture::new();
+        let fixture = Fixture::new();
+
         let group = labrpc::Group::new(1);
         let hangs = labrpc::LinkFaults { latency: Duration::from_secs(60), ..Default::default() };
         group.hosts()[0].serve([]);
         group.network().set_link("client>S0", hangs).unwrap();
-        assert_eq!(f.query(0), Ok(Some(0)));
-        let leader = f.cluster.group(0).server_name(f.leader().0);
-        let ends = [f.cluster.make_client().ends_to(&[leader]), group.ends()].concat();
+        assert_eq!(fixture.query(0), Ok(Some(0)));
+        let leader = fixture.cluster.group(0).server_name(fixture.leader().server);
+        let ends = [fixture.cluster.make_client().ends_to(&[leader]), group.ends()].concat();
         let clerk = Clerk::<Counter>::new(ends).unwrap();
         let next_call = || clerk.query_within(Duration::from_secs(1), at_least(0));
 
+        // The waits end during the first held call, around its end, and during a later one.
         for timeout in [200, 1000, 1020, 2500].map(Duration::from_millis) {
             assert_eq!(clerk.wait_within(timeout, at_least(1)), Err(CallError::TimedOut));
             assert_eq!(next_call(), Ok(Some(0)), "after a wait of {timeout:?}");
@@ -266,7 +325,7 @@ fn a_wait_that_ends_without_an_answer_keeps_the_leader() {
         executor.run(Duration::from_millis(500));
         executor.cancel(wait);
         assert_eq!(next_call(), Ok(Some(0)), "after a dropped future");
-        f.cluster.end();
+        fixture.cluster.end();
     });
 }
 
@@ -276,16 +335,16 @@ fn short_waits_get_past_a_leader_that_hangs() {
         if !labrt::is_simulated() {
             return; // only the simulator can pause a node
         }
-        let f = Fixture::new();
-        let wait = |count| f.clerk.wait_within(Duration::from_millis(500), at_least(count));
-        assert_eq!(f.query(0), Ok(Some(0)));
+        let fixture = Fixture::new();
+        let wait = |count| fixture.clerk.wait_within(Duration::from_millis(500), at_least(count));
+        assert_eq!(fixture.query(0), Ok(Some(0)));
         assert_eq!(wait(1), Err(CallError::TimedOut));
 
-        let leader = f.cluster.group(0).node(f.leader().0);
+        let leader = fixture.cluster.group(0).node(fixture.leader().server);
         leader.pause().unwrap();
         assert!((0..10).any(|_| wait(0).is_ok()), "the clerk stays with a server that hangs");
         leader.resume().unwrap();
-        f.cluster.end();
+        fixture.cluster.end();
     });
 }
 
@@ -293,9 +352,9 @@ fn short_waits_get_past_a_leader_that_hangs() {
 #[test]
 fn a_query_that_panics_fails_a_simulation() {
     let outcome = tester::run(tester::Backend::Sim, 1, &Default::default(), || {
-        let f = Fixture::new();
-        let _ = f.clerk.query("panic".to_owned());
-        f.cluster.end();
+        let fixture = Fixture::new();
+        let _ = fixture.clerk.query("panic".to_owned());
+        fixture.cluster.end();
     });
     let report = outcome.verdict.report();
     assert!(report.contains("a bug in a query"), "{report}");

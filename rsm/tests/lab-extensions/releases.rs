@@ -1,22 +1,27 @@
 //! Several releases in a row, with restarts, returns to the old build and absent members at each
 //! stage. Nothing that the machine does at an announcement may happen twice, or not at all.
+//!
+//! An *announcement* is the log entry that activates a release. It resets the state's new fields,
+//! and calls `upgraded` if the version has increased. The builds are numbered from 0 to 3.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use labrt::{Mutex, random_bool, random_range};
+use rsm::StateMachine;
 use rsm::exactly_once::{CallError, Clerk, Server, Service};
-use rsm::{Options, StateMachine};
 use serde::{Deserialize, Serialize};
 use tester::{Cluster, ClusterOptions, Hosted, ServerSetup, hosted};
 
 use crate::seeds::for_seeds_or_given;
+use crate::support::{GROUP_SIZE, new_client_ends, server_options};
 
 /// The state of any build.
 #[derive(Clone, PartialEq, Debug)]
-struct Seen {
+struct State {
     tickets: u64,
+    /// The version of each call of `upgraded`, and the number of tickets before it.
     upgrades: Vec<(u32, u64)>,
     /// The field of each later build.
     counters: Vec<u64>,
@@ -68,8 +73,9 @@ macro_rules! build {
                 const NAME: &'static str = "Office";
             }
 
-            pub fn seen(Office { tickets, upgrades, $($field),* }: &Office) -> Seen {
-                Seen { tickets: *tickets, upgrades: upgrades.clone(), counters: vec![$(*$field),*] }
+            pub fn read_state(Office { tickets, upgrades, $($field),* }: &Office) -> State {
+                let counters = vec![$(*$field),*];
+                State { tickets: *tickets, upgrades: upgrades.clone(), counters }
             }
         }
     };
@@ -85,32 +91,40 @@ build!(fourth, 2, [Third Fourth], [a b c]);
 
 use fourth::Request;
 
-/// A server of any build.
+/// A server of any build. Closures hide the type of its machine.
 #[derive(Clone)]
 struct Running {
-    seen: Arc<dyn Fn() -> Seen + Send + Sync>,
+    read_state: Arc<dyn Fn() -> State + Send + Sync>,
     upgrade: Arc<dyn Fn() + Send + Sync>,
 }
 
 fn start<M: Service + Default>(
     setup: ServerSetup,
-    seen: fn(&M) -> Seen,
+    read_state: fn(&M) -> State,
 ) -> (Running, Vec<Box<dyn Hosted>>) {
-    let ServerSetup { peers, me, persister, tuning, .. } = setup;
-    let options = Options { peers, me, persister, max_raft_state: Some(2000), tuning };
+    let me = setup.me;
+    let options = server_options(setup, Some(2000));
     let server =
         Server::start(options, M::default()).unwrap_or_else(|error| panic!("server {me}: {error}"));
-    let (looks, upgrades) = (server.rsm().clone(), server.rsm().clone());
+
+    let reading_rsm = server.rsm().clone();
+    let upgrading_rsm = server.rsm().clone();
     let running = Running {
-        seen: Arc::new(move || looks.with_machine(|whole| seen(whole.machine()))),
-        upgrade: Arc::new(move || drop(upgrades.upgrade())),
+        read_state: Arc::new(move || reading_rsm.with_machine(|state| read_state(state.machine()))),
+        upgrade: Arc::new(move || drop(upgrading_rsm.upgrade())),
     };
     (running, vec![hosted(server.services(), move || server.kill())])
 }
 
-/// The build of a server's next start, and its last start.
-type Slot = (usize, Option<Running>);
+#[derive(Clone, Default)]
+struct Slot {
+    /// The build with which the server starts next.
+    build: usize,
+    /// The server, from its latest start.
+    running: Option<Running>,
+}
 
+/// Three servers that can be restarted with any build.
 #[derive(Clone)]
 struct Group {
     cluster: Cluster,
@@ -121,21 +135,22 @@ struct Group {
 
 impl Group {
     fn new(reliable: bool) -> Group {
-        let servers = Arc::new(Mutex::new(vec![(0, None); 3]));
+        let servers = Arc::new(Mutex::new(vec![Slot::default(); GROUP_SIZE]));
         let started = Arc::clone(&servers);
-        let options =
-            ClusterOptions::new(3).reliable(reliable).time_limit(Duration::from_secs(1000));
+        let options = ClusterOptions::new(GROUP_SIZE)
+            .reliable(reliable)
+            .time_limit(Duration::from_secs(1000));
         let cluster = Cluster::new(options, move |setup: ServerSetup| {
             labrt::Node::current().restart_clock(); // as in a new process
             let me = setup.me;
-            let build = started.lock()[me].0;
+            let build = started.lock()[me].build;
             let (running, hosted) = match build {
-                0 => start(setup, first::seen),
-                1 => start(setup, second::seen),
-                2 => start(setup, third::seen),
-                _ => start(setup, fourth::seen),
+                0 => start(setup, first::read_state),
+                1 => start(setup, second::read_state),
+                2 => start(setup, third::read_state),
+                _ => start(setup, fourth::read_state),
             };
-            started.lock()[me].1 = Some(running);
+            started.lock()[me].running = Some(running);
             hosted
         });
         Group { cluster, servers, tickets: Arc::default() }
@@ -143,8 +158,9 @@ impl Group {
 
     /// A function that sends a request, and records its ticket.
     fn client(&self) -> impl Fn(Request) -> Result<(), CallError> + use<> {
-        let ends = self.cluster.make_client().ends_to(&self.cluster.group(0).server_names());
-        let (clerk, tickets) = (Clerk::<fourth::Office>::new(ends).unwrap(), self.tickets.clone());
+        let ends = new_client_ends(&self.cluster);
+        let clerk = Clerk::<fourth::Office>::new(ends).unwrap();
+        let tickets = self.tickets.clone();
         move |request| {
             let ticket = clerk.call_until(labrt::now() + Duration::from_secs(30), request)?;
             tickets.lock().push(ticket);
@@ -157,12 +173,12 @@ impl Group {
     }
 
     fn start(&self, server: usize, build: usize) {
-        self.servers.lock()[server].0 = build;
+        self.servers.lock()[server].build = build;
         self.cluster.group(0).start_server(server);
         self.cluster.group(0).connect_one(server);
     }
 
-    /// The server is absent for a while, often for long enough to need a snapshot.
+    /// Restarts a server with `build` after a random pause, often long enough to need a snapshot.
     fn restart(&self, server: usize, build: usize) {
         self.stop(server);
         labrt::sleep(Duration::from_millis(random_range(0..2000)));
@@ -171,56 +187,73 @@ impl Group {
     }
 
     fn running(&self) -> Vec<Running> {
-        self.servers.lock().iter().filter_map(|(_, running)| running.clone()).collect()
+        self.servers.lock().iter().filter_map(|slot| slot.running.clone()).collect()
     }
 
-    fn seen(&self) -> Vec<Seen> {
-        self.running().iter().map(|running| (running.seen)()).collect()
+    fn states(&self) -> Vec<State> {
+        self.running().iter().map(|running| (running.read_state)()).collect()
     }
 
-    /// Installs a build on one server after the other, and begins to use it. `new` is its request.
-    fn roll_out(&self, build: usize, new: Option<Request>) {
-        let (call, begin) = (self.client(), random_range(0..3));
-        let is_rejected = |stage: &str| {
-            if let Some(new) = &new {
-                let outcome = call(new.clone());
+    /// The largest number of calls of `upgraded` on any server.
+    fn upgrade_count(&self) -> usize {
+        self.states().iter().map(|state| state.upgrades.len()).max().expect("servers were started")
+    }
+
+    /// Installs a build on one server after the other, and checks that its release is activated
+    /// after the last one, and no earlier. `new_request` is the request that the build adds, if
+    /// any.
+    fn roll_out(&self, build: usize, new_request: Option<Request>) {
+        let call = self.client();
+        let first = random_range(0..GROUP_SIZE);
+        let check_rejected = |stage: &str| {
+            if let Some(request) = &new_request {
+                let outcome = call(request.clone());
                 assert!(matches!(outcome, Err(CallError::Rejected(_))), "{stage}: {outcome:?}");
             }
         };
-        let upgrades = self.seen().into_iter().map(|seen| seen.upgrades.len()).max();
-        for server in [begin, (begin + 1) % 3] {
+        let upgrades_before = self.upgrade_count();
+
+        // Two servers get the build, and may return to the previous one in between.
+        for server in [first, (first + 1) % GROUP_SIZE] {
             self.restart(server, build);
             if random_bool(0.5) {
                 self.restart(server, build - 1);
                 self.restart(server, build);
             }
-            is_rejected("a member is older");
+            check_rejected("a member is older");
         }
-        let last = (begin + 2) % 3;
+
+        // The third is down. It might return with the old build, so the release must wait.
+        let last = (first + 2) % GROUP_SIZE;
         self.stop(last);
-        is_rejected("a member is absent");
+        check_rejected("a member is absent");
         labrt::sleep(Duration::from_secs(2));
-        let is_early = self.seen().iter().any(|seen| Some(seen.upgrades.len()) > upgrades);
-        assert!(!is_early, "the release has begun without a member: {:?}", self.seen());
+        let is_early = self.upgrade_count() > upgrades_before;
+        assert!(!is_early, "the release has begun without a member: {:?}", self.states());
+
+        // Once it has the build too, the release must be activated.
         self.start(last, build);
         if random_bool(0.5) {
-            // Attempts that overlap.
+            // Start two attempts on each server, so that they overlap.
             let running = [self.running(), self.running()].concat();
-            running.into_iter().for_each(|it| drop(labrt::spawn(move || (it.upgrade)())));
+            for server in running {
+                drop(labrt::spawn(move || (server.upgrade)()));
+            }
         }
-        let until = labrt::now() + Duration::from_secs(20);
-        let has_begun = || match &new {
-            Some(new) => call(new.clone()).is_ok(),
-            None => self.seen().iter().any(|seen| Some(seen.upgrades.len()) > upgrades),
+
+        let deadline = labrt::now() + Duration::from_secs(20);
+        let has_begun = || match &new_request {
+            Some(request) => call(request.clone()).is_ok(),
+            None => self.upgrade_count() > upgrades_before,
         };
         while !has_begun() {
-            assert!(labrt::now() < until, "all servers have build {build}, and do not use it");
+            assert!(labrt::now() < deadline, "all servers have build {build}, and do not use it");
             labrt::sleep(Duration::from_millis(100));
         }
     }
 
     /// Waits until all servers have executed all tickets. Returns their common state.
-    fn settle(&self) -> Seen {
+    fn settle(&self) -> State {
         let mut tickets = self.tickets.lock().clone();
         tickets.sort_unstable();
         let count = tickets.len() as u64;
@@ -228,23 +261,25 @@ impl Group {
             tickets.into_iter().eq(1..=count),
             "a request was executed twice, or a rejected one"
         );
-        let until = labrt::now() + Duration::from_secs(20);
-        while self.seen().iter().any(|seen| seen.tickets < count) && labrt::now() < until {
+
+        let deadline = labrt::now() + Duration::from_secs(20);
+        while self.states().iter().any(|state| state.tickets < count) && labrt::now() < deadline {
             labrt::sleep(Duration::from_millis(100));
         }
-        let seen = self.seen();
-        let are_equal = seen.iter().all(|it| *it == seen[0] && it.tickets == count);
-        assert!(are_equal, "the servers differ after {count} tickets: {seen:?}");
-        seen[0].clone()
+        let states = self.states();
+        let are_equal = states.iter().all(|state| *state == states[0] && state.tickets == count);
+        assert!(are_equal, "the servers differ after {count} tickets: {states:?}");
+        states[0].clone()
     }
 
     /// Sends old requests while `body` runs.
     fn under_load(&self, body: impl FnOnce()) {
         let is_over = Arc::new(AtomicBool::new(false));
-        let (call, stops) = (self.client(), Arc::clone(&is_over));
+        let call = self.client();
+        let should_stop = Arc::clone(&is_over);
         let load = labrt::spawn(move || {
             loop {
-                let is_last = stops.load(Ordering::Relaxed);
+                let is_last = should_stop.load(Ordering::Relaxed);
                 call(Request::Old).expect("a majority runs");
                 if is_last {
                     return;
@@ -252,6 +287,7 @@ impl Group {
                 labrt::sleep(Duration::from_millis(40));
             }
         });
+
         body();
         is_over.store(true, Ordering::Relaxed);
         load.join().unwrap();
@@ -261,27 +297,42 @@ impl Group {
 #[test]
 fn three_releases_in_a_row_begin_once_on_every_server() {
     for_seeds_or_given!(6, |seed| {
-        let group = Group::new(seed.is_multiple_of(3));
+        let is_reliable = seed.is_multiple_of(3);
+        let group = Group::new(is_reliable);
         group.client()(Request::Old).unwrap();
-        // The number of tickets before each release.
-        let mut begins = Vec::new();
-        for (build, new) in [(1, None), (2, Some(Request::Third)), (3, Some(Request::Fourth))] {
+
+        // The number of tickets at the activation of each release.
+        let mut activations = Vec::new();
+        for (build, new_request) in
+            [(1, None), (2, Some(Request::Third)), (3, Some(Request::Fourth))]
+        {
             let before = group.tickets.lock().len() as u64;
             group.under_load(|| {
-                group.roll_out(build, new);
-                (0..3).for_each(|server| group.restart(server, build));
+                group.roll_out(build, new_request);
+                for server in 0..GROUP_SIZE {
+                    group.restart(server, build);
+                }
             });
             // A new leader then writes an entry of its own before any request.
-            (0..3).for_each(|server| group.stop(server));
-            (0..3).for_each(|server| group.start(server, build));
+            for server in 0..GROUP_SIZE {
+                group.stop(server);
+            }
+            for server in 0..GROUP_SIZE {
+                group.start(server, build);
+            }
             group.client()(Request::Old).unwrap();
 
-            let Seen { tickets, upgrades, counters } = group.settle();
-            begins.push(tickets - counters[build - 1]);
-            assert!(begins[build - 1] > before, "the field of build {build} was not reset");
-            let counted: Vec<u64> = begins.iter().map(|begin| tickets - begin).collect();
+            // Each build's field has counted the requests since its reset, which dates the
+            // activation.
+            let State { tickets, upgrades, counters } = group.settle();
+            activations.push(tickets - counters[build - 1]);
+            assert!(activations[build - 1] > before, "the field of build {build} was not reset");
+            let counted: Vec<u64> =
+                activations.iter().map(|activation| tickets - activation).collect();
             assert_eq!(counters, counted, "a field was reset again");
-            let expected: Vec<(u32, u64)> = [1, 2].into_iter().zip(begins.clone()).collect();
+
+            // The last build keeps version 2, so it causes no call.
+            let expected: Vec<(u32, u64)> = [1, 2].into_iter().zip(activations.clone()).collect();
             assert_eq!(upgrades, expected, "the calls of `upgraded`");
         }
         group.cluster.cleanup();
@@ -291,17 +342,27 @@ fn three_releases_in_a_row_begin_once_on_every_server() {
 #[test]
 fn a_new_request_that_waits_for_an_absent_member_delays_no_other() {
     for_seeds_or_given!(1, |_| {
-        let group = Group::new(true);
-        let (old, new) = (group.client(), group.client());
-        old(Request::Old).unwrap();
-        (0..3).for_each(|server| group.stop(server));
-        (0..2).for_each(|server| group.start(server, 2));
-        old(Request::Old).unwrap();
-        let waits = labrt::spawn(move || new(Request::Third));
+        let is_reliable = true;
+        let group = Group::new(is_reliable);
+        let old_client = group.client();
+        let new_client = group.client();
+        old_client(Request::Old).unwrap();
+
+        // S0 and S1 get build 2, while S2 stays down.
+        for server in 0..GROUP_SIZE {
+            group.stop(server);
+        }
+        for server in 0..2 {
+            group.start(server, 2);
+        }
+        old_client(Request::Old).unwrap();
+
+        let waiting_call = labrt::spawn(move || new_client(Request::Third));
         labrt::sleep(Duration::from_millis(300));
-        old(Request::Old).unwrap();
-        assert!(!waits.is_finished(), "the old request has waited for the new one");
-        let Err(CallError::Rejected(why)) = waits.join().unwrap() else {
+        old_client(Request::Old).unwrap();
+        assert!(!waiting_call.is_finished(), "the old request has waited for the new one");
+
+        let Err(CallError::Rejected(why)) = waiting_call.join().unwrap() else {
             panic!("a new request is not rejected, although S2 is down")
         };
         assert_eq!(why, "server 3 cannot execute this request yet: it does not answer");

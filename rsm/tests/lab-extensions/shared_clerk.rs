@@ -3,6 +3,9 @@
 //! A session remembers only its latest request, so a request that was overtaken by the next one
 //! would be taken for a duplicate and never executed. The tasks therefore have to take turns.
 //! When the last of them has dropped the clerk, it releases its reply.
+//!
+//! Servers keep the last reply of each session, in case its request is repeated. A *release* is a
+//! request with the number 0 that makes them discard it. Clerks send one for replies above 1 KiB.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,16 +16,21 @@ use labrt::{JoinHandle, Mutex, Node, sleep};
 use rsm::exactly_once::{Answer, Call, CallError, Clerk, Numbered, Open, Server, Service};
 use rsm::queries::Queries;
 use rsm::sessions::Stamp;
-use rsm::{Options, Snapshot as _, StateMachine};
+use rsm::{Snapshot as _, StateMachine};
 use serde::{Deserialize, Serialize};
 use tester::{
     Client, Cluster, ClusterOptions, ServerSetup, TestOptions, assert_eq, hosted, lab_test,
 };
 
+use crate::support::{GROUP_SIZE, new_client_ends, server_options};
+
 /// The latency of a slow link. A call over it takes at least twice as long.
-const SLOW: Duration = Duration::from_millis(400);
+const SLOW_LATENCY: Duration = Duration::from_millis(400);
 /// Long enough for every call of these tests.
-const GENEROUS: Duration = Duration::from_secs(10);
+const AMPLE_TIME: Duration = Duration::from_secs(10);
+
+/// The length of a journal whose replies are large enough to be released.
+const LARGE_REPLY: usize = 2000;
 
 /// Appends each request to a text, and replies with the text so far.
 #[derive(Default, Serialize, Deserialize)]
@@ -53,6 +61,7 @@ impl Queries for Journal {
 
 type Outcome = Result<String, CallError>;
 
+/// Three servers and a shared clerk, whose links `client` controls.
 struct Fixture {
     cluster: Cluster,
     client: Client,
@@ -62,9 +71,8 @@ struct Fixture {
 impl Fixture {
     /// A clerk that has written `a`, so that it knows the leader and has a session.
     fn new(title: &str) -> Fixture {
-        let cluster = Cluster::new(ClusterOptions::new(3), move |setup: ServerSetup| {
-            let ServerSetup { peers, me, persister, tuning, .. } = setup;
-            let options = Options { peers, me, persister, max_raft_state: None, tuning };
+        let cluster = Cluster::new(ClusterOptions::new(GROUP_SIZE), move |setup: ServerSetup| {
+            let options = server_options(setup, None);
             let server = Server::start(options, Journal::default()).unwrap();
             vec![hosted(server.services_with_queries(), move || server.kill())]
         });
@@ -80,8 +88,9 @@ impl Fixture {
     }
 
     /// Starts a call on a task of its own, and gives it time to join the queue.
-    fn start(&self, letter: char, timeout: Duration) -> JoinHandle<Outcome> {
-        let (clerk, deadline) = (Arc::clone(&self.clerk), labrt::now() + timeout);
+    fn start_call(&self, letter: char, timeout: Duration) -> JoinHandle<Outcome> {
+        let clerk = Arc::clone(&self.clerk);
+        let deadline = labrt::now() + timeout;
         let call = tester::spawn(move || clerk.call_until(deadline, letter));
         sleep(Duration::from_millis(10));
         call
@@ -102,16 +111,17 @@ fn assert_reply(call: JoinHandle<Outcome>, journal: &str) {
 #[test]
 fn later_calls_do_not_overtake_a_delayed_one() {
     lab_test!(options(), || {
-        let f = Fixture::new("Test: calls behind a delayed one");
-        f.set_latency(SLOW);
-        let delayed = f.start('b', GENEROUS);
-        f.set_latency(Duration::ZERO);
-        let later = ['c', 'd', 'e'].map(|letter| f.start(letter, GENEROUS));
+        let fixture = Fixture::new("Test: calls behind a delayed one");
+        fixture.set_latency(SLOW_LATENCY);
+        let delayed = fixture.start_call('b', AMPLE_TIME);
+        fixture.set_latency(Duration::ZERO);
+        let later = ['c', 'd', 'e'].map(|letter| fixture.start_call(letter, AMPLE_TIME));
+
         assert_reply(delayed, "ab");
         for (call, journal) in later.into_iter().zip(["abc", "abcd", "abcde"]) {
             assert_reply(call, journal);
         }
-        f.cluster.end();
+        fixture.cluster.end();
     });
 }
 
@@ -120,48 +130,52 @@ fn later_calls_do_not_overtake_a_delayed_one() {
 #[test]
 fn a_task_that_calls_again_keeps_its_deadline() {
     lab_test!(options(), || {
-        let f = Fixture::new("Test: a task calls again during another call");
-        f.set_latency(SLOW);
-        let [first, second] = ['b', 'c'].map(|letter| f.start(letter, GENEROUS));
+        let fixture = Fixture::new("Test: a task calls again during another call");
+        fixture.set_latency(SLOW_LATENCY);
+        let [first, second] = ['b', 'c'].map(|letter| fixture.start_call(letter, AMPLE_TIME));
         assert_reply(first, "ab");
 
-        let (begun, timeout) = (labrt::now(), SLOW / 2);
-        let again = f.start('x', timeout);
-        let behind = f.start('d', GENEROUS);
+        let begun = labrt::now();
+        let timeout = SLOW_LATENCY / 2;
+        let again = fixture.start_call('x', timeout);
+        let behind = fixture.start_call('d', AMPLE_TIME);
         assert_eq!(again.join().unwrap(), Err(CallError::TimedOut));
         let took = begun.elapsed();
         assert!(
-            (timeout..SLOW).contains(&took),
+            (timeout..SLOW_LATENCY).contains(&took),
             "a call on a shared clerk returned after {took:?}, but its deadline was {timeout:?}"
         );
+
+        // The other calls complete in order, and `x` is never executed.
         assert_reply(second, "abc");
         assert_reply(behind, "abcd");
-        assert_reply(f.start('e', GENEROUS), "abcde");
-        f.cluster.end();
+        assert_reply(fixture.start_call('e', AMPLE_TIME), "abcde");
+        fixture.cluster.end();
     });
 }
 
 #[test]
 fn a_query_does_not_wait_for_a_call() {
     lab_test!(options(), || {
-        let f = Fixture::new("Test: a query during a call");
-        f.set_latency(SLOW);
-        let delayed = f.start('b', GENEROUS);
-        f.set_latency(Duration::ZERO);
-        let answer = f.clerk.query_until(labrt::now() + SLOW / 2, ());
+        let fixture = Fixture::new("Test: a query during a call");
+        fixture.set_latency(SLOW_LATENCY);
+        let delayed = fixture.start_call('b', AMPLE_TIME);
+        fixture.set_latency(Duration::ZERO);
+
+        let answer = fixture.clerk.query_until(labrt::now() + SLOW_LATENCY / 2, ());
         assert_eq!(answer, Ok(Some("a".to_owned())), "a query on a shared clerk needs no turn");
         assert_reply(delayed, "ab");
-        f.cluster.end();
+        fixture.cluster.end();
     });
 }
 
-/// Three servers whose journals begin with so many letters, and the one that was started last.
+/// Starts three servers whose journals begin with this many letters. The returned function gives
+/// the server that was started last.
 fn servers_with_journal(letters: usize) -> (Cluster, impl Fn() -> Server<Journal>) {
     let last = Arc::new(Mutex::new(None));
     let started = Arc::clone(&last);
-    let cluster = Cluster::new(ClusterOptions::new(3), move |setup: ServerSetup| {
-        let ServerSetup { peers, me, persister, tuning, .. } = setup;
-        let options = Options { peers, me, persister, max_raft_state: Some(2000), tuning };
+    let cluster = Cluster::new(ClusterOptions::new(GROUP_SIZE), move |setup: ServerSetup| {
+        let options = server_options(setup, Some(2000));
         let server = Server::start(options, Journal("-".repeat(letters))).unwrap();
         *started.lock() = Some(server.clone());
         vec![hosted(server.services_with_queries(), move || server.kill())]
@@ -171,20 +185,29 @@ fn servers_with_journal(letters: usize) -> (Cluster, impl Fn() -> Server<Journal
 }
 
 fn new_clerk(cluster: &Cluster) -> Clerk<Journal> {
-    Clerk::new(cluster.make_client().ends_to(&cluster.group(0).server_names())).unwrap()
+    Clerk::new(new_client_ends(cluster)).unwrap()
 }
 
 #[test]
 fn a_dropped_clerk_releases_a_large_reply_with_one_entry_and_a_small_one_with_none() {
+    // One clerk makes 2 calls and stays, and 20 make one call each and are dropped. If the replies
+    // are large, that adds 20 releases, and only the first clerk's reply remains.
     for (letters, entries, replies_kept) in [(10_000, 42, 1), (500, 22, 21)] {
         lab_test!(options(), move || {
             let (cluster, server) = servers_with_journal(letters);
             let staying = new_clerk(&cluster);
-            (0..2).for_each(|_| _ = staying.call('a').unwrap());
-            (0..20).for_each(|_| _ = new_clerk(&cluster).call('b').unwrap());
+            for _ in 0..2 {
+                staying.call('a').unwrap();
+            }
+            for _ in 0..20 {
+                new_clerk(&cluster).call('b').unwrap();
+            }
             sleep(Duration::from_secs(1));
-            let (now, bytes) =
-                server().rsm().with_machine(|it| (it.sessions().now(), it.snapshot().len()));
+
+            // The snapshot has one copy of the journal for the state, and one for each reply.
+            let (now, bytes) = server()
+                .rsm()
+                .with_machine(|state| (state.sessions().now(), state.snapshot().len()));
             assert_eq!(now.get(), entries, "the entries for replies of {letters} bytes");
             assert_eq!(bytes / (letters + 20), 1 + replies_kept, "the copies in {bytes} bytes");
             cluster.end();
@@ -192,78 +215,97 @@ fn a_dropped_clerk_releases_a_large_reply_with_one_entry_and_a_small_one_with_no
     }
 }
 
-/// Whether the state has any reply of a journal that began with 2,000 letters.
+/// Whether the state has any reply of a journal that began with [`LARGE_REPLY`] letters.
 fn keeps_a_reply(server: &Server<Journal>) -> bool {
-    server.rsm().with_machine(|it| it.snapshot().len()) > 4000
+    server.rsm().with_machine(|state| state.snapshot().len()) > 2 * LARGE_REPLY
 }
 
 /// Nobody answers, and the clerk would wait 20 s for each server.
 #[test]
 fn dropping_a_clerk_takes_no_time_and_starts_no_task() {
     lab_test!(options(), || {
-        let (cluster, server) = servers_with_journal(2000);
+        let (cluster, server) = servers_with_journal(LARGE_REPLY);
         let [in_task, in_callback, in_crash] = [(); 3].map(|()| {
-            let clerk = new_clerk(&cluster).with_timeout(2 * GENEROUS);
+            let clerk = new_clerk(&cluster).with_timeout(2 * AMPLE_TIME);
             clerk.call('a').unwrap();
             clerk
         });
+
+        // One clerk is dropped by a crash, and one by a timer's callback, which must not block.
         let node = Node::new("program");
-        node.spawn_detached("holder", move || (sleep(GENEROUS), drop(in_crash)).0);
-        labrt::after(SLOW, move || drop(in_callback));
+        node.spawn_detached("holder", move || {
+            sleep(AMPLE_TIME);
+            drop(in_crash);
+        });
+        labrt::after(SLOW_LATENCY, move || drop(in_callback));
         if node.crash().is_ok() {
-            sleep(2 * SLOW);
-            let entries = server().rsm().with_machine(|it| it.sessions().now().get());
+            sleep(2 * SLOW_LATENCY);
+            let entries = server().rsm().with_machine(|state| state.sessions().now().get());
             assert_eq!(entries, 4, "the callback sends a release, and the crash does not");
         }
+
+        // The third is dropped while all servers are down.
         cluster.group(0).shutdown();
-        let (node, began) = (Node::new("program"), labrt::now());
+        let node = Node::new("program");
+        let began = labrt::now();
         node.enter(|| drop(in_task));
         assert_eq!(node.live_tasks(), 0);
-        assert!(began.elapsed() < 2 * SLOW, "it took {:?}", began.elapsed());
+        assert!(began.elapsed() < 2 * SLOW_LATENCY, "it took {:?}", began.elapsed());
         cluster.end();
     });
+}
+
+/// Compiles only if the future can move to another thread.
+fn assert_send<F: Future + Send>(future: F) -> F {
+    future
 }
 
 #[test]
 fn release_replies_waits_for_a_leader_and_leaves_the_clerk_usable() {
     lab_test!(options(), || {
-        let (cluster, server) = servers_with_journal(2000);
-        let (group, clerk) = (cluster.group(0), new_clerk(&cluster));
+        let (cluster, server) = servers_with_journal(LARGE_REPLY);
+        let group = cluster.group(0);
+        let clerk = new_clerk(&cluster);
         clerk.call('a').unwrap();
+
+        // The release fails without a leader, and can be repeated later.
         group.shutdown();
-        assert_eq!(clerk.release_replies(SLOW), Err(CallError::TimedOut));
+        assert_eq!(clerk.release_replies(SLOW_LATENCY), Err(CallError::TimedOut));
         group.start_servers();
         group.connect_all();
-        assert_eq!(clerk.release_replies(GENEROUS), Ok(()));
-        sleep(SLOW);
+        assert_eq!(clerk.release_replies(AMPLE_TIME), Ok(()));
+        sleep(SLOW_LATENCY);
         assert!(!keeps_a_reply(&server()));
 
+        // The next call uses a new session, which keeps its reply again.
         assert!(clerk.call('b').unwrap().ends_with("-ab"));
-        sleep(SLOW);
+        sleep(SLOW_LATENCY);
         assert!(keeps_a_reply(&server()));
-        let sessions = server().rsm().with_machine(|it| it.sessions().len());
+        let sessions = server().rsm().with_machine(|state| state.sessions().len());
         assert_eq!(sessions, 2, "a late copy of the release must not meet a later call");
-        fn sendable<F: Future + Send>(future: F) -> F {
-            future
-        }
-        assert_eq!(block_on(sendable(clerk.release_replies_async(GENEROUS))), Ok(()));
-        sleep(SLOW);
+
+        assert_eq!(block_on(assert_send(clerk.release_replies_async(AMPLE_TIME))), Ok(()));
+        sleep(SLOW_LATENCY);
         assert!(!keeps_a_reply(&server()));
+
         group.shutdown();
-        assert_eq!(clerk.release_replies(SLOW), Ok(()), "nothing is left to release");
+        assert_eq!(clerk.release_replies(SLOW_LATENCY), Ok(()), "nothing is left to release");
         cluster.end();
     });
 }
 
 /// Passes calls on, and keeps the arguments of each `Call`.
-struct Tap(ClientEnd, Arc<Mutex<Vec<Numbered<char>>>>);
+struct RecordingTransport {
+    end: ClientEnd,
+    calls: Arc<Mutex<Vec<Numbered<char>>>>,
+}
 
-impl labrpc::Transport for Tap {
+impl labrpc::Transport for RecordingTransport {
     fn send(&self, request: labrpc::Request, answer: labrpc::Answer) {
         if let Ok(call) = labgob::decode(&request.args) {
-            self.1.lock().push(call);
+            self.calls.lock().push(call);
         }
-        self.0.forward(request, answer);
+        self.end.forward(request, answer);
     }
 }
 
@@ -271,27 +313,40 @@ impl labrpc::Transport for Tap {
 #[test]
 fn a_released_request_is_not_executed_again() {
     lab_test!(|| {
-        let (cluster, _) = servers_with_journal(2000);
-        let (group, sent) = (cluster.group(0), Arc::new(Mutex::new(Vec::new())));
+        let (cluster, _) = servers_with_journal(LARGE_REPLY);
+        let group = cluster.group(0);
+        let sent = Arc::new(Mutex::new(Vec::new()));
         let ends = cluster.make_client().ends_to(&group.server_names());
-        let tap = |end: &ClientEnd| ClientEnd::new(Arc::new(Tap(end.clone(), Arc::clone(&sent))));
-        let mut expected = "-".repeat(2000);
+        let record = |end: &ClientEnd| {
+            ClientEnd::new(Arc::new(RecordingTransport {
+                end: end.clone(),
+                calls: Arc::clone(&sent),
+            }))
+        };
+
+        // Each clerk sends one request, and then a release when it is dropped.
+        let mut expected = "-".repeat(LARGE_REPLY);
         for letter in 'a'..='z' {
             expected.push(letter);
-            let clerk = Clerk::<Journal>::new(ends.iter().map(tap).collect()).unwrap();
+            let clerk = Clerk::<Journal>::new(ends.iter().map(record).collect()).unwrap();
             assert_eq!(clerk.call(letter).as_ref(), Ok(&expected));
         }
         sleep(Duration::from_secs(3));
+
         assert!(group.snapshot_size() > 0);
         group.shutdown();
         group.start_servers();
         group.connect_all();
         let clerk = new_clerk(&cluster);
         assert_eq!(clerk.query(()), Ok(Some(expected.clone())));
+
+        // Sending all of that again must not change the journal.
         let copies = sent.lock().clone();
         assert!(copies.iter().any(|copy| copy.id.number == 0), "no release was sent");
         for copy in copies {
-            ends.iter().for_each(|end| _ = end.call::<Call<Journal>>(&copy));
+            for end in &ends {
+                let _ = end.call::<Call<Journal>>(&copy);
+            }
         }
         assert_eq!(clerk.query(()), Ok(Some(expected)));
         cluster.end();
@@ -304,13 +359,14 @@ fn older_servers_get_one_release_each_which_they_cannot_execute() {
     lab_test!(options(), || {
         let releases = Arc::new(Mutex::new(Vec::new()));
         let received = Arc::clone(&releases);
-        let cluster = Cluster::new(ClusterOptions::new(3), move |setup: ServerSetup| {
-            let (received, me) = (Arc::clone(&received), setup.me);
+        let cluster = Cluster::new(ClusterOptions::new(GROUP_SIZE), move |setup: ServerSetup| {
+            let received = Arc::clone(&received);
+            let me = setup.me;
             let service = labrpc::Service::new(Journal::NAME)
                 .method::<Open<Journal>>(|()| Answer::Done(Stamp::ZERO))
                 .method::<Call<Journal>>(move |args| {
                     if args.id.number == 1 {
-                        return Answer::Done("-".repeat(2000));
+                        return Answer::Done("-".repeat(LARGE_REPLY));
                     }
                     received.lock().push((me, args.id.number, args.id.opened.get()));
                     Answer::NotLeader
@@ -318,8 +374,11 @@ fn older_servers_get_one_release_each_which_they_cannot_execute() {
             vec![hosted([service], || {})]
         });
         cluster.begin("Test: a release for older servers");
+
         new_clerk(&cluster).call('a').unwrap();
-        sleep(GENEROUS);
+        sleep(AMPLE_TIME);
+
+        // Each server has got one request with the number 0 and an impossible time.
         releases.lock().sort_unstable();
         assert_eq!(*releases.lock(), [0, 1, 2].map(|server| (server, 0, u64::MAX)));
         cluster.end();

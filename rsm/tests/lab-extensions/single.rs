@@ -1,4 +1,8 @@
-//! One server that restarts with other builds, and the announcements in its log.
+//! A fixture for tests of upgrades: one server that restarts with different builds, and access to
+//! the announcements in its log.
+//!
+//! rsm keeps the types of announcements private, so this file repeats them. Their names and fields
+//! must match exactly, because labgob's fingerprints include them.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -13,13 +17,18 @@ use rsm::exactly_once::{Server, Service};
 use serde::{Deserialize, Serialize};
 use tester::{Cluster, ClusterOptions, Hosted, ServerSetup, hosted};
 
+use crate::support::{new_client_ends, server_options};
+
 /// The log entry that begins a release, as all builds write it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Announcement {
     pub release: Release,
+    /// The definitions of the state before this entry. Fields that they lack are reset, unless the
+    /// list is empty.
     pub before: Vec<Fingerprint>,
 }
 
+/// The version of a machine, and the definitions of its requests and its state.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Release {
     pub version: u32,
@@ -28,40 +37,51 @@ pub struct Release {
 }
 
 impl Announcement {
+    /// The announcements in a server's log, oldest first.
     pub fn all_in(raft: &Raft) -> Vec<Announcement> {
         raft.inspect(|node| {
-            let entries = (1..=node.last().index.get()).filter_map(|at| node.entry(Index::new(at)));
+            let entries =
+                (1..=node.last().index.get()).filter_map(|index| node.entry(Index::new(index)));
             entries.filter_map(|entry| labgob::decode(&entry.command).ok()).collect()
         })
     }
 
+    /// Proposes this announcement directly to Raft, bypassing rsm's checks.
     pub fn write_to(&self, raft: &Raft) {
         raft.propose(labgob::encode(self).unwrap()).unwrap();
     }
 }
 
-type Started = Box<dyn Any + Send>;
-type Start = fn(Options) -> (Started, Box<dyn Hosted>);
+/// A `Server<M>` of any build `M`.
+type AnyServer = Box<dyn Any + Send>;
 
-/// The build of the next start, and the server of the last one.
-type Slot = Arc<Mutex<(Option<Start>, Option<Started>)>>;
+/// Starts a server of one build, and returns it with what the cluster hosts for it.
+type StartServer = fn(Options) -> (AnyServer, Box<dyn Hosted>);
+
+/// What [`Single::restart`] exchanges with the cluster's callback that starts the server.
+#[derive(Default)]
+struct Slot {
+    /// The build of the next start. While it is `None`, no server runs.
+    start: Option<StartServer>,
+    /// The server that has just started.
+    server: Option<AnyServer>,
+}
 
 /// A group of one server that takes no snapshots.
 pub struct Single {
     cluster: Cluster,
-    slot: Slot,
+    slot: Arc<Mutex<Slot>>,
 }
 
 impl Single {
+    /// Creates the group. Its server does not run until the first [`restart`](Single::restart).
     pub fn new() -> Single {
-        let slot = Slot::default();
+        let slot = Arc::<Mutex<Slot>>::default();
         let shared = Arc::clone(&slot);
         let cluster = Cluster::new(ClusterOptions::new(1), move |setup: ServerSetup| {
-            let ServerSetup { peers, me, persister, tuning, .. } = setup;
-            let Some(start) = shared.lock().0 else { return Vec::new() };
-            let (server, hosted) =
-                start(Options { peers, me, persister, max_raft_state: None, tuning });
-            shared.lock().1 = Some(server);
+            let Some(start) = shared.lock().start else { return Vec::new() };
+            let (server, hosted) = start(server_options(setup, None));
+            shared.lock().server = Some(server);
             vec![hosted]
         });
         Single { cluster, slot }
@@ -69,23 +89,26 @@ impl Single {
 
     /// Restarts the server with the build `M`, and waits until it leads.
     pub fn restart<M: Service + Default>(&self) -> Server<M> {
-        self.slot.lock().0 = Some(|options| {
+        self.slot.lock().start = Some(|options| {
             let server = Server::start(options, M::default()).unwrap();
             (Box::new(server.clone()), hosted(server.services(), move || server.kill()))
         });
+
         let group = self.cluster.group(0);
         group.shutdown_server(0);
         group.start_server(0);
         group.connect_all();
-        let server: Box<Server<M>> = self.slot.lock().1.take().unwrap().downcast().unwrap();
+
+        let server: Box<Server<M>> = self.slot.lock().server.take().unwrap().downcast().unwrap();
         while !server.rsm().raft().state().is_leader() {
             labrt::sleep(Duration::from_millis(1));
         }
         *server
     }
 
+    /// The ends of a new client.
     pub fn ends(&self) -> Vec<ClientEnd> {
-        self.cluster.make_client().ends_to(&self.cluster.group(0).server_names())
+        new_client_ends(&self.cluster)
     }
 
     /// A copy of the server's disk.

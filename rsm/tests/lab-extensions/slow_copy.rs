@@ -5,10 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use labrt::{Mutex, sleep};
+use labrt::sleep;
 use rsm::{Options, RestoreError, Rsm, Snapshot, StateMachine};
 use tester::{Cluster, ClusterOptions, ServerSetup, TestOptions, assert_eq, hosted, lab_test};
 
+use crate::support::{GROUP_SIZE, Servers, cluster_with_handles};
+
+/// A counter whose snapshots the test can hold up.
 #[derive(Clone, Default)]
 struct Counter {
     count: u64,
@@ -43,12 +46,11 @@ impl StateMachine for Counter {
     }
 }
 
-/// Raft saves the service's snapshot under its lock if writes take no time, and otherwise in the
-/// background.
-fn overtake_a_copy(write_time: Duration) {
-    let servers: Arc<Mutex<Vec<Option<Rsm<Counter>>>>> = Arc::new(Mutex::new(vec![None; 3]));
-    let started = Arc::clone(&servers);
-    let cluster = Cluster::new(ClusterOptions::new(3), move |setup: ServerSetup| {
+/// Starts three servers whose disks take `write_time` for a write. Their limit for the log is so
+/// large that they take snapshots only on demand.
+fn start_cluster(write_time: Duration) -> (Cluster, Servers<Rsm<Counter>>) {
+    let cluster_options = ClusterOptions::new(GROUP_SIZE);
+    let (cluster, servers) = cluster_with_handles(cluster_options, move |setup, servers| {
         let ServerSetup { peers, me, persister, tuning, .. } = setup;
         if !write_time.is_zero() {
             persister.set_write_time(write_time);
@@ -56,43 +58,64 @@ fn overtake_a_copy(write_time: Duration) {
         let options = Options { peers, me, persister, max_raft_state: Some(1 << 20), tuning };
         let rsm = Rsm::start(options, Counter::default())
             .unwrap_or_else(|error| panic!("server {me}: {error}"));
-        started.lock()[me] = Some(rsm.clone());
+        servers.insert(me, rsm.clone());
         vec![hosted([rsm.raft().service()], move || rsm.kill())]
     });
     cluster.begin("Test: the leader's snapshot overtakes a copy");
+    (cluster, servers)
+}
+
+/// Waits for long enough that any election, commit or snapshot has finished.
+fn settle() {
+    sleep(Duration::from_secs(2));
+}
+
+/// Increments the counter at the leader, lets the group settle, and returns the new count.
+fn increment(servers: &Servers<Rsm<Counter>>) -> u64 {
+    let reply = (0..GROUP_SIZE).find_map(|index| servers.get(index).submit(()).ok());
+    settle();
+    reply.expect("the group has a leader")
+}
+
+/// Runs the scenario. `write_time` matters because Raft saves the service's snapshot under its lock
+/// if writes take no time, and otherwise in the background.
+fn overtake_a_copy(write_time: Duration) {
+    let (cluster, servers) = start_cluster(write_time);
     let group = cluster.group(0);
-    let server = |at: usize| servers.lock()[at].clone().expect("all servers were started");
-    let settle = || sleep(Duration::from_secs(2));
-    let increment = || {
-        let reply = (0..3).find_map(|at| server(at).submit(()).ok());
-        settle();
-        reply.expect("the group has a leader")
-    };
 
     settle();
-    let slow = (0..3).find(|at| !server(*at).raft().state().is_leader()).expect("a follower");
-    let is_held = server(slow).with_machine(|machine| Arc::clone(&machine.is_held));
-    is_held.store(true, Ordering::Relaxed);
-    server(slow).take_snapshot();
-    assert_eq!(increment(), 1);
 
+    // A follower begins a snapshot of the count 1, and gets stuck encoding it.
+    let slow = (0..GROUP_SIZE)
+        .find(|index| !servers.get(*index).raft().state().is_leader())
+        .expect("a follower");
+    let is_held = servers.get(slow).with_machine(|machine| Arc::clone(&machine.is_held));
+    is_held.store(true, Ordering::Relaxed);
+    servers.get(slow).take_snapshot();
+    assert_eq!(increment(&servers), 1);
+
+    // It misses two entries, which the others discard, so it is sent their snapshot.
     group.disconnect_all(slow);
-    assert_eq!(increment(), 2);
-    (0..3).filter(|at| *at != slow).for_each(|at| server(at).take_snapshot());
-    assert_eq!(increment(), 3);
+    assert_eq!(increment(&servers), 2);
+    for index in (0..GROUP_SIZE).filter(|index| *index != slow) {
+        servers.get(index).take_snapshot();
+    }
+    assert_eq!(increment(&servers), 3);
     group.connect_one(slow);
     settle();
     let disk = group.persister(slow);
     let installed = disk.stored_snapshot();
     assert!(installed.is_some(), "S{slow} should have installed the leader's snapshot");
 
+    // Its own snapshot is finished now, and must not replace the newer one.
     is_held.store(false, Ordering::Relaxed);
     settle();
     let is_kept = disk.stored_snapshot() == installed;
     assert!(is_kept, "an older snapshot has replaced a newer one on the disk of S{slow}");
+
     group.shutdown_server(slow);
     group.start_server(slow);
-    let restored = server(slow).with_machine(|machine| machine.count);
+    let restored = servers.get(slow).with_machine(|machine| machine.count);
     assert_eq!(restored, 3, "the count that S{slow} restored from its snapshot");
     cluster.end();
 }

@@ -1,4 +1,12 @@
 //! A server neither starts with types that it cannot read back, nor gives up its log for them.
+//!
+//! Some serde attributes make a type *flawed*: labgob cannot decode what it has encoded. A new
+//! group refuses such a type. If the flaw shows only later, or the group has data already, the
+//! server skips its snapshots and keeps its log. That fails a simulation, unless it calls
+//! [`allow_skipped_snapshots`].
+//!
+//! Most tests run a [`Shop`], which stores one [`Item`] for each request. Each type of item has a
+//! different flaw.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -15,14 +23,41 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tester::{Cluster, ClusterOptions, hosted};
 
-use crate::early_builds::Name;
+use crate::early_builds::{Name, single_entry};
 use crate::seeds::for_seeds;
+use crate::support::new_client_ends;
 
+/// Enough requests to make a snapshot due.
+const FULL_LOG: u64 = 100;
+
+/// The number of the first [`Late`] item that cannot be read back. A good snapshot precedes it.
+const FIRST_LATE: u64 = FULL_LOG;
+
+/// A number of links at which a chain exceeds labgob's limit for nested values.
+const TOO_DEEP: usize = 300;
+
+/// More requests than any test sends, so that no session expires.
+const SESSION_WINDOW: u64 = 1000;
+
+// The two ways in which a `Shop` has its snapshots encoded.
+const IN_PLACE: bool = false;
+const FROM_COPY: bool = true;
+
+/// Whether a server takes snapshots. Without them, it never stores its state.
+#[derive(Clone, Copy)]
+enum Snapshots {
+    On,
+    Off,
+}
+
+/// A value that a [`Shop`] stores.
 trait Item: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static {
+    /// The item of the request with this number.
     fn new(number: u64) -> Self;
 }
 
-/// `Paid` would come back as `Refunded`.
+/// A type that is misread. serde counts the skipped variant when it encodes but not when it
+/// decodes, so `Paid` would come back as `Refunded`.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 enum Status {
     #[serde(skip)]
@@ -38,7 +73,7 @@ impl Item for Status {
     }
 }
 
-/// Cannot even be encoded.
+/// A type that labgob cannot even encode, because an untagged enum needs a self-describing format.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(untagged)]
 enum Any {
@@ -57,7 +92,8 @@ impl Item for Json<Any> {
     }
 }
 
-/// No check of the type can see its second variant.
+/// A type whose flaw shows late. Its second variant cannot be decoded, so no check of the type can
+/// see it, and it appears only from [`FIRST_LATE`] on.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 enum Late {
     Early,
@@ -67,16 +103,32 @@ enum Late {
 
 impl Item for Late {
     fn new(number: u64) -> Late {
-        if number < 100 { Late::Early } else { Late::Late }
+        if number < FIRST_LATE { Late::Early } else { Late::Late }
     }
 }
 
+/// A type whose flaw, the omitted `memo`, is hidden from the check at the start. That check stops
+/// at `customer`, because a [`Name`] accepts none of its sample values.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct Order {
+    customer: Name,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    memo: Option<String>,
+}
+
+impl Item for Order {
+    fn new(_: u64) -> Order {
+        Order { customer: "anna".to_owned().try_into().unwrap(), memo: None }
+    }
+}
+
+/// A machine that appends an item for each request. `COPIES` is [`IN_PLACE`] or [`FROM_COPY`].
 #[derive(Clone, Serialize, Deserialize)]
-struct Shop<T, const COPIES: bool = false>(Vec<T>);
+struct Shop<T, const COPIES: bool = IN_PLACE>(Vec<T>);
 
 impl<T: Item, const COPIES: bool> StateMachine for Shop<T, COPIES> {
     type Request = u64;
-    /// The number of items that are what they should be.
+    /// The number of intact items, provided that the requests were numbered from 0.
     type Reply = usize;
 
     fn do_op(&mut self, number: u64) -> usize {
@@ -94,9 +146,17 @@ impl<T: Item, const COPIES: bool> Service for Shop<T, COPIES> {
 }
 
 /// Starts a group of one server, and waits until it leads.
-fn start<M: StateMachine>(disk: &Persister, snapshots: bool, machine: M) -> Result<Rsm<M>, Error> {
+fn start<M: StateMachine>(
+    disk: &Persister,
+    snapshots: Snapshots,
+    machine: M,
+) -> Result<Rsm<M>, Error> {
     let peers = vec![labrpc::Network::new().make_end("me").unwrap()];
-    let (persister, max_raft_state) = (disk.clone(), snapshots.then_some(1000));
+    let persister = disk.clone();
+    let max_raft_state = match snapshots {
+        Snapshots::On => Some(1000),
+        Snapshots::Off => None,
+    };
     let options = Options { peers, me: 0, persister, max_raft_state, tuning: Default::default() };
     let rsm = Rsm::start(options, machine)?;
     while !rsm.raft().state().is_leader() {
@@ -105,14 +165,15 @@ fn start<M: StateMachine>(disk: &Persister, snapshots: bool, machine: M) -> Resu
     Ok(rsm)
 }
 
-/// Runs a service on `disk` for these requests, and checks all its items after each.
-fn serve<M: Service<Request = u64, Reply = usize>>(
+/// Starts a service from `disk`, sends the requests with these numbers, and stops it. Each reply
+/// must show that all items are intact, so a further call checks what this one has stored.
+fn run_service<M: Service<Request = u64, Reply = usize>>(
     disk: &Persister,
-    snapshots: bool,
+    snapshots: Snapshots,
     machine: M,
     numbers: std::ops::Range<u64>,
 ) {
-    let rsm = start(disk, snapshots, ExactlyOnce::new(machine, 1000)).unwrap();
+    let rsm = start(disk, snapshots, ExactlyOnce::new(machine, SESSION_WINDOW)).unwrap();
     let mut client = Client::new();
     for request in numbers {
         let reply = rsm.submit(Numbered { id: client.next_request(), request });
@@ -139,14 +200,16 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> StateMachine for Echo<T> 
     }
 }
 
+/// The flaw is in the state, in the state below sessions, and in the request. The error names it,
+/// and nothing is written to the disk.
 #[test]
 fn a_new_group_refuses_a_flawed_state_or_request() {
     for_seeds(1, |_| {
         let disk = Persister::new();
         for refusal in [
-            start(&disk, true, shop::<Status>()).map(drop),
-            start(&disk, true, ExactlyOnce::new(shop::<Status>(), 10)).map(drop),
-            start(&disk, false, Echo(None::<Status>)).map(drop),
+            start(&disk, Snapshots::On, shop::<Status>()).map(drop),
+            start(&disk, Snapshots::On, ExactlyOnce::new(shop::<Status>(), 10)).map(drop),
+            start(&disk, Snapshots::Off, Echo(None::<Status>)).map(drop),
         ] {
             let Err(error @ Error::Type(_)) = refusal else { panic!("{refusal:?}") };
             assert!(error.to_string().contains("`Status::Paid`"), "{error}");
@@ -159,23 +222,28 @@ fn a_new_group_refuses_a_flawed_state_or_request() {
 fn a_build_that_cannot_read_the_log_leaves_it_to_the_one_that_can() {
     for_seeds(1, |_| {
         let disk = Persister::new();
-        let life = || {
-            let rsm = start(&disk, false, Echo(None::<u32>)).unwrap();
+        let run_original_build = || {
+            let rsm = start(&disk, Snapshots::Off, Echo(None::<u32>)).unwrap();
             labrt::sleep(Duration::from_secs(1));
             assert_eq!(rsm.submit(7), Ok(7));
             rsm.kill();
         };
-        life();
+        run_original_build();
+
+        // This build has changed the type of requests from `u32` to `u64`.
         let before = disk.read_raft_state();
-        let refusal = start(&disk, false, Echo(None::<u64>)).unwrap_err().to_string();
+        let refusal = start(&disk, Snapshots::Off, Echo(None::<u64>)).unwrap_err().to_string();
         assert!(refusal.starts_with("this build cannot read a request in the log"), "{refusal}");
         assert_eq!(disk.read_raft_state(), before);
-        life();
+
+        run_original_build();
     });
 }
 
+/// Sessions wrap requests and store replies. Wherever the flawed type is, the error must name it.
 #[test]
 fn a_refusal_names_the_type_of_the_user_and_no_wrapper() {
+    /// A machine without a state, whose requests are `Q` and whose replies are `R`.
     #[derive(Serialize, Deserialize)]
     struct Unit<Q, R>(PhantomData<(Q, R)>);
 
@@ -194,7 +262,7 @@ fn a_refusal_names_the_type_of_the_user_and_no_wrapper() {
 
     fn refusal<Q: Item, R: Item>() -> String {
         let machine = ExactlyOnce::new(Unit::<Q, R>(PhantomData), 10);
-        start(&Persister::new(), true, machine).unwrap_err().to_string()
+        start(&Persister::new(), Snapshots::On, machine).unwrap_err().to_string()
     }
 
     for_seeds(1, |_| {
@@ -212,45 +280,41 @@ impl Service for Echo<Any> {
 fn a_clerk_names_the_request_type_that_it_cannot_encode() {
     for_seeds(1, |_| {
         let cluster = Cluster::new(ClusterOptions::new(1), |_| {
+            // The server only opens sessions, because the request never leaves the clerk.
             let open = |()| Answer::Done(Stamp::ZERO);
             vec![hosted([labrpc::Service::new("Echo").method::<Open<Echo<Any>>>(open)], || ())]
         });
-        let ends = cluster.make_client().ends_to(&cluster.group(0).server_names());
+
+        let ends = new_client_ends(&cluster);
         let outcome = Clerk::<Echo<Any>>::new(ends).unwrap().call(Any::Number(1));
         let Err(CallError::Rejected(reason)) = outcome else { panic!("{outcome:?}") };
         assert!(reason.starts_with("`Any` needs"), "{reason}");
     });
 }
 
-/// The check at the start cannot see this flaw, because the key accepts none of its samples.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-struct Order {
-    customer: Name,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    memo: Option<String>,
-}
-
-impl Item for Order {
-    fn new(_: u64) -> Order {
-        Order { customer: "anna".to_owned().try_into().unwrap(), memo: None }
-    }
-}
-
+/// Real servers only log a skipped snapshot, so a user's test must fail, and name the field.
 #[test]
 fn a_skipped_snapshot_fails_a_simulated_test() {
     fn check<const COPIES: bool>() {
-        let test = || serve(&Persister::new(), true, Shop::<Order, COPIES>(Vec::new()), 0..100);
+        let test = || {
+            run_service(
+                &Persister::new(),
+                Snapshots::On,
+                Shop::<Order, COPIES>(Vec::new()),
+                0..FULL_LOG,
+            )
+        };
         let failure = sim::run(sim::Config::new(1), test).result.unwrap_err().to_string();
         for part in ["a snapshot of `lab_extensions::stored_types::Shop<", "`Order.memo`"] {
             assert!(failure.contains(part), "{failure}");
         }
     }
-    check::<false>();
-    check::<true>();
+    check::<IN_PLACE>();
+    check::<FROM_COPY>();
 }
 
 /// A build of a machine whose state gains a level with each request.
-macro_rules! chain {
+macro_rules! chain_build {
     ($build:ident, $version:expr, { $($field:tt)* }) => {
         mod $build {
             use super::*;
@@ -280,8 +344,8 @@ macro_rules! chain {
     };
 }
 
-chain!(first, 0, {});
-chain!(grown, 1, { #[serde(default)] new: u8 });
+chain_build!(first, 0, {});
+chain_build!(grown, 1, { #[serde(default)] new: u8 });
 
 /// A plain machine reads back only its first snapshot, so the later ones fail in the encoder, as
 /// those of a large state do.
@@ -290,63 +354,82 @@ fn a_state_that_becomes_too_deep_keeps_its_log() {
     for_seeds(1, |_| {
         allow_skipped_snapshots();
         let disk = Persister::new();
-        for links in [1..300, 300..301] {
-            let rsm = start(&disk, true, first::Chain::default()).unwrap();
-            links.for_each(|links| assert_eq!(rsm.submit(0), Ok(links)));
+
+        // The second round restarts the server, which must still have all links.
+        for lengths in [1..TOO_DEEP, TOO_DEEP..TOO_DEEP + 1] {
+            let rsm = start(&disk, Snapshots::On, first::Chain::default()).unwrap();
+            for length in lengths {
+                assert_eq!(rsm.submit(0), Ok(length));
+            }
             assert!(disk.snapshot_size() > 0 && rsm.skipped_snapshots() > 0);
             rsm.kill();
         }
     });
 }
 
+/// An upgrade encodes the state to reset its new fields. That must work at any depth, because an
+/// upgrade is how a service would repair such a state.
 #[test]
 fn a_state_that_is_too_deep_can_be_upgraded() {
     for_seeds(1, |_| {
         let disk = Persister::new();
-        serve(&disk, false, first::Chain::default(), 0..300);
-        let rsm = start(&disk, false, ExactlyOnce::new(grown::Chain::default(), 1000)).unwrap();
+        run_service(&disk, Snapshots::Off, first::Chain::default(), 0..TOO_DEEP as u64);
+
+        let rsm =
+            start(&disk, Snapshots::Off, ExactlyOnce::new(grown::Chain::default(), SESSION_WINDOW))
+                .unwrap();
         assert_eq!(rsm.upgrade(), Ok(()));
         let request = Numbered { id: Client::new().next_request(), request: 0 };
-        assert_eq!(rsm.submit(request), Ok(Ok(Some(301))));
+        assert_eq!(rsm.submit(request), Ok(Ok(Some(TOO_DEEP + 1))));
         rsm.kill();
     });
 }
 
+/// Refusing to start would make the data inaccessible, so the server runs without snapshots.
 #[test]
 fn existing_data_of_a_flawed_type_opens_and_keeps_its_log() {
     fn check<T: Item, const COPIES: bool>() {
-        let (disk, shop) = (Persister::new(), || Shop::<T, COPIES>(Vec::new()));
-        serve(&disk, false, shop(), 0..3);
-        serve(&disk, true, shop(), 3..100);
-        serve(&disk, true, shop(), 100..101);
+        let disk = Persister::new();
+        let shop = || Shop::<T, COPIES>(Vec::new());
+
+        // The group can begin with the flawed type only because it takes no snapshots yet.
+        run_service(&disk, Snapshots::Off, shop(), 0..3);
+        run_service(&disk, Snapshots::On, shop(), 3..FULL_LOG);
+        run_service(&disk, Snapshots::On, shop(), FULL_LOG..FULL_LOG + 1);
         assert_eq!(disk.snapshot_size(), 0);
     }
     for_seeds(1, |_| {
         allow_skipped_snapshots();
-        check::<Status, false>();
-        check::<Status, true>();
-        check::<Any, false>();
+        check::<Status, IN_PLACE>();
+        check::<Status, FROM_COPY>();
+        check::<Any, IN_PLACE>();
     });
 }
 
+/// A service reads back its later snapshots too, so it can still restart after a bad item.
 #[test]
 fn a_service_keeps_its_log_when_a_later_state_cannot_be_read_back() {
+    const END: u64 = FIRST_LATE + FULL_LOG;
+
     for_seeds(1, |_| {
         allow_skipped_snapshots();
         let disk = Persister::new();
-        serve(&disk, true, shop::<Late>(), 0..200);
+        run_service(&disk, Snapshots::On, shop::<Late>(), 0..END);
         assert!(disk.snapshot_size() > 0, "the early states are fine");
-        serve(&disk, true, shop::<Late>(), 200..201);
+        run_service(&disk, Snapshots::On, shop::<Late>(), END..END + 1);
     });
 }
 
+/// A machine without sessions gets only bad items, so its first snapshot must be skipped.
 #[test]
 fn any_machine_reads_back_its_first_snapshot() {
     for_seeds(1, |_| {
         allow_skipped_snapshots();
         let disk = Persister::new();
-        let rsm = start(&disk, true, shop::<Late>()).unwrap();
-        (100..200).for_each(|number| assert!(rsm.submit(number).is_ok()));
+        let rsm = start(&disk, Snapshots::On, shop::<Late>()).unwrap();
+        for number in FIRST_LATE..FIRST_LATE + FULL_LOG {
+            assert!(rsm.submit(number).is_ok());
+        }
         assert_eq!(disk.snapshot_size(), 0);
         rsm.kill();
     });
@@ -356,8 +439,8 @@ fn any_machine_reads_back_its_first_snapshot() {
 fn json_stores_a_type_that_is_refused_without_it() {
     for_seeds(1, |_| {
         let disk = Persister::new();
-        serve(&disk, true, shop::<Json<Any>>(), 0..100);
-        serve(&disk, true, shop::<Json<Any>>(), 100..101);
+        run_service(&disk, Snapshots::On, shop::<Json<Any>>(), 0..FULL_LOG);
+        run_service(&disk, Snapshots::On, shop::<Json<Any>>(), FULL_LOG..FULL_LOG + 1);
         assert!(disk.snapshot_size() > 0);
     });
 }
@@ -394,10 +477,10 @@ fn a_hand_written_snapshot_repairs_an_existing_group() {
 
     for_seeds(1, |_| {
         let disk = Persister::new();
-        serve(&disk, false, shop::<Any>(), 0..10);
-        serve(&disk, true, Repaired(shop()), 10..100);
+        run_service(&disk, Snapshots::Off, shop::<Any>(), 0..10);
+        run_service(&disk, Snapshots::On, Repaired(shop()), 10..FULL_LOG);
         assert!(disk.snapshot_size() > 0);
-        serve(&disk, true, Repaired(shop()), 100..101);
+        run_service(&disk, Snapshots::On, Repaired(shop()), FULL_LOG..FULL_LOG + 1);
     });
 }
 
@@ -405,22 +488,25 @@ fn a_hand_written_snapshot_repairs_an_existing_group() {
 #[test]
 fn a_request_that_would_be_misread_is_rejected() {
     for_seeds(1, |_| {
-        let rsm = start(&Persister::new(), false, Echo(None::<BTreeMap<Name, Status>>)).unwrap();
-        let outcome = rsm.submit(crate::early_builds::map(Status::Paid));
+        let rsm =
+            start(&Persister::new(), Snapshots::Off, Echo(None::<BTreeMap<Name, Status>>)).unwrap();
+        let outcome = rsm.submit(single_entry(Status::Paid));
         assert!(matches!(outcome, Err(SubmitError::Encode(_))), "{outcome:?}");
         assert_eq!(rsm.submit(BTreeMap::new()), Ok(BTreeMap::new()));
         rsm.kill();
     });
 }
 
+/// A leader's first entry may repeat the last request, which this machine would execute again.
 #[test]
 fn a_machine_without_announcements_gets_no_first_entry() {
     for_seeds(1, |_| {
         let disk = Persister::new();
-        let rsm = start(&disk, false, shop::<Late>()).unwrap();
+        let rsm = start(&disk, Snapshots::Off, shop::<Late>()).unwrap();
         assert_eq!(rsm.submit(0), Ok(1));
         rsm.kill();
-        let rsm = start(&disk, false, shop::<Late>()).unwrap();
+        let rsm = start(&disk, Snapshots::Off, shop::<Late>()).unwrap();
+
         rsm.write_first_entry_of_term();
         assert_eq!(rsm.submit(1), Ok(2), "no request is executed twice");
         rsm.kill();

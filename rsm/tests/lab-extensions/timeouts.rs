@@ -1,4 +1,7 @@
-//! Callers that do not wait for ever.
+//! Every caller's wait ends: at its timeout, or when its server is shut down.
+//!
+//! The tests use the lab's counter. They submit `Dec` only where it cannot be committed, and the
+//! counter panics if it is executed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,47 +11,52 @@ use rsm::SubmitError;
 use tester::{Backend, TestOptions, assert_eq, lab_test};
 
 use crate::counter::{Reply, Request};
-use crate::harness::Fixture;
+use crate::harness::{Fixture, SERVERS};
 
 /// A leader that shuts down in an orderly way transfers its leadership first. Its callers get an
 /// error, and another server answers at once, without an election timeout.
 #[test]
 fn a_polite_shutdown_leaves_a_leader_behind() {
     lab_test!(|| {
-        let f = Fixture::new("Test polite shutdown", None);
-        f.inc();
-        let leader = f.raft_leader();
+        let fixture = Fixture::new("Test polite shutdown", None);
+        fixture.inc();
+        let leader = fixture.raft_leader();
+
         let begun = labrt::now();
-        f.server(leader).shutdown();
-        assert_eq!(f.server(leader).submit(Request::Inc), Err(SubmitError::ShutDown));
-        assert_eq!(f.inc(), 2, "a caller got the answer to another operation");
+        fixture.server(leader).shutdown();
+        assert_eq!(fixture.server(leader).submit(Request::Inc), Err(SubmitError::ShutDown));
+        assert_eq!(fixture.inc(), 2, "a caller got the answer to another operation");
         let took = begun.elapsed();
         assert!(took < Duration::from_millis(200), "the next answer took {took:?}");
-        f.finish();
+        fixture.finish();
     });
 }
 
-/// A leader that is cut off cannot learn of a new one. When the waiting time of its callers is
-/// over, it returns an error to them and discards their requests.
+/// A leader that is cut off cannot learn of a new one, so each of its callers must get an error at
+/// its own deadline. Their entries are overwritten later.
 #[test]
 fn a_caller_of_a_leader_that_is_cut_off_is_let_go() {
     lab_test!(|| {
         const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
-        let f = Fixture::new("Test submit with a timeout", None);
-        f.inc();
-        let leader = f.raft_leader();
-        let (majority, minority) = f.group().make_partition(leader);
-        f.group().partition(&majority, &minority);
+        let fixture = Fixture::new("Test submit with a timeout", None);
+        fixture.inc();
+        let leader = fixture.raft_leader();
+        let (majority, minority) = fixture.group().make_partition(leader);
+        fixture.group().partition(&majority, &minority);
+
+        // The first caller has a distant deadline, which must not delay the earlier ones.
         let ended = Arc::new(AtomicUsize::new(0));
-        f.server(leader).submit_then(Some(20 * REQUEST_TIMEOUT), Request::Dec, drop);
-        for more in [100, 200, 300] {
-            let (ended, timeout) =
-                (Arc::clone(&ended), REQUEST_TIMEOUT + Duration::from_millis(more));
+        fixture.server(leader).submit_then(Some(20 * REQUEST_TIMEOUT), Request::Dec, drop);
+        for extra_millis in [100, 200, 300] {
+            let ended = Arc::clone(&ended);
+            let timeout = REQUEST_TIMEOUT + Duration::from_millis(extra_millis);
             let count = move |_| _ = ended.fetch_add(1, Ordering::Relaxed);
-            f.server(leader).submit_then(Some(timeout), Request::Dec, count);
+            fixture.server(leader).submit_then(Some(timeout), Request::Dec, count);
         }
+
+        // The last caller has the earliest deadline.
         let begun = labrt::now();
-        let outcome = f.server(leader).submit_within(REQUEST_TIMEOUT, Request::Dec);
+        let outcome = fixture.server(leader).submit_within(REQUEST_TIMEOUT, Request::Dec);
         assert_eq!(outcome, Err(SubmitError::TimedOut));
         assert!(begun.elapsed() >= REQUEST_TIMEOUT, "it gave up after {:?}", begun.elapsed());
         let took = begun.elapsed();
@@ -56,17 +64,20 @@ fn a_caller_of_a_leader_that_is_cut_off_is_let_go() {
             took < 2 * REQUEST_TIMEOUT,
             "a caller with a deadline of {REQUEST_TIMEOUT:?} waits {took:?}"
         );
+
+        // The three deadlines in between must each be checked too.
         labrt::sleep(REQUEST_TIMEOUT);
         let ended = ended.load(Ordering::Relaxed);
         assert_eq!(ended, 3, "callers that have an answer, of 3 whose deadlines are over");
+
         // The entry is overwritten. The same position in the log then belongs to another caller.
-        let Some(Reply::Inc(value)) = f.one(Request::Inc, &majority) else {
+        let Some(Reply::Inc(value)) = fixture.one(Request::Inc, &majority) else {
             panic!("no increment in the majority");
         };
-        f.group().connect_all();
-        f.check_counter(value, 3);
-        assert_eq!(f.inc(), value + 1);
-        f.finish();
+        fixture.group().connect_all();
+        fixture.check_counter(value, SERVERS);
+        assert_eq!(fixture.inc(), value + 1);
+        fixture.finish();
     });
 }
 
@@ -75,33 +86,37 @@ fn a_caller_of_a_leader_that_is_cut_off_is_let_go() {
 #[test]
 fn ten_thousand_callers_wait_without_threads() {
     const CALLERS: usize = 10_000;
-    const THREADS: usize = 64;
+    const MAX_NEW_THREADS: usize = 64;
+
     // If the system does not show the number of threads, it is not checked.
-    let threads = || std::fs::read_dir("/proc/self/task").map_or(0, Iterator::count);
+    let count_threads = || std::fs::read_dir("/proc/self/task").map_or(0, Iterator::count);
     let outcome = tester::run(Backend::Threads, 1, &TestOptions::default(), move || {
-        let f = Fixture::new("Test many callers that wait", None);
-        f.inc();
-        let leader = f.raft_leader();
-        f.group().disconnect_all(leader);
-        let server = f.server(leader);
-        let told = Arc::new(AtomicUsize::new(0));
-        let before = threads();
+        let fixture = Fixture::new("Test many callers that wait", None);
+        fixture.inc();
+        let leader = fixture.raft_leader();
+        fixture.group().disconnect_all(leader);
+        let server = fixture.server(leader);
+
+        let answered = Arc::new(AtomicUsize::new(0));
+        let threads_before = count_threads();
         for _ in 0..CALLERS {
-            let told = Arc::clone(&told);
+            let answered = Arc::clone(&answered);
             server.submit_then(None, Request::Null, move |outcome| {
                 assert!(outcome.is_err(), "a leader that is cut off has executed something");
-                told.fetch_add(1, Ordering::SeqCst);
+                answered.fetch_add(1, Ordering::SeqCst);
             });
         }
-        let more = threads().saturating_sub(before);
-        assert!(more < THREADS, "{more} more threads with {CALLERS} callers");
+        let new_threads = count_threads().saturating_sub(threads_before);
+        assert!(new_threads < MAX_NEW_THREADS, "{new_threads} more threads with {CALLERS} callers");
+
         server.kill();
         let begun = labrt::now();
-        while told.load(Ordering::SeqCst) < CALLERS && begun.elapsed() < Duration::from_secs(10) {
+        while answered.load(Ordering::SeqCst) < CALLERS && begun.elapsed() < Duration::from_secs(10)
+        {
             labrt::sleep(Duration::from_millis(10));
         }
-        assert_eq!(told.load(Ordering::SeqCst), CALLERS, "callers that were told");
-        f.finish();
+        assert_eq!(answered.load(Ordering::SeqCst), CALLERS, "callers that were told");
+        fixture.finish();
     });
     assert!(outcome.verdict.is_pass(), "{}", outcome.verdict.report());
 }

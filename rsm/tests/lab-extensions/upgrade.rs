@@ -1,4 +1,7 @@
 //! Groups that were created before releases were announced, and builds that cannot read the data.
+//!
+//! An *announcement* is the log entry that activates a new release of a service. An *old group* has
+//! none in its log, because its first build did not write them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,9 +12,15 @@ use rsm::{Options, Rsm, StateMachine, SubmitError};
 use serde::{Deserialize, Serialize};
 use tester::{Cluster, ClusterOptions, Hosted, ServerSetup, assert_eq, hosted, lab_test};
 
-/// A build of the machine, which executes additions.
+use crate::support::{GROUP_SIZE, server_options};
+
+/// Defines a module with one build of a machine that sums up numbers. The braces hold the build's
+/// additional requests and fields.
 macro_rules! build {
-    ($build:ident, $version:expr, $announces:expr, { $($variant:tt)* }, { $($field:tt)* }) => {
+    (
+        $build:ident, version: $version:expr, announces: $announces:expr,
+        { $($variant:tt)* }, { $($field:tt)* }
+    ) => {
         mod $build {
             use super::*;
 
@@ -29,8 +38,8 @@ macro_rules! build {
 
                 #[allow(irrefutable_let_patterns, reason = "some builds have no other request")]
                 fn do_op(&mut self, request: Request) -> u64 {
-                    if let Request::Add(more) = request {
-                        self.sum += more;
+                    if let Request::Add(amount) = request {
+                        self.sum += amount;
                         self.count();
                     }
                     self.sum
@@ -40,14 +49,39 @@ macro_rules! build {
     };
 }
 
-build!(first, 0, false, {}, {});
-build!(announcing, 0, true, {}, {});
-build!(second, 1, true, { Read }, { #[serde(default)] pub additions: u64 });
-// Later builds, by mistake without a part of the second one.
-build!(without_request, 1, true, {}, { #[serde(default)] pub additions: u64 });
-build!(without_field, 1, true, { Read }, {});
-build!(with_other_field, 1, true, { Read }, { #[serde(default)] pub additions: i8 });
-build!(with_lower_version, 0, true, { Read }, { #[serde(default)] pub additions: u64 });
+build!(first, version: 0, announces: false, {}, {});
+build!(announcing, version: 0, announces: true, {}, {});
+build!(second, version: 1, announces: true, { Read }, { #[serde(default)] pub additions: u64 });
+
+// Later builds, each of which lacks a part of the second one by mistake.
+build!(without_request, version: 1, announces: true, {}, { #[serde(default)] pub additions: u64 });
+build!(without_field, version: 1, announces: true, { Read }, {});
+build!(with_other_field, version: 1, announces: true, { Read }, {
+    #[serde(default)] pub additions: i8
+});
+build!(with_lower_version, version: 0, announces: true, { Read }, {
+    #[serde(default)] pub additions: u64
+});
+
+/// Selects one of the modules above.
+#[derive(Clone, Copy, Debug)]
+enum Build {
+    First,
+    Announcing,
+    Second,
+    WithoutRequest,
+    WithoutField,
+    WithOtherField,
+    WithLowerVersion,
+}
+
+/// A request to a server of any build.
+#[derive(Clone, Copy)]
+enum Call {
+    Add(u64),
+    /// Only the second build knows this one.
+    Read,
+}
 
 /// Counts the additions, in builds with a field for that.
 trait Count {
@@ -65,6 +99,7 @@ impl Count for without_field::Sum {}
 impl Count for with_other_field::Sum {}
 impl Count for with_lower_version::Sum {}
 
+/// The outcome of starting a server.
 #[derive(Clone)]
 enum Server {
     First(Rsm<first::Sum>),
@@ -74,66 +109,97 @@ enum Server {
     Refused(String),
 }
 
-/// The machine that a server gets at its next start, and the servers.
-type Servers = Arc<Mutex<Vec<(&'static str, Option<Server>)>>>;
+struct Slot {
+    /// The build with which the server starts next.
+    build: Build,
+    /// The outcome of its latest start.
+    server: Option<Server>,
+}
 
-fn start(setup: ServerSetup, servers: &Servers) -> Vec<Box<dyn Hosted>> {
-    fn run<M: StateMachine + Default>(
-        options: Options,
-        server: fn(Rsm<M>) -> Server,
-    ) -> (Server, Vec<Box<dyn Hosted>>) {
-        match Rsm::start(options, M::default()) {
-            Ok(rsm) => {
-                let own = labrpc::Service::new("None");
-                let (services, stopped) = (rsm.services(own), rsm.clone());
-                (server(rsm), vec![hosted(services, move || stopped.kill())])
-            }
-            Err(error) => (Server::Refused(error.to_string()), Vec::new()),
+type Slots = Arc<Mutex<Vec<Slot>>>;
+
+/// Starts three servers of the same build.
+fn start_cluster(title: &str, build: Build) -> (Cluster, Slots) {
+    let slots = Slots::default();
+    slots.lock().resize_with(GROUP_SIZE, || Slot { build, server: None });
+    let cluster = Cluster::new(ClusterOptions::new(GROUP_SIZE), {
+        let slots = Arc::clone(&slots);
+        move |setup| start_server(setup, &slots)
+    });
+    cluster.begin(title);
+    (cluster, slots)
+}
+
+/// Tries to start the machine `M`, and passes the running server to `wrap`.
+fn start_machine<M: StateMachine + Default>(
+    options: Options,
+    wrap: fn(Rsm<M>) -> Server,
+) -> (Server, Vec<Box<dyn Hosted>>) {
+    match Rsm::start(options, M::default()) {
+        Ok(rsm) => {
+            let services = rsm.services(labrpc::Service::new("None"));
+            (wrap(rsm.clone()), vec![hosted(services, move || rsm.kill())])
         }
+        Err(error) => (Server::Refused(error.to_string()), Vec::new()),
     }
-    fn no_server<M: StateMachine>(_: Rsm<M>) -> Server {
-        panic!("a build that must refuse the saved data has started with it")
-    }
-    let ServerSetup { peers, me, persister, tuning, .. } = setup;
-    let options = Options { peers, me, persister, max_raft_state: Some(600), tuning };
-    let build = servers.lock()[me].0;
+}
+
+fn must_not_start<M: StateMachine>(_: Rsm<M>) -> Server {
+    panic!("a build that must refuse the saved data has started with it")
+}
+
+/// Starts the build in the server's slot, and records the outcome there.
+fn start_server(setup: ServerSetup, slots: &Slots) -> Vec<Box<dyn Hosted>> {
+    let me = setup.me;
+    let options = server_options(setup, Some(600));
+    let build = slots.lock()[me].build;
     let (server, hosted) = match build {
-        "first" => run::<first::Sum>(options, Server::First),
-        "announcing" => run::<announcing::Sum>(options, Server::Announcing),
-        "second" => run::<second::Sum>(options, Server::Second),
-        "without request" => run::<without_request::Sum>(options, no_server),
-        "without field" => run::<without_field::Sum>(options, no_server),
-        "with other field" => run::<with_other_field::Sum>(options, no_server),
-        _ => run::<with_lower_version::Sum>(options, no_server),
+        Build::First => start_machine::<first::Sum>(options, Server::First),
+        Build::Announcing => start_machine::<announcing::Sum>(options, Server::Announcing),
+        Build::Second => start_machine::<second::Sum>(options, Server::Second),
+        Build::WithoutRequest => start_machine::<without_request::Sum>(options, must_not_start),
+        Build::WithoutField => start_machine::<without_field::Sum>(options, must_not_start),
+        Build::WithOtherField => start_machine::<with_other_field::Sum>(options, must_not_start),
+        Build::WithLowerVersion => {
+            start_machine::<with_lower_version::Sum>(options, must_not_start)
+        }
     };
-    servers.lock()[me].1 = Some(server);
+    slots.lock()[me].server = Some(server);
     hosted
 }
 
-fn restart(cluster: &Cluster, servers: &Servers, server: usize, build: &'static str) {
+fn restart(cluster: &Cluster, slots: &Slots, server: usize, build: Build) {
     let group = cluster.group(0);
     group.shutdown_server(server);
-    servers.lock()[server].0 = build;
+    slots.lock()[server].build = build;
     group.start_server(server);
     group.connect_one(server);
 }
 
-/// Submits to one server after the other. `None` for a request that only the second build knows.
-fn submit(servers: &Servers, add: Option<u64>) -> Result<u64, SubmitError> {
+/// Submits to one server after the other until the leader answers. A leader of the first build
+/// cannot even be given a `Read`, which counts as `NotYet`.
+fn submit(slots: &Slots, call: Call) -> Result<u64, SubmitError> {
     for _ in 0..500 {
-        for at in 0..3 {
-            let server = servers.lock()[at].1.clone();
-            let outcome = match (server, add) {
-                (Some(Server::First(rsm)), Some(more)) => rsm.submit(first::Request::Add(more)),
-                (Some(Server::First(rsm)), None) if rsm.raft().state().is_leader() => {
-                    return Err(SubmitError::NotYet { server: at + 1, why: "it leads".to_owned() });
+        for index in 0..GROUP_SIZE {
+            let server = slots.lock()[index].server.clone();
+            let outcome = match (server, call) {
+                (Some(Server::First(rsm)), Call::Add(amount)) => {
+                    rsm.submit(first::Request::Add(amount))
                 }
-                (Some(Server::First(_)), None) => continue,
-                (Some(Server::Announcing(rsm)), Some(more)) => {
-                    rsm.submit(announcing::Request::Add(more))
+                (Some(Server::First(rsm)), Call::Read) if rsm.raft().state().is_leader() => {
+                    return Err(SubmitError::NotYet {
+                        server: index + 1,
+                        why: "it leads".to_owned(),
+                    });
                 }
-                (Some(Server::Second(rsm)), Some(more)) => rsm.submit(second::Request::Add(more)),
-                (Some(Server::Second(rsm)), None) => rsm.submit(second::Request::Read),
+                (Some(Server::First(_)), Call::Read) => continue,
+                (Some(Server::Announcing(rsm)), Call::Add(amount)) => {
+                    rsm.submit(announcing::Request::Add(amount))
+                }
+                (Some(Server::Second(rsm)), Call::Add(amount)) => {
+                    rsm.submit(second::Request::Add(amount))
+                }
+                (Some(Server::Second(rsm)), Call::Read) => rsm.submit(second::Request::Read),
                 _ => panic!("all servers run"),
             };
             match outcome {
@@ -147,57 +213,60 @@ fn submit(servers: &Servers, add: Option<u64>) -> Result<u64, SubmitError> {
 }
 
 /// The number of additions that each server has counted, once all have executed everything.
-fn additions(servers: &Servers) -> Vec<u64> {
+fn additions(slots: &Slots) -> Vec<u64> {
     labrt::sleep(Duration::from_secs(1));
-    let additions = |(_, server): &(&str, Option<Server>)| match server {
+    let additions = |slot: &Slot| match &slot.server {
         Some(Server::Second(rsm)) => rsm.with_machine(|machine| machine.additions),
         _ => panic!("all servers have the second build"),
     };
-    servers.lock().iter().map(additions).collect()
+    slots.lock().iter().map(additions).collect()
 }
 
 #[test]
 fn an_old_group_is_upgraded_and_its_data_is_protected() {
     lab_test!(|| {
-        let servers: Servers = Arc::default();
-        servers.lock().resize_with(3, || ("first", None));
-        let started = Arc::clone(&servers);
-        let cluster = Cluster::new(ClusterOptions::new(3), move |setup| start(setup, &started));
-        cluster.begin("Test: an old group is upgraded");
+        let (cluster, slots) = start_cluster("Test: an old group is upgraded", Build::First);
+
+        // Upgrade one server after the other. Some have snapshots of the first build, at different
+        // entries. The new request must be refused until the last one has been upgraded.
         let mut sum = 0;
-        // Some servers have snapshots of the first build, at different entries.
-        for server in 0..3 {
+        for server in 0..GROUP_SIZE {
             for _ in 0..labrt::random_range(1..40) {
                 sum += 1;
-                assert_eq!(submit(&servers, Some(1)), Ok(sum));
+                assert_eq!(submit(&slots, Call::Add(1)), Ok(sum));
             }
-            restart(&cluster, &servers, server, "second");
-            if server < 2 && !matches!(submit(&servers, None), Err(SubmitError::NotYet { .. })) {
+            restart(&cluster, &slots, server, Build::Second);
+            if server < 2 && !matches!(submit(&slots, Call::Read), Err(SubmitError::NotYet { .. }))
+            {
                 panic!("server {} does not know the request", server + 1);
             }
         }
-        assert_eq!(submit(&servers, None), Ok(sum));
-        assert_eq!(submit(&servers, Some(1)), Ok(sum + 1));
-        let counted = additions(&servers);
+
+        // The servers began to count additions at different times, but the announcement has reset
+        // that field.
+        assert_eq!(submit(&slots, Call::Read), Ok(sum));
+        assert_eq!(submit(&slots, Call::Add(1)), Ok(sum + 1));
+        let counted = additions(&slots);
         assert!(
             counted.iter().all(|count| *count == counted[0]),
             "the servers differ in the new field `additions`: {counted:?}"
         );
 
+        // An incompatible build must refuse to start, say why, and leave the data usable.
         for (build, why) in [
-            ("without request", "Request has no `Read`"),
-            ("without field", "Sum has no `additions`"),
-            ("with other field", "`additions` of Sum was u64 and is i8"),
-            ("with lower version", "version 1 is newer than 0"),
+            (Build::WithoutRequest, "Request has no `Read`"),
+            (Build::WithoutField, "Sum has no `additions`"),
+            (Build::WithOtherField, "`additions` of Sum was u64 and is i8"),
+            (Build::WithLowerVersion, "version 1 is newer than 0"),
         ] {
-            restart(&cluster, &servers, 0, build);
-            let Some(Server::Refused(error)) = servers.lock()[0].1.take() else {
-                panic!("{build}: the server has started")
+            restart(&cluster, &slots, 0, build);
+            let Some(Server::Refused(error)) = slots.lock()[0].server.take() else {
+                panic!("{build:?}: the server has started")
             };
             assert!(error.contains(why) && error.contains("The data is intact"), "{error}");
         }
-        restart(&cluster, &servers, 0, "second");
-        assert_eq!(submit(&servers, Some(1)), Ok(sum + 2));
+        restart(&cluster, &slots, 0, Build::Second);
+        assert_eq!(submit(&slots, Call::Add(1)), Ok(sum + 2));
         cluster.end();
     });
 }
@@ -207,15 +276,15 @@ fn an_old_group_is_upgraded_and_its_data_is_protected() {
 #[test]
 fn an_old_group_returns_to_its_build() {
     lab_test!(|| {
-        let servers: Servers = Arc::default();
-        servers.lock().resize_with(3, || ("first", None));
-        let started = Arc::clone(&servers);
-        let cluster = Cluster::new(ClusterOptions::new(3), move |setup| start(setup, &started));
-        cluster.begin("Test: an old group returns to its build");
-        assert_eq!(submit(&servers, Some(1)), Ok(1));
-        for (sum, build) in (2..=30).zip(["announcing", "first"].into_iter().cycle()) {
-            (0..3).for_each(|server| restart(&cluster, &servers, server, build));
-            assert_eq!(submit(&servers, Some(1)), Ok(sum));
+        let (cluster, slots) =
+            start_cluster("Test: an old group returns to its build", Build::First);
+        assert_eq!(submit(&slots, Call::Add(1)), Ok(1));
+
+        for (sum, build) in (2..=30).zip([Build::Announcing, Build::First].into_iter().cycle()) {
+            for server in 0..GROUP_SIZE {
+                restart(&cluster, &slots, server, build);
+            }
+            assert_eq!(submit(&slots, Call::Add(1)), Ok(sum));
         }
         cluster.end();
     });
@@ -225,21 +294,22 @@ fn an_old_group_returns_to_its_build() {
 #[test]
 fn a_distant_member_does_not_prevent_an_upgrade() {
     lab_test!(|| {
-        let servers: Servers = Arc::default();
-        servers.lock().resize_with(3, || ("announcing", None));
-        let started = Arc::clone(&servers);
-        let cluster = Cluster::new(ClusterOptions::new(3), move |setup| start(setup, &started));
-        cluster.begin("Test: an upgrade with a distant member");
-        assert_eq!(submit(&servers, Some(1)), Ok(1));
-        (0..2).for_each(|server| restart(&cluster, &servers, server, "second"));
+        let (cluster, slots) =
+            start_cluster("Test: an upgrade with a distant member", Build::Announcing);
+        assert_eq!(submit(&slots, Call::Add(1)), Ok(1));
+        for server in 0..2 {
+            restart(&cluster, &slots, server, Build::Second);
+        }
+
         let distant = LinkFaults { latency: Duration::from_millis(150), ..LinkFaults::default() };
         for near in 0..2 {
             cluster.group(0).set_link(near, 2, distant.clone());
             cluster.group(0).set_link(2, near, distant.clone());
         }
-        restart(&cluster, &servers, 2, "second");
+
+        restart(&cluster, &slots, 2, Build::Second);
         labrt::sleep(Duration::from_secs(3));
-        assert_eq!(submit(&servers, None), Ok(1));
+        assert_eq!(submit(&slots, Call::Read), Ok(1));
         cluster.end();
     });
 }

@@ -1,4 +1,9 @@
 //! Three servers with a counter each, and the course's helper functions.
+//!
+//! A test creates a [`Fixture`], submits requests through it, and ends with [`Fixture::finish`].
+//! The fixture reports each increment to the [`Witness`], which checks the order of execution and
+//! the replies, and itself checks that no `submit` fails without a reason. A broken rule becomes a
+//! [`Finding`], from which the test's report is built.
 #![allow(dead_code, reason = "each test program uses a part of this file")]
 
 use std::sync::Arc;
@@ -17,13 +22,20 @@ use crate::counter::{Counter, Reply, Request};
 
 /// How many servers the tests run.
 pub const SERVERS: usize = 3;
+pub const ALL_SERVERS: [usize; SERVERS] = [0, 1, 2];
+
+/// How long a test waits for a snapshot that is due, because rsm may take it on a separate task.
+pub const SNAPSHOT_TIME: Duration = Duration::from_secs(1);
+
+/// How often [`Fixture::check_counter`] reads the counters, which takes about 30 s in all.
+const COUNTER_CHECKS: usize = 30;
 
 /// How long a helper looks for a leader.
 pub const SEARCH_TIME: Duration = Duration::from_secs(10);
 
 /// Less than the shortest timeout that `submit` may have. If a leader executes a request within
 /// this time, a timeout cannot explain an error.
-const IN_TIME: Duration = Duration::from_millis(300);
+const PROMPT_EXECUTION: Duration = Duration::from_millis(300);
 
 // Rules about progress. Unlike those of the witness, they are not safety rules for the grader.
 const EXECUTES: &str = "every server executes every committed request";
@@ -35,12 +47,15 @@ pub const TIMEOUT_ERROR: &str = "a running server's error is `TimedOut` or `Wron
 /// The conditions of a test.
 #[derive(Clone, Copy, Default)]
 pub struct Conditions {
+    /// The size of the Raft state, in bytes, at which servers take snapshots.
     pub max_raft_state: Option<usize>,
     /// Whether the test fails as soon as the witness sees a broken rule.
     pub strict: bool,
-    /// See [`Counter`].
+    /// How long the machine takes for each request.
     pub takes_millis: u64,
+    /// For how long a task may be paused after it has used the machine.
     pub stall: Duration,
+    /// For how long a task is paused after it has restored a snapshot.
     pub restore_stall: Duration,
     /// Whether tasks stall for so long that any `submit` may time out.
     pub has_long_stalls: bool,
@@ -48,6 +63,7 @@ pub struct Conditions {
     pub is_plain_raft: bool,
 }
 
+/// The latest rsm of each server. `None` until the server's first start.
 type Servers = Arc<labrt::Mutex<Vec<Option<OnNode<Rsm<Counter>>>>>>;
 
 /// The cluster of one test.
@@ -63,7 +79,7 @@ pub struct Fixture {
 
 /// Starts a server. A shutdown kills only its Raft, so rsm must notice by itself that the apply
 /// channel has closed.
-fn start(
+fn start_server(
     servers: &Servers,
     setup: ServerSetup,
     conditions: Conditions,
@@ -74,11 +90,13 @@ fn start(
     let watched = Some((witness.clone(), Life::new(me, persister.snapshot_size() > 0)));
     let takes_millis = takes_millis.into();
     let counter = Counter { value: 0, takes_millis, stall, restore_stall, watched };
+
     let options = Options { peers, me, persister, max_raft_state, tuning };
     let rsm = Rsm::start(options, counter).unwrap_or_else(|error| panic!("server {me}: {error}"));
     // `Counter::restore` may have planned a stall for the calling task. Cancel it, because that
     // task is the test's own.
     labrt::sim::stall_task(0, Duration::ZERO);
+
     let raft = rsm.raft().clone();
     checks.watch(&raft);
     checks.limit_repeated_requests();
@@ -99,26 +117,34 @@ fn rule_against(error: &SubmitError, state: Status) -> Option<&'static str> {
 }
 
 impl Fixture {
+    /// Starts the servers under the default conditions. `title` is printed as the test begins.
     pub fn new(title: &str, max_raft_state: Option<usize>) -> Fixture {
         Fixture::with(title, Conditions { max_raft_state, ..Conditions::default() })
     }
 
+    /// Like [`new`](Fixture::new), under these conditions.
     pub fn with(title: &str, conditions: Conditions) -> Fixture {
         let servers: Servers = Arc::new(labrt::Mutex::new((0..SERVERS).map(|_| None).collect()));
         let witness = Witness::new(conditions.strict);
-        let (started, told) = (Arc::clone(&servers), witness.clone());
+
         let mut options = ClusterOptions::new(SERVERS);
         if conditions.is_plain_raft {
             options.tuning = raft::Tuning::paper();
         }
-        let cluster = Cluster::new(options, move |setup| start(&started, setup, conditions, &told));
+        let cluster = Cluster::new(options, {
+            let servers = Arc::clone(&servers);
+            let witness = witness.clone();
+            move |setup| start_server(&servers, setup, conditions, &witness)
+        });
+
         cluster.begin(title);
         Fixture { cluster, witness, conditions, servers, leader: Arc::default() }
     }
 
+    /// Runs the final checks, and stops the servers.
     pub fn finish(&self) {
         if let Some(finding) = self.unwanted_snapshot() {
-            self.note(finding);
+            self.record_finding(finding);
         }
         self.cluster.end();
         self.cluster.cleanup();
@@ -127,7 +153,7 @@ impl Fixture {
     /// Records a broken rule that is checked in every run, but has a test of its own. A strict run
     /// then fails at its end, and any other prints a warning. The grader ignores both, so the
     /// mistake costs only the points of that test.
-    fn note(&self, finding: Finding) {
+    fn record_finding(&self, finding: Finding) {
         if self.conditions.strict {
             Findings::of_run().record_violation(finding);
         } else {
@@ -140,47 +166,54 @@ impl Fixture {
         if self.conditions.max_raft_state.is_some() {
             return None;
         }
-        let size = |i: usize| self.group().persister(i).snapshot_size();
-        let i = (0..SERVERS).find(|&i| size(i) > 0)?;
-        let nodes = [self.group().server_name(i)];
-        let observed = format!("S{i} has saved a snapshot of {} bytes", size(i));
+        let size = |server: usize| self.group().persister(server).snapshot_size();
+        let server = (0..SERVERS).find(|&server| size(server) > 0)?;
+
+        let nodes = [self.group().server_name(server)];
+        let observed = format!("S{server} has saved a snapshot of {} bytes", size(server));
         let finding = Finding::new("without a limit, no snapshot is taken", observed)
             .not_safety()
             .nodes(nodes)
             .step(Duration::ZERO, nodes, "all servers start with `max_raft_state: None`")
-            .step(run_time(), nodes, format!("the test finds a snapshot on the disk of S{i}"));
+            .step(run_time(), nodes, format!("the test finds a snapshot on the disk of S{server}"));
         Some(finding)
     }
 
+    /// The handle with which a test disconnects, stops and restarts servers.
     pub fn group(&self) -> Group {
         self.cluster.group(0)
     }
 
     /// The rsm of a server. Calls run on that server's node.
-    pub fn rsm(&self, i: usize) -> OnNode<Rsm<Counter>> {
-        self.servers.lock()[i].clone().expect("every server was started")
+    pub fn rsm(&self, server: usize) -> OnNode<Rsm<Counter>> {
+        self.servers.lock()[server].clone().expect("every server was started")
     }
 
     /// The term and the role of a server.
-    pub fn state(&self, i: usize) -> Status {
-        self.rsm(i).call(|rsm| rsm.raft().state())
+    pub fn state(&self, server: usize) -> Status {
+        self.rsm(server).call(|rsm| rsm.raft().state())
     }
 
     /// Reads the state machine of a server.
-    pub fn read<R>(&self, i: usize, read: impl FnOnce(&Counter) -> R) -> R {
-        self.rsm(i).call(|rsm| rsm.with_machine(|counter| read(counter)))
+    pub fn read<R>(&self, server: usize, read: impl FnOnce(&Counter) -> R) -> R {
+        self.rsm(server).call(|rsm| rsm.with_machine(|counter| read(counter)))
     }
 
     /// The first server that claims to lead, or 0 if none does.
     pub fn raft_leader(&self) -> usize {
-        (0..SERVERS).find(|&i| self.state(i).is_leader()).unwrap_or(0)
+        (0..SERVERS).find(|&server| self.state(server).is_leader()).unwrap_or(0)
     }
 
     /// Submits a request to one server. The witness checks increments.
-    pub fn submit(&self, i: usize, request: Request) -> Result<Reply, SubmitError> {
+    pub fn submit(&self, server: usize, request: Request) -> Result<Reply, SubmitError> {
         match request {
-            Request::Inc => self.submit_numbered(i, self.witness.submits(i), 0, Duration::ZERO),
-            _ => self.rsm(i).call(|rsm| rsm.submit(request)).inspect(|_| self.cluster.op()),
+            Request::Inc => self.submit_numbered(
+                server,
+                self.witness.record_submission(server),
+                0,
+                Duration::ZERO,
+            ),
+            _ => self.rsm(server).call(|rsm| rsm.submit(request)).inspect(|_| self.cluster.op()),
         }
     }
 
@@ -188,55 +221,68 @@ impl Fixture {
     /// which it holds no lock; 0 means no stall.
     pub fn submit_numbered(
         &self,
-        i: usize,
+        server: usize,
         number: usize,
         nth: u32,
         stall: Duration,
     ) -> Result<Reply, SubmitError> {
-        let server = self.rsm(i);
-        let state = || server.call(|rsm| rsm.raft().state());
-        let before = state();
+        let handle = self.rsm(server);
+        let current_state = || handle.call(|rsm| rsm.raft().state());
+        let before = current_state();
+
         if nth > 0 && tester::simulator_can("stall a task") {
             labrt::sim::stall_task(nth, stall);
         }
-        let outcome = server.call(|rsm| rsm.submit(Request::Numbered(number)));
+        let outcome = handle.call(|rsm| rsm.submit(Request::Numbered(number)));
         labrt::sim::stall_task(0, Duration::ZERO);
+
         match &outcome {
             Ok(Reply::Inc(value)) => {
                 self.cluster.op();
-                self.witness.answered(number, *value);
+                self.witness.record_reply(number, *value);
             }
             Ok(other) => fatal!(
-                "`submit` at S{i} returns {other:?} for an increment; this breaks the rule \
+                "`submit` at S{server} returns {other:?} for an increment; this breaks the rule \
                  \"{OWN_REPLY}\""
             ),
-            Err(error) => {
-                let is_timely = labrt::is_simulated() && !self.conditions.has_long_stalls;
-                if let Some(took) = self.witness.failed(number)
-                    && is_timely
-                    && took < IN_TIME
-                    && before.is_leader()
-                    && state() == before
-                {
-                    self.fail_needless_error(i, number, error, took);
-                }
-                if let Some(rule) = rule_against(error, before)
-                    && self.group().is_running(i)
-                    && state() == before
-                {
-                    let observed = format!(
-                        "`submit` at S{i} returns {error:?}, although S{i} is running and has been \
-                         a {:?} all the time",
-                        before.role
-                    );
-                    let finding = Finding::new(rule, observed)
-                        .not_safety()
-                        .nodes([self.group().server_name(i)]);
-                    self.note(self.witness.with_request(finding, number));
-                }
-            }
+            Err(error) => self.check_error(server, number, error, before, current_state),
         }
         outcome
+    }
+
+    /// Checks that a server had a reason to fail the increment `number` with `error`. `before` is
+    /// its state before the call. Any error is allowed if that state has changed since.
+    fn check_error(
+        &self,
+        server: usize,
+        number: usize,
+        error: &SubmitError,
+        before: Status,
+        current_state: impl Fn() -> Status,
+    ) {
+        let is_timing_reliable = labrt::is_simulated() && !self.conditions.has_long_stalls;
+        if let Some(took) = self.witness.record_error(number)
+            && is_timing_reliable
+            && took < PROMPT_EXECUTION
+            && before.is_leader()
+            && current_state() == before
+        {
+            self.fail_needless_error(server, number, error, took);
+        }
+
+        if let Some(rule) = rule_against(error, before)
+            && self.group().is_running(server)
+            && current_state() == before
+        {
+            let observed = format!(
+                "`submit` at S{server} returns {error:?}, although S{server} is running and has \
+                 been a {:?} all the time",
+                before.role
+            );
+            let finding =
+                Finding::new(rule, observed).not_safety().nodes([self.group().server_name(server)]);
+            self.record_finding(self.witness.with_request(finding, number));
+        }
     }
 
     /// Fails the test, because `submit` has returned an error without a reason: its server was the
@@ -244,14 +290,14 @@ impl Fixture {
     /// execution.
     fn fail_needless_error(
         &self,
-        i: usize,
+        server: usize,
         number: usize,
         error: &SubmitError,
         took: Duration,
     ) -> ! {
         let observed = format!(
-            "`submit` at S{i} returns {error:?} for #{number}, but S{i} has led all the time, and \
-             has executed the request after {:.1} ms",
+            "`submit` at S{server} returns {error:?} for #{number}, but S{server} has led all the \
+             time, and has executed the request after {:.1} ms",
             took.as_secs_f64() * 1e3
         );
         let hint = "can the reply come before the caller is registered? Can another entry, or the \
@@ -259,7 +305,7 @@ impl Fixture {
         let finding = Finding::new(LEADER_REPLIES, observed)
             .not_safety()
             .hint(hint)
-            .nodes([self.group().server_name(i)]);
+            .nodes([self.group().server_name(server)]);
         Findings::of_run().fail(self.witness.with_request(finding, number))
     }
 
@@ -269,12 +315,12 @@ impl Fixture {
         let started = labrt::now();
         while started.elapsed() < SEARCH_TIME {
             let first = self.leader.load(Ordering::SeqCst);
-            for i in (0..SERVERS).map(|i| (first + i) % SERVERS) {
-                if among.contains(&i)
-                    && self.group().is_connected(i)
-                    && let Ok(reply) = self.submit(i, request)
+            for server in (0..SERVERS).map(|offset| (first + offset) % SERVERS) {
+                if among.contains(&server)
+                    && self.group().is_connected(server)
+                    && let Ok(reply) = self.submit(server, request)
                 {
-                    self.leader.store(i, Ordering::SeqCst);
+                    self.leader.store(server, Ordering::SeqCst);
                     return Some(reply);
                 }
             }
@@ -285,7 +331,7 @@ impl Fixture {
 
     /// Increments the counter on any server. Returns its new value.
     pub fn inc(&self) -> u64 {
-        match self.one(Request::Inc, &[0, 1, 2]) {
+        match self.one(Request::Inc, &ALL_SERVERS) {
             Some(Reply::Inc(value)) => value,
             _ => fatal!("no `submit` has succeeded in 10 s: {}", self.group().situation()),
         }
@@ -301,26 +347,27 @@ impl Fixture {
     /// increment. Returns that value.
     #[track_caller]
     pub fn nth_inc(&self, nth: u64) -> u64 {
-        let (value, expected) = (self.inc(), self.expected(nth));
+        let value = self.inc();
+        let expected = self.expected(nth);
         assert!(value == expected, "expected {expected} instead of {value}");
         value
     }
 
     /// The counter of each server.
     pub fn counters(&self) -> [u64; SERVERS] {
-        [0, 1, 2].map(|i| self.read(i, |counter| counter.value))
+        ALL_SERVERS.map(|server| self.read(server, |counter| counter.value))
     }
 
     /// Submits `Null` on any server that answers in time.
     pub fn null(&self) {
-        let _ = self.one(Request::Null, &[0, 1, 2]);
+        let _ = self.one(Request::Null, &ALL_SERVERS);
     }
 
     /// Waits until the counters of at least `servers` servers have this value.
     pub fn check_counter(&self, value: u64, servers: usize) {
         let mut pause = Duration::from_millis(10);
-        for _ in 0..30 {
-            if self.counters().iter().filter(|&&it| it == value).count() >= servers {
+        for _ in 0..COUNTER_CHECKS {
+            if self.counters().iter().filter(|&&counter| counter == value).count() >= servers {
                 return;
             }
             labrt::sleep(pause);
@@ -335,29 +382,42 @@ impl Fixture {
     /// That is only a lack of progress, unless the witness has already seen a safety violation.
     pub fn fail_to_reach(&self, value: u64, servers: usize) -> ! {
         let counters = self.counters();
-        let missed =
-            |&i: &usize| counters[i] < value && self.group().node(i).has_received_snapshot();
-        let behind = (0..SERVERS).min_by_key(|&i| counters[i]).unwrap_or_default();
-        let (i, has_snapshot) = (0..SERVERS).find(missed).map_or((behind, false), |i| (i, true));
-        let others = (0..SERVERS).filter(|&other| other != i);
-        let others: Vec<String> = others.map(|it| format!("S{it} has {}", counters[it])).collect();
+
+        // Blame a server that lags although it has received a snapshot, or else the slowest one.
+        let lags_after_snapshot = (0..SERVERS).find(|&server| {
+            counters[server] < value && self.group().node(server).has_received_snapshot()
+        });
+        let has_snapshot = lags_after_snapshot.is_some();
+        let slowest = (0..SERVERS).min_by_key(|&server| counters[server]).unwrap_or_default();
+        let server = lags_after_snapshot.unwrap_or(slowest);
+
+        let others: Vec<String> = (0..SERVERS)
+            .filter(|&other| other != server)
+            .map(|other| format!("S{other} has {}", counters[other]))
+            .collect();
         let observed = format!(
-            "S{i} has {}executed {} of {value} increments, while {}; the test waited for \
+            "S{server} has {}executed {} of {value} increments, while {}; the test waited for \
              {servers} servers to reach {value}",
             if has_snapshot { "received a snapshot, but has " } else { "" },
-            counters[i],
+            counters[server],
             others.join(" and ")
         );
-        let lags = counters[i] < value && counters.iter().any(|&it| it > counters[i]);
-        let finding = match self.witness.has_seen_violation() {
-            true => Finding::new(if has_snapshot { SNAPSHOT } else { ONCE }, observed),
-            false => Finding::new(if lags { EXECUTES } else { COUNTS }, observed).not_safety(),
+
+        let lags =
+            counters[server] < value && counters.iter().any(|&counter| counter > counters[server]);
+        let finding = if self.witness.has_seen_violation() {
+            Finding::new(if has_snapshot { SNAPSHOT } else { ONCE }, observed)
+        } else {
+            Finding::new(if lags { EXECUTES } else { COUNTS }, observed).not_safety()
         };
-        let mut finding = finding.nodes([self.group().server_name(i)]).with_tasks();
-        let leads = |i: usize| self.state(i).is_leader();
-        if has_snapshot && self.read(i, Counter::restored_at).is_none() {
+        let mut finding = finding.nodes([self.group().server_name(server)]).with_tasks();
+
+        let only_leaders_execute = || {
+            (0..SERVERS).all(|server| (counters[server] >= value) == self.state(server).is_leader())
+        };
+        if has_snapshot && self.read(server, Counter::restored_at).is_none() {
             finding = finding.hint("is the machine restored from each `ApplyMsg::Snapshot`?");
-        } else if (0..SERVERS).all(|i| (counters[i] >= value) == leads(i)) && counters[i] == 0 {
+        } else if only_leaders_execute() && counters[server] == 0 {
             finding = finding.hint("does a server execute commands whether it leads or not?");
         }
         Findings::of_run().fail(finding)
@@ -370,29 +430,30 @@ impl Fixture {
         leader
     }
 
-    /// Starts `n` tasks that each run `body`.
+    /// Starts `count` tasks that each run `body`.
     pub fn spawn(
         &self,
-        n: usize,
+        count: usize,
         body: impl Fn(&Fixture) + Clone + Send + 'static,
     ) -> Vec<labrt::JoinHandle<()>> {
-        (0..n)
-            .map(|_| {
-                let (f, body) = (self.clone(), body.clone());
-                labrt::spawn_named("submitter", move || body(&f))
-            })
-            .collect()
+        let mut tasks = Vec::new();
+        for _ in 0..count {
+            let fixture = self.clone();
+            let body = body.clone();
+            tasks.push(labrt::spawn_named("submitter", move || body(&fixture)));
+        }
+        tasks
     }
 }
 
 /// Waits for all tasks. The returned channel receives a message when they have finished.
 pub fn when_done(tasks: Vec<labrt::JoinHandle<()>>) -> labrt::oneshot::Receiver<()> {
-    let (done, wait) = labrt::oneshot::channel();
+    let (sender, receiver) = labrt::oneshot::channel();
     labrt::spawn_named("joiner", move || {
         for task in tasks {
             task.join().unwrap();
         }
-        let _ = done.send(());
+        let _ = sender.send(());
     });
-    wait
+    receiver
 }

@@ -1,23 +1,30 @@
 //! Part 4A: after a restart the log is replayed. Replayed entries must not complete new requests.
+//!
+//! The machine is a counter. `nth_inc(n)` increments it and checks the reply to the `n`th
+//! increment, and `check_counter(value, n)` waits until `n` servers have reached `value`.
 
 use std::time::Duration;
 
 use tester::lab_test;
 
-use crate::harness::Fixture;
+use crate::harness::{Fixture, SERVERS};
 use crate::submit_4a::shut_down_under_load;
 
+/// The number of increments before the restart, which the servers then replay.
 const INCREMENTS: u64 = 100;
 
-/// A hundred increments, a restart of all servers, and one more increment.
-fn increments_and_restart(f: &Fixture) {
-    for i in 0..INCREMENTS {
-        f.check_counter(f.nth_inc(i + 1), 3);
+/// Fills the log with increments, restarts all servers, and increments once more.
+fn increment_across_restart(fixture: &Fixture) {
+    for nth in 1..=INCREMENTS {
+        fixture.check_counter(fixture.nth_inc(nth), SERVERS);
     }
-    f.group().shutdown();
+
+    fixture.group().shutdown();
     labrt::sleep(Duration::from_secs(1));
-    f.group().start_servers();
-    f.nth_inc(INCREMENTS + 1);
+    fixture.group().start_servers();
+
+    // The reply shows whether the leader has replayed its log. Then let the followers do so too.
+    fixture.nth_inc(INCREMENTS + 1);
     labrt::sleep(Duration::from_secs(1));
 }
 
@@ -25,10 +32,10 @@ fn increments_and_restart(f: &Fixture) {
 #[test]
 fn restart_replay_4a() {
     lab_test!(|| {
-        let f = Fixture::new("Test Restart", None);
-        increments_and_restart(&f);
-        f.check_counter(f.expected(INCREMENTS + 1), 3);
-        f.finish();
+        let fixture = Fixture::new("Test Restart", None);
+        increment_across_restart(&fixture);
+        fixture.check_counter(fixture.expected(INCREMENTS + 1), SERVERS);
+        fixture.finish();
     });
 }
 
@@ -36,12 +43,15 @@ fn restart_replay_4a() {
 #[test]
 fn restart_submit_4a() {
     lab_test!(|| {
-        let f = Fixture::new("Test Restart and submit", None);
-        increments_and_restart(&f);
-        shut_down_under_load(&f);
-        f.group().start_servers();
-        let value = f.inc();
-        f.check_counter(value, 3);
-        f.finish();
+        let fixture = Fixture::new("Test Restart and submit", None);
+        increment_across_restart(&fixture);
+
+        shut_down_under_load(&fixture);
+        fixture.group().start_servers();
+
+        // The group must recover from that shutdown too.
+        let value = fixture.inc();
+        fixture.check_counter(value, SERVERS);
+        fixture.finish();
     });
 }

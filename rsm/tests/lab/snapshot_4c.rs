@@ -1,22 +1,29 @@
 //! Part 4C: the log stays short, and servers continue from snapshots.
-
-use std::time::Duration;
+//!
+//! The machine is a counter. `inc` increments it, `expected(n)` is its value after `n` successful
+//! increments, and `check_counter(value, n)` waits until `n` servers have reached `value`.
 
 use tester::lab_test;
 
-use crate::harness::Fixture;
+use crate::harness::{Fixture, SERVERS, SNAPSHOT_TIME};
 
 /// The size of the Raft state, in bytes, at which servers take snapshots.
 pub const MAX_RAFT_STATE: usize = 1000;
 
+/// Enough increments to exceed `MAX_RAFT_STATE`, so that every server must take a snapshot.
+const INCREMENTS: u64 = 100;
+
+/// Servers take snapshots neither too early nor too late, and restart from them.
 #[test]
 fn snapshot_4c() {
     lab_test!(|| {
-        let f = Fixture::new("Test creating and restoring snapshot", Some(MAX_RAFT_STATE));
+        let fixture = Fixture::new("Test creating and restoring snapshot", Some(MAX_RAFT_STATE));
+
+        // Snapshots are expensive, so the log must be allowed to grow to a fair part of its limit.
         let mut longest = 0;
-        for _ in 0..100 {
-            f.inc();
-            longest = longest.max(f.group().log_size());
+        for _ in 0..INCREMENTS {
+            fixture.inc();
+            longest = longest.max(fixture.group().log_size());
         }
         assert!(
             longest >= MAX_RAFT_STATE / 5,
@@ -24,21 +31,25 @@ fn snapshot_4c() {
              more than {longest}\n\
              hint: do snapshots come too early, such as after each command?"
         );
-        f.check_counter(f.expected(100), 3);
-        if f.group().log_size() > 2 * MAX_RAFT_STATE {
-            labrt::sleep(Duration::from_secs(1)); // snapshots may have a task of their own
+        fixture.check_counter(fixture.expected(INCREMENTS), SERVERS);
+
+        // It may exceed the limit briefly, but must not stay above twice that.
+        if fixture.group().log_size() > 2 * MAX_RAFT_STATE {
+            labrt::sleep(SNAPSHOT_TIME);
         }
-        let size = f.group().log_size();
+        let size = fixture.group().log_size();
         assert!(
             size <= 2 * MAX_RAFT_STATE,
             "logs were not trimmed ({size} > {})",
             2 * MAX_RAFT_STATE
         );
-        f.group().shutdown();
-        f.group().start_servers();
-        f.inc();
-        f.check_counter(f.expected(101), 3);
-        f.finish();
+
+        // The early increments now exist only in the snapshots, which a restart must restore.
+        fixture.group().shutdown();
+        fixture.group().start_servers();
+        fixture.inc();
+        fixture.check_counter(fixture.expected(INCREMENTS + 1), SERVERS);
+        fixture.finish();
     });
 }
 
@@ -46,18 +57,20 @@ fn snapshot_4c() {
 #[test]
 fn a_delivered_snapshot_is_restored_4c() {
     lab_test!(|| {
-        let f = Fixture::new("Test restoring a delivered snapshot", Some(MAX_RAFT_STATE));
-        f.inc();
-        let away = f.disconnect_leader();
-        for _ in 0..100 {
-            f.inc();
+        let fixture = Fixture::new("Test restoring a delivered snapshot", Some(MAX_RAFT_STATE));
+        fixture.inc();
+
+        let away = fixture.disconnect_leader();
+        for _ in 0..INCREMENTS {
+            fixture.inc();
         }
+
         // Reconnecting the server may cause an election, and a new leader commits no old entry
         // until it has one of its own (§5.4.2). So commit one more request first, which tells the
         // follower that the last increment is committed.
-        f.null();
-        f.group().connect_one(away);
-        f.check_counter(f.expected(101), 3);
-        f.finish();
+        fixture.null();
+        fixture.group().connect_one(away);
+        fixture.check_counter(fixture.expected(INCREMENTS + 1), SERVERS);
+        fixture.finish();
     });
 }

@@ -1,53 +1,64 @@
 //! Part 4A: requests to leaders that fail or are cut off.
+//!
+//! The machine is a counter. `inc` increments it at whichever server leads, `nth_inc(n)` also
+//! checks the reply, and `check_counter(value, n)` waits until `n` servers have reached `value`.
 
 use std::time::Duration;
 
 use tester::lab_test;
 
-use crate::counter::Request;
 use crate::counter::witness::OWN_REPLY;
-use crate::harness::{Fixture, SEARCH_TIME, when_done};
+use crate::counter::{Reply, Request};
+use crate::harness::{Fixture, SEARCH_TIME, SERVERS, when_done};
 
-/// Ten increments, one after the other, on all servers.
+/// The number of concurrent callers that a partition or a shutdown interrupts.
+const INTERRUPTED_CALLERS: usize = 100;
+
+/// Without faults, each increment returns the new value, and every server executes it.
 #[test]
 fn basic_4a() {
     lab_test!(|| {
-        let f = Fixture::new("Test RSM basic", None);
-        for i in 0..10 {
-            f.check_counter(f.nth_inc(i + 1), 3);
+        let fixture = Fixture::new("Test RSM basic", None);
+        for nth in 1..=10 {
+            fixture.check_counter(fixture.nth_inc(nth), SERVERS);
         }
-        f.finish();
+        fixture.finish();
     });
 }
 
-/// Fifty submits at once, each executed exactly once.
+/// Concurrent increments are each executed exactly once.
 #[test]
 fn concurrent_4a() {
+    const CALLERS: usize = 50;
+
     lab_test!(|| {
-        let f = Fixture::new("Test concurrent submit", None);
-        for task in f.spawn(50, |f| {
-            f.inc();
-        }) {
-            task.join().unwrap();
+        let fixture = Fixture::new("Test concurrent submit", None);
+        let callers = fixture.spawn(CALLERS, |fixture| {
+            fixture.inc();
+        });
+        for caller in callers {
+            caller.join().unwrap();
         }
-        f.check_counter(f.expected(50), 3);
-        f.finish();
+        fixture.check_counter(fixture.expected(CALLERS as u64), SERVERS);
+        fixture.finish();
     });
 }
 
-/// The leader is cut off and connected again.
+/// The majority keeps working while the leader is cut off, which catches up when it returns.
 #[test]
 fn leader_failure_4a() {
     lab_test!(|| {
-        let f = Fixture::new("Test Leader Failure", None);
-        let value = f.inc();
-        f.check_counter(value, 3);
-        let leader = f.disconnect_leader();
-        let value = f.inc();
-        f.check_counter(value, 2);
-        f.group().connect_one(leader);
-        f.check_counter(value, 3);
-        f.finish();
+        let fixture = Fixture::new("Test Leader Failure", None);
+        let value = fixture.inc();
+        fixture.check_counter(value, SERVERS);
+
+        let leader = fixture.disconnect_leader();
+        let value = fixture.inc();
+        fixture.check_counter(value, SERVERS - 1);
+
+        fixture.group().connect_one(leader);
+        fixture.check_counter(value, SERVERS);
+        fixture.finish();
     });
 }
 
@@ -56,29 +67,35 @@ fn leader_failure_4a() {
 #[test]
 fn leader_partition_4a() {
     lab_test!(|| {
-        let f = Fixture::new("Test Leader Partition", None);
-        let value = f.inc();
-        f.check_counter(value, 3);
-        let leader = f.raft_leader();
-        let (majority, minority) = f.group().make_partition(leader);
-        f.group().partition(&majority, &minority);
-        let done = when_done(f.spawn(100, move |f| {
-            let outcome = f.rsm(leader).call(|rsm| rsm.submit(Request::Dec));
+        let fixture = Fixture::new("Test Leader Partition", None);
+        let value = fixture.inc();
+        fixture.check_counter(value, SERVERS);
+
+        // The leader gets requests that it cannot commit. Executing a `Dec` fails the test.
+        let leader = fixture.raft_leader();
+        let (majority, minority) = fixture.group().make_partition(leader);
+        fixture.group().partition(&majority, &minority);
+        let done = when_done(fixture.spawn(INTERRUPTED_CALLERS, move |fixture| {
+            let outcome = fixture.rsm(leader).call(|rsm| rsm.submit(Request::Dec));
             assert!(
                 outcome.is_err(),
                 "`submit` in a minority returns {outcome:?}; this breaks the rule \"{OWN_REPLY}\""
             );
         }));
         labrt::sleep(Duration::from_millis(10));
-        let Some(crate::counter::Reply::Inc(value)) = f.one(Request::Inc, &majority) else {
+
+        // The majority elects another leader, which commits an increment at the same index.
+        let Some(Reply::Inc(value)) = fixture.one(Request::Inc, &majority) else {
             panic!("no `submit` has succeeded in the majority within 10 s");
         };
         labrt::sleep(Duration::from_secs(1));
-        f.group().connect_one(leader);
-        let late = done.recv_timeout(Duration::from_secs(1));
-        assert!(late.is_ok(), "submits still wait 1 s after the partition healed");
-        f.check_counter(value, 3);
-        f.finish();
+
+        // Once the old leader rejoins, its callers must return and its counter must catch up.
+        fixture.group().connect_one(leader);
+        let returned = done.recv_timeout(Duration::from_secs(1));
+        assert!(returned.is_ok(), "submits still wait 1 s after the partition healed");
+        fixture.check_counter(value, SERVERS);
+        fixture.finish();
     });
 }
 
@@ -86,17 +103,19 @@ fn leader_partition_4a() {
 #[test]
 fn shutdown_4a() {
     lab_test!(|| {
-        let f = Fixture::new("Test Shutdown", None);
-        shut_down_under_load(&f);
-        f.finish();
+        let fixture = Fixture::new("Test Shutdown", None);
+        shut_down_under_load(&fixture);
+        fixture.finish();
     });
 }
 
-/// A hundred requests, and a shutdown 20 ms later. All calls must return in time.
-pub fn shut_down_under_load(f: &Fixture) {
-    let done = when_done(f.spawn(100, Fixture::null));
+/// Shuts down all servers while requests are in progress, and checks that all callers return.
+pub fn shut_down_under_load(fixture: &Fixture) {
+    let done = when_done(fixture.spawn(INTERRUPTED_CALLERS, Fixture::null));
     labrt::sleep(Duration::from_millis(20));
-    f.group().shutdown();
-    let in_time = done.recv_timeout(SEARCH_TIME + Duration::from_secs(1));
-    assert!(in_time.is_ok(), "submits have not ended 11 s after the shutdown");
+    fixture.group().shutdown();
+
+    // The callers look for another leader for `SEARCH_TIME` before they give up.
+    let returned = done.recv_timeout(SEARCH_TIME + Duration::from_secs(1));
+    assert!(returned.is_ok(), "submits have not ended 11 s after the shutdown");
 }

@@ -4,30 +4,49 @@ use std::time::Duration;
 
 use tester::{fatal, lab_test};
 
-use super::{PROGRESS_TIME, catch_up, strict, within};
+use super::{PROGRESS_TIME, catch_up, strict, wait_for_callers};
 use crate::counter::Request;
 use crate::harness::{Conditions, Fixture};
+use crate::snapshot_4c::MAX_RAFT_STATE;
+
+/// The old leader gets two waves of this many callers.
+const CALLERS_PER_WAVE: usize = 3;
+
+/// More requests than the old leader has callers, so that all of their indexes are reused.
+const ENOUGH_TO_REPLACE: usize = 8;
+
+/// Enough requests to exceed `MAX_RAFT_STATE`, so that the majority takes a snapshot.
+const ENOUGH_FOR_A_SNAPSHOT: usize = 60;
 
 /// The majority commits `increments` other requests at the indexes of the old leader's callers. The
 /// witness ends the run if one of these callers gets a reply.
-fn depose(title: &str, max_raft_state: Option<usize>, increments: usize) {
-    let f = Fixture::with(title, Conditions { is_plain_raft: true, ..strict(max_raft_state) });
-    catch_up(&f);
-    let old = f.disconnect_leader();
-    let call = move |f: &Fixture| drop(f.submit(old, Request::Inc));
-    let mut callers = f.spawn(3, call);
-    (0..increments).for_each(|_| _ = f.inc());
+fn depose_leader_with_callers(title: &str, max_raft_state: Option<usize>, increments: usize) {
+    let fixture =
+        Fixture::with(title, Conditions { is_plain_raft: true, ..strict(max_raft_state) });
+    catch_up(&fixture);
+
+    // The old leader accepts requests that it cannot commit, while the majority moves on.
+    let old_leader = fixture.disconnect_leader();
+    let submit_to_old_leader =
+        move |fixture: &Fixture| drop(fixture.submit(old_leader, Request::Inc));
+    let mut callers = fixture.spawn(CALLERS_PER_WAVE, submit_to_old_leader);
+    for _ in 0..increments {
+        fixture.inc();
+    }
+
     // These callers start late, so they are still waiting when the old leader rejoins, even if
     // `submit` has a timeout.
-    callers.extend(f.spawn(3, call));
-    labrt::sleep(Duration::from_millis(20));
-    f.group().connect_one(old);
-    if !within(PROGRESS_TIME, || callers.iter().all(labrt::JoinHandle::is_finished)) {
+    callers.extend(fixture.spawn(CALLERS_PER_WAVE, submit_to_old_leader));
+    labrt::sleep(Duration::from_millis(20)); // lets them enter `submit`
+
+    // Once the old leader rejoins, all of its callers must return.
+    fixture.group().connect_one(old_leader);
+    if !wait_for_callers(&callers) {
         let waited = PROGRESS_TIME.as_secs();
-        fatal!("`submit` still waits at S{old}, {waited} s after it was reconnected");
+        fatal!("`submit` still waits at S{old_leader}, {waited} s after it was reconnected");
     }
-    catch_up(&f);
-    f.finish();
+    catch_up(&fixture);
+    fixture.finish();
 }
 
 /// Catches: a caller that takes the reply to whichever request is committed at its index. The test
@@ -35,11 +54,19 @@ fn depose(title: &str, max_raft_state: Option<usize>, increments: usize) {
 /// the callers would get an error before their entries are replaced.
 #[test]
 fn callers_of_a_deposed_leader_get_no_reply_4a() {
-    lab_test!(|| depose("Test callers whose entries are replaced", None, 8));
+    lab_test!(|| depose_leader_with_callers(
+        "Test callers whose entries are replaced",
+        None,
+        ENOUGH_TO_REPLACE
+    ));
 }
 
 /// Catches: callers that keep waiting, or get a reply, after a snapshot has covered their indexes.
 #[test]
 fn a_snapshot_ends_the_callers_of_a_deposed_leader_4c() {
-    lab_test!(|| depose("Test callers whose entries a snapshot covers", Some(1000), 60));
+    lab_test!(|| depose_leader_with_callers(
+        "Test callers whose entries a snapshot covers",
+        Some(MAX_RAFT_STATE),
+        ENOUGH_FOR_A_SNAPSHOT
+    ));
 }

@@ -2,16 +2,26 @@
 
 use std::time::Duration;
 
-use rsm::Rsm;
+use rsm::{Rsm, SubmitError};
 use tester::{Finding, Findings, TestOptions, fatal, lab_test, run_time};
 
-use super::{PROGRESS_TIME, catch_up, elected, mute, strict, within};
+use super::{
+    PROGRESS_TIME, catch_up, drop_requests_from, heal_links_from, strict, wait_for_callers,
+    wait_for_leader,
+};
 use crate::counter::witness::OWN_REPLY;
-use crate::counter::{Counter, Request};
+use crate::counter::{Counter, Reply, Request};
 use crate::harness::{Conditions, Fixture};
 
 /// The number of callers of the old leader, and of increments that the new one commits.
 const CALLERS: usize = 4;
+
+/// A reply that a caller of the new leader has got.
+struct Answer {
+    reply: Reply,
+    server: usize,
+    returned_at: Duration,
+}
 
 /// The entries of a leader that is cut off are replaced by entries with the same requests. These
 /// are the first calls of `submit` at both servers, and come in pairs at the same instant. So
@@ -22,65 +32,90 @@ const CALLERS: usize = 4;
 fn an_equal_request_answers_no_other_caller_4a() {
     lab_test!(TestOptions::default().without_pauses(), || {
         let conditions = Conditions { is_plain_raft: true, ..strict(None) };
-        let f = Fixture::with("Test equal requests at two leaders", conditions);
-        round(&f);
-        f.group().shutdown();
-        f.group().start_servers();
-        round(&f);
-        catch_up(&f);
-        f.finish();
+        let fixture = Fixture::with("Test equal requests at two leaders", conditions);
+        submit_at_two_leaders(&fixture);
+
+        // Repeat it after a restart, which resets any counters of ids.
+        fixture.group().shutdown();
+        fixture.group().start_servers();
+        submit_at_two_leaders(&fixture);
+
+        catch_up(&fixture);
+        fixture.finish();
     });
 }
 
 /// Calls `Rsm::submit` directly, because the fixture would give each request a number.
-fn round(f: &Fixture) {
-    let increment = |rsm: &Rsm<Counter>| rsm.submit(Request::Inc);
-    let old = elected(f);
-    f.group().disconnect_all(old);
+fn increment(rsm: &Rsm<Counter>) -> Result<Reply, SubmitError> {
+    rsm.submit(Request::Inc)
+}
+
+/// Cuts off the leader, submits equal requests to it and to its successor, and reconnects it.
+fn submit_at_two_leaders(fixture: &Fixture) {
     // The election comes first, so that the old leader's callers have no time to give up.
-    elected(f);
-    let (called, until) = (run_time(), labrt::now() + PROGRESS_TIME);
-    let (mut callers, mut replies) = (Vec::new(), Vec::new());
-    while replies.len() < CALLERS && labrt::now() < until {
-        let (server, new) = (f.rsm(old), elected(f));
+    let old = wait_for_leader(fixture);
+    fixture.group().disconnect_all(old);
+    wait_for_leader(fixture);
+
+    // Submit in pairs. Only the requests at the new leader can be committed.
+    let called_at = run_time();
+    let deadline = labrt::now() + PROGRESS_TIME;
+    let mut callers = Vec::new();
+    let mut answers = Vec::new();
+    while answers.len() < CALLERS && labrt::now() < deadline {
+        let old_rsm = fixture.rsm(old);
+        let new = wait_for_leader(fixture);
         if callers.len() < CALLERS {
-            callers.push(labrt::spawn_named("submitter", move || server.call(increment)));
+            callers.push(labrt::spawn_named("submitter", move || old_rsm.call(increment)));
         }
-        match f.rsm(new).call(increment) {
-            Ok(reply) => replies.push((reply, new, run_time())),
+        match fixture.rsm(new).call(increment) {
+            Ok(reply) => answers.push(Answer { reply, server: new, returned_at: run_time() }),
             Err(_) => labrt::sleep(Duration::from_millis(20)),
         }
     }
-    if replies.len() < CALLERS {
+    if answers.len() < CALLERS {
         fatal!(
             "of many equal requests at a connected majority, only {} got a reply within {} s",
-            replies.len(),
+            answers.len(),
             PROGRESS_TIME.as_secs()
         );
     }
+
     // Because the old leader's own requests are dropped, it learns of the new term and of these
     // entries at nearly the same moment.
-    mute(f, old, true);
-    f.group().connect_one(old);
-    if !within(PROGRESS_TIME, || callers.iter().all(|caller| caller.is_finished())) {
+    drop_requests_from(fixture, old);
+    fixture.group().connect_one(old);
+    if !wait_for_callers(&callers) {
         fatal!("`submit` at S{old} still waits long after its server was reconnected");
     }
-    mute(f, old, false);
-    let mut answers = callers.into_iter().filter_map(|caller| caller.join().ok()?.ok());
-    let Some((reply, (_, other, at))) =
-        answers.find_map(|reply| Some((reply, *replies.iter().find(|it| it.0 == reply)?)))
-    else {
-        return;
-    };
+    heal_links_from(fixture, old);
+
+    // No caller of the old leader may have got the reply to a request at the new one.
+    for caller in callers {
+        if let Ok(Ok(reply)) = caller.join()
+            && let Some(answer) = answers.iter().find(|answer| answer.reply == reply)
+        {
+            fail_shared_reply(fixture, old, called_at, answer);
+        }
+    }
+}
+
+/// Fails the test, because a caller of the old leader has got the same reply as in `answer`.
+fn fail_shared_reply(fixture: &Fixture, old: usize, called_at: Duration, answer: &Answer) -> ! {
+    let Answer { reply, server: other, returned_at } = *answer;
     let observed = format!(
         "`submit` at the deposed leader S{old} returns {reply:?}, the same reply as an equal \
          request of another caller has got at S{other}"
     );
-    let [old_name, new_name] = [old, other].map(|server| f.group().server_name(server));
+    let [old_name, new_name] = [old, other].map(|server| fixture.group().server_name(server));
     let finding = Finding::new(OWN_REPLY, observed)
         .nodes([old_name])
-        .step(called, [old_name], format!("callers submit Inc to S{old}, which is cut off"))
-        .step(at, [new_name], format!("another caller gets {reply:?} for its Inc at S{other}"))
+        .step(called_at, [old_name], format!("callers submit Inc to S{old}, which is cut off"))
+        .step(
+            returned_at,
+            [new_name],
+            format!("another caller gets {reply:?} for its Inc at S{other}"),
+        )
         .hint(
             "two requests can be equal, and so can the counters and clocks of two servers. What \
              tells the reader that an entry is its caller's?",

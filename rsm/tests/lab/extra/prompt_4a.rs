@@ -1,19 +1,34 @@
 //! Part 4A: a caller whose server cannot answer it gets its error soon.
+//!
+//! A follower must refuse a request without waiting, and a leader that is deposed or killed must
+//! release its callers within 500 ms. Only a server that was killed may report `ShutDown`.
 
 use std::time::Duration;
 
+use labrt::JoinHandle;
 use raft::Role;
 use rsm::SubmitError;
 use tester::{Finding, Findings, TestOptions, fatal, lab_test, run_time};
 
-use super::{PROGRESS_TIME, catch_up, deafen, strict, within};
-use crate::counter::Request;
+use super::{PROGRESS_TIME, catch_up, drop_replies_to, heal_links_from, strict, wait_until};
+use crate::counter::{Reply, Request};
 use crate::harness::{Conditions, Fixture, REFUSES, SERVERS, TIMEOUT_ERROR};
 
-/// The guide's time limit in the simulation. On threads the limit is generous, because a loaded
-/// machine can delay them.
-fn limit(milliseconds: u64) -> Duration {
-    if labrt::is_simulated() { Duration::from_millis(milliseconds) } else { PROGRESS_TIME }
+/// How long a server that does not lead may take to refuse a request.
+const REFUSAL_TIME: Duration = Duration::from_millis(40);
+
+/// How long a leader may take to release its callers. The guide allows 500 ms, and the margin is
+/// for a caller that polls exactly that often.
+const RELEASE_TIME: Duration = Duration::from_millis(550);
+
+/// There are more callers than the next leader has entries, so the reader cannot wake all of them
+/// just by executing the entries at their indexes.
+const CALLERS: usize = 8;
+
+/// Returns `limit` in the simulation, and a generous one on threads, which a loaded machine can
+/// delay.
+fn relaxed_on_threads(limit: Duration) -> Duration {
+    if labrt::is_simulated() { limit } else { PROGRESS_TIME }
 }
 
 /// Callers reach the followers of a leader, and then servers that are cut off and campaign in vain.
@@ -22,31 +37,41 @@ fn limit(milliseconds: u64) -> Duration {
 #[test]
 fn a_follower_refuses_immediately_4a() {
     lab_test!(TestOptions::default().without_pauses(), || {
-        let f = Fixture::with("Test requests at followers", strict(None));
-        catch_up(&f);
-        for is_cut_off in [false, true] {
-            if is_cut_off {
-                (0..SERVERS).for_each(|server| f.group().disconnect_all(server));
-                labrt::sleep(Duration::from_millis(1200)); // longer than any election timeout
-            }
-            (0..SERVERS).for_each(|server| must_refuse(&f, server));
+        let fixture = Fixture::with("Test requests at followers", strict(None));
+        catch_up(&fixture);
+        for server in 0..SERVERS {
+            check_prompt_refusal(&fixture, server);
         }
-        f.finish();
+
+        // Cut off from each other, the followers campaign but cannot win.
+        for server in 0..SERVERS {
+            fixture.group().disconnect_all(server);
+        }
+        labrt::sleep(Duration::from_millis(1200)); // longer than any election timeout
+        for server in 0..SERVERS {
+            check_prompt_refusal(&fixture, server);
+        }
+        fixture.finish();
     });
 }
 
-/// Submits a request to a server, unless it leads.
-fn must_refuse(f: &Fixture, server: usize) {
-    let (before, called_at) = (f.state(server), run_time());
+/// Checks that a server promptly answers a request with `WrongLeader`, unless it leads or its state
+/// changes during the call.
+fn check_prompt_refusal(fixture: &Fixture, server: usize) {
+    let before = fixture.state(server);
+    let called_at = run_time();
     if before.is_leader() {
         return;
     }
-    let result = f.submit(server, Request::Inc);
+
+    let result = fixture.submit(server, Request::Inc);
     let took = run_time() - called_at;
-    let is_right = result == Err(SubmitError::WrongLeader) && took <= limit(40);
-    if !is_right && f.state(server) == before {
-        let (nodes, took) = ([f.group().server_name(server)], took.as_secs_f64() * 1e3);
-        let observed = format!("`submit` at S{server} returns {result:?} after {took:.1} ms");
+    let is_prompt_refusal =
+        result == Err(SubmitError::WrongLeader) && took <= relaxed_on_threads(REFUSAL_TIME);
+    if !is_prompt_refusal && fixture.state(server) == before {
+        let nodes = [fixture.group().server_name(server)];
+        let millis = took.as_secs_f64() * 1e3;
+        let observed = format!("`submit` at S{server} returns {result:?} after {millis:.1} ms");
         let finding = Finding::new(REFUSES, observed)
             .not_safety()
             .nodes(nodes)
@@ -57,45 +82,44 @@ fn must_refuse(f: &Fixture, server: usize) {
     }
 }
 
-/// Starts callers at a leader that cannot commit, and then calls `end`. `end` returns the time at
-/// which `event` has happened, or `None` if it has not.
-fn callers_return(f: &Fixture, leader: usize, event: &str, end: impl FnOnce() -> Option<Duration>) {
-    /// There are more callers than the next leader has entries, so the reader cannot wake all of
-    /// them just by executing the entries at their indexes.
-    const CALLERS: usize = 8;
+/// Starts callers at a leader that cannot commit, and checks that they return soon after `event`.
+/// `cause_event` returns the time at which it has happened, or `None` if it has not.
+fn callers_must_return(
+    fixture: &Fixture,
+    leader: usize,
+    event: &str,
+    cause_event: impl FnOnce() -> Option<Duration>,
+) {
     let called_at = run_time();
-    let callers = f.spawn(CALLERS, move |f| drop(f.submit(leader, Request::Inc)));
-    labrt::sleep(Duration::from_millis(20));
-    let ended_at = end();
-    let waiting = || callers.iter().filter(|caller| !caller.is_finished()).count();
-    // The margin is for a caller that polls exactly every 500 ms.
-    if !within(limit(550), || waiting() == 0) {
-        let (nodes, waiting) = ([f.group().server_name(leader)], waiting());
-        let Some(ended_at) = ended_at else {
-            fatal!(
-                "{waiting} callers still wait at S{leader}, but the test has not seen that \
-                 {event}: {}",
-                f.group().situation()
-            );
-        };
-        let observed = format!(
-            "{waiting} of {CALLERS} callers still wait at S{leader} more than 500 ms after {event}"
-        );
-        let finding =
-            Finding::new("callers that cannot be answered return within 500 ms", observed)
-                .not_safety()
-                .nodes(nodes)
-                .caused_at(ended_at)
-                .step(
-                    called_at,
-                    nodes,
-                    format!("S{leader} cannot commit, and gets {CALLERS} callers"),
-                )
-                .step(ended_at, nodes, event)
-                .step(run_time(), nodes, format!("{waiting} callers are still in `submit`"))
-                .with_tasks();
-        Findings::of_run().fail(finding);
+    let callers = fixture.spawn(CALLERS, move |fixture| drop(fixture.submit(leader, Request::Inc)));
+    labrt::sleep(Duration::from_millis(20)); // lets them enter `submit`
+    let event_at = cause_event();
+
+    let count_waiting = || callers.iter().filter(|caller| !caller.is_finished()).count();
+    if wait_until(relaxed_on_threads(RELEASE_TIME), || count_waiting() == 0) {
+        return;
     }
+
+    let nodes = [fixture.group().server_name(leader)];
+    let waiting = count_waiting();
+    let Some(event_at) = event_at else {
+        fatal!(
+            "{waiting} callers still wait at S{leader}, but the test has not seen that {event}: {}",
+            fixture.group().situation()
+        );
+    };
+    let observed = format!(
+        "{waiting} of {CALLERS} callers still wait at S{leader} more than 500 ms after {event}"
+    );
+    let finding = Finding::new("callers that cannot be answered return within 500 ms", observed)
+        .not_safety()
+        .nodes(nodes)
+        .caused_at(event_at)
+        .step(called_at, nodes, format!("S{leader} cannot commit, and gets {CALLERS} callers"))
+        .step(event_at, nodes, event)
+        .step(run_time(), nodes, format!("{waiting} callers are still in `submit`"))
+        .with_tasks();
+    Findings::of_run().fail(finding);
 }
 
 /// What the next leader does about the entries of a deposed leader's callers.
@@ -114,40 +138,49 @@ enum Successor {
 #[test]
 fn callers_of_a_deposed_leader_return_soon_4a() {
     lab_test!(TestOptions::default().without_pauses(), || {
-        let f = Fixture::with("Test how soon callers notice a new term", strict(None));
-        catch_up(&f);
+        let fixture = Fixture::with("Test how soon callers notice a new term", strict(None));
+        catch_up(&fixture);
         for successor in [Successor::Replaces, Successor::Idles, Successor::Inherits] {
-            depose(&f, successor);
-            catch_up(&f);
+            depose(&fixture, successor);
+            catch_up(&fixture);
         }
-        f.finish();
+        fixture.finish();
     });
 }
 
-fn depose(f: &Fixture, successor: Successor) {
-    let (group, leader) = (f.group(), f.raft_leader());
-    let before = f.state(leader).term;
-    if successor == Successor::Inherits {
-        deafen(f, leader, true);
-    } else {
-        group.disconnect_all(leader);
+/// Replaces the leader while callers wait at it, and checks that they return soon.
+fn depose(fixture: &Fixture, successor: Successor) {
+    let group = fixture.group();
+    let leader = fixture.raft_leader();
+    let old_term = fixture.state(leader).term;
+
+    // Keep the leader from committing.
+    match successor {
+        Successor::Replaces => {
+            group.disconnect_all(leader);
+            fixture.inc();
+        }
+        Successor::Idles => group.disconnect_all(leader),
+        Successor::Inherits => drop_replies_to(fixture, leader),
     }
-    if successor == Successor::Replaces {
-        f.inc();
-    }
-    callers_return(f, leader, "its Raft has seen a higher term", || {
+
+    callers_must_return(fixture, leader, "its Raft has seen a higher term", || {
         if successor == Successor::Inherits {
             labrt::sleep(Duration::from_millis(150)); // the entries may wait for a heartbeat
             group.disconnect_all(leader);
-            deafen(f, leader, false);
+            heal_links_from(fixture, leader);
         }
-        within(PROGRESS_TIME, || (0..SERVERS).any(|i| i != leader && f.state(i).is_leader()));
+
+        // Reconnect the old leader once it has a successor, so that it sees the new term.
+        let is_successor = |server| server != leader && fixture.state(server).is_leader();
+        wait_until(PROGRESS_TIME, || (0..SERVERS).any(is_successor));
         group.connect_one(leader);
-        if !within(PROGRESS_TIME, || f.state(leader).term > before) {
+        if !wait_until(PROGRESS_TIME, || fixture.state(leader).term > old_term) {
             return None;
         }
 
-        let mut later_terms = before.get() + 1..=f.state(leader).term.get();
+        // Find the exact moment at which it stepped down, for the report.
+        let mut later_terms = old_term.get() + 1..=fixture.state(leader).term.get();
         let deposed_at =
             later_terms.find_map(|term| group.took_role_at(leader, term, Role::Follower));
         Some(deposed_at.unwrap_or_else(run_time))
@@ -158,40 +191,53 @@ fn depose(f: &Fixture, successor: Successor) {
 #[test]
 fn callers_of_a_killed_leader_return_soon_4a() {
     lab_test!(TestOptions::default().without_pauses(), || {
-        let f = Fixture::with("Test how soon callers notice a kill", strict(None));
-        catch_up(&f);
-        let leader = f.disconnect_leader();
-        callers_return(&f, leader, "its Raft has been killed", || {
-            f.group().shutdown_server(leader);
+        let fixture = Fixture::with("Test how soon callers notice a kill", strict(None));
+        catch_up(&fixture);
+
+        let leader = fixture.disconnect_leader();
+        callers_must_return(&fixture, leader, "its Raft has been killed", || {
+            fixture.group().shutdown_server(leader);
             Some(run_time())
         });
+
+        // Callers that arrive after the kill must not wait either.
         let called_at = run_time();
-        callers_return(&f, leader, "they have called a server that was already killed", || {
-            Some(called_at)
-        });
-        f.finish();
+        callers_must_return(
+            &fixture,
+            leader,
+            "they have called a server that was already killed",
+            || Some(called_at),
+        );
+        fixture.finish();
     });
+}
+
+/// Submits an increment on a new task, which returns the outcome and the time of its arrival.
+fn spawn_caller(
+    fixture: &Fixture,
+    server: usize,
+) -> JoinHandle<(Result<Reply, SubmitError>, Duration)> {
+    let fixture = fixture.clone();
+    labrt::spawn_named("submitter", move || (fixture.submit(server, Request::Inc), run_time()))
 }
 
 /// Catches: `ShutDown` from a server that has merely lost its leadership.
 #[test]
 fn a_deposed_leader_reports_no_shutdown_4a() {
     lab_test!(|| {
-        let f = Fixture::with("Test the error of a deposed leader", strict(None));
-        catch_up(&f);
+        let fixture = Fixture::with("Test the error of a deposed leader", strict(None));
+        catch_up(&fixture);
 
-        let old = f.disconnect_leader();
+        let old = fixture.disconnect_leader();
         let cut_at = run_time();
-        let caller = f.clone();
-        let caller =
-            labrt::spawn_named("submitter", move || (caller.submit(old, Request::Inc), run_time()));
-        f.inc();
-        f.group().connect_one(old);
+        let caller = spawn_caller(&fixture, old);
+        fixture.inc();
+        fixture.group().connect_one(old);
 
-        if within(PROGRESS_TIME, || caller.is_finished())
+        if wait_until(PROGRESS_TIME, || caller.is_finished())
             && let Ok((Err(SubmitError::ShutDown), returned_at)) = caller.join()
         {
-            let nodes = [f.group().server_name(old)];
+            let nodes = [fixture.group().server_name(old)];
             let observed = format!("S{old} is running, but its `submit` returns ShutDown");
             let finding = Finding::new(TIMEOUT_ERROR, observed)
                 .not_safety()
@@ -200,8 +246,8 @@ fn a_deposed_leader_reports_no_shutdown_4a() {
                 .step(returned_at, nodes, "`submit` returns ShutDown");
             Findings::of_run().fail(finding);
         }
-        catch_up(&f);
-        f.finish();
+        catch_up(&fixture);
+        fixture.finish();
     });
 }
 
@@ -212,20 +258,20 @@ fn a_deposed_leader_reports_no_shutdown_4a() {
 fn a_timeout_is_no_shutdown_4a() {
     lab_test!(|| {
         let conditions = Conditions { is_plain_raft: true, ..strict(None) };
-        let f = Fixture::with("Test the error after a timeout", conditions);
-        catch_up(&f);
-        let (leader, cut_at) = (f.raft_leader(), run_time());
-        deafen(&f, leader, true);
-        let caller = f.clone();
-        let caller = labrt::spawn_named("submitter", move || {
-            (caller.submit(leader, Request::Inc), run_time())
-        });
+        let fixture = Fixture::with("Test the error after a timeout", conditions);
+        catch_up(&fixture);
+
+        let leader = fixture.raft_leader();
+        let cut_at = run_time();
+        drop_replies_to(&fixture, leader);
+        let caller = spawn_caller(&fixture, leader);
+
         // A timeout in `submit` is optional, so a caller that is still waiting passes too.
-        if within(Duration::from_secs(3), || caller.is_finished())
+        if wait_until(Duration::from_secs(3), || caller.is_finished())
             && let Ok((Err(error), returned_at)) = caller.join()
             && !matches!(error, SubmitError::TimedOut | SubmitError::WrongLeader)
         {
-            let nodes = [f.group().server_name(leader)];
+            let nodes = [fixture.group().server_name(leader)];
             let observed = format!("S{leader} is running, but its `submit` returns {error:?}");
             let finding = Finding::new(TIMEOUT_ERROR, observed)
                 .not_safety()
@@ -235,8 +281,10 @@ fn a_timeout_is_no_shutdown_4a() {
                 .step(returned_at, nodes, format!("`submit` returns {error:?}"));
             Findings::of_run().fail(finding);
         }
-        deafen(&f, leader, false);
-        catch_up(&f);
-        f.finish();
+
+        // The entry is committed now, and must be executed only once.
+        heal_links_from(&fixture, leader);
+        catch_up(&fixture);
+        fixture.finish();
     });
 }

@@ -4,40 +4,52 @@ use std::time::Duration;
 
 use tester::{fatal, lab_test};
 
-use super::{PROGRESS_TIME, strict, within};
+use super::{PROGRESS_TIME, strict, wait_for_callers};
 use crate::counter::Request;
 use crate::harness::{Conditions, Fixture, LEADER_REPLIES};
 
 const CALLERS: usize = 100;
 
-/// The shortest timeout that `submit` may have.
-pub const LEAST_LIMIT: Duration = Duration::from_millis(500);
+/// The machine's time for one request. The last caller gets its reply after about 400 ms.
+const MILLIS_PER_REQUEST: u64 = 4;
 
-/// The last of the callers gets its reply after about 400 ms.
+/// The shortest timeout that `submit` may have.
+pub const MIN_SUBMIT_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Catches: a timeout in `submit` that is so short that a busy leader fails its callers.
 #[test]
 fn a_leader_answers_a_hundred_slow_requests_4a() {
     lab_test!(|| {
-        let conditions = Conditions { takes_millis: 4, ..strict(None) };
-        let f = Fixture::with("Test a hundred callers of a slow machine", conditions);
-        f.inc();
-        let leader = f.raft_leader();
-        let callers = f.spawn(CALLERS, move |f| {
-            let state = || f.state(leader);
-            let (before, begun) = (state(), labrt::now());
-            let Err(error) = f.submit(leader, Request::Inc) else { return };
-            let waited = begun.elapsed();
-            if waited < LEAST_LIMIT && before.is_leader() && state() == before {
-                fatal!(
-                    "`submit` at S{leader} returns {error:?} after {:.1} ms, although S{leader} \
-                     has led all that time; this breaks the rule \"{LEADER_REPLIES}\"\n\
-                     hint: does `submit` have a timeout of less than 500 ms?",
-                    waited.as_secs_f64() * 1e3
-                );
-            }
-        });
-        if !within(PROGRESS_TIME, || callers.iter().all(|caller| caller.is_finished())) {
+        let conditions = Conditions { takes_millis: MILLIS_PER_REQUEST, ..strict(None) };
+        let fixture = Fixture::with("Test a hundred callers of a slow machine", conditions);
+        fixture.inc(); // waits for the first election
+
+        let leader = fixture.raft_leader();
+        let callers =
+            fixture.spawn(CALLERS, move |fixture| submit_without_early_error(fixture, leader));
+        if !wait_for_callers(&callers) {
             fatal!("`submit` at S{leader} still waits after {} s", PROGRESS_TIME.as_secs());
         }
-        f.finish();
+        fixture.finish();
     });
+}
+
+/// Submits an increment, which may fail only after a full timeout or a change of leadership.
+fn submit_without_early_error(fixture: &Fixture, leader: usize) {
+    let state_before = fixture.state(leader);
+    let called_at = labrt::now();
+    let Err(error) = fixture.submit(leader, Request::Inc) else { return };
+
+    let waited = called_at.elapsed();
+    if waited < MIN_SUBMIT_TIMEOUT
+        && state_before.is_leader()
+        && fixture.state(leader) == state_before
+    {
+        fatal!(
+            "`submit` at S{leader} returns {error:?} after {:.1} ms, although S{leader} \
+             has led all that time; this breaks the rule \"{LEADER_REPLIES}\"\n\
+             hint: does `submit` have a timeout of less than 500 ms?",
+            waited.as_secs_f64() * 1e3
+        );
+    }
 }

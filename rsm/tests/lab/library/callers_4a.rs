@@ -11,30 +11,42 @@ use rsm::SubmitError;
 use tester::lab_test;
 
 use crate::counter::{Reply, Request};
-use crate::harness::Fixture;
+use crate::harness::{Fixture, SERVERS};
 
 type Answer = Result<Reply, SubmitError>;
 
 /// How long a caller may wait once its leader knows that it no longer leads.
-const SOON: Duration = Duration::from_secs(2);
+const RETURN_TIME: Duration = Duration::from_secs(2);
+
+/// The number of callers that wait at a leader that is cut off.
+const CALLERS: usize = 8;
+
+/// More increments than `CALLERS`, so that the next leader reuses all of their indexes.
+const REPLACEMENTS: usize = 12;
 
 /// Submits increments at one server without waiting for the answers.
-fn submit(f: &Fixture, server: usize, count: usize) -> Vec<oneshot::Receiver<Answer>> {
-    let submit = |_| {
-        let (to, answer) = oneshot::channel();
-        f.server(server).submit_then(None, Request::Inc, move |outcome| drop(to.send(outcome)));
-        answer
-    };
-    (0..count).map(submit).collect()
+fn submit(fixture: &Fixture, server: usize, count: usize) -> Vec<oneshot::Receiver<Answer>> {
+    let mut callers = Vec::new();
+    for _ in 0..count {
+        let (sender, answer) = oneshot::channel();
+        fixture
+            .server(server)
+            .submit_then(None, Request::Inc, move |outcome| drop(sender.send(outcome)));
+        callers.push(answer);
+    }
+    callers
 }
 
-/// The counter after an increment, if the caller got an answer; `None` after an error.
-fn ended(caller: &oneshot::Receiver<Answer>, after: &str) -> Option<u64> {
-    match caller.recv_timeout(SOON) {
+/// Waits for a caller, which must return soon `after` an event. Returns the counter that it got, or
+/// `None` if it got an error.
+fn await_outcome(caller: &oneshot::Receiver<Answer>, after: &str) -> Option<u64> {
+    match caller.recv_timeout(RETURN_TIME) {
         Ok(Ok(Reply::Inc(value))) => Some(value),
         Ok(Ok(other)) => panic!("an increment gave {other:?}"),
         Ok(Err(_)) | Err(RecvTimeoutError::Disconnected) => None,
-        Err(RecvTimeoutError::Timeout) => panic!("a caller still waits {SOON:?} after {after}"),
+        Err(RecvTimeoutError::Timeout) => {
+            panic!("a caller still waits {RETURN_TIME:?} after {after}")
+        }
     }
 }
 
@@ -43,31 +55,37 @@ fn ended(caller: &oneshot::Receiver<Answer>, after: &str) -> Option<u64> {
 #[test]
 fn callers_of_deposed_leaders_4a() {
     lab_test!(|| {
-        let f = Fixture::new("Test callers of deposed leaders", None);
-        let mut answers = BTreeSet::from([f.inc()]);
-        let mut take = |value: u64| {
+        let fixture = Fixture::new("Test callers of deposed leaders", None);
+        let mut answers = BTreeSet::from([fixture.inc()]);
+        let mut record_unique = |value: u64| {
             assert!(
                 answers.insert(value),
                 "a caller got the answer to another operation: two increments gave {value}"
             );
         };
+
         for _ in 0..4 {
-            let leader = f.raft_leader();
-            let others: Vec<usize> = (0..3).filter(|&i| i != leader).collect();
-            f.group().disconnect_all(leader);
-            let waiting = submit(&f, leader, 8);
-            for _ in 0..12 {
-                match f.one(Request::Inc, &others) {
-                    Some(Reply::Inc(value)) => take(value),
+            let leader = fixture.raft_leader();
+            let others: Vec<usize> = (0..SERVERS).filter(|&server| server != leader).collect();
+            fixture.group().disconnect_all(leader);
+            let waiting = submit(&fixture, leader, CALLERS);
+
+            for _ in 0..REPLACEMENTS {
+                match fixture.one(Request::Inc, &others) {
+                    Some(Reply::Inc(value)) => record_unique(value),
                     other => panic!("an increment gave {other:?}"),
                 }
             }
-            f.group().connect_one(leader);
-            let outcomes = waiting.iter().filter_map(|caller| ended(caller, "the leader is back"));
-            outcomes.for_each(&mut take);
+
+            fixture.group().connect_one(leader);
+            for caller in &waiting {
+                if let Some(value) = await_outcome(caller, "the leader is back") {
+                    record_unique(value);
+                }
+            }
         }
-        f.check_counter(f.inc(), 3);
-        f.finish();
+        fixture.check_counter(fixture.inc(), SERVERS);
+        fixture.finish();
     });
 }
 
@@ -75,29 +93,52 @@ fn callers_of_deposed_leaders_4a() {
 #[test]
 fn shutdown_with_callers_4a() {
     lab_test!(|| {
-        let f = Fixture::new("Test shutdown with callers", None);
-        f.inc();
+        let fixture = Fixture::new("Test shutdown with callers", None);
+        fixture.inc();
         for _ in 0..3 {
-            let leader = f.raft_leader();
-            f.group().disconnect_all(leader);
-            let waiting = submit(&f, leader, 8);
+            let leader = fixture.raft_leader();
+            fixture.group().disconnect_all(leader);
+            let waiting = submit(&fixture, leader, CALLERS);
             labrt::sleep(Duration::from_millis(50));
-            f.group().shutdown_server(leader);
+
+            fixture.group().shutdown_server(leader);
             for caller in &waiting {
-                if let Some(value) = ended(caller, "the shutdown") {
+                if let Some(value) = await_outcome(caller, "the shutdown") {
                     panic!(
                         "a caller got the answer to another operation: its server was cut off, and \
                          gave {value}"
                     );
                 }
             }
-            f.group().start_server(leader);
-            f.group().connect_one(leader);
-            f.inc();
+
+            fixture.group().start_server(leader);
+            fixture.group().connect_one(leader);
+            fixture.inc();
         }
-        f.check_counter(f.inc(), 3);
-        f.finish();
+        fixture.check_counter(fixture.inc(), SERVERS);
+        fixture.finish();
     });
+}
+
+/// Sets the faults of the links from `leader` to the other servers.
+fn set_links_from(fixture: &Fixture, leader: usize, faults: LinkFaults) {
+    for other in (0..SERVERS).filter(|&server| server != leader) {
+        fixture.group().set_link(leader, other, faults.clone());
+    }
+}
+
+/// Submits an increment every millisecond, until `leader` has left `term`.
+fn submit_throughout_term(
+    fixture: &Fixture,
+    leader: usize,
+    term: raft::Term,
+) -> Vec<oneshot::Receiver<Answer>> {
+    let mut callers = Vec::new();
+    while fixture.server(leader).raft().state().term == term {
+        callers.extend(submit(fixture, leader, 1));
+        labrt::sleep(Duration::from_millis(1));
+    }
+    callers
 }
 
 /// The other servers no longer receive the leader's messages and elect a new one, while requests
@@ -107,39 +148,31 @@ fn shutdown_with_callers_4a() {
 fn callers_that_come_while_the_leader_is_deposed_4a() {
     lab_test!(|| {
         const TASKS: usize = 6;
-        let f = Fixture::new("Test callers during a deposition", None);
-        f.inc();
+        let fixture = Fixture::new("Test callers during a deposition", None);
+        fixture.inc();
         for _ in 0..5 {
-            let leader = f.raft_leader();
-            let term = f.server(leader).raft().state().term;
-            let mute = |cut_requests| {
-                for other in (0..3).filter(|&i| i != leader) {
-                    let faults = LinkFaults { cut_requests, ..LinkFaults::default() };
-                    f.group().set_link(leader, other, faults);
-                }
-            };
-            mute(true);
-            let come = |_| {
-                let f = f.clone();
-                tester::spawn(move || {
-                    let mut callers = Vec::new();
-                    while f.server(leader).raft().state().term == term {
-                        callers.extend(submit(&f, leader, 1));
-                        labrt::sleep(Duration::from_millis(1));
-                    }
-                    callers
-                })
-            };
-            let coming: Vec<_> = (0..TASKS).map(come).collect();
-            let callers: Vec<_> =
-                coming.into_iter().flat_map(|task| task.join().unwrap()).collect();
-            for caller in &callers {
-                ended(caller, "a new term");
+            let leader = fixture.raft_leader();
+            let term = fixture.server(leader).raft().state().term;
+            set_links_from(
+                &fixture,
+                leader,
+                LinkFaults { cut_requests: true, ..LinkFaults::default() },
+            );
+
+            let mut tasks = Vec::new();
+            for _ in 0..TASKS {
+                let fixture = fixture.clone();
+                tasks.push(tester::spawn(move || submit_throughout_term(&fixture, leader, term)));
             }
-            mute(false);
-            f.inc();
+            let callers: Vec<_> = tasks.into_iter().flat_map(|task| task.join().unwrap()).collect();
+            for caller in &callers {
+                await_outcome(caller, "a new term");
+            }
+
+            set_links_from(&fixture, leader, LinkFaults::default());
+            fixture.inc();
         }
-        f.check_counter(f.inc(), 3);
-        f.finish();
+        fixture.check_counter(fixture.inc(), SERVERS);
+        fixture.finish();
     });
 }

@@ -8,7 +8,7 @@ use crate::harness::Fixture;
 
 impl Fixture {
     /// The rsm of a server. Calls run on the caller's node.
-    pub fn server(&self, i: usize) -> Rsm<Counter> {
-        self.rsm(i).call(Rsm::clone)
+    pub fn server(&self, index: usize) -> Rsm<Counter> {
+        self.rsm(index).call(Rsm::clone)
     }
 }
