@@ -17,6 +17,7 @@ impl Method for Echo {
     type Reply = String;
 }
 
+/// Makes three calls over an unreliable network, and returns the lines to print.
 fn talk() -> Result<Vec<String>, NetworkError> {
     // 1. A server with one service.
     let network = Network::new();
@@ -29,7 +30,7 @@ fn talk() -> Result<Vec<String>, NetworkError> {
     network.enable("client", true)?;
     network.set_reliable(false);
 
-    // 3. Calls. "No reply" means: perhaps it ran. An echo can be asked for again.
+    // 3. Without a reply, the handler may or may not have run. An echo is safe to repeat.
     let mut lines = Vec::new();
     for words in ["hello", "is anybody there", "good night"] {
         let start = labrt::now();
@@ -38,7 +39,7 @@ fn talk() -> Result<Vec<String>, NetworkError> {
             match end.call::<Echo>(&words.to_owned()) {
                 Ok(heard) => break heard,
                 Err(CallError::NoReply) => tries += 1,
-                Err(mistake) => break mistake.to_string(),
+                Err(error) => break error.to_string(),
             }
         };
         let took: Duration = start.elapsed();
@@ -49,10 +50,8 @@ fn talk() -> Result<Vec<String>, NetworkError> {
 }
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    println!(
-        "simulated, seed 7\n{}\n",
-        labrt::sim::run(labrt::sim::Config::new(7), talk).result??.join("\n")
-    );
+    let simulated = labrt::sim::run(labrt::sim::Config::new(7), talk).result??;
+    println!("simulated, seed 7\n{}\n", simulated.join("\n"));
     println!("on threads\n{}", talk()?.join("\n"));
     Ok(())
 }

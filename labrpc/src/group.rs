@@ -43,25 +43,24 @@ fn end_name(from: &str, to: usize) -> Name {
     format!("{from}>S{to}").into()
 }
 
+/// Creates an enabled client end from the node named `owner` to each of the servers.
+fn connect_to_all(network: &Network, owner: &str, servers: usize) -> Vec<ClientEnd> {
+    let mut ends = Vec::with_capacity(servers);
+    for server in 0..servers {
+        let name = end_name(owner, server);
+        ends.push(network.make_end_of(owner, &name).expect("the names of the ends differ"));
+        network.connect(&name, server_name(server)).expect("the end was just created");
+        network.enable(&name, true).expect("the end was just created");
+    }
+    ends
+}
+
 impl Group {
     /// Wires a group of this many servers on a reliable network. None of them runs yet.
     pub fn new(servers: usize) -> Group {
         let network = Network::new();
-        let ends_of = |from: &str| -> Vec<ClientEnd> {
-            let end = |to| {
-                let name = end_name(from, to);
-                let end = network.make_end_of(from, &name)?;
-                network.connect(&name, server_name(to))?;
-                network.enable(&name, true).map(|()| end)
-            };
-            (0..servers).map(|to| end(to).expect("the names of the ends differ")).collect()
-        };
-        let host = |index| {
-            let disk = Persister::new();
-            disk.declare_new().expect("a new disk is empty");
-            Host { network: network.clone(), index, peers: ends_of(&server_name(index)), disk }
-        };
-        let (hosts, ends) = ((0..servers).map(host).collect(), ends_of("client"));
+        let hosts = (0..servers).map(|index| Host::new(&network, index, servers)).collect();
+        let ends = connect_to_all(&network, "client", servers);
         Group { network, hosts, ends }
     }
 
@@ -94,6 +93,13 @@ impl Group {
 }
 
 impl Host {
+    fn new(network: &Network, index: usize, servers: usize) -> Host {
+        let disk = Persister::new();
+        disk.declare_new().expect("a new disk is empty");
+        let peers = connect_to_all(network, &server_name(index), servers);
+        Host { network: network.clone(), index, peers, disk }
+    }
+
     /// The server's index in its group, which Raft calls `me`.
     pub fn index(&self) -> usize {
         self.index

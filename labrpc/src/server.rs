@@ -1,12 +1,15 @@
-//! A running server: its services, its node and its request count.
+//! A running server, which looks up the handler for each request and starts it on its node.
+//!
+//! A handler normally gets a task of its own. A [quick method](Service::quick_method) first tries
+//! to serve the request without one, which is much cheaper.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use labrt::Node;
 
-use crate::network::is_same;
-use crate::service::Handler;
+use crate::network::is_same_name;
+use crate::service::{Handler, QuickPath, Replies};
 use crate::{CallError, Caller, Service};
 
 /// A set of [`Service`]s that runs on one node. Register it with
@@ -82,9 +85,7 @@ impl Server {
         match self.handler(service, method) {
             Ok((name, Handler { quick: Some(quick), .. })) if self.node.is_running() => {
                 self.count_request();
-                if let Some(rest) = self.node.enter(|| quick(&args, caller)) {
-                    self.node.spawn_brief(name, rest);
-                }
+                self.run_quick_path(name, quick, &args, caller);
             }
             _ => self.serve(service, method, args, caller),
         }
@@ -102,17 +103,28 @@ impl Server {
             && labrt::sim::is_in_callback()
             && self.node.is_running()
         {
-            if let Some(rest) = self.node.enter(|| quick(&args, caller)) {
-                self.node.spawn_brief(name, rest);
-            }
-            return;
+            return self.run_quick_path(name, quick, &args, caller);
         }
+
         let run = Arc::clone(&handler.run);
         let handle = move || run(&args, caller);
-        if handler.deferred {
-            self.node.spawn_brief(name, handle);
-        } else {
-            self.node.spawn_detached(name, handle);
+        match handler.replies {
+            Replies::ThroughResponder => self.node.spawn_brief(name, handle),
+            Replies::ByReturning => self.node.spawn_detached(name, handle),
+        }
+    }
+
+    /// Runs `quick` on the calling task, and spawns a task for any work that it leaves.
+    #[inline]
+    fn run_quick_path(
+        &self,
+        name: &'static str,
+        quick: &QuickPath,
+        args: &[u8],
+        caller: Box<dyn Caller>,
+    ) {
+        if let Some(remaining_work) = self.node.enter(|| quick(args, caller)) {
+            self.node.spawn_brief(name, remaining_work);
         }
     }
 
@@ -122,7 +134,7 @@ impl Server {
         service: &str,
         method: &str,
     ) -> Result<(&'static str, &Handler), CallError> {
-        match self.services.iter().find(|known| is_same(known.name(), service)) {
+        match self.services.iter().find(|known| is_same_name(known.name(), service)) {
             Some(service) => service.handler(method),
             None => {
                 let names = self.services.iter().map(|service| service.name().to_owned());

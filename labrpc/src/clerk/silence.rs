@@ -1,6 +1,7 @@
 //! Warns when a clerk gets no answers, which it would otherwise hide by retrying.
 //!
-//! Nothing here is a switch point or draws a random number, so a warning never changes a run.
+//! Nothing here lets the simulator switch tasks or draws a random number, so a warning never
+//! changes a run.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -20,12 +21,22 @@ const LONGEST_GAP: Duration = Duration::from_secs(2);
 /// The failed attempts of all calls of a clerk since its last answer.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Silence {
-    /// When the first attempt began, and when the latest ended.
+    /// When the first attempt began.
     since: Instant,
+    /// When the latest attempt ended.
     until: Instant,
-    /// The latest error and refusal of each server that was asked, by position.
-    latest: BTreeMap<usize, (Option<CallError>, Option<Refusal>)>,
+    /// The latest attempt at each server that was asked, by its position in the clerk's list.
+    latest: BTreeMap<usize, FailedAttempt>,
     has_warned: bool,
+}
+
+/// How an attempt has failed.
+#[derive(Clone, Debug)]
+enum FailedAttempt {
+    Error(CallError),
+    Busy,
+    /// The server has replied, but the clerk has not accepted the reply.
+    NotServing,
 }
 
 impl Servers {
@@ -37,16 +48,27 @@ impl Servers {
         outcome: &Result<Option<R>, CallError>,
         refusal: Option<Refusal>,
     ) {
-        if let Ok(Some(_)) = outcome {
-            *self.silence.lock() = None;
-            return;
-        }
-        let (now, mut guard) = (labrt::now(), self.silence.lock());
-        guard.take_if(|it| began > it.until + LONGEST_GAP && !it.has_warned);
+        let attempt = match outcome {
+            Ok(Some(_)) => {
+                *self.silence.lock() = None;
+                return;
+            }
+            Ok(None) if refusal == Some(Refusal::Busy) => FailedAttempt::Busy,
+            Ok(None) => FailedAttempt::NotServing,
+            Err(error) => FailedAttempt::Error(error.clone()),
+        };
+
+        // Extend the current silence, or begin a new one if the clerk has been idle.
+        let now = labrt::now();
+        let mut guard = self.silence.lock();
+        guard.take_if(|silence| began > silence.until + LONGEST_GAP && !silence.has_warned);
         let silence = guard.get_or_insert_with(|| Silence { since: began, ..Silence::default() });
         silence.until = now;
-        silence.latest.insert(server, (outcome.as_ref().err().cloned(), refusal));
-        if now - silence.since >= WARN_AFTER && !std::mem::replace(&mut silence.has_warned, true) {
+        silence.latest.insert(server, attempt);
+
+        if now - silence.since >= WARN_AFTER && !silence.has_warned {
+            silence.has_warned = true;
+            // The logger and the transports must not run under the lock.
             let silence = silence.clone();
             drop(guard);
             silence.warn(&self.ends);
@@ -58,9 +80,30 @@ impl Silence {
     /// Logs the warning. It goes to stderr instead if the program has no logger, or if the clerk
     /// can never get an answer and the logger would hide that.
     fn warn(&self, ends: &[ClientEnd]) {
-        // Asking for an id may be a switch point.
+        let text = self.describe(ends);
+        if log::log_enabled!(target: "rpc", log::Level::Warn) {
+            log::warn!(target: "rpc", "{text}");
+            return;
+        }
+
+        let has_logger = log::max_level() != log::LevelFilter::Off;
+        if has_logger && !text.contains(DROPPED) {
+            return;
+        }
+        // A test captures only `eprintln!`, but that panics if a real program's stderr is closed.
+        if labrt::is_simulated() {
+            eprintln!("warning: {text}");
+        } else {
+            let _ = writeln!(std::io::stderr(), "warning: {text}");
+        }
+    }
+
+    /// Says how long the silence has lasted, and what each server last did.
+    fn describe(&self, ends: &[ClientEnd]) -> String {
+        // Asking for an id may let the simulator switch tasks.
         let id = |end: &ClientEnd| if labrt::is_simulated() { None } else { end.server_id() };
         let has_ids = ends.iter().any(|end| id(end).is_some());
+
         let seconds = (self.until - self.since).as_secs();
         let mut text = format!("a clerk has had no answer for {seconds} s");
         for (server, end) in ends.iter().enumerate() {
@@ -69,22 +112,23 @@ impl Silence {
                 None if has_ids => continue, // a spare end for a future member
                 None => format!("S{server}"),
             };
-            text += &match (self.latest.get(&server), end.problem()) {
-                (_, Some(problem)) => format!("; {name} cannot reply, because {problem}"),
-                (None, _) => format!("; {name} was not asked yet"),
-                (Some((Some(CallError::NoReply), _)), _) => format!("; {name} did not reply"),
-                (Some((Some(error), _)), _) => format!("; {name} failed: {error}"),
-                (Some((_, Some(Refusal::Busy))), _) => format!("; {name} was busy"),
-                (Some(_), _) => format!("; {name} replied, but not as a leader that can serve"),
-            };
+            text += &format!("; {name} {}", self.describe_server(server, end));
         }
-        let prints = log::max_level() == log::LevelFilter::Off || text.contains(DROPPED);
-        if log::log_enabled!(target: "rpc", log::Level::Warn) {
-            log::warn!(target: "rpc", "{text}");
-        } else if prints && labrt::is_simulated() {
-            eprintln!("warning: {text}"); // which a test captures
-        } else if prints {
-            let _ = writeln!(std::io::stderr(), "warning: {text}"); // which cannot panic
+        text
+    }
+
+    fn describe_server(&self, server: usize, end: &ClientEnd) -> String {
+        if let Some(problem) = end.problem() {
+            return format!("cannot reply, because {problem}");
+        }
+        match self.latest.get(&server) {
+            None => "was not asked yet".to_owned(),
+            Some(FailedAttempt::Error(CallError::NoReply)) => "did not reply".to_owned(),
+            Some(FailedAttempt::Error(error)) => format!("failed: {error}"),
+            Some(FailedAttempt::Busy) => "was busy".to_owned(),
+            Some(FailedAttempt::NotServing) => {
+                "replied, but not as a leader that can serve".to_owned()
+            }
         }
     }
 }

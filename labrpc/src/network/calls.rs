@@ -9,13 +9,16 @@ use crate::transport::Answer;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct CallId {
     slot: usize,
+    /// Tells this call from later ones that reuse its slot.
     pub(super) number: u64,
 }
 
 /// A call that is waiting for its reply.
 #[derive(Debug)]
 pub(super) struct Call {
+    /// Wakes the caller. Whoever removes the call from the table must use it.
     pub(super) answer: Answer,
+    /// Its position among all calls of the network, counted from 1.
     pub(super) number: u64,
     /// The index of the end through which the call was made.
     pub(super) end: usize,
@@ -32,7 +35,7 @@ pub(super) struct Call {
 /// The server that a call is waiting for. If it crashes or is removed, the call fails.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Recipient {
-    /// The object with this id, registered under the server name of this index.
+    /// The server instance with this id, which is registered in the network's slot `index`.
     Server { index: usize, id: u64 },
     /// No server: none was connected, or its reply is already in flight. A timer ends the call.
     Nobody,
@@ -51,11 +54,13 @@ impl Calls {
         CallId { slot: self.slots.insert(call), number }
     }
 
+    /// The call, unless it has completed.
     #[inline]
     pub(super) fn get_mut(&mut self, id: CallId) -> Option<&mut Call> {
         self.slots.get_mut(id.slot).filter(|call| call.number == id.number)
     }
 
+    /// Takes the call out, unless it has completed.
     #[inline]
     pub(super) fn remove(&mut self, id: CallId) -> Option<Call> {
         self.get_mut(id)?;

@@ -15,13 +15,13 @@ use serde::{Serialize, ser};
 use crate::MESSAGE_LIMIT;
 
 /// How many elements of a list or a map are shown.
-const ELEMENTS: usize = 3;
+const MAX_ELEMENTS: usize = 3;
 
 /// How many characters of a string are shown.
-const CHARACTERS: usize = 40;
+const MAX_CHARACTERS: usize = 40;
 
 /// Formatting stops once the output has reached this many bytes.
-const BYTES: usize = 300;
+const MAX_OUTPUT_BYTES: usize = 300;
 
 /// Formats an encoded message. Returns `None` if the bytes cannot be decoded.
 pub(crate) type Describe = fn(&[u8]) -> Option<String>;
@@ -29,74 +29,78 @@ pub(crate) type Describe = fn(&[u8]) -> Option<String>;
 /// The [`Describe`] for messages of the type `T`.
 pub(crate) fn describe<T: Serialize + DeserializeOwned + 'static>(bytes: &[u8]) -> Option<String> {
     let value: T = labgob::decode_with_limit(bytes, MESSAGE_LIMIT).ok()?;
-    let mut text = Text(String::new());
-    if value.serialize(&mut text).is_err() {
-        text.0.push('…');
+    let mut serializer = BriefSerializer { output: String::new() };
+    if value.serialize(&mut serializer).is_err() {
+        serializer.output.push('…');
     }
-    Some(text.0)
+    Some(serializer.output)
 }
 
 /// A serializer that stops, by returning an error, once its output is long enough.
-struct Text(String);
+struct BriefSerializer {
+    output: String,
+}
 
 /// A list, a map or the fields of a struct, while they are written.
 struct Parts<'a> {
-    text: &'a mut Text,
+    serializer: &'a mut BriefSerializer,
+    /// The number of parts so far, including those that are left out.
     count: usize,
     /// The number of parts that are shown.
-    shown: usize,
+    max_shown: usize,
     close: char,
 }
 
-impl Text {
-    fn open(&mut self, name: &str, [open, close]: [char; 2], shown: usize) -> Opened<'_> {
-        write!(self.0, "{name}{open}")?;
-        Ok(Parts { text: self, count: 0, shown, close })
+impl BriefSerializer {
+    /// Writes the name and the opening bracket of a value with parts.
+    fn open(&mut self, name: &str, [open, close]: [char; 2], max_shown: usize) -> Opened<'_> {
+        write!(self.output, "{name}{open}")?;
+        Ok(Parts { serializer: self, count: 0, max_shown, close })
     }
 }
 
 type Opened<'a> = Result<Parts<'a>, fmt::Error>;
 
 impl Parts<'_> {
-    /// Begins the next part. Returns whether it is shown.
-    fn next(&mut self, field: Option<&str>) -> Result<bool, fmt::Error> {
+    /// Writes the next part, with its name if it is a field, or only counts it if enough are shown.
+    fn add<T: Serialize + ?Sized>(&mut self, field: Option<&str>, value: &T) -> fmt::Result {
         self.count += 1;
-        if self.count > self.shown {
-            return Ok(false);
+        if self.count > self.max_shown {
+            return Ok(());
         }
-        let text = &mut self.text.0;
+
+        let output = &mut self.serializer.output;
         if self.count > 1 {
-            text.push_str(", ");
+            output.push_str(", ");
         }
-        if text.len() > BYTES {
+        if output.len() > MAX_OUTPUT_BYTES {
             return Err(fmt::Error);
         }
-        field.map_or(Ok(()), |field| write!(text, "{field}: "))?;
-        Ok(true)
-    }
-
-    fn add<T: Serialize + ?Sized>(&mut self, field: Option<&str>, value: &T) -> fmt::Result {
-        if self.next(field)? { value.serialize(&mut *self.text) } else { Ok(()) }
-    }
-
-    fn close(self) -> fmt::Result {
-        if self.count > self.shown {
-            write!(self.text.0, ", …, {} in all", self.count)?;
+        if let Some(field) = field {
+            write!(output, "{field}: ")?;
         }
-        self.text.0.write_char(self.close)
+        value.serialize(&mut *self.serializer)
+    }
+
+    /// Writes the total number of parts if some were left out, and the closing bracket.
+    fn close(self) -> fmt::Result {
+        if self.count > self.max_shown {
+            write!(self.serializer.output, ", …, {} in all", self.count)?;
+        }
+        self.serializer.output.write_char(self.close)
     }
 }
 
 /// Defines the methods for values that are written as `Debug` writes them.
-macro_rules! plain {
+macro_rules! serialize_with_debug {
     ($($method:ident: $type:ty),*) => {$(
         fn $method(self, value: $type) -> fmt::Result {
-            write!(self.0, "{value:?}")
+            write!(self.output, "{value:?}")
         }
     )*};
 }
 
-impl<'a> ser::Serializer for &'a mut Text {
+impl<'a> ser::Serializer for &'a mut BriefSerializer {
     type Ok = ();
     type Error = fmt::Error;
     type SerializeSeq = Parts<'a>;
@@ -107,47 +111,49 @@ impl<'a> ser::Serializer for &'a mut Text {
     type SerializeStruct = Parts<'a>;
     type SerializeStructVariant = Parts<'a>;
 
-    plain!(serialize_i8: i8, serialize_i16: i16, serialize_i32: i32, serialize_i64: i64);
-    plain!(serialize_u8: u8, serialize_u16: u16, serialize_u32: u32, serialize_u64: u64);
-    plain!(serialize_i128: i128, serialize_u128: u128, serialize_f32: f32, serialize_f64: f64);
-    plain!(serialize_bool: bool, serialize_char: char);
+    serialize_with_debug!(
+        serialize_i8: i8, serialize_i16: i16, serialize_i32: i32, serialize_i64: i64,
+        serialize_u8: u8, serialize_u16: u16, serialize_u32: u32, serialize_u64: u64,
+        serialize_i128: i128, serialize_u128: u128, serialize_f32: f32, serialize_f64: f64,
+        serialize_bool: bool, serialize_char: char
+    );
 
     fn serialize_str(self, value: &str) -> fmt::Result {
-        match value.char_indices().nth(CHARACTERS) {
-            Some((end, _)) => write!(self.0, "{:?}…", &value[..end]),
-            None => write!(self.0, "{value:?}"),
+        match value.char_indices().nth(MAX_CHARACTERS) {
+            Some((end, _)) => write!(self.output, "{:?}…", &value[..end]),
+            None => write!(self.output, "{value:?}"),
         }
     }
 
     fn serialize_bytes(self, value: &[u8]) -> fmt::Result {
-        write!(self.0, "<{} bytes>", value.len())
+        write!(self.output, "<{} bytes>", value.len())
     }
 
     fn serialize_none(self) -> fmt::Result {
-        self.0.write_str("None")
+        self.output.write_str("None")
     }
 
     /// Leaves out `Some`, except where the value would then read as `None`.
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> fmt::Result {
-        let start = self.0.len();
+        let start = self.output.len();
         value.serialize(&mut *self)?;
-        if self.0[start..].trim_start_matches("Some(").trim_end_matches(')') == "None" {
-            self.0.insert_str(start, "Some(");
-            self.0.push(')');
+        if self.output[start..].trim_start_matches("Some(").trim_end_matches(')') == "None" {
+            self.output.insert_str(start, "Some(");
+            self.output.push(')');
         }
         Ok(())
     }
 
     fn serialize_unit(self) -> fmt::Result {
-        self.0.write_str("()")
+        self.output.write_str("()")
     }
 
     fn serialize_unit_struct(self, name: &str) -> fmt::Result {
-        self.0.write_str(name)
+        self.output.write_str(name)
     }
 
     fn serialize_unit_variant(self, _: &str, _: u32, variant: &str) -> fmt::Result {
-        self.0.write_str(variant)
+        self.output.write_str(variant)
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &str, value: &T) -> fmt::Result {
@@ -167,7 +173,7 @@ impl<'a> ser::Serializer for &'a mut Text {
     }
 
     fn serialize_seq(self, _: Option<usize>) -> Opened<'a> {
-        self.open("", ['[', ']'], ELEMENTS)
+        self.open("", ['[', ']'], MAX_ELEMENTS)
     }
 
     fn serialize_tuple(self, length: usize) -> Opened<'a> {
@@ -183,7 +189,7 @@ impl<'a> ser::Serializer for &'a mut Text {
     }
 
     fn serialize_map(self, _: Option<usize>) -> Opened<'a> {
-        self.open("", ['{', '}'], ELEMENTS)
+        self.open("", ['{', '}'], MAX_ELEMENTS)
     }
 
     fn serialize_struct(self, _: &str, length: usize) -> Opened<'a> {
@@ -200,9 +206,9 @@ impl<'a> ser::Serializer for &'a mut Text {
     }
 }
 
-/// Implements serde's traits for values with parts. With `field`, the parts have names.
-macro_rules! parts {
-    ($($trait:ident::$method:ident($($field:ident)?)),*) => {$(
+/// Implements serde's traits for values with parts. The expression after `=>` is a part's name.
+macro_rules! impl_for_parts {
+    ($($trait:ident::$method:ident($($field:ident)?) => $name:expr),*) => {$(
         impl ser::$trait for Parts<'_> {
             type Ok = ();
             type Error = fmt::Error;
@@ -211,7 +217,7 @@ macro_rules! parts {
             where
                 T: Serialize + ?Sized,
             {
-                self.add(None$(.or(Some($field)))?, value)
+                self.add($name, value)
             }
 
             fn end(self) -> fmt::Result {
@@ -221,13 +227,13 @@ macro_rules! parts {
     )*};
 }
 
-parts!(
-    SerializeSeq::serialize_element(),
-    SerializeTuple::serialize_element(),
-    SerializeTupleStruct::serialize_field(),
-    SerializeTupleVariant::serialize_field(),
-    SerializeStruct::serialize_field(field),
-    SerializeStructVariant::serialize_field(field)
+impl_for_parts!(
+    SerializeSeq::serialize_element() => None,
+    SerializeTuple::serialize_element() => None,
+    SerializeTupleStruct::serialize_field() => None,
+    SerializeTupleVariant::serialize_field() => None,
+    SerializeStruct::serialize_field(field) => Some(field),
+    SerializeStructVariant::serialize_field(field) => Some(field)
 );
 
 impl ser::SerializeMap for Parts<'_> {
@@ -239,11 +245,11 @@ impl ser::SerializeMap for Parts<'_> {
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> fmt::Result {
-        if self.count > self.shown {
+        if self.count > self.max_shown {
             return Ok(());
         }
-        self.text.0.push_str(": ");
-        value.serialize(&mut *self.text)
+        self.serializer.output.push_str(": ");
+        value.serialize(&mut *self.serializer)
     }
 
     fn end(self) -> fmt::Result {
@@ -257,7 +263,7 @@ mod tests {
     fn nested_options_are_told_apart() {
         type Nested = Option<Option<Option<u8>>>;
         let values: [Nested; 4] = [None, Some(None), Some(Some(None)), Some(Some(Some(7)))];
-        let texts = values.map(|it| super::describe::<Nested>(&labgob::encode(&it).unwrap()));
+        let texts = values.map(|value| super::describe::<Nested>(&labgob::encode(&value).unwrap()));
         assert_eq!(texts.map(Option::unwrap), ["None", "Some(None)", "Some(Some(None))", "7"]);
     }
 }

@@ -24,22 +24,25 @@ const EXPECTED: &str = ", expected ";
 /// Classifies an error that a server has sent. No other function may interpret such text.
 pub(crate) fn classify(text: &str) -> Failure {
     let starts = |first, second| text.starts_with(&format!("{first} {second}"));
+    let is_unknown_method = starts(SERVICE, "\"") && text.contains(&format!("\" {NO_METHOD} \""));
+
     if starts(CANNOT_DECODE, ARGUMENTS) {
         Failure::Arguments { known: expected_type(text) }
     } else if starts(CANNOT_ENCODE, ARGUMENTS) {
         Failure::Arguments { known: None }
     } else if starts(CANNOT_ENCODE, REPLY) || starts(CANNOT_DECODE, REPLY) {
         Failure::Reply
-    } else if starts(NO_SERVICE, "")
-        || starts(SERVICE, "\"") && text.contains(&format!("\" {NO_METHOD} \""))
-    {
+    } else if starts(NO_SERVICE, "") || is_unknown_method {
         Failure::NoHandler
     } else {
         Failure::Unknown
     }
 }
 
+/// Extracts the fingerprint from a message that contains `, expected Type (fingerprint)`.
 fn expected_type(text: &str) -> Option<Fingerprint> {
     let (_, expected) = text.split_once(EXPECTED)?;
-    expected.split_once('(')?.1.split_once(')')?.0.parse().ok()
+    let (_type_name, rest) = expected.split_once('(')?;
+    let (fingerprint, _) = rest.split_once(')')?;
+    fingerprint.parse().ok()
 }

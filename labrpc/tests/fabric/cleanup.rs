@@ -1,52 +1,61 @@
-//! The end of a network.
+//! The shutdown of a network: no call may hang, and no handler may stay alive.
+//!
+//! With long delays, a call on a disabled end would normally take up to 7 s to fail, and
+//! `SlowNegate` takes 20 s to reply. So a call that returns at once was ended by the shutdown.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use labrpc::CallError;
+use labrpc::{CallError, Server, Service};
 use labrt::{now, spawn};
 
-use crate::junk::{Handler3, JunkServer, Lan, handler2};
-use crate::{eventually, ms, on_both, slack};
+use crate::junk::{Fixture, JunkServer, RecordNumber, SlowNegate, record_number};
+use crate::{eventually, in_simulator, ms, on_both_backends, thread_slack};
 
 /// The meaning of "at once" in a simulation, where every call takes some time.
-fn at_once() -> std::time::Duration {
-    ms(1) + slack()
+fn at_once() -> Duration {
+    ms(1) + thread_slack()
 }
 
 /// Later calls return at once and are not counted. A second cleanup changes nothing, and the totals
 /// stay.
 #[test]
 fn calls_on_a_cleaned_up_network_return_at_once() {
-    on_both(|| {
-        let lan = Lan::new("server");
-        lan.network.set_long_delays(true);
-        let (on, off) = (lan.end("on"), lan.end_off("off"));
-        handler2(&on, 1).unwrap();
-        let totals = (lan.network.total_count(), lan.network.total_bytes());
-        lan.network.cleanup();
-        lan.network.cleanup();
-        for end in [on, off] {
+    on_both_backends(|| {
+        let fixture = Fixture::new("server");
+        fixture.network.set_long_delays(true);
+        let enabled = fixture.end("on");
+        let disabled = fixture.disabled_end("off");
+        record_number(&enabled, 1).unwrap();
+        let totals = (fixture.network.total_count(), fixture.network.total_bytes());
+
+        fixture.network.cleanup();
+        fixture.network.cleanup();
+
+        for end in [enabled, disabled] {
             let start = now();
-            assert_eq!(handler2(&end, 2), Err(CallError::NoReply));
+            assert_eq!(record_number(&end, 2), Err(CallError::NoReply));
             assert!(start.elapsed() <= at_once(), "took {:?}", start.elapsed());
         }
-        assert_eq!(lan.junk.log2(), [1]);
-        assert_eq!((lan.network.total_count(), lan.network.total_bytes()), totals);
+        assert_eq!(fixture.junk.recorded_numbers(), [1]);
+        assert_eq!((fixture.network.total_count(), fixture.network.total_bytes()), totals);
     });
 }
 
 /// Calls in flight end at once, whatever they wait for.
 #[test]
 fn cleanup_ends_calls_under_way() {
-    on_both(|| {
-        let lan = Lan::new("server");
-        lan.network.set_long_delays(true);
-        let (on, off) = (lan.end("on"), lan.end_off("off"));
-        let handled = spawn(move || on.call::<Handler3>(&1));
-        let unanswered = spawn(move || handler2(&off, 1));
+    on_both_backends(|| {
+        let fixture = Fixture::new("server");
+        fixture.network.set_long_delays(true);
+        let enabled = fixture.end("on");
+        let disabled = fixture.disabled_end("off");
+        let handled = spawn(move || enabled.call::<SlowNegate>(&1));
+        let unanswered = spawn(move || record_number(&disabled, 1));
         labrt::sleep(ms(20));
+
         let start = now();
-        lan.network.cleanup();
+        fixture.network.cleanup();
         assert_eq!(handled.join().unwrap(), Err(CallError::NoReply));
         assert_eq!(unanswered.join().unwrap(), Err(CallError::NoReply));
         assert!(start.elapsed() <= at_once(), "took {:?}", start.elapsed());
@@ -57,22 +66,29 @@ fn cleanup_ends_calls_under_way() {
 /// dropped, even if they own ends of the network.
 #[test]
 fn the_last_handle_cleans_up() {
-    on_both(|| {
-        let lan = Lan::new("server");
-        let end = lan.end("end");
-        let other = lan.network.clone();
-        let junk: Arc<JunkServer> = Arc::clone(&lan.junk);
+    on_both_backends(|| {
+        let fixture = Fixture::new("server");
+        let end = fixture.end("end");
+        let last_handle = fixture.network.clone();
+        let junk: Arc<JunkServer> = Arc::clone(&fixture.junk);
+
+        // This handler closes a reference cycle. The token shows when it is dropped.
         let held_by_handlers = Arc::new(());
-        let peers = (lan.end("peer"), Arc::clone(&held_by_handlers));
-        let service = labrpc::Service::new("Peer").method::<crate::junk::Handler2>(move |number| {
-            let (end, _) = &peers;
-            handler2(end, number).unwrap_or_default()
+        let service = Service::new("Peer").method::<RecordNumber>({
+            let peer = fixture.end("peer");
+            let token = Arc::clone(&held_by_handlers);
+            move |number| {
+                let _captured = &token;
+                record_number(&peer, number).unwrap_or_default()
+            }
         });
-        lan.network.add_server("peer", labrpc::Server::new().add(service));
-        drop(lan);
-        assert!(handler2(&end, 1).is_ok(), "one handle is left");
-        drop(other);
-        assert_eq!(handler2(&end, 2), Err(CallError::NoReply));
+        fixture.network.add_server("peer", Server::new().add(service));
+
+        drop(fixture);
+        assert!(record_number(&end, 1).is_ok(), "one handle is left");
+        drop(last_handle);
+        assert_eq!(record_number(&end, 2), Err(CallError::NoReply));
+
         // On threads, a handler's task ends a moment after its call.
         eventually(|| Arc::strong_count(&held_by_handlers) == 1);
         eventually(|| Arc::strong_count(&junk) == 1);
@@ -83,11 +99,13 @@ fn the_last_handle_cleans_up() {
 /// simulation.
 #[test]
 fn spinning_callers_do_not_stop_time() {
-    crate::simulated(|| {
-        let lan = Lan::new("server");
-        let end = lan.end("end");
-        lan.network.cleanup();
-        spawn(move || while handler2(&end, 1).is_err() {});
+    in_simulator(|| {
+        let fixture = Fixture::new("server");
+        let end = fixture.end("end");
+        fixture.network.cleanup();
+
+        // If the failing calls took no time, this sleep would never end.
+        spawn(move || while record_number(&end, 1).is_err() {});
         labrt::sleep(ms(1000));
     });
 }

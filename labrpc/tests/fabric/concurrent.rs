@@ -1,75 +1,91 @@
-//! Many calls at once.
+//! Concurrent calls must neither get each other's replies nor delay each other. Names such as
+//! `TestConcurrentMany` refer to the course's tests in Go.
+
+use std::sync::Arc;
 
 use labrt::spawn;
 
-use crate::junk::{Lan, handler2};
-use crate::{happens_within, ms, on_both, slack};
+use crate::junk::{Fixture, record_number};
+use crate::{happens_within, ms, on_both_backends, thread_slack};
 
-/// TestConcurrentMany: 20 tasks, each with its own end.
+/// The name of the server, which is a number in the course's tests.
+const SERVER: i32 = 1000;
+const TASKS: i32 = 20;
+
+/// TestConcurrentMany: each task has its own end.
 #[test]
 fn concurrent_many() {
-    on_both(|| {
-        let lan = std::sync::Arc::new(Lan::new(1000));
-        let task = |i: i32| {
-            let lan = std::sync::Arc::clone(&lan);
-            spawn(move || {
-                let end = lan.end(i);
-                for j in 0..10 {
-                    let number = i * 100 + j;
-                    assert_eq!(handler2(&end, number).unwrap(), format!("handler2-{number}"));
-                }
-                10
-            })
-        };
-        let tasks: Vec<_> = (0..20).map(task).collect();
-        let completed: i32 = tasks.into_iter().map(|task| task.join().unwrap()).sum();
-        assert_eq!(completed, 200);
-        assert_eq!(lan.network.count(1000), Ok(200));
-    });
-}
+    const CALLS_PER_TASK: i32 = 10;
+    on_both_backends(|| {
+        let fixture = Arc::new(Fixture::new(SERVER));
 
-/// TestConcurrentOne: 20 tasks on one end.
-#[test]
-fn concurrent_one() {
-    on_both(|| {
-        let lan = Lan::new(1000);
-        let end = lan.end("c");
-        let task = |i: i32| {
-            let end = end.clone();
-            spawn(move || {
-                let number = 100 + i;
-                assert_eq!(handler2(&end, number).unwrap(), format!("handler2-{number}"));
-            })
-        };
-        let tasks: Vec<_> = (0..20).map(task).collect();
+        let mut tasks = Vec::new();
+        for caller in 0..TASKS {
+            let fixture = Arc::clone(&fixture);
+            tasks.push(spawn(move || {
+                let end = fixture.end(caller);
+                for call in 0..CALLS_PER_TASK {
+                    let number = caller * 100 + call;
+                    assert_eq!(record_number(&end, number).unwrap(), format!("handler2-{number}"));
+                }
+            }));
+        }
         for task in tasks {
             task.join().unwrap();
         }
-        assert_eq!(lan.junk.log2().len(), 20);
-        assert_eq!(lan.network.count(1000), Ok(20));
+
+        assert_eq!(fixture.network.count(SERVER), Ok((TASKS * CALLS_PER_TASK) as u64));
+    });
+}
+
+/// TestConcurrentOne: all tasks share one end.
+#[test]
+fn concurrent_one() {
+    on_both_backends(|| {
+        let fixture = Fixture::new(SERVER);
+        let end = fixture.end("c");
+
+        let mut tasks = Vec::new();
+        for number in 100..100 + TASKS {
+            let end = end.clone();
+            tasks.push(spawn(move || {
+                assert_eq!(record_number(&end, number).unwrap(), format!("handler2-{number}"));
+            }));
+        }
+        for task in tasks {
+            task.join().unwrap();
+        }
+
+        assert_eq!(fixture.junk.recorded_numbers().len(), TASKS as usize);
+        assert_eq!(fixture.network.count(SERVER), Ok(TASKS as u64));
     });
 }
 
 /// TestRegression1: calls on a disabled end neither delay later calls nor are delivered later.
 #[test]
 fn calls_on_a_disabled_end_leave_no_trace() {
-    on_both(|| {
-        let lan = Lan::new(1000);
-        let end = lan.end_off("c");
-        let task = |i: i32| {
+    on_both_backends(|| {
+        let fixture = Fixture::new(SERVER);
+        let end = fixture.disabled_end("c");
+
+        let mut tasks = Vec::new();
+        for number in 100..100 + TASKS {
             let end = end.clone();
-            spawn(move || handler2(&end, 100 + i).is_ok())
-        };
-        let tasks: Vec<_> = (0..20).map(task).collect();
-        happens_within(ms(100), || lan.network.total_count() == 20);
+            tasks.push(spawn(move || record_number(&end, number).is_ok()));
+        }
+        happens_within(ms(100), || fixture.network.total_count() == TASKS as u64);
+
+        // Once the end is enabled, a call succeeds within the course's limit of 30 ms.
         let start = labrt::now();
-        lan.network.enable("c", true).unwrap();
-        assert_eq!(handler2(&end, 99).unwrap(), "handler2-99");
-        assert!(start.elapsed() <= ms(30) + slack(), "took {:?}", start.elapsed());
+        fixture.network.enable("c", true).unwrap();
+        assert_eq!(record_number(&end, 99).unwrap(), "handler2-99");
+        assert!(start.elapsed() <= ms(30) + thread_slack(), "took {:?}", start.elapsed());
+
+        // It is the only one that has reached the server.
         for task in tasks {
             task.join().unwrap();
         }
-        assert_eq!(lan.junk.log2().len(), 1);
-        assert_eq!(lan.network.count(1000), Ok(1));
+        assert_eq!(fixture.junk.recorded_numbers().len(), 1);
+        assert_eq!(fixture.network.count(SERVER), Ok(1));
     });
 }

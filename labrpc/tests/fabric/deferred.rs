@@ -1,11 +1,11 @@
-//! Handlers that answer later.
+//! Deferred handlers, which return immediately and reply later through a [`Responder`].
 
 use std::sync::Arc;
 
 use labrpc::{CallError, ClientEnd, Method, Network, Responder, Server, Service};
 use labrt::{Node, now, spawn};
 
-use crate::{eventually, ms, on_both, simulated, slack};
+use crate::{enabled_end, eventually, in_simulator, ms, on_both_backends, thread_slack};
 
 struct Wait;
 
@@ -16,38 +16,39 @@ impl Method for Wait {
     type Reply = String;
 }
 
-/// The number in the request, and the right to answer it.
-type Caller = (u32, Responder<Wait>);
-
-/// A server whose callers wait until the test answers them.
-struct Bell {
-    network: Network,
-    waiting: Arc<labrt::Mutex<Vec<Caller>>>,
+/// A call that the server has received and not yet answered.
+struct HeldCall {
+    number: u32,
+    responder: Responder<Wait>,
 }
 
-impl Bell {
-    fn new(node: &Node) -> Bell {
+/// A server whose callers wait until the test answers them.
+struct HoldingServer {
+    network: Network,
+    waiting: Arc<labrt::Mutex<Vec<HeldCall>>>,
+}
+
+impl HoldingServer {
+    fn new(node: &Node) -> HoldingServer {
         let network = Network::new();
         let waiting = Arc::new(labrt::Mutex::new(Vec::new()));
-        let list = Arc::clone(&waiting);
-        let service = Service::new(Wait::SERVICE)
-            .deferred_method::<Wait>(move |number, caller| list.lock().push((number, caller)));
+        let service = Service::new(Wait::SERVICE).deferred_method::<Wait>({
+            let waiting = Arc::clone(&waiting);
+            move |number, responder| waiting.lock().push(HeldCall { number, responder })
+        });
         network.add_server("bell", Server::on(node.clone()).add(service));
-        Bell { network, waiting }
+        HoldingServer { network, waiting }
     }
 
     fn end(&self) -> ClientEnd {
-        let end = self.network.make_end("end").unwrap();
-        self.network.connect("end", "bell").unwrap();
-        self.network.enable("end", true).unwrap();
-        end
+        enabled_end(&self.network, "end", "bell")
     }
 
-    fn waiting(&self) -> usize {
+    fn waiting_count(&self) -> usize {
         self.waiting.lock().len()
     }
 
-    fn take(&self) -> Vec<Caller> {
+    fn take_calls(&self) -> Vec<HeldCall> {
         std::mem::take(&mut *self.waiting.lock())
     }
 }
@@ -56,54 +57,63 @@ impl Bell {
 /// task that waits.
 #[test]
 fn each_caller_gets_its_answer() {
-    on_both(|| {
+    on_both_backends(|| {
         let node = Node::new("bell");
-        let bell = Bell::new(&node);
-        let end = bell.end();
+        let server = HoldingServer::new(&node);
+        let end = server.end();
+
         let calls: Vec<_> = (0..50)
             .map(|number| {
                 let end = end.clone();
                 spawn(move || end.call::<Wait>(&number))
             })
             .collect();
-        eventually(|| bell.waiting() == 50 && node.live_tasks() == 0);
-        for (number, caller) in bell.take().into_iter().rev() {
-            caller.respond(&format!("{number}!"));
+        eventually(|| server.waiting_count() == 50 && node.live_tasks() == 0);
+
+        // Answer in the opposite order of arrival.
+        for HeldCall { number, responder } in server.take_calls().into_iter().rev() {
+            responder.respond(&format!("{number}!"));
         }
         for (number, call) in calls.into_iter().enumerate() {
             assert_eq!(call.join().unwrap(), Ok(format!("{number}!")));
         }
-        assert_eq!(bell.network.total_count(), 50);
+        assert_eq!(server.network.total_count(), 50);
     });
 }
 
 /// If its responder is dropped, a caller gets `NoReply` within 100 ms.
 #[test]
 fn a_dropped_responder_is_no_reply() {
-    on_both(|| {
-        let bell = Bell::new(&Node::new("bell"));
-        let end = bell.end();
+    on_both_backends(|| {
+        let server = HoldingServer::new(&Node::new("bell"));
+        let end = server.end();
         let call = spawn(move || (end.call::<Wait>(&1), now()));
-        eventually(|| bell.waiting() == 1);
-        let dropped = now();
-        drop(bell.take());
-        let (reply, at) = call.join().unwrap();
+        eventually(|| server.waiting_count() == 1);
+
+        let dropped_at = now();
+        drop(server.take_calls());
+        let (reply, ended_at) = call.join().unwrap();
         assert_eq!(reply, Err(CallError::NoReply));
-        assert!(at - dropped < ms(100) + slack(), "took {:?}", at - dropped);
+        assert!(
+            ended_at - dropped_at < ms(100) + thread_slack(),
+            "took {:?}",
+            ended_at - dropped_at
+        );
     });
 }
 
 /// A successful answer for a deleted server does not reach the caller.
 #[test]
 fn the_answer_of_a_deleted_server_is_no_reply() {
-    on_both(|| {
-        let bell = Bell::new(&Node::new("bell"));
-        let end = bell.end();
+    on_both_backends(|| {
+        let server = HoldingServer::new(&Node::new("bell"));
+        let end = server.end();
         let call = spawn(move || end.call::<Wait>(&1));
-        eventually(|| bell.waiting() == 1);
-        bell.network.delete_server("bell");
-        for (_, caller) in bell.take() {
-            caller.respond(&"too late".to_owned());
+        eventually(|| server.waiting_count() == 1);
+
+        server.network.delete_server("bell");
+        for HeldCall { responder, .. } in server.take_calls() {
+            responder.respond(&"too late".to_owned());
         }
         assert_eq!(call.join().unwrap(), Err(CallError::NoReply));
     });
@@ -113,16 +123,17 @@ fn the_answer_of_a_deleted_server_is_no_reply() {
 /// crashes or is deleted.
 #[test]
 fn a_crash_frees_what_was_kept_for_later() {
-    simulated(|| {
+    in_simulator(|| {
         let node = Node::new("bell");
-        let bell = Bell::new(&node);
-        let end = bell.end();
+        let server = HoldingServer::new(&node);
+        let end = server.end();
         let call = spawn(move || end.call::<Wait>(&1));
-        eventually(|| bell.waiting() == 1);
-        let kept = Arc::downgrade(&bell.waiting);
+        eventually(|| server.waiting_count() == 1);
+
+        let kept = Arc::downgrade(&server.waiting);
         node.crash().unwrap();
-        bell.network.delete_server("bell");
-        drop(bell);
+        server.network.delete_server("bell");
+        drop(server);
         assert!(kept.upgrade().is_none(), "the list owns a call that owns the list");
         assert_eq!(call.join().unwrap(), Err(CallError::NoReply));
     });
@@ -138,26 +149,30 @@ fn junk_is_refused() {
         type Args = Vec<String>;
         type Reply = String;
     }
-    on_both(|| {
-        let bell = Bell::new(&Node::new("bell"));
-        let reply = bell.end().call::<Other>(&vec!["one".to_owned(), "two".to_owned()]);
+
+    on_both_backends(|| {
+        let server = HoldingServer::new(&Node::new("bell"));
+        let reply = server.end().call::<Other>(&vec!["one".to_owned(), "two".to_owned()]);
         assert!(matches!(reply, Err(CallError::Decode { .. })), "{reply:?}");
-        assert_eq!(bell.waiting(), 0);
+        assert_eq!(server.waiting_count(), 0);
     });
 }
 
 /// The server can see that a caller has given up, and can skip work for it.
 #[test]
 fn a_caller_that_gave_up_is_not_awaited() {
-    on_both(|| {
-        let bell = Bell::new(&Node::new("bell"));
-        let end = bell.end();
+    on_both_backends(|| {
+        let server = HoldingServer::new(&Node::new("bell"));
+        let end = server.end();
         let call = spawn(move || end.call_within::<Wait>(ms(200), &1));
-        eventually(|| bell.waiting() == 1);
-        let (_, caller) = bell.take().pop().unwrap();
-        assert!(caller.is_awaited());
+        eventually(|| server.waiting_count() == 1);
+
+        let responder = server.take_calls().pop().unwrap().responder;
+        assert!(responder.is_awaited());
         assert_eq!(call.join().unwrap(), Err(CallError::NoReply));
-        assert!(!caller.is_awaited());
-        caller.respond(&"too late".to_owned());
+        assert!(!responder.is_awaited());
+
+        // Replying anyway is harmless.
+        responder.respond(&"too late".to_owned());
     });
 }

@@ -1,4 +1,8 @@
 //! Calls to and from builds that know only shallow fingerprints, and errors of other processes.
+//!
+//! Every encoded value begins with a fingerprint of its type. For a few types, such as [`Ledgers`],
+//! releases up to 0.1.4 computed a *shallow* one, which leaves out the map's values. Calls must
+//! work in both directions between those releases and this one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,9 +12,10 @@ use labrpc::{Answer, CallError, Caller, ClientEnd, Failure, Method, Request, Ser
 use labrt::oneshot;
 use serde::{Deserialize, Serialize};
 
-use crate::{ms, on_both, simulated};
+use crate::{in_simulator, ms, on_both_backends};
 
-/// A key that rejects the first made-up value, as a `Uuid` does.
+/// A key that validates its text, as a `Uuid` does. Early releases stopped exploring a type when it
+/// rejected their sample value.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 struct Name(String);
@@ -32,7 +37,11 @@ struct Payment {
 
 type Ledgers = BTreeMap<Name, (Vec<Payment>, Vec<u8>)>;
 
-/// With a fee of 1, the bytes could also be a payment without a fee, and the list `[0]`.
+const PLAIN_FEE: u8 = 0;
+
+/// With this fee, the bytes could also be a payment without a fee, and the list `[0]`.
+const AMBIGUOUS_FEE: u8 = 1;
+
 fn ledgers(fee: u8) -> Ledgers {
     BTreeMap::from([(Name("anna".into()), (vec![Payment { amount: 5, fee }], Vec::new()))])
 }
@@ -65,21 +74,30 @@ impl labrpc::Transport for EarlyServer {
 
 #[test]
 fn every_kind_of_call_reaches_an_early_server() {
-    on_both(|| {
+    on_both_backends(|| {
         let end = ClientEnd::new(Arc::new(EarlyServer));
-        for args in [ledgers(0), ledgers(1)] {
+        for args in [ledgers(PLAIN_FEE), ledgers(AMBIGUOUS_FEE)] {
             assert_eq!(end.call::<Echo>(&args).as_ref(), Ok(&args));
             assert_eq!(end.call_within::<Echo>(ms(1000), &args).as_ref(), Ok(&args));
-            let (to, reply) = oneshot::channel();
-            end.call_then::<Echo>(&args, move |reply| drop(to.send(reply)));
+
+            let (sender, reply) = oneshot::channel();
+            end.call_then::<Echo>(&args, move |reply| drop(sender.send(reply)));
             assert_eq!(reply.recv().unwrap(), Ok(args));
         }
     });
 }
 
+/// A client in another process, as a server sees it. It hands the encoded reply to the test.
 struct RemoteCaller {
-    may_be_early: bool,
-    to: oneshot::Sender<Vec<u8>>,
+    release: Release,
+    sender: oneshot::Sender<Vec<u8>>,
+}
+
+/// What a server knows about the release of its caller.
+#[derive(PartialEq)]
+enum Release {
+    Unknown,
+    Current,
 }
 
 impl Caller for RemoteCaller {
@@ -88,30 +106,36 @@ impl Caller for RemoteCaller {
     }
 
     fn may_be_early_build(&self) -> bool {
-        self.may_be_early
+        self.release == Release::Unknown
     }
 
     fn answer(self: Box<Self>, outcome: Result<Vec<u8>, CallError>) {
-        drop(self.to.send(outcome.unwrap()));
+        drop(self.sender.send(outcome.unwrap()));
     }
+}
+
+/// Calls `server` as a client of this `release`, checks the reply, and returns whether it has the
+/// shallow fingerprint.
+fn gets_shallow_reply(server: &Server, release: Release, fee: u8) -> bool {
+    let (sender, reply) = oneshot::channel();
+    let args = labgob::encode(&ledgers(fee)).unwrap();
+    server.serve("Ledgers", "Echo", args, Box::new(RemoteCaller { release, sender }));
+
+    let reply = reply.recv().unwrap();
+    assert_eq!(labgob::decode(&reply), Ok(ledgers(fee)));
+    Fingerprint::of_value(&reply) == Fingerprint::shallow_of::<Ledgers>()
 }
 
 #[test]
 fn a_caller_of_unknown_release_gets_a_shallow_reply_unless_that_is_ambiguous() {
-    on_both(|| {
+    on_both_backends(|| {
         let plain = Service::new("Ledgers").method::<Echo>(|args| args);
-        let deferred =
-            Service::new("Ledgers").deferred_method::<Echo>(|args, to| to.respond(&args));
+        let deferred = Service::new("Ledgers")
+            .deferred_method::<Echo>(|args, responder| responder.respond(&args));
         for server in [plain, deferred].map(|service| Server::new().add(service)) {
-            let is_shallow = |may_be_early, fee| {
-                let (to, reply) = oneshot::channel();
-                let args = labgob::encode(&ledgers(fee)).unwrap();
-                server.serve("Ledgers", "Echo", args, Box::new(RemoteCaller { may_be_early, to }));
-                let reply = reply.recv().unwrap();
-                assert_eq!(labgob::decode(&reply), Ok(ledgers(fee)));
-                Fingerprint::of_value(&reply) == Fingerprint::shallow_of::<Ledgers>()
-            };
-            assert!(is_shallow(true, 0) && !is_shallow(true, 1) && !is_shallow(false, 0));
+            assert!(gets_shallow_reply(&server, Release::Unknown, PLAIN_FEE));
+            assert!(!gets_shallow_reply(&server, Release::Unknown, AMBIGUOUS_FEE));
+            assert!(!gets_shallow_reply(&server, Release::Current, PLAIN_FEE));
         }
     });
 }
@@ -121,9 +145,10 @@ fn a_caller_of_unknown_release_gets_a_shallow_reply_unless_that_is_ambiguous() {
 fn an_error_means_the_same_when_another_process_reports_it() {
     use CallError::{Decode, Encode, Remote, UnknownMethod, UnknownService};
     let other_type = labgob::decode::<u8>(&labgob::encode(&1_u16).unwrap()).unwrap_err();
-    let (source, name) = (|| labgob::Error::TooLarge { limit: 1 }, || "Name".to_owned());
+    let source = || labgob::Error::TooLarge { limit: 1 };
+    let name = || "Name".to_owned();
     let arguments = |known| Failure::Arguments { known };
-    for (error, failure) in [
+    let cases = [
         (UnknownService { service: name(), known: Vec::new() }, Failure::NoHandler),
         (UnknownMethod { service: name(), method: name(), known: Vec::new() }, Failure::NoHandler),
         (Encode { what: "arguments", source: source() }, arguments(None)),
@@ -135,8 +160,11 @@ fn an_error_means_the_same_when_another_process_reports_it() {
         (Encode { what: "reply", source: source() }, Failure::Reply),
         (Decode { what: "reply", source: source() }, Failure::Reply),
         (CallError::NoReply, Failure::Unknown),
-    ] {
-        assert_eq!([error.failure(), Remote(error.to_string()).failure()], [failure; 2], "{error}");
+    ];
+
+    for (error, failure) in cases {
+        assert_eq!(error.failure(), failure, "{error}");
+        assert_eq!(Remote(error.to_string()).failure(), failure, "{error}");
     }
 }
 
@@ -150,23 +178,26 @@ impl labrpc::Transport for Distant {
     }
 }
 
+/// The two tries take 1200 ms together, but the timeout applies to each of them.
 #[test]
 fn the_second_try_at_an_early_server_has_a_timeout_of_its_own() {
-    simulated(|| {
+    in_simulator(|| {
         let end = ClientEnd::new(Arc::new(Distant(ClientEnd::new(Arc::new(EarlyServer)))));
-        assert_eq!(end.call_within::<Echo>(ms(1000), &ledgers(0)), Ok(ledgers(0)));
-        assert_eq!(end.call_within::<Echo>(ms(500), &ledgers(0)), Err(CallError::NoReply));
+        assert_eq!(end.call_within::<Echo>(ms(1000), &ledgers(PLAIN_FEE)), Ok(ledgers(PLAIN_FEE)));
+        assert_eq!(end.call_within::<Echo>(ms(500), &ledgers(PLAIN_FEE)), Err(CallError::NoReply));
     });
 }
 
 /// Arguments with a shallow fingerprint are no exception.
 #[test]
 fn a_server_sees_that_a_caller_has_timed_out() {
-    simulated(|| {
-        let (group, (to, callers)) = (labrpc::Group::new(1), labrt::channel::unbounded());
-        let hold = move |_, caller| to.send(caller).unwrap();
+    in_simulator(|| {
+        let group = labrpc::Group::new(1);
+        let (sender, callers) = labrt::channel::unbounded();
+        let hold = move |_, caller| sender.send(caller).unwrap();
         group.hosts()[0].serve([Service::new("Ledgers").deferred_method::<Echo>(hold)]);
-        let reply = group.ends()[0].call_within::<Echo>(ms(100), &ledgers(0));
+
+        let reply = group.ends()[0].call_within::<Echo>(ms(100), &ledgers(PLAIN_FEE));
         assert_eq!(reply, Err(CallError::NoReply));
         assert!(!callers.recv().unwrap().is_awaited());
     });

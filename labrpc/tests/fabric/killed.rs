@@ -1,76 +1,88 @@
-//! A server disappears while its handler runs.
+//! A server becomes unreachable while its handler runs. The call must then fail within 100 ms, as
+//! if the caller checked on its server at that interval.
 
 use std::time::Duration;
 
-use labrpc::{CallError, ClientEnd, Network, Server};
+use labrpc::{CallError, ClientEnd, Network, Server, Service};
 use labrt::channel::Receiver;
 use labrt::{now, spawn};
 
-use crate::junk::{Handler3, Lan, handler2};
-use crate::{ms, on_both, simulated, slack};
+use crate::junk::{Fixture, SlowNegate, record_number};
+use crate::{enabled_end, in_simulator, ms, on_both_backends, thread_slack};
 
 type Reply = Result<i32, CallError>;
 
+/// Calls [`SlowNegate`] in a new task, and returns the channel on which the result arrives.
 fn call_in_background(end: ClientEnd) -> Receiver<Reply> {
     let (done, finished) = labrt::channel::bounded(1);
     spawn(move || {
-        let _ = done.send(end.call::<Handler3>(&99));
+        let _ = done.send(end.call::<SlowNegate>(&99));
     });
     finished
 }
 
 /// Calls a handler that takes 20 s, runs `kill` after one second, and checks that the call ends in
 /// time.
-fn killed_by(kill: impl FnOnce(&Lan)) {
-    let lan = Lan::new("server99");
-    let finished = call_in_background(lan.end("end1-99"));
+fn check_call_is_ended_by(kill: impl FnOnce(&Fixture)) {
+    let fixture = Fixture::new("server99");
+    let finished = call_in_background(fixture.end("end1-99"));
     labrt::sleep(ms(1000));
     assert!(finished.recv_timeout(ms(100)).is_err(), "the call returned while its handler runs");
+
     let start = now();
-    kill(&lan);
-    let reply = finished.recv_timeout(ms(100) + slack());
+    kill(&fixture);
+    let reply = finished.recv_timeout(ms(100) + thread_slack());
     assert_eq!(reply, Ok(Err(CallError::NoReply)), "after {:?}", start.elapsed());
 }
 
 /// TestKilled: the server is deleted.
 #[test]
 fn deleted_server() {
-    on_both(|| killed_by(|lan| lan.network.delete_server("server99")));
+    on_both_backends(|| {
+        check_call_is_ended_by(|fixture| fixture.network.delete_server("server99"))
+    });
 }
 
-/// The server is replaced.
+/// A new server under the same name does not take over the old one's calls.
 #[test]
 fn replaced_server() {
-    on_both(|| killed_by(|lan| lan.network.add_server("server99", Server::new())));
+    on_both_backends(|| {
+        check_call_is_ended_by(|fixture| fixture.network.add_server("server99", Server::new()))
+    });
 }
 
-/// The end is disabled.
+/// A partition ends the calls that are in flight across it.
 #[test]
 fn disabled_end() {
-    on_both(|| killed_by(|lan| lan.network.enable("end1-99", false).unwrap()));
+    on_both_backends(|| {
+        check_call_is_ended_by(|fixture| fixture.network.enable("end1-99", false).unwrap())
+    });
 }
 
-/// The end is deleted.
+/// A deleted end behaves like a disabled one.
 #[test]
 fn deleted_end() {
-    on_both(|| killed_by(|lan| lan.network.delete_end("end1-99").unwrap()));
+    on_both_backends(|| {
+        check_call_is_ended_by(|fixture| fixture.network.delete_end("end1-99").unwrap())
+    });
 }
 
-/// It makes no difference if the end is enabled again by the caller's next check, or if the same
-/// server is registered again.
+/// A call goes on if its end is enabled again before the caller's next check.
 #[test]
 fn a_short_interruption_goes_unnoticed() {
     // On threads, the test can stall between its two switches, so that the caller checks there.
-    simulated(|| {
-        let lan = Lan::new("server99");
-        let end = lan.end("end1-99");
+    in_simulator(|| {
+        let fixture = Fixture::new("server99");
+        let end = fixture.end("end1-99");
         let finished = call_in_background(end.clone());
         labrt::sleep(ms(50));
-        lan.network.enable("end1-99", false).unwrap();
-        lan.network.enable("end1-99", true).unwrap();
+
+        fixture.network.enable("end1-99", false).unwrap();
+        fixture.network.enable("end1-99", true).unwrap();
         assert!(finished.recv_timeout(ms(300)).is_err());
-        // … and the next interruption is noticed again.
-        lan.network.enable("end1-99", false).unwrap();
+
+        // The next interruption is still noticed.
+        fixture.network.enable("end1-99", false).unwrap();
         assert_eq!(finished.recv_timeout(ms(100)), Ok(Err(CallError::NoReply)));
     });
 }
@@ -78,22 +90,23 @@ fn a_short_interruption_goes_unnoticed() {
 /// If a handler finishes after its server was removed, its reply is dropped.
 #[test]
 fn the_reply_of_a_dead_server_is_refused() {
-    on_both(|| {
+    on_both_backends(|| {
         let network = Network::new();
-        let (go, going) = labrt::channel::bounded::<()>(0);
-        let slow = labrpc::Service::new("JunkServer").method::<Handler3>(move |number| {
-            let _ = going.recv();
+        let (release, released) = labrt::channel::bounded::<()>(0);
+        let slow = Service::new("JunkServer").method::<SlowNegate>(move |number| {
+            let _ = released.recv();
             -number
         });
         network.add_server("server", Server::new().add(slow));
-        let end = network.make_end("end").unwrap();
-        network.connect("end", "server").unwrap();
-        network.enable("end", true).unwrap();
+        let end = enabled_end(&network, "end", "server");
+
+        // The handler is held until its server is gone.
         let finished = call_in_background(end);
         labrt::sleep(ms(20));
         network.delete_server("server");
-        go.send(()).unwrap();
+        release.send(()).unwrap();
         assert_eq!(finished.recv(), Ok(Err(CallError::NoReply)));
+
         let counted = network.total_bytes();
         labrt::sleep(ms(20));
         assert_eq!(network.total_bytes(), counted, "a reply that is not delivered is not counted");
@@ -103,22 +116,24 @@ fn the_reply_of_a_dead_server_is_refused() {
 /// A caller checks its server while the reply is held back, and continues to wait for the reply.
 #[test]
 fn a_poll_leaves_held_replies_alone() {
-    simulated(|| {
-        let lan = Lan::new("server99");
-        lan.network.set_long_reordering(true);
-        let end = lan.end("end1-99");
+    in_simulator(|| {
+        let fixture = Fixture::new("server99");
+        fixture.network.set_long_reordering(true);
+        let end = fixture.end("end1-99");
         let call = |number| {
             let end = end.clone();
-            spawn(move || handler2(&end, number).is_ok())
+            spawn(move || record_number(&end, number).is_ok())
         };
         let calls: Vec<_> = (0..20).map(call).collect();
+
         // Disable and enable the ends while the requests are in flight. The callers check their
         // servers within 100 ms, when all replies have been sent.
         labrt::sleep(Duration::from_micros(50));
-        lan.network.enable("end1-99", false).unwrap();
-        lan.network.enable("end1-99", true).unwrap();
+        fixture.network.enable("end1-99", false).unwrap();
+        fixture.network.enable("end1-99", true).unwrap();
         labrt::sleep(ms(1));
-        lan.network.delete_server("server99");
+        fixture.network.delete_server("server99");
+
         let succeeded = calls.into_iter().map(|call| call.join().unwrap());
         assert_eq!(succeeded.filter(|succeeded| *succeeded).count(), 20);
     });

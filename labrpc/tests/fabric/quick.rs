@@ -1,10 +1,15 @@
 //! Handlers that need no task unless a request has to wait.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use labrpc::{Method, Network, Server, Service};
 
-use crate::{ms, on_both, simulated};
+use crate::{enabled_end, in_simulator, ms, on_both_backends};
+
+/// The second part of a reply, which says where it was computed.
+const IN_TASK: bool = true;
+const ON_QUICK_PATH: bool = false;
 
 struct Half;
 
@@ -17,46 +22,47 @@ impl Method for Half {
 }
 
 /// Halves even numbers at once, and odd ones in a task that sleeps first.
-fn numbers() -> Service {
+fn halving_service() -> Service {
     Service::new("Numbers").quick_method::<Half>(
-        |number, caller| {
+        |number, responder| {
             assert!(labrt::sim::is_in_callback(), "{number}: called on a task");
             if number % 2 == 1 {
-                return Err((number, caller));
+                return Err((number, responder));
             }
-            caller.respond(&(number / 2, false));
+            responder.respond(&(number / 2, ON_QUICK_PATH));
             Ok(())
         },
-        |number, caller| {
+        |number, responder| {
             labrt::sleep(ms(1));
-            caller.respond(&(number / 2, true));
+            responder.respond(&(number / 2, IN_TASK));
         },
     )
 }
 
-fn ask(network: &Network, numbers: std::ops::Range<u32>) -> Vec<(u32, bool)> {
-    network.add_server("numbers", Server::new().add(self::numbers()));
-    let end = network.make_end("end").unwrap();
-    network.connect("end", "numbers").unwrap();
-    network.enable("end", true).unwrap();
+/// Starts the service on `network`, and returns its replies for these numbers.
+fn halve_all(network: &Network, numbers: Range<u32>) -> Vec<(u32, bool)> {
+    network.add_server("numbers", Server::new().add(halving_service()));
+    let end = enabled_end(network, "end", "numbers");
     numbers.map(|number| end.call::<Half>(&number).unwrap()).collect()
 }
 
 #[test]
 fn only_requests_that_wait_need_a_task() {
-    on_both(|| {
-        let answers = ask(&Network::new(), 0..4);
-        let in_task = !labrt::is_simulated();
-        assert_eq!(answers, [(0, in_task), (0, true), (1, in_task), (1, true)]);
+    on_both_backends(|| {
+        let answers = halve_all(&Network::new(), 0..4);
+
+        // Only a simulated network uses the quick path.
+        let even = if labrt::is_simulated() { ON_QUICK_PATH } else { IN_TASK };
+        assert_eq!(answers, [(0, even), (0, IN_TASK), (1, even), (1, IN_TASK)]);
     });
 }
 
 /// Without latency, a request arrives on the task of its caller, which may hold locks.
 #[test]
 fn a_quick_handler_never_runs_on_the_task_of_its_caller() {
-    simulated(|| {
+    in_simulator(|| {
         let network = Network::new();
         network.set_latency(Duration::ZERO..=Duration::ZERO);
-        assert_eq!(ask(&network, 2..4), [(1, true), (1, true)]);
+        assert_eq!(halve_all(&network, 2..4), [(1, IN_TASK), (1, IN_TASK)]);
     });
 }

@@ -1,47 +1,63 @@
-//! The same seed gives the same run.
+//! The same seed gives the same run, which is what makes a failure reproducible. Runs are compared
+//! by their trace hash, which covers every scheduling decision and every message.
+
+use std::collections::BTreeSet;
 
 use labrpc::{LinkFaults, Server};
-use labrt::{Node, sim, spawn};
+use labrt::{JoinHandle, Node, sim, spawn};
 
-use crate::junk::{Lan, handler2};
+use crate::junk::{Fixture, record_number};
 use crate::ms;
 
-/// Uses all features of the network at once. Every message names its sender.
-fn everything() -> Vec<bool> {
-    let lan = Lan::new("server");
-    lan.network.set_reliable(false);
-    lan.network.set_long_reordering(true);
-    let caller = |i: i32| {
-        let end = lan.end(i);
-        let faults = LinkFaults {
-            latency: ms(2),
-            loss: 0.1,
-            duplicate: 0.2,
-            long_delay: 0.1,
-            patience: Some(ms(900)),
-            ..LinkFaults::default()
-        };
-        lan.network.set_link(i, faults).unwrap();
-        spawn(move || (0..10).map(|j| handler2(&end, 10 * i + j).is_ok()).collect::<Vec<_>>())
+const CALLERS: i32 = 10;
+const CALLS_EACH: i32 = 10;
+
+/// Starts a task that makes calls over a faulty link, and returns which of them succeeded. Every
+/// message has a different number, so swapping two of them changes the trace.
+fn spawn_caller(fixture: &Fixture, caller: i32) -> JoinHandle<Vec<bool>> {
+    let end = fixture.end(caller);
+    let faults = LinkFaults {
+        latency: ms(2),
+        loss: 0.1,
+        duplicate: 0.2,
+        long_delay: 0.1,
+        patience: Some(ms(900)),
+        ..LinkFaults::default()
     };
-    let callers: Vec<_> = (0..10).map(caller).collect();
+    fixture.network.set_link(caller, faults).unwrap();
+
+    let numbers = caller * CALLS_EACH..(caller + 1) * CALLS_EACH;
+    spawn(move || numbers.map(|number| record_number(&end, number).is_ok()).collect())
+}
+
+/// Combines many features of the network in one run, and returns which calls succeeded.
+fn run_with_many_faults() -> Vec<bool> {
+    let fixture = Fixture::new("server");
+    fixture.network.set_reliable(false);
+    fixture.network.set_long_reordering(true);
+    let callers: Vec<_> = (0..CALLERS).map(|caller| spawn_caller(&fixture, caller)).collect();
+
+    // Restart the server while calls are in flight.
     labrt::sleep(ms(300));
-    lan.network.delete_server("server");
+    fixture.network.delete_server("server");
     labrt::sleep(ms(100));
     let node = Node::new("next");
-    lan.network.add_server("server", Server::on(node.clone()).add(lan.junk.service()));
+    fixture.network.add_server("server", Server::on(node.clone()).add(fixture.junk.service()));
+
+    // Then cut off one caller, and crash the new server.
     labrt::sleep(ms(300));
-    lan.network.enable(3, false).unwrap();
+    fixture.network.enable(3, false).unwrap();
     node.crash().unwrap();
+
     callers.into_iter().flat_map(|caller| caller.join().unwrap()).collect()
 }
 
 /// The same seed gives exactly the same events, and a different seed gives different ones.
 #[test]
 fn same_seed_same_trace() {
-    let mut hashes = std::collections::BTreeSet::new();
+    let mut hashes = BTreeSet::new();
     for seed in crate::SEEDS {
-        let report = sim::check_determinism(&sim::Config::new(seed), everything)
+        let report = sim::check_determinism(&sim::Config::new(seed), run_with_many_faults)
             .unwrap_or_else(|divergence| panic!("{divergence}"));
         assert!(report.messages > 100, "{} messages", report.messages);
         hashes.insert(report.trace_hash);
@@ -52,15 +68,16 @@ fn same_seed_same_trace() {
 /// The content of messages is part of the trace.
 #[test]
 fn the_trace_covers_the_bytes() {
-    let run = |number: i32| {
+    let trace_hash_of_call = |number: i32| {
         let run = sim::run(sim::Config::new(1), move || {
-            let lan = Lan::new("server");
-            handler2(&lan.end("end"), number).unwrap();
+            let fixture = Fixture::new("server");
+            record_number(&fixture.end("end"), number).unwrap();
         });
         run.result.unwrap();
-        (run.report.trace_hash, run.report.messages)
+        assert_eq!(run.report.messages, 2, "a request and a reply");
+        run.report.trace_hash
     };
-    assert_eq!(run(1), run(1));
-    assert_ne!(run(1).0, run(2).0);
-    assert_eq!(run(1).1, 2, "a request and a reply");
+
+    assert_eq!(trace_hash_of_call(1), trace_hash_of_call(1));
+    assert_ne!(trace_hash_of_call(1), trace_hash_of_call(2));
 }

@@ -1,13 +1,14 @@
-//! The warning of a clerk that gets no answers.
+//! A clerk warns once when its attempts have failed for 3 s, and says what each server did.
 
 use std::cell::RefCell;
 use std::process::Command;
+use std::time::Duration;
 
 use labrpc::waiting::Waiting;
 use labrpc::{Group, Method, Refusal, Servers, Service};
 use labrt::future::block_on;
 
-use crate::{ms, simulated};
+use crate::{in_simulator, ms};
 
 struct Ask;
 
@@ -19,11 +20,16 @@ impl Method for Ask {
     type Reply = Option<()>;
 }
 
+/// The arguments of [`Ask`].
+const ANSWER: bool = true;
+const REFUSE: bool = false;
+
 thread_local! {
     /// A simulation runs on one thread, so these are the warnings of one test.
     static WARNINGS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 
+/// Collects warnings in [`WARNINGS`].
 struct Logger;
 
 impl log::Log for Logger {
@@ -40,32 +46,40 @@ impl log::Log for Logger {
     fn flush(&self) {}
 }
 
-/// The warnings since the last call.
-fn warnings() -> Vec<String> {
+/// Begins to collect warnings, and forgets those of earlier runs.
+fn capture_warnings() {
     let _ = log::set_logger(&Logger); // only the first call succeeds
     log::set_max_level(log::LevelFilter::Warn);
-    WARNINGS.take()
+    WARNINGS.set(Vec::new());
 }
 
+/// Acts as a leader or as a follower, as each request says.
 fn service() -> Service {
-    Service::new("Clerk").deferred_method::<Ask>(|answers, caller| {
-        caller.refusing((!answers).then_some(Refusal::NotLeader)).respond(&answers.then_some(()));
+    Service::new("Clerk").deferred_method::<Ask>(|should_answer, responder| {
+        if should_answer {
+            responder.respond(&Some(()));
+        } else {
+            responder.refusing(Some(Refusal::NotLeader)).respond(&None);
+        }
     })
 }
 
-fn ask(servers: &Servers, millis: u64, answers: bool) -> bool {
-    servers.ask_until::<Ask, _>(labrt::now() + ms(millis), &answers, |reply| reply).is_ok()
+fn is_answered_within(servers: &Servers, limit: Duration, request: bool) -> bool {
+    servers.ask_until::<Ask, _>(labrt::now() + limit, &request, |reply| reply).is_ok()
 }
 
 #[test]
 fn a_clerk_warns_once_with_what_each_server_did() {
-    simulated(|| {
-        let (_, group) = (warnings(), Group::new(3));
+    in_simulator(|| {
+        capture_warnings();
+        // S0 is a follower, S1 runs another service, and S2 is down.
+        let group = Group::new(3);
         group.hosts()[0].serve([service()]);
         group.hosts()[1].serve([Service::new("Other")]);
         let servers = Servers::new(group.ends()).unwrap();
-        assert!(!ask(&servers, 10_000, false));
-        let [warning] = &warnings()[..] else { panic!("not exactly one warning") };
+
+        assert!(!is_answered_within(&servers, ms(10_000), REFUSE));
+        let [warning] = &WARNINGS.take()[..] else { panic!("not exactly one warning") };
         for part in [
             "no answer for 3 s",
             "S0 replied, but not as a leader",
@@ -74,35 +88,48 @@ fn a_clerk_warns_once_with_what_each_server_did() {
         ] {
             assert!(warning.contains(part), "{warning}");
         }
+
         // An answer ends the outage, and short calls add up to the next one.
-        assert!(ask(&servers, 1000, true));
-        (0..10).for_each(|_| assert!(!ask(&servers, 400, false)));
-        assert_eq!(warnings().len(), 1);
+        assert!(is_answered_within(&servers, ms(1000), ANSWER));
+        for _ in 0..10 {
+            assert!(!is_answered_within(&servers, ms(400), REFUSE));
+        }
+        assert_eq!(WARNINGS.take().len(), 1);
     });
 }
 
 #[test]
 fn time_without_calls_does_not_count() {
-    simulated(|| {
-        let (_, group) = (warnings(), Group::new(1));
+    in_simulator(|| {
+        capture_warnings();
+        let group = Group::new(1);
         group.hosts()[0].serve([service()]);
         let servers = Servers::new(group.ends()).unwrap();
+
+        // Each call alone is too short for a warning.
         for _ in 0..3 {
-            assert!(!ask(&servers, 2500, false));
+            assert!(!is_answered_within(&servers, ms(2500), REFUSE));
             labrt::sleep(ms(10_000));
         }
-        assert_eq!(warnings(), [""; 0]);
+        assert_eq!(WARNINGS.take(), Vec::<String>::new());
     });
 }
 
 #[test]
 fn a_future_warns_of_a_dropped_network() {
-    simulated(|| {
-        let (_, servers) = (warnings(), Servers::new(Group::new(1).ends()).unwrap());
+    in_simulator(|| {
+        capture_warnings();
+        let group = Group::new(1);
+        let servers = Servers::new(group.ends()).unwrap();
+        drop(group);
+
         let deadline = labrt::now() + ms(4000);
-        let call = servers.ask_until_with::<Ask, _>(Waiting::Polled, deadline, &true, |it| it);
+        let call =
+            servers.ask_until_with::<Ask, _>(Waiting::Polled, deadline, &ANSWER, |reply| reply);
         assert!(block_on(call).is_err());
-        assert!(warnings().concat().contains("S0 cannot reply, because its network was dropped"));
+        assert!(
+            WARNINGS.take().concat().contains("S0 cannot reply, because its network was dropped")
+        );
     });
 }
 
@@ -111,11 +138,12 @@ fn a_future_warns_of_a_dropped_network() {
 fn a_program_without_a_logger_sees_the_warning() {
     const NAME: &str = "silence::a_program_without_a_logger_sees_the_warning";
     if std::env::var_os("WITHOUT_LOGGER").is_some() {
-        return simulated(|| {
+        return in_simulator(|| {
             let group = Group::new(1);
-            assert!(!ask(&Servers::new(group.ends()).unwrap(), 4000, true));
+            assert!(!is_answered_within(&Servers::new(group.ends()).unwrap(), ms(4000), ANSWER));
         });
     }
+
     let mut test = Command::new(std::env::current_exe().unwrap());
     let output = test.args(["--exact", NAME, "--nocapture"]).env("WITHOUT_LOGGER", "").output();
     let stderr = String::from_utf8(output.unwrap().stderr).unwrap();

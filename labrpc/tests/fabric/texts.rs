@@ -1,4 +1,5 @@
-//! The contents of requests and replies in the events of a run.
+//! Requests and replies appear in the events of a run as short texts, with at most three elements
+//! of each collection, 40 characters of each string, and about 300 bytes in all.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,6 +9,8 @@ use labrt::events::{self, Event, Record, Rpc, Sink, rpc};
 use labrt::sim;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+
+use crate::enabled_end;
 
 #[derive(Serialize, Deserialize)]
 struct Shard {
@@ -31,43 +34,75 @@ impl Method for Install {
     type Reply = Result<(), Refusal>;
 }
 
+/// Collects the text of each request and reply.
 #[derive(Default)]
-struct Texts(Mutex<Vec<String>>);
+struct TextSink {
+    texts: Mutex<Vec<String>>,
+}
 
-impl Sink for Texts {
+impl Sink for TextSink {
     fn record(&self, record: &Record) {
         use rpc::What::{Reply, Request};
         if let Event::Rpc(Rpc { what: Request { text } | Reply { text }, .. }) = &record.event {
-            self.0.lock().push(text.clone());
+            self.texts.lock().push(text.clone());
         }
     }
 }
 
-#[test]
-fn messages_are_shown_as_short_texts() {
-    let texts = Arc::new(Texts::default());
-    let sink = Arc::clone(&texts);
+/// How the events show one call.
+struct ShownCall {
+    request: String,
+    reply: String,
+}
+
+/// Sends `shard` to a server that replies with `refusal()`.
+fn show_call(shard: Shard, refusal: fn() -> Refusal) -> ShownCall {
     let run = sim::run(sim::Config::new(1), move || {
-        let _listening = events::listen(sink);
+        let sink = Arc::new(TextSink::default());
+        let _listening = events::listen(sink.clone());
         let network = Network::new();
-        let service = Service::new("Group").method::<Install>(|shard| match shard.number {
-            Some(_) => Err(Refusal::WrongGroup { current: 4 }),
-            None => Err(Refusal::Busy(vec![vec![vec!["x".repeat(99); 9]; 9]; 9])),
-        });
+        let service = Service::new("Group").method::<Install>(move |_| Err(refusal()));
         network.add_server("server", Server::new().add(service));
-        let end = network.make_end("client").unwrap();
-        network.connect("client", "server").unwrap();
-        network.enable("client", true).unwrap();
-        let keys = (0..5).map(|key| ((key, 0), (0..u32::from(key) * 2).collect())).collect();
-        let name = "é\n".repeat(21);
-        let _ = end.call::<Install>(&Shard { number: Some(3), name, keys });
-        let _ = end.call::<Install>(&Shard { number: None, name: "".into(), keys: [].into() });
+
+        let _ = enabled_end(&network, "client", "server").call::<Install>(&shard);
+        sink.texts.lock().clone()
     });
-    run.result.unwrap();
-    let texts = texts.0.lock();
+
+    let [request, reply] = run.result.unwrap().try_into().expect("a request and a reply");
+    ShownCall { request, reply }
+}
+
+fn empty_shard() -> Shard {
+    Shard { number: None, name: String::new(), keys: BTreeMap::new() }
+}
+
+#[test]
+fn short_messages_are_shown_whole() {
+    let shown = show_call(empty_shard(), || Refusal::WrongGroup { current: 4 });
+
+    assert_eq!(shown.request, "{number: None, name: \"\", keys: {}}");
+    assert_eq!(shown.reply, "Err(WrongGroup{current: 4})");
+}
+
+#[test]
+fn long_strings_and_collections_are_abbreviated() {
+    // The lists have 0, 2, 4, 6 and 8 elements, and the name has 42 characters.
+    let keys = (0..5).map(|key| ((key, 0), (0..u32::from(key) * 2).collect())).collect();
+    let shard = Shard { number: Some(3), name: "é\n".repeat(21), keys };
+
+    let shown = show_call(shard, || Refusal::WrongGroup { current: 4 });
+
+    let name = "é\\n".repeat(20);
     let keys = "{(0, 0): [], (1, 0): [0, 1], (2, 0): [0, 1, 2, …, 4 in all], …, 5 in all}";
-    assert_eq!(texts[0], format!("{{number: 3, name: \"{}\"…, keys: {keys}}}", "é\\n".repeat(20)));
-    assert_eq!(texts[1], "Err(WrongGroup{current: 4})");
-    assert_eq!(texts[2], "{number: None, name: \"\", keys: {}}");
-    assert!(texts[3].len() < 400 && texts[3].ends_with('…'), "{}", texts[3]);
+    assert_eq!(shown.request, format!("{{number: 3, name: \"{name}\"…, keys: {keys}}}"));
+}
+
+/// Even with three elements at each level, this reply would show 27 strings.
+#[test]
+fn a_deeply_nested_message_is_cut_off() {
+    let shown =
+        show_call(empty_shard(), || Refusal::Busy(vec![vec![vec!["x".repeat(99); 9]; 9]; 9]));
+
+    assert!(shown.reply.len() < 400, "{}", shown.reply);
+    assert!(shown.reply.ends_with('…'), "{}", shown.reply);
 }

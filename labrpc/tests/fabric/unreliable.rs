@@ -1,53 +1,64 @@
 //! The course's unreliable network, its long delays and its long reordering.
+//!
+//! The delays are random, so each test measures many calls, and checks both that none exceeds the
+//! limit and that the range is used. Names such as `TestUnreliable` refer to the course's tests.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use labrt::{now, spawn};
 
-use crate::junk::{Handler1, Lan, handler2};
-use crate::{ms, on_both, simulated};
+use crate::junk::{Fixture, ParseNumber, record_number};
+use crate::{in_simulator, ms, on_both_backends};
+
+/// How long `action` takes.
+fn time_of(action: impl FnOnce()) -> Duration {
+    let start = now();
+    action();
+    start.elapsed()
+}
 
 /// TestUnreliable: some of 300 calls succeed with the correct reply, and some fail.
 #[test]
 fn unreliable() {
-    on_both(|| {
-        let lan = std::sync::Arc::new(Lan::new(1000));
-        lan.network.set_reliable(false);
-        let task = |i: i32| {
-            let lan = std::sync::Arc::clone(&lan);
-            spawn(move || match handler2(&lan.end(i), i * 100) {
-                Ok(reply) => {
-                    assert_eq!(reply, format!("handler2-{}", i * 100));
-                    1
-                }
-                Err(_) => 0,
-            })
+    on_both_backends(|| {
+        let fixture = Arc::new(Fixture::new(1000));
+        fixture.network.set_reliable(false);
+
+        let spawn_call = |caller: i32| {
+            let fixture = Arc::clone(&fixture);
+            spawn(move || record_number(&fixture.end(caller), caller * 100))
         };
-        let tasks: Vec<_> = (0..300).map(task).collect();
-        let succeeded: i32 = tasks.into_iter().map(|task| task.join().unwrap()).sum();
-        assert!((1..300).contains(&succeeded), "{succeeded} of 300 calls succeeded");
+        let calls: Vec<_> = (0..300).map(spawn_call).collect();
+        let mut succeeded = 0;
+        for (caller, call) in calls.into_iter().enumerate() {
+            if let Ok(reply) = call.join().unwrap() {
+                assert_eq!(reply, format!("handler2-{}", caller * 100));
+                succeeded += 1;
+            }
+        }
+
         // The limits are far from the expected values, which are 243 successes and 270 executions
         // with standard deviations of 7 and 5.
         assert!((190..=290).contains(&succeeded), "{succeeded} of 300 calls succeeded");
-        let executed = lan.network.count(1000).unwrap();
+        let executed = fixture.network.count(1000).unwrap();
         assert!((230..=298).contains(&executed), "{executed} of 300 calls were executed");
-        assert!(executed as i32 > succeeded, "some replies are lost after the call was executed");
+        assert!(executed > succeeded, "some replies are lost after the call was executed");
     });
 }
 
 /// An unreliable network delays requests by up to 26 ms. A lost request causes no further delay.
 #[test]
 fn short_delays() {
-    simulated(|| {
-        let lan = Lan::new("server");
-        let end = lan.end("end");
-        lan.network.set_reliable(false);
-        let took = |number| {
-            let start = now();
-            let _ = handler2(&end, number);
-            start.elapsed()
-        };
-        let times: Vec<_> = (0..200).map(took).collect();
+    in_simulator(|| {
+        let fixture = Fixture::new("server");
+        let end = fixture.end("end");
+        fixture.network.set_reliable(false);
+
+        let times: Vec<_> =
+            (0..200).map(|number| time_of(|| drop(record_number(&end, number)))).collect();
+
+        // The usual latency adds up to 1 ms, so the mean should be near 13.5 ms.
         let longest = *times.iter().max().unwrap();
         assert!(longest <= ms(27), "took {longest:?}");
         assert!(longest > ms(20), "took no longer than {longest:?}");
@@ -56,44 +67,43 @@ fn short_delays() {
     });
 }
 
-/// TestLongDelayRace: flags change while calls are in progress.
+/// TestLongDelayRace: changing a setting during a call must neither panic nor deadlock.
 #[test]
 fn long_delay_race() {
-    on_both(|| {
-        let lan = Lan::new("server99");
-        let end = lan.end("end1-99");
-        assert_eq!(end.call::<Handler1>(&"9099".into()).unwrap(), 9099);
-        lan.network.set_long_delays(true);
-        lan.network.delete_server("server99");
+    on_both_backends(|| {
+        let fixture = Fixture::new("server99");
+        let end = fixture.end("end1-99");
+        assert_eq!(end.call::<ParseNumber>(&"9099".into()).unwrap(), 9099);
+        fixture.network.set_long_delays(true);
+        fixture.network.delete_server("server99");
+
         let (done, finished) = labrt::channel::bounded(1);
         spawn(move || {
-            let _ = end.call::<Handler1>(&"9099".into());
+            let _ = end.call::<ParseNumber>(&"9099".into());
             let _ = done.send(());
         });
-        lan.network.set_long_delays(true);
+        fixture.network.set_long_delays(true);
         let _ = finished.recv_timeout(ms(200));
-        lan.network.set_long_delays(true);
+        fixture.network.set_long_delays(true);
     });
 }
 
 /// A call that no server can answer takes up to 99 ms, or up to 6999 ms with long delays.
 #[test]
 fn unanswered_calls_wait() {
-    simulated(|| {
-        let lan = Lan::new("server");
-        let end = lan.end_off("end");
+    in_simulator(|| {
+        let fixture = Fixture::new("server");
+        let end = fixture.disabled_end("end");
         let longest = |count: i32| {
-            let took = |number| {
-                let start = now();
-                assert!(handler2(&end, number).is_err());
-                start.elapsed()
-            };
+            let took = |number| time_of(|| assert!(record_number(&end, number).is_err()));
             (0..count).map(took).max().unwrap()
         };
+
         let short = longest(100);
         assert!(short <= ms(99) && short > ms(80), "took {short:?}");
-        lan.network.set_long_delays(true);
-        assert!(lan.network.is_long_delays());
+
+        fixture.network.set_long_delays(true);
+        assert!(fixture.network.is_long_delays());
         let long = longest(15);
         assert!(long <= ms(6999) && long > ms(4000), "took {long:?}");
     });
@@ -102,21 +112,24 @@ fn unanswered_calls_wait() {
 /// Long reordering delays two replies in three by 200 to 2199 ms. All of them arrive.
 #[test]
 fn long_reordering() {
-    simulated(|| {
-        let lan = Lan::new("server");
-        let end = lan.end("end");
-        lan.network.set_long_reordering(true);
-        assert!(lan.network.is_reliable() && lan.network.is_long_reordering());
+    in_simulator(|| {
+        let fixture = Fixture::new("server");
+        let end = fixture.end("end");
+        fixture.network.set_long_reordering(true);
+        assert!(fixture.network.is_reliable() && fixture.network.is_long_reordering());
+
         let call = |number| {
             let end = end.clone();
             spawn(move || {
                 let start = now();
-                assert_eq!(handler2(&end, number).unwrap(), format!("handler2-{number}"));
+                assert_eq!(record_number(&end, number).unwrap(), format!("handler2-{number}"));
                 start.elapsed()
             })
         };
         let calls: Vec<_> = (0..300).map(call).collect();
         let times: Vec<_> = calls.into_iter().map(|call| call.join().unwrap()).collect();
+
+        // About 200 replies should be held back, for 700 ms on average.
         let held: Vec<_> = times.iter().filter(|time| **time > ms(1)).collect();
         assert!((160..=240).contains(&held.len()), "{} of 300 were held back", held.len());
         assert!(held.iter().all(|time| **time >= ms(200) && **time <= ms(2200)), "{held:?}");
@@ -130,17 +143,20 @@ fn long_reordering() {
 #[test]
 fn a_held_reply_survives_its_server() {
     // On threads, nothing tells the test that a handler's reply has left the server.
-    simulated(|| {
-        let lan = Lan::new("server");
-        let end = lan.end("end");
-        lan.network.set_long_reordering(true);
+    in_simulator(|| {
+        let fixture = Fixture::new("server");
+        let end = fixture.end("end");
+        fixture.network.set_long_reordering(true);
+
         let call = |number| {
             let end = end.clone();
-            spawn(move || handler2(&end, number).is_ok())
+            spawn(move || record_number(&end, number).is_ok())
         };
         let calls: Vec<_> = (0..20).map(call).collect();
+
+        // After 50 ms all handlers have replied, but no held reply has arrived.
         labrt::sleep(ms(50));
-        lan.network.delete_server("server");
+        fixture.network.delete_server("server");
         assert!(calls.into_iter().all(|call| call.join().unwrap()));
     });
 }

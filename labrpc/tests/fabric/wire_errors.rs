@@ -3,44 +3,51 @@
 
 use labgob::Fingerprint;
 use labrpc::CallError::{Decode, Encode, Remote, UnknownMethod, UnknownService};
-use labrpc::Failure;
+use labrpc::{CallError, Failure};
+
+/// For errors whose cause no client looks at.
+const ANY_CAUSE: labgob::Error = labgob::Error::TooLarge { limit: 1 };
+
+/// Checks that `error` begins with the text `start`, and that a client reads it as `failure`.
+#[track_caller]
+fn check(error: &CallError, start: &str, failure: Failure) {
+    assert!(error.to_string().starts_with(start), "{error} must start with {start}");
+    assert_eq!(Remote(start.to_owned()).failure(), failure, "{start}");
+}
 
 #[test]
-fn errors_keep_the_words_that_other_releases_parse() {
-    let (found, expected) = (Fingerprint::of::<u16>(), Fingerprint::of::<u8>());
-    let wrong_type = labgob::decode::<u8>(&labgob::encode(&1_u16).unwrap()).unwrap_err();
-    let wrong_type_text = format!(
+fn a_missing_handler_keeps_its_words() {
+    let no_service = UnknownService { service: "Kv".to_owned(), known: Vec::new() };
+    check(&no_service, r#"the server has no service "Kv""#, Failure::NoHandler);
+
+    let no_method =
+        UnknownMethod { service: "Kv".to_owned(), method: "Get".to_owned(), known: Vec::new() };
+    check(&no_method, r#"service "Kv" has no method "Get""#, Failure::NoHandler);
+}
+
+#[test]
+fn unencodable_arguments_keep_their_words() {
+    let error = Encode { what: "arguments", source: ANY_CAUSE };
+    check(&error, "cannot encode the arguments", Failure::Arguments { known: None });
+}
+
+/// Clients also parse the fingerprint that the server expects, in order to retry with that type.
+#[test]
+fn arguments_of_another_type_keep_their_words() {
+    let found = Fingerprint::of::<u16>();
+    let expected = Fingerprint::of::<u8>();
+    let source = labgob::decode::<u8>(&labgob::encode(&1_u16).unwrap()).unwrap_err();
+    let start = format!(
         "cannot decode the arguments, use the same types on both sides: \
          byte 0: found a value of another type ({found}), expected u8 ({expected})"
     );
-    let source = || labgob::Error::TooLarge { limit: 1 };
-    let (service, method) = (|| "Kv".to_owned(), "Get".to_owned());
-    let arguments = |known| Failure::Arguments { known };
-    for (error, start, failure) in [
-        (
-            UnknownService { service: service(), known: Vec::new() },
-            r#"the server has no service "Kv""#,
-            Failure::NoHandler,
-        ),
-        (
-            UnknownMethod { service: service(), method, known: Vec::new() },
-            r#"service "Kv" has no method "Get""#,
-            Failure::NoHandler,
-        ),
-        (
-            Encode { what: "arguments", source: source() },
-            "cannot encode the arguments",
-            arguments(None),
-        ),
-        (
-            Decode { what: "arguments", source: wrong_type },
-            wrong_type_text.as_str(),
-            arguments(Some(expected)),
-        ),
-        (Encode { what: "reply", source: source() }, "cannot encode the reply", Failure::Reply),
-        (Decode { what: "reply", source: source() }, "cannot decode the reply", Failure::Reply),
-    ] {
-        assert!(error.to_string().starts_with(start), "{error} must start with {start}");
-        assert_eq!(Remote(start.to_owned()).failure(), failure, "{start}");
-    }
+
+    let error = Decode { what: "arguments", source };
+    check(&error, &start, Failure::Arguments { known: Some(expected) });
+}
+
+#[test]
+fn an_unusable_reply_keeps_its_words() {
+    check(&Encode { what: "reply", source: ANY_CAUSE }, "cannot encode the reply", Failure::Reply);
+    check(&Decode { what: "reply", source: ANY_CAUSE }, "cannot decode the reply", Failure::Reply);
 }
