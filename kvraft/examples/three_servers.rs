@@ -1,7 +1,7 @@
 //! Three key/value servers survive the crash of their leader: `make example`.
 //!
 //! The example runs in the simulator, so it takes no time and always prints the same lines. Call
-//! `story` directly, and the same code runs on threads.
+//! `survive_a_crash` directly, and the same code runs on threads.
 
 use std::time::Duration;
 
@@ -12,22 +12,25 @@ use labrpc::{Group, Host};
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 fn main() -> Result<()> {
-    labrt::sim::run(labrt::sim::Config::new(1), story).result.map_err(|error| error.to_string())?
+    labrt::sim::run(labrt::sim::Config::new(1), survive_a_crash)
+        .result
+        .map_err(|error| error.to_string())?
 }
 
-fn story() -> Result<()> {
+/// Writes a key, crashes the leader, reads the key from its successor, and restarts the old leader.
+fn survive_a_crash() -> Result<()> {
     let group = Group::new(3); // a network, and three disks that are declared new
     let hosts = group.hosts();
     let mut servers = hosts.iter().map(start).collect::<Result<Vec<_>>>()?;
 
     let clerk = Clerk::new(group.ends())?; // finds the leader, and retries after failures
     clerk.put("colour", "blue", Version::ZERO)?;
-    let old = leader(&servers)?;
-    println!("put colour = blue; S{old} is the leader");
+    let old_leader = leader(&servers)?;
+    println!("put colour = blue; S{old_leader} is the leader");
 
-    servers[old].kill();
-    hosts[old].stop_serving();
-    println!("S{old} crashes");
+    servers[old_leader].kill();
+    hosts[old_leader].stop_serving();
+    println!("S{old_leader} crashes");
 
     let (value, version) = clerk.get("colour")?;
     println!("get colour = {value}, version {version}; S{} is the leader", leader(&servers)?);
@@ -37,23 +40,31 @@ fn story() -> Result<()> {
     }
     println!("50 more puts; the two running servers replace their logs with snapshots");
 
-    let before = hosts[old].disk().snapshot_size();
-    servers[old] = start(&hosts[old])?;
+    let before = hosts[old_leader].disk().snapshot_size();
+    servers[old_leader] = start(&hosts[old_leader])?;
     labrt::sleep(Duration::from_secs(1));
-    let after = hosts[old].disk().snapshot_size();
-    println!("S{old} restarts and catches up: its snapshot grows from {before} to {after} bytes");
+    let after = hosts[old_leader].disk().snapshot_size();
+    println!(
+        "S{old_leader} restarts and catches up: its snapshot grows from {before} to {after} bytes"
+    );
     Ok(())
 }
 
+/// Starts a server from the disk of `host`, and connects it to the network.
 fn start(host: &Host) -> Result<KvServer> {
-    let (peers, me, persister) = (host.peers(), host.index(), host.disk());
-    // A server takes a snapshot whenever its log approaches this many bytes.
-    let (max_raft_state, tuning) = (Some(1000), Default::default());
-    let server = KvServer::start(Options { peers, me, persister, max_raft_state, tuning })?;
+    let server = KvServer::start(Options {
+        peers: host.peers(),
+        me: host.index(),
+        persister: host.disk(),
+        // A server takes a snapshot whenever its log approaches this many bytes.
+        max_raft_state: Some(1000),
+        tuning: Default::default(),
+    })?;
     host.serve(server.services());
     Ok(server)
 }
 
+/// The index of the first server that considers itself the leader.
 fn leader(servers: &[KvServer]) -> Result<usize> {
     let is_leader = |server: &KvServer| server.rsm().raft().state().is_leader();
     Ok(servers.iter().position(is_leader).ok_or("there is no leader")?)

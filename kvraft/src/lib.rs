@@ -11,9 +11,13 @@
 //! # fn example() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
 //! let group = labrpc::Group::new(3); // a network, and three disks that are declared new
 //! for host in group.hosts() {
-//!     let (peers, me, persister) = (host.peers(), host.index(), host.disk());
-//!     let (max_raft_state, tuning) = (None, Default::default()); // no snapshots
-//!     let server = KvServer::start(Options { peers, me, persister, max_raft_state, tuning })?;
+//!     let server = KvServer::start(Options {
+//!         peers: host.peers(),
+//!         me: host.index(),
+//!         persister: host.disk(),
+//!         max_raft_state: None, // no snapshots
+//!         tuning: Default::default(),
+//!     })?;
 //!     host.serve(server.services());
 //! }
 //!

@@ -17,6 +17,7 @@ pub struct Replica<M: StateMachine> {
 }
 
 impl<M: StateMachine> Replica<M> {
+    /// Starts Raft and the state machine. Each service calls this from its own `start`.
     pub(crate) fn launch(options: rsm::Options, machine: M) -> Result<Replica<M>, rsm::Error> {
         Ok(Replica { rsm: Rsm::start(options, machine)?, reads: Reads::default() })
     }

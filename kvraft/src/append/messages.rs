@@ -1,8 +1,7 @@
 //! Requests and replies between clerks and servers.
 
-use serde::{Deserialize, Serialize};
-
 use rsm::sessions::{RequestId, Stamp};
+use serde::{Deserialize, Serialize};
 
 /// Asks for a key's value.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -1,5 +1,5 @@
-//! The server. Gets and writes are requests to the machine. A third RPC returns the time, which
-//! clients need to open a session.
+//! The server of the append service. Gets and writes are passed to the replicated state machine. A
+//! third RPC returns the logical time, a count of writes, which clients need to open a session.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +8,7 @@ use kvapi::Error;
 use labrpc::{Method, Service};
 use rsm::SubmitError;
 use rsm::exactly_once::Backlog;
+use rsm::sessions::SESSION_WINDOW;
 
 use super::machine::{Machine, Request, Sessions};
 use super::messages::{
@@ -15,11 +16,11 @@ use super::messages::{
 };
 use crate::marks::Mark;
 use crate::replica::Replica;
-use rsm::sessions::SESSION_WINDOW;
 
 /// The longest time for which the RPC `Time` waits for a new leader to catch up with its log.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Declares a marker type for each RPC of the service `KVServer`.
 macro_rules! methods {
     ($($(#[$doc:meta])* $name:ident: $args:ty => $reply:ty;)+) => {$(
         $(#[$doc])*
@@ -44,7 +45,7 @@ methods! {
     Time: TimeArgs => TimeReply;
 }
 
-/// The parts of a server.
+/// What a server needs to start.
 #[derive(Debug)]
 pub struct Options {
     /// Peers, disk and limits.
@@ -77,10 +78,14 @@ impl Replica<Machine> {
 
     /// The services to register under the server's name.
     pub fn services(&self) -> [Service; 2] {
-        let (on_time, backlog) = (self.clone(), Backlog::default());
-        let service =
-            Service::new(Get::SERVICE).method::<Time>(move |TimeArgs {}| on_time.time(&backlog));
         let rsm = self.rsm();
+        let service = Service::new(Get::SERVICE).method::<Time>({
+            let server = self.clone();
+            let backlog = Backlog::default();
+            move |TimeArgs {}| server.time(&backlog)
+        });
+
+        // If a request has no result here, `WrongLeader` makes the clerk retry at another server.
         let service = rsm.serve::<PutAppend>(service, |done| PutAppendReply {
             outcome: match done {
                 Ok(outcome) => outcome,
@@ -97,19 +102,22 @@ impl Replica<Machine> {
         rsm.services(service)
     }
 
+    /// Handles the RPC `Time`.
+    ///
     /// After a restart, a new leader has executed nothing since its snapshot. A session opened at
     /// that old time could have ended before its first write, which would then fail with
     /// [`Error::Maybe`]. So such a leader first commits a Get, and with it the rest of its log.
     fn time(&self, backlog: &Backlog) -> TimeReply {
-        let catch_up = || {
-            let get = Request::Get(GetArgs { key: String::new() });
-            self.rsm().submit_within(CATCH_UP_TIMEOUT, get).is_ok()
-        };
-        let outcome = if backlog.is_executed(self.rsm()) || catch_up() {
-            Ok(self.rsm().with_machine(|machine| machine.sessions().now()))
-        } else {
-            Err(Error::WrongLeader)
-        };
-        TimeReply { outcome }
+        let is_up_to_date = backlog.is_executed(self.rsm()) || self.try_catch_up();
+        if !is_up_to_date {
+            return TimeReply { outcome: Err(Error::WrongLeader) };
+        }
+        TimeReply { outcome: Ok(self.rsm().with_machine(|machine| machine.sessions().now())) }
+    }
+
+    /// Submits a Get that changes nothing, and returns whether it was executed in time.
+    fn try_catch_up(&self) -> bool {
+        let get = Request::Get(GetArgs { key: String::new() });
+        self.rsm().submit_within(CATCH_UP_TIMEOUT, get).is_ok()
     }
 }

@@ -1,4 +1,7 @@
 //! The client library, which finds the leader, retries requests and reports `ErrMaybe`.
+//!
+//! If a retried Put is rejected for its version, an earlier copy of it may have changed that
+//! version. [`put_outcome`] turns such a rejection into `ErrMaybe`.
 
 use std::time::Duration;
 
@@ -55,6 +58,8 @@ impl kvapi::Clerk for Clerk {
         let put = ask_put(&self.servers, deadline, key, value, version)?;
         let Answered { answer, first_try } = put;
         let outcome = put_outcome(first_try, answer);
+
+        // Record which case this was, so that the tests can show that they cover all of them.
         match &outcome {
             Ok(()) if !first_try => Mark::PutRetriedDone.reach(),
             Err(Error::Maybe) => Mark::PutMaybe.reach(),

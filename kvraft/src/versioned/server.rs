@@ -2,13 +2,13 @@
 
 use kvapi::{Error, Get, GetReply, Put, PutReply};
 use labrpc::{Method, Service};
+use rsm::SubmitError;
 
 use super::machine::Machine;
 use crate::marks::Mark;
 use crate::replica::Replica;
 
 pub use rsm::Options;
-use rsm::SubmitError;
 
 /// One server of the replicated store. Clones are handles to the same one.
 pub type KvServer = Replica<Machine>;
@@ -36,10 +36,13 @@ impl Replica<Machine> {
     }
 }
 
-/// The machine's reply, or the reason why there is none.
+/// The machine's reply or, if rsm has none, an error that tells the clerk what to do next.
 fn decided<R>(outcome: Result<Result<R, Error>, SubmitError>) -> Result<R, Error> {
-    outcome.unwrap_or_else(|error| match error {
-        SubmitError::TooLarge { .. } | SubmitError::Encode(_) => Err(Error::TooLarge),
-        _ => Err(Error::WrongLeader),
-    })
+    match outcome {
+        Ok(reply) => reply,
+        // Every server would reject this request, so a retry is pointless.
+        Err(SubmitError::TooLarge { .. } | SubmitError::Encode(_)) => Err(Error::TooLarge),
+        // The request may still be executed, so the clerk has to ask another server.
+        Err(_) => Err(Error::WrongLeader),
+    }
 }

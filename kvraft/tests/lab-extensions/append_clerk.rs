@@ -15,28 +15,36 @@ use crate::harness::Servers;
 #[test]
 fn a_deadline_holds_behind_the_write_of_another_task() {
     lab_test!(|| {
-        let (h, _) = Servers::new(3).set_up();
-        let ck = h.make_clerk();
-        h.put(&ck, "k", "a");
-        ck.client().disconnect_all();
-        let (theirs, shared) = (h.clone(), ck.clone());
-        let first = tester::spawn(move || theirs.append(&shared, "k", "b"));
-        let client = ck.client().clone();
+        let (harness, _) = Servers::new(3).set_up();
+        let clerk = harness.make_clerk();
+        harness.put(&clerk, "k", "a");
+
+        // The first write is stuck for 6 s, because the clerk reaches no server.
+        clerk.client().disconnect_all();
+        let stuck_write = tester::spawn({
+            let harness = harness.clone();
+            let clerk = clerk.clone();
+            move || harness.append(&clerk, "k", "b")
+        });
+        let client = clerk.client().clone();
         tester::spawn(move || {
             labrt::sleep(Duration::from_secs(6));
             client.connect_all();
         });
         labrt::sleep(Duration::from_millis(500));
 
-        let begun = labrt::now();
-        let outcome = ck.bare().append_until(begun + Duration::from_secs(1), "k", "c");
-        let waited = begun.elapsed();
+        // The second must give up long before that. The bound leaves room for a loaded machine.
+        let began = labrt::now();
+        let outcome = clerk.bare().append_until(began + Duration::from_secs(1), "k", "c");
+        let waited = began.elapsed();
         assert_eq!(outcome, Err(Error::TimedOut));
         assert!(waited < Duration::from_secs(4), "a deadline of 1 s took {waited:.1?}");
-        first.join().unwrap();
-        h.append(&ck, "k", "d");
-        h.check(&ck, "k", "abd");
-        h.cleanup();
+
+        // It has left no trace, and the clerk still works.
+        stuck_write.join().unwrap();
+        harness.append(&clerk, "k", "d");
+        harness.check(&clerk, "k", "abd");
+        harness.cleanup();
     });
 }
 
@@ -45,7 +53,9 @@ fn a_deadline_holds_behind_the_write_of_another_task() {
 fn a_write_that_is_too_large_is_not_sent() {
     lab_test!(|| {
         let (cluster, clerk) = with_a_server_that_accepts_everything();
-        let (key, value) = ("k".repeat(MAX_KEY_BYTES + 1), "v".repeat(MAX_VALUE_BYTES + 1));
+        let key = "k".repeat(MAX_KEY_BYTES + 1);
+        let value = "v".repeat(MAX_VALUE_BYTES + 1);
+
         for (key, value) in [(key.as_str(), "v"), ("k", value.as_str())] {
             assert_eq!(clerk.put(key, value), Err(Error::TooLarge));
             assert_eq!(clerk.append(key, value), Err(Error::TooLarge));

@@ -10,35 +10,43 @@ use tester::{TestOptions, assert_eq, lab_test};
 
 use crate::harness::Servers;
 
-const WRITING: Duration = Duration::from_secs(20);
+/// Long enough for many election timeouts to pass.
+const WRITING_TIME: Duration = Duration::from_secs(20);
+
+/// What a write may take beyond one round trip between servers, mostly for the client's own RPC.
+const WRITE_OVERHEAD: Duration = Duration::from_millis(10);
 
 /// One client writes for 20 s while each message between servers takes `one_way`. A leader must be
 /// elected and stay, and a write must take one round trip.
-fn serve(one_way: Duration, tuning: Tuning) {
+fn check_stable_service(one_way: Duration, tuning: Tuning) {
     lab_test!(TestOptions::default().without_pauses(), move || {
         let servers = Servers { tuning: Some(tuning), ..Servers::new(3) };
-        let (h, running) = servers.set_up_versioned("Test: distant servers", false);
-        let group = h.cluster().group(0);
-        let far = LinkFaults { latency: one_way, ..LinkFaults::default() };
+        let (harness, replicas) = servers.start_versioned("Test: distant servers");
+        let group = harness.cluster().group(0);
+        let slow_link = LinkFaults { latency: one_way, ..LinkFaults::default() };
         for (from, to) in [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)] {
-            group.set_link(from, to, far.clone());
+            group.set_link(from, to, slow_link.clone());
         }
-        let clerk = h.make_clerk();
+
+        let clerk = harness.make_clerk();
         assert_eq!(clerk.put("k", "v", Version::ZERO), Ok(()));
         // The first leader may have been elected before the links became slow.
         labrt::sleep(Duration::from_secs(5));
-        let term = || running.rafts().values().map(|raft| raft.state().term).max();
-        let (begun, before) = (labrt::now(), term());
+
+        let term = || replicas.rafts().values().map(|raft| raft.state().term).max();
+        let began = labrt::now();
+        let term_before = term();
         let mut writes = 0;
-        while begun.elapsed() < WRITING {
+        while began.elapsed() < WRITING_TIME {
             writes += 1;
             assert_eq!(clerk.put("k", "v", Version::new(writes)), Ok(()));
         }
-        let each = begun.elapsed() / u32::try_from(writes).expect("a few hundred");
-        println!("{one_way:?} one way: a write takes {each:?}");
-        assert!(each < one_way * 2 + Duration::from_millis(10), "a write takes {each:?}");
-        assert_eq!(term(), before, "a new term with {one_way:?} one way");
-        h.cleanup();
+
+        let mean_latency = began.elapsed() / u32::try_from(writes).expect("a few hundred");
+        println!("{one_way:?} one way: a write takes {mean_latency:?}");
+        assert!(mean_latency < one_way * 2 + WRITE_OVERHEAD, "a write takes {mean_latency:?}");
+        assert_eq!(term(), term_before, "a new term with {one_way:?} one way");
+        harness.cleanup();
     });
 }
 
@@ -47,7 +55,7 @@ fn serve(one_way: Duration, tuning: Tuning) {
 fn distant_servers_have_a_leader_that_stays() {
     for millis in [50, 100, 200, 300, 500] {
         let one_way = Duration::from_millis(millis);
-        serve(one_way, Tuning::for_links_of(one_way));
+        check_stable_service(one_way, Tuning::for_links_of(one_way));
     }
 }
 
@@ -55,6 +63,6 @@ fn distant_servers_have_a_leader_that_stays() {
 #[test]
 fn the_usual_intervals_serve_across_250_ms() {
     for millis in [50, 100, 150, 200, 250] {
-        serve(Duration::from_millis(millis), Tuning::default());
+        check_stable_service(Duration::from_millis(millis), Tuning::default());
     }
 }

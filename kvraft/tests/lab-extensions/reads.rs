@@ -1,5 +1,8 @@
 //! Gets without log entries, in both services. They must be linearizable whatever happens to the
 //! leader, and never return old data.
+//!
+//! With [`Reads::ReadIndex`], a leader answers from its own state once a majority has confirmed its
+//! leadership (§8). That state could be stale in three cases, each of which has a test here.
 
 use std::time::Duration;
 
@@ -8,10 +11,15 @@ use kvraft::{Reads, append};
 use tester::kv::GenericTest;
 use tester::{assert_eq, lab_test};
 
-use crate::harness::Servers;
+use crate::harness::{MAX_RAFT_STATE, Servers};
 
+/// A timeout that no read of these tests reaches.
+const LONG_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Runs the course's common scenario on the append service, with Gets that bypass the log.
 fn generic(test: &GenericTest) {
-    test.run_append(&Servers::of(test).set_up_reading(Reads::ReadIndex).0);
+    let (harness, _replicas) = Servers::of(test).set_up_reading(Reads::ReadIndex);
+    test.run_append(&harness);
 }
 
 /// Five clients, with leaders that are cut off, and restarted.
@@ -21,7 +29,7 @@ fn read_index_with_restarts_and_partitions() {
         clients: 5,
         crash: true,
         partitions: true,
-        max_raft_state: Some(1000),
+        max_raft_state: Some(MAX_RAFT_STATE),
         ..GenericTest::new("ReadIndex")
     }));
 }
@@ -37,7 +45,7 @@ fn read_index_with_everything_and_shared_keys() {
         partitions: true,
         reliable: false,
         random_keys: true,
-        max_raft_state: Some(1000),
+        max_raft_state: Some(MAX_RAFT_STATE),
         ..GenericTest::new("ReadIndex")
     }));
 }
@@ -46,18 +54,21 @@ fn read_index_with_everything_and_shared_keys() {
 #[test]
 fn read_index_writes_nothing() {
     lab_test!(|| {
-        let (h, running) = Servers::new(3).set_up_reading(Reads::ReadIndex);
-        h.cluster().begin("Test: Gets without log entries");
-        let ck = h.make_clerk();
-        h.put(&ck, "k", "v");
-        let raft = running.server(running.leader()).rsm().raft().clone();
-        let last = || raft.inspect(|node| node.last());
-        let (before, bytes) = (last(), raft.persist_bytes());
+        let (harness, replicas) = Servers::new(3).set_up_reading(Reads::ReadIndex);
+        harness.cluster().begin("Test: Gets without log entries");
+        let clerk = harness.make_clerk();
+        harness.put(&clerk, "k", "v");
+
+        let raft = replicas.server(replicas.leader()).rsm().raft().clone();
+        let last_entry = raft.inspect(|node| node.last());
+        let saved_bytes = raft.persist_bytes();
         for _ in 0..1000 {
-            h.check(&ck, "k", "v");
+            harness.check(&clerk, "k", "v");
         }
-        assert_eq!((last(), raft.persist_bytes()), (before, bytes));
-        h.cleanup();
+
+        assert_eq!(raft.inspect(|node| node.last()), last_entry);
+        assert_eq!(raft.persist_bytes(), saved_bytes);
+        harness.cleanup();
     });
 }
 
@@ -67,25 +78,31 @@ fn read_index_writes_nothing() {
 #[test]
 fn a_new_leader_serves_no_stale_read() {
     lab_test!(|| {
-        let (h, running) = Servers::new(3).set_up_reading(Reads::ReadIndex);
-        let group = h.cluster().group(0);
-        h.cluster().begin("Test: a new leader's first read");
-        let ck = h.make_clerk();
-        h.put(&ck, "k", "old");
-        h.put(&ck, "k", "new");
-        let leader = running.leader();
+        let (harness, replicas) = Servers::new(3).set_up_reading(Reads::ReadIndex);
+        let group = harness.cluster().group(0);
+        harness.cluster().begin("Test: a new leader's first read");
+        let clerk = harness.make_clerk();
+        harness.put(&clerk, "k", "old");
+        harness.put(&clerk, "k", "new");
+
+        // Replace the leader before it can tell its followers of the last commit.
+        let leader = replicas.leader();
         group.disconnect_all(leader);
-        ck.client().disconnect(group.server_name(leader));
-        let next = running.leader_besides(leader);
+        clerk.client().disconnect(group.server_name(leader));
+        let new_leader = replicas.leader_besides(leader);
+
         // There were no writes in its term, so its commit index may be too low.
-        let early = running.server(next).rsm().raft().read_index(Duration::from_secs(1));
+        let early_read =
+            replicas.server(new_leader).rsm().raft().read_index(Duration::from_secs(1));
         assert!(
-            early.is_err(),
+            early_read.is_err(),
             "not linearizable: a new leader answers reads before it knows what is committed"
         );
-        assert_eq!(early, Err(raft::ReadError::NothingCommitted));
-        h.check(&ck, "k", "new");
-        h.cleanup();
+        assert_eq!(early_read, Err(raft::ReadError::NothingCommitted));
+
+        // A clerk's Get must succeed nevertheless.
+        harness.check(&clerk, "k", "new");
+        harness.cleanup();
     });
 }
 
@@ -96,34 +113,39 @@ fn a_new_leader_serves_no_stale_read() {
 fn a_deposed_leader_serves_no_stale_read() {
     lab_test!(|| {
         let tuning = Some(raft::Tuning::paper());
-        let (h, running) = Servers { tuning, ..Servers::new(5) }.set_up_reading(Reads::ReadIndex);
-        let group = h.cluster().group(0);
-        h.cluster().begin("Test: a deposed leader's read");
-        let ck = h.make_clerk();
-        h.put(&ck, "k", "old");
-        h.check(&ck, "k", "old");
-        let leader = running.leader();
+        let (harness, replicas) =
+            Servers { tuning, ..Servers::new(5) }.set_up_reading(Reads::ReadIndex);
+        let group = harness.cluster().group(0);
+        harness.cluster().begin("Test: a deposed leader's read");
+        let clerk = harness.make_clerk();
+        harness.put(&clerk, "k", "old");
+        harness.check(&clerk, "k", "old");
+
+        // The majority elects another leader, and changes the value.
+        let leader = replicas.leader();
         let (majority, minority) = group.make_partition(leader);
         group.partition(&majority, &minority);
-        let in_majority = h.make_clerk_to(&majority);
-        h.put(&in_majority, "k", "new");
+        let in_majority = harness.make_clerk_to(&majority);
+        harness.put(&in_majority, "k", "new");
         assert!(
-            running.server(leader).rsm().raft().state().is_leader(),
+            replicas.server(leader).rsm().raft().state().is_leader(),
             "it knows of no other leader"
         );
-        // Read directly on the server, and by RPC.
+
+        // The old leader must answer neither a direct read nor an RPC.
         let look = |machine: &append::Machine| machine.get("k");
-        let answer = running.server(leader).rsm().read(Duration::from_millis(200), look);
+        let answer = replicas.server(leader).rsm().read(Duration::from_millis(200), look);
         assert_eq!(answer, Err(rsm::ReadError::TimedOut));
-        let client = h.cluster().make_client();
+        let client = harness.cluster().make_client();
         let args = append::GetArgs { key: "k".to_owned() };
         let reply = client.call::<append::Get>(group.server_name(leader), &args).unwrap();
         assert_eq!(reply.outcome, Err(kvapi::Error::WrongLeader));
+
         // A clerk that asks this server first must get its answer from the majority.
-        h.check(&ck, "k", "new");
+        harness.check(&clerk, "k", "new");
         group.connect_all();
-        h.check(&ck, "k", "new");
-        h.cleanup();
+        harness.check(&clerk, "k", "new");
+        harness.cleanup();
     });
 }
 
@@ -131,19 +153,20 @@ fn a_deposed_leader_serves_no_stale_read() {
 #[test]
 fn a_follower_serves_no_read() {
     lab_test!(|| {
-        let (h, running) = Servers::new(3).set_up_reading(Reads::ReadIndex);
-        let group = h.cluster().group(0);
-        h.cluster().begin("Test: a follower's read");
-        let ck = h.make_clerk();
-        h.put(&ck, "k", "old");
-        let leader = running.leader();
-        let client = h.cluster().make_client();
-        for i in (0..3).filter(|&i| i != leader) {
+        let (harness, replicas) = Servers::new(3).set_up_reading(Reads::ReadIndex);
+        let group = harness.cluster().group(0);
+        harness.cluster().begin("Test: a follower's read");
+        let clerk = harness.make_clerk();
+        harness.put(&clerk, "k", "old");
+
+        let leader = replicas.leader();
+        let client = harness.cluster().make_client();
+        for server in (0..3).filter(|&server| server != leader) {
             let args = append::GetArgs { key: "k".to_owned() };
-            let reply = client.call::<append::Get>(group.server_name(i), &args).unwrap();
+            let reply = client.call::<append::Get>(group.server_name(server), &args).unwrap();
             assert_eq!(reply.outcome, Err(kvapi::Error::WrongLeader));
         }
-        h.cleanup();
+        harness.cleanup();
     });
 }
 
@@ -151,36 +174,42 @@ fn a_follower_serves_no_read() {
 #[test]
 fn a_pending_read_ends_with_the_leader() {
     lab_test!(|| {
-        let (h, running) = Servers::new(3).set_up_reading(Reads::ReadIndex);
-        let group = h.cluster().group(0);
-        h.cluster().begin("Test: pending reads");
-        let ck = h.make_clerk();
-        h.put(&ck, "k", "v");
-        let leader = running.leader();
-        group.disconnect_all(leader);
-        let read = |timeout| {
-            let raft = running.server(leader).rsm().raft().clone();
+        let (harness, replicas) = Servers::new(3).set_up_reading(Reads::ReadIndex);
+        let group = harness.cluster().group(0);
+        harness.cluster().begin("Test: pending reads");
+        let clerk = harness.make_clerk();
+        harness.put(&clerk, "k", "v");
+        let spawn_read = |server, timeout| {
+            let raft = replicas.server(server).rsm().raft().clone();
             tester::spawn(move || raft.read_index(timeout))
         };
-        let healed = read(Duration::from_secs(60));
-        let brief = read(Duration::from_millis(100));
-        let timed_out = brief.join().unwrap();
-        assert_eq!(timed_out, Err(raft::ReadError::TimedOut), "the read of a cut-off leader");
-        let _ = running.leader_besides(leader);
-        group.connect_one(leader);
-        let healed = healed.join().unwrap();
-        assert_eq!(healed, Err(raft::ReadError::NotLeader), "the read of a deposed leader");
-        let leader = running.leader();
+
+        // At a leader that is cut off, a read waits until its timeout.
+        let leader = replicas.leader();
         group.disconnect_all(leader);
-        let raft = running.server(leader).rsm().raft().clone();
+        let long_read = spawn_read(leader, LONG_TIMEOUT);
+        let short_read = spawn_read(leader, Duration::from_millis(100));
+        let timed_out = short_read.join().unwrap();
+        assert_eq!(timed_out, Err(raft::ReadError::TimedOut), "the read of a cut-off leader");
+
+        // A read with more time ends when that leader steps down.
+        let _ = replicas.leader_besides(leader);
+        group.connect_one(leader);
+        let deposed = long_read.join().unwrap();
+        assert_eq!(deposed, Err(raft::ReadError::NotLeader), "the read of a deposed leader");
+
+        // A read also ends when its server is killed.
+        let leader = replicas.leader();
+        group.disconnect_all(leader);
+        let raft = replicas.server(leader).rsm().raft().clone();
         let waiting = {
             let raft = raft.clone();
-            tester::spawn(move || raft.read_index(Duration::from_secs(60)))
+            tester::spawn(move || raft.read_index(LONG_TIMEOUT))
         };
         labrt::sleep(Duration::from_millis(50));
         raft.kill();
         assert!(waiting.join().unwrap().is_err());
-        h.cleanup();
+        harness.cleanup();
     });
 }
 
@@ -192,13 +221,14 @@ fn read_index_in_the_versioned_service() {
             clients: 5,
             crash: true,
             partitions: true,
-            max_raft_state: Some(1000),
+            max_raft_state: Some(MAX_RAFT_STATE),
             ..GenericTest::new("ReadIndex")
         };
         let (harness, _) =
             Servers::of(&test).set_up_versioned_with(&test.title(), test.random_keys, |server| {
                 server.with_reads(Reads::ReadIndex)
             });
+
         let clerk = harness.make_clerk();
         assert_eq!(clerk.get("nothing"), Err(kvapi::Error::NoKey));
         test.run(&harness);

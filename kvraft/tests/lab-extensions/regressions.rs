@@ -1,55 +1,83 @@
-//! Mistakes that authors of earlier editions made. Each test fails if this service makes the same
-//! mistake.
+//! Mistakes that were made in solutions to earlier editions of the course. Each test describes one,
+//! and fails if the append service makes it too.
+//!
+//! Clients append `element(client, number)`, a unique text, so a value shows which Appends were
+//! executed and how often. A `max_raft_state` of 1 causes a snapshot after every command.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use kvraft::append::{Change, GetArgs, PutAppendArgs, Reply, Request, RequestId, SessionId, Stamp};
+use kvraft::append::{
+    Change, GetArgs, KvServer, Machine, PutAppendArgs, Reply, Request, RequestId, SessionId, Stamp,
+};
 use raft::InstallSnapshot;
 use raft::messages::InstallSnapshotArgs;
 use tester::kv::ELECTION_TIMEOUT;
 use tester::kv::append::{AppendHarness, check_concurrent_appends, element};
-use tester::{assert_eq, lab_test};
+use tester::{Group, assert_eq, lab_test};
 
-use crate::harness::Servers;
+use crate::harness::{Running, Servers};
+
+/// The value that the first `count` Appends of a client leave.
+fn elements(client: usize, count: usize) -> String {
+    (0..count).map(|number| element(client, number)).collect()
+}
+
+/// An Append with the given number in a session, for tests that bypass the clerk.
+fn append_request(session: u64, number: u64, key: &str, text: String) -> Request {
+    let write = RequestId { session: SessionId::new(session), opened: Stamp::ZERO, number };
+    Request::Write(PutAppendArgs { write, key: key.to_owned(), change: Change::Append(text) })
+}
 
 /// The last Append before a restart was in the value twice. The servers had executed it but had not
 /// recorded its number, or had lost the record with the snapshot. So the clerk's repetition after
 /// the restart was new to them.
 #[test]
 fn the_last_append_before_a_restart_is_not_doubled() {
+    const CLIENTS: usize = 3;
+    const APPENDS_PER_CLIENT: usize = 40;
+    /// These two spread the restarts over the 120 Appends.
+    const RESTARTS: usize = 8;
+    const APPENDS_PER_RESTART: usize = 13;
+
     for max_raft_state in [None, Some(1)] {
         lab_test!(move || {
-            const CLIENTS: usize = 3;
-            let (h, _) = Servers { max_raft_state, ..Servers::new(3) }.set_up();
-            let group = h.cluster().group(0);
-            h.cluster().begin("Test: the last Append before a restart");
+            let (harness, _) = Servers { max_raft_state, ..Servers::new(3) }.set_up();
+            let group = harness.cluster().group(0);
+            harness.cluster().begin("Test: the last Append before a restart");
+
             let started = Arc::new(AtomicUsize::new(0));
-            let (theirs, count) = (h.clone(), Arc::clone(&started));
-            let clients = h.spawn_clients(CLIENTS, move |me, ck| {
-                for number in 0..40 {
-                    count.fetch_add(1, Ordering::SeqCst);
-                    theirs.append(ck, &me.to_string(), &element(me, number));
+            let clients = harness.spawn_clients(CLIENTS, {
+                let harness = harness.clone();
+                let started = Arc::clone(&started);
+                move |me, clerk| {
+                    for number in 0..APPENDS_PER_CLIENT {
+                        started.fetch_add(1, Ordering::SeqCst);
+                        harness.append(clerk, &me.to_string(), &element(me, number));
+                    }
                 }
             });
+
             // The replies to the requests in progress are lost, and their clerks repeat the
             // requests after the restart.
-            for stop in (1..=8).map(|stop| stop * 13) {
-                while started.load(Ordering::SeqCst) < stop {
+            for restart in 1..=RESTARTS {
+                while started.load(Ordering::SeqCst) < restart * APPENDS_PER_RESTART {
                     labrt::sleep(Duration::from_micros(labrt::random_range(50..2000)));
                 }
                 group.shutdown();
                 group.start_servers();
             }
-            clients.into_iter().for_each(AppendHarness::join);
-            let ck = h.make_clerk();
-            for me in 0..CLIENTS {
-                let expected: String = (0..40).map(|number| element(me, number)).collect();
-                h.check(&ck, &me.to_string(), &expected);
+            for client in clients {
+                AppendHarness::join(client);
             }
-            h.cleanup();
+
+            let clerk = harness.make_clerk();
+            for me in 0..CLIENTS {
+                harness.check(&clerk, &me.to_string(), &elements(me, APPENDS_PER_CLIENT));
+            }
+            harness.cleanup();
         });
     }
 }
@@ -60,33 +88,38 @@ fn the_last_append_before_a_restart_is_not_doubled() {
 /// requests but cannot commit them.
 #[test]
 fn a_clerk_leaves_a_leader_that_is_cut_off() {
+    /// Enough for an election and for the clerk's timeout at the old leader.
+    const MAX_FAILOVER: Duration = Duration::from_secs(5);
+
     lab_test!(|| {
-        let (h, running) = Servers::new(5).set_up();
-        let group = h.cluster().group(0);
-        h.cluster().begin("Test: a clerk leaves a leader that is cut off");
-        let ck = h.make_clerk();
-        h.put(&ck, "k", "a");
-        let leader = running.leader();
+        let (harness, replicas) = Servers::new(5).set_up();
+        let group = harness.cluster().group(0);
+        harness.cluster().begin("Test: a clerk leaves a leader that is cut off");
+        let clerk = harness.make_clerk();
+        harness.put(&clerk, "k", "a");
+        let append_in_time = |text, expected| {
+            let began = labrt::now();
+            harness.append(&clerk, "k", text);
+            harness.check(&clerk, "k", expected);
+            let took = began.elapsed();
+            assert!(took < MAX_FAILOVER, "took {took:?}");
+        };
+
+        let leader = replicas.leader();
         let (majority, minority) = group.make_partition(leader);
         group.partition(&majority, &minority);
-        let begun = labrt::now();
-        h.append(&ck, "k", "b");
-        h.check(&ck, "k", "ab");
-        let took = begun.elapsed();
-        assert!(took < Duration::from_secs(5), "took {took:?}");
+        append_in_time("b", "ab");
+
         // If the leader cannot be reached at all, the missing reply must make the clerk try another
         // server, too.
-        let leader = running.leader_besides(leader);
-        ck.client().disconnect(group.server_name(leader));
+        let leader = replicas.leader_besides(leader);
+        clerk.client().disconnect(group.server_name(leader));
         group.connect_all();
         group.disconnect_all(leader);
-        let begun = labrt::now();
-        h.append(&ck, "k", "c");
-        h.check(&ck, "k", "abc");
-        let took = begun.elapsed();
-        assert!(took < Duration::from_secs(5), "took {took:?}");
+        append_in_time("c", "abc");
+
         group.connect_all();
-        h.cleanup();
+        harness.cleanup();
     });
 }
 
@@ -100,48 +133,50 @@ fn a_waiter_is_cleared_once() {
     lab_test!(|| {
         const CALLERS: u64 = 8;
         const CALLS: u64 = 40;
-        let (h, running) = Servers::new(1).set_up();
-        h.cluster().begin("Test: a waiter is cleared once");
-        let ck = h.make_clerk();
-        h.put(&ck, "k", "");
-        let leader = running.server(running.leader());
+        let (harness, replicas) = Servers::new(1).set_up();
+        harness.cluster().begin("Test: a waiter is cleared once");
+        let clerk = harness.make_clerk();
+        harness.put(&clerk, "k", "");
+
+        let leader = replicas.server(replicas.leader());
         let callers: Vec<_> = (0..CALLERS)
             .map(|me| {
                 let server = leader.clone();
-                tester::spawn(move || {
-                    let mut in_time = 0;
-                    for number in 1..=CALLS {
-                        let key = format!("{me}/{number}");
-                        let write =
-                            RequestId { session: SessionId::new(me), opened: Stamp::ZERO, number };
-                        let change = Change::Append(key.clone());
-                        let args = PutAppendArgs { write, key: key.clone(), change };
-                        // In most cases there is no pause: a single server executes a request at
-                        // the moment of its arrival.
-                        let timeout = Duration::from_micros(labrt::random_range(0..4) / 3 * 100);
-                        let _ = server.rsm().submit_within(timeout, Request::Write(args));
-                        // Without a limit: this request must be answered, and with its own value if
-                        // the other one was executed at all.
-                        let get = server.rsm().submit(Request::Get(GetArgs { key: key.clone() }));
-                        match get {
-                            Ok(Reply::Get(value)) => {
-                                let value = value.unwrap_or_default();
-                                assert!(value.is_empty() || *value == *key, "{key}: got {value:?}");
-                                in_time += u64::from(!value.is_empty());
-                            }
-                            other => panic!("a Get gave {other:?}"),
-                        }
-                    }
-                    in_time
-                })
+                tester::spawn(move || append_with_racing_timeouts(&server, me, CALLS))
             })
             .collect();
         let executed: u64 = callers.into_iter().map(AppendHarness::join).sum();
+
         // The log keeps its order: requests that were proposed before the Get are executed before
         // it.
         assert_eq!(executed, CALLERS * CALLS);
-        h.cleanup();
+        harness.cleanup();
     });
+}
+
+/// Appends to `calls` new keys, with timeouts that race with the execution, and reads each key
+/// back. Returns how many of the Appends the reads have seen.
+fn append_with_racing_timeouts(server: &KvServer, session: u64, calls: u64) -> u64 {
+    let mut executed = 0;
+    for number in 1..=calls {
+        // Three timeouts in four are zero, because a single server executes a request at the moment
+        // of its arrival.
+        let timeout_micros = if labrt::random_range(0..4_u64) == 3 { 100 } else { 0 };
+        let key = format!("{session}/{number}");
+        let append = append_request(session, number, &key, key.clone());
+        let _ = server.rsm().submit_within(Duration::from_micros(timeout_micros), append);
+
+        // The Get has no timeout, so it must be answered, and with the value of its own key.
+        let value = match server.rsm().submit(Request::Get(GetArgs { key: key.clone() })) {
+            Ok(Reply::Get(value)) => value.unwrap_or_default(),
+            other => panic!("a Get gave {other:?}"),
+        };
+        if !value.is_empty() {
+            assert!(*value == *key, "{key}: got {value:?}");
+            executed += 1;
+        }
+    }
+    executed
 }
 
 /// The service took a snapshot while it held the lock under which it applied commands, and waited
@@ -152,25 +187,36 @@ fn a_waiter_is_cleared_once() {
 fn taking_snapshots_and_applying_do_not_wait_for_each_other() {
     lab_test!(|| {
         const CLIENTS: usize = 8;
-        let (h, running) = Servers { max_raft_state: Some(1), ..Servers::new(3) }.set_up();
-        h.cluster().begin("Test: snapshots while applying");
-        let ck = h.make_clerk();
-        h.put(&ck, "k", "");
-        let theirs = h.clone();
-        let clients = h.spawn_clients(CLIENTS, move |me, ck| {
-            (0..25).for_each(|number| theirs.append(ck, "k", &element(me, number)));
+        const APPENDS: usize = 25;
+        let (harness, replicas) = Servers { max_raft_state: Some(1), ..Servers::new(3) }.set_up();
+        harness.cluster().begin("Test: snapshots while applying");
+        let clerk = harness.make_clerk();
+        harness.put(&clerk, "k", "");
+
+        let clients = harness.spawn_clients(CLIENTS, {
+            let harness = harness.clone();
+            move |me, clerk| {
+                for number in 0..APPENDS {
+                    harness.append(clerk, "k", &element(me, number));
+                }
+            }
         });
+
+        // Meanwhile, compete for the locks of the machine and of Raft on every server.
         for _ in 0..50 {
-            for i in 0..3 {
-                let _ = running.server(i).rsm().with_machine(|machine| machine.get("k"));
-                let _ = running.server(i).rsm().raft().persist_bytes();
+            for server in 0..3 {
+                let _ = replicas.server(server).rsm().with_machine(|machine| machine.get("k"));
+                let _ = replicas.server(server).rsm().raft().persist_bytes();
             }
             labrt::sleep(Duration::from_millis(1));
         }
-        clients.into_iter().for_each(AppendHarness::join);
-        check_concurrent_appends(&h.get(&ck, "k"), &[25; CLIENTS]);
-        assert!(h.cluster().group(0).snapshot_size() > 0);
-        h.cleanup();
+
+        for client in clients {
+            AppendHarness::join(client);
+        }
+        check_concurrent_appends(&harness.get(&clerk, "k"), &[APPENDS; CLIENTS]);
+        assert!(harness.cluster().group(0).snapshot_size() > 0);
+        harness.cleanup();
     });
 }
 
@@ -180,37 +226,41 @@ fn taking_snapshots_and_applying_do_not_wait_for_each_other() {
 #[test]
 fn indexes_are_right_after_the_log_was_trimmed() {
     lab_test!(|| {
-        let (h, running) = Servers { max_raft_state: Some(200), ..Servers::new(3) }.set_up();
-        let group = h.cluster().group(0);
-        h.cluster().begin("Test: followers that lag behind a trimmed log");
-        let ck = h.make_clerk();
+        let (harness, replicas) = Servers { max_raft_state: Some(200), ..Servers::new(3) }.set_up();
+        let group = harness.cluster().group(0);
+        harness.cluster().begin("Test: followers that lag behind a trimmed log");
+        let clerk = harness.make_clerk();
+
         let mut written = 0;
-        for away in 1..=9 {
-            let follower = (running.leader() + 1 + away % 2) % 3;
+        for round in 1..=9 {
+            // The two followers take turns at being cut off.
+            let follower = (replicas.leader() + 1 + round % 2) % 3;
             group.disconnect_all(follower);
             // Fewer commands than there are between two snapshots, about as many, or more.
-            for _ in 0..away * 2 {
-                h.append(&ck, "k", &element(0, written));
+            for _ in 0..round * 2 {
+                harness.append(&clerk, "k", &element(0, written));
                 written += 1;
             }
             group.connect_one(follower);
-            if away % 3 == 0 {
+
+            if round % 3 == 0 {
                 // The next leader has a trimmed log, too.
-                let leader = running.leader();
+                let leader = replicas.leader();
                 group.disconnect_all(leader);
-                h.append(&ck, "k", &element(0, written));
+                harness.append(&clerk, "k", &element(0, written));
                 written += 1;
                 group.connect_one(leader);
             }
         }
-        let expected: String = (0..written).map(|number| element(0, number)).collect();
-        h.check(&ck, "k", &expected);
+
+        let expected = elements(0, written);
+        harness.check(&clerk, "k", &expected);
         labrt::sleep(ELECTION_TIMEOUT);
-        for i in 0..3 {
-            let value = running.server(i).rsm().with_machine(|machine| machine.get("k"));
-            assert_eq!(value.as_deref(), Some(&expected), "server {i}");
+        for server in 0..3 {
+            let value = replicas.server(server).rsm().with_machine(|machine| machine.get("k"));
+            assert_eq!(value.as_deref(), Some(&expected), "server {server}");
         }
-        h.cleanup();
+        harness.cleanup();
     });
 }
 
@@ -225,65 +275,101 @@ fn indexes_are_right_after_the_log_was_trimmed() {
 #[test]
 fn a_crash_between_snapshot_and_trimmed_log_repeats_nothing() {
     lab_test!(|| {
-        const ROUNDS: usize = 30;
+        const MIN_ROUNDS: usize = 30;
         /// After this many rounds there was a crash between the two writes under every seed.
-        const ROUNDS_MAX: usize = 300;
-        let (h, running) = Servers { max_raft_state: Some(1), ..Servers::new(1) }.set_up();
-        let group = h.cluster().group(0);
-        h.cluster().begin("Test: crash between the snapshot and the trimmed log");
+        const MAX_ROUNDS: usize = 300;
+        let (harness, replicas) = Servers { max_raft_state: Some(1), ..Servers::new(1) }.set_up();
+        let group = harness.cluster().group(0);
+        harness.cluster().begin("Test: crash between the snapshot and the trimmed log");
+
         // There is no history, because most of the writes are sent without a clerk.
-        let ck = h.make_clerk();
-        ck.bare().append("k", "").expect("a new session");
-        let writes = || {
-            running.server(0).rsm().with_machine(|machine| machine.sessions().now().get() as usize)
-        };
-        let mut expected = String::new();
-        let mut between = 0;
-        for number in 0..ROUNDS_MAX {
-            if number >= ROUNDS && (between > 0 || !labrt::is_simulated()) {
+        let clerk = harness.make_clerk();
+        clerk.bare().append("k", "").expect("a new session");
+        let count_writes =
+            || replicas.server(0).rsm().with_machine(|machine| machine.sessions().now().get());
+
+        let mut has_crashed_between = false;
+        for round in 0..MAX_ROUNDS {
+            if round >= MIN_ROUNDS && (has_crashed_between || !labrt::is_simulated()) {
                 break;
             }
             labrt::sleep(Duration::from_millis(10));
-            let before = (group.log_size(), group.snapshot_size(), writes());
-            let session = SessionId::new(1);
-            let write = RequestId { session, opened: Stamp::ZERO, number: number as u64 + 1 };
-            let change = Change::Append(element(0, number));
-            let args = PutAppendArgs { write, key: "k".to_owned(), change };
-            // Run on the server's node, so that the request ends with the power cut.
-            let (server, request) = (running.server(0), Request::Write(args.clone()));
-            running.node(0).spawn_detached("append", move || {
-                let _ = server.rsm().submit(request);
-            });
-            let logged = || group.log_size() > before.0;
-            let covered = || group.snapshot_size() > before.1;
-            // The crash comes at a random step. In every second round it comes between the two
-            // writes, if this task runs at that moment.
-            let hunting = number % 2 == 0;
-            for _ in 0..if hunting { 60 } else { labrt::random_range(0..25) } {
-                if hunting && logged() && covered() {
-                    break;
-                }
-                labrt::yield_now();
-            }
-            if group.crash_server(0).is_err() {
-                group.shutdown_server(0);
-            }
-            let (logged, covered) = (logged(), covered());
-            between += usize::from(logged && covered);
+            let disk_before = DiskSizes::of(&group);
+            let writes_before = count_writes();
+
+            let request = || append_request(1, round as u64 + 1, "k", element(0, round));
+            crash_during(request(), round, &group, &replicas, &disk_before);
+            let disk = DiskSizes::of(&group);
+            let is_in_log = disk.log > disk_before.log;
+            let is_in_snapshot = disk.snapshot > disk_before.snapshot;
+            has_crashed_between |= is_in_log && is_in_snapshot;
+
+            // Restart, and retry until the server leads again.
             group.start_server(0);
             group.connect_one(0);
-            let request = || Request::Write(args.clone());
-            while !matches!(running.server(0).rsm().submit(request()), Ok(Reply::Write(Ok(())))) {
+            while replicas.server(0).rsm().submit(request()) != Ok(Reply::Write(Ok(()))) {
                 labrt::sleep(Duration::from_millis(20));
             }
-            expected.push_str(&element(0, number));
-            assert_eq!(ck.bare().get("k"), expected, "round {number}");
-            let executed = writes() - before.2;
-            assert_eq!(executed, usize::from(logged || covered) + 1, "round {number}");
+
+            // The service counts the retry, and the first copy if it was saved in either place.
+            assert_eq!(clerk.bare().get("k"), elements(0, round + 1), "round {round}");
+            let expected_writes = if is_in_log || is_in_snapshot { 2 } else { 1 };
+            assert_eq!(count_writes() - writes_before, expected_writes, "round {round}");
         }
-        assert!(!labrt::is_simulated() || between > 0, "no crash came between the two writes");
-        h.cleanup();
+
+        if labrt::is_simulated() {
+            assert!(has_crashed_between, "no crash came between the two writes");
+        }
+        harness.cleanup();
     });
+}
+
+/// The bytes on the disk of a group's only server.
+struct DiskSizes {
+    log: usize,
+    snapshot: usize,
+}
+
+impl DiskSizes {
+    fn of(group: &Group) -> DiskSizes {
+        DiskSizes { log: group.log_size(), snapshot: group.snapshot_size() }
+    }
+}
+
+/// Submits a request, and crashes the server while it works on it. An odd round picks a random
+/// step. An even one waits for the moment at which both the log and the snapshot have grown.
+fn crash_during(
+    request: Request,
+    round: usize,
+    group: &Group,
+    replicas: &Running<Machine>,
+    disk_before: &DiskSizes,
+) {
+    /// This task may miss that moment, so it waits only for this many task switches.
+    const MAX_AIMED_STEPS: i32 = 60;
+    const MAX_RANDOM_STEPS: i32 = 25;
+
+    // Run on the server's node, so that the request ends with the power cut.
+    let server = replicas.server(0);
+    replicas.node(0).spawn_detached("append", move || {
+        let _ = server.rsm().submit(request);
+    });
+
+    let is_aimed = round.is_multiple_of(2);
+    let steps = if is_aimed { MAX_AIMED_STEPS } else { labrt::random_range(0..MAX_RANDOM_STEPS) };
+    for _ in 0..steps {
+        if is_aimed
+            && group.log_size() > disk_before.log
+            && group.snapshot_size() > disk_before.snapshot
+        {
+            break;
+        }
+        labrt::yield_now();
+    }
+
+    if group.crash_server(0).is_err() {
+        group.shutdown_server(0);
+    }
 }
 
 /// A snapshot of the leader arrives late, when the service has already executed more commands than
@@ -292,40 +378,45 @@ fn a_crash_between_snapshot_and_trimmed_log_repeats_nothing() {
 #[test]
 fn a_late_snapshot_does_not_take_the_service_back() {
     lab_test!(|| {
-        let (h, running) = Servers { max_raft_state: Some(1), ..Servers::new(3) }.set_up();
-        let group = h.cluster().group(0);
-        h.cluster().begin("Test: a snapshot that comes late");
-        let ck = h.make_clerk();
+        let (harness, replicas) = Servers { max_raft_state: Some(1), ..Servers::new(3) }.set_up();
+        let group = harness.cluster().group(0);
+        harness.cluster().begin("Test: a snapshot that comes late");
+        let clerk = harness.make_clerk();
+
+        // Keep an early snapshot, and let all servers get well beyond it.
         for number in 0..5 {
-            h.append(&ck, "k", &element(0, number));
+            harness.append(&clerk, "k", &element(0, number));
         }
-        let leader = running.leader();
-        let raft = running.server(leader).rsm().raft().clone();
-        let old = raft
+        let leader = replicas.leader();
+        let raft = replicas.server(leader).rsm().raft().clone();
+        let old_snapshot = raft
             .inspect(|node| node.snapshot().cloned())
             .expect("Raft has a snapshot after 5 commands");
         for number in 5..20 {
-            h.append(&ck, "k", &element(0, number));
+            harness.append(&clerk, "k", &element(0, number));
         }
-        let expected: String = (0..20).map(|number| element(0, number)).collect();
+        let expected = elements(0, 20);
         labrt::sleep(ELECTION_TIMEOUT);
+
+        // Deliver it to each follower, as if the leader's message had been delayed.
         let (term, id) = raft.inspect(|node| (node.term(), node.id()));
         assert!(raft.state().is_leader(), "nothing has happened that deposes a leader");
-        let args = InstallSnapshotArgs { term, leader: id, snapshot: old };
-        for follower in (0..3).filter(|&i| i != leader) {
-            let client = h.cluster().make_client();
+        let args = InstallSnapshotArgs { term, leader: id, snapshot: old_snapshot };
+        for follower in (0..3).filter(|&server| server != leader) {
+            let client = harness.cluster().make_client();
             client
                 .call::<InstallSnapshot>(group.server_name(follower), &args)
                 .expect("a reliable network");
             labrt::sleep(Duration::from_millis(50));
-            let value = running.server(follower).rsm().with_machine(|machine| machine.get("k"));
+            let value = replicas.server(follower).rsm().with_machine(|machine| machine.get("k"));
             assert_eq!(value.as_deref(), Some(&expected), "server {follower} went back");
         }
+
         // The service continues from its present state.
         group.disconnect_all(leader);
-        h.append(&ck, "k", &element(0, 20));
-        h.check(&ck, "k", &(expected + &element(0, 20)));
-        h.cleanup();
+        harness.append(&clerk, "k", &element(0, 20));
+        harness.check(&clerk, "k", &(expected + &element(0, 20)));
+        harness.cleanup();
     });
 }
 
@@ -337,23 +428,27 @@ fn the_snapshot_threshold_is_not_zero() {
     lab_test!(|| {
         const LIMIT: usize = 2000;
         const APPENDS: usize = 200;
-        let (h, running) = Servers { max_raft_state: Some(LIMIT), ..Servers::new(1) }.set_up();
-        h.cluster().begin("Test: commands to a snapshot");
-        let ck = h.make_clerk();
-        let raft = running.server(0).rsm().raft().clone();
-        let mut ends = BTreeSet::new();
-        let mut largest = 0;
+        let (harness, replicas) =
+            Servers { max_raft_state: Some(LIMIT), ..Servers::new(1) }.set_up();
+        harness.cluster().begin("Test: commands to a snapshot");
+        let clerk = harness.make_clerk();
+        let raft = replicas.server(0).rsm().raft().clone();
+
+        // Each snapshot moves the beginning of the log, so count the different beginnings.
+        let mut log_bases = BTreeSet::new();
+        let mut largest_log = 0;
         for number in 0..APPENDS {
-            h.append(&ck, "k", &element(0, number));
+            harness.append(&clerk, "k", &element(0, number));
             labrt::sleep(Duration::from_millis(1));
-            ends.insert(raft.inspect(|node| node.base().index));
-            largest = largest.max(h.cluster().group(0).log_size());
+            log_bases.insert(raft.inspect(|node| node.base().index));
+            largest_log = largest_log.max(harness.cluster().group(0).log_size());
         }
-        let snapshots = ends.len() - 1;
+
+        let snapshots = log_bases.len() - 1;
         assert!(snapshots >= 1, "no snapshot was taken");
         assert!(snapshots * 10 <= APPENDS, "{snapshots} snapshots of {APPENDS} commands");
-        assert!(largest >= LIMIT / 4, "snapshots at {largest} of {LIMIT} bytes");
-        assert!(largest <= LIMIT + LIMIT / 4, "{largest} bytes, the limit is {LIMIT}");
-        h.cleanup();
+        assert!(largest_log >= LIMIT / 4, "snapshots at {largest_log} of {LIMIT} bytes");
+        assert!(largest_log <= LIMIT + LIMIT / 4, "{largest_log} bytes, the limit is {LIMIT}");
+        harness.cleanup();
     });
 }

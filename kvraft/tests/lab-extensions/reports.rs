@@ -1,4 +1,5 @@
-//! The stories of checks that this service fails on purpose, and of runs that are correct.
+//! Tests of the *story* in a failure report: the steps that the test framework reconstructs from a
+//! run. It must explain a real failure, and must never accuse a server in a correct run.
 
 use kvapi::Version;
 use tester::TestOptions;
@@ -6,40 +7,56 @@ use tester::kv::GenericTest;
 
 use crate::harness::{MAX_RAFT_STATE, generic, set_up};
 
+/// Fails the check of the snapshot size on purpose, by storing 20,000 bytes where 500 are allowed.
+fn exceed_snapshot_limit() {
+    let test = GenericTest { max_raft_state: Some(MAX_RAFT_STATE), ..GenericTest::new("a report") };
+    let (harness, _) = set_up(&test);
+    let clerk = harness.make_clerk();
+    let group = harness.cluster().group(0);
+    for key in 0..200 {
+        harness.put_at_least_once(&clerk, &key.to_string(), &"v".repeat(100), Version::ZERO);
+    }
+
+    // A snapshot of exactly the allowed size passes, so only the second check fails.
+    group.check_snapshot_size(group.snapshot_size());
+    group.check_snapshot_size(500);
+}
+
+/// The story also gives the size of the server's first snapshot, which shows the growth.
 #[test]
 fn a_snapshot_over_the_limit_is_told_with_the_first_one() {
     let mut settings = runner::Settings::default();
     settings.seed = Some(1);
-    let (test, options) = (runner::TestId::new("large_snapshot", "kvraft"), TestOptions::default());
-    let body = || {
-        let test = GenericTest::new("a report");
-        let (h, _) = set_up(&GenericTest { max_raft_state: Some(MAX_RAFT_STATE), ..test });
-        let (ck, group) = (h.make_clerk(), h.cluster().group(0));
-        for key in 0..200 {
-            h.put_at_least_once(&ck, &key.to_string(), &"v".repeat(100), Version::ZERO);
-        }
-        group.check_snapshot_size(group.snapshot_size());
-        group.check_snapshot_size(500);
-    };
-    let failed = runner::judge(&test, &options, &settings, body).failures.remove(0);
-    assert!(failed.report[0].contains(" > 500)"), "{:?}", failed.report);
-    assert!(failed.story.join("\n").contains("bytes), its first"), "{:?}", failed.story);
+    let test = runner::TestId::new("large_snapshot", "kvraft");
+
+    let judgement = runner::judge(&test, &TestOptions::default(), &settings, exceed_snapshot_limit);
+
+    let failure = &judgement.failures[0];
+    assert!(failure.report[0].contains(" > 500)"), "{:?}", failure.report);
+    assert!(failure.story.join("\n").contains("bytes), its first"), "{:?}", failure.story);
 }
 
-/// Losses, partitions, restarts and snapshots.
+/// Runs a correct service through losses, partitions, restarts and snapshots.
 fn troubled_service() {
     tester::lab_test!(|| {
-        let (reliable, crash, partitions) = (false, true, true);
-        let (test, max_raft_state) = (GenericTest::new("stories"), Some(MAX_RAFT_STATE));
-        generic(&GenericTest { clients: 2, reliable, crash, partitions, max_raft_state, ..test });
+        generic(&GenericTest {
+            clients: 2,
+            reliable: false,
+            crash: true,
+            partitions: true,
+            max_raft_state: Some(MAX_RAFT_STATE),
+            ..GenericTest::new("stories")
+        });
     });
 }
 
+/// Under one seed, checks the stories that a failure at two random moments would get.
 #[test]
 fn a_correct_run_is_never_accused() {
     runner::audit_stories(1, 2, troubled_service);
 }
 
+/// Repeats that audit under ten seeds, at ten moments each.
 #[test]
 #[ignore = "endurance"]
 fn many_correct_runs_are_never_accused() {

@@ -1,28 +1,30 @@
-//! What only these tests ask of the running servers.
+//! Further ways to reach the [`Running`] servers without the network, which no lab test needs.
 
 use std::time::Duration;
 
 use kvraft::Replica;
-use raft::Raft;
 use rsm::StateMachine;
-use tester::OnNode;
 
 use crate::harness::Running;
 
 impl<M: StateMachine> Running<M> {
-    /// A server. Calls run on the caller's node.
-    pub fn server(&self, i: usize) -> Replica<M> {
-        self.replica(i).call(Replica::clone)
+    /// A handle to a server. Unlike with [`Running::replica`], calls run on the caller's node.
+    pub fn server(&self, server: usize) -> Replica<M> {
+        self.replica(server).call(Replica::clone)
     }
 
     /// Waits for a leader other than `old`, and returns its number.
     pub fn leader_besides(&self, old: usize) -> usize {
-        for _ in 0..1000 {
-            let leads = |(i, raft): &(usize, OnNode<Raft>)| *i != old && raft.state().is_leader();
-            if let Some((leader, _)) = self.rafts().into_iter().find(leads) {
-                return leader;
+        const POLL_INTERVAL: Duration = Duration::from_millis(10);
+        const MAX_POLLS: usize = 1000;
+
+        for _ in 0..MAX_POLLS {
+            for (server, raft) in self.rafts() {
+                if server != old && raft.state().is_leader() {
+                    return server;
+                }
             }
-            labrt::sleep(Duration::from_millis(10));
+            labrt::sleep(POLL_INTERVAL);
         }
         panic!("no leader besides {old} in ten seconds")
     }

@@ -1,4 +1,8 @@
 //! Sessions end in the order of the log, and later requests of an ended session are rejected.
+//!
+//! A session holds the number of a client's last write. It ends after one to two *windows* of other
+//! clients' writes, and these tests choose tiny windows. `clerk.bare()` makes calls that the
+//! harness does not record in its history.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,17 +15,37 @@ use kvraft::append::{
     Change, Clerk, Machine, PutAppend, PutAppendArgs, PutAppendError, PutAppendReply, RequestId,
     SessionId, Sessions, Stamp, Time, TimeReply,
 };
-use labrpc::{Network, Server, Service};
+use labrpc::{ClientEnd, Network, Server, Service};
 use rsm::{Request as _, Snapshot as _};
 use tester::kv::ELECTION_TIMEOUT;
 use tester::kv::append::{AppendHarness, element};
-use tester::{assert_eq, check_snapshots, lab_test};
+use tester::{Group, assert_eq, check_snapshots, lab_test};
 
 use crate::harness::Servers;
 
-fn append(session: u64, opened: Stamp, number: u64, key: &str, value: &str) -> PutAppendArgs {
-    let write = RequestId { session: SessionId::new(session), opened, number };
+/// The Append with this `number` in a session that was opened before any write.
+fn append_args(session: u64, number: u64, key: &str, value: &str) -> PutAppendArgs {
+    let write = RequestId { session: SessionId::new(session), opened: Stamp::ZERO, number };
     PutAppendArgs { write, key: key.to_owned(), change: Change::Append(value.to_owned()) }
+}
+
+/// Sends a write to all three servers without a clerk, and returns the answer of the only leader.
+fn send_to_leader(
+    harness: &AppendHarness,
+    group: &Group,
+    args: &PutAppendArgs,
+) -> Result<(), PutAppendError> {
+    let client = harness.cluster().make_client();
+    let mut decided = Vec::new();
+    for server in 0..3 {
+        if let Ok(reply) = client.call::<PutAppend>(group.server_name(server), args)
+            && reply.outcome != Err(PutAppendError::WrongLeader)
+        {
+            decided.push(reply.outcome);
+        }
+    }
+    assert_eq!(decided.len(), 1, "{decided:?}");
+    decided[0]
 }
 
 /// An executed request arrives again after its session has ended. Every leader rejects it, with and
@@ -31,62 +55,59 @@ fn a_late_duplicate_of_an_ended_session_is_refused() {
     for max_raft_state in [None, Some(1)] {
         lab_test!(move || {
             const WINDOW: u64 = 20;
-            let (h, running) =
+            let (harness, replicas) =
                 Servers { max_raft_state, ..Servers::new(3) }.set_up_with(Reads::Logged, WINDOW);
-            let group = h.cluster().group(0);
-            h.cluster().begin("Test: a late duplicate of an ended session");
-            let ck = h.make_clerk();
-            let idle = h.make_clerk();
-            h.append(&idle, "idle", "a");
-            h.append(&ck, "k", "");
-            let send = |args: &PutAppendArgs| {
-                // Sent to all servers, because one of them leads.
-                let client = h.cluster().make_client();
-                let answers = (0..3).map(|i| client.call::<PutAppend>(group.server_name(i), args));
-                let outcome =
-                    |reply: Result<kvraft::append::PutAppendReply, _>| Some(reply.ok()?.outcome);
-                let decided: Vec<_> = answers
-                    .filter_map(outcome)
-                    .filter(|outcome| *outcome != Err(PutAppendError::WrongLeader))
-                    .collect();
-                assert_eq!(decided.len(), 1, "{decided:?}");
-                decided[0]
-            };
-            let late = append(77, Stamp::ZERO, 1, "late", "once");
-            assert_eq!(send(&late), Ok(()));
-            assert_eq!(send(&late), Ok(()), "a repetition while the session lives");
+            let group = harness.cluster().group(0);
+            harness.cluster().begin("Test: a late duplicate of an ended session");
+            let clerk = harness.make_clerk();
+            let idle_clerk = harness.make_clerk();
+            harness.append(&idle_clerk, "idle", "a");
+            harness.append(&clerk, "k", "");
+
+            // A third client writes once, and repeats its request.
+            let late = append_args(77, 1, "late", "once");
+            let send_copy = || send_to_leader(&harness, &group, &late);
+            assert_eq!(send_copy(), Ok(()));
+            assert_eq!(send_copy(), Ok(()), "a repetition while the session lives");
+
+            // Two windows of other writes end its session.
             for number in 0..2 * WINDOW {
-                h.append(&ck, "k", &number.to_string());
+                harness.append(&clerk, "k", &number.to_string());
             }
-            let answer = send(&late);
+            let answer = send_copy();
             assert!(
                 matches!(answer, Err(PutAppendError::SessionEnded { .. })),
                 "a late duplicate of an ended session gets {answer:?}"
             );
+
             // The rule also holds after a restart.
             group.shutdown();
             group.start_servers();
-            h.append(&ck, "k", "!");
-            let answer = send(&late);
+            harness.append(&clerk, "k", "!");
+            let answer = send_copy();
             assert!(
                 matches!(answer, Err(PutAppendError::SessionEnded { .. })),
                 "after a restart, a late duplicate of an ended session gets {answer:?}: the \
                  sessions are lost"
             );
             // Not recorded in the history, like the requests that are sent without a clerk.
-            assert_eq!(ck.bare().get("late"), "once", "the late duplicate was executed");
+            assert_eq!(clerk.bare().get("late"), "once", "the late duplicate was executed");
+
             // A client that was idle for as long opens a new session, and its caller notices
-            // nothing.
-            h.check(&idle, "idle", "a"); // finds the leader, so that the append is sent once
-            h.append(&idle, "idle", "b");
-            h.check(&idle, "idle", "ab");
+            // nothing. Its Get finds the leader, so that the Append is sent only once.
+            harness.check(&idle_clerk, "idle", "a");
+            harness.append(&idle_clerk, "idle", "b");
+            harness.check(&idle_clerk, "idle", "ab");
+
+            // Once the followers have caught up, they have ended the same sessions.
             labrt::sleep(ELECTION_TIMEOUT);
-            let sessions =
-                |i| running.server(i).rsm().with_machine(|machine| machine.sessions().clone());
+            let sessions = |server| {
+                replicas.server(server).rsm().with_machine(|machine| machine.sessions().clone())
+            };
             assert_eq!(sessions(0), sessions(1));
             assert_eq!(sessions(0), sessions(2));
             assert!(sessions(0).len() as u64 <= 2 * WINDOW);
-            h.cleanup();
+            harness.cleanup();
         });
     }
 }
@@ -97,36 +118,41 @@ fn a_late_duplicate_of_an_ended_session_is_refused() {
 fn appends_are_executed_once_while_sessions_end() {
     lab_test!(|| {
         const CLIENTS: usize = 5;
-        let (h, _) = Servers { reliable: false, max_raft_state: Some(500), ..Servers::new(3) }
-            .set_up_with(Reads::Logged, 3);
-        let group = h.cluster().group(0);
-        h.cluster().begin("Test: sessions end while clients append");
+        const APPENDS: usize = 20;
+        const WINDOW: u64 = 3;
+        let (harness, _) =
+            Servers { reliable: false, max_raft_state: Some(500), ..Servers::new(3) }
+                .set_up_with(Reads::Logged, WINDOW);
+        let group = harness.cluster().group(0);
+        harness.cluster().begin("Test: sessions end while clients append");
+
         // Not recorded in the history. The check below is exact, whereas a history with so many
         // uncertain writes would permit too much.
-        let clients = h.spawn_clients(CLIENTS, move |me, ck| {
-            let mut maybe = Vec::new();
-            for number in 0..20 {
-                if ck.bare().append(&me.to_string(), &element(me, number)).is_err() {
-                    maybe.push(number);
+        let clients = harness.spawn_clients(CLIENTS, move |me, clerk| {
+            let mut uncertain = Vec::new();
+            for number in 0..APPENDS {
+                if clerk.bare().append(&me.to_string(), &element(me, number)).is_err() {
+                    uncertain.push(number);
                 }
                 labrt::sleep(Duration::from_millis(labrt::random_range(0..200)));
             }
-            maybe
+            uncertain
         });
         labrt::sleep(Duration::from_secs(1));
         group.shutdown();
         group.start_servers();
-        let ck = h.make_clerk();
+
+        let clerk = harness.make_clerk();
         for (me, client) in clients.into_iter().enumerate() {
-            let maybe = AppendHarness::join(client);
-            let value = ck.bare().get(&me.to_string());
-            for number in 0..20 {
+            let uncertain = AppendHarness::join(client);
+            let value = clerk.bare().get(&me.to_string());
+            for number in 0..APPENDS {
                 let times = value.matches(&element(me, number)).count();
-                let fine = times == 1 || (times == 0 && maybe.contains(&number));
-                assert!(fine, "{} is there {times} times in {value}", element(me, number));
+                let is_allowed = times == 1 || (times == 0 && uncertain.contains(&number));
+                assert!(is_allowed, "{} is there {times} times in {value}", element(me, number));
             }
         }
-        h.cleanup();
+        harness.cleanup();
     });
 }
 
@@ -137,44 +163,60 @@ fn appends_are_executed_once_while_sessions_end() {
 /// too large.
 #[test]
 fn a_refusal_is_not_taken_for_a_promise() {
-    let ended = (PutAppendError::SessionEnded { now: Stamp::ZERO }, Error::Maybe);
-    let too_large = (PutAppendError::TooLarge, Error::TooLarge);
-    for (leader_first, (refusal, expected)) in [(true, ended), (false, ended), (true, too_large)] {
+    let ended = PutAppendError::SessionEnded { now: Stamp::ZERO };
+    let cases = [
+        (FirstAsked::Leader, ended, Error::Maybe),
+        (FirstAsked::Follower, ended, Error::Maybe),
+        (FirstAsked::Leader, PutAppendError::TooLarge, Error::TooLarge),
+    ];
+    for (first_asked, rejection, expected) in cases {
         lab_test!(move || {
             let network = Network::new();
-            let executed = Arc::new(AtomicUsize::new(0));
-            let follower = Service::new("KVServer")
-                .method::<Time>(|_| TimeReply { outcome: Err(Error::WrongLeader) })
-                .method::<PutAppend>(|_| PutAppendReply {
-                    outcome: Err(PutAppendError::WrongLeader),
-                });
-            let count = Arc::clone(&executed);
-            let leader = Service::new("KVServer")
-                .method::<Time>(|_| TimeReply { outcome: Ok(Stamp::ZERO) })
-                .method::<PutAppend>(move |_| {
-                    // The first copy is executed, and the second one is rejected. This is the
-                    // answer to the second copy.
-                    count.fetch_add(1, Ordering::SeqCst);
-                    PutAppendReply { outcome: Err(refusal) }
-                });
-            network.add_server("follower", Server::new().add(follower));
-            network.add_server("leader", Server::new().add(leader));
-            let end = |server: &'static str| {
-                let end = network.make_end(server).unwrap();
-                network.connect(server, server).unwrap();
-                network.enable(server, true).unwrap();
-                end
+            let writes = Arc::new(AtomicUsize::new(0));
+            let follower = serve(&network, "follower", fake_follower());
+            let leader = serve(&network, "leader", fake_leader(rejection, Arc::clone(&writes)));
+            let ends = match first_asked {
+                FirstAsked::Leader => vec![leader, follower],
+                FirstAsked::Follower => vec![follower, leader],
             };
-            let mut ends = vec![end("leader"), end("follower")];
-            if !leader_first {
-                ends.reverse();
-            }
+
             let clerk = Clerk::new(ends).unwrap();
             let deadline = labrt::now() + Duration::from_secs(5);
             assert_eq!(clerk.append_until(deadline, "k", "v"), Err(expected));
-            assert_eq!(executed.load(Ordering::SeqCst), 1, "the clerk wrote again");
+            assert_eq!(writes.load(Ordering::SeqCst), 1, "the clerk wrote again");
         });
     }
+}
+
+#[derive(Clone, Copy)]
+enum FirstAsked {
+    Leader,
+    Follower,
+}
+
+fn fake_follower() -> Service {
+    Service::new("KVServer")
+        .method::<Time>(|_| TimeReply { outcome: Err(Error::WrongLeader) })
+        .method::<PutAppend>(|_| PutAppendReply { outcome: Err(PutAppendError::WrongLeader) })
+}
+
+/// Counts each write as executed, but replies with the `rejection` that a second copy would get.
+fn fake_leader(rejection: PutAppendError, writes: Arc<AtomicUsize>) -> Service {
+    Service::new("KVServer")
+        .method::<Time>(|_| TimeReply { outcome: Ok(Stamp::ZERO) })
+        .method::<PutAppend>(move |_| {
+            writes.fetch_add(1, Ordering::SeqCst);
+            PutAppendReply { outcome: Err(rejection) }
+        })
+}
+
+/// Adds a server with this service, and returns an end to it.
+fn serve(network: &Network, name: &str, service: Service) -> ClientEnd {
+    network.add_server(name, Server::new().add(service));
+    let end = network.make_end(name).unwrap();
+    network.connect(name, name).unwrap();
+    network.enable(name, true).unwrap();
+    end
 }
 
 /// A client was idle for a long time, and the group has a new leader. The client's write reaches
@@ -183,23 +225,32 @@ fn a_refusal_is_not_taken_for_a_promise() {
 fn a_client_that_was_idle_writes_with_certainty() {
     lab_test!(|| {
         const WINDOW: u64 = 5;
-        let (h, running) = Servers::new(3).set_up_with(Reads::Logged, WINDOW);
-        let group = h.cluster().group(0);
-        h.cluster().begin("Test: a client that was idle");
-        let (ck, idle) = (h.make_clerk(), h.make_clerk());
+        let (harness, replicas) = Servers::new(3).set_up_with(Reads::Logged, WINDOW);
+        let group = harness.cluster().group(0);
+        harness.cluster().begin("Test: a client that was idle");
+        let clerk = harness.make_clerk();
+        let idle_clerk = harness.make_clerk();
+
         for round in 0..3 {
-            h.append(&idle, "idle", &element(0, round));
-            let old = running.leader();
-            group.disconnect_all(old);
-            running.leader_besides(old);
-            group.connect_one(old);
+            harness.append(&idle_clerk, "idle", &element(0, round));
+
+            // The server that the idle clerk knows becomes a follower, and its session ends.
+            let old_leader = replicas.leader();
+            group.disconnect_all(old_leader);
+            replicas.leader_besides(old_leader);
+            group.connect_one(old_leader);
             for number in 0..3 * WINDOW {
-                h.append(&ck, "k", &number.to_string());
+                harness.append(&clerk, "k", &number.to_string());
             }
             labrt::sleep(Duration::from_millis(200));
         }
-        h.check(&idle, "idle", &(0..3).map(|round| element(0, round)).collect::<String>());
-        h.cleanup();
+
+        harness.check(
+            &idle_clerk,
+            "idle",
+            &(0..3).map(|round| element(0, round)).collect::<String>(),
+        );
+        harness.cleanup();
     });
 }
 
@@ -207,46 +258,62 @@ fn a_client_that_was_idle_writes_with_certainty() {
 /// changes no answer.
 #[test]
 fn a_snapshot_has_all_answers() {
+    const WRITES: usize = 300;
+    const SESSIONS: usize = 4;
+    const WINDOW: u64 = 40;
+
     lab_test!(|| {
-        let restart = |machine: &Machine| {
-            let mut restarted = Machine::default();
-            restarted.restore(&machine.snapshot()).expect("its own snapshot");
-            restarted
-        };
-        let execute = |machine: &mut Machine, args: PutAppendArgs| {
-            let first = args.clone().execute(machine);
-            let again = args.execute(machine);
-            let is_same =
-                first == again || matches!(first, Err(PutAppendError::SessionEnded { .. }));
-            assert!(is_same, "a write gets {first:?}, and its repetition {again:?}");
-            (first, machine.get("k"))
-        };
         let too_large = "x".repeat(kvapi::MAX_VALUE_BYTES + 1);
-        let mut numbers = [0; 4];
-        let writes = (0..300).map(|at| {
-            let session = labrt::random_range(0..numbers.len());
-            // Repetitions come late, too.
+        let mut numbers = [0; SESSIONS];
+        let draw_write = |position: usize| {
+            // Half of the writes keep their session's number, so repetitions come late, too.
+            let session = labrt::random_range(0..SESSIONS);
             numbers[session] += labrt::random_range(0..2);
-            let value = if at == 150 { too_large.clone() } else { at.to_string() };
-            append(session as u64, Stamp::ZERO, numbers[session].max(1), "k", &value)
-        });
-        check_snapshots(Machine::new(Sessions::new(40)), restart, execute, writes);
+            let value =
+                if position == WRITES / 2 { too_large.clone() } else { position.to_string() };
+            append_args(session as u64, numbers[session].max(1), "k", &value)
+        };
+
+        let execute =
+            |machine: &mut Machine, args| (execute_twice(machine, args), machine.get("k"));
+        let machine = Machine::new(Sessions::new(WINDOW));
+        check_snapshots(machine, restart_from_snapshot, execute, (0..WRITES).map(draw_write));
     });
+}
+
+fn restart_from_snapshot(machine: &Machine) -> Machine {
+    let mut restarted = Machine::default();
+    restarted.restore(&machine.snapshot()).expect("its own snapshot");
+    restarted
+}
+
+/// Executes a write and its repetition, and returns the answer on which they must agree.
+fn execute_twice(machine: &mut Machine, args: PutAppendArgs) -> Result<(), PutAppendError> {
+    let first = args.clone().execute(machine);
+    let again = args.execute(machine);
+
+    // `SessionEnded` carries the current time, which differs between the two.
+    let is_same = first == again || matches!(first, Err(PutAppendError::SessionEnded { .. }));
+    assert!(is_same, "a write gets {first:?}, and its repetition {again:?}");
+    first
 }
 
 /// After a restart, the leader has executed nothing of a log that spans several session windows.
 #[test]
 fn the_first_append_after_a_restart_has_a_known_result() {
     lab_test!(|| {
-        let (h, _) =
-            Servers { max_raft_state: None, ..Servers::new(3) }.set_up_with(Reads::Logged, 5);
-        let group = h.cluster().group(0);
-        h.cluster().begin("Test: the first append after a restart");
-        let ck = h.make_clerk();
-        (0..20).for_each(|_| h.append(&ck, "old", "x"));
+        const WINDOW: u64 = 5;
+        let (harness, _) = Servers::new(3).set_up_with(Reads::Logged, WINDOW);
+        let group = harness.cluster().group(0);
+        harness.cluster().begin("Test: the first append after a restart");
+        let clerk = harness.make_clerk();
+        for _ in 0..4 * WINDOW {
+            harness.append(&clerk, "old", "x");
+        }
+
         group.shutdown();
         group.start_servers();
-        assert_eq!(h.make_clerk().bare().append("new", "x"), Ok(()));
-        h.cleanup();
+        assert_eq!(harness.make_clerk().bare().append("new", "x"), Ok(()));
+        harness.cleanup();
     });
 }

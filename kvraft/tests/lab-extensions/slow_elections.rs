@@ -16,11 +16,14 @@ use crate::harness::Servers;
 const SERVERS: usize = 3;
 const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// Attempts are counted from 0, so a correct clerk regards this one as its first retry.
+const SECOND_ATTEMPT: usize = 1;
+
 /// A clerk that asks the servers in turn, beginning with the one that answered its last Put.
 struct RoundRobinClerk {
     ends: Vec<ClientEnd>,
     leader: AtomicUsize,
-    /// The first attempt that it regards as a retry, counted from 0. Only 1 is correct.
+    /// The first attempt that it regards as a retry. Only [`SECOND_ATTEMPT`] is correct.
     first_retry: usize,
 }
 
@@ -59,19 +62,22 @@ fn report(seed: u64, first_retry: usize) -> String {
         tuning.timing.election_min = 500;
         tuning.timing.election_max = 999;
         let servers = Servers { tuning: Some(tuning), ..Servers::new(SERVERS) };
-        let (usual_harness, running) = servers.set_up_versioned("Test: slow elections", false);
-        let h = KvHarness::new(
+        let (usual_harness, replicas) = servers.start_versioned("Test: slow elections");
+
+        let random_keys = false;
+        let harness = KvHarness::new(
             usual_harness.cluster().clone(),
             move |_, ends| RoundRobinClerk { ends, leader: AtomicUsize::new(0), first_retry },
-            false,
+            random_keys,
         );
 
-        let raft = Box::new(move |server| running.rafts()[&server].clone());
-        let mut scenarios = Scenarios::versioned(&h, h.cluster().group(0), raft);
+        let raft = Box::new(move |server| replicas.rafts()[&server].clone());
+        let mut scenarios = Scenarios::versioned(&harness, harness.cluster().group(0), raft);
+        // As many rounds as the lab test has.
         for _ in 0..4 {
             scenarios.retry_at_the_next_leader();
         }
-        h.cleanup();
+        harness.cleanup();
     });
     run.verdict.report().to_owned()
 }
@@ -87,6 +93,6 @@ fn a_clerk_that_notices_a_retry_only_after_a_whole_round_is_caught() {
 #[test]
 fn a_clerk_that_notices_each_retry_passes() {
     for seed in 1..=10 {
-        assert_eq!(report(seed, 1), "", "seed {seed}");
+        assert_eq!(report(seed, SECOND_ATTEMPT), "", "seed {seed}");
     }
 }

@@ -1,4 +1,5 @@
-//! The files of a traced run, for a service with all layers below it.
+//! Tracing must not change a run, and the trace must be consistent. The key/value service is a good
+//! subject, because it uses every layer that emits events.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,8 +11,8 @@ use view::trace::Records;
 
 use crate::harness::{MAX_RAFT_STATE, generic};
 
-/// Losses, partitions, restarts and snapshots.
-fn busy() {
+/// Runs the service through losses, partitions, restarts and snapshots.
+fn run_with_all_faults() {
     generic(&GenericTest {
         clients: 3,
         servers: 5,
@@ -32,51 +33,72 @@ fn a_traced_run_takes_the_same_path() {
         settings.seed = Some(seed);
         settings.mode = Mode::Replay { expect: None };
         let test = TestId::new("traced", "kvraft");
-        let judgement = runner::judge(&test, &TestOptions::default(), &settings, busy);
+
+        let judgement =
+            runner::judge(&test, &TestOptions::default(), &settings, run_with_all_faults);
         assert!(judgement.passed, "{}", judgement.text);
         assert!(judgement.text.contains("both runs are equal"), "{}", judgement.text);
+
         let path = judgement.text.lines().find_map(|line| line.trim().strip_prefix("trace: "));
         let trace = Path::new(path.unwrap());
-        check(&Records::open(trace).unwrap().map(Result::unwrap).collect::<Vec<_>>());
+        let records: Vec<Record> = Records::open(trace).unwrap().map(Result::unwrap).collect();
+        assert!(records.is_sorted_by_key(|record| record.t));
+        check_commit_indexes(&records);
+        check_all_layers_appear(&records);
+        check_calls(&records);
+
         // Users look for their own failures in `target/lab`, so only a failed check leaves files.
         std::fs::remove_dir_all(trace.parent().unwrap()).unwrap();
     }
 }
 
-/// Time never goes back, every part emits events, and a reply arrives only where a request did.
-fn check(records: &[Record]) {
-    assert!(records.is_sorted_by_key(|record| record.t));
-    let mut lines: BTreeMap<&str, usize> = BTreeMap::new();
+/// A log begins at its snapshot, and contains the committed entries.
+fn check_commit_indexes(records: &[Record]) {
+    for record in records {
+        if let Event::Raft(event) = &record.event
+            && let raft::What::State { state, .. } = &event.what
+        {
+            assert!((state.base.index..=state.last.index).contains(&state.commit), "{record:?}");
+        }
+    }
+}
+
+fn check_all_layers_appear(records: &[Record]) {
+    const TARGETS: [&str; 8] =
+        ["raft::election", "raft::append", "raft::snapshot", "rpc", "rsm", "kv", "tester", "mark"];
+
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for record in records {
+        *counts.entry(record.event.target()).or_default() += 1;
+    }
+    for target in TARGETS {
+        assert!(counts.contains_key(target), "nothing of {target}: {counts:?}");
+    }
+}
+
+/// Every call begins by being sent, and a reply arrives only if the request was handled.
+fn check_calls(records: &[Record]) {
     let mut calls: BTreeMap<u64, Vec<&rpc::What>> = BTreeMap::new();
     for record in records {
-        *lines.entry(record.event.target()).or_default() += 1;
-        match &record.event {
-            Event::Rpc(rpc) => calls.entry(rpc.call).or_default().push(&rpc.what),
-            // A log begins at its snapshot, and contains the committed entries.
-            Event::Raft(event) => {
-                if let raft::What::State { state, .. } = &event.what {
-                    let (base, last) = (state.base.index, state.last.index);
-                    assert!(base <= state.commit && state.commit <= last, "{record:?}");
-                }
-            }
-            _ => {}
+        if let Event::Rpc(rpc) = &record.event {
+            calls.entry(rpc.call).or_default().push(&rpc.what);
         }
     }
-    for target in
-        ["raft::election", "raft::append", "raft::snapshot", "rpc", "rsm", "kv", "tester", "mark"]
-    {
-        assert!(lines.contains_key(target), "nothing of {target}: {lines:?}");
-    }
-    let lost = |what: &&rpc::What| matches!(what, rpc::What::Sent { fate: rpc::Fate::Lost, .. });
-    let reply_lost = |what: &&rpc::What| matches!(what, rpc::What::ReplyLost { .. });
-    for (call, stations) in &calls {
-        assert!(matches!(stations[0], rpc::What::Sent { .. }), "{call}: {stations:?}");
-        if stations.iter().any(|what| matches!(what, rpc::What::Answered { .. })) {
-            assert!(stations.contains(&&rpc::What::Delivered), "{call}: {stations:?}");
-            assert!(stations.contains(&&rpc::What::Handled), "{call}: {stations:?}");
+
+    for (call, events) in &calls {
+        assert!(matches!(events[0], rpc::What::Sent { .. }), "{call}: {events:?}");
+        if events.iter().any(|event| matches!(event, rpc::What::Answered { .. })) {
+            assert!(events.contains(&&rpc::What::Delivered), "{call}: {events:?}");
+            assert!(events.contains(&&rpc::What::Handled), "{call}: {events:?}");
         }
     }
-    let requests_lost = calls.values().filter(|stations| lost(&stations[0])).count();
-    let replies_lost = calls.values().filter(|stations| stations.iter().any(reply_lost)).count();
-    assert!(requests_lost > 0 && replies_lost > 0 && calls.len() > 500);
+
+    // These checks mean little unless the run had many calls, and losses of both kinds.
+    assert!(calls.len() > 500);
+    assert!(
+        calls
+            .values()
+            .any(|events| matches!(events[0], rpc::What::Sent { fate: rpc::Fate::Lost, .. }))
+    );
+    assert!(calls.values().flatten().any(|event| matches!(event, rpc::What::ReplyLost { .. })));
 }

@@ -1,4 +1,7 @@
 //! Part 4B: no faults except an unreliable network.
+//!
+//! [`generic`] runs the course's common scenario, in which clients compete to write a key, and
+//! checks their history for linearizability.
 
 use tester::kv::GenericTest;
 use tester::lab_test;

@@ -1,4 +1,8 @@
 //! The clerk of the tests of 4B and 4C, which compares each result with the call's requests.
+//!
+//! A linearizability check cannot blame a clerk that is merely too cautious. So [`CheckedClerk`]
+//! wraps the solution's clerk, and an [`ObservedEnd`] on each connection notes what it sent and
+//! got.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -13,7 +17,16 @@ use super::Found;
 
 /// The number of requests after which a call is suspected of ignoring its answer. Few calls send so
 /// many, so few replies have to be decoded.
-const MANY: usize = 20;
+const MANY_REQUESTS: usize = 20;
+
+/// The number of further rejections after which the suspicion becomes a finding.
+const MAX_IGNORED_REJECTIONS: usize = 20;
+
+/// Only replies that come this quickly count as ignored. A clerk may have given up on later ones.
+const PROMPT_REPLY: Duration = Duration::from_millis(400);
+
+/// The guide allows a call to miss its deadline by this much.
+const DEADLINE_SLACK: Duration = Duration::from_millis(200);
 
 /// A clerk of the versioned service that fails the test if a call gives up before its deadline
 /// (4B, requirement 3), or returns `ErrMaybe` although the outcome is certain (requirement 5). The
@@ -46,7 +59,7 @@ struct Call {
 }
 
 /// The client end from a [`CheckedClerk`] to one server.
-struct Wire {
+struct ObservedEnd {
     end: ClientEnd,
     node: String,
     /// The simulator does not know this lock, so it is never held during a call into the network.
@@ -54,91 +67,123 @@ struct Wire {
     findings: Findings,
 }
 
-impl Transport for Wire {
+impl Transport for ObservedEnd {
     fn send(&self, request: Request, answer: Answer) {
         let mut call = self.call.lock();
         call.requests += 1;
-        let (nth, first_rejected_at) = (call.requests, Arc::clone(&call.first_rejected_at));
-        let hopeless = call.finding.clone().filter(|_| call.is_endless);
+        let request_number = call.requests;
+        let first_rejected_at = Arc::clone(&call.first_rejected_at);
+        // Without a deadline, a call that ignores its answer would hang until the test's time
+        // limit.
+        let fatal_finding = if call.is_endless { call.finding.clone() } else { None };
         drop(call);
-        if let Some(finding) = hopeless {
+
+        if let Some(finding) = fatal_finding {
             self.findings.fail(finding);
         }
-        if nth == 1 && request.method == Put::METHOD {
-            self.inspect(request, answer, move |error| {
+
+        if request_number == 1 && request.method == Put::METHOD {
+            self.forward_watching_errors(request, answer, move |error| {
                 if error == Error::Version {
                     first_rejected_at.get_or_init(run_time);
                 }
             });
-        } else if nth > MANY {
-            let (call, node) = (Arc::clone(&self.call), self.node.clone());
-            let (findings, method, sent_at) = (self.findings.clone(), request.method, run_time());
-            self.inspect(request, answer, move |error| {
-                // A clerk may have given up on a later reply.
-                let is_in_time = run_time() < sent_at + Duration::from_millis(400);
-                if is_in_time && matches!(error, Error::NoKey | Error::Version) {
-                    let mut call = call.lock();
-                    call.rejections.push(run_time());
-                    if call.rejections.len() == MANY {
-                        let finding = call.ignores(&node, method, error);
-                        findings.record(call.finding.insert(finding).clone());
-                    }
-                }
-            });
+        } else if request_number > MANY_REQUESTS {
+            self.forward_counting_rejections(request, answer);
         } else {
             self.end.forward(request, answer);
         }
     }
 }
 
-impl Wire {
-    /// Forwards a request. If the reply is an error, `note` sees it before the clerk does.
-    fn inspect(&self, request: Request, answer: Answer, note: impl FnOnce(Error) + Send + 'static) {
+impl ObservedEnd {
+    /// Forwards a request, and records a finding once the clerk has ignored too many rejections.
+    fn forward_counting_rejections(&self, request: Request, answer: Answer) {
+        let call = Arc::clone(&self.call);
+        let node = self.node.clone();
+        let findings = self.findings.clone();
         let method = request.method;
-        let then = move |outcome: Result<Vec<u8>, _>, refusal| {
-            let error = outcome.as_ref().ok().and_then(|reply| match method {
-                Get::METHOD => labgob::decode::<GetReply>(reply).ok()?.outcome.err(),
-                Put::METHOD => labgob::decode::<PutReply>(reply).ok()?.outcome.err(),
-                _ => None,
-            });
-            if let Some(error) = error {
-                note(error);
+        let sent_at = run_time();
+
+        self.forward_watching_errors(request, answer, move |error| {
+            let is_prompt = run_time() < sent_at + PROMPT_REPLY;
+            if !is_prompt || !matches!(error, Error::NoKey | Error::Version) {
+                return;
+            }
+
+            let mut call = call.lock();
+            call.rejections.push(run_time());
+            if call.rejections.len() == MAX_IGNORED_REJECTIONS {
+                let finding = call.ignored_answer_finding(&node, method, error);
+                call.finding = Some(finding.clone());
+                findings.record(finding);
+            }
+        });
+    }
+
+    /// Forwards a request. If the reply is an error, `on_error` sees it before the clerk does.
+    fn forward_watching_errors(
+        &self,
+        request: Request,
+        answer: Answer,
+        on_error: impl FnOnce(Error) + Send + 'static,
+    ) {
+        let method = request.method;
+        let on_reply = move |outcome: Result<Vec<u8>, _>, refusal| {
+            if let Ok(reply) = &outcome
+                && let Some(error) = error_in_reply(method, reply)
+            {
+                on_error(error);
             }
             answer.give_with_refusal(outcome, refusal);
         };
-        self.end.forward(request, Answer::from_fn_with_refusal(then));
+        self.end.forward(request, Answer::from_fn_with_refusal(on_reply));
+    }
+}
+
+/// The error that an encoded reply to a Get or a Put carries, if any.
+fn error_in_reply(method: &str, reply: &[u8]) -> Option<Error> {
+    match method {
+        Get::METHOD => labgob::decode::<GetReply>(reply).ok()?.outcome.err(),
+        Put::METHOD => labgob::decode::<PutReply>(reply).ok()?.outcome.err(),
+        _ => None,
     }
 }
 
 impl Call {
     /// The finding for a call that keeps sending `method` although the answer is `error`.
-    fn ignores(&self, node: &str, method: &str, error: Error) -> Finding {
-        let (what, times) = (format!("{method}({:?})", self.key), self.rejections.len());
+    fn ignored_answer_finding(&self, node: &str, method: &str, error: Error) -> Finding {
+        let call_text = format!("{method}({:?})", self.key);
+        let times = self.rejections.len();
         let observed = format!(
-            "servers have answered {what} with {error} at least {times} times, but the clerk \
+            "servers have answered {call_text} with {error} at least {times} times, but the clerk \
              keeps sending it"
         );
         Finding::new("a clerk returns the answer of the state machine", observed)
             .not_safety()
             .nodes([node])
-            .step(self.began, [node], format!("{node} calls {what}"))
+            .step(self.began, [node], format!("{node} calls {call_text}"))
             .step(self.rejections[0], [node], format!("it gets {error}, and asks again"))
             .step(run_time(), [node], format!("it has sent {} requests", self.requests))
             .hint("only `WrongLeader` and a missing reply are reasons to retry")
     }
 
     /// The finding for a Put that has returned `ErrMaybe`, if its only request was rejected.
-    fn doubts(&self, node: &str) -> Option<Finding> {
-        let rejected_at = *self.first_rejected_at.get().filter(|_| self.requests == 1)?;
-        let what = format!("Put({:?})", self.key);
+    fn needless_maybe_finding(&self, node: &str) -> Option<Finding> {
+        if self.requests != 1 {
+            return None;
+        }
+        let rejected_at = *self.first_rejected_at.get()?;
+
+        let call_text = format!("Put({:?})", self.key);
         let observed = format!(
-            "{what} returns ErrMaybe, although the clerk sent one request, and its reply was \
+            "{call_text} returns ErrMaybe, although the clerk sent one request, and its reply was \
              ErrVersion"
         );
         let finding = Finding::new("only a repeated Put returns ErrMaybe", observed)
             .not_safety()
             .nodes([node])
-            .step(self.began, [node], format!("{node} calls {what}"))
+            .step(self.began, [node], format!("{node} calls {call_text}"))
             .step(rejected_at, [node], "its only request is answered with ErrVersion")
             .step(run_time(), [node], "the call returns ErrMaybe")
             .hint("how does the clerk know whether this call has sent its Put before?");
@@ -147,59 +192,73 @@ impl Call {
 }
 
 impl CheckedClerk {
+    /// Creates the solution's clerk for these `servers`, which `client` reaches.
     pub fn new(client: &Client, servers: Vec<ClientEnd>) -> CheckedClerk {
-        let (node, call) = (format!("client-{}", client.number()), Arc::default());
-        let wire = |end| {
-            let (node, call, findings) = (node.clone(), Arc::clone(&call), Findings::of_run());
-            ClientEnd::new(Arc::new(Wire { end, node, call, findings }))
+        let node = format!("client-{}", client.number());
+        let call = Arc::default();
+        let observe = |end| {
+            ClientEnd::new(Arc::new(ObservedEnd {
+                end,
+                node: node.clone(),
+                call: Arc::clone(&call),
+                findings: Findings::of_run(),
+            }))
         };
-        let clerk = versioned::Clerk::new(servers.into_iter().map(wire).collect());
+
+        let clerk = versioned::Clerk::new(servers.into_iter().map(observe).collect());
         CheckedClerk { clerk: clerk.expect("there are servers"), node, call }
     }
 
-    fn check<T>(
+    /// Makes a call, and fails the test unless its requests and its duration justify its result.
+    fn call_and_check<T>(
         &self,
-        (method, key): (&str, &str),
+        method: &str,
+        key: &str,
         deadline: Instant,
         call: impl FnOnce() -> Result<T, Error>,
     ) -> Result<T, Error> {
-        /// The guide allows a call to miss its deadline by this much.
-        const SLACK: Duration = Duration::from_millis(200);
-        let called = run_time();
-        let (key, is_endless) = (key.to_owned(), deadline == labrpc::NEVER);
-        let this_call = Call { key, began: called, is_endless, ..Call::default() };
-        // A clerk that does not know the leader may be about to ask all servers concurrently.
-        let knows_leader = std::mem::replace(&mut *self.call.lock(), this_call).is_answered;
+        let began = run_time();
+        let is_endless = deadline == labrpc::NEVER;
+        let this_call = Call { key: key.to_owned(), began, is_endless, ..Call::default() };
+        let previous_call = std::mem::replace(&mut *self.call.lock(), this_call);
+
         let result = call();
-        self.call.lock().is_answered = !matches!(result, Err(Error::TimedOut));
+        let timed_out = matches!(result, Err(Error::TimedOut));
+        self.call.lock().is_answered = !timed_out;
+
+        // A clerk that does not know the leader may be about to ask all servers concurrently.
+        let knows_leader = previous_call.is_answered;
         if knows_leader && matches!(result, Err(Error::Maybe)) {
-            let finding = self.call.lock().doubts(&self.node);
+            let finding = self.call.lock().needless_maybe_finding(&self.node);
             if let Some(finding) = finding {
                 Findings::of_run().fail(finding);
             }
         }
-        if matches!(result, Err(Error::TimedOut)) && deadline - labrt::now() > SLACK {
-            let (node, took) = (&self.node, (run_time() - called).as_millis());
-            let observed = format!(
-                "`{method}` returns ErrTimedOut after {took} ms, more than {} ms before its \
-                 deadline",
-                SLACK.as_millis()
-            );
-            let finding = Finding::new("a clerk retries until its deadline", observed)
-                .not_safety()
-                .nodes([node])
-                .step(called, [node], format!("{node} calls `{method}`"))
-                .step(run_time(), [node], "the call returns ErrTimedOut, although it has time left")
-                .hint("does the clerk limit its attempts, or pass on the timeout of a server?");
-            Findings::of_run().fail(finding);
+        if timed_out && deadline - labrt::now() > DEADLINE_SLACK {
+            Findings::of_run().fail(early_timeout_finding(&self.node, method, began));
         }
         result
     }
 }
 
+/// The finding for a call that has just timed out, although it had time left.
+fn early_timeout_finding(node: &str, method: &str, began: Duration) -> Finding {
+    let took = (run_time() - began).as_millis();
+    let observed = format!(
+        "`{method}` returns ErrTimedOut after {took} ms, more than {} ms before its deadline",
+        DEADLINE_SLACK.as_millis()
+    );
+    Finding::new("a clerk retries until its deadline", observed)
+        .not_safety()
+        .nodes([node])
+        .step(began, [node], format!("{node} calls `{method}`"))
+        .step(run_time(), [node], "the call returns ErrTimedOut, although it has time left")
+        .hint("does the clerk limit its attempts, or pass on the timeout of a server?")
+}
+
 impl kvapi::Clerk for CheckedClerk {
     fn get_until(&self, deadline: Instant, key: &str) -> Found {
-        self.check(("get_until", key), deadline, || self.clerk.get_until(deadline, key))
+        self.call_and_check("get_until", key, deadline, || self.clerk.get_until(deadline, key))
     }
 
     fn put_until(
@@ -210,6 +269,6 @@ impl kvapi::Clerk for CheckedClerk {
         version: Version,
     ) -> Result<(), Error> {
         let put = || self.clerk.put_until(deadline, key, value, version);
-        self.check(("put_until", key), deadline, put)
+        self.call_and_check("put_until", key, deadline, put)
     }
 }

@@ -1,4 +1,7 @@
-//! Part 4B: partitions.
+//! Part 4B: during a partition, only the side with a majority of the servers may answer.
+//!
+//! The first test stages one partition step by step. The others use the course's common scenario
+//! ([`GenericTest`]), which partitions the servers at random and checks the clients' history.
 
 use std::time::Duration;
 
@@ -13,57 +16,75 @@ use crate::harness::{generic, many_clients, set_up};
 #[test]
 fn one_partition_4b() {
     lab_test!(|| {
-        let (h, running) = set_up(&GenericTest {
+        let (harness, replicas) = set_up(&GenericTest {
             clients: 0,
             reliable: false,
             ..GenericTest::new("4B progress in majority")
         });
-        let group = h.cluster().group(0);
-        let ck = h.make_clerk();
-        let ver0 = h.put_at_least_once(&ck, "1", "13", Version::ZERO);
-        let (majority, minority) = group.make_partition(running.leader());
+        let group = harness.cluster().group(0);
+        let clerk = harness.make_clerk();
+        let initial_version = harness.put_at_least_once(&clerk, "1", "13", Version::ZERO);
+
+        // The leader ends up in the minority, so the majority has to elect a new one.
+        let (majority, minority) = group.make_partition(replicas.leader());
         group.partition(&majority, &minority);
-        let ck_majority = h.make_clerk_to(&majority);
-        let ck_put = h.make_clerk_to(&minority);
-        let ck_get = h.make_clerk_to(&minority);
-        let ver1 = h.put_at_least_once(&ck_majority, "1", "14", ver0);
-        h.check_get(&ck_majority, "1", "14", ver1);
-        h.cluster().end();
+        let majority_clerk = harness.make_clerk_to(&majority);
+        let minority_writer = harness.make_clerk_to(&minority);
+        let minority_reader = harness.make_clerk_to(&minority);
+        let partitioned_version =
+            harness.put_at_least_once(&majority_clerk, "1", "14", initial_version);
+        harness.check_get(&majority_clerk, "1", "14", partitioned_version);
+        harness.cluster().end();
 
-        h.cluster().begin("Test: no progress in minority (4B)");
-        let (put_done, put_waits) = labrt::oneshot::channel();
-        let (get_done, get_waits) = labrt::oneshot::channel();
-        let (in_put, in_get) = ((h.clone(), ck_put.clone()), (h.clone(), ck_get.clone()));
-        tester::spawn(move || {
-            let (h, ck) = in_put;
-            let _ = put_done.send(h.put_at_least_once(&ck, "1", "15", ver1));
+        harness.cluster().begin("Test: no progress in minority (4B)");
+        let (put_done, put_result) = labrt::oneshot::channel();
+        let (get_done, get_result) = labrt::oneshot::channel();
+        tester::spawn({
+            let harness = harness.clone();
+            let clerk = minority_writer.clone();
+            move || {
+                let _ = put_done.send(harness.put_at_least_once(
+                    &clerk,
+                    "1",
+                    "15",
+                    partitioned_version,
+                ));
+            }
         });
-        tester::spawn(move || {
-            let (h, ck) = in_get;
-            let _ = get_done.send(h.get(&ck, "1"));
+        tester::spawn({
+            let harness = harness.clone();
+            let clerk = minority_reader.clone();
+            move || {
+                let _ = get_done.send(harness.get(&clerk, "1"));
+            }
         });
-        let early = put_waits.recv_timeout(Duration::from_secs(1));
+        let early = put_result.recv_timeout(Duration::from_secs(1));
         assert!(early.is_err(), "a Put in the minority completed");
-        assert!(get_waits.try_recv().is_err(), "a Get in the minority completed");
-        h.check_get(&ck_majority, "1", "14", ver1);
-        let ver2 = h.put_at_least_once(&ck_majority, "1", "16", ver1);
-        h.check_get(&ck_majority, "1", "16", ver2);
-        h.cluster().end();
+        assert!(get_result.try_recv().is_err(), "a Get in the minority completed");
 
-        h.cluster().begin("Test: completion after heal (4B)");
+        // The majority is not affected by the Put that waits in the minority.
+        harness.check_get(&majority_clerk, "1", "14", partitioned_version);
+        let overtaking_version =
+            harness.put_at_least_once(&majority_clerk, "1", "16", partitioned_version);
+        harness.check_get(&majority_clerk, "1", "16", overtaking_version);
+        harness.cluster().end();
+
+        harness.cluster().begin("Test: completion after heal (4B)");
         group.connect_all();
-        ck_put.client().connect_all();
-        ck_get.client().connect_all();
+        minority_writer.client().connect_all();
+        minority_reader.client().connect_all();
         labrt::sleep(ELECTION_TIMEOUT);
-        let Ok(ver15) = put_waits.recv_timeout(Duration::from_secs(3)) else {
+        let Ok(healed_version) = put_result.recv_timeout(Duration::from_secs(3)) else {
             panic!("the Put did not complete within 3 s after the partition healed");
         };
         // The course's test checks the Get only once and continues. This one also gives it 3 s.
-        let got = get_waits.recv_timeout(Duration::from_secs(3));
+        let got = get_result.recv_timeout(Duration::from_secs(3));
         assert!(got.is_ok(), "the Get did not complete within 3 s after the partition healed");
-        h.check_get(&ck, "1", "15", ver15);
-        h.check_porcupine();
-        h.cleanup();
+
+        // The delayed Put takes effect after the one that overtook it.
+        harness.check_get(&clerk, "1", "15", healed_version);
+        harness.check_porcupine();
+        harness.cleanup();
     });
 }
 

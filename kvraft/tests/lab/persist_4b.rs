@@ -1,11 +1,15 @@
 //! Part 4B: restarts, alone and together with other faults.
+//!
+//! Each test runs the course's common scenario ([`GenericTest`]), in which all servers restart
+//! three times. There are no snapshots, so a server rebuilds its state by replaying its log. The
+//! titles are the course's, including their stray spaces.
 
 use tester::kv::GenericTest;
 use tester::lab_test;
 
 use crate::harness::{generic, many_clients};
 
-/// One client, all servers restarted three times.
+/// A single client's acknowledged Puts survive the restarts.
 #[test]
 fn persist_one_client_4b() {
     lab_test!(|| generic(&GenericTest {
@@ -14,7 +18,7 @@ fn persist_one_client_4b() {
     }));
 }
 
-/// Five clients.
+/// Five clients compete for one key, whose version must count their Puts across the restarts.
 #[test]
 fn persist_concurrent_4b() {
     lab_test!(|| generic(&GenericTest {
@@ -23,7 +27,7 @@ fn persist_concurrent_4b() {
     }));
 }
 
-/// Five clients over a lossy network.
+/// The network also loses messages, so the replayed log contains retried Puts.
 #[test]
 fn persist_concurrent_unreliable_4b() {
     lab_test!(|| generic(&GenericTest {
@@ -33,7 +37,7 @@ fn persist_concurrent_unreliable_4b() {
     }));
 }
 
-/// Restarts and partitions.
+/// Partitions come and go, so servers may restart with logs that differ.
 #[test]
 fn persist_partition_4b() {
     lab_test!(|| generic(&GenericTest {

@@ -1,4 +1,7 @@
 //! Part 3B of the editions 2018 to 2021: Put, Append and Get with a limit for the saved Raft state.
+//!
+//! Servers must replace their logs with snapshots to stay near the limit. Most tests run one
+//! scenario with different parameters, which [`GenericTest`] describes.
 
 use tester::kv::append::AppendHarness;
 use tester::kv::{ELECTION_TIMEOUT, GenericTest};
@@ -7,55 +10,62 @@ use tester::lab_test;
 use super::{generic, speed};
 use crate::harness::{MAX_RAFT_STATE, Servers};
 
-/// One client, five servers, snapshots.
+/// When it is checked, the saved Raft state may exceed its limit by this factor.
+const SLACK: usize = 8;
+
+/// The course's generous bound for a snapshot that holds one short key and one clerk.
+const MAX_SNAPSHOT_BYTES: usize = 500;
+
+/// The parameters that these tests start from: one client, and five servers that take snapshots.
 fn with_snapshots() -> GenericTest {
     GenericTest { max_raft_state: Some(MAX_RAFT_STATE), ..GenericTest::new("3B") }
 }
 
-fn check_log_size(h: &AppendHarness) {
-    let size = h.cluster().group(0).log_size();
-    let bound = 8 * MAX_RAFT_STATE;
-    assert!(size <= bound, "logs were not trimmed ({size} > 8*{MAX_RAFT_STATE})");
+/// Fails the test if any server's saved Raft state is far beyond the limit.
+fn check_log_size(harness: &AppendHarness) {
+    let size = harness.cluster().group(0).log_size();
+    let bound = SLACK * MAX_RAFT_STATE;
+    assert!(size <= bound, "logs were not trimmed ({size} > {SLACK}*{MAX_RAFT_STATE})");
 }
 
 /// A server that was cut off receives the state as a snapshot, and answers requests from it.
 #[test]
 fn snapshot_rpc_kv3b() {
     lab_test!(|| {
-        let (h, _) = Servers::of(&GenericTest { servers: 3, ..with_snapshots() }).set_up();
-        let group = h.cluster().group(0);
-        let ck = h.make_clerk();
-        h.cluster().begin("Test: InstallSnapshot RPC (3B)");
-        h.put(&ck, "a", "A");
-        h.check(&ck, "a", "A");
+        let (harness, _) = Servers::of(&GenericTest { servers: 3, ..with_snapshots() }).set_up();
+        let group = harness.cluster().group(0);
+        let clerk = harness.make_clerk();
+        harness.cluster().begin("Test: InstallSnapshot RPC (3B)");
+        harness.put(&clerk, "a", "A");
+        harness.check(&clerk, "a", "A");
 
-        // A number of Puts in the majority, which the minority does not receive.
+        // S2 misses so many Puts that the others discard the entries which it lacks.
         group.partition(&[0, 1], &[2]);
-        let ck1 = h.make_clerk_to(&[0, 1]);
-        for i in 0..50 {
-            h.put(&ck1, &i.to_string(), &i.to_string());
+        let majority_clerk = harness.make_clerk_to(&[0, 1]);
+        for key in (0..50).map(|number| number.to_string()) {
+            harness.put(&majority_clerk, &key, &key);
         }
         labrt::sleep(ELECTION_TIMEOUT);
-        h.put(&ck1, "b", "B");
-        check_log_size(&h);
+        harness.put(&majority_clerk, "b", "B");
+        check_log_size(&harness);
 
         // Now the majority needs the server that lags behind, and only a snapshot can bring it up
         // to date.
         group.partition(&[0, 2], &[1]);
-        let ck1 = h.make_clerk_to(&[0, 2]);
-        h.put(&ck1, "c", "C");
-        h.put(&ck1, "d", "D");
+        let majority_clerk = harness.make_clerk_to(&[0, 2]);
+        harness.put(&majority_clerk, "c", "C");
+        harness.put(&majority_clerk, "d", "D");
         for (key, value) in [("a", "A"), ("b", "B"), ("1", "1"), ("49", "49")] {
-            h.check(&ck1, key, value);
+            harness.check(&majority_clerk, key, value);
         }
 
         // Now all servers are connected again.
         group.partition(&[0, 1, 2], &[]);
-        h.put(&ck, "e", "E");
+        harness.put(&clerk, "e", "E");
         for (key, value) in [("c", "C"), ("e", "E"), ("1", "1")] {
-            h.check(&ck, key, value);
+            harness.check(&clerk, key, value);
         }
-        h.cleanup();
+        harness.cleanup();
     });
 }
 
@@ -63,46 +73,49 @@ fn snapshot_rpc_kv3b() {
 #[test]
 fn snapshot_size_kv3b() {
     lab_test!(|| {
-        let (h, _) = Servers::of(&GenericTest { servers: 3, ..with_snapshots() }).set_up();
-        let ck = h.make_clerk();
-        h.cluster().begin("Test: snapshot size is reasonable (3B)");
+        let (harness, _) = Servers::of(&GenericTest { servers: 3, ..with_snapshots() }).set_up();
+        let clerk = harness.make_clerk();
+        harness.cluster().begin("Test: snapshot size is reasonable (3B)");
+
+        // These operations fill the log many times, while the state stays the same size.
         for _ in 0..200 {
             for value in ["0", "1"] {
-                h.put(&ck, "x", value);
-                h.check(&ck, "x", value);
+                harness.put(&clerk, "x", value);
+                harness.check(&clerk, "x", value);
             }
         }
-        check_log_size(&h);
-        h.cluster().group(0).check_snapshot_size(500);
-        h.cleanup();
+
+        check_log_size(&harness);
+        harness.cluster().group(0).check_snapshot_size(MAX_SNAPSHOT_BYTES);
+        harness.cleanup();
     });
 }
 
-/// A thousand appends, as fast as without snapshots.
+/// Snapshots do not slow down a client that makes a thousand Appends.
 #[test]
 fn speed_kv3b() {
     lab_test!(|| speed(&GenericTest { servers: 3, ..with_snapshots() }));
 }
 
-/// One client, all servers restarted three times.
+/// One client's writes survive three restarts of all servers from their snapshots.
 #[test]
 fn snapshot_recover_kv3b() {
     lab_test!(|| generic(&GenericTest { crash: true, ..with_snapshots() }));
 }
 
-/// Twenty clients.
+/// The writes of twenty concurrent clients survive the same restarts.
 #[test]
 fn snapshot_recover_many_clients_kv3b() {
     lab_test!(|| generic(&GenericTest { clients: 20, crash: true, ..with_snapshots() }));
 }
 
-/// Five clients over a lossy network.
+/// Five clients retry over a lossy network, and no write is executed twice.
 #[test]
 fn snapshot_unreliable_kv3b() {
     lab_test!(|| generic(&GenericTest { clients: 5, reliable: false, ..with_snapshots() }));
 }
 
-/// The same, with restarts.
+/// Retries over a lossy network are still recognised after a restart from a snapshot.
 #[test]
 fn snapshot_unreliable_recover_kv3b() {
     lab_test!(|| generic(&GenericTest {
@@ -113,7 +126,7 @@ fn snapshot_unreliable_recover_kv3b() {
     }));
 }
 
-/// The same, with restarts and partitions.
+/// Partitions are added, so that servers also have to install their leader's snapshot.
 #[test]
 fn snapshot_unreliable_recover_concurrent_partition_kv3b() {
     lab_test!(|| generic(&GenericTest {

@@ -33,6 +33,7 @@ macro_rules! parts_3a {
     )*};
 }
 
+/// Forces a snapshot after every command. No log is that small, so its size is not checked.
 fn with_limit_1(test: GenericTest) -> GenericTest {
     GenericTest { max_raft_state: Some(1), slack: None, ..test }
 }
@@ -53,7 +54,8 @@ parts_3a! {
     /// Five clients.
     concurrent_kv3a, concurrent_kvlimit1: generic(many_clients());
     /// Five clients over a network that loses requests and replies.
-    unreliable_kv3a, unreliable_kvlimit1: generic(GenericTest { reliable: false, ..many_clients() });
+    unreliable_kv3a, unreliable_kvlimit1:
+        generic(GenericTest { reliable: false, ..many_clients() });
     /// Five clients append to one key over a lossy network.
     unreliable_one_key_kv3a, unreliable_one_key_kvlimit1:
         one_key(GenericTest { servers: 3, reliable: false, ..one_client() });
@@ -95,72 +97,90 @@ parts_3a! {
         });
 }
 
+/// Clients append to the same key concurrently. The value must hold each Append once, and those of
+/// each client in order.
 fn one_key(test: &GenericTest) {
     const CLIENTS: usize = 5;
     const APPENDS: usize = 10;
-    let (h, _) = Servers::of(test).set_up();
-    h.cluster().begin("Test: concurrent append to same key, unreliable (3A)");
-    let ck = h.make_clerk();
-    h.put(&ck, "k", "");
-    let theirs = h.clone();
-    let clients = h.spawn_clients(CLIENTS, move |me, ck| {
-        (0..APPENDS).for_each(|number| theirs.append(ck, "k", &element(me, number)));
+
+    let (harness, _) = Servers::of(test).set_up();
+    harness.cluster().begin("Test: concurrent append to same key, unreliable (3A)");
+    let clerk = harness.make_clerk();
+    harness.put(&clerk, "k", "");
+
+    let clients = harness.spawn_clients(CLIENTS, {
+        let harness = harness.clone();
+        move |me, clerk| {
+            for number in 0..APPENDS {
+                harness.append(clerk, "k", &element(me, number));
+            }
+        }
     });
-    clients.into_iter().for_each(AppendHarness::join);
-    let value = h.get(&ck, "k");
+    for client in clients {
+        AppendHarness::join(client);
+    }
+
+    let value = harness.get(&clerk, "k");
     check_concurrent_appends(&value, &[APPENDS; CLIENTS]);
     assert_eq!(value.len(), CLIENTS * APPENDS * element(0, 0).len(), "{value}");
-    h.cleanup();
+    harness.cleanup();
 }
 
+/// Puts the leader into a minority, and makes calls on both sides before the partition heals.
 fn one_partition(test: &GenericTest) {
-    let (h, running) = Servers::of(test).set_up();
-    let group = h.cluster().group(0);
-    let ck = h.make_clerk();
-    h.put(&ck, "1", "13");
+    let (harness, replicas) = Servers::of(test).set_up();
+    let group = harness.cluster().group(0);
+    let clerk = harness.make_clerk();
+    harness.put(&clerk, "1", "13");
 
-    h.cluster().begin("Test: progress in majority (3A)");
-    let (majority, minority) = group.make_partition(running.leader());
+    harness.cluster().begin("Test: progress in majority (3A)");
+    let (majority, minority) = group.make_partition(replicas.leader());
     group.partition(&majority, &minority);
-    let ck_majority = h.make_clerk_to(&majority);
-    let ck_put = h.make_clerk_to(&minority);
-    let ck_get = h.make_clerk_to(&minority);
-    h.put(&ck_majority, "1", "14");
-    h.check(&ck_majority, "1", "14");
-    h.cluster().end();
+    let majority_clerk = harness.make_clerk_to(&majority);
+    let minority_writer = harness.make_clerk_to(&minority);
+    let minority_reader = harness.make_clerk_to(&minority);
+    harness.put(&majority_clerk, "1", "14");
+    harness.check(&majority_clerk, "1", "14");
+    harness.cluster().end();
 
-    h.cluster().begin("Test: no progress in minority (3A)");
-    let (put_done, put_waits) = labrt::oneshot::channel();
-    let (get_done, get_waits) = labrt::oneshot::channel();
-    let (in_put, in_get) = ((h.clone(), ck_put.clone()), (h.clone(), ck_get.clone()));
-    tester::spawn(move || {
-        let (h, ck) = in_put;
-        h.put(&ck, "1", "15");
-        let _ = put_done.send(());
+    harness.cluster().begin("Test: no progress in minority (3A)");
+    let (put_done, put_result) = labrt::oneshot::channel();
+    let (get_done, get_result) = labrt::oneshot::channel();
+    tester::spawn({
+        let harness = harness.clone();
+        let clerk = minority_writer.clone();
+        move || {
+            harness.put(&clerk, "1", "15");
+            let _ = put_done.send(());
+        }
     });
-    tester::spawn(move || {
-        let (h, ck) = in_get;
-        let _ = get_done.send(h.get(&ck, "1"));
+    tester::spawn({
+        let harness = harness.clone();
+        let clerk = minority_reader.clone();
+        move || {
+            let _ = get_done.send(harness.get(&clerk, "1"));
+        }
     });
-    let early = put_waits.recv_timeout(Duration::from_secs(1));
+    let early = put_result.recv_timeout(Duration::from_secs(1));
     assert!(early.is_err(), "a Put in the minority completed");
-    assert!(get_waits.try_recv().is_err(), "a Get in the minority completed");
-    h.check(&ck_majority, "1", "14");
-    h.put(&ck_majority, "1", "16");
-    h.check(&ck_majority, "1", "16");
-    h.cluster().end();
+    assert!(get_result.try_recv().is_err(), "a Get in the minority completed");
 
-    h.cluster().begin("Test: completion after heal (3A)");
+    harness.check(&majority_clerk, "1", "14");
+    harness.put(&majority_clerk, "1", "16");
+    harness.check(&majority_clerk, "1", "16");
+    harness.cluster().end();
+
+    harness.cluster().begin("Test: completion after heal (3A)");
     group.connect_all();
-    ck_put.client().connect_all();
-    ck_get.client().connect_all();
+    minority_writer.client().connect_all();
+    minority_reader.client().connect_all();
     labrt::sleep(ELECTION_TIMEOUT);
-    let put = put_waits.recv_timeout(Duration::from_secs(3));
+    let put = put_result.recv_timeout(Duration::from_secs(3));
     assert!(put.is_ok(), "the Put did not complete within 3 s after the partition healed");
     // The course's test checks the Get only once and continues. This one also gives it 3 s.
-    let got = get_waits.recv_timeout(Duration::from_secs(3));
+    let got = get_result.recv_timeout(Duration::from_secs(3));
     assert!(got.is_ok(), "the Get did not complete within 3 s after the partition healed");
     // The delayed Put is executed after the one that overtook it, and only once.
-    h.check(&ck, "1", "15");
-    h.cleanup();
+    harness.check(&clerk, "1", "15");
+    harness.cleanup();
 }

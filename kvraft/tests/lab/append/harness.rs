@@ -1,4 +1,7 @@
 //! Clusters of the service with Put, Append and Get.
+//!
+//! A test gets a harness, which creates clerks and checks their history, and the [`Running`]
+//! servers, which it can inspect without the network.
 
 use kvraft::Reads;
 use kvraft::append::{Clerk, KvServer, Machine, Options, SESSION_WINDOW};
@@ -13,12 +16,12 @@ impl Servers {
         self.set_up_starting(|options| start_with(options, Reads::Logged, SESSION_WINDOW))
     }
 
-    /// The same, with this way to answer Gets.
+    /// Like [`Servers::set_up`], with this way to answer Gets.
     pub fn set_up_reading(self, reads: Reads) -> (AppendHarness, Running<Machine>) {
         self.set_up_with(reads, SESSION_WINDOW)
     }
 
-    /// The same, with this value for [`Options::session_window`].
+    /// Like [`Servers::set_up_reading`], with this value for [`Options::session_window`].
     pub fn set_up_with(
         self,
         reads: Reads,
@@ -27,26 +30,32 @@ impl Servers {
         self.set_up_starting(move |options| start_with(options, reads, session_window))
     }
 
+    /// Creates a cluster that calls `start` whenever a server starts or restarts.
     fn set_up_starting(
         self,
         start: impl Fn(rsm::Options) -> Result<KvServer, rsm::Error> + Send + Sync + 'static,
     ) -> (AppendHarness, Running<Machine>) {
-        let running = Running::default();
-        let started = running.clone();
-        let options = self.cluster_options().lines(Lines::Bare);
-        let cluster = Cluster::new(options, move |setup| {
-            let (me, checks) = (setup.me, setup.checks.clone());
-            let server = start(self.options(setup));
-            let server = server.unwrap_or_else(|error| panic!("server {me}: {error}"));
-            checks.watch(server.rsm().raft());
-            checks.limit_repeated_requests();
-            started.host(me, &server, server.services())
+        let replicas = Running::default();
+        let cluster = Cluster::new(self.cluster_options().lines(Lines::Bare), {
+            let replicas = replicas.clone();
+            move |setup| {
+                let me = setup.me;
+                let checks = setup.checks.clone();
+                let server = start(self.options(setup))
+                    .unwrap_or_else(|error| panic!("server {me}: {error}"));
+
+                checks.watch(server.rsm().raft());
+                checks.limit_repeated_requests();
+                replicas.host(me, &server, server.services())
+            }
         });
-        let clerk = |_: &_, servers| Clerk::new(servers).expect("there are servers");
-        (AppendHarness::new(cluster, clerk), running)
+
+        let make_clerk = |_: &_, servers| Clerk::new(servers).expect("there are servers");
+        (AppendHarness::new(cluster, make_clerk), replicas)
     }
 }
 
+/// Starts a server with the options that go beyond the lab.
 fn start_with(
     replica: rsm::Options,
     reads: Reads,

@@ -11,10 +11,12 @@ use crate::harness::Servers;
 
 /// Runs the common scenario with these parameters.
 fn generic(test: &GenericTest) {
-    test.run_append(&Servers::of(test).set_up().0);
+    let (harness, _replicas) = Servers::of(test).set_up();
+    test.run_append(&harness);
 }
 
-/// A thousand Appends, one after the other.
+/// Checks the average latency of a thousand consecutive Appends.
 fn speed(test: &GenericTest) {
-    test.run_append_speed(&Servers::of(test).set_up().0);
+    let (harness, _replicas) = Servers::of(test).set_up();
+    test.run_append_speed(&harness);
 }

@@ -2,6 +2,7 @@
 //! and not only the timing.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::time::Duration;
 
 use labrpc::LinkFaults;
@@ -12,20 +13,29 @@ use tester::{Cluster, lab_test};
 use crate::harness::{MAX_RAFT_STATE, Running, Servers};
 
 /// A group of any size that the guide allows, on either kind of network.
-pub fn any_servers(max_raft_state: Option<usize>) -> Servers {
+pub fn random_servers(max_raft_state: Option<usize>) -> Servers {
     let reliable = labrt::random_bool(0.5);
     Servers { reliable, max_raft_state, ..Servers::new(labrt::random_range(3..=7)) }
 }
 
 /// Causes four outages, of which one is long. Each comes after a second without faults, so a call
 /// may run into several of them.
-pub fn any_outages<M: StateMachine>(cluster: &Cluster, running: &Running<M>) {
-    let (group, long_one) = (cluster.group(0), labrt::random_range(0..4));
-    for outage in 0..4 {
+pub fn cause_random_outages<M: StateMachine>(cluster: &Cluster, replicas: &Running<M>) {
+    const OUTAGES: i32 = 4;
+    /// Around an election timeout, so that the leader may or may not be replaced.
+    const SHORT_MS: Range<u64> = 0..1500;
+    /// Longer than the time after which an impatient clerk would give up.
+    const LONG_MS: Range<u64> = 5000..12_000;
+
+    let group = cluster.group(0);
+    let long_outage = labrt::random_range(0..OUTAGES);
+    for outage in 0..OUTAGES {
         labrt::sleep(Duration::from_secs(1));
-        let is_long = outage == long_one && labrt::is_simulated();
-        let millis = labrt::random_range(if is_long { 5000..12_000 } else { 0..1500 });
+        let is_long = outage == long_outage && labrt::is_simulated();
+        let millis = labrt::random_range(if is_long { LONG_MS } else { SHORT_MS });
         let wait = || labrt::sleep(Duration::from_millis(millis));
+
+        // Stop all servers, stop the leader, or leave the leader in a minority.
         match labrt::random_range(0..3) {
             0 => {
                 group.shutdown();
@@ -33,13 +43,13 @@ pub fn any_outages<M: StateMachine>(cluster: &Cluster, running: &Running<M>) {
                 group.start_servers();
             }
             1 => {
-                let leader = running.leader();
+                let leader = replicas.leader();
                 group.shutdown_server(leader);
                 wait();
                 group.start_server(leader);
             }
             _ => {
-                let (majority, minority) = group.make_partition(running.leader());
+                let (majority, minority) = group.make_partition(replicas.leader());
                 group.partition(&majority, &minority);
                 wait();
             }
@@ -50,35 +60,40 @@ pub fn any_outages<M: StateMachine>(cluster: &Cluster, running: &Running<M>) {
 
 /// Restarts all servers, because the outages may not have made any leader restore a snapshot.
 /// Returns the keys that the clerks have used.
-pub fn restart_all<A: Api>(h: &Harness<A>) -> BTreeSet<String> {
-    let group = h.cluster().group(0);
+pub fn restart_all<A: Api>(harness: &Harness<A>) -> BTreeSet<String> {
+    let group = harness.cluster().group(0);
     group.shutdown();
     group.start_servers();
-    h.log().ops().iter().map(|op| op.request.key().to_owned()).collect()
+    harness.log().ops().iter().map(|op| op.request.key().to_owned()).collect()
 }
 
 /// Up to twenty clerks write any text, and some of their requests arrive long after a retry has
 /// been answered.
 fn any_workload(title: &str, max_raft_state: Option<usize>) {
-    let (h, running) = any_servers(max_raft_state).set_up_versioned(title, false);
+    let (harness, replicas) = random_servers(max_raft_state).start_versioned(title);
+
+    // A few requests are held up until well after their calls have failed.
     let second = Duration::from_secs(1);
-    h.cluster().set_client_links(LinkFaults {
+    harness.cluster().set_client_links(LinkFaults {
         long_delay: 0.05,
         held_up: second..=10 * second,
         patience: Some(second),
         ..LinkFaults::default()
     });
-    let workload = AnyWorkload::versioned(&h, labrt::random_range(1..=20));
-    any_outages(h.cluster(), &running);
-    h.cluster().set_client_links(LinkFaults::default());
+
+    let workload = AnyWorkload::versioned(&harness, labrt::random_range(1..=20));
+    cause_random_outages(harness.cluster(), &replicas);
+    harness.cluster().set_client_links(LinkFaults::default());
     workload.finish();
+
+    // Read every key from a state that has been restored from a snapshot.
     if max_raft_state.is_some() {
-        let clerk = h.make_clerk();
-        for key in restart_all(&h) {
-            let _ = h.get(&clerk, &key); // its result is checked as part of the history
+        let clerk = harness.make_clerk();
+        for key in restart_all(&harness) {
+            let _ = harness.get(&clerk, &key); // its result is checked as part of the history
         }
     }
-    h.cleanup();
+    harness.cleanup();
 }
 
 /// Catches: a log entry in which some characters have a meaning, an empty value that is taken for a

@@ -29,81 +29,117 @@ labrt::marks! {
 
 const SERVERS: usize = 5;
 const CLIENTS: usize = 5;
-/// Few, so that clients compete for them.
+/// There are few keys, so that clients compete for them.
 const KEYS: usize = 3;
 /// The operations that are completed during one partition or crash.
 const OPS_PER_FAULT: u64 = 60;
+/// The clients that join the minority during a partition, for one operation each.
+const LATE_CLIENTS: u64 = 5;
 /// The latency of the calls to a server that has returned, so that it takes a while to catch up.
 const CATCH_UP_LATENCY: Duration = Duration::from_millis(80);
 
 /// What the clients share.
 #[derive(Default)]
-struct Shared {
+struct Workload {
     /// The newest version of each key that any client has seen. With it, many Puts succeed.
     versions: [AtomicU64; KEYS],
     /// A counter that makes every value unique.
-    values: AtomicU64,
+    next_value: AtomicU64,
     is_over: AtomicBool,
 }
 
-impl Shared {
+impl Workload {
+    /// Makes one operation after another until the test is over.
+    fn run_client(&self, harness: &KvHarness, clerk: &TestClerk) {
+        while !self.is_over.load(Ordering::SeqCst) {
+            self.operate(harness, clerk);
+            // Half of the operations follow immediately, so that the operations of different
+            // clients overlap.
+            let pause_ms = labrt::random_range(0..80_u64).saturating_sub(40);
+            labrt::sleep(Duration::from_millis(pause_ms));
+        }
+    }
+
     /// A Get or a Put of a random key. Its result is checked later, as part of the history.
-    fn operate(&self, h: &KvHarness, clerk: &TestClerk) {
-        let which = labrt::random_range(0..KEYS);
-        let (key, newest) = (format!("k{which}"), &self.versions[which]);
-        let seen = if labrt::random_bool(0.5) {
-            h.get(clerk, &key).map(|(_, version)| version)
+    fn operate(&self, harness: &KvHarness, clerk: &TestClerk) {
+        let key_index = labrt::random_range(0..KEYS);
+        let key = format!("k{key_index}");
+        let newest = &self.versions[key_index];
+
+        let seen_version = if labrt::random_bool(0.5) {
+            harness.get(clerk, &key).map(|(_, version)| version)
         } else {
-            let value = format!("v{}", self.values.fetch_add(1, Ordering::SeqCst));
+            let value = format!("v{}", self.next_value.fetch_add(1, Ordering::SeqCst));
             let version = Version::new(newest.load(Ordering::SeqCst));
-            h.put(clerk, &key, &value, version).map(|()| version.next())
+            harness.put(clerk, &key, &value, version).map(|()| version.next())
         };
-        newest.fetch_max(seen.map_or(0, Version::get), Ordering::SeqCst);
+        newest.fetch_max(seen_version.map_or(0, Version::get), Ordering::SeqCst);
+    }
+}
+
+/// The time during which a fault was in force.
+struct FaultPeriod {
+    kind: Overlap,
+    time: Range<Instant>,
+}
+
+impl FaultPeriod {
+    fn overlaps(&self, op: &Op) -> bool {
+        let returned_at = op.returned.as_ref().map_or(op.call, |(at, _)| *at);
+        op.call < self.time.end && returned_at > self.time.start
     }
 }
 
 /// A group, and the clients that keep it busy.
-struct Busy {
-    h: KvHarness,
-    running: Versioned,
+struct BusyCluster {
+    harness: KvHarness,
+    replicas: Versioned,
     group: Group,
     has_snapshots: bool,
-    shared: Arc<Shared>,
+    workload: Arc<Workload>,
     clerks: Vec<TestClerk>,
     clients: Vec<JoinHandle<()>>,
-    /// The times during which each fault was in force.
-    faults: Vec<(Overlap, Range<Instant>)>,
+    faults: Vec<FaultPeriod>,
 }
 
-impl Busy {
-    fn start(title: &str, servers: Servers) -> Busy {
+impl BusyCluster {
+    /// Starts the servers and the clients.
+    fn start(title: &str, servers: Servers) -> BusyCluster {
         Overlap::declare();
         let has_snapshots = servers.max_raft_state.is_some();
-        let (h, running) = servers.set_up_versioned(title, false);
-        let shared = Arc::new(Shared::default());
-        let clerks: Vec<TestClerk> = (0..CLIENTS).map(|_| h.make_clerk()).collect();
-        let client = |clerk: &TestClerk| {
-            let (h, clerk, shared) = (h.clone(), clerk.clone(), Arc::clone(&shared));
-            tester::spawn(move || {
-                while !shared.is_over.load(Ordering::SeqCst) {
-                    shared.operate(&h, &clerk);
-                    // Half of the operations follow immediately, so that the operations of
-                    // different clients overlap.
-                    let pause = labrt::random_range(0..80_u64).saturating_sub(40);
-                    labrt::sleep(Duration::from_millis(pause));
-                }
-            })
-        };
-        let (clients, group) = (clerks.iter().map(client).collect(), h.cluster().group(0));
-        Busy { h, running, group, has_snapshots, shared, clerks, clients, faults: Vec::new() }
+        let (harness, replicas) = servers.start_versioned(title);
+
+        let workload = Arc::new(Workload::default());
+        let clerks: Vec<TestClerk> = (0..CLIENTS).map(|_| harness.make_clerk()).collect();
+        let mut clients = Vec::new();
+        for clerk in &clerks {
+            let harness = harness.clone();
+            let clerk = clerk.clone();
+            let workload = Arc::clone(&workload);
+            clients.push(tester::spawn(move || workload.run_client(&harness, &clerk)));
+        }
+
+        let group = harness.cluster().group(0);
+        BusyCluster {
+            harness,
+            replicas,
+            group,
+            has_snapshots,
+            workload,
+            clerks,
+            clients,
+            faults: Vec::new(),
+        }
     }
 
     /// Waits until the clients have completed this many more operations.
-    fn work(&self, ops: u64) {
-        let wanted = self.h.cluster().ops() + ops;
+    fn wait_for_ops(&self, ops: u64) {
+        let wanted = self.harness.cluster().ops() + ops;
         // A client exits early only if it has failed the test.
-        while self.h.cluster().ops() < wanted && !self.clients.iter().any(JoinHandle::is_finished) {
-            self.h.cluster().check_timeout();
+        while self.harness.cluster().ops() < wanted
+            && !self.clients.iter().any(JoinHandle::is_finished)
+        {
+            self.harness.cluster().check_timeout();
             labrt::sleep(Duration::from_millis(10));
         }
     }
@@ -118,42 +154,59 @@ impl Busy {
             clerk.client().disconnect_all();
             clerk.client().connect_to(&self.group.server_names_of(side));
         }
+
         // A client of the minority waits in its first operation, which may be linearized before
         // anything that the majority does. So further clients arrive there during the partition.
-        let visit = |_| {
-            self.work(OPS_PER_FAULT / 6);
-            let (h, shared) = (self.h.clone(), Arc::clone(&self.shared));
-            let clerk = h.make_clerk_to(&minority);
-            (clerk.clone(), tester::spawn(move || shared.operate(&h, &clerk)))
-        };
-        let (visitors, visits): (Vec<TestClerk>, Vec<_>) = (0..5).map(visit).unzip();
-        self.work(OPS_PER_FAULT / 6);
-        self.faults.push((Overlap::Partition, begin..labrt::now()));
-        self.clerks.iter().chain(&visitors).for_each(|clerk| clerk.client().connect_all());
+        let ops_between_arrivals = OPS_PER_FAULT / (LATE_CLIENTS + 1);
+        let mut late_clerks = Vec::new();
+        let mut late_clients = Vec::new();
+        for _ in 0..LATE_CLIENTS {
+            self.wait_for_ops(ops_between_arrivals);
+            let harness = self.harness.clone();
+            let workload = Arc::clone(&self.workload);
+            let clerk = harness.make_clerk_to(&minority);
+            late_clerks.push(clerk.clone());
+            late_clients.push(tester::spawn(move || workload.operate(&harness, &clerk)));
+        }
+        self.wait_for_ops(ops_between_arrivals);
+        self.faults.push(FaultPeriod { kind: Overlap::Partition, time: begin..labrt::now() });
+
+        for clerk in self.clerks.iter().chain(&late_clerks) {
+            clerk.client().connect_all();
+        }
         self.catch_up(&minority);
-        visits.into_iter().for_each(KvHarness::join);
+        for client in late_clients {
+            KvHarness::join(client);
+        }
     }
 
     /// Crashes `server` and one other server, and restarts them.
     fn crash_minority(&mut self, server: usize) {
         let (_, minority) = self.group.make_partition(server);
         let begin = labrt::now();
-        minority.iter().for_each(|&i| self.crash(i));
-        self.work(OPS_PER_FAULT);
-        self.faults.push((Overlap::Crash, begin..labrt::now()));
-        minority.iter().for_each(|&i| self.group.start_server(i));
+        for &server in &minority {
+            self.crash(server);
+        }
+        self.wait_for_ops(OPS_PER_FAULT);
+        self.faults.push(FaultPeriod { kind: Overlap::Crash, time: begin..labrt::now() });
+
+        for &server in &minority {
+            self.group.start_server(server);
+        }
         self.catch_up(&minority);
     }
 
     /// Crashes all servers while operations are in progress, and restarts them.
     fn crash_all(&mut self) {
         let begin = labrt::now();
-        (0..SERVERS).for_each(|i| self.crash(i));
+        for server in 0..SERVERS {
+            self.crash(server);
+        }
         self.group.start_servers();
-        self.faults.push((Overlap::Crash, begin..labrt::now()));
+        self.faults.push(FaultPeriod { kind: Overlap::Crash, time: begin..labrt::now() });
     }
 
-    /// On threads, where no task can be stopped, the server is shut down instead.
+    /// Crashes a server. On threads, where no task can be stopped, it is shut down instead.
     fn crash(&self, server: usize) {
         if self.group.crash_server(server).is_err() {
             self.group.shutdown_server(server);
@@ -162,73 +215,97 @@ impl Busy {
 
     /// Reconnects servers that have fallen behind, over slow links.
     fn catch_up(&mut self, behind: &[usize]) {
-        let set_latency = |latency| {
-            for (from, &to) in (0..SERVERS).flat_map(|i| behind.iter().map(move |to| (i, to))) {
-                self.group.set_link(from, to, LinkFaults { latency, ..LinkFaults::default() });
-            }
-        };
-        // The simulator shows only the first snapshot that a server receives after its start.
-        let installed =
-            || behind.iter().filter(|&&i| self.group.node(i).has_received_snapshot()).count();
-        let (begin, mut seen) = (labrt::now(), installed());
-        let mut last_installed = None;
-        set_latency(CATCH_UP_LATENCY);
+        const OPS_PER_POLL: u64 = 5;
+        const MIN_POLLS: u64 = 4;
+        const MAX_POLLS: u64 = 2 * OPS_PER_FAULT / OPS_PER_POLL;
+
+        let begin = labrt::now();
+        let mut installed = self.count_snapshot_receivers(behind);
+        let mut last_installed_at = None;
+        self.set_latency_to(behind, CATCH_UP_LATENCY);
         self.group.connect_all();
-        for step in 0..2 * OPS_PER_FAULT / 5 {
-            let expects_snapshot = self.has_snapshots && seen < behind.len();
-            if step >= 4 && !expects_snapshot {
+
+        // Keep the links slow for a while, and for longer if a snapshot is still to come.
+        for poll in 0..MAX_POLLS {
+            let expects_snapshot = self.has_snapshots && installed < behind.len();
+            if poll >= MIN_POLLS && !expects_snapshot {
                 break;
             }
-            self.work(5);
-            if installed() > seen {
-                (seen, last_installed) = (installed(), Some(labrt::now()));
+            self.wait_for_ops(OPS_PER_POLL);
+            if self.count_snapshot_receivers(behind) > installed {
+                installed = self.count_snapshot_receivers(behind);
+                last_installed_at = Some(labrt::now());
             }
         }
-        set_latency(Duration::ZERO);
-        self.faults.extend(last_installed.map(|end| (Overlap::Snapshot, begin..end)));
+
+        self.set_latency_to(behind, Duration::ZERO);
+        if let Some(end) = last_installed_at {
+            self.faults.push(FaultPeriod { kind: Overlap::Snapshot, time: begin..end });
+        }
+    }
+
+    /// How many of `servers` have received a snapshot since they started. The simulator does not
+    /// show any snapshot after the first.
+    fn count_snapshot_receivers(&self, servers: &[usize]) -> usize {
+        servers.iter().filter(|&&server| self.group.node(server).has_received_snapshot()).count()
+    }
+
+    fn set_latency_to(&self, receivers: &[usize], latency: Duration) {
+        for from in 0..SERVERS {
+            for &to in receivers {
+                self.group.set_link(from, to, LinkFaults { latency, ..LinkFaults::default() });
+            }
+        }
     }
 
     /// Stops the clients, checks the history, and counts the operations that have overlapped each
     /// fault.
     fn finish(self) {
-        self.shared.is_over.store(true, Ordering::SeqCst);
-        self.clients.into_iter().for_each(KvHarness::join);
-        self.h.check_porcupine();
-        let ops = self.h.log().ops();
+        self.workload.is_over.store(true, Ordering::SeqCst);
+        for client in self.clients {
+            KvHarness::join(client);
+        }
+        self.harness.check_porcupine();
+
+        let ops = self.harness.log().ops();
         for &kind in Overlap::ALL {
-            let overlaps = |op: &&Op| {
-                let mut times = self.faults.iter().filter(|(of, _)| *of == kind);
-                let returned = op.returned.as_ref().map_or(op.call, |(at, _)| *at);
-                times.any(|(_, time)| op.call < time.end && returned > time.start)
-            };
-            let count = ops.iter().filter(overlaps).inspect(|_| kind.reach()).count();
+            let mut count = 0;
+            for op in &ops {
+                if self.faults.iter().any(|fault| fault.kind == kind && fault.overlaps(op)) {
+                    kind.reach();
+                    count += 1;
+                }
+            }
             if count > 0 {
                 runner::current().line(&format!("  {}: {count} times", kind.text()));
             }
         }
-        self.h.cleanup();
+        self.harness.cleanup();
     }
 }
 
-/// Each fault hits the leader first, and then a random server.
-fn busy(title: &str, max_raft_state: Option<usize>, tuning: Option<Tuning>) {
-    let mut busy = Busy::start(title, Servers { max_raft_state, tuning, ..Servers::new(SERVERS) });
+/// Lets a partition and a crash hit the leader first, and then a random server. Finally all servers
+/// crash. The clients complete a few operations between the faults.
+fn run_through_faults(title: &str, max_raft_state: Option<usize>, tuning: Option<Tuning>) {
+    let mut busy =
+        BusyCluster::start(title, Servers { max_raft_state, tuning, ..Servers::new(SERVERS) });
     for hits_leader in [true, false] {
-        for fault in [Busy::partition, Busy::crash_minority] {
-            busy.work(10);
+        for fault in [BusyCluster::partition, BusyCluster::crash_minority] {
+            busy.wait_for_ops(10);
             let server =
-                if hits_leader { busy.running.leader() } else { labrt::random_range(0..SERVERS) };
+                if hits_leader { busy.replicas.leader() } else { labrt::random_range(0..SERVERS) };
             fault(&mut busy, server);
         }
     }
+
     busy.crash_all();
-    busy.work(20);
+    busy.wait_for_ops(20);
     busy.finish();
 }
 
 #[test]
 fn clients_work_through_faults_4b() {
-    lab_test!(|| busy("Test: busy clients, partitions, crashes (4B)", None, None));
+    lab_test!(|| run_through_faults("Test: busy clients, partitions, crashes (4B)", None, None));
 }
 
 /// Without pre-vote and check-quorum, a leader in a minority keeps its role, and a server that
@@ -236,17 +313,17 @@ fn clients_work_through_faults_4b() {
 #[test]
 fn clients_work_through_faults_on_plain_raft_4b() {
     let title = "Test: busy clients, partitions, crashes, plain Raft (4B)";
-    lab_test!(move || busy(title, None, Some(Tuning::paper())));
+    lab_test!(move || run_through_faults(title, None, Some(Tuning::paper())));
 }
 
 #[test]
 fn clients_work_through_faults_4c() {
     let title = "Test: busy clients, partitions, crashes, snapshots (4C)";
-    lab_test!(move || busy(title, Some(MAX_RAFT_STATE), None));
+    lab_test!(move || run_through_faults(title, Some(MAX_RAFT_STATE), None));
 }
 
 #[test]
 fn clients_work_through_faults_on_plain_raft_4c() {
     let title = "Test: busy clients, partitions, crashes, snapshots, plain Raft (4C)";
-    lab_test!(move || busy(title, Some(MAX_RAFT_STATE), Some(Tuning::paper())));
+    lab_test!(move || run_through_faults(title, Some(MAX_RAFT_STATE), Some(Tuning::paper())));
 }

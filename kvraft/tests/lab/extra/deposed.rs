@@ -8,22 +8,40 @@ use tester::lab_test;
 
 use crate::harness::{MAX_RAFT_STATE, Servers};
 
-/// Deposes a leader once for each round. A round gives the kind of absence and the value of
-/// [`DeposedLeader::puts_first`].
-fn depose(title: &str, max_raft_state: Option<usize>, rounds: &[(Absence, bool)]) {
-    // With five servers, a leader that is only cut off keeps a follower.
-    let servers = Servers { max_raft_state, ..Servers::new(5) }.on_plain_raft();
-    let (h, running) = servers.set_up_versioned(title, false);
-    let leads = |i: usize| running.rafts()[&i].state().is_leader();
-    for &(absence, puts_first) in rounds {
-        DeposedLeader { absence, puts_first, max_raft_state }.run(&h, &h.cluster().group(0), leads);
-    }
-    h.cleanup();
+/// One replacement of the leader. [`DeposedLeader`] describes the scenario.
+struct Round {
+    /// Why the old leader misses the election.
+    absence: Absence,
+    /// Whether it then receives the Puts before the Gets.
+    puts_first: bool,
 }
 
-const CUT_OFF: &[(Absence, bool)] = &[(Absence::CutOff, false), (Absence::CutOff, true)];
-const PAUSED: &[(Absence, bool)] = &[(Absence::Paused, false), (Absence::Suspended, false)];
-const SLOW_CLOCK: &[(Absence, bool)] = &[(Absence::SlowClock, false)];
+const CUT_OFF: &[Round] = &[
+    Round { absence: Absence::CutOff, puts_first: false },
+    Round { absence: Absence::CutOff, puts_first: true },
+];
+const PAUSED: &[Round] = &[
+    Round { absence: Absence::Paused, puts_first: false },
+    Round { absence: Absence::Suspended, puts_first: false },
+];
+const SLOW_CLOCK: &[Round] = &[Round { absence: Absence::SlowClock, puts_first: false }];
+
+/// Deposes a leader in each round, and checks that it does not answer from its stale state.
+fn depose(title: &str, max_raft_state: Option<usize>, rounds: &[Round]) {
+    // With five servers, a leader that is only cut off keeps a follower.
+    let servers = Servers { max_raft_state, ..Servers::new(5) }.on_plain_raft();
+    let (harness, replicas) = servers.start_versioned(title);
+
+    let leads = |server: usize| replicas.rafts()[&server].state().is_leader();
+    for &Round { absence, puts_first } in rounds {
+        DeposedLeader { absence, puts_first, max_raft_state }.run(
+            &harness,
+            &harness.cluster().group(0),
+            leads,
+        );
+    }
+    harness.cleanup();
+}
 
 /// Catches: a leader or a follower that answers a Get, or rejects a Put, from its own state or from
 /// a cache.

@@ -5,34 +5,47 @@ use tester::{fatal, lab_test};
 
 use crate::harness::{MAX_RAFT_STATE, Servers};
 
+/// At first, a follower's log may still hold the long values, so these Puts are not measured.
+const WARM_UP_PUTS: usize = 10;
+
+/// Enough small Puts to fill the log more than once.
+const MEASURED_PUTS: usize = 100;
+
 /// The service's state is larger than the limit, and the log must still be allowed to grow.
 /// Catches: a snapshot after every command, because the size of the snapshot is counted, too.
 #[test]
 fn a_large_state_causes_no_extra_snapshots_4c() {
     lab_test!(|| {
         let servers = Servers { max_raft_state: Some(MAX_RAFT_STATE), ..Servers::new(3) };
-        let h = servers.set_up_versioned("Test: a state larger than the limit (4C)", false).0;
-        let (clerk, group) = (h.make_clerk(), h.cluster().group(0));
-        for n in 0..20 {
+        let (harness, _) = servers.start_versioned("Test: a state larger than the limit (4C)");
+        let clerk = harness.make_clerk();
+        let group = harness.cluster().group(0);
+
+        // Make the state twice as large as the limit.
+        for number in 0..20 {
             let value = tester::randstring(MAX_RAFT_STATE / 10);
-            h.put_at_least_once(&clerk, &format!("k{n}"), &value, Version::ZERO);
+            harness.put_at_least_once(&clerk, &format!("k{number}"), &value, Version::ZERO);
         }
-        let (mut version, mut longest) = (Version::ZERO, 0);
-        for n in 0..110 {
-            version = h.put_at_least_once(&clerk, "k", "x", version);
-            // At first, a follower's log may still have the long values.
-            if n >= 10 {
-                longest = longest.max(group.log_size());
+
+        // Watch how long the log gets between two snapshots.
+        let mut version = Version::ZERO;
+        let mut longest_log = 0;
+        for number in 0..WARM_UP_PUTS + MEASURED_PUTS {
+            version = harness.put_at_least_once(&clerk, "k", "x", version);
+            if number >= WARM_UP_PUTS {
+                longest_log = longest_log.max(group.log_size());
             }
         }
-        if longest < MAX_RAFT_STATE / 5 {
+
+        // A solution may take its snapshots well before the limit, but not at a fifth of it.
+        if longest_log < MAX_RAFT_STATE / 5 {
             fatal!(
                 "the limit is {MAX_RAFT_STATE} bytes, but the saved log never had more than \
-                 {longest} after any of 100 Puts, while the snapshot has {} bytes\n\
+                 {longest_log} after any of 100 Puts, while the snapshot has {} bytes\n\
                  hint: do snapshots come too early? The limit applies to `persist_bytes` alone",
                 group.persister(0).snapshot_size()
             );
         }
-        h.cleanup();
+        harness.cleanup();
     });
 }

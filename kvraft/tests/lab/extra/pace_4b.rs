@@ -1,4 +1,7 @@
 //! Part 4B: how long a clerk waits while it gets no answer.
+//!
+//! A call must return at its deadline. Until then, the clerk must pause after each round of
+//! servers, but only briefly. A [`metered_clerk`] records its requests and pauses for these checks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,11 +22,15 @@ const SLACK: Duration = Duration::from_millis(200);
 
 /// Makes a Get and a Put that get no answer, and calls `check` after each with the method's name
 /// and the time that it took.
-pub fn time_out(clerk: &impl kvapi::Clerk, limit: Duration, check: impl Fn(&str, Duration)) {
+pub fn check_calls_time_out(
+    clerk: &impl kvapi::Clerk,
+    limit: Duration,
+    check: impl Fn(&str, Duration),
+) {
     let timed = |name, call: &dyn Fn(Instant) -> Result<(), Error>| {
-        let begun = labrt::now();
-        assert_eq!(call(begun + limit), Err(Error::TimedOut), "`{name}` while no leader answers");
-        check(name, begun.elapsed());
+        let began = labrt::now();
+        assert_eq!(call(began + limit), Err(Error::TimedOut), "`{name}` while no leader answers");
+        check(name, began.elapsed());
     };
     timed("get_until", &|deadline| clerk.get_until(deadline, "k").map(drop));
     timed("put_until", &|deadline| clerk.put_until(deadline, "k", "v", Version::ZERO));
@@ -31,11 +38,14 @@ pub fn time_out(clerk: &impl kvapi::Clerk, limit: Duration, check: impl Fn(&str,
 
 /// Ends the run, because the method `name` has just returned after `took` instead of `limit`.
 fn fail_at_deadline(client: &Client, name: &str, limit: Duration, took: Duration) -> ! {
-    let (node, called) = (format!("client-{}", client.number()), run_time().saturating_sub(took));
-    let (limit_ms, took_ms) = (limit.as_millis(), took.as_millis());
+    let node = format!("client-{}", client.number());
+    let called = run_time().saturating_sub(took);
+    let limit_ms = limit.as_millis();
+    let took_ms = took.as_millis();
     let observed = format!(
         "`{name}` was given {limit_ms} ms while no server replied, and returned after {took_ms} ms"
     );
+
     let call = format!("{node} calls `{name}` with a deadline in {limit_ms} ms");
     let finding =
         Finding::new("a call returns at its deadline", observed).not_safety().nodes([&node]);
@@ -51,36 +61,63 @@ fn fail_at_deadline(client: &Client, name: &str, limit: Duration, took: Duration
 #[test]
 fn a_call_returns_at_its_deadline_4b() {
     lab_test!(TestOptions::default().without_pauses(), || {
-        let (h, _) = Servers::new(3).set_up_versioned("Test: silent servers (4B)", false);
-        let clerk = h.make_clerk();
-        let _ = h.get(&clerk, "k");
+        let (harness, _) = Servers::new(3).start_versioned("Test: silent servers (4B)");
+        let clerk = harness.make_clerk();
+        let _ = harness.get(&clerk, "k"); // the clerk now knows the leader
+
         let latency = Duration::from_secs(5);
         clerk.client().set_links(&LinkFaults { latency, ..LinkFaults::default() });
         // A loaded machine can delay a thread for much longer.
         let slack = if labrt::is_simulated() { SLACK } else { latency };
+        // One deadline is shorter than a clerk's usual timeout for a server, and one is longer.
         for limit in [100, 1100].map(Duration::from_millis) {
-            time_out(&clerk, limit, |name, took| {
+            check_calls_time_out(&clerk, limit, |name, took| {
                 if took.abs_diff(limit) > slack {
                     fail_at_deadline(clerk.client(), name, limit, took);
                 }
             });
         }
-        h.cleanup();
+        harness.cleanup();
     });
+}
+
+/// When a clerk sent a request, and to which server.
+#[derive(Clone, Copy)]
+pub struct SentRequest {
+    pub at: Duration,
+    pub to: ServerName,
 }
 
 /// A clerk's requests, and its pauses: the times in which it has no request in flight.
 #[derive(Default)]
 pub struct Pace {
-    /// The time and the receiver of each request.
-    pub sent: Vec<(Duration, ServerName)>,
+    pub sent: Vec<SentRequest>,
     in_flight: usize,
+    /// The start of the current pause, if there is one.
     idle_since: Option<Instant>,
     pauses: Vec<Duration>,
 }
 
+impl Pace {
+    fn on_request(&mut self, now: Instant, server: ServerName) {
+        if let Some(idle_since) = self.idle_since.take()
+            && now > idle_since
+        {
+            self.pauses.push(now - idle_since);
+        }
+        self.sent.push(SentRequest { at: run_time(), to: server });
+        self.in_flight += 1;
+    }
+
+    fn on_reply(&mut self, now: Instant) {
+        // A test may have reset the record while this request was in flight.
+        self.in_flight = self.in_flight.saturating_sub(1);
+        self.idle_since = (self.in_flight == 0).then_some(now);
+    }
+}
+
 /// A client end that records the [`Pace`] of its clerk.
-struct Metered {
+struct MeteredEnd {
     end: ClientEnd,
     server: ServerName,
     /// The simulator does not know this lock, so it must never be held while a request or a reply
@@ -88,24 +125,18 @@ struct Metered {
     pace: Arc<Mutex<Pace>>,
 }
 
-impl Transport for Metered {
+impl Transport for MeteredEnd {
     fn send(&self, request: Request, answer: Answer) {
-        let (now, shared) = (labrt::now(), Arc::clone(&self.pace));
-        let mut pace = self.pace.lock();
-        let pause = pace.idle_since.take().map(|since| now - since);
-        pace.pauses.extend(pause.filter(|pause| !pause.is_zero()));
-        pace.sent.push((run_time(), self.server));
-        pace.in_flight += 1;
-        drop(pace);
-        let record = move |outcome| {
+        let now = labrt::now();
+        self.pace.lock().on_request(now, self.server);
+
+        let pace = Arc::clone(&self.pace);
+        let on_reply = move |outcome| {
             let now = labrt::now();
-            let mut pace = shared.lock();
-            pace.in_flight = pace.in_flight.saturating_sub(1);
-            pace.idle_since = (pace.in_flight == 0).then_some(now);
-            drop(pace);
+            pace.lock().on_reply(now);
             answer.give(outcome);
         };
-        self.end.forward(request, Answer::from_fn(record));
+        self.end.forward(request, Answer::from_fn(on_reply));
     }
 }
 
@@ -113,8 +144,9 @@ impl Transport for Metered {
 pub fn metered_clerk(client: &Client, servers: &[ServerName]) -> (CheckedClerk, Arc<Mutex<Pace>>) {
     let pace = Arc::<Mutex<Pace>>::default();
     let metered = |&server: &ServerName| {
-        let (end, pace) = (client.end_to(server), Arc::clone(&pace));
-        ClientEnd::new(Arc::new(Metered { end, server, pace }))
+        let end = client.end_to(server);
+        let pace = Arc::clone(&pace);
+        ClientEnd::new(Arc::new(MeteredEnd { end, server, pace }))
     };
     (CheckedClerk::new(client, servers.iter().map(metered).collect()), pace)
 }
@@ -124,14 +156,20 @@ pub fn metered_clerk(client: &Client, servers: &[ServerName]) -> (CheckedClerk, 
 #[test]
 fn a_clerk_pauses_between_rounds_4b() {
     lab_test!(TestOptions::default().without_pauses(), || {
-        let (h, _) = Servers::new(3).set_up_versioned("Test: a group without a leader (4B)", false);
-        let group = h.cluster().group(0);
-        (0..3).for_each(|i| group.disconnect_all(i)); // before the first election
-        let (clerk, pace) = metered_clerk(&h.cluster().make_client(), &group.server_names());
-        time_out(&clerk, Duration::from_secs(2), |name, took| {
+        let (harness, _) = Servers::new(3).start_versioned("Test: a group without a leader (4B)");
+        let group = harness.cluster().group(0);
+
+        // Isolate all servers before the first election.
+        for server in 0..3 {
+            group.disconnect_all(server);
+        }
+
+        let (clerk, pace) = metered_clerk(&harness.cluster().make_client(), &group.server_names());
+        check_calls_time_out(&clerk, Duration::from_secs(2), |name, took| {
             let Pace { sent, pauses, .. } = std::mem::take(&mut *pace.lock());
             let requests = sent.len();
-            // A round has three requests, or four if the last leader is also asked out of turn.
+            // A round has three requests, or four if the last leader is also asked out of turn, so
+            // ten between two pauses are clearly too many.
             if requests > 10 * (pauses.len() + 1) {
                 fatal!(
                     "`{name}` sent {requests} requests to 3 servers in {} ms, and paused {} \
@@ -140,6 +178,7 @@ fn a_clerk_pauses_between_rounds_4b() {
                     pauses.len()
                 );
             }
+
             let longest = pauses.into_iter().max().unwrap_or_default();
             if tester::simulator_can("measure short times") && longest > SLACK {
                 fatal!(
@@ -148,6 +187,6 @@ fn a_clerk_pauses_between_rounds_4b() {
                 );
             }
         });
-        h.cleanup();
+        harness.cleanup();
     });
 }

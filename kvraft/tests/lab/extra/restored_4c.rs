@@ -1,4 +1,7 @@
 //! Part 4C: a server whose state comes from a snapshot must lead, and answer for all keys.
+//!
+//! Only a leader answers Gets, so a follower's faulty `restore` can go unnoticed. These tests force
+//! the restored server to be elected, and then read back everything that was written.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,93 +10,93 @@ use kvapi::Version;
 use tester::kv::{Answer, KvHarness};
 use tester::{Finding, Findings, lab_test};
 
-use crate::harness::{MAX_RAFT_STATE, Servers, in_words, legible, read_at};
+use crate::harness::{MAX_RAFT_STATE, Reading, Servers, in_words, legible, read_at};
+
+/// Each round overwrites this many keys, and creates as many new ones.
+const KEYS_PER_ROUND: usize = 5;
+
+/// These Puts fill the log more than once, so that only snapshots reflect the earlier ones.
+const FILLER_PUTS: usize = 60;
+
+const PUTS_PER_ROUND: usize = 2 * KEYS_PER_ROUND + FILLER_PUTS;
+
+/// The time that servers get to take a snapshot, which they may do in a task of its own.
+const SNAPSHOT_TIME: Duration = Duration::from_millis(200);
 
 /// The value and the version that the last acknowledged Put has left, by key.
 type Written = BTreeMap<String, (String, Version)>;
 
-/// Writes five keys again, and creates five new ones. Then fills the log more than once, so that
-/// only snapshots have these Puts.
-fn write(h: &KvHarness, servers: &[usize], round: usize, written: &mut Written) {
-    let clerk = h.make_clerk_to(servers);
-    let keys = (0..5).flat_map(|n| [format!("k{n}"), format!("k{n}.{round}")]);
-    for key in keys.chain(std::iter::repeat_n("filler".to_owned(), 60)) {
-        let (value, version) = written.entry(key.clone()).or_default();
-        *value = format!("round-{round}");
-        *version = h.put_at_least_once(&clerk, &key, value, *version);
-    }
-    labrt::sleep(Duration::from_millis(200)); // snapshots may have a task of their own
-}
-
-/// Lets `server` lead, and compares its answers with the Puts. `history` says what it has done.
-fn check(h: &KvHarness, server: usize, written: &Written, history: &str) {
-    // Nothing is committed in this majority before `server` has the whole log.
-    let (group, majority) = (h.cluster().group(0), [server, (server + 1) % 3]);
-    group.partition(&majority, &[(server + 2) % 3]);
-    let clerk = h.make_clerk_to(&majority);
-    let _ = h.get(&clerk, "absent");
-    group.connect_all();
-    let keys: Vec<String> = written.keys().cloned().collect();
-    let answers = read_at(h, server, &keys);
-    let pairs = answers.iter().zip(written);
-    let wrong: Vec<_> =
-        pairs.filter(|(reading, (_, expected))| reading.found.as_ref() != Ok(*expected)).collect();
-    let Some(&(reading, (key, expected))) = wrong.first() else { return };
-    let (returns, left) = (in_words(&reading.found), in_words(&Ok(expected.clone())));
-    let shown_key = legible(key);
-    let observed = format!(
-        "S{server} {history}, and Get({shown_key}) returns {returns} there; the last Put left \
-         {left} ({} of {} keys are wrong)",
-        wrong.len(),
-        keys.len()
-    );
-    let node = [group.server_name(server)];
-    let mut finding =
-        Finding::new("a Get sees the latest and whole state, also after a snapshot", observed)
-            .nodes(node);
-    let mut acknowledged = h.log().ops().into_iter().filter(|op| op.request.key() == key);
-    if let Some((at, _)) = acknowledged
-        .rfind(|op| matches!(op.returned, Some((_, Answer::Done))))
-        .and_then(|op| op.returned)
-    {
-        let text = format!("a Put is acknowledged, and leaves {shown_key} = {left}");
-        finding = finding.step(Duration::from_nanos(at.as_nanos()), [""; 0], text);
-    }
-    let text = format!("S{server} has answered Get({shown_key}) with {returns}");
-    finding = finding.step(reading.returned_at, node, text);
-
-    let has_right_values = wrong.iter().all(|(reading, (_, (expected, _)))| {
-        reading.found.as_ref().is_ok_and(|(value, _)| value == expected)
-    });
-    // A few wrong keys could also be caused by commands that rsm has skipped or repeated.
-    if has_right_values && wrong.len() > 1 {
-        finding = finding.hint("the values are right: does the snapshot have the versions, too?");
-    } else if wrong.len() >= 5 {
-        finding =
-            finding.hint("is the snapshot restored, and does `restore` replace the whole state?");
-    }
-    Findings::of_run().fail(finding);
-}
-
+/// Starts three servers that take snapshots.
 fn set_up(title: &str) -> KvHarness {
     let servers = Servers { max_raft_state: Some(MAX_RAFT_STATE), ..Servers::new(3) };
-    servers.set_up_versioned(title, false).0
+    let (harness, _) = servers.start_versioned(title);
+    harness
+}
+
+/// Writes old and new keys through `servers`, and pushes these Puts out of the log.
+fn write_round(harness: &KvHarness, servers: &[usize], round: usize, written: &mut Written) {
+    let clerk = harness.make_clerk_to(servers);
+    let keys = (0..KEYS_PER_ROUND).flat_map(|n| [format!("k{n}"), format!("k{n}.{round}")]);
+    let fillers = std::iter::repeat_n("filler".to_owned(), FILLER_PUTS);
+
+    for key in keys.chain(fillers) {
+        let (value, version) = written.entry(key.clone()).or_default();
+        *value = format!("round-{round}");
+        *version = harness.put_at_least_once(&clerk, &key, value, *version);
+    }
+    labrt::sleep(SNAPSHOT_TIME);
+}
+
+/// Lets `server` lead, and compares its answers with the Puts. For the report, `history` says what
+/// has happened to it.
+fn check_state_of(harness: &KvHarness, server: usize, written: &Written, history: &str) {
+    // Bring the server up to date: this majority cannot commit the Get before it has the whole log.
+    let group = harness.cluster().group(0);
+    let majority = [server, (server + 1) % 3];
+    group.partition(&majority, &[(server + 2) % 3]);
+    let clerk = harness.make_clerk_to(&majority);
+    let _ = harness.get(&clerk, "absent");
+    group.connect_all();
+
+    let keys: Vec<String> = written.keys().cloned().collect();
+    let mut mismatches = Vec::new();
+    for (reading, (key, expected)) in read_at(harness, server, &keys).into_iter().zip(written) {
+        if reading.found.as_ref() != Ok(expected) {
+            mismatches.push(Mismatch { key, expected, reading });
+        }
+    }
+
+    if !mismatches.is_empty() {
+        Findings::of_run().fail(wrong_state_finding(
+            harness,
+            server,
+            history,
+            &mismatches,
+            keys.len(),
+        ));
+    }
 }
 
 /// Each server in turn has old values, and misses their replacement.
 #[test]
 fn a_snapshot_replaces_a_used_state_4c() {
     lab_test!(|| {
-        let h = set_up("Test: a snapshot for a used machine (4C)");
+        let harness = set_up("Test: a snapshot for a used machine (4C)");
         let mut written = Written::new();
-        write(&h, &[0, 1, 2], 0, &mut written);
-        for away in 0..3 {
-            let others = [(away + 1) % 3, (away + 2) % 3];
-            h.cluster().group(0).partition(&others, &[away]);
-            write(&h, &others, away + 1, &mut written);
-            check(&h, away, &written, "was cut off during 70 Puts");
+        write_round(&harness, &[0, 1, 2], 0, &mut written);
+
+        for lagging in 0..3 {
+            let others = [(lagging + 1) % 3, (lagging + 2) % 3];
+            harness.cluster().group(0).partition(&others, &[lagging]);
+            write_round(&harness, &others, lagging + 1, &mut written);
+            check_state_of(
+                &harness,
+                lagging,
+                &written,
+                &format!("was cut off during {PUTS_PER_ROUND} Puts"),
+            );
         }
-        h.cleanup();
+        harness.cleanup();
     });
 }
 
@@ -101,15 +104,15 @@ fn a_snapshot_replaces_a_used_state_4c() {
 #[test]
 fn a_snapshot_has_all_keys_and_versions_4c() {
     lab_test!(|| {
-        let h = set_up("Test: all keys after a restart (4C)");
+        let harness = set_up("Test: all keys after a restart (4C)");
         let mut written = Written::new();
         for round in 0..2 {
-            write(&h, &[0, 1, 2], round, &mut written);
-            h.cluster().group(0).shutdown();
-            h.cluster().group(0).start_servers();
-            check(&h, round, &written, "has restarted");
+            write_round(&harness, &[0, 1, 2], round, &mut written);
+            harness.cluster().group(0).shutdown();
+            harness.cluster().group(0).start_servers();
+            check_state_of(&harness, round, &written, "has restarted");
         }
-        h.cleanup();
+        harness.cleanup();
     });
 }
 
@@ -140,25 +143,87 @@ fn boundary_entries() -> Vec<(String, String)> {
 #[test]
 fn boundary_values_survive_a_snapshot_4c() {
     lab_test!(|| {
-        let h = set_up("Test: unusual keys and values in a snapshot (4C)");
-        let group = h.cluster().group(0);
+        let harness = set_up("Test: unusual keys and values in a snapshot (4C)");
+        let group = harness.cluster().group(0);
         group.partition(&[1, 2], &[0]);
 
         // The filler exceeds the limit of the log, so that only snapshots have the other Puts.
         let filler = ("filler".to_owned(), ".".repeat(MAX_RAFT_STATE / 2));
-        let clerk = h.make_clerk_to(&[1, 2]);
+        let clerk = harness.make_clerk_to(&[1, 2]);
         let mut written = Written::new();
         for (key, new_value) in boundary_entries().into_iter().chain(vec![filler; 5]) {
             let (value, version) = written.entry(key.clone()).or_default();
-            *version = h.put_at_least_once(&clerk, &key, &new_value, *version);
+            *version = harness.put_at_least_once(&clerk, &key, &new_value, *version);
             *value = new_value;
         }
-        labrt::sleep(Duration::from_millis(200)); // snapshots may have a task of their own
-        check(&h, 0, &written, "was cut off during all Puts");
+        labrt::sleep(SNAPSHOT_TIME);
+        check_state_of(&harness, 0, &written, "was cut off during all Puts");
 
         group.shutdown();
         group.start_servers();
-        check(&h, 1, &written, "has restarted");
-        h.cleanup();
+        check_state_of(&harness, 1, &written, "has restarted");
+        harness.cleanup();
     });
+}
+
+/// A key for which a Get has not returned what the last Put left.
+struct Mismatch<'a> {
+    key: &'a str,
+    expected: &'a (String, Version),
+    reading: Reading,
+}
+
+impl Mismatch<'_> {
+    fn is_only_in_version(&self) -> bool {
+        let (expected_value, _) = self.expected;
+        self.reading.found.as_ref().is_ok_and(|(value, _)| value == expected_value)
+    }
+}
+
+/// Reports the first of the `mismatches`, which were found among `key_count` keys at `server`.
+fn wrong_state_finding(
+    harness: &KvHarness,
+    server: usize,
+    history: &str,
+    mismatches: &[Mismatch],
+    key_count: usize,
+) -> Finding {
+    let first = &mismatches[0];
+    let key = legible(first.key);
+    let found = in_words(&first.reading.found);
+    let expected = in_words(&Ok(first.expected.clone()));
+    let observed = format!(
+        "S{server} {history}, and Get({key}) returns {found} there; the last Put left \
+         {expected} ({} of {key_count} keys are wrong)",
+        mismatches.len()
+    );
+
+    let node = [harness.cluster().group(0).server_name(server)];
+    let rule = "a Get sees the latest and whole state, also after a snapshot";
+    let mut finding = Finding::new(rule, observed).nodes(node);
+    if let Some(acknowledged_at) = last_acknowledgement(harness, first.key) {
+        let no_nodes: [&str; 0] = [];
+        let text = format!("a Put is acknowledged, and leaves {key} = {expected}");
+        finding = finding.step(acknowledged_at, no_nodes, text);
+    }
+    let text = format!("S{server} has answered Get({key}) with {found}");
+    finding = finding.step(first.reading.returned_at, node, text);
+
+    // A few wrong keys get no hint, because rsm could also have skipped or repeated commands.
+    if mismatches.len() > 1 && mismatches.iter().all(Mismatch::is_only_in_version) {
+        finding.hint("the values are right: does the snapshot have the versions, too?")
+    } else if mismatches.len() >= KEYS_PER_ROUND {
+        finding.hint("is the snapshot restored, and does `restore` replace the whole state?")
+    } else {
+        finding
+    }
+}
+
+/// The time of the run at which a Put of `key` last returned OK.
+fn last_acknowledgement(harness: &KvHarness, key: &str) -> Option<Duration> {
+    let ops = harness.log().ops();
+    ops.iter().rev().filter(|op| op.request.key() == key).find_map(|op| match op.returned {
+        Some((at, Answer::Done)) => Some(Duration::from_nanos(at.as_nanos())),
+        _ => None,
+    })
 }

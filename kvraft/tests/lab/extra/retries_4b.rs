@@ -1,4 +1,7 @@
 //! Part 4B: which server a clerk asks, when it moves on to the next one, and when it gives up.
+//!
+//! A [`metered_clerk`] is the solution's clerk, together with a record of the requests that it
+//! sends.
 
 use std::time::Duration;
 
@@ -7,14 +10,21 @@ use labrpc::LinkFaults;
 use tester::kv::KvHarness;
 use tester::{Finding, Findings, TestOptions, fatal, lab_test, run_time};
 
-use super::pace_4b::{metered_clerk, time_out};
-use crate::harness::Servers;
+use super::pace_4b::{SentRequest, check_calls_time_out, metered_clerk};
+use crate::harness::{Servers, Versioned};
+
+/// The two kinds of call. A clerk may have a retry loop for each, so the tests try both.
+#[derive(Clone, Copy, Debug)]
+enum Method {
+    Get,
+    Put,
+}
 
 /// Fails the test if a call without a deadline has returned although no server has decided it.
 #[track_caller]
-fn check_decided(method: &str, result: Result<(), Error>) {
+fn check_decided(method: Method, result: Result<(), Error>) {
     if let Err(error @ (Error::WrongLeader | Error::TimedOut)) = result {
-        fatal!("a {method} without a deadline gave {error}, while all servers are up");
+        fatal!("a {method:?} without a deadline gave {error}, while all servers are up");
     }
 }
 
@@ -23,52 +33,72 @@ fn check_decided(method: &str, result: Result<(), Error>) {
 #[test]
 fn a_clerk_stays_with_the_leader_4b() {
     lab_test!(TestOptions::default().without_pauses(), || {
-        let (h, running) = Servers::new(5).set_up_versioned("Test: the same leader (4B)", false);
-        let _ = h.get(&h.make_clerk(), "k");
-        let states = || running.rafts().values().map(|raft| raft.state()).collect::<Vec<_>>();
-        for (first, is_put) in (0..5).flat_map(|first| [(first, false), (first, true)]) {
-            let mut servers = h.cluster().group(0).server_names();
-            servers.rotate_left(first);
-            let (clerk, pace) = metered_clerk(&h.cluster().make_client(), &servers);
-            // The Put changes nothing, because the key does not exist.
-            let method = if is_put { "Put" } else { "Get" };
-            let call = || {
-                let result = if is_put {
-                    clerk.put("k", "v", Version::new(1))
-                } else {
-                    clerk.get("k").map(drop)
-                };
-                check_decided(method, result);
-                std::mem::take(&mut pace.lock().sent)
-            };
-            let (before, leader) = (states(), h.cluster().group(0).server_name(running.leader()));
-            let mut previous = call();
-            for nth in 2..=4 {
-                let (answered_at, sent) = (run_time(), call());
-                let has_answered = previous.iter().any(|(_, server)| *server == leader);
-                previous.clone_from(&sent);
-                let Some(&(asked_at, asked)) = sent.first() else { continue };
-                // On threads, a reply can be so late that the clerk rightly moves on.
-                if has_answered && asked != leader && states() == before && labrt::is_simulated() {
-                    let (old, new) = (leader.index, asked.index);
-                    let observed = format!(
-                        "a clerk has sent a {method} to S{old}, which still leads, but it sends \
-                         its next {method} to S{new} first"
-                    );
-                    let rule = "a clerk starts with the server that last answered it";
-                    let finding = Finding::new(rule, observed)
-                        .not_safety()
-                        .nodes([leader, asked])
-                        .step(answered_at, [leader], format!("{method} {} returns", nth - 1))
-                        .step(asked_at, [asked], format!("{method} {nth} goes to S{new}"))
-                        .step(run_time(), [leader], format!("it took {} requests", sent.len()))
-                        .scenario(format!("the clerk's list of servers begins with S{first}"));
-                    Findings::of_run().fail(finding);
-                }
+        let (harness, replicas) = Servers::new(5).start_versioned("Test: the same leader (4B)");
+        let _ = harness.get(&harness.make_clerk(), "k"); // waits for a leader
+
+        for first_server in 0..5 {
+            for method in [Method::Get, Method::Put] {
+                check_clerk_remembers_leader(&harness, &replicas, first_server, method);
             }
         }
-        h.cleanup();
+        harness.cleanup();
     });
+}
+
+/// Makes four calls through a new clerk whose list begins with `first_server`. Once the clerk has
+/// found the leader, each call must go there first.
+fn check_clerk_remembers_leader(
+    harness: &KvHarness,
+    replicas: &Versioned,
+    first_server: usize,
+    method: Method,
+) {
+    let mut servers = harness.cluster().group(0).server_names();
+    servers.rotate_left(first_server);
+    let (clerk, pace) = metered_clerk(&harness.cluster().make_client(), &servers);
+    let call_and_take_requests = || {
+        let result = match method {
+            Method::Get => clerk.get("k").map(drop),
+            // The Put changes nothing, because the key does not exist.
+            Method::Put => clerk.put("k", "v", Version::new(1)),
+        };
+        check_decided(method, result);
+        std::mem::take(&mut pace.lock().sent)
+    };
+
+    let raft_states = || replicas.rafts().values().map(|raft| raft.state()).collect::<Vec<_>>();
+    let states_before = raft_states();
+    let leader = harness.cluster().group(0).server_name(replicas.leader());
+
+    let mut sent = call_and_take_requests();
+    for nth in 2..=4 {
+        let knew_leader = sent.iter().any(|request| request.to == leader);
+        let answered_at = run_time();
+        sent = call_and_take_requests();
+        let Some(first) = sent.first() else { continue };
+
+        // A clerk rightly moves on after an election, and on threads after a very late reply.
+        let has_left_leader = knew_leader && first.to != leader;
+        if !has_left_leader || raft_states() != states_before || !labrt::is_simulated() {
+            continue;
+        }
+
+        let asked = first.to.index;
+        let observed = format!(
+            "a clerk has sent a {method:?} to S{}, which still leads, but it sends \
+             its next {method:?} to S{asked} first",
+            leader.index
+        );
+        let finding =
+            Finding::new("a clerk starts with the server that last answered it", observed)
+                .not_safety()
+                .nodes([leader, first.to])
+                .step(answered_at, [leader], format!("{method:?} {} returns", nth - 1))
+                .step(first.at, [first.to], format!("{method:?} {nth} goes to S{asked}"))
+                .step(run_time(), [leader], format!("it took {} requests", sent.len()))
+                .scenario(format!("the clerk's list of servers begins with S{first_server}"));
+        Findings::of_run().fail(finding);
+    }
 }
 
 /// The leader's reply takes 400 ms. Catches: a timeout so short that a Put which takes effect
@@ -78,44 +108,62 @@ fn a_clerk_stays_with_the_leader_4b() {
 fn a_clerk_waits_for_a_slow_reply_4b() {
     const LATENCY: Duration = Duration::from_millis(200);
     lab_test!(TestOptions::default().without_pauses(), || {
-        let (h, running) = Servers::new(3).set_up_versioned("Test: a slow reply (4B)", false);
-        let (client, group) = (h.cluster().make_client(), h.cluster().group(0));
+        let (harness, replicas) = Servers::new(3).start_versioned("Test: a slow reply (4B)");
+        let client = harness.cluster().make_client();
+        let group = harness.cluster().group(0);
         let (clerk, pace) = metered_clerk(&client, &group.server_names());
-        check_decided("Get", clerk.get("k").map(drop));
-        let state = || running.replica(running.leader()).call(|it| it.rsm().raft().state());
+        check_decided(Method::Get, clerk.get("k").map(drop));
+        let leader_state =
+            || replicas.replica(replicas.leader()).call(|replica| replica.rsm().raft().state());
+
         client.set_links(&LinkFaults { latency: LATENCY, ..LinkFaults::default() });
-        for method in ["Put", "Get"] {
-            let (before, leader) = (state(), group.server_name(running.leader()));
+        for method in [Method::Put, Method::Get] {
+            let state_before = leader_state();
+            let leader = group.server_name(replicas.leader());
             pace.lock().sent.clear();
+
             let deadline = labrt::now() + 10 * LATENCY;
             let result = match method {
-                "Put" => clerk.put_until(deadline, "k", "v", Version::ZERO),
-                _ => clerk.get_until(deadline, "k").map(drop),
+                Method::Put => clerk.put_until(deadline, "k", "v", Version::ZERO),
+                Method::Get => clerk.get_until(deadline, "k").map(drop),
             };
+
+            // The clerk must not leave a stable leader before its reply can have arrived.
             let sent = std::mem::take(&mut pace.lock().sent);
-            if let [(first_at, first), (second_at, second), ..] = sent[..]
-                && first == leader
-                && second != leader
-                && state() == before
-                && second_at - first_at < 2 * LATENCY
+            if let [first, second, ..] = sent[..]
+                && first.to == leader
+                && second.to != leader
+                && leader_state() == state_before
+                && second.at - first.at < 2 * LATENCY
             {
-                let (old, new) = (first.index, second.index);
-                let observed = format!(
-                    "the clerk sends a {method} to the leader S{old}, and {} ms later to S{new}",
-                    (second_at - first_at).as_millis()
-                );
-                let asks = format!("the {method} goes to S{old}, whose reply takes 400 ms or more");
-                let finding = Finding::new("a clerk waits at least 500 ms for a reply", observed)
-                    .not_safety()
-                    .nodes([first, second])
-                    .step(first_at, [first], asks)
-                    .step(second_at, [second], format!("the clerk moves on to S{new}"))
-                    .step(run_time(), [first], format!("the {method} returns {result:?}"));
-                Findings::of_run().fail(finding);
+                Findings::of_run().fail(early_retry_finding(method, first, second, result));
             }
         }
-        h.cleanup();
+        harness.cleanup();
     });
+}
+
+/// The finding for a clerk that has sent a `retry` too soon after its `first` request.
+fn early_retry_finding(
+    method: Method,
+    first: SentRequest,
+    retry: SentRequest,
+    result: Result<(), Error>,
+) -> Finding {
+    let leader = first.to.index;
+    let next = retry.to.index;
+    let observed = format!(
+        "the clerk sends a {method:?} to the leader S{leader}, and {} ms later to S{next}",
+        (retry.at - first.at).as_millis()
+    );
+    let first_step = format!("the {method:?} goes to S{leader}, whose reply takes 400 ms or more");
+
+    Finding::new("a clerk waits at least 500 ms for a reply", observed)
+        .not_safety()
+        .nodes([first.to, retry.to])
+        .step(first.at, [first.to], first_step)
+        .step(retry.at, [retry.to], format!("the clerk moves on to S{next}"))
+        .step(run_time(), [first.to], format!("the {method:?} returns {result:?}"))
 }
 
 /// All servers are down. Catches: a clerk with a time limit or a number of attempts of its own,
@@ -123,14 +171,16 @@ fn a_clerk_waits_for_a_slow_reply_4b() {
 #[test]
 fn a_clerk_retries_until_a_distant_deadline_4b() {
     lab_test!(|| {
-        let (h, _) = Servers::new(3).set_up_versioned("Test: a long outage (4B)", false);
-        let (clerk, group) = (h.make_clerk(), h.cluster().group(0));
-        let _ = h.get(&clerk, "k");
+        let (harness, _) = Servers::new(3).start_versioned("Test: a long outage (4B)");
+        let clerk = harness.make_clerk();
+        let group = harness.cluster().group(0);
+        let _ = harness.get(&clerk, "k");
+
         group.shutdown();
         let limit = Duration::from_secs(if labrt::is_simulated() { 40 } else { 1 });
         // The harness fails a call that returns too early.
-        time_out(&clerk, limit, |_, _| {});
-        h.cleanup();
+        check_calls_time_out(&clerk, limit, |_, _| {});
+        harness.cleanup();
     });
 }
 
@@ -139,17 +189,19 @@ fn a_clerk_retries_until_a_distant_deadline_4b() {
 #[test]
 fn a_server_whose_raft_is_killed_sends_clerks_on_4b() {
     lab_test!(|| {
-        let (h, running) = Servers::new(5).set_up_versioned("Test: a killed Raft (4B)", false);
-        let clerk = h.make_clerk();
-        let version = h.put_at_least_once(&clerk, "k", "v", Version::ZERO);
-        let kill_leader = || running.replica(running.leader()).call(|it| it.rsm().raft().kill());
+        let (harness, replicas) = Servers::new(5).start_versioned("Test: a killed Raft (4B)");
+        let clerk = harness.make_clerk();
+        let version = harness.put_at_least_once(&clerk, "k", "v", Version::ZERO);
+        let kill_leader =
+            || replicas.replica(replicas.leader()).call(|replica| replica.rsm().raft().kill());
+
         // The history is checked, so each answer must be one that the log could have given.
         kill_leader();
-        let _ = h.get(&clerk, "k");
+        let _ = harness.get(&clerk, "k");
         kill_leader();
-        let _ = h.put(&clerk, "k", "w", version);
-        let _ = h.get(&clerk, "k");
-        h.cleanup();
+        let _ = harness.put(&clerk, "k", "w", version);
+        let _ = harness.get(&clerk, "k");
+        harness.cleanup();
     });
 }
 
@@ -161,26 +213,26 @@ fn a_put_outlives_a_killed_leader_4b() {
     /// Long enough to replicate the Put, but shorter than a clerk's timeout.
     const REPLICATION_TIME: Duration = Duration::from_millis(150);
     lab_test!(|| {
-        let (h, running) = Servers::new(3).set_up_versioned("Test: a killed leader (4B)", false);
-        let clerk = h.make_clerk();
-        let _ = h.get(&clerk, "k"); // the clerk now knows the leader
+        let (harness, replicas) = Servers::new(3).start_versioned("Test: a killed leader (4B)");
+        let clerk = harness.make_clerk();
+        let _ = harness.get(&clerk, "k"); // the clerk now knows the leader
         labrt::sleep(Duration::from_millis(250)); // until the followers have caught up
 
-        let leader = running.leader();
+        let leader = replicas.leader();
         for peer in 0..3 {
             let faults = LinkFaults { cut_replies: true, ..LinkFaults::default() };
-            h.cluster().group(0).set_link(leader, peer, faults);
+            harness.cluster().group(0).set_link(leader, peer, faults);
         }
         let put = tester::spawn({
-            let h = h.clone();
-            move || h.put(&clerk, "k", "v", Version::ZERO)
+            let harness = harness.clone();
+            move || harness.put(&clerk, "k", "v", Version::ZERO)
         });
         labrt::sleep(REPLICATION_TIME);
-        running.replica(leader).call(|server| server.kill());
+        replicas.replica(leader).call(|server| server.kill());
 
         // Both results are checked as part of the history.
         let _ = KvHarness::join(put);
-        let _ = h.get(&h.make_clerk(), "k");
-        h.cleanup();
+        let _ = harness.get(&harness.make_clerk(), "k");
+        harness.cleanup();
     });
 }

@@ -31,7 +31,8 @@ fn the_figure_of_a_lost_reply_is_current() {
         lose_a_reply(&sink);
     });
     assert!(run.verdict.is_pass(), "{}", run.verdict.report());
-    let recorded = recorder.0.lock().frames.join("\n");
+
+    let recorded = recorder.recording.lock().frames.join("\n");
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
         std::fs::write(RECORDING, &recorded).unwrap();
     }
@@ -39,17 +40,20 @@ fn the_figure_of_a_lost_reply_is_current() {
     assert_eq!(stored, recorded, "the figure is stale; run `make record`");
 }
 
+/// Plays the scenario, and records a frame at each of its messages. Each frame has a command of the
+/// recording's format, the message to wait for, and a caption.
 fn lose_a_reply(recorder: &Recorder) {
     let servers = Servers { tuning: Some(raft::Tuning::paper()), ..Servers::new(3) };
-    let (h, running) = servers.set_up_versioned("figure", false);
-    h.cluster().network().set_latency(LATENCY..=LATENCY);
-    labrt::sleep(Duration::from_secs(2));
-    let leader = running.leader();
-    recorder.0.lock().leader = leader;
-    let client = h.cluster().make_client();
+    let (harness, replicas) = servers.start_versioned("figure");
+    harness.cluster().network().set_latency(LATENCY..=LATENCY);
+    labrt::sleep(Duration::from_secs(2)); // until there is a leader
+    let leader = replicas.leader();
+    recorder.recording.lock().leader = leader;
+
+    let client = harness.cluster().make_client();
     let clerk = Clerk::new(client.ends_to(&[ServerName::new(tester::GROUP_0, leader)])).unwrap();
     let put = tester::spawn(move || clerk.put("x", "a", Version::ZERO));
-    let frame = |command, awaited, sentence| recorder.frame(&running, command, awaited, sentence);
+    let frame = |command, awaited, caption| recorder.frame(&replicas, command, awaited, caption);
 
     frame(
         "frame key",
@@ -57,6 +61,8 @@ fn lose_a_reply(recorder: &Recorder) {
         "Alice's clerk asks the leader to create x. Version 0 means that the key must not exist.",
     );
     frame("frame", "S0 -> S1", "S0 appends the Put as entry 1, and sends it to the followers.");
+
+    // Lose the first reply.
     client.set_links(&LinkFaults { cut_replies: true, ..LinkFaults::default() });
     frame(
         "frame key",
@@ -64,6 +70,8 @@ fn lose_a_reply(recorder: &Recorder) {
         "Entry 1 is committed, so S0 executes it: x now has version 1. S0 replies OK, but the\n\
          reply is lost.",
     );
+
+    // Let the retry through.
     client.set_links(&LinkFaults::default());
     frame(
         "frame",
@@ -78,77 +86,99 @@ fn lose_a_reply(recorder: &Recorder) {
         "The copy names version 0, but x has version 1. So it changes nothing, and S0 replies\n\
          ErrVersion.",
     );
+
+    // The last frame shows the result, once the followers have caught up.
     assert_eq!(tester::kv::KvHarness::join(put), Err(Error::Maybe));
     labrt::sleep(Duration::from_millis(200));
-    recorder.0.lock().messages.clear();
-    recorder.0.lock().result = Some("gets ErrMaybe");
-    recorder.write(
-        &running,
+    recorder.recording.lock().messages.clear();
+    recorder.recording.lock().result = Some("gets ErrMaybe");
+    recorder.write_frame(
+        &replicas,
         "frame key",
         "The Put took effect exactly once. But for all the clerk knows, somebody else created x,\n\
          so it tells Alice ErrMaybe.",
     );
-    h.cleanup();
+    harness.cleanup();
 }
 
+/// Listens to the events of the run, and turns them into frames.
 #[derive(Default)]
-struct Recorder(parking_lot::Mutex<Recording>);
+struct Recorder {
+    recording: parking_lot::Mutex<Recording>,
+}
 
+/// What the events have shown of one server.
+#[derive(Default)]
+struct ServerView {
+    state: State,
+    /// The last index that it has applied.
+    applied: u64,
+}
+
+/// The finished frames, and what the next one will show.
 #[derive(Default)]
 struct Recording {
     /// The figure calls this server S0, so that it does not depend on who wins the election.
     leader: usize,
-    /// By server: its state, and the last index that it has applied.
-    servers: BTreeMap<usize, (State, u64)>,
+    servers: BTreeMap<usize, ServerView>,
     /// The clerk's latest call, and the latest reply to it.
     call: Option<u64>,
     reply: String,
     /// The lines for the clerk's messages, and for Raft's that carry entries, since the last poll.
     messages: Vec<String>,
+    /// What Alice is told, once her call has returned.
     result: Option<&'static str>,
     frames: Vec<String>,
 }
 
 impl Recording {
+    /// The name of a server in the figure.
     fn name(&self, server: usize) -> String {
         format!("S{}", (server + 3 - self.leader) % 3)
+    }
+
+    /// Tracks the servers' states, and notes each AppendEntries that carries an entry.
+    fn on_raft_event(&mut self, server: usize, event: &What) {
+        match event {
+            What::State { state, .. } => self.servers.entry(server).or_default().state = *state,
+            What::Applied { index } => self.servers.entry(server).or_default().applied = *index,
+            What::Sent {
+                to,
+                message: Message::AppendEntries { term, prev, entries: 1, commit, .. },
+            } => self.messages.push(format!(
+                "{} -> {}: AppendEntries T{term}, after {prev}: entry {}; commit {commit}",
+                self.name(server),
+                self.name(*to as usize),
+                prev.index + 1
+            )),
+            _ => {}
+        }
+    }
+
+    /// Notes the messages of the clerk's latest Put, and ignores all other calls.
+    fn on_rpc_event(&mut self, call: u64, event: &rpc::What) {
+        match event {
+            rpc::What::Sent { method, .. } if method == "Put" => self.call = Some(call),
+            _ if self.call != Some(call) => {}
+            rpc::What::Request { text } => self.messages.push(format!("Alice -> S0: Put {text}")),
+            rpc::What::Reply { text } => {
+                self.messages.push(format!("S0 -> Alice: {text}"));
+                self.reply.clone_from(text);
+            }
+            rpc::What::ReplyLost { .. } => {
+                self.messages.push(format!("S0 -x Alice: {}", self.reply))
+            }
+            _ => {}
+        }
     }
 }
 
 impl Sink for Recorder {
     fn record(&self, record: &Record) {
-        let it = &mut *self.0.lock();
+        let mut recording = self.recording.lock();
         match &record.event {
-            Event::Raft(event) => {
-                let server = event.server as usize;
-                match &event.what {
-                    What::State { state, .. } => it.servers.entry(server).or_default().0 = *state,
-                    What::Applied { index } => it.servers.entry(server).or_default().1 = *index,
-                    What::Sent {
-                        to,
-                        message: Message::AppendEntries { term, prev, entries: 1, commit, .. },
-                    } => it.messages.push(format!(
-                        "{} -> {}: AppendEntries T{term}, after {prev}: entry {}; commit {commit}",
-                        it.name(server),
-                        it.name(*to as usize),
-                        prev.index + 1
-                    )),
-                    _ => {}
-                }
-            }
-            Event::Rpc(event) => match &event.what {
-                rpc::What::Sent { method, .. } if method == "Put" => it.call = Some(event.call),
-                _ if it.call != Some(event.call) => {}
-                rpc::What::Request { text } => it.messages.push(format!("Alice -> S0: Put {text}")),
-                rpc::What::Reply { text } => {
-                    it.messages.push(format!("S0 -> Alice: {text}"));
-                    it.reply.clone_from(text);
-                }
-                rpc::What::ReplyLost { .. } => {
-                    it.messages.push(format!("S0 -x Alice: {}", it.reply));
-                }
-                _ => {}
-            },
+            Event::Raft(event) => recording.on_raft_event(event.server as usize, &event.what),
+            Event::Rpc(event) => recording.on_rpc_event(event.call, &event.what),
             _ => {}
         }
     }
@@ -157,23 +187,28 @@ impl Sink for Recorder {
 impl Recorder {
     /// Waits for a message whose line starts with `awaited`, and writes a frame. The test's time
     /// limit ends the wait if there is none.
-    fn frame(&self, running: &Versioned, command: &str, awaited: &str, sentence: &str) {
+    fn frame(&self, replicas: &Versioned, command: &str, awaited: &str, caption: &str) {
         loop {
-            self.0.lock().messages.clear();
+            self.recording.lock().messages.clear();
             labrt::sleep(POLL);
-            if self.0.lock().messages.iter().any(|line| line.starts_with(awaited)) {
-                return self.write(running, command, sentence);
+            if self.recording.lock().messages.iter().any(|line| line.starts_with(awaited)) {
+                return self.write_frame(replicas, command, caption);
             }
         }
     }
 
-    fn write(&self, running: &Versioned, command: &str, sentence: &str) {
+    /// Adds a frame with a line for each server, for Alice, and for each message in flight.
+    fn write_frame(&self, replicas: &Versioned, command: &str, caption: &str) {
         let get = GetArgs { key: "x".to_owned() };
-        let store = |i| running.replica(i).call(|it| it.rsm().with_machine(|it| get.look(it)));
-        let stores = [0, 1, 2].map(store);
-        let it = &mut *self.0.lock();
+        let stores = [0, 1, 2].map(|server| {
+            replicas
+                .replica(server)
+                .call(|replica| replica.rsm().with_machine(|machine| get.look(machine)))
+        });
+
+        let recording = &mut *self.recording.lock();
         let mut lines = Vec::new();
-        for (&server, (state, applied)) in &it.servers {
+        for (&server, ServerView { state, applied }) in &recording.servers {
             assert_eq!(state.term, 1, "so all entries are of term 1");
             let store = match &stores[server] {
                 Ok((value, version)) => format!("x = {value:?}, version {}", version.get()),
@@ -181,17 +216,19 @@ impl Recorder {
             };
             lines.push(format!(
                 "{} {} T1 log [{}] commit {} applied {applied}; store {store}",
-                it.name(server),
+                recording.name(server),
                 state.role.word(),
                 vec!["1"; state.last.index as usize].join(" "),
                 state.commit
             ));
         }
         lines.sort();
-        lines.push(format!("Alice {}", it.result.unwrap_or("waits")));
-        it.messages.sort();
-        lines.extend(it.messages.iter().cloned());
-        let sentence = sentence.replace('\n', "\n# ");
-        it.frames.push(format!("# {sentence}\n\n{command}\n---\n{}\n", lines.join("\n")));
+
+        lines.push(format!("Alice {}", recording.result.unwrap_or("waits")));
+        recording.messages.sort();
+        lines.extend(recording.messages.iter().cloned());
+
+        let caption = caption.replace('\n', "\n# ");
+        recording.frames.push(format!("# {caption}\n\n{command}\n---\n{}\n", lines.join("\n")));
     }
 }

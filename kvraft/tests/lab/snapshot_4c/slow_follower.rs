@@ -17,11 +17,16 @@ fn a_slow_follower_gets_time_to_trim_its_log_4c() {
         tester::require_simulator("time a stall so closely");
         let part = "4C a slow follower";
         let test = GenericTest { servers: 3, crash: true, ..with_snapshots(part) };
-        let (h, running) = set_up(&test);
-        let _ = h.get(&h.make_clerk(), "k"); // waits for a leader
-        let theirs = h.clone();
-        let stalled = tester::spawn(move || stall_a_follower(&theirs, &running));
-        test.run(&h);
+        let (harness, replicas) = set_up(&test);
+        let _ = harness.get(&harness.make_clerk(), "k"); // waits for a leader
+
+        let stalled = tester::spawn({
+            let harness = harness.clone();
+            move || stall_a_follower(&harness, &replicas)
+        });
+        test.run(&harness);
+
+        // The scenario has passed, which shows something only if the log had become too long.
         let size = KvHarness::join(stalled);
         assert!(size > SLACK * MAX_RAFT_STATE, "the follower's log had only {size} bytes");
     });
@@ -29,15 +34,15 @@ fn a_slow_follower_gets_time_to_trim_its_log_4c() {
 
 /// Holds the state machine of a follower until no operation has finished for 200 ms. Returns the
 /// size of its saved Raft state at that time.
-fn stall_a_follower(h: &KvHarness, running: &Versioned) -> usize {
-    let follower = (running.leader() + 1) % 3;
-    let disk = h.cluster().group(0).persister(follower);
-    let wait = || loop {
-        let before = h.cluster().ops();
+fn stall_a_follower(harness: &KvHarness, replicas: &Versioned) -> usize {
+    let follower = (replicas.leader() + 1) % 3;
+    let disk = harness.cluster().group(0).persister(follower);
+    let wait_until_idle = || loop {
+        let ops_before = harness.cluster().ops();
         labrt::sleep(Duration::from_millis(200));
-        if h.cluster().ops() == before {
+        if harness.cluster().ops() == ops_before {
             return disk.raft_state_size();
         }
     };
-    running.replica(follower).call(|server| server.rsm().with_machine(|_| wait()))
+    replicas.replica(follower).call(|server| server.rsm().with_machine(|_| wait_until_idle()))
 }

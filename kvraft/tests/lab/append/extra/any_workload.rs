@@ -7,23 +7,26 @@
 use tester::kv::AnyWorkload;
 use tester::lab_test;
 
-use crate::extra::any_workload::{any_outages, any_servers, restart_all};
+use crate::extra::any_workload::{cause_random_outages, random_servers, restart_all};
 use crate::harness::MAX_RAFT_STATE;
 
-/// Up to twenty clerks write any text.
+/// Lets up to twenty clerks write arbitrary text during random outages, and checks their history.
 fn any_workload(title: &str, max_raft_state: Option<usize>) {
-    let (h, running) = any_servers(max_raft_state).set_up();
-    h.cluster().begin(title);
-    let workload = AnyWorkload::append(&h, labrt::random_range(1..=20));
-    any_outages(h.cluster(), &running);
+    let (harness, replicas) = random_servers(max_raft_state).set_up();
+    harness.cluster().begin(title);
+
+    let workload = AnyWorkload::append(&harness, labrt::random_range(1..=20));
+    cause_random_outages(harness.cluster(), &replicas);
     workload.finish();
+
+    // Read every key from a state that has been restored from a snapshot.
     if max_raft_state.is_some() {
-        let clerk = h.make_clerk();
-        for key in restart_all(&h) {
-            h.get(&clerk, &key); // its result is checked as part of the history
+        let clerk = harness.make_clerk();
+        for key in restart_all(&harness) {
+            harness.get(&clerk, &key); // its result is checked as part of the history
         }
     }
-    h.cleanup();
+    harness.cleanup();
 }
 
 /// Catches: a request in which some characters have a meaning, an empty Put that is ignored, and a

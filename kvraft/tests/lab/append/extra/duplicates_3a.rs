@@ -1,4 +1,9 @@
 //! Part KV3A: the ways in which a second copy of a write reaches the log.
+//!
+//! Each test lets a request of clerk A arrive twice, and checks that it takes effect once. Most use
+//! [`Stage::retry_write`], which loses the reply to a write, runs the test's fault, and then lets
+//! the retry through. They check a plain retry first, so that their more specific hints are shown
+//! only to a solution that handles the simple case.
 
 use std::time::Duration;
 
@@ -6,7 +11,8 @@ use kvapi::append::Clerk as _;
 use labrpc::LinkFaults;
 use tester::{ServerName, lab_test, run_time};
 
-use super::stage::{ANSWER_TIME, DUPLICATE_GET, Hints, Pending, Stage, Write, short};
+use super::stage::{ANSWER_TIME, DUPLICATE_GET, Hints, PendingWrite, Stage, Write, short_name};
+use super::tap::{SentRequest, TappedClerk};
 
 /// The reply is lost, and the same leader gets the retry. Catches: no duplicate detection, a new
 /// number for each retry, and a table that remembers only the last write of any clerk.
@@ -14,7 +20,7 @@ use super::stage::{ANSWER_TIME, DUPLICATE_GET, Hints, Pending, Stage, Write, sho
 fn an_append_is_retried_kv3a() {
     lab_test!(|| {
         let mut stage = Stage::new("Test: a retried Append (3A)");
-        stage.plain_retry(&stage.clerk("clerk A"));
+        stage.check_plain_retry(&stage.clerk("clerk A"));
         stage.finish();
     });
 }
@@ -24,10 +30,11 @@ fn an_append_is_retried_kv3a() {
 fn a_put_is_retried_kv3a() {
     lab_test!(|| {
         let mut stage = Stage::new("Test: a retried Put (3A)");
-        let a = stage.clerk("clerk A");
-        stage.plain_retry(&a);
+        let clerk_a = stage.clerk("clerk A");
+        stage.check_plain_retry(&clerk_a);
+
         let hint = "a retried Append was recognised: is a Put treated in the same way?";
-        stage.retry(&a, Write::Put, "key2", hint, |_, _| {});
+        stage.retry_write(&clerk_a, Write::Put, "key2", hint, |_, _| {});
         stage.finish();
     });
 }
@@ -38,19 +45,24 @@ fn a_put_is_retried_kv3a() {
 fn a_put_of_the_same_value_is_recorded_kv3a() {
     lab_test!(|| {
         let mut stage = Stage::new("Test: a Put of the same value (3A)");
-        let (a, b) = (stage.clerk("clerk A"), stage.reader.clone());
-        stage.plain_retry(&a);
+        let clerk_a = stage.clerk("clerk A");
+        let clerk_b = stage.reader.clone();
+        stage.check_plain_retry(&clerk_a);
+
         for (key, put) in [("key3", Write::Put("a")), ("key4", Write::Put(""))] {
+            // Clerk A writes the value that the key already has, and then clerk B replaces it.
             stage.next_scenario();
-            stage.write(&b, put, key);
-            let Some(copy) = stage.write(&a, put, key) else { continue };
-            stage.write(&b, Write::Put("b"), key);
-            let text = format!("the network delivers another copy of clerk A's {}", put.on(key));
-            stage.tell(run_time(), &[&a.node(), &copy.to], text);
-            a.deliver_again(&copy, copy.to);
+            stage.write(&clerk_b, put, key);
+            let Some(copy) = stage.write(&clerk_a, put, key) else { continue };
+            stage.write(&clerk_b, Write::Put("b"), key);
+
+            let text =
+                format!("the network delivers another copy of clerk A's {}", put.describe(key));
+            stage.add_step(run_time(), &[&clerk_a.node(), &copy.to], text);
+            clerk_a.deliver_again(&copy, copy.to);
             let hint = "its first copy left the value as it was: is such a write recorded too?";
-            let what = format!("a late copy of {}", put.on(key));
-            stage.expect(key, "b", &what, Hints::if_twice(hint));
+            let call_text = format!("a late copy of {}", put.describe(key));
+            stage.expect_value(key, "b", &call_text, Hints::if_twice(hint));
         }
         stage.finish();
     });
@@ -71,13 +83,18 @@ fn a_get_is_retried_kv3a() {
 fn a_retry_reaches_the_next_leader_kv3a() {
     lab_test!(|| {
         let mut stage = Stage::new("Test: a retry at another leader (3A)");
-        let a = stage.clerk("clerk A");
-        stage.plain_retry(&a);
+        let clerk_a = stage.clerk("clerk A");
+        stage.check_plain_retry(&clerk_a);
+
         let hint = "the same leader recognises a retry: do the followers learn what it knows?";
-        stage.retry(&a, Write::Append, "key2", hint, |stage, old| {
+        stage.retry_write(&clerk_a, Write::Append, "key2", hint, |stage, old_leader| {
             let stopped_at = run_time();
-            stage.group.shutdown_server(old.index);
-            stage.tell(stopped_at, &[&old], format!("{} is shut down", short(old)));
+            stage.group.shutdown_server(old_leader.index);
+            stage.add_step(
+                stopped_at,
+                &[&old_leader],
+                format!("{} is shut down", short_name(old_leader)),
+            );
             stage.leader();
         });
         stage.finish();
@@ -89,11 +106,12 @@ fn a_retry_reaches_the_next_leader_kv3a() {
 fn a_retry_arrives_after_a_restart_kv3a() {
     lab_test!(|| {
         let mut stage = Stage::new("Test: a retry after a restart (3A)");
-        let a = stage.clerk("clerk A");
-        stage.plain_retry(&a);
+        let clerk_a = stage.clerk("clerk A");
+        stage.check_plain_retry(&clerk_a);
+
         let hint = "a running server recognises a retry: does replaying the log teach it the same?";
-        stage.retry(&a, Write::Append, "key2", hint, |stage, leader| {
-            stage.tell(run_time(), &[&leader], "all servers restart");
+        stage.retry_write(&clerk_a, Write::Append, "key2", hint, |stage, leader| {
+            stage.add_step(run_time(), &[&leader], "all servers restart");
             stage.group.shutdown();
             stage.group.start_servers();
         });
@@ -101,12 +119,13 @@ fn a_retry_arrives_after_a_restart_kv3a() {
     });
 }
 
-const UNEXECUTED: &str = "a second copy can arrive before the first is executed: are \
+/// The hint for a solution that executes both of two copies that are in the log together.
+const CHECKED_TOO_EARLY: &str = "a second copy can arrive before the first is executed: are \
                           duplicates detected before `submit`, or in `do_op`?";
 
 /// Sets the faults of the leader's calls to its followers.
 fn set_links_of(stage: &Stage, leader: ServerName, faults: &LinkFaults) {
-    for follower in (0..stage.group.n()).filter(|&i| i != leader.index) {
+    for follower in (0..stage.group.n()).filter(|&index| index != leader.index) {
         stage.group.set_link(leader.index, follower, faults.clone());
     }
 }
@@ -118,22 +137,30 @@ fn set_links_of(stage: &Stage, leader: ServerName, faults: &LinkFaults) {
 fn a_retry_follows_its_first_copy_into_the_log_kv3a() {
     lab_test!(|| {
         let mut stage = Stage::new("Test: two copies from two leaders (3A)");
-        let (a, write) = (stage.clerk("clerk A"), Write::Append("a"));
-        stage.plain_retry(&a);
+        let clerk_a = stage.clerk("clerk A");
+        stage.check_plain_retry(&clerk_a);
+
+        // Let the clerk find the leader, and then keep the leader from committing anything.
         let leader = stage.leader();
-        stage.write_quietly(&a, Write::Put("-"), "other");
+        stage.write_quietly(&clerk_a, Write::Put("-"), "other");
         set_links_of(&stage, leader, &LinkFaults { cut_replies: true, ..LinkFaults::default() });
-        let (began, pending) = (run_time(), Pending::begin(&a, write, "key2"));
+
+        // Stop the leader when it has replicated the write, but before the clerk's timeout.
+        let write = Write::Append("a");
+        let began = run_time();
+        let pending = PendingWrite::begin(&clerk_a, write, "key2");
         labrt::sleep(Duration::from_millis(250));
         stage.group.shutdown_server(leader.index);
 
-        let (what, name) = (write.on("key2"), short(leader));
-        let text = format!("clerk A calls {what}, while {name} is the leader");
-        stage.tell(began, &[&a.node(), &leader], text);
+        let call_text = write.describe("key2");
+        let name = short_name(leader);
+        let text = format!("clerk A calls {call_text}, while {name} is the leader");
+        stage.add_step(began, &[&clerk_a.node(), &leader], text);
         let text = format!("{name} is shut down before any follower's acknowledgement reaches it");
-        stage.tell(run_time(), &[&leader], text);
-        let hints = Hints::of_retry(stage.join_retry(pending), UNEXECUTED);
-        stage.expect("key2", "a", &what, hints);
+        stage.add_step(run_time(), &[&leader], text);
+
+        let hints = Hints::of_retry(stage.join_retry(pending), CHECKED_TOO_EARLY);
+        stage.expect_value("key2", "a", &call_text, hints);
         stage.finish();
     });
 }
@@ -144,22 +171,83 @@ fn a_retry_follows_its_first_copy_into_the_log_kv3a() {
 fn two_copies_arrive_together_kv3a() {
     lab_test!(|| {
         let mut stage = Stage::new("Test: two copies at one leader (3A)");
-        let (a, write) = (stage.clerk("clerk A"), Write::Append("a"));
-        stage.plain_retry(&a);
+        let clerk_a = stage.clerk("clerk A");
+        stage.check_plain_retry(&clerk_a);
+
+        // Slow followers leave time to deliver a second copy before the first is committed.
         let leader = stage.leader();
         let latency = Duration::from_millis(40);
         set_links_of(&stage, leader, &LinkFaults { latency, ..LinkFaults::default() });
-        let (what, pending) = (write.on("key2"), Pending::begin(&a, write, "key2"));
+
+        let write = Write::Append("a");
+        let call_text = write.describe("key2");
+        let pending = PendingWrite::begin(&clerk_a, write, "key2");
         if let Some(first) = pending.first_copy_to(leader) {
-            let text = format!("clerk A sends {what} to the leader {}", short(leader));
-            stage.tell(first.at, &[&a.node(), &leader], text + ", whose followers are slow");
-            stage.tell(run_time(), &[&leader], "the network delivers a second copy of the request");
-            a.deliver_again(&first, leader);
+            let text = format!("clerk A sends {call_text} to the leader {}", short_name(leader));
+            stage.add_step(
+                first.at,
+                &[&clerk_a.node(), &leader],
+                text + ", whose followers are slow",
+            );
+            stage.add_step(
+                run_time(),
+                &[&leader],
+                "the network delivers a second copy of the request",
+            );
+            clerk_a.deliver_again(&first, leader);
         }
+
         pending.join(&mut stage);
-        stage.expect("key2", "a", &what, Hints::if_twice(UNEXECUTED));
+        stage.expect_value("key2", "a", &call_text, Hints::if_twice(CHECKED_TOO_EARLY));
         stage.finish();
     });
+}
+
+/// A request to `key2` that has been answered, and that the network will deliver again.
+struct LateCopy {
+    call_text: String,
+    sent: SentRequest,
+}
+
+/// Reads `key2`, appends "a" and "b" to it, and returns a copy of each of the three requests.
+fn record_late_copies(stage: &mut Stage, clerk_a: &TappedClerk) -> Vec<LateCopy> {
+    let mut copies = Vec::new();
+
+    let began = run_time();
+    let result = clerk_a.clerk.get_until(labrt::now() + ANSWER_TIME, "key2");
+    stage.expect_answer(clerk_a, "Get(key2)", began..run_time(), result);
+    if let Some(sent) = clerk_a.sent_since(began).pop() {
+        copies.push(LateCopy { call_text: "Get(key2)".to_owned(), sent });
+    }
+
+    for write in [Write::Append("a"), Write::Append("b")] {
+        if let Some(sent) = stage.write(clerk_a, write, "key2") {
+            copies.push(LateCopy { call_text: write.describe("key2"), sent });
+        }
+    }
+    copies
+}
+
+/// Delivers each copy to the leader, and fails the test with `hint` if one is executed again.
+fn check_copies_are_ignored(
+    stage: &mut Stage,
+    clerk_a: &TappedClerk,
+    copies: &[LateCopy],
+    hint: &'static str,
+) {
+    for LateCopy { call_text, sent } in copies {
+        let leader = stage.leader();
+        let text =
+            format!("a delayed copy of {call_text} reaches the leader {}", short_name(leader));
+        stage.add_step(run_time(), &[&leader], text);
+        clerk_a.deliver_again(sent, leader);
+        stage.expect_value(
+            "key2",
+            "ab",
+            &format!("a late copy of {call_text}"),
+            Hints::if_twice(hint),
+        );
+    }
 }
 
 /// Copies of a clerk's earlier requests arrive after its later ones: right away, after many more
@@ -171,56 +259,48 @@ fn a_late_copy_is_ignored_kv3a() {
     const WRITES: usize = 150;
     lab_test!(|| {
         let mut stage = Stage::new("Test: late copies (3A)");
-        let a = stage.clerk("clerk A");
-        stage.plain_retry(&a);
-        let began = run_time();
-        let result = a.clerk.get_until(labrt::now() + ANSWER_TIME, "key2");
-        stage.answer(&a, "Get(key2)", began..run_time(), result);
-        let mut late = Vec::from_iter(a.sent_since(began).pop().map(|it| ("Get(key2)".into(), it)));
-        for write in [Write::Append("a"), Write::Append("b")] {
-            late.extend(stage.write(&a, write, "key2").map(|copy| (write.on("key2"), copy)));
-        }
-        let appended_at = run_time();
-        stage.expect("key2", "ab", "two Appends", Hints::default());
-        let deliver_all = |stage: &mut Stage, hint| {
-            for (what, copy) in &late {
-                let leader = stage.leader();
-                let text = format!("a delayed copy of {what} reaches the leader {}", short(leader));
-                stage.tell(run_time(), &[&leader], text);
-                a.deliver_again(copy, leader);
-                let what = format!("a late copy of {what}");
-                stage.expect("key2", "ab", &what, Hints::if_twice(hint));
-            }
-        };
-        deliver_all(
-            &mut stage,
-            "a retry of the latest write was recognised: what do older requests do?",
-        );
+        let clerk_a = stage.clerk("clerk A");
+        stage.check_plain_retry(&clerk_a);
 
+        // The copies arrive right away.
+        let copies = record_late_copies(&mut stage, &clerk_a);
+        let appended_at = run_time();
+        stage.expect_value("key2", "ab", "two Appends", Hints::default());
+        let hint = "a retry of the latest write was recognised: what do older requests do?";
+        check_copies_are_ignored(&mut stage, &clerk_a, &copies, hint);
+
+        // They arrive when a table that keeps a hundred writes, or a minute, has forgotten them.
         stage.next_scenario();
-        stage.tell(appended_at, &[&a.node()], "clerk A has appended \"a\" and \"b\" to key2");
-        (0..WRITES).for_each(|_| stage.write_quietly(&a, Write::Put("-"), "other"));
+        stage.add_step(
+            appended_at,
+            &[&clerk_a.node()],
+            "clerk A has appended \"a\" and \"b\" to key2",
+        );
+        for _ in 0..WRITES {
+            stage.write_quietly(&clerk_a, Write::Put("-"), "other");
+        }
         let idle = Duration::from_secs(if labrt::is_simulated() { 65 } else { 1 });
         labrt::sleep(idle);
         // A server may clean up its table only when it executes a write.
         stage.write_quietly(&stage.reader.clone(), Write::Put("-"), "other");
         let text = format!("clerk A has made {WRITES} more writes, and none for {idle:?}");
-        stage.tell(run_time(), &[&a.node()], text);
-        deliver_all(
-            &mut stage,
-            "the same copy was recognised earlier: what have the servers forgotten?",
-        );
+        stage.add_step(run_time(), &[&clerk_a.node()], text);
+        let hint = "the same copy was recognised earlier: what have the servers forgotten?";
+        check_copies_are_ignored(&mut stage, &clerk_a, &copies, hint);
 
+        // They arrive after a restart.
         stage.next_scenario();
-        stage.tell(appended_at, &[&a.node()], "clerk A has appended \"a\" and \"b\" to key2");
+        stage.add_step(
+            appended_at,
+            &[&clerk_a.node()],
+            "clerk A has appended \"a\" and \"b\" to key2",
+        );
         let leader = stage.leader();
-        stage.tell(run_time(), &[&leader], "all servers restart");
+        stage.add_step(run_time(), &[&leader], "all servers restart");
         stage.group.shutdown();
         stage.group.start_servers();
-        deliver_all(
-            &mut stage,
-            "the same copy was recognised before the restart: is that decided in `do_op`?",
-        );
+        let hint = "the same copy was recognised before the restart: is that decided in `do_op`?";
+        check_copies_are_ignored(&mut stage, &clerk_a, &copies, hint);
         stage.finish();
     });
 }
@@ -232,14 +312,15 @@ fn a_retry_arrives_after_many_other_writes_kv3a() {
     const CLERKS: usize = 150;
     lab_test!(|| {
         let mut stage = Stage::new("Test: a retry after many other writes (3A)");
-        let a = stage.clerk("clerk A");
-        stage.plain_retry(&a);
+        let clerk_a = stage.clerk("clerk A");
+        stage.check_plain_retry(&clerk_a);
+
         let hint = "a prompt retry was recognised: does the state machine forget clerks?";
-        stage.retry(&a, Write::Append, "key2", hint, |stage, leader| {
+        stage.retry_write(&clerk_a, Write::Append, "key2", hint, |stage, leader| {
             for _ in 0..CLERKS {
                 stage.write_quietly(&stage.clerk("another clerk"), Write::Put("-"), "other");
             }
-            stage.tell(run_time(), &[&leader], format!("{CLERKS} other clerks have written"));
+            stage.add_step(run_time(), &[&leader], format!("{CLERKS} other clerks have written"));
         });
         stage.finish();
     });

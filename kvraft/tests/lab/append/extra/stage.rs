@@ -1,4 +1,6 @@
-//! Three servers, a clerk that reads, and the story: the steps that a failure report lists.
+//! The fixture for tests of duplicate detection: a [`Stage`] has three servers and a clerk that
+//! reads. It also keeps the story of the current scenario, which is the list of steps that a
+//! failure report shows.
 //!
 //! Every write of these tests is one letter, and each scenario has a key of its own. So a value
 //! shows which writes were executed, in which order, and how often.
@@ -14,15 +16,16 @@ use labrt::Instant;
 use tester::kv::append::AppendHarness;
 use tester::{Finding, Findings, Group, ServerName, run_time};
 
-use super::tap::{Sent, Tapped};
+use super::tap::{SentRequest, TappedClerk};
 use crate::harness::{Running, Servers};
 
 /// The time that a call gets while a majority is running. It allows for several elections, and for
 /// the clerk's timeout at each server.
 pub const ANSWER_TIME: Duration = Duration::from_secs(20);
 
-/// The rule that a Get at a deposed leader breaks, and the hint for it.
+/// The rule that a Get at a deposed leader breaks.
 pub const NO_STALE_GET: &str = "a server without a majority answers no Get";
+/// The hint for a solution that breaks [`NO_STALE_GET`].
 pub const THROUGH_THE_LOG: &str = "does each Get go through the log?";
 /// The hint for a solution that executes a plain retry.
 pub const NO_DETECTION: &str =
@@ -39,17 +42,18 @@ pub enum Write {
 
 impl Write {
     /// The call, as a report shows it.
-    pub fn on(self, key: &str) -> String {
+    pub fn describe(self, key: &str) -> String {
         match self {
             Write::Put(value) => format!("Put({key}, {value:?})"),
             Write::Append(value) => format!("Append({key}, {value:?})"),
         }
     }
 
-    pub fn call(self, by: &Tapped, key: &str, deadline: Instant) -> Result<(), Error> {
+    /// Makes the write, and waits for its result.
+    pub fn call(self, caller: &TappedClerk, key: &str, deadline: Instant) -> Result<(), Error> {
         match self {
-            Write::Put(value) => by.clerk.put_until(deadline, key, value),
-            Write::Append(value) => by.clerk.append_until(deadline, key, value),
+            Write::Put(value) => caller.clerk.put_until(deadline, key, value),
+            Write::Append(value) => caller.clerk.append_until(deadline, key, value),
         }
     }
 }
@@ -63,55 +67,72 @@ pub enum Call {
 
 impl Call {
     /// The call, as a report shows it.
-    pub fn on(self, key: &str) -> String {
+    pub fn describe(self, key: &str) -> String {
         match self {
             Call::Get => format!("Get({key})"),
-            Call::Write(write) => write.on(key),
+            Call::Write(write) => write.describe(key),
         }
     }
 
-    pub fn make(self, by: &Tapped, key: &str, deadline: Instant) -> Result<(), Error> {
+    /// Makes the call, and waits for its result.
+    pub fn make(self, caller: &TappedClerk, key: &str, deadline: Instant) -> Result<(), Error> {
         match self {
-            Call::Get => by.clerk.get_until(deadline, key).map(drop),
-            Call::Write(write) => write.call(by, key, deadline),
+            Call::Get => caller.clerk.get_until(deadline, key).map(drop),
+            Call::Write(write) => write.call(caller, key, deadline),
         }
     }
+
+    /// Makes the call in a task of its own.
+    pub fn spawn(self, caller: &TappedClerk, key: &str, deadline: Instant) -> CallTask {
+        let caller = caller.clone();
+        let key = key.to_owned();
+        tester::spawn(move || (self.make(&caller, &key, deadline), run_time()))
+    }
 }
+
+/// A task that yields the result of a call, and the time at which the call returned.
+pub type CallTask = labrt::JoinHandle<(Result<(), Error>, Duration)>;
 
 /// A write whose call runs in a task of its own.
-pub struct Pending {
-    by: Tapped,
+pub struct PendingWrite {
+    caller: TappedClerk,
     key: String,
-    what: String,
+    call_text: String,
     began: Duration,
-    /// Yields the result, and the time at which the call returned.
-    task: labrt::JoinHandle<(Result<(), Error>, Duration)>,
+    task: CallTask,
 }
 
-impl Pending {
-    pub fn begin(by: &Tapped, write: Write, key: &str) -> Pending {
-        let (began, theirs, their_key) = (run_time(), by.clone(), key.to_owned());
+impl PendingWrite {
+    /// Starts the write, and returns immediately.
+    pub fn begin(caller: &TappedClerk, write: Write, key: &str) -> PendingWrite {
+        let began = run_time();
         // The test may keep the clerk from an answer for a while.
         let deadline = labrt::now() + 2 * ANSWER_TIME;
-        let task = tester::spawn(move || (write.call(&theirs, &their_key, deadline), run_time()));
-        Pending { by: by.clone(), key: key.to_owned(), what: write.on(key), began, task }
+        let task = Call::Write(write).spawn(caller, key, deadline);
+        PendingWrite {
+            caller: caller.clone(),
+            key: key.to_owned(),
+            call_text: write.describe(key),
+            began,
+            task,
+        }
     }
 
     /// The copies of its request so far.
-    pub fn copies(&self) -> Vec<Sent> {
-        copies(&self.by, &self.key, self.began)
+    pub fn copies(&self) -> Vec<SentRequest> {
+        copies(&self.caller, &self.key, self.began)
     }
 
     /// Waits until the call returns.
     #[track_caller]
     pub fn join(self, stage: &mut Stage) {
         let (result, ended) = AppendHarness::join(self.task);
-        stage.answer(&self.by, &self.what, self.began..ended, result);
+        stage.expect_answer(&self.caller, &self.call_text, self.began..ended, result);
     }
 
     /// Waits until the clerk has sent a copy to `server`, and returns that copy. Returns `None` if
     /// the call returns first.
-    pub fn first_copy_to(&self, server: ServerName) -> Option<Sent> {
+    pub fn first_copy_to(&self, server: ServerName) -> Option<SentRequest> {
         loop {
             let copy = self.copies().into_iter().find(|copy| copy.to == server);
             if copy.is_some() || self.task.is_finished() {
@@ -122,23 +143,31 @@ impl Pending {
     }
 }
 
-fn copies(by: &Tapped, key: &str, since: Duration) -> Vec<Sent> {
-    by.sent_since(since).into_iter().filter(|sent| sent.names(key)).collect()
+/// The requests about `key` that `caller` has sent since this time of the run.
+fn copies(caller: &TappedClerk, key: &str, since: Duration) -> Vec<SentRequest> {
+    caller.sent_since(since).into_iter().filter(|sent| sent.mentions(key)).collect()
 }
 
 /// The short name of a server, such as `S1`.
-pub fn short(server: ServerName) -> String {
+pub fn short_name(server: ServerName) -> String {
     format!("S{}", server.index)
 }
 
+/// One step of a story.
+struct Step {
+    at: Duration,
+    nodes: Vec<String>,
+    text: String,
+}
+
+/// A running cluster, and the story of the scenario that a test plays on it.
 pub struct Stage {
-    h: AppendHarness,
-    running: Running<Machine>,
+    harness: AppendHarness,
+    replicas: Running<Machine>,
     pub group: Group,
     /// Clerk B, whose messages are never lost.
-    pub reader: Tapped,
-    /// The steps of the present scenario: when, on which nodes, and what.
-    story: Vec<(Duration, Vec<String>, String)>,
+    pub reader: TappedClerk,
+    story: Vec<Step>,
 }
 
 impl Stage {
@@ -147,19 +176,23 @@ impl Stage {
         Stage::with(Servers::new(3), title)
     }
 
+    /// Starts these servers, and prints the test's title.
     pub fn with(servers: Servers, title: &str) -> Stage {
-        let (h, running) = servers.set_up();
-        h.cluster().begin(title);
-        let (group, reader) = (h.cluster().group(0), Tapped::new(h.cluster(), "clerk B"));
-        Stage { h, running, group, reader, story: Vec::new() }
+        let (harness, replicas) = servers.set_up();
+        harness.cluster().begin(title);
+        let group = harness.cluster().group(0);
+        let reader = TappedClerk::new(harness.cluster(), "clerk B");
+        Stage { harness, replicas, group, reader, story: Vec::new() }
     }
 
-    pub fn clerk(&self, name: &str) -> Tapped {
-        Tapped::new(self.h.cluster(), name)
+    /// Creates a clerk, which reports call `name`.
+    pub fn clerk(&self, name: &str) -> TappedClerk {
+        TappedClerk::new(self.harness.cluster(), name)
     }
 
+    /// Ends a test that has passed.
     pub fn finish(self) {
-        self.h.cleanup();
+        self.harness.cleanup();
     }
 
     /// Forgets the story so far, because its scenario has passed.
@@ -168,14 +201,15 @@ impl Stage {
     }
 
     /// Adds a step to the story.
-    pub fn tell(&mut self, at: Duration, nodes: &[&dyn ToString], text: impl Into<String>) {
-        self.story.push((at, nodes.iter().map(|node| node.to_string()).collect(), text.into()));
+    pub fn add_step(&mut self, at: Duration, nodes: &[&dyn ToString], text: impl Into<String>) {
+        let nodes = nodes.iter().map(|node| node.to_string()).collect();
+        self.story.push(Step { at, nodes, text: text.into() });
     }
 
     /// Fails the test with this finding and the story.
     #[track_caller]
     pub fn fail(&self, mut finding: Finding) -> ! {
-        for (at, nodes, text) in &self.story {
+        for Step { at, nodes, text } in &self.story {
             finding = finding.step(*at, nodes, text);
         }
         Findings::of_run().fail(finding)
@@ -185,79 +219,77 @@ impl Stage {
     #[track_caller]
     pub fn leader(&mut self) -> ServerName {
         self.read("unused");
-        let states = self.running.rafts().into_iter().map(|(i, raft)| (i, raft.state()));
+        let states = self.replicas.rafts().into_iter().map(|(index, raft)| (index, raft.state()));
         let leader = states.max_by_key(|(_, state)| (state.is_leader(), state.term));
-        self.group.server_name(leader.map_or(0, |(i, _)| i))
+        self.group.server_name(leader.map_or(0, |(index, _)| index))
     }
 
     /// Whether a server still acts as the leader, although another one leads a later term.
     fn is_deposed(&self, server: ServerName) -> bool {
-        let states = self.running.rafts().into_iter().map(|(i, raft)| (i, raft.state()));
-        let terms: BTreeMap<usize, _> =
-            states.filter(|(_, state)| state.is_leader()).map(|(i, it)| (i, it.term)).collect();
+        let states = self.replicas.rafts().into_iter().map(|(index, raft)| (index, raft.state()));
+        let terms: BTreeMap<usize, _> = states
+            .filter(|(_, state)| state.is_leader())
+            .map(|(index, state)| (index, state.term))
+            .collect();
         terms.get(&server.index).is_some_and(|own| terms.values().any(|term| term > own))
     }
 
-    /// A Get by clerk B.
+    /// Reads a key through clerk B.
     #[track_caller]
     pub fn read(&mut self, key: &str) -> String {
-        let (by, began) = (self.reader.clone(), run_time());
-        let result = by.clerk.get_until(labrt::now() + ANSWER_TIME, key);
-        self.answer(&by, &format!("Get({key})"), began..run_time(), result)
+        let caller = self.reader.clone();
+        let began = run_time();
+        let result = caller.clerk.get_until(labrt::now() + ANSWER_TIME, key);
+        self.expect_answer(&caller, &format!("Get({key})"), began..run_time(), result)
     }
 
     /// Makes a write without adding it to the story.
     #[track_caller]
-    pub fn write_quietly(&mut self, by: &Tapped, write: Write, key: &str) {
+    pub fn write_quietly(&mut self, caller: &TappedClerk, write: Write, key: &str) {
         let began = run_time();
-        let result = write.call(by, key, labrt::now() + ANSWER_TIME);
-        self.answer(by, &write.on(key), began..run_time(), result);
+        let result = write.call(caller, key, labrt::now() + ANSWER_TIME);
+        self.expect_answer(caller, &write.describe(key), began..run_time(), result);
     }
 
-    /// A write, and its step in the story. Returns the copy of its request that was sent last.
+    /// Makes a write, and adds it to the story. Returns the last copy of its request.
     #[track_caller]
-    pub fn write(&mut self, by: &Tapped, write: Write, key: &str) -> Option<Sent> {
+    pub fn write(&mut self, caller: &TappedClerk, write: Write, key: &str) -> Option<SentRequest> {
         let began = run_time();
-        self.write_quietly(by, write, key);
-        let last = copies(by, key, began).pop();
-        let to =
-            last.as_ref().map_or(String::new(), |it| format!(", last sent to {}", short(it.to)));
-        let text = format!("{}: {} returns OK{to}", by.name, write.on(key));
-        self.tell(run_time(), &[&by.node()], text);
-        last
-    }
+        self.write_quietly(caller, write, key);
 
-    /// Adds a step if one of the `earlier` writes, each with its clerk and its key, had the same
-    /// bytes as the write of `key` apart from the key. The two clerks then have the same id.
-    pub fn tell_twin(&mut self, sent: &Sent, key: &str, earlier: &[(&Tapped, String, Sent)]) {
-        let own = sent.without(key);
-        let twin = earlier.iter().find(|(_, key, sent)| sent.without(key) == own);
-        if let Some((by, other, sent)) = twin {
-            let text =
-                format!("{} writes {other}, with the same request apart from the key", by.name);
-            self.tell(sent.at, &[&by.node()], text);
-        }
+        let last_copy = copies(caller, key, began).pop();
+        let receiver = match &last_copy {
+            Some(copy) => format!(", last sent to {}", short_name(copy.to)),
+            None => String::new(),
+        };
+        let text = format!("{}: {} returns OK{receiver}", caller.name, write.describe(key));
+        self.add_step(run_time(), &[&caller.node()], text);
+        last_copy
     }
 
     /// Waits until a write whose clerk has had to retry returns, and adds its last copy to the
     /// story. Returns whether that copy has the same bytes as the first.
     #[track_caller]
-    pub fn join_retry(&mut self, pending: Pending) -> bool {
-        let (by, key, began) = (pending.by.clone(), pending.key.clone(), pending.began);
+    pub fn join_retry(&mut self, pending: PendingWrite) -> bool {
+        let caller = pending.caller.clone();
+        let key = pending.key.clone();
+        let began = pending.began;
         pending.join(self);
-        let copies = copies(&by, &key, began);
+
+        let copies = copies(&caller, &key, began);
         let [first, .., last] = &copies[..] else { return true };
-        let text = format!("{} retries at {}, and its call returns OK", by.name, short(last.to));
-        self.tell(last.at, &[&by.node(), &last.to], text);
+        let text =
+            format!("{} retries at {}, and its call returns OK", caller.name, short_name(last.to));
+        self.add_step(last.at, &[&caller.node(), &last.to], text);
         first.request.args == last.request.args
     }
 
     /// Unwraps the result of a call that took this `time`, and during which a majority was running.
     #[track_caller]
-    pub fn answer<T>(
+    pub fn expect_answer<T>(
         &mut self,
-        by: &Tapped,
-        what: &str,
+        caller: &TappedClerk,
+        call_text: &str,
         time: Range<Duration>,
         result: Result<T, Error>,
     ) -> T {
@@ -265,22 +297,17 @@ impl Stage {
             Ok(answer) => return answer,
             Err(error) => error,
         };
-        let sent = by.sent_since(time.start);
-        let mut by_server: BTreeMap<String, (usize, usize)> = BTreeMap::new();
-        for request in &sent {
-            let (requests, replies) = by_server.entry(short(request.to)).or_default();
-            (*requests, *replies) = (*requests + 1, *replies + usize::from(request.has_reply));
-        }
-        let count = |(server, (requests, replies)): (&String, &(usize, usize))| {
-            format!("{requests} to {server} ({replies} got a reply)")
-        };
-        let counts = by_server.iter().map(count).collect::<Vec<String>>().join(", ");
-        self.tell(time.start, &[&by.node()], format!("{} calls {what}", by.name));
+
+        let sent = caller.sent_since(time.start);
+        let by_server = describe_requests_by_server(&sent);
+        let counts = by_server.join(", ");
+        self.add_step(time.start, &[&caller.node()], format!("{} calls {call_text}", caller.name));
         let text = format!("it returns {error}, after {} requests: {counts}", sent.len());
-        self.tell(time.end, &[&by.node()], text);
+        self.add_step(time.end, &[&caller.node()], text);
+
         let took = (time.end - time.start).as_secs_f64();
         let observed = format!(
-            "{what} returns {error} after {took:.1} s and {} requests: {counts}",
+            "{call_text} returns {error} after {took:.1} s and {} requests: {counts}",
             sent.len()
         );
         let finding =
@@ -291,50 +318,44 @@ impl Stage {
         }
     }
 
-    /// Reads a key, and fails the test unless it has the `expected` value. `what` is the write in
-    /// question.
+    /// Reads a key, and fails the test unless it has the `expected` value. `call_text` names the
+    /// write in question.
     #[track_caller]
-    pub fn expect(&mut self, key: &str, expected: &str, what: &str, hints: Hints) {
-        let (began, found) = (run_time(), self.read(key));
+    pub fn expect_value(&mut self, key: &str, expected: &str, call_text: &str, hints: Hints) {
+        let began = run_time();
+        let found = self.read(key);
         if found == expected {
             return;
         }
         let get = format!("Get({key}) returns {found:?} instead of {expected:?}");
-        let count = |value: &str, letter: char| value.matches(letter).count();
-        let is_twice = found.chars().any(|letter| count(&found, letter) > count(expected, letter));
+        let mismatch = Mismatch::between(&found, expected);
+
         // A deposed leader lacks the latest writes, but the other servers have not lost them.
-        let server = self.reader.sent_since(began).pop().map(|request| request.to);
-        if let Some(old) = server.filter(|server| !is_twice && self.is_deposed(*server)) {
-            let observed = format!("after {what}, {get} at the deposed leader {}", short(old));
-            self.tell(run_time(), &[&self.reader.node(), &old], format!("clerk B: {observed}"));
+        if let Some(SentRequest { to: server, .. }) = self.reader.sent_since(began).pop()
+            && mismatch != Mismatch::Repeated
+            && self.is_deposed(server)
+        {
+            let observed =
+                format!("after {call_text}, {get} at the deposed leader {}", short_name(server));
+            self.add_step(
+                run_time(),
+                &[&self.reader.node(), &server],
+                format!("clerk B: {observed}"),
+            );
             self.fail(Finding::new(NO_STALE_GET, observed).hint(THROUGH_THE_LOG));
         }
-        // The write that is missing may be another one than the write in question.
-        let is_missing = |letter: &char| count(&found, *letter) < count(expected, *letter);
-        let missing = expected.chars().find(is_missing).map(|letter| format!("\"{letter}\""));
-        let (rule, hint) = if is_twice {
-            ("a write is executed only once", hints.if_twice)
-        } else if missing.is_none() {
-            ("writes take effect in their order", "")
-        } else if hints.is_unacknowledged {
-            ("a write takes effect even if its reply is lost", "")
-        } else {
-            ("an acknowledged write is not lost", hints.if_lost)
-        };
-        self.tell(run_time(), &[&self.reader.node()], format!("clerk B: {get}"));
-        let other = missing.filter(|letter| !is_twice && !what.contains(letter.as_str()));
-        let what = other.map_or(what.to_owned(), |it| format!("an acknowledged write of {it}"));
-        let finding = Finding::new(rule, format!("after {what}, {get}"));
-        self.fail(if hint.is_empty() { finding } else { finding.hint(hint) })
+
+        self.add_step(run_time(), &[&self.reader.node()], format!("clerk B: {get}"));
+        self.fail(mismatch.finding(call_text, &get, hints))
     }
 
-    /// The central scenario. The leader executes a write of clerk A, but the reply is lost. Clerk B
-    /// writes the same key, `meanwhile` happens to the old leader, and only then does a retry of A
-    /// get through. `hint` is given if that retry is executed.
+    /// Plays the central scenario. The leader executes a write of clerk A, but the reply is lost.
+    /// Clerk B writes the same key, `meanwhile` happens to the old leader, and only then does a
+    /// retry of A get through. `hint` is given if that retry is executed.
     #[track_caller]
-    pub fn retry(
+    pub fn retry_write(
         &mut self,
-        a: &Tapped,
+        clerk_a: &TappedClerk,
         write: fn(&'static str) -> Write,
         key: &str,
         hint: &'static str,
@@ -343,46 +364,77 @@ impl Stage {
         self.next_scenario();
         let leader = self.leader();
         // Now the clerk knows the leader, and the servers know the clerk.
-        self.write_quietly(a, Write::Put("-"), "other");
-        a.lose_replies_from(key);
-        let pending = Pending::begin(a, write("a"), key);
+        self.write_quietly(clerk_a, Write::Put("-"), "other");
+        let pending = self.write_without_reply(clerk_a, write("a"), key, leader);
+
+        // Clerk B's write makes a second execution visible, even that of a Put.
+        self.write(&self.reader.clone(), write("b"), key);
+        meanwhile(self, leader);
+
+        clerk_a.reconnect();
+        let is_same_request = self.join_retry(pending);
+        let expected = if matches!(write("b"), Write::Put(_)) { "b" } else { "ab" };
+        let hints = Hints::of_retry(is_same_request, hint);
+        self.expect_value(key, expected, &format!("a retried {}", write("a").describe(key)), hints);
+
+        // The clerk's next write must not be mistaken for one more retry. A report has room for
+        // only six steps, so drop clerk B's read and write.
+        self.story.drain(1..3);
+        self.write(clerk_a, Write::Append("c"), key);
+        self.expect_value(
+            key,
+            &format!("{expected}c"),
+            &Write::Append("c").describe(key),
+            Hints::default(),
+        );
+    }
+
+    /// Lets `leader` execute clerk A's write of "a", but loses the reply. The clerk is left cut
+    /// off, with its call still in progress.
+    #[track_caller]
+    fn write_without_reply(
+        &mut self,
+        clerk_a: &TappedClerk,
+        write: Write,
+        key: &str,
+        leader: ServerName,
+    ) -> PendingWrite {
+        clerk_a.lose_replies_from(key);
+        let pending = PendingWrite::begin(clerk_a, write, key);
         let first_copy = pending.first_copy_to(leader);
-        // If the solution loses the write, stop waiting and let `expect` below report it.
+
+        // Wait for the execution. If the solution loses the write, the check below reports it.
         let deadline = run_time() + Duration::from_secs(if labrt::is_simulated() { 5 } else { 40 });
         while self.read(key).is_empty() && !pending.task.is_finished() && run_time() < deadline {
             labrt::sleep(Duration::from_millis(1));
         }
-        a.cut_off();
-        let what = write("a").on(key);
+        clerk_a.cut_off();
+
+        let call_text = write.describe(key);
         let (at, text) = match first_copy {
-            Some(copy) => (copy.at, format!("sends {what} to the leader {}", short(leader))),
-            None => (pending.began, format!("calls {what}")),
+            Some(copy) => {
+                (copy.at, format!("sends {call_text} to the leader {}", short_name(leader)))
+            }
+            None => (pending.began, format!("calls {call_text}")),
         };
-        self.tell(at, &[&a.node(), &leader], format!("clerk A {text}, but any reply is lost"));
+        self.add_step(
+            at,
+            &[&clerk_a.node(), &leader],
+            format!("clerk A {text}, but any reply is lost"),
+        );
+
         let hints = Hints { is_unacknowledged: true, ..Hints::default() };
-        self.expect(key, "a", &format!("one {what} that got no reply"), hints);
+        self.expect_value(key, "a", &format!("one {call_text} that got no reply"), hints);
         let text = format!("clerk B sees the first execution: Get({key}) returns \"a\"");
-        self.tell(run_time(), &[&self.reader.node()], text);
-
-        self.write(&self.reader.clone(), write("b"), key);
-        meanwhile(self, leader);
-        a.reconnect();
-        let is_same_request = self.join_retry(pending);
-        let expected = if matches!(write("b"), Write::Put(_)) { "b" } else { "ab" };
-        let hints = Hints::of_retry(is_same_request, hint);
-        self.expect(key, expected, &format!("a retried {what}"), hints);
-
-        // The clerk's next write must not be mistaken for one more retry.
-        self.story.drain(1..3); // a story has room for six steps
-        self.write(a, Write::Append("c"), key);
-        self.expect(key, &format!("{expected}c"), &Write::Append("c").on(key), Hints::default());
+        self.add_step(run_time(), &[&self.reader.node()], text);
+        pending
     }
 
     /// A retry without any other fault. Several tests begin with it, so that they give their own
     /// hints only to a solution that handles this case.
     #[track_caller]
-    pub fn plain_retry(&mut self, a: &Tapped) {
-        self.retry(a, Write::Append, "key", NO_DETECTION, |_, _| {});
+    pub fn check_plain_retry(&mut self, clerk_a: &TappedClerk) {
+        self.retry_write(clerk_a, Write::Append, "key", NO_DETECTION, |_, _| {});
         self.next_scenario();
     }
 
@@ -391,27 +443,38 @@ impl Stage {
     #[track_caller]
     pub fn retry_get(
         &mut self,
-        a: &Tapped,
+        clerk_a: &TappedClerk,
         key: &'static str,
         hint: &'static str,
         meanwhile: impl FnOnce(&mut Stage),
     ) {
         self.next_scenario();
-        self.write(a, Write::Put("a"), key);
-        self.expect(key, "a", &Write::Put("a").on(key), Hints::default());
-        a.lose_replies_from(key);
-        let (what, began, theirs) = (Call::Get.on(key), run_time(), a.clone());
+        self.write(clerk_a, Write::Put("a"), key);
+        self.expect_value(key, "a", &Write::Put("a").describe(key), Hints::default());
+
+        // Give the leader time to execute the Get, while the clerk hears nothing.
+        clerk_a.lose_replies_from(key);
+        let call_text = Call::Get.describe(key);
+        let began = run_time();
         let deadline = labrt::now() + 2 * ANSWER_TIME;
-        let get = tester::spawn(move || (theirs.clerk.get_until(deadline, key), run_time()));
-        self.tell(began, &[&a.node()], format!("clerk A calls {what}, but the replies are lost"));
+        let get = tester::spawn({
+            let clerk_a = clerk_a.clone();
+            move || (clerk_a.clerk.get_until(deadline, key), run_time())
+        });
+        self.add_step(
+            began,
+            &[&clerk_a.node()],
+            format!("clerk A calls {call_text}, but the replies are lost"),
+        );
         labrt::sleep(Duration::from_millis(500));
         meanwhile(self);
-        a.reconnect();
+
+        clerk_a.reconnect();
         let (result, ended) = AppendHarness::join(get);
-        let found = self.answer(a, &what, began..ended, result);
+        let found = self.expect_answer(clerk_a, &call_text, began..ended, result);
         if found != "a" {
-            self.tell(ended, &[&a.node()], format!("the call has returned {found:?}"));
-            let observed = format!("{what} returns {found:?} instead of \"a\"");
+            self.add_step(ended, &[&clerk_a.node()], format!("the call has returned {found:?}"));
+            let observed = format!("{call_text} returns {found:?} instead of \"a\"");
             self.fail(
                 Finding::new("a Get returns the value despite lost replies", observed).hint(hint),
             );
@@ -419,10 +482,71 @@ impl Stage {
     }
 }
 
+/// Says for each server that was asked how many of these requests it got, and how many it answered.
+fn describe_requests_by_server(sent: &[SentRequest]) -> Vec<String> {
+    let mut by_server: BTreeMap<String, Vec<&SentRequest>> = BTreeMap::new();
+    for request in sent {
+        by_server.entry(short_name(request.to)).or_default().push(request);
+    }
+    by_server
+        .iter()
+        .map(|(server, requests)| {
+            let replies = requests.iter().filter(|request| request.has_reply).count();
+            format!("{} to {server} ({replies} got a reply)", requests.len())
+        })
+        .collect()
+}
+
+/// How the letters of a wrong value differ from the expected ones.
+#[derive(Clone, Copy, PartialEq)]
+enum Mismatch {
+    Repeated,
+    Missing(char),
+    Reordered,
+}
+
+impl Mismatch {
+    fn between(found: &str, expected: &str) -> Mismatch {
+        if surplus_letter(found, expected).is_some() {
+            return Mismatch::Repeated;
+        }
+        surplus_letter(expected, found).map_or(Mismatch::Reordered, Mismatch::Missing)
+    }
+
+    /// The finding for a wrong `get` that followed `write`. Both are given as a report shows them.
+    fn finding(self, write: &str, get: &str, hints: Hints) -> Finding {
+        let (rule, hint) = match self {
+            Mismatch::Repeated => ("a write is executed only once", hints.if_twice),
+            Mismatch::Reordered => ("writes take effect in their order", ""),
+            Mismatch::Missing(_) if hints.is_unacknowledged => {
+                ("a write takes effect even if its reply is lost", "")
+            }
+            Mismatch::Missing(_) => ("an acknowledged write is not lost", hints.if_lost),
+        };
+
+        // The write that is missing may be another one than the write in question.
+        let write = match self {
+            Mismatch::Missing(letter) if !write.contains(&format!("\"{letter}\"")) => {
+                format!("an acknowledged write of \"{letter}\"")
+            }
+            _ => write.to_owned(),
+        };
+        let finding = Finding::new(rule, format!("after {write}, {get}"));
+        if hint.is_empty() { finding } else { finding.hint(hint) }
+    }
+}
+
+/// The first letter that occurs more often in `value` than in `other`.
+fn surplus_letter(value: &str, other: &str) -> Option<char> {
+    value.chars().find(|&letter| value.matches(letter).count() > other.matches(letter).count())
+}
+
 /// Guesses at the cause of a wrong value. An empty one is not shown.
 #[derive(Clone, Copy, Default)]
 pub struct Hints {
+    /// Shown if a write was executed twice.
     pub if_twice: &'static str,
+    /// Shown if an acknowledged write has had no effect.
     pub if_lost: &'static str,
     /// Whether the write in question has had no reply, so that it cannot be called lost.
     pub is_unacknowledged: bool,

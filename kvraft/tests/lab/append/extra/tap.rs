@@ -1,4 +1,7 @@
 //! A clerk whose requests the test records, so that it can lose their replies and send them again.
+//!
+//! The clerk is the solution's own, and its RPC types are unknown here. So a [`Tap`] sits on each
+//! of its connections, and treats requests as plain bytes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +13,8 @@ use tester::{Client, Cluster, ServerName, run_time};
 
 /// One request of a clerk.
 #[derive(Clone)]
-pub struct Sent {
+pub struct SentRequest {
+    /// When it was sent, measured from the start of the run.
     pub at: Duration,
     pub to: ServerName,
     pub request: Request,
@@ -18,30 +22,32 @@ pub struct Sent {
     pub has_reply: bool,
 }
 
-impl Sent {
+impl SentRequest {
     /// Whether the request is about this key. labgob writes a string as its plain bytes.
-    pub fn names(&self, key: &str) -> bool {
+    pub fn mentions(&self, key: &str) -> bool {
         self.request.args.windows(key.len()).any(|bytes| bytes == key.as_bytes())
     }
 
     /// The bytes of the request before and after this key, if it is about the key.
-    pub fn without(&self, key: &str) -> Option<(&[u8], &[u8])> {
+    pub fn bytes_around(&self, key: &str) -> Option<(&[u8], &[u8])> {
         let args = &self.request.args;
         let at = args.windows(key.len()).position(|bytes| bytes == key.as_bytes())?;
         Some((&args[..at], &args[at + key.len()..]))
     }
 }
 
+/// What a clerk's taps share with the test.
 #[derive(Default)]
 struct Record {
-    sent: Vec<Sent>,
+    /// All requests so far, oldest first.
+    sent: Vec<SentRequest>,
     /// From the first request about this key on, all replies are lost.
     loses_replies_from: Option<String>,
 }
 
 /// A clerk with its network client. Clones are handles to the same clerk.
 #[derive(Clone)]
-pub struct Tapped {
+pub struct TappedClerk {
     /// What reports call it, such as `clerk A`.
     pub name: String,
     pub clerk: Arc<Clerk>,
@@ -51,19 +57,24 @@ pub struct Tapped {
     record: Arc<Mutex<Record>>,
 }
 
-impl Tapped {
+impl TappedClerk {
     /// A clerk that can reach all servers. Its list of them begins with a random one.
-    pub fn new(cluster: &Cluster, name: &str) -> Tapped {
-        let (client, record) = (cluster.make_client(), Arc::<Mutex<Record>>::default());
+    pub fn new(cluster: &Cluster, name: &str) -> TappedClerk {
+        let client = cluster.make_client();
         client.set_role(name);
         let mut servers = cluster.group(0).server_names();
         servers.rotate_left(labrt::random_range(0..cluster.n()));
+
+        let record = Arc::<Mutex<Record>>::default();
         let tap = |server| {
-            let (client, record) = (client.clone(), Arc::clone(&record));
-            ClientEnd::new(Arc::new(Tap { client, server, record }))
+            ClientEnd::new(Arc::new(Tap {
+                client: client.clone(),
+                server,
+                record: Arc::clone(&record),
+            }))
         };
         let clerk = Clerk::new(servers.into_iter().map(tap).collect()).expect("there are servers");
-        Tapped { name: name.to_owned(), clerk: Arc::new(clerk), client, record }
+        TappedClerk { name: name.to_owned(), clerk: Arc::new(clerk), client, record }
     }
 
     /// Its node, as a finding names it.
@@ -72,7 +83,7 @@ impl Tapped {
     }
 
     /// Its requests from this time on.
-    pub fn sent_since(&self, time: Duration) -> Vec<Sent> {
+    pub fn sent_since(&self, time: Duration) -> Vec<SentRequest> {
         let sent = &self.record.lock().sent;
         sent[sent.partition_point(|sent| sent.at < time)..].to_vec()
     }
@@ -97,7 +108,7 @@ impl Tapped {
 
     /// Delivers another copy of a request to `server`, as a network may, and waits until it has
     /// been handled. The clerk sees neither the copy nor its reply.
-    pub fn deliver_again(&self, sent: &Sent, server: ServerName) {
+    pub fn deliver_again(&self, sent: &SentRequest, server: ServerName) {
         let (done, handled) = labrt::oneshot::channel();
         let answer = Answer::from_fn(move |_| _ = done.send(()));
         self.client.end_to(server).forward(sent.request.clone(), answer);
@@ -106,7 +117,7 @@ impl Tapped {
     }
 }
 
-/// The client end from a [`Tapped`] clerk to one server.
+/// The client end from a [`TappedClerk`] clerk to one server.
 struct Tap {
     client: Client,
     server: ServerName,
@@ -115,21 +126,27 @@ struct Tap {
 
 impl Transport for Tap {
     fn send(&self, request: Request, answer: Answer) {
-        let (at, to) = (run_time(), self.server);
-        let sent = Sent { at, to, request: request.clone(), has_reply: false };
+        let sent = SentRequest {
+            at: run_time(),
+            to: self.server,
+            request: request.clone(),
+            has_reply: false,
+        };
         let mut record = self.record.lock();
-        let begins_loss = record.loses_replies_from.take_if(|key| sent.names(key)).is_some();
+        let begins_loss = record.loses_replies_from.take_if(|key| sent.mentions(key)).is_some();
         let position = record.sent.len();
         record.sent.push(sent);
         drop(record);
+
         if begins_loss {
             self.client.set_links(&LinkFaults { cut_replies: true, ..LinkFaults::default() });
         }
+
         let record = Arc::clone(&self.record);
         let note_reply = move |outcome: Result<_, _>| {
             record.lock().sent[position].has_reply = outcome.is_ok();
             answer.give(outcome);
         };
-        self.client.end_to(to).forward(request, Answer::from_fn(note_reply));
+        self.client.end_to(self.server).forward(request, Answer::from_fn(note_reply));
     }
 }
