@@ -80,16 +80,19 @@ impl<M: StateMachine> Rsm<M> {
     /// If the saved Raft state or the snapshot cannot be decoded.
     pub fn start(options: Options, mut machine: M) -> Result<Rsm<M>, Error> {
         let Options { peers, me, persister, max_raft_state, tuning } = options;
+
         // Raft delivers only the entries after the snapshot, so the machine must start from it.
         if let Some(snapshot) = raft::read_snapshot(&persister)? {
             machine.restore(&snapshot)?;
         }
+
         let (raft, applied) = Raft::start(raft::Options { peers, me, persister, tuning })?;
         let shared = Arc::new(Shared {
             raft,
             machine: labrt::Mutex::new(machine),
             waiting: labrt::Mutex::new(BTreeMap::new()),
         });
+
         let reader = Arc::clone(&shared);
         labrt::spawn_named("reader", move || reader.run_reader(&applied, max_raft_state));
         Ok(Rsm { shared })
@@ -109,12 +112,14 @@ impl<M: StateMachine> Rsm<M> {
                 Ok(reply) => return Ok(reply),
                 Err(error) => error,
             };
+
             // A deposed leader may receive nothing on the apply channel, so we have to ask Raft.
             let status = self.shared.raft.state();
             let still_leader = status.is_leader() && status.term == entry.term;
             if still_leader && matches!(wakeup, RecvTimeoutError::Timeout) {
                 continue;
             }
+
             self.stop_waiting(entry);
             let error =
                 if status.is_stopped() { SubmitError::ShutDown } else { SubmitError::WrongLeader };
@@ -133,6 +138,7 @@ impl<M: StateMachine> Rsm<M> {
         // caller is registered, and the reply would be lost.
         let mut waiting = self.shared.waiting.lock();
         let entry = self.shared.raft.propose(command)?;
+
         let (reply, receiver) = oneshot::channel();
         // If a caller from an earlier term still waits at this index, this drops and wakes it.
         waiting.insert(entry.index, Waiter { term: entry.term, reply });

@@ -130,6 +130,7 @@ impl ShardController {
         if !new.follows(&current.config) || !self.record(new) {
             return Ok(Change::Superseded);
         }
+
         self.finish(&current, new);
         Ok(Change::Done)
     }
@@ -155,6 +156,7 @@ impl ShardController {
         if next.config.num() >= new.num() {
             return next.config == *new;
         }
+
         // After `Maybe`, the only way to learn whose Put won is to read the key again.
         self.store.put(NEXT, &new.to_string(), next.version).is_ok() || self.next().config == *new
     }
@@ -177,6 +179,7 @@ impl ShardController {
     fn move_shard(&self, old: &Stored, new: &ShardConfig, shard: ShardId) -> Result<(), Overtaken> {
         let num = new.num();
         let from = old.config.group_of(shard);
+
         let mut data = VersionedStore::new();
         if let Some((_, names)) = from {
             let args = FreezeShardArgs { shard, num };
@@ -186,10 +189,12 @@ impl ShardController {
                 None => return self.check_current(old),
             }
         }
+
         if let Some((_, names)) = new.group_of(shard) {
             let args = InstallShardArgs { shard, num, data };
             self.call::<InstallShard, _>(old, names, &args, |reply| reply.outcome)?;
         }
+
         if let Some((_, names)) = from {
             let args = DeleteShardArgs { shard, num };
             self.call::<DeleteShard, _>(old, names, &args, |reply| reply.outcome)?;
@@ -211,6 +216,7 @@ impl ShardController {
             if let Some(answered) = group.call_leader::<M, R>(NEVER, args, outcome) {
                 return Ok(answered.answer.ok());
             }
+
             labrt::sleep(RETRY_PAUSE);
             // If another controller has finished the change, this group may be shut down for good.
             self.check_current(old)?;

@@ -68,6 +68,7 @@ impl Shard {
         }
     }
 
+    /// Whether the move to configuration `num` has frozen the shard, and not yet deleted it.
     fn is_frozen_by(&self, num: ConfigNum) -> bool {
         self.phase == Phase::Frozen && self.num == num
     }

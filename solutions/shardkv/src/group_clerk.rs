@@ -1,4 +1,7 @@
 //! Calls to the leader of one group, for the clerk and the controller.
+//!
+//! A [`GroupClerk`] makes one round over a group's servers. [`GroupClerks`] keeps these clerks
+//! between calls, so that each request starts with the server that last led its group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,11 +45,13 @@ impl GroupClerk {
     ) -> Option<Answered<Result<R, Error>>> {
         let first = self.leader.load(Ordering::Relaxed);
         for server in (first..self.servers.len()).chain(0..first) {
-            let left = deadline - labrt::now();
-            if left.is_zero() {
+            let time_left = deadline - labrt::now();
+            if time_left.is_zero() {
                 break;
             }
-            match self.servers[server].call_within::<M>(RPC_TIMEOUT.min(left), args).map(outcome) {
+
+            let reply = self.servers[server].call_within::<M>(RPC_TIMEOUT.min(time_left), args);
+            match reply.map(outcome) {
                 Err(_) | Ok(Err(Error::WrongLeader)) => {}
                 Ok(answer) => {
                     self.leader.store(server, Ordering::Relaxed);

@@ -45,6 +45,7 @@ impl Clerk {
         Ok(Clerk { servers, leader: AtomicUsize::new(0), id, next_number: AtomicU64::new(1) })
     }
 
+    /// Gives a write the next number, and sends it until a server has executed it.
     fn write(&self, deadline: Instant, key: &str, change: Change) -> Result<(), Error> {
         // The number is used up even if this call times out, because the write may still take
         // effect. A later write with the same number would then be mistaken for its duplicate.
@@ -64,6 +65,7 @@ impl Clerk {
                 if timeout.is_zero() {
                     return Err(Error::TimedOut);
                 }
+
                 let server = self.leader.load(Ordering::Relaxed);
                 match self.servers[server].call_within::<M>(timeout, args) {
                     Ok(Ok(answer)) => return Ok(answer),

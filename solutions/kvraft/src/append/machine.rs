@@ -55,6 +55,7 @@ impl Machine {
             return;
         }
         *last = write.number;
+
         let value = self.values.entry(write.key).or_default();
         match write.change {
             Change::Put(new) => *value = new,

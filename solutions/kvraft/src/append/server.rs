@@ -26,13 +26,15 @@ impl Replica<Machine> {
 
     /// The RPC services to register under this server's name: the store's and Raft's.
     pub fn services(&self) -> [Service; 2] {
-        let (on_get, on_write) = (self.clone(), self.clone());
+        let on_get = self.clone();
+        let on_write = self.clone();
         let own = Service::new(SERVICE)
             .method::<Get>(move |args| on_get.execute(Request::Get(args)))
             .method::<PutAppend>(move |args| on_write.execute(Request::Write(args)).map(drop));
         self.rsm().services(own)
     }
 
+    /// Passes a request through the log, and returns the machine's reply.
     fn execute(&self, request: Request) -> Result<String, Error> {
         self.rsm().submit(request).map_err(|_| Error::WrongLeader)
     }

@@ -53,15 +53,17 @@ impl Clerk {
         let mut first_try = true;
         loop {
             for server in (first..self.servers.len()).chain(0..first) {
-                let left = deadline - labrt::now();
-                if left.is_zero() {
+                let time_left = deadline - labrt::now();
+                if time_left.is_zero() {
                     return Err(Error::TimedOut);
                 }
-                let reply = self.servers[server].call_within::<M>(RPC_TIMEOUT.min(left), args);
+
+                let reply = self.servers[server].call_within::<M>(RPC_TIMEOUT.min(time_left), args);
                 if let Some(answer) = reply.ok().and_then(&decide) {
                     self.leader.store(server, Ordering::Relaxed);
                     return Ok(Answered { answer, first_try });
                 }
+
                 // This server may have the request in its log, even if it said `WrongLeader`.
                 first_try = false;
             }

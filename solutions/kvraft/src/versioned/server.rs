@@ -25,7 +25,8 @@ impl Replica<Machine> {
 
     /// The RPC services to register under this server's name: the store's and Raft's.
     pub fn services(&self) -> [Service; 2] {
-        let (on_get, on_put) = (self.clone(), self.clone());
+        let on_get = self.clone();
+        let on_put = self.clone();
         let own = Service::new(Get::SERVICE)
             .method::<Get>(move |args| on_get.get(args))
             .method::<Put>(move |args| on_put.put(args));
