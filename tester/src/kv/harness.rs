@@ -1,7 +1,7 @@
 //! Clerks whose operations are recorded, and the checks that all key/value tests use.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
 use kvapi::{Clerk, Error, Version};
 use labrpc::ClientEnd;
@@ -74,7 +74,8 @@ type Maker<A> = dyn Fn(&Client, Vec<ClientEnd>) -> Box<<A as Api>::Clerk> + Send
 ///
 /// If a test returns without [`cleanup`](Harness::cleanup), its history is checked then. That is
 /// left out if the test has taken a [copy](OpLog::ops) to judge for itself, or may have written
-/// through a bare clerk, because a history that lacks writes need not be linearizable.
+/// through a bare clerk or through a client of the cluster that this harness has not made, because
+/// a history that lacks writes need not be linearizable.
 pub struct Harness<A: Api> {
     cluster: Cluster,
     /// The servers that clerks wait for.
@@ -84,6 +85,8 @@ pub struct Harness<A: Api> {
     pub(super) judged: Arc<AtomicUsize>,
     /// Whether the test has used a bare clerk, whose writes are missing from the history.
     pub(super) may_lack_writes: Arc<AtomicBool>,
+    /// The number of clerks that this harness has made. Each has one client of the cluster.
+    pub(super) clerks_made: Arc<AtomicU64>,
     maker: Arc<Maker<A>>,
     random_keys: bool,
     budget: Option<Budget>,
@@ -97,6 +100,7 @@ impl<A: Api> Clone for Harness<A> {
             log: Arc::clone(&self.log),
             judged: Arc::clone(&self.judged),
             may_lack_writes: Arc::clone(&self.may_lack_writes),
+            clerks_made: Arc::clone(&self.clerks_made),
             maker: Arc::clone(&self.maker),
             random_keys: self.random_keys,
             budget: self.budget,
@@ -134,6 +138,7 @@ impl<A: Api> Harness<A> {
             log,
             judged: Arc::default(),
             may_lack_writes: Arc::default(),
+            clerks_made: Arc::default(),
             maker: Arc::new(make_clerk),
             random_keys,
             budget: None,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvapi::{Error, Version};
+use kvapi::{Clerk as _, Error, Version};
 use labrt::Instant;
 use tester::kv::{
     Answer, ClientResult, Entry, GenericTest, KvHarness, Legality, Op, Request, judge_history,
@@ -229,6 +229,30 @@ fn one_clerk_in_two_tasks() {
             task.join().unwrap().unwrap();
         }
         harness.cleanup();
+    });
+}
+
+/// Only the unrecorded Put explains the Get, so the history must stay unchecked.
+#[test]
+fn a_test_without_cleanup_may_write_through_a_clerk_of_its_own() {
+    lab_test!(|| {
+        let harness = harness(true);
+        let client = harness.cluster().make_client();
+        let servers = client.ends_to(&harness.cluster().group(0).server_names());
+        KvClerk::new(&client, servers).put("k", "v", Version::ZERO).unwrap();
+
+        harness.check_get(&harness.make_clerk(), "k", "v", Version::new(1));
+    });
+}
+
+#[test]
+fn a_test_without_cleanup_may_write_through_a_second_harness() {
+    lab_test!(|| {
+        let reader = harness(true);
+        let writer = KvHarness::new(reader.cluster().clone(), KvClerk::new, false);
+        writer.put(&writer.make_clerk(), "k", "v", Version::ZERO).unwrap();
+
+        reader.check_get(&reader.make_clerk(), "k", "v", Version::new(1));
     });
 }
 
