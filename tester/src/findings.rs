@@ -25,26 +25,28 @@ use runner::{Finding, Run};
 /// assert!(outcome.verdict.report().starts_with("G2 returns version 8 of k, not 9; this breaks"));
 /// ```
 #[derive(Clone)]
-pub struct Findings(Arc<Run>);
+pub struct Findings {
+    run: Arc<Run>,
+}
 
 impl Findings {
     /// The findings of the current run. Call it in a task of the test, and pass clones to servers.
     pub fn of_run() -> Findings {
-        Findings(runner::current())
+        Findings { run: runner::current() }
     }
 
     /// Records a broken rule, and lets the run continue. The first finding comes first in the
     /// report if the run fails, and is a warning otherwise. Only the first finding of each rule is
     /// kept. For a safety rule, use [`record_violation`](Findings::record_violation).
     pub fn record(&self, finding: Finding) {
-        self.0.record_finding(&finding);
+        self.run.record_finding(&finding);
     }
 
     /// Like [`record`](Findings::record), for a safety rule. The run continues, so that the test's
     /// own checks see the consequences, but it fails at its end even if they all pass. Only the
     /// grader treats it as a warning, so that one mistake does not cost points in every later part.
     pub fn record_violation(&self, finding: Finding) {
-        self.0.record_violation(&finding);
+        self.run.record_violation(&finding);
     }
 
     /// Records a broken rule, and fails the run as "invariant broken". The grader caps the whole
@@ -54,9 +56,10 @@ impl Findings {
     /// Always. This ends the calling task, and in a simulation the run.
     #[track_caller]
     pub fn fail(&self, finding: Finding) -> ! {
-        self.0.record_finding(&finding);
-        self.0.concerns_safety(finding.is_safety());
-        self.0.fail(finding.to_string());
+        self.run.record_finding(&finding);
+        self.run.concerns_safety(finding.is_safety());
+        self.run.fail(finding.to_string());
+
         if !labrt::is_simulated() {
             std::panic::panic_any(finding.to_string());
         }
@@ -67,21 +70,21 @@ impl Findings {
     /// [`violation!`](crate::violation!) cannot end it on the spot.
     #[doc(hidden)]
     pub fn breaks_safety(&self) {
-        self.0.concerns_safety(true);
+        self.run.concerns_safety(true);
     }
 
     /// Adds a guess at the cause to the report, as a line that begins with `hint:`. A wrong hint
     /// sends the reader to correct code, so give one only if something in this run supports it. A
     /// message of [`fatal!`](crate::fatal!) may also contain such lines after its first one.
     pub fn hint(&self, guess: impl Into<String>) {
-        self.0.hint(guess.into());
+        self.run.hint(guess.into());
     }
 
     /// Like [`hint`](Findings::hint), for a guess from a symptom such as a lack of progress. It is
     /// left out if a rule is already known to be broken, because anything may follow from that.
     #[doc(hidden)]
     pub fn hint_unless_explained(&self, guess: impl Into<String>) {
-        if !self.0.has_finding() {
+        if !self.run.has_finding() {
             self.hint(guess);
         }
     }

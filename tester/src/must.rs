@@ -1,4 +1,4 @@
-//! Errors that a correct test cannot cause, and a comparison whose failure names its values.
+//! Two assertions whose failures explain themselves in one line, which is all that a summary shows.
 
 use crate::fatal;
 

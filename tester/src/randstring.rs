@@ -3,26 +3,30 @@
 /// `n` random characters of the URL-safe base64 alphabet. They depend on the seed of the run.
 pub fn randstring(n: usize) -> String {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    let mut text = Vec::with_capacity(n + 9);
+    const BITS_PER_CHAR: usize = 6;
+    const CHARS_PER_DRAW: usize = 64 / BITS_PER_CHAR;
+
+    let mut text = Vec::with_capacity(n.next_multiple_of(CHARS_PER_DRAW));
     while text.len() < n {
-        let word = labrt::random_u64();
-        // Each random number gives ten characters of 6 bits.
-        text.extend_from_slice(&std::array::from_fn::<u8, 10, _>(|number| {
-            ALPHABET[(word >> (6 * number)) as usize & 63]
-        }));
+        let bits = labrt::random_u64();
+        let characters: [u8; CHARS_PER_DRAW] = std::array::from_fn(|position| {
+            ALPHABET[(bits >> (BITS_PER_CHAR * position)) as usize % ALPHABET.len()]
+        });
+        text.extend_from_slice(&characters);
     }
     text.truncate(n);
     String::from_utf8(text).expect("the alphabet is ASCII")
 }
 
-/// A random text of at most `most` characters, for a key or a value. It may be empty, and it often
-/// has the characters that a home-made format uses as separators, quotes or escapes.
+/// A random text of at most `max_chars` characters, for a key or a value. It may be empty, and it
+/// often has the characters that a home-made format uses as separators, quotes or escapes.
 #[doc(hidden)]
-pub fn any_text(most: usize) -> String {
+pub fn any_text(max_chars: usize) -> String {
     const CHARACTERS: [char; 24] = [
         'a', 'A', 'b', '0', '1', ' ', ' ', '\t', '\n', '\r', '\0', ',', ';', ':', '=', '|', '/',
         '-', '"', '\'', '\\', '{', 'é', '🦀',
     ];
-    let character = |_| CHARACTERS[labrt::random_range(0..CHARACTERS.len())];
-    (0..labrt::random_range(0..=most)).map(character).collect()
+
+    let length = labrt::random_range(0..=max_chars);
+    (0..length).map(|_| CHARACTERS[labrt::random_range(0..CHARACTERS.len())]).collect()
 }

@@ -16,7 +16,7 @@ pub enum Lines {
 
 /// The statistics in the `Passed` line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Figures {
+pub(crate) struct Statistics {
     /// Time since the part began, on the test's clock.
     pub(crate) time: Duration,
     /// The number of servers in group 0.
@@ -29,7 +29,8 @@ pub(crate) struct Figures {
     pub(crate) wall: Option<Duration>,
 }
 
-/// `Test: one client (4B basic) (reliable network)...`, or `Test: one client (3A) ...`.
+/// Formats a title as `Test: one client (4B basic) (reliable network)...`, or `Test: one client
+/// (3A) ...`.
 pub(crate) fn title_line(lines: Lines, title: &str, reliable: bool) -> String {
     let title = view::text::one_line(title);
     let network = if reliable { "reliable" } else { "unreliable" };
@@ -39,10 +40,10 @@ pub(crate) fn title_line(lines: Lines, title: &str, reliable: bool) -> String {
     }
 }
 
-/// `  ... Passed --  time  2.3s #peers 3 #RPCs   252 #Ops   63`, or
+/// Formats a result as `  ... Passed --  time  2.3s #peers 3 #RPCs   252 #Ops   63`, or
 /// `  ... Passed --   2.3  3   252 63`. If time is virtual, ` (virtual; 0.012s wall)` follows.
-pub(crate) fn passed_line(lines: Lines, figures: &Figures) -> String {
-    let Figures { time, peers, rpcs, ops, wall } = figures;
+pub(crate) fn passed_line(lines: Lines, statistics: &Statistics) -> String {
+    let Statistics { time, peers, rpcs, ops, wall } = statistics;
     let time = time.as_secs_f64();
     let line = match lines {
         Lines::Labelled => {
@@ -61,8 +62,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_of_any_size_fit() {
-        let figures = Figures {
+    fn small_numbers_are_padded_and_wall_time_follows() {
+        let statistics = Statistics {
             time: Duration::from_millis(2_300),
             peers: 3,
             rpcs: 252,
@@ -70,11 +71,16 @@ mod tests {
             wall: None,
         };
         let line = "  ... Passed --  time  2.3s #peers 3 #RPCs   252 #Ops   63";
-        assert_eq!(passed_line(Lines::Labelled, &figures), line);
+        assert_eq!(passed_line(Lines::Labelled, &statistics), line);
+
         let wall = Some(Duration::from_millis(12));
         let line = format!("{line} (virtual; 0.012s wall)");
-        assert_eq!(passed_line(Lines::Labelled, &Figures { wall, ..figures }), line);
-        let figures = Figures {
+        assert_eq!(passed_line(Lines::Labelled, &Statistics { wall, ..statistics }), line);
+    }
+
+    #[test]
+    fn large_numbers_widen_their_columns() {
+        let statistics = Statistics {
             time: Duration::from_secs(123),
             peers: 15,
             rpcs: 1_234_567,
@@ -82,6 +88,6 @@ mod tests {
             wall: None,
         };
         let line = "  ... Passed --  time 123.0s #peers 15 #RPCs 1234567 #Ops 12345";
-        assert_eq!(passed_line(Lines::Labelled, &figures), line);
+        assert_eq!(passed_line(Lines::Labelled, &statistics), line);
     }
 }

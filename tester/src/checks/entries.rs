@@ -7,16 +7,19 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// The longest description of a command, in characters.
-const LENGTH: usize = 80;
+const MAX_DESCRIPTION_CHARS: usize = 80;
 
 /// The number of bytes that labgob writes before a short value, for its fingerprint and length.
-const FRAME_HEADER: usize = 5;
+const FRAME_HEADER_BYTES: usize = 5;
 
+/// Describes an encoded command, or returns `None` if it is of another type.
 type Describe = fn(&[u8]) -> Option<String>;
 
 /// The function that describes the commands of this run.
 #[derive(Default)]
-struct Describer(Mutex<Option<Describe>>);
+struct Describer {
+    describe: Mutex<Option<Describe>>,
+}
 
 /// Declares that the commands in this run's Raft logs are labgob-encoded values of type `C`, so
 /// that the picture of the logs shows each as its `Debug` text. Call it before the servers start.
@@ -25,17 +28,20 @@ struct Describer(Mutex<Option<Describe>>);
 /// threads.
 pub fn describe_commands<C: Serialize + DeserializeOwned + std::fmt::Debug + 'static>() {
     if let Some(describer) = labrt::sim::local::<Describer>() {
-        *describer.0.lock() = Some(|bytes| Some(format!("{:?}", labgob::decode::<C>(bytes).ok()?)));
+        *describer.describe.lock() =
+            Some(|bytes| Some(format!("{:?}", labgob::decode::<C>(bytes).ok()?)));
     }
 }
 
 /// Builds the event saying that a log now holds these terms and commands, from index `first` on.
 pub(crate) fn changed<'a>(first: u64, entries: impl Iterator<Item = (u64, &'a [u8])>) -> What {
-    let describe = labrt::sim::local::<Describer>().and_then(|describer| *describer.0.lock());
+    let describe =
+        labrt::sim::local::<Describer>().and_then(|describer| *describer.describe.lock());
     let entry = |(term, command)| {
-        let mut text = describe.and_then(|it| it(command)).unwrap_or_else(|| outline(command));
-        if let Some((at, _)) = text.char_indices().nth(LENGTH) {
-            text.replace_range(at.., "…");
+        let mut text =
+            describe.and_then(|describe| describe(command)).unwrap_or_else(|| outline(command));
+        if let Some((cut_at, _)) = text.char_indices().nth(MAX_DESCRIPTION_CHARS) {
+            text.replace_range(cut_at.., "…");
         }
         Entry::new(term, raftcheck::hash(command) as u32, text)
     };
@@ -46,18 +52,27 @@ pub(crate) fn changed<'a>(first: u64, entries: impl Iterator<Item = (u64, &'a [u
 /// short string as its length and its bytes, so keys and values can be recognised.
 fn outline(command: &[u8]) -> String {
     let mut strings = Vec::new();
-    let mut rest = command.get(FRAME_HEADER..).unwrap_or_default();
-    while let Some((&length, after)) = rest.split_first() {
-        let bytes = after.get(..usize::from(length)).filter(|bytes| !bytes.is_empty());
-        let string = bytes.filter(|bytes| bytes.iter().all(|byte| (b' '..=b'~').contains(byte)));
-        strings.extend(string.map(|bytes| format!("{:?}", String::from_utf8_lossy(bytes))));
-        rest = &after[string.map_or(0, <[u8]>::len)..];
+    let mut rest = command.get(FRAME_HEADER_BYTES..).unwrap_or_default();
+    while let Some((&length, after_length)) = rest.split_first() {
+        rest = after_length;
+        if let Some((bytes, after_string)) = rest.split_at_checked(usize::from(length))
+            && looks_like_text(bytes)
+        {
+            strings.push(format!("{:?}", String::from_utf8_lossy(bytes)));
+            rest = after_string;
+        }
     }
+
     if strings.is_empty() {
         format!("a command of {} bytes", command.len())
     } else {
         format!("a command of {} bytes with {}", command.len(), strings.join(", "))
     }
+}
+
+/// Whether `bytes` are one or more printable ASCII characters.
+fn looks_like_text(bytes: &[u8]) -> bool {
+    !bytes.is_empty() && bytes.iter().all(|byte| (b' '..=b'~').contains(byte))
 }
 
 #[cfg(test)]
@@ -73,6 +88,7 @@ mod tests {
             let commands = commands.map(Result::unwrap);
             changed(4, commands.iter().map(|command| (2, &command[..])))
         });
+
         let Ok(What::Entries { first: 4, entries }) = run.result else { panic!("no entries") };
         let texts: Vec<&str> = entries.iter().map(|entry| entry.command.as_str()).collect();
         let put = r#"a command of 19 bytes with "key", "a value""#;

@@ -44,6 +44,7 @@ pub(crate) struct Storms {
     examples: Mutex<BTreeMap<String, Duration>>,
 }
 
+/// What the samples have shown of one server.
 #[derive(Default)]
 struct Receiver {
     disk: Persister,
@@ -56,6 +57,7 @@ struct Receiver {
     futile_requests: u64,
 }
 
+/// A request that has had no effect for too long. Its sender is known only once it is sent again.
 struct Suspect {
     receiver: String,
     args: Vec<u8>,
@@ -79,6 +81,7 @@ impl Storms {
 }
 
 impl Observer for Storms {
+    /// Chooses the requests to sample.
     fn awaits_reply(&self, node: &Node, service: &str) -> bool {
         if service != "Raft" {
             return false;
@@ -90,6 +93,7 @@ impl Observer for Storms {
         receiver.requests.is_multiple_of(SAMPLE_INTERVAL)
     }
 
+    /// Compares a sample with the previous one.
     fn replies(&self, node: &Node, request: Message<'_>, reply: &[u8]) {
         let mut receivers = self.receivers.lock();
         let Some(receiver) = receivers.get_mut(&node.id()) else { return };
@@ -113,6 +117,7 @@ impl Observer for Storms {
         }
     }
 
+    /// Fails the run if the suspect keeps being sent.
     fn requests(&self, sender: &str, request: Message<'_>) {
         let receiver = match &*self.suspect.lock() {
             Some(suspect) if suspect.args == request.args => suspect.receiver.clone(),

@@ -4,15 +4,20 @@
 //! Each cluster has its own recorder, so the annotations of concurrent tests do not get mixed up.
 //! The cluster records its faults; tests add notes. Times come from [`labrt::now`], as the times of
 //! histories do. Recording neither waits nor uses random numbers, so it does not change the run.
+//!
+//! An annotation is also called an *item*. Every method that records one takes its row as `tag`,
+//! a short `text` as its label, and `details` for a reader who wants to know more.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::{self, BufWriter, Write as _};
+use std::iter::zip;
 use std::path::Path;
 
 use parking_lot::Mutex;
 pub use view::annotation::{Annotation, Kind};
 
+/// The timeline row for checks and their results.
 pub const CHECKER_ROW: &str = "$ Checker";
 /// The timeline row for the faults of group 0. Other groups use `$ Failure <gid>`.
 pub const FAULT_ROW: &str = "$ Failure";
@@ -31,14 +36,21 @@ pub struct Annotations {
 
 #[derive(Debug, Default)]
 struct State {
+    /// The points, and the items that have ended.
     items: Vec<Annotation>,
     /// For each row, the item that has not ended yet.
     running: BTreeMap<String, Annotation>,
-    /// The start time in ns and the description of the current check.
-    check: Option<(u64, String)>,
+    /// The check that has begun and not ended.
+    check: Option<Check>,
     /// The current faults of each group.
     faults: BTreeMap<u64, FaultState>,
     finalized: bool,
+}
+
+#[derive(Debug)]
+struct Check {
+    start_ns: u64,
+    description: String,
 }
 
 /// The faults of one group, as its row of the timeline shows them.
@@ -93,12 +105,12 @@ impl Annotations {
     /// Starts an item that lasts until [`continuous_end`](Annotations::continuous_end) or until the
     /// next item of its row.
     pub fn continuous(&self, kind: Kind, tag: &str, text: &str, details: &str) {
-        self.state.lock().continuous(kind, tag, text, details);
+        self.state.lock().start_item(kind, tag, text, details);
     }
 
     /// Ends the row's running item, if there is one.
     pub fn continuous_end(&self, tag: &str) {
-        self.state.lock().end(tag, now());
+        self.state.lock().end_item(tag, now());
     }
 
     /// Starts over for a test with this name: clears everything and records the name.
@@ -119,7 +131,7 @@ impl Annotations {
 
     /// Records the start of a check.
     pub fn checker_begin(&self, details: &str) {
-        self.state.lock().check = Some((now(), details.to_owned()));
+        self.state.lock().check = Some(Check { start_ns: now(), description: details.to_owned() });
     }
 
     /// Ends the current check: an interval since its start, or a point if none was started. `kind`
@@ -127,9 +139,9 @@ impl Annotations {
     pub fn checker_end(&self, kind: Kind, text: &str, details: &str) {
         let begun = self.state.lock().check.take();
         match begun {
-            Some((start, what)) => {
-                let details = format!("{what}: {details}");
-                self.push(kind, CHECKER_ROW, start, Some(now()), text, &details);
+            Some(Check { start_ns, description }) => {
+                let details = format!("{description}: {details}");
+                self.push(kind, CHECKER_ROW, start_ns, Some(now()), text, &details);
             }
             None => self.point_of(kind, CHECKER_ROW, text, details),
         }
@@ -153,12 +165,13 @@ impl Annotations {
         if state.faults.get(&gid) == Some(&faults) {
             return;
         }
+
         let text = faults.text();
         state.faults.insert(gid, faults);
         let tag = fault_row(gid);
         match text {
-            Some(text) => state.continuous(Kind::Fault, &tag, &text, ""),
-            None => state.end(&tag, now()),
+            Some(text) => state.start_item(Kind::Fault, &tag, &text, ""),
+            None => state.end_item(&tag, now()),
         }
     }
 
@@ -167,14 +180,14 @@ impl Annotations {
         let text = format!("partition = {} {}", bracket(one), bracket(other));
         let mut state = self.state.lock();
         state.faults.remove(&gid);
-        state.continuous(Kind::Fault, &fault_row(gid), &text, "");
+        state.start_item(Kind::Fault, &fault_row(gid), &text, "");
     }
 
     /// Records that the group has no faults any more, which ends its fault item.
     pub fn clear_failure(&self, gid: u64) {
         let mut state = self.state.lock();
         state.faults.remove(&gid);
-        state.end(&fault_row(gid), now());
+        state.end_item(&fault_row(gid), now());
     }
 
     /// Ends all items and adds a last one with `end_text`. Later calls have no effect.
@@ -184,9 +197,10 @@ impl Annotations {
         if std::mem::replace(&mut state.finalized, true) {
             return;
         }
+
         while let Some((tag, _)) = state.running.first_key_value() {
             let tag = tag.clone();
-            state.end(&tag, end);
+            state.end_item(&tag, end);
         }
         let closing = new_item(Kind::Info, TEST_ROW, end, Some(end + GAP_NS), end_text, "");
         state.items.push(closing);
@@ -220,19 +234,26 @@ fn new_item(
     text: &str,
     details: &str,
 ) -> Annotation {
-    let (tag, text, details) = (tag.to_owned(), text.to_owned(), details.to_owned());
-    Annotation { tag, start, end, text, details, kind }
+    Annotation {
+        tag: tag.to_owned(),
+        start,
+        end,
+        text: text.to_owned(),
+        details: details.to_owned(),
+        kind,
+    }
 }
 
 impl State {
-    fn continuous(&mut self, kind: Kind, tag: &str, text: &str, details: &str) {
+    /// Starts an item, and ends the previous one of its row.
+    fn start_item(&mut self, kind: Kind, tag: &str, text: &str, details: &str) {
         let now = now();
         let start = if self.running.contains_key(tag) { now + GAP_NS } else { now };
-        self.end(tag, now);
+        self.end_item(tag, now);
         self.running.insert(tag.to_owned(), new_item(kind, tag, start, None, text, details));
     }
 
-    fn end(&mut self, tag: &str, now: u64) {
+    fn end_item(&mut self, tag: &str, now: u64) {
         if let Some(mut item) = self.running.remove(tag) {
             item.end = Some(now.max(item.start));
             self.items.push(item);
@@ -254,19 +275,28 @@ impl FaultState {
     /// Formats the faults as `partition = [2] [0 1] / crash = [3 4]`. Returns `None` if the group
     /// has none.
     fn text(&self) -> Option<String> {
-        let of = |wanted: fn(bool, bool) -> bool| -> Vec<usize> {
-            let states = self.connected.iter().zip(&self.crashed).enumerate();
-            states.filter(|(_, (on, down))| wanted(**on, **down)).map(|(i, _)| i).collect()
-        };
-        let cut_off = of(|connected, crashed| !connected && !crashed);
-        let together = of(|connected, crashed| connected && !crashed);
-        let crashed = of(|_, crashed| crashed);
+        let mut cut_off = Vec::new();
+        let mut together = Vec::new();
+        let mut crashed = Vec::new();
+        for (server, (&is_connected, &is_crashed)) in
+            zip(&self.connected, &self.crashed).enumerate()
+        {
+            if is_crashed {
+                crashed.push(server);
+            } else if is_connected {
+                together.push(server);
+            } else {
+                cut_off.push(server);
+            }
+        }
+
         if cut_off.is_empty() && crashed.is_empty() {
             return None;
         }
         if cut_off.is_empty() && together.is_empty() {
             return Some(format!("crash = {}", bracket(&crashed)));
         }
+
         let mut text = String::from("partition = ");
         for server in cut_off {
             let _ = write!(text, "[{server}] "); // writing to a string cannot fail

@@ -3,6 +3,9 @@
 //! By default a server's state is in memory. With `LAB_DISK=files` the crate `wal` keeps it in
 //! simulated files, so every test of a cluster also tests the code that writes files. When a server
 //! goes down, the seed decides which of the writes that were not synced are lost.
+//!
+//! A disk that is *declared new* tells its server that it has never run before. On any other empty
+//! disk, the server must assume that it has lost its state.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,7 +44,7 @@ const FILE_BYTES: u64 = 64 * 1024;
 #[derive(Clone)]
 pub(crate) struct Disk {
     pub(crate) persister: Persister,
-    /// The files that the persister writes.
+    /// The files that the persister writes, or `None` for a disk in memory.
     files: Option<SimFolder>,
 }
 
@@ -53,6 +56,7 @@ impl Disk {
         }
     }
 
+    /// Recovers the state from `files`, as a server does when it starts.
     fn open(files: SimFolder) -> Disk {
         let options = wal::Options { file_bytes: FILE_BYTES, ..wal::Options::default() };
         match wal::open_on(Arc::new(files.clone()), options) {
@@ -88,17 +92,18 @@ impl Disk {
     pub(crate) fn at_next_start(&self) -> Disk {
         let disk = match &self.files {
             None => return Disk { persister: self.persister.copy(), files: None },
+            // A power cut may lose unsynced writes, whereas they survive a killed process.
             Some(files) if labrt::random_bool(0.5) => Disk::open(files.after_power_cut()),
             Some(files) => Disk::open(files.after_kill()),
         };
         if self.persister.is_declared_new() { disk.declared_new() } else { disk }
     }
 
-    /// Crashes the server in its `nth` write from now on; `left` is the part of the write that
+    /// Crashes the server in its `nth` write from now on; `written` is the part of the write that
     /// reaches the disk. With `nth` 0, a planned crash is cancelled.
-    pub(crate) fn crash_in_write(&self, nth: u64, left: TornWrite) {
-        match (&self.files, left) {
-            (None, _) => self.persister.crash_in_write(nth, left),
+    pub(crate) fn crash_in_write(&self, nth: u64, written: TornWrite) {
+        match (&self.files, written) {
+            (None, _) => self.persister.crash_in_write(nth, written),
             (Some(files), TornWrite::Everything) => files.plan_in_sync(nth, CallFault::CrashAfter),
             // The seed chooses the part that reaches the disk.
             (Some(files), _) => files.plan_in_sync(nth, CallFault::CrashBefore),

@@ -35,25 +35,22 @@ impl AnyWorkload {
     /// Starts this number of clerks of the versioned service.
     pub fn versioned(harness: &KvHarness, clerks: usize) -> AnyWorkload {
         AnyWorkload::start(harness, clerks, |harness, clerk, key, value| {
-            let called = run_time();
+            let called_at = run_time();
             let version = match harness.get(clerk, key) {
                 Ok((_, version)) => version,
                 Err(Error::NoKey) => Version::ZERO,
-                Err(error) => gives_up(&format!("Get({key:?})"), error, called),
+                Err(error) => fail_for_giving_up(&format!("Get({key:?})"), error, called_at),
             };
-            // A wrong version is one that the key can never have again. Otherwise a late copy of a
-            // rejected Put could take effect.
-            let version = match labrt::random_range(0..8) {
-                // Lab 5 tells the Puts of one version apart by their values, and "" is not unique.
-                _ if value.is_empty() => version,
-                0 => Version::new(version.get().saturating_sub(1)),
-                1 => Version::new(version.get() + (1 << 32)),
-                _ => version,
-            };
-            let called = run_time();
+
+            // Lab 5 tells the Puts of one version apart by their values. The empty value is not
+            // unique, so it always gets the right version.
+            let perhaps_wrong = sometimes_wrong(version);
+            let version = if value.is_empty() { version } else { perhaps_wrong };
+
+            let called_at = run_time();
             match harness.put(clerk, key, value, version) {
                 Ok(()) | Err(Error::Version | Error::NoKey | Error::Maybe) => {}
-                Err(error) => gives_up(&format!("Put({key:?})"), error, called),
+                Err(error) => fail_for_giving_up(&format!("Put({key:?})"), error, called_at),
             }
         })
     }
@@ -70,20 +67,26 @@ impl AnyWorkload {
         })
     }
 
-    fn start<A: Api>(harness: &Harness<A>, clerks: usize, turn: Turn<A>) -> AnyWorkload {
-        let (keys, is_over) = (keys(), Arc::new(AtomicBool::new(false)));
-        let (theirs, told) = (harness.clone(), Arc::clone(&is_over));
-        let longest_pause = 2 * PACE_MS * clerks as u64;
-        let clerks = harness.spawn_clients(clerks, move |me, clerk| {
-            for number in 0.. {
-                // The last turn begins after the faults have ended.
-                let is_last = told.load(Ordering::SeqCst);
-                let key = &keys[labrt::random_range(0..keys.len())];
-                turn(&theirs, clerk, key, &value(me, number));
-                if is_last {
-                    return;
+    /// Starts `clerks` tasks, each of which takes turns on random keys, with random pauses.
+    fn start<A: Api>(harness: &Harness<A>, clerks: usize, take_turn: Turn<A>) -> AnyWorkload {
+        let keys = keys();
+        let is_over = Arc::new(AtomicBool::new(false));
+        let longest_pause_ms = 2 * PACE_MS * clerks as u64;
+
+        let clerks = harness.spawn_clients(clerks, {
+            let harness = harness.clone();
+            let is_over = Arc::clone(&is_over);
+            move |me, clerk| {
+                for turn in 0.. {
+                    // The last turn begins after the faults have ended.
+                    let is_last = is_over.load(Ordering::SeqCst);
+                    let key = &keys[labrt::random_range(0..keys.len())];
+                    take_turn(&harness, clerk, key, &value(me, turn));
+                    if is_last {
+                        return;
+                    }
+                    labrt::sleep(Duration::from_millis(labrt::random_range(0..longest_pause_ms)));
                 }
-                labrt::sleep(Duration::from_millis(labrt::random_range(0..longest_pause)));
             }
         });
         AnyWorkload { clerks, is_over }
@@ -93,14 +96,27 @@ impl AnyWorkload {
     #[track_caller]
     pub fn finish(self) {
         self.is_over.store(true, Ordering::SeqCst);
-        self.clerks.into_iter().for_each(KvHarness::join);
+        for clerk in self.clerks {
+            KvHarness::join(clerk);
+        }
+    }
+}
+
+/// Returns `version`, or in one case of four a version that the key can never have again. If it
+/// could, a late copy of a rejected Put might still take effect.
+fn sometimes_wrong(version: Version) -> Version {
+    match labrt::random_range(0..8) {
+        0 => Version::new(version.get().saturating_sub(1)),
+        1 => Version::new(version.get() + (1 << 32)),
+        _ => version,
     }
 }
 
 /// The empty key, keys that differ only in case or in white space, and a few random ones.
 fn keys() -> Vec<String> {
     let similar = ["", "k", "K", "k "].map(str::to_owned);
-    similar.into_iter().chain([4, 8, 8, 40].map(any_text)).collect()
+    let max_lengths = [4, 8, 8, 40];
+    similar.into_iter().chain(max_lengths.map(any_text)).collect()
 }
 
 /// A value for this turn of this clerk. Only clerk 0 writes empty ones, and all others are unique.
@@ -108,15 +124,16 @@ fn value(clerk: usize, turn: usize) -> String {
     if clerk == 0 && labrt::random_bool(0.3) {
         return String::new();
     }
-    let most = if labrt::random_bool(0.05) { 200 } else { 4 };
-    format!("{}<{clerk}.{turn}>{}", any_text(most), any_text(4))
+    let max_prefix_chars = if labrt::random_bool(0.05) { 200 } else { 4 };
+    format!("{}<{clerk}.{turn}>{}", any_text(max_prefix_chars), any_text(4))
 }
 
-fn gives_up(call: &str, error: Error, called: Duration) -> ! {
+/// Fails the test because a clerk has returned `error` instead of retrying.
+fn fail_for_giving_up(call: &str, error: Error, called_at: Duration) -> ! {
     fatal!(
         "{call} returns {error} after {:.1} s, before its deadline\n\
          hint: does the clerk limit its attempts, have a timeout of its own, or pass on that of \
          a server?",
-        (run_time() - called).as_secs_f64()
+        (run_time() - called_at).as_secs_f64()
     )
 }

@@ -13,10 +13,11 @@ pub struct TestClerk<C: ?Sized> {
 struct Inner<C: ?Sized> {
     clerk: Box<C>,
     client: Client,
+    /// The clerk's client number in the history.
     number: i64,
     /// Whether a recorded operation is in progress.
-    busy: AtomicBool,
-    /// The flag of the same name in the clerk's harness.
+    is_busy: AtomicBool,
+    /// Shared with the harness, which learns from it that a write may have gone unrecorded.
     may_lack_writes: Arc<AtomicBool>,
 }
 
@@ -33,19 +34,20 @@ impl<C: ?Sized> TestClerk<C> {
         number: i64,
         may_lack_writes: Arc<AtomicBool>,
     ) -> TestClerk<C> {
-        let busy = AtomicBool::new(false);
-        TestClerk { inner: Arc::new(Inner { clerk, client, number, busy, may_lack_writes }) }
+        let is_busy = AtomicBool::new(false);
+        TestClerk { inner: Arc::new(Inner { clerk, client, number, is_busy, may_lack_writes }) }
     }
 
     /// Begins a recorded operation. Returns the clerk's number in the history, or `None` if another
     /// operation is in progress.
     pub(super) fn occupy(&self) -> Option<i64> {
-        (!self.inner.busy.swap(true, Ordering::SeqCst)).then_some(self.inner.number)
+        let was_busy = self.inner.is_busy.swap(true, Ordering::SeqCst);
+        if was_busy { None } else { Some(self.inner.number) }
     }
 
     /// Ends the operation that has [occupied](TestClerk::occupy) the clerk.
     pub(super) fn release(&self) {
-        self.inner.busy.store(false, Ordering::SeqCst);
+        self.inner.is_busy.store(false, Ordering::SeqCst);
     }
 
     /// The number that identifies the clerk in reports and histories.

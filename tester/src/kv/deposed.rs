@@ -35,6 +35,9 @@ const ASKING_TIME: Duration = Duration::from_millis(2200);
 /// The latency of the leader's last calls, so that their replies are in flight for a known time.
 const LATENCY: Duration = Duration::from_millis(20);
 
+/// The pause between two requests to the old leader, which makes them arrive in order.
+const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
+
 /// What happens to the leader, besides being cut off from the majority.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Absence {
@@ -65,178 +68,237 @@ pub struct DeposedLeader {
 /// A request for the minority, whose answer depends on a write of the majority.
 struct Question {
     key: String,
-    /// Whether the key exists before the partition.
-    exists: bool,
-    /// The version of a Put; `None` for a Get.
-    version: Option<Version>,
+    before: KeyBefore,
+    call: Call,
     clerk: TestClerk,
+}
+
+/// The state of a key before the partition.
+#[derive(Clone, Copy, PartialEq)]
+enum KeyBefore {
+    Absent,
+    WrittenOnce,
+}
+
+#[derive(Clone, Copy)]
+enum Call {
+    Get,
+    Put { version: u64 },
 }
 
 impl DeposedLeader {
     /// Deposes the leader of `group`, sends it requests, heals the group and checks the history.
     /// `leads` says whether a server believes that it is the leader. The group must have no faults,
     /// and must serve all keys.
-    pub fn run(&self, h: &KvHarness, group: &Group, leads: impl Fn(usize) -> bool) {
+    pub fn run(&self, harness: &KvHarness, group: &Group, leads: impl Fn(usize) -> bool) {
         Mark::declare();
-        let (clerk, questions) = (h.make_clerk(), self.questions(h));
-        self.fill_log(h, &clerk);
-        for Question { key, exists, clerk, .. } in &questions {
-            if *exists {
-                write(h, clerk, key, "old");
+
+        // Give the present leader the state that will become stale.
+        let clerk = harness.make_clerk();
+        let questions = self.questions(harness);
+        self.fill_log(harness, &clerk);
+        for Question { key, before, clerk, .. } in &questions {
+            if *before == KeyBefore::WrittenOnce {
+                write(harness, clerk, key, "old");
             }
             // The clerk now knows the leader, and the leader may remember the answer.
-            let _ = h.get(clerk, key);
+            let _ = harness.get(clerk, key);
         }
-        let old = (0..group.n()).find(|&i| leads(i)).unwrap_or(0);
+
+        // Cut it off.
+        let old_leader = (0..group.n()).find(|&i| leads(i)).unwrap_or(0);
         let (majority, minority) = match self.absence {
-            Absence::CutOff => group.make_partition(old),
+            Absence::CutOff => group.make_partition(old_leader),
             // Isolate the leader alone, because a follower on its side would miss the heartbeats
             // and tell it of a later term.
-            _ => ((0..group.n()).filter(|&i| i != old).collect(), vec![old]),
+            _ => ((0..group.n()).filter(|&i| i != old_leader).collect(), vec![old_leader]),
         };
-        let mut waiting = self.leave(h, group, old, &clerk);
+        let mut pending_calls = self.commit_and_leave(harness, group, old_leader, &clerk);
         group.partition(&majority, &minority);
-        set_latency(group, old, Duration::ZERO);
+        set_latency(group, old_leader, Duration::ZERO);
 
-        let writer = h.make_clerk();
-        restrict(h.cluster(), group, writer.client(), &majority);
+        // Let the majority elect a successor and change every key.
+        let writer = harness.make_clerk();
+        restrict(harness.cluster(), group, writer.client(), &majority);
         // The new leader has this Put in its log, but may not know yet that it is committed.
-        let _ = h.get(&writer, &self.key("last"));
-        questions.iter().for_each(|question| write(h, &writer, &question.key, "new"));
-        self.fill_log(h, &writer);
+        let _ = harness.get(&writer, &self.key("last"));
+        for question in &questions {
+            write(harness, &writer, &question.key, "new");
+        }
+        self.fill_log(harness, &writer);
 
+        // Ask the minority, which must not answer from its own state.
         let mut clerks = Vec::new();
-        for follower in minority.into_iter().filter(|&i| i != old) {
-            let clerk = h.make_clerk();
-            restrict(h.cluster(), group, clerk.client(), &[follower]);
-            waiting.push(ask(h, &clerk, self.key("changed"), None));
+        for follower in minority.into_iter().filter(|&i| i != old_leader) {
+            let clerk = harness.make_clerk();
+            restrict(harness.cluster(), group, clerk.client(), &[follower]);
+            pending_calls.push(start_request(harness, &clerk, self.key("changed"), Call::Get));
             clerks.push(clerk);
         }
-        for Question { key, version, clerk, .. } in &questions {
-            restrict(h.cluster(), group, clerk.client(), &[old]);
-            waiting.push(ask(h, clerk, key.clone(), *version));
+        for Question { key, call, clerk, .. } in &questions {
+            restrict(harness.cluster(), group, clerk.client(), &[old_leader]);
+            pending_calls.push(start_request(harness, clerk, key.clone(), *call));
             clerks.push(clerk.clone());
-            labrt::sleep(Duration::from_millis(20)); // so that they arrive in this order
+            labrt::sleep(REQUEST_INTERVAL);
         }
         if matches!(self.absence, Absence::Paused | Absence::Suspended) {
-            group.set_clock_rate(old, 100);
-            group.resume(old);
+            group.set_clock_rate(old_leader, 100);
+            group.resume(old_leader);
         }
-        if leads(old) {
+        if leads(old_leader) {
             Mark::Asked.reach();
         }
         labrt::sleep(if self.absence == Absence::CutOff { ASKING_TIME } else { ASKING_TIME / 4 });
-        h.check_porcupine();
+        harness.check_porcupine();
 
+        // Once the group has healed, the pending calls return. Read what they have left behind.
+        self.heal(group, old_leader, &clerks);
+        for call in pending_calls {
+            KvHarness::join(call);
+        }
+        for question in &questions {
+            let _ = harness.get(&writer, &question.key);
+        }
+        harness.check_porcupine();
+    }
+
+    /// Ends the faults of the servers, and lets `clerks` reach all of them again.
+    fn heal(&self, group: &Group, old_leader: usize, clerks: &[TestClerk]) {
         if self.absence == Absence::SlowClock {
             // Crash the server, because a sleep that began on its slow clock would outlast the
             // test, and the sleeping task would be reported as leaked.
-            group.crash_server(old).expect("only a simulated clock can be slow");
-            group.start_server(old);
+            group.crash_server(old_leader).expect("only a simulated clock can be slow");
+            group.start_server(old_leader);
         }
         group.connect_all();
-        clerks.iter().for_each(|clerk| clerk.client().connect_all());
-        waiting.into_iter().for_each(KvHarness::join);
-        questions.iter().for_each(|question| drop(h.get(&writer, &question.key)));
-        h.check_porcupine();
+        for clerk in clerks {
+            clerk.client().connect_all();
+        }
     }
 
     /// A key that no other round uses.
     fn key(&self, name: &str) -> String {
-        format!("{name}{}", 2 * self.absence as usize + usize::from(self.puts_first))
+        let round = 2 * self.absence as usize + usize::from(self.puts_first);
+        format!("{name}{round}")
     }
 
     /// The requests for the old leader, in their order. The majority writes each key once.
-    fn questions(&self, h: &KvHarness) -> Vec<Question> {
-        let mut all = [
-            // The comments say what the old leader would answer from its own state.
-            ("changed", true, None),      // the old value
-            ("created", false, None),     // ErrNoKey
-            ("raised", true, Some(2)),    // ErrVersion, although the version is right
-            ("added", false, Some(1)),    // ErrNoKey
-            ("contested", true, Some(1)), // Ok, although another Put has used this version
+    fn questions(&self, harness: &KvHarness) -> Vec<Question> {
+        // The comments say what the old leader would answer from its own state.
+        let gets = [
+            // The old value.
+            ("changed", KeyBefore::WrittenOnce, Call::Get),
+            // ErrNoKey.
+            ("created", KeyBefore::Absent, Call::Get),
         ];
-        if self.puts_first {
-            all.rotate_left(2);
+        let puts = [
+            // ErrVersion, although the version is right.
+            ("raised", KeyBefore::WrittenOnce, Call::Put { version: 2 }),
+            // ErrNoKey.
+            ("added", KeyBefore::Absent, Call::Put { version: 1 }),
+            // OK, although another Put has used this version.
+            ("contested", KeyBefore::WrittenOnce, Call::Put { version: 1 }),
+        ];
+        let in_order =
+            if self.puts_first { puts.iter().chain(&gets) } else { gets.iter().chain(&puts) };
+
+        let new_question = |name: &str, before, call| Question {
+            key: self.key(name),
+            before,
+            call,
+            clerk: harness.make_clerk(),
+        };
+        let mut questions = Vec::new();
+        for &(name, before, call) in in_order {
+            questions.push(new_question(name, before, call));
         }
-        let mut all =
-            all.map(|(name, exists, version)| (name.to_owned(), exists, version)).to_vec();
+
         if self.absence == Absence::Paused {
             // When the leader resumes, these requests race with the old replies. There are several,
             // so that at least one is handled first.
-            all.extend(('a'..='h').map(|letter| (format!("racing-{letter}"), false, None)));
+            for letter in 'a'..='h' {
+                let name = format!("racing-{letter}");
+                questions.push(new_question(&name, KeyBefore::Absent, Call::Get));
+            }
         }
-        let question = |(name, exists, version): (String, bool, Option<u64>)| Question {
-            key: self.key(&name),
-            exists,
-            version: version.map(Version::new),
-            clerk: h.make_clerk(),
-        };
-        all.into_iter().map(question).collect()
+        questions
     }
 
     /// Lets the leader commit one last Put, and applies its [`Absence`] before the followers learn
     /// of the commit. Returns the operations that are in progress.
-    fn leave(
+    fn commit_and_leave(
         &self,
-        h: &KvHarness,
+        harness: &KvHarness,
         group: &Group,
-        old: usize,
+        old_leader: usize,
         clerk: &TestClerk,
     ) -> Vec<JoinHandle<()>> {
-        set_latency(group, old, LATENCY);
-        write(h, clerk, &self.key("last"), "old");
-        let mut waiting = Vec::new();
+        set_latency(group, old_leader, LATENCY);
+        write(harness, clerk, &self.key("last"), "old");
+
+        let mut pending_calls = Vec::new();
         match self.absence {
             Absence::CutOff => {}
-            Absence::SlowClock => group.set_clock_rate(old, 10),
+            Absence::SlowClock => group.set_clock_rate(old_leader, 10),
             Absence::Paused => {
-                waiting.push(ask(h, clerk, self.key("changed"), None));
+                pending_calls.push(start_request(harness, clerk, self.key("changed"), Call::Get));
                 labrt::sleep(LATENCY * 3 / 2); // the followers have replied
-                group.pause(old);
+                group.pause(old_leader);
                 labrt::sleep(LATENCY); // their replies have arrived
             }
             Absence::Suspended => {
-                group.pause(old);
-                group.set_clock_rate(old, 1);
+                group.pause(old_leader);
+                group.set_clock_rate(old_leader, 1);
             }
         }
-        waiting
+        pending_calls
     }
 
     /// Writes twice as much as the Raft state may hold, so that the servers take snapshots.
-    fn fill_log(&self, h: &KvHarness, clerk: &TestClerk) {
+    fn fill_log(&self, harness: &KvHarness, clerk: &TestClerk) {
         let Some(limit) = self.max_raft_state else { return };
-        let (key, value) = (self.key("filler"), ".".repeat(limit / 4));
-        let mut version = version_of(h, clerk, &key);
+        let key = self.key("filler");
+        let value = ".".repeat(limit / 4);
+
+        let mut version = version_of(harness, clerk, &key);
         for _ in 0..8 {
-            version = h.put_at_least_once(clerk, &key, &value, version);
+            version = harness.put_at_least_once(clerk, &key, &value, version);
         }
     }
 }
 
+/// Sets the latency of all calls that server `from` makes.
 fn set_latency(group: &Group, from: usize, latency: Duration) {
     let faults = LinkFaults { latency, ..LinkFaults::default() };
-    (0..group.n()).for_each(|to| group.set_link(from, to, faults.clone()));
+    for to in 0..group.n() {
+        group.set_link(from, to, faults.clone());
+    }
 }
 
-fn version_of(h: &KvHarness, clerk: &TestClerk, key: &str) -> Version {
-    h.get(clerk, key).map_or(Version::ZERO, |(_, version)| version)
+/// Reads the version of a key, which is zero if the key is absent.
+fn version_of(harness: &KvHarness, clerk: &TestClerk, key: &str) -> Version {
+    harness.get(clerk, key).map_or(Version::ZERO, |(_, version)| version)
 }
 
 /// Raises the version of a key by one. No other client may write the key at the same time.
-fn write(h: &KvHarness, clerk: &TestClerk, key: &str, value: &str) {
+fn write(harness: &KvHarness, clerk: &TestClerk, key: &str, value: &str) {
     // The result can be ignored. `ErrMaybe` means that an earlier copy of this Put has succeeded,
     // and the check of the history detects any other error.
-    let _ = h.put(clerk, key, value, version_of(h, clerk, key));
+    let _ = harness.put(clerk, key, value, version_of(harness, clerk, key));
 }
 
-/// Starts a Get, or a Put with this version. Its result is checked later, as part of the history.
-fn ask(h: &KvHarness, clerk: &TestClerk, key: String, version: Option<Version>) -> JoinHandle<()> {
-    let (h, clerk) = (h.clone(), clerk.clone());
-    crate::spawn(move || match version {
-        None => drop(h.get(&clerk, &key)),
-        Some(version) => drop(h.put(&clerk, &key, "late", version)),
+/// Starts a call in a task of its own. Its result is checked later, as part of the history.
+fn start_request(
+    harness: &KvHarness,
+    clerk: &TestClerk,
+    key: String,
+    call: Call,
+) -> JoinHandle<()> {
+    let harness = harness.clone();
+    let clerk = clerk.clone();
+    crate::spawn(move || match call {
+        Call::Get => drop(harness.get(&clerk, &key)),
+        Call::Put { version } => drop(harness.put(&clerk, &key, "late", Version::new(version))),
     })
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use kvapi::{Clerk as _, Version};
 
 use super::ELECTION_TIMEOUT;
-use super::harness::KvHarness;
+use super::harness::{KvHarness, TestClerk};
 use super::workload::{ClientResult, make_keys};
 use crate::cluster::GROUP_0;
 use crate::cluster::group::Group;
@@ -32,7 +32,9 @@ pub struct GenericTest {
     pub servers: usize,
     /// Whether the network delivers everything.
     pub reliable: bool,
+    /// Whether all servers restart in each round.
     pub crash: bool,
+    /// Whether the servers are partitioned at random while the clients run.
     pub partitions: bool,
     /// The size of the Raft state, in bytes, above which a server should take a snapshot. `None`
     /// disables snapshots.
@@ -65,8 +67,8 @@ impl GenericTest {
     /// applies entries later than its leader, and the simulation may also delay its tasks.
     pub(super) fn wait_for_trimmed_logs(&self, group: &Group) {
         let (Some(limit), Some(slack)) = (self.max_raft_state, self.slack) else { return };
-        let end = labrt::now() + ELECTION_TIMEOUT;
-        while group.log_size() > slack * limit && labrt::now() < end {
+        let deadline = labrt::now() + ELECTION_TIMEOUT;
+        while group.log_size() > slack * limit && labrt::now() < deadline {
             labrt::sleep(Duration::from_millis(10));
         }
     }
@@ -74,12 +76,14 @@ impl GenericTest {
     /// Fails the test if the largest Raft state or snapshot exceeds its limit.
     #[track_caller]
     pub(super) fn check_sizes(&self, group: &Group) {
-        let (log, snapshot) = (group.log_size(), group.snapshot_size());
+        let log = group.log_size();
+        let snapshot = group.snapshot_size();
         match (self.max_raft_state, self.slack) {
             (Some(limit), Some(slack)) if log > slack * limit => {
-                let has_it = |&i: &usize| group.persister(i).raft_state_size() == log;
-                let server =
-                    (0..group.n()).find(has_it).map_or("a server".to_owned(), |i| format!("S{i}"));
+                let has_largest_log = |&i: &usize| group.persister(i).raft_state_size() == log;
+                let server = (0..group.n())
+                    .find(has_largest_log)
+                    .map_or("a server".to_owned(), |i| format!("S{i}"));
                 fatal!(
                     "raft state was not trimmed: {server} has saved {log} bytes, but the limit is \
                      {limit}, and this test tolerates at most {slack} times the limit"
@@ -105,6 +109,7 @@ impl GenericTest {
         self.title_after(if self.reliable { "" } else { "unreliable net, " })
     }
 
+    /// The title, with `network` before the other features of the test.
     fn title_after(&self, network: &str) -> String {
         let mut title = format!("Test: {network}");
         let parts = [
@@ -113,7 +118,11 @@ impl GenericTest {
             (self.max_raft_state.is_some(), "snapshots, "),
             (self.random_keys, "random keys, "),
         ];
-        parts.iter().filter(|(on, _)| *on).for_each(|(_, text)| title.push_str(text));
+        for (applies, text) in parts {
+            if applies {
+                title.push_str(text);
+            }
+        }
         title.push_str(if self.clients > 1 { "many clients" } else { "one client" });
         title.push_str(&format!(" ({})", self.part));
         title
@@ -126,9 +135,10 @@ impl GenericTest {
         let group = harness.cluster().group(GROUP_0);
         let clerk = harness.make_clerk();
         let keys = if self.random_keys { make_keys(RANDOM_KEYS) } else { vec!["k".to_owned()] };
+
         let mut total = ClientResult::default();
         for _ in 0..ROUNDS {
-            total = self.clients_round(harness, &clerk, &keys, total);
+            total = self.run_round(harness, &clerk, &keys, total);
             self.wait_for_trimmed_logs(&group);
             if self.crash {
                 group.shutdown();
@@ -138,39 +148,52 @@ impl GenericTest {
             }
             self.check_sizes(&group);
         }
+
         harness.cleanup();
     }
 
     /// Runs the clients for a second, checks the result, and ends the partitions that have begun
-    /// meanwhile.
+    /// meanwhile. `total` counts the Puts of earlier rounds, and is returned with this round's
+    /// added.
     #[track_caller]
-    fn clients_round(
+    fn run_round(
         &self,
         harness: &KvHarness,
-        clerk: &super::TestClerk,
+        clerk: &TestClerk,
         keys: &[String],
         mut total: ClientResult,
     ) -> ClientResult {
-        let strict = harness.cluster().is_reliable() && !self.crash && !self.partitions;
-        let (clients, random_keys) = (self.clients, self.random_keys);
-        let (theirs, clerk, keys) =
-            (harness.with_budget(OPS_PER_SECOND), clerk.clone(), keys.to_vec());
-        let round = crate::spawn(move || {
-            let (harness, wanted) = (theirs.clone(), keys.clone());
-            let results =
-                theirs.spawn_clients_and_wait(clients, CLIENT_TIME, move |me, clerk, done| {
-                    harness.one_client_put(me as i64, clerk, &wanted, done)
-                });
-            if !random_keys {
-                theirs.check_put_concurrent(&clerk, &keys[0], &results, &mut total, strict);
+        // Without faults no answer is lost, so the key's version must equal the number of OKs.
+        let is_faultless = harness.cluster().is_reliable() && !self.crash && !self.partitions;
+
+        // The clients get a task of their own, so that this one can start the partitions.
+        let round = crate::spawn({
+            let test = self.clone();
+            let harness = harness.with_budget(OPS_PER_SECOND);
+            let clerk = clerk.clone();
+            let keys = keys.to_vec();
+            move || {
+                let results = test.run_clients(&harness, &keys);
+                if !test.random_keys {
+                    harness.check_put_concurrent(
+                        &clerk,
+                        &keys[0],
+                        &results,
+                        &mut total,
+                        is_faultless,
+                    );
+                }
+                total
             }
-            total
         });
-        let partitioner = self.partitions.then(|| {
+        let partitioner = if self.partitions {
             // The clients first get some time without partitions.
             labrt::sleep(CLIENT_TIME);
-            harness.start_partitioner()
-        });
+            Some(harness.start_partitioner())
+        } else {
+            None
+        };
+
         let total = KvHarness::join(round);
         harness.check_porcupine();
         if let Some(partitioner) = partitioner {
@@ -181,15 +204,26 @@ impl GenericTest {
         total
     }
 
+    /// Lets all clients compete for `keys` for [`CLIENT_TIME`], and returns their results.
+    fn run_clients(&self, harness: &KvHarness, keys: &[String]) -> Vec<ClientResult> {
+        harness.spawn_clients_and_wait(self.clients, CLIENT_TIME, {
+            let harness = harness.clone();
+            let keys = keys.to_vec();
+            move |me, clerk, done| harness.one_client_put(me as i64, clerk, &keys, done)
+        })
+    }
+
     /// Performs a thousand sequential Puts, which may take a third of a heartbeat interval each on
     /// average, and then cleans up.
     #[track_caller]
     pub fn run_speed(&self, harness: &KvHarness) {
         const PUTS: u64 = 1000;
         const LIMIT: Duration = Duration::from_nanos(33_333_333 * PUTS);
+
         let clerk = harness.make_clerk();
         // Waits for a leader. The key need not exist.
         let _ = clerk.get("x");
+
         let start = labrt::now();
         for i in 0..PUTS {
             if let Err(error) = clerk.put("k", &i.to_string(), Version::new(i)) {
@@ -201,6 +235,7 @@ impl GenericTest {
         if took > LIMIT {
             fatal!("{PUTS} puts took {took:?}, but at most {LIMIT:?} are allowed");
         }
+
         match clerk.get("k") {
             Ok((_, version)) if version == Version::new(PUTS) => {}
             Ok((_, version)) => fatal!("Get(k) gave version {version}, expected {PUTS}"),

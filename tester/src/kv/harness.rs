@@ -1,4 +1,8 @@
 //! Clerks whose operations are recorded, and the checks that all key/value tests use.
+//!
+//! A *clerk* is the client library of a service. A [`Harness`] makes clerks, and records each call
+//! through them in a *history*. This file has the part that all services share, and the calls of
+//! the versioned service. The recording itself and the check of the history are in `recorder.rs`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
@@ -15,7 +19,7 @@ use super::clerk;
 use super::load::Budget;
 use super::op_log::{Answer, Op, OpLog, Request, done};
 use super::partitioner::Partitioner;
-use super::verdict::{Legality, contradiction, judge_history};
+use super::verdict::{Legality, find_contradiction, judge_history};
 use crate::cluster::client::Client;
 use crate::cluster::group::Group;
 use crate::cluster::{Cluster, GROUP_0};
@@ -25,6 +29,7 @@ use crate::fatal;
 pub trait Api: 'static {
     type Clerk: ?Sized + Send + Sync + 'static;
 
+    /// Checks a history of this service for linearizability.
     fn judge(ops: &[Op]) -> Legality;
 }
 
@@ -65,7 +70,8 @@ impl Clerk for TestClerk {
     }
 }
 
-type Maker<A> = dyn Fn(&Client, Vec<ClientEnd>) -> Box<<A as Api>::Clerk> + Send + Sync;
+/// The test's function that builds a clerk from a client and its ends to the servers.
+type MakeClerk<A> = dyn Fn(&Client, Vec<ClientEnd>) -> Box<<A as Api>::Clerk> + Send + Sync;
 
 /// The common part of all key/value tests. It records the operations of clerks on a cluster, and
 /// checks them for linearizability. Clones are handles to the same harness.
@@ -82,13 +88,14 @@ pub struct Harness<A: Api> {
     pub(super) group: Group,
     log: Arc<OpLog>,
     /// The revision of the history that was last found to be linearizable.
-    pub(super) judged: Arc<AtomicUsize>,
+    pub(super) checked_revision: Arc<AtomicUsize>,
     /// Whether the test has used a bare clerk, whose writes are missing from the history.
     pub(super) may_lack_writes: Arc<AtomicBool>,
     /// The number of clerks that this harness has made. Each has one client of the cluster.
     pub(super) clerks_made: Arc<AtomicU64>,
-    maker: Arc<Maker<A>>,
+    maker: Arc<MakeClerk<A>>,
     random_keys: bool,
+    /// The limit on the rate of operations, which applies only to this handle and its clones.
     budget: Option<Budget>,
 }
 
@@ -98,7 +105,7 @@ impl<A: Api> Clone for Harness<A> {
             cluster: self.cluster.clone(),
             group: self.group.clone(),
             log: Arc::clone(&self.log),
-            judged: Arc::clone(&self.judged),
+            checked_revision: Arc::clone(&self.checked_revision),
             may_lack_writes: Arc::clone(&self.may_lack_writes),
             clerks_made: Arc::clone(&self.clerks_made),
             maker: Arc::clone(&self.maker),
@@ -111,14 +118,16 @@ impl<A: Api> Clone for Harness<A> {
 /// Writes the history after the run. For a failed run, it also marks the operations that contradict
 /// each other.
 fn write_after_run(log: &Arc<OpLog>) {
-    let (log, budget) = (Arc::clone(log), current().report_budget());
+    let log = Arc::clone(log);
+    let budget = current().report_budget();
     current().artifact("history", "history.jsonl", move |path, failed| {
         if log.is_empty() {
             return Ok(None);
         }
         log.write_json_lines(path)?;
-        let found = failed.then(|| contradiction(&log.ops(), &budget)).flatten();
-        Ok(Some(found.map(Highlight::from).unwrap_or_default()))
+
+        let contradiction = if failed { find_contradiction(&log.ops(), &budget) } else { None };
+        Ok(Some(contradiction.map(Highlight::from).unwrap_or_default()))
     });
 }
 
@@ -130,13 +139,14 @@ impl<A: Api> Harness<A> {
         make_clerk: impl Fn(&Client, Vec<ClientEnd>) -> Box<A::Clerk> + Send + Sync + 'static,
         random_keys: bool,
     ) -> Harness<A> {
-        let (log, group) = (Arc::new(OpLog::new()), cluster.group(GROUP_0));
+        let log = Arc::new(OpLog::new());
+        let group = cluster.group(GROUP_0);
         write_after_run(&log);
         let harness = Harness {
             cluster,
             group,
             log,
-            judged: Arc::default(),
+            checked_revision: Arc::default(),
             may_lack_writes: Arc::default(),
             clerks_made: Arc::default(),
             maker: Arc::new(make_clerk),
@@ -177,27 +187,28 @@ impl<A: Api> Harness<A> {
     /// operations than their [budget](Harness::with_budget) allows.
     pub fn pause(&self) {
         if let Some(budget) = &self.budget {
-            budget.keep(self.cluster());
+            budget.throttle(self.cluster());
         }
     }
 
     /// Creates a clerk that can reach all servers.
     pub fn make_clerk(&self) -> clerk::TestClerk<A::Clerk> {
-        self.clerk(self.cluster().make_client())
+        self.make_clerk_for(self.cluster().make_client())
     }
 
     /// Creates a clerk that knows all servers of group 0 but can reach only the given ones.
     pub fn make_clerk_to(&self, servers: &[usize]) -> clerk::TestClerk<A::Clerk> {
-        self.clerk(self.cluster.make_client_to(&self.group.server_names_of(servers)))
+        self.make_clerk_for(self.cluster.make_client_to(&self.group.server_names_of(servers)))
     }
 
-    fn clerk(&self, client: Client) -> clerk::TestClerk<A::Clerk> {
+    /// Builds a clerk on `client`, with the servers shuffled.
+    fn make_clerk_for(&self, client: Client) -> clerk::TestClerk<A::Clerk> {
         let mut servers = self.group.server_names();
         for last in (1..servers.len()).rev() {
             servers.swap(last, labrt::random_range(0..=last));
         }
         let clerk = (self.maker)(&client, client.ends_to(&servers));
-        self.clerk_of(clerk, client)
+        self.register_clerk(clerk, client)
     }
 
     /// Removes the clerk's client ends from the network.
@@ -212,8 +223,9 @@ impl<A: Api> Harness<A> {
         run: impl Fn(usize, &clerk::TestClerk<A::Clerk>) -> R + Send + Sync + 'static,
     ) -> Vec<labrt::JoinHandle<R>> {
         let run = Arc::new(run);
-        let client = |number| {
-            let (harness, run) = (self.clone(), Arc::clone(&run));
+        let spawn_client = |number| {
+            let harness = self.clone();
+            let run = Arc::clone(&run);
             crate::spawn(move || {
                 let clerk = harness.make_clerk();
                 let result = run(number, &clerk);
@@ -221,7 +233,7 @@ impl<A: Api> Harness<A> {
                 result
             })
         };
-        (0..n).map(client).collect()
+        (0..n).map(spawn_client).collect()
     }
 
     /// Waits for a client. The test fails if the client has failed.
@@ -343,8 +355,10 @@ impl Harness<Versioned> {
         value: &str,
         mut version: Version,
     ) -> Version {
-        const FAR: u64 = 100;
-        let limit = version.get() + FAR;
+        // Each rejection makes us try the next version. This many mean that we have missed it.
+        const MAX_VERSIONS_TO_TRY: u64 = 100;
+        let limit = version.get() + MAX_VERSIONS_TO_TRY;
+
         loop {
             match self.put(clerk, key, value, version) {
                 Ok(()) => return version.next(),
@@ -358,6 +372,7 @@ impl Harness<Versioned> {
                 Err(error) if version != Version::ZERO => {
                     fatal!("Put({key}, version {version}) gave {error}")
                 }
+                // The key may not exist yet, so try again to create it.
                 Err(_) => {}
             }
         }

@@ -12,7 +12,7 @@ use crate::fatal;
 
 /// How far clients may get ahead of their budget. Up to that point they work at full speed, so that
 /// their operations overlap as they do without a budget.
-const AHEAD: Duration = Duration::from_millis(100);
+const MAX_LEAD: Duration = Duration::from_millis(100);
 
 /// Whether `LAB_LOAD=full` is set, which makes clients run without pauses.
 pub fn full_load() -> bool {
@@ -28,30 +28,33 @@ pub fn full_load() -> bool {
 pub(super) struct Budget {
     since: Instant,
     /// The cluster's operation count at that time.
-    ops: u64,
+    ops_before: u64,
     /// The time that the budget allots to one operation.
-    each: Duration,
+    time_per_op: Duration,
 }
 
 impl Budget {
     /// Allows `per_second` operations a second from now on. Returns `None` with `LAB_LOAD=full`.
     pub(super) fn new(cluster: &Cluster, per_second: u32) -> Option<Budget> {
-        (!full_load()).then(|| {
-            let each = Duration::from_secs(1) / per_second;
-            Budget { since: labrt::now(), ops: cluster.ops(), each }
-        })
+        if full_load() {
+            return None;
+        }
+
+        let time_per_op = Duration::from_secs(1) / per_second;
+        Some(Budget { since: labrt::now(), ops_before: cluster.ops(), time_per_op })
     }
 
     /// Sleeps if the clients together have made more operations than the rate limit allows so far.
     /// Each client calls this between two operations.
-    pub(super) fn keep(&self, cluster: &Cluster) {
-        let made = cluster.ops().saturating_sub(self.ops);
-        let due = self.each.saturating_mul(u32::try_from(made).unwrap_or(u32::MAX));
-        let ahead = due.saturating_sub(self.since.elapsed());
-        if ahead > AHEAD {
+    pub(super) fn throttle(&self, cluster: &Cluster) {
+        let ops_made = cluster.ops().saturating_sub(self.ops_before);
+        let time_allotted =
+            self.time_per_op.saturating_mul(u32::try_from(ops_made).unwrap_or(u32::MAX));
+        let lead = time_allotted.saturating_sub(self.since.elapsed());
+        if lead > MAX_LEAD {
             // The delays are random, so that any number of clients may happen to work at the same
             // time.
-            labrt::sleep(ahead.mul_f64(labrt::random_range(0.0..2.0)));
+            labrt::sleep(lead.mul_f64(labrt::random_range(0.0..2.0)));
         }
     }
 }

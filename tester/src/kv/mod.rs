@@ -20,6 +20,7 @@ mod clerk;
 mod deposed;
 mod generic;
 mod harness;
+mod history_file;
 mod load;
 mod op_log;
 mod partitioner;
@@ -35,8 +36,9 @@ pub use any_workload::AnyWorkload;
 pub use deposed::{Absence, DeposedLeader};
 pub use generic::GenericTest;
 pub use harness::{Api, Harness, KvHarness, TestClerk, Versioned};
+pub use history_file::ReadError;
 pub use load::full_load;
-pub use op_log::{Answer, Op, OpLog, ReadError, Request};
+pub use op_log::{Answer, Op, OpLog, Request};
 pub use partitioner::Partitioner;
 #[doc(hidden)]
 pub use scenarios::{Meanwhile, Scenarios};

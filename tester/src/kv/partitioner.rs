@@ -22,14 +22,9 @@ impl Partitioner {
         let task = crate::spawn(move || {
             labrt::sim::exempt_from_stalls();
             while stopped.try_recv() == Err(TryRecvError::Empty) {
-                let (mut one, mut other) = (Vec::new(), Vec::new());
-                for server in 0..group.n() {
-                    let side = if labrt::random_bool(0.5) { &mut one } else { &mut other };
-                    side.push(server);
-                }
-                group.partition(&one, &other);
-                let extra = Duration::from_millis(labrt::random_range(0..200));
-                labrt::sleep(ELECTION_TIMEOUT + extra);
+                partition_at_random(&group);
+                let jitter = Duration::from_millis(labrt::random_range(0..200));
+                labrt::sleep(ELECTION_TIMEOUT + jitter);
             }
         });
         Partitioner { stop, task }
@@ -44,4 +39,15 @@ impl Partitioner {
             fatal!("the partitioner has failed: {error}");
         }
     }
+}
+
+/// Puts each server on a random side. One side may stay empty, which heals the group.
+fn partition_at_random(group: &Group) {
+    let mut one = Vec::new();
+    let mut other = Vec::new();
+    for server in 0..group.n() {
+        let side = if labrt::random_bool(0.5) { &mut one } else { &mut other };
+        side.push(server);
+    }
+    group.partition(&one, &other);
 }

@@ -10,37 +10,38 @@ use parking_lot::Mutex;
 #[derive(Clone)]
 pub struct Text {
     /// The shared string, which only ever grows.
-    whole: Arc<Mutex<String>>,
+    shared: Arc<Mutex<String>>,
+    /// The length in bytes of the prefix that is this text.
     len: usize,
 }
 
 impl Text {
-    /// Calls `look` with the text. The callback must not block or access another `Text`.
-    pub fn with<R>(&self, look: impl FnOnce(&str) -> R) -> R {
-        look(&self.whole.lock()[..self.len])
+    /// Calls `read` with the text. The callback must not block or access another `Text`.
+    pub fn with<R>(&self, read: impl FnOnce(&str) -> R) -> R {
+        read(&self.shared.lock()[..self.len])
     }
 
     /// Returns `seen` as a `Text` that shares this one's string, if one of the two is a prefix of
     /// the other.
     pub(crate) fn extended_to(&self, seen: &str) -> Option<Text> {
-        let mut whole = self.whole.lock();
-        if let Some(more) = seen.strip_prefix(whole.as_str()) {
-            whole.push_str(more);
-        } else if !whole.starts_with(seen) {
+        let mut shared = self.shared.lock();
+        if let Some(suffix) = seen.strip_prefix(shared.as_str()) {
+            shared.push_str(suffix);
+        } else if !shared.starts_with(seen) {
             return None;
         }
-        Some(Text { whole: Arc::clone(&self.whole), len: seen.len() })
+        Some(Text { shared: Arc::clone(&self.shared), len: seen.len() })
     }
 
     /// Whether both are the same prefix of the same string.
     pub(crate) fn is_same(&self, other: &Text) -> bool {
-        self.len == other.len && Arc::ptr_eq(&self.whole, &other.whole)
+        self.len == other.len && Arc::ptr_eq(&self.shared, &other.shared)
     }
 }
 
 impl From<&str> for Text {
     fn from(value: &str) -> Text {
-        Text { whole: Arc::new(Mutex::new(value.to_owned())), len: value.len() }
+        Text { shared: Arc::new(Mutex::new(value.to_owned())), len: value.len() }
     }
 }
 
@@ -59,7 +60,7 @@ impl fmt::Debug for Text {
 impl PartialEq for Text {
     fn eq(&self, other: &Text) -> bool {
         // The two locks are never held at the same time, because they may be the same lock.
-        self.is_same(other) || self.len == other.len && self.to_string() == other.to_string()
+        self.is_same(other) || (self.len == other.len && self.to_string() == other.to_string())
     }
 }
 
@@ -71,17 +72,21 @@ mod tests {
 
     #[test]
     fn texts_that_extend_each_other_share_their_bytes() {
-        let a = Text::from("ab");
-        let longer = a.extended_to("abcd").expect("it extends the other");
+        let original = Text::from("ab");
+        let longer = original.extended_to("abcd").expect("it extends the other");
         let shorter = longer.extended_to("a").expect("the other extends it");
-        assert_eq!([&a, &longer, &shorter].map(Text::to_string), ["ab", "abcd", "a"]);
-        assert!(Arc::ptr_eq(&a.whole, &longer.whole) && Arc::ptr_eq(&a.whole, &shorter.whole));
+        assert_eq!([&original, &longer, &shorter].map(Text::to_string), ["ab", "abcd", "a"]);
+        assert!(
+            Arc::ptr_eq(&original.shared, &longer.shared)
+                && Arc::ptr_eq(&original.shared, &shorter.shared)
+        );
         assert!(longer.extended_to("abd").is_none(), "not a beginning of either");
+
         // Extending a text does not change the earlier texts.
-        assert!(a.extended_to("abce").is_none());
-        assert_eq!(a.to_string(), "ab");
-        assert_eq!(a, Text::from("ab"));
-        assert_ne!(a, longer);
+        assert!(original.extended_to("abce").is_none());
+        assert_eq!(original.to_string(), "ab");
+        assert_eq!(original, Text::from("ab"));
+        assert_ne!(original, longer);
         assert!(longer.extended_to("abcd").is_some_and(|same| same.is_same(&longer)));
     }
 }

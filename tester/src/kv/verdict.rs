@@ -1,4 +1,8 @@
 //! Checks a recorded key/value history for linearizability, with porcupine.
+//!
+//! Each recorded [`Op`] is first translated into an operation of porcupine's model of its service.
+//! The `judge` functions then give the verdict. After a failure, [`find_contradiction`] searches
+//! for a few operations that the report can show as the reason.
 
 use std::borrow::{Borrow, Cow};
 use std::collections::BTreeMap;
@@ -28,20 +32,21 @@ pub enum Legality {
 
 /// Checks a history of the versioned service for linearizability.
 pub fn judge_history(ops: &[Op]) -> Legality {
-    judge_with(&VersionedKv, ops, versioned)
+    judge_with(&VersionedKv, ops, translate_versioned)
 }
 
 /// Checks a history of the service with Put, Append and Get for linearizability.
 pub fn judge_append_history(ops: &[Op]) -> Legality {
-    let mut keys: BTreeMap<&str, Vec<&Op>> = BTreeMap::new();
+    let mut ops_by_key: BTreeMap<&str, Vec<&Op>> = BTreeMap::new();
     for op in ops {
-        keys.entry(op.request.key()).or_default().push(op);
+        ops_by_key.entry(op.request.key()).or_default().push(op);
     }
+
     let mut result = Legality::Legal;
-    for (key, ops) in keys {
-        let model = Foreseen { model: AppendKv::new(), end: end(&ops) };
+    for (key, ops) in ops_by_key {
+        let model = LookAheadModel { model: AppendKv::new(), final_value: final_value(&ops) };
         let key = Arc::from(key);
-        match judge_with(&model, &ops, |at, op| unversioned(at, op, &key)) {
+        match judge_with(&model, &ops, |index, op| translate_unversioned(index, op, &key)) {
             Legality::Legal => {}
             illegal @ Legality::Illegal(_) => return illegal,
             undecided @ Legality::Undecided(_) => result = undecided,
@@ -51,31 +56,40 @@ pub fn judge_append_history(ops: &[Op]) -> Legality {
 }
 
 /// The contradiction in a history, if any. The kind of service is inferred from the operations.
-pub(crate) fn contradiction(ops: &[Op], budget: &ReportBudget) -> Option<Contradiction> {
-    let unversioned_op = |op: &Op| {
+pub(crate) fn find_contradiction(ops: &[Op], budget: &ReportBudget) -> Option<Contradiction> {
+    let is_unversioned = |op: &Op| {
         matches!(op.request, Request::Set { .. } | Request::Append { .. })
             || matches!(op.returned, Some((_, Answer::Text(_))))
     };
-    if !ops.iter().any(unversioned_op) {
+    if !ops.iter().any(is_unversioned) {
         let all = ops.iter().enumerate().collect();
-        return contradiction_with(&VersionedKv, all, budget, CHECKER_STEP, versioned);
+        return find_contradiction_with(
+            &VersionedKv,
+            all,
+            budget,
+            CHECKER_STEP,
+            translate_versioned,
+        );
     }
-    let mut keys: BTreeMap<&str, Vec<(usize, &Op)>> = BTreeMap::new();
-    for (at, op) in ops.iter().enumerate() {
-        keys.entry(op.request.key()).or_default().push((at, op));
+
+    let mut ops_by_key: BTreeMap<&str, Vec<(usize, &Op)>> = BTreeMap::new();
+    for (index, op) in ops.iter().enumerate() {
+        ops_by_key.entry(op.request.key()).or_default().push((index, op));
     }
-    keys.into_iter().find_map(|(key, ops)| {
-        let length = |(_, op): &(usize, &Op)| match &op.returned {
+    ops_by_key.into_iter().find_map(|(key, ops)| {
+        let value_bytes = |(_, op): &(usize, &Op)| match &op.returned {
             Some((_, Answer::Text(text))) => text.with(str::len) as u64,
             _ => 0,
         };
-        let longest = ops.iter().map(length).max().unwrap_or(0);
-        // `Foreseen` relies on the answer of the last Get, but the search for a contradiction must
-        // be able to ignore any answer. So this uses porcupine's own model.
+        let longest = ops.iter().map(value_bytes).max().unwrap_or(0);
+
+        // `LookAheadModel` relies on the answer of the last Get, but the search for a contradiction
+        // must be able to ignore any answer. So this uses porcupine's own model.
         let key = Arc::from(key);
-        let translate = |at, op: &Op| Ok(unversioned(at, op, &key)?.map(with_own_value));
+        let translate =
+            |index, op: &Op| Ok(translate_unversioned(index, op, &key)?.map(with_own_value));
         let step_cost = CHECKER_STEP + longest / BYTES_PER_STEP;
-        contradiction_with(&AppendKv::new(), ops, budget, step_cost, translate)
+        find_contradiction_with(&AppendKv::new(), ops, budget, step_cost, translate)
     })
 }
 
@@ -83,10 +97,11 @@ pub(crate) fn contradiction(ops: &[Op], budget: &ReportBudget) -> Option<Contrad
 /// [`ReportBudget`].
 const BYTES_PER_STEP: u64 = 200;
 
+/// Copies the shared text of an answer, as porcupine's own model needs it.
 fn with_own_value(
-    operation: Operation<append_kv::Input, Told>,
+    operation: Operation<append_kv::Input, AppendAnswer>,
 ) -> Operation<append_kv::Input, append_kv::Output> {
-    let answer = operation.return_time().zip(operation.output().map(Told::output));
+    let answer = operation.return_time().zip(operation.output().map(AppendAnswer::output));
     let Operation { client, call, input, .. } = operation;
     match answer {
         Some((at, output)) => Operation::new(client, call, input, at, output),
@@ -95,40 +110,39 @@ fn with_own_value(
 }
 
 /// The contradiction in some of the operations, with their indexes in the history.
-fn contradiction_with<M: Model<Input: Clone, Output: Clone>>(
+fn find_contradiction_with<M: Model<Input: Clone, Output: Clone>>(
     model: &M,
     ops: Vec<(usize, &Op)>,
     budget: &ReportBudget,
     step_cost: u64,
     mut translate: impl FnMut(usize, &Op) -> Translated<M>,
 ) -> Option<Contradiction> {
-    let (mut places, mut history) = (Vec::new(), Vec::new());
-    for (at, op) in ops {
-        if let Some(operation) = translate(at, op).ok()? {
-            places.push(at);
+    let mut indexes = Vec::new();
+    let mut history = Vec::new();
+    for (index, op) in ops {
+        if let Some(operation) = translate(index, op).ok()? {
+            indexes.push(index);
             history.push(operation);
         }
     }
-    let found = Contradiction::find(model, &history, budget, step_cost)?;
-    Some(Contradiction { ops: found.ops.iter().map(|at| places[*at]).collect(), ..found })
-}
 
-fn options() -> Options<'static> {
-    Options { budget: recording::budget(), ..Options::default() }
+    let found = Contradiction::find(model, &history, budget, step_cost)?;
+    Some(Contradiction { ops: found.ops.iter().map(|index| indexes[*index]).collect(), ..found })
 }
 
 /// An operation converted to a model's types. It is `None` if the operation proves nothing, and an
 /// error if the model's service has no such operation.
 type Translated<M> = Result<Option<Operation<<M as Model>::Input, <M as Model>::Output>>, String>;
 
+/// Checks `ops` against `model`. `translate` gets each operation with its index.
 fn judge_with<M: Model>(
     model: &M,
     ops: &[impl Borrow<Op>],
     mut translate: impl FnMut(usize, &Op) -> Translated<M>,
 ) -> Legality {
     let mut history = Vec::with_capacity(ops.len());
-    for (at, op) in ops.iter().map(Borrow::borrow).enumerate() {
-        match translate(at, op) {
+    for (index, op) in ops.iter().map(Borrow::borrow).enumerate() {
+        match translate(index, op) {
             Ok(operation) => history.extend(operation),
             Err(why) => return Legality::Undecided(format!("not a history: {why}")),
         }
@@ -137,10 +151,12 @@ fn judge_with<M: Model>(
 }
 
 fn judge<M: Model>(model: &M, history: &[Operation<M::Input, M::Output>]) -> Legality {
-    let report = match check_operations(model, history, &options()) {
+    let options = Options { budget: recording::budget(), ..Options::default() };
+    let report = match check_operations(model, history, &options) {
         Ok(report) => report,
         Err(error) => return Legality::Undecided(format!("not a history: {error}")),
     };
+
     match report.verdict() {
         Verdict::Ok => Legality::Legal,
         Verdict::Unknown => Legality::Undecided(match report.limit() {
@@ -154,51 +170,56 @@ fn judge<M: Model>(model: &M, history: &[Operation<M::Input, M::Output>]) -> Leg
     }
 }
 
-fn foreign<T>(op: &Op) -> Result<T, String> {
+/// The error for an operation that belongs to the other kind of service.
+fn foreign_operation<T>(op: &Op) -> Result<T, String> {
     Err(format!("{:?} is not an operation of this service", op.request))
 }
 
 /// Converts the write at this index of the history, whose effect is unknown. Its client has gone on
 /// to other calls, so the write becomes an operation that never returned and is assigned to a
 /// separate client.
-fn unanswered<I, O>(at: usize, call: u64, input: I) -> Operation<I, O> {
-    let alone = i64::try_from(at).map_or(i64::MIN, |at| -1 - at);
-    Operation::pending(alone, call, input)
+fn unanswered<I, O>(index: usize, call: u64, input: I) -> Operation<I, O> {
+    // Real clients count from 0, so negative numbers are free.
+    let separate_client = i64::try_from(index).map_or(i64::MIN, |index| -1 - index);
+    Operation::pending(separate_client, call, input)
 }
 
-/// A Get that never returned proves nothing.
-fn versioned(at: usize, op: &Op) -> Translated<VersionedKv> {
+/// Translates an operation of the versioned service. A Get that never returned proves nothing, and
+/// is left out.
+fn translate_versioned(index: usize, op: &Op) -> Translated<VersionedKv> {
     let input = match &op.request {
         Request::Get { key } => Input::get(key),
         Request::Put { key, value, version } => Input::put(key, value, version.get()),
-        Request::Set { .. } | Request::Append { .. } => return foreign(op),
+        Request::Set { .. } | Request::Append { .. } => return foreign_operation(op),
     };
+
     let call = op.call.as_nanos();
-    let get = matches!(op.request, Request::Get { .. });
+    let is_get = matches!(op.request, Request::Get { .. });
     let Some((returned, answer)) = &op.returned else {
-        return Ok((!get).then(|| Operation::pending(op.client, call, input)));
+        return Ok((!is_get).then(|| Operation::pending(op.client, call, input)));
     };
+
     let output = match answer {
         Answer::Value(value, version) => Output::value(value, version.get()),
-        Answer::Text(_) => return foreign(op),
+        Answer::Text(_) => return foreign_operation(op),
         Answer::Done => Output::Done,
         Answer::Failed(Error::NoKey) => Output::NoKey,
         Answer::Failed(Error::Version) => Output::Version,
         Answer::Failed(Error::Maybe) => Output::Maybe,
         Answer::Failed(Error::TooLarge) => return Ok(None), // certainly not done
-        Answer::Failed(Error::TimedOut) if get => return Ok(None),
-        Answer::Failed(Error::TimedOut) => return Ok(Some(unanswered(at, call, input))),
+        Answer::Failed(Error::TimedOut) if is_get => return Ok(None),
+        Answer::Failed(Error::TimedOut) => return Ok(Some(unanswered(index, call, input))),
         // A clerk must never return these errors, and the model has no equivalent. Substitute an
         // answer that is always illegal for this kind of operation.
-        Answer::Failed(Error::WrongLeader | Error::WrongGroup) if get => Output::Done,
+        Answer::Failed(Error::WrongLeader | Error::WrongGroup) if is_get => Output::Done,
         Answer::Failed(Error::WrongLeader | Error::WrongGroup) => Output::value("", 0),
     };
     Ok(Some(Operation::new(op.client, call, input, returned.as_nanos(), output)))
 }
 
-/// A Get that never returned proves nothing and is left out. A write with an uncertain answer
-/// becomes a write that never returned, of a separate client.
-fn unversioned(at: usize, op: &Op, key: &Arc<str>) -> Translated<Foreseen> {
+/// Translates an operation of the service with Put, Append and Get. A Get that never returned is
+/// left out, and a write with an uncertain answer counts as [`unanswered`].
+fn translate_unversioned(index: usize, op: &Op, key: &Arc<str>) -> Translated<LookAheadModel> {
     let key = Arc::clone(key);
     let input = match &op.request {
         Request::Get { .. } => append_kv::Input::Get { key },
@@ -206,22 +227,24 @@ fn unversioned(at: usize, op: &Op, key: &Arc<str>) -> Translated<Foreseen> {
         Request::Append { value, .. } => {
             append_kv::Input::Append { key, value: value.as_str().into() }
         }
-        Request::Put { .. } => return foreign(op),
+        Request::Put { .. } => return foreign_operation(op),
     };
+
     let call = op.call.as_nanos();
-    let get = matches!(op.request, Request::Get { .. });
+    let is_get = matches!(op.request, Request::Get { .. });
     let Some((returned, answer)) = &op.returned else {
-        return Ok((!get).then(|| Operation::pending(op.client, call, input)));
+        return Ok((!is_get).then(|| Operation::pending(op.client, call, input)));
     };
+
     let output = match answer {
-        Answer::Text(text) => Told::Text(text.clone()),
-        Answer::Done => Told::Done,
+        Answer::Text(text) => AppendAnswer::Text(text.clone()),
+        Answer::Done => AppendAnswer::Done,
         Answer::Failed(Error::TooLarge) => return Ok(None), // certainly not done
-        Answer::Failed(Error::TimedOut) if get => return Ok(None),
-        Answer::Failed(Error::Maybe | Error::TimedOut) if !get => {
-            return Ok(Some(unanswered(at, call, input)));
+        Answer::Failed(Error::TimedOut) if is_get => return Ok(None),
+        Answer::Failed(Error::Maybe | Error::TimedOut) if !is_get => {
+            return Ok(Some(unanswered(index, call, input)));
         }
-        Answer::Value(..) | Answer::Failed(_) => return foreign(op),
+        Answer::Value(..) | Answer::Failed(_) => return foreign_operation(op),
     };
     Ok(Some(Operation::new(op.client, call, input, returned.as_nanos(), output)))
 }
@@ -229,16 +252,16 @@ fn unversioned(at: usize, op: &Op, key: &Arc<str>) -> Translated<Foreseen> {
 /// The answer to a client of the service with Put, Append and Get. Like porcupine's output, but
 /// without copies of the values.
 #[derive(Clone, PartialEq, Debug)]
-enum Told {
+enum AppendAnswer {
     Text(Text),
     Done,
 }
 
-impl Told {
+impl AppendAnswer {
     fn output(&self) -> append_kv::Output {
         match self {
-            Told::Text(text) => text.with(append_kv::Output::value),
-            Told::Done => append_kv::Output::Done,
+            AppendAnswer::Text(text) => text.with(append_kv::Output::value),
+            AppendAnswer::Done => append_kv::Output::Done,
         }
     }
 }
@@ -250,21 +273,22 @@ impl Told {
 /// all Puts of a key end before its Appends begin, and a later Get returns the result of all of
 /// them, then every value in between must be a prefix of that result. The model rejects all other
 /// values. This changes no verdict, because no other value can lead to the result of that Get.
-struct Foreseen {
+struct LookAheadModel {
     model: AppendKv,
     /// The value that the last Get returned.
-    end: Option<Arc<str>>,
+    final_value: Option<Arc<str>>,
 }
 
 /// The value that the last Get of a key returned, if the Get followed all writes and all Puts
 /// preceded the Appends.
-fn end(ops: &[&Op]) -> Option<Arc<str>> {
+fn final_value(ops: &[&Op]) -> Option<Arc<str>> {
     let last = ops.iter().max_by_key(|op| op.call)?;
     let Some((_, Answer::Text(value))) = &last.returned else { return None };
     let returned = |op: &Op| match op.returned {
         Some((at, Answer::Done)) => Some(at),
         _ => None, // may take effect at any time
     };
+
     let mut puts_end = labrt::Instant::from_nanos(0);
     let mut appends_begin = last.call;
     for op in ops {
@@ -280,10 +304,10 @@ fn end(ops: &[&Op]) -> Option<Arc<str>> {
     (puts_end < appends_begin).then(|| value.with(|value| Arc::from(value)))
 }
 
-impl Model for Foreseen {
+impl Model for LookAheadModel {
     type State = append_kv::State;
     type Input = append_kv::Input;
-    type Output = Told;
+    type Output = AppendAnswer;
 
     fn init(&self) -> Self::State {
         self.model.init()
@@ -295,14 +319,15 @@ impl Model for Foreseen {
         input: &Self::Input,
         output: Option<&Self::Output>,
     ) -> Step<Self::State> {
-        if let (append_kv::Input::Get { key }, Some(Told::Text(seen))) = (input, output) {
+        if let (append_kv::Input::Get { key }, Some(AppendAnswer::Text(seen))) = (input, output) {
             let legal = seen.with(|seen| seen == state.get(key));
             return if legal { Step::Unchanged } else { Step::Illegal };
         }
-        let step = self.model.step(state, input, output.map(Told::output).as_ref());
+
+        let step = self.model.step(state, input, output.map(AppendAnswer::output).as_ref());
         if let (Step::To(after), append_kv::Input::Append { key, .. }) = (&step, input)
-            && let Some(end) = &self.end
-            && !end.starts_with(after.get(key))
+            && let Some(final_value) = &self.final_value
+            && !final_value.starts_with(after.get(key))
         {
             return Step::Illegal;
         }
@@ -318,7 +343,7 @@ impl Model for Foreseen {
     }
 
     fn describe_operation(&self, input: &Self::Input, output: Option<&Self::Output>) -> String {
-        self.model.describe_operation(input, output.map(Told::output).as_ref())
+        self.model.describe_operation(input, output.map(AppendAnswer::output).as_ref())
     }
 
     fn describe_state(&self, state: &Self::State) -> String {

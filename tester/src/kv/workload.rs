@@ -1,4 +1,8 @@
 //! The operations of clients in key/value tests, and the checks of their results.
+//!
+//! Clients compete for a key with versioned Puts. Each counts its Puts that certainly took effect
+//! and those that may have, which bounds the key's final version. A client runs until it receives
+//! a *stop token*, a `()` on its channel `done`. `me` is its number.
 
 use std::time::Duration;
 
@@ -74,14 +78,16 @@ impl KvHarness {
             {
                 fatal!("Put({key}, version {version}) gave {error}");
             }
-            let (now, entry) = self.get_json::<Entry>(clerk, key);
-            if result.is_ok() && now == version.next() && entry != put {
+
+            let (current, entry) = self.get_json::<Entry>(clerk, key);
+            if result.is_ok() && current == version.next() && entry != put {
                 crate::violation!(
-                    "not linearizable: Put({key}) of {put:?} was OK, but version {now} holds \
+                    "not linearizable: Put({key}) of {put:?} was OK, but version {current} holds \
                      {entry:?}"
                 );
             }
-            version = now;
+
+            version = current;
             match result {
                 Ok(()) => return (version, true),
                 Err(Error::Maybe) => return (version, false),
@@ -103,9 +109,9 @@ impl KvHarness {
         let mut versions = vec![Version::ZERO; keys.len()];
         let mut result = ClientResult::default();
         while done.try_recv() == Err(TryRecvError::Empty) {
-            let which = if self.random_keys() { labrt::random_range(0..keys.len()) } else { 0 };
-            let (version, ok) = self.one_put(me, clerk, &keys[which], versions[which]);
-            versions[which] = version;
+            let key_index = if self.random_keys() { labrt::random_range(0..keys.len()) } else { 0 };
+            let (version, ok) = self.one_put(me, clerk, &keys[key_index], versions[key_index]);
+            versions[key_index] = version;
             if ok {
                 result.ok += 1
             } else {
@@ -133,7 +139,9 @@ impl KvHarness {
             total.ok += result.ok;
             total.maybe += result.maybe;
         }
-        let (version, ClientResult { ok, maybe }) = (version.get(), *total);
+
+        let version = version.get();
+        let ClientResult { ok, maybe } = *total;
         if reliable && version != ok {
             fatal!(
                 "{key} has version {version}, but {ok} puts returned OK; on a reliable network the \
@@ -164,6 +172,7 @@ impl KvHarness {
         // Only the clients hold `done`, so sending a token does not block once all of them have
         // exited.
         let clients = self.spawn_clients(n, move |number, clerk| run(number, clerk, &done));
+
         labrt::sleep(time);
         for _ in 0..n {
             if stop.send(()).is_err() {
@@ -174,6 +183,7 @@ impl KvHarness {
     }
 
     /// Creates `n` keys `k<i>` with random values of `size` bytes, and checks that they exist.
+    /// Returns the keys and their values.
     #[track_caller]
     pub fn spread_puts_size(
         &self,
@@ -232,6 +242,7 @@ impl KvHarness {
         results: &[ClientResult],
         version: Version,
     ) {
+        // For each client, the number of its next entry, and how many numbers it has skipped.
         let mut expected = vec![0_u64; clients];
         let mut skipped = vec![0_u64; clients];
         for entry in list {
@@ -251,6 +262,7 @@ impl KvHarness {
             skipped[entry.id] += entry.number - *next;
             *next = entry.number + 1;
         }
+
         if list.len() as u64 + 1 != version.get() {
             fatal!(
                 "the list has {} entries but version {version}; its version must be one more than \
@@ -258,9 +270,11 @@ impl KvHarness {
                 list.len()
             );
         }
+
         for (client, result) in results.iter().enumerate().take(clients) {
             if skipped[client] > result.maybe {
-                let (lost, maybe) = (skipped[client], result.maybe);
+                let lost = skipped[client];
+                let maybe = result.maybe;
                 fatal!(
                     "the list lacks {lost} entries from client {client}, but only {maybe} of its \
                      appends returned ErrMaybe"

@@ -12,6 +12,9 @@ use labrt::sim::Pauses;
 
 use super::schedule::{FaultKind, Messages};
 
+/// The indexes of a calling server and of the server that it calls.
+type Link = (usize, usize);
+
 /// A fault that is active, and the servers that it affects.
 #[derive(Clone, Debug)]
 pub(super) struct ActiveFault {
@@ -19,82 +22,97 @@ pub(super) struct ActiveFault {
     pub(super) targets: Vec<usize>,
     /// Whether the fault is suspended for the moment. This is the case while a flapping link is
     /// connected.
-    pub(super) paused: bool,
+    pub(super) is_suspended: bool,
 }
 
 /// The state of network, disks and clocks under the active faults. The default is a healthy
 /// cluster.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Conditions {
-    /// The faults of each link, keyed by caller and callee. Links without an entry have none.
-    pub(super) links: BTreeMap<(usize, usize), LinkFaults>,
+    /// The faults of each link. Links without an entry have none.
+    pub(super) links: BTreeMap<Link, LinkFaults>,
     /// The faults of each server's calls to other groups. Servers without an entry have none.
     pub(super) uplinks: BTreeMap<usize, LinkFaults>,
     /// The latency between two servers on healthy links.
-    pub(super) distance: Duration,
+    pub(super) base_latency: Duration,
+    /// The faults of the links from all clients.
     pub(super) clients: LinkFaults,
     /// The delay of each server. Servers without an entry have none.
     pub(super) server_delays: BTreeMap<usize, Duration>,
-    /// The shortest and the longest duration of a write, by server.
-    pub(super) write_times: BTreeMap<usize, (Duration, Duration)>,
+    /// The duration of a write, for each server with a slow disk.
+    pub(super) write_times: BTreeMap<usize, WriteTime>,
     /// Servers whose writes do not return.
     pub(super) hanging: BTreeSet<usize>,
     /// Servers that are paused.
     pub(super) paused: BTreeSet<usize>,
     /// Clock rate by server, in percent of the true rate. Servers without an entry run at 100.
     pub(super) clocks: BTreeMap<usize, u32>,
+    /// The three modes of the whole network, as in the [`FaultKind`]s of the same names.
     pub(super) unreliable: bool,
     pub(super) reordering: bool,
     pub(super) long_delays: bool,
     /// How often and for how long all tasks are delayed. `None` keeps the usual delays.
-    pub(super) pauses: Option<Pauses>,
+    pub(super) task_delays: Option<Pauses>,
+}
+
+/// The range from which the duration of each write is chosen.
+#[derive(Clone, Copy, PartialEq, Debug, Default)]
+pub(super) struct WriteTime {
+    pub(super) shortest: Duration,
+    pub(super) longest: Duration,
 }
 
 impl Conditions {
-    /// The conditions of a group under these faults. `distance` is the latency between two servers.
-    pub(super) fn of(servers: usize, distance: Duration, faults: &[ActiveFault]) -> Conditions {
-        let mut conditions = Conditions { distance, ..Conditions::default() };
-        if !distance.is_zero() {
-            let links = (0..servers).flat_map(|i| (0..servers).map(move |j| (i, j)));
-            links.filter(|(i, j)| i != j).for_each(|link| {
-                conditions.link(link).latency = distance;
-            });
-            (0..servers).for_each(|i| conditions.uplinks.entry(i).or_default().latency = distance);
+    /// The conditions of a group under these faults. `base_latency` is the latency between two
+    /// servers.
+    pub(super) fn of(servers: usize, base_latency: Duration, faults: &[ActiveFault]) -> Conditions {
+        let mut conditions = Conditions { base_latency, ..Conditions::default() };
+        if !base_latency.is_zero() {
+            for link in all_links(servers) {
+                conditions.link(link).latency = base_latency;
+            }
+            for i in 0..servers {
+                conditions.uplinks.entry(i).or_default().latency = base_latency;
+            }
         }
-        for fault in faults.iter().filter(|fault| !fault.paused) {
+
+        for fault in faults.iter().filter(|fault| !fault.is_suspended) {
+            conditions.add_cuts(servers, fault);
             conditions.add(servers, fault);
-            (0..servers).for_each(|i| conditions.add_to_uplink(i, servers, fault));
+            for i in 0..servers {
+                conditions.add_to_uplink(i, servers, fault);
+            }
         }
         conditions
     }
 
-    fn add(&mut self, servers: usize, fault: &ActiveFault) {
-        let ActiveFault { kind, targets, .. } = fault;
-        let others = |i: usize| (0..servers).filter(move |&j| j != i);
-        let pairs = || targets.iter().flat_map(|&i| others(i).map(move |j| (i, j)));
-        match kind {
-            FaultKind::Isolate { .. } | FaultKind::Flap { .. } => {
-                pairs().for_each(|(i, j)| self.cut_both(i, j));
-            }
-            FaultKind::Mute { .. } => pairs().for_each(|(i, j)| self.cut(i, j)),
-            FaultKind::Deaf { .. } => pairs().for_each(|(i, j)| self.cut(j, i)),
+    /// Cuts the links within the group that a fault severs.
+    fn add_cuts(&mut self, servers: usize, fault: &ActiveFault) {
+        let links_of_targets = links_from(fault.targets.iter().copied(), servers);
+        match &fault.kind {
+            FaultKind::Isolate { .. } | FaultKind::Flap { .. } => self.cut_both(links_of_targets),
+            FaultKind::Mute { .. } => self.cut(links_of_targets),
+            FaultKind::Deaf { .. } => self.cut(links_of_targets.map(|(from, to)| (to, from))),
             FaultKind::Partition { one } => {
-                for &i in one {
-                    others(i).filter(|j| !one.contains(j)).for_each(|j| self.cut_both(i, j));
-                }
+                let links = links_from(one.iter().copied(), servers);
+                self.cut_both(links.filter(|(_, to)| !one.contains(to)));
             }
             FaultKind::Star { center } => {
-                for i in others(*center) {
-                    others(i).filter(|j| j != center).for_each(|j| self.cut(i, j));
-                }
+                self.cut(all_links(servers).filter(|(from, to)| from != center && to != center));
             }
             FaultKind::Chain => {
-                for i in 0..servers {
-                    others(i).filter(|j| j.abs_diff(i) > 1).for_each(|j| self.cut(i, j));
-                }
+                self.cut(all_links(servers).filter(|(from, to)| from.abs_diff(*to) > 1));
             }
-            FaultKind::MissingLink { from, to } => self.cut_both(*from, *to),
-            FaultKind::Cut { pairs } => pairs.iter().for_each(|&(from, to)| self.cut(from, to)),
+            FaultKind::MissingLink { from, to } => self.cut_both([(*from, *to)]),
+            FaultKind::Cut { pairs } => self.cut(pairs.iter().copied()),
+            _ => {}
+        }
+    }
+
+    /// Adds the effects of a fault that cuts no link.
+    fn add(&mut self, servers: usize, fault: &ActiveFault) {
+        let ActiveFault { kind, targets, .. } = fault;
+        match kind {
             FaultKind::SlowLink { from, to, latency_ms } => {
                 for link in [(*from, *to), (*to, *from)] {
                     let latency = &mut self.link(link).latency;
@@ -108,8 +126,8 @@ impl Conditions {
                 }
             }
             FaultKind::Links { messages } => {
-                for i in 0..servers {
-                    others(i).for_each(|j| worsen(self.link((i, j)), *messages));
+                for link in all_links(servers) {
+                    worsen(self.link(link), *messages);
                 }
             }
             FaultKind::Clients { messages } => worsen(&mut self.clients, *messages),
@@ -118,18 +136,21 @@ impl Conditions {
             FaultKind::LongDelays => self.long_delays = true,
             FaultKind::SlowDisk { write_us, up_to_us, .. } => {
                 for &i in targets {
-                    let (least, most) = self.write_times.entry(i).or_default();
-                    *least = (*least).max(Duration::from_micros(*write_us));
-                    *most = (*most).max(*least).max(Duration::from_micros(*up_to_us));
+                    let time = self.write_times.entry(i).or_default();
+                    time.shortest = time.shortest.max(Duration::from_micros(*write_us));
+                    time.longest =
+                        time.longest.max(time.shortest).max(Duration::from_micros(*up_to_us));
                 }
             }
             FaultKind::HangingDisk { .. } => self.hanging.extend(targets),
             FaultKind::Pause { .. } => self.paused.extend(targets),
             FaultKind::HeldTasks { one_in, longest_ms } => {
                 let longest = Duration::from_millis(*longest_ms);
-                let before = self.pauses.unwrap_or(Pauses { one_in: *one_in, longest });
-                let (one_in, longest) = (before.one_in.min(*one_in), before.longest.max(longest));
-                self.pauses = Some(Pauses { one_in, longest });
+                let before = self.task_delays.unwrap_or(Pauses { one_in: *one_in, longest });
+                self.task_delays = Some(Pauses {
+                    one_in: before.one_in.min(*one_in),
+                    longest: before.longest.max(longest),
+                });
             }
             FaultKind::Clock { percent, .. } => {
                 self.clocks.extend(targets.iter().map(|&i| (i, *percent)));
@@ -142,7 +163,8 @@ impl Conditions {
 
     /// Adds the effect of a fault on the calls of server `i` to other groups.
     fn add_to_uplink(&mut self, i: usize, servers: usize, fault: &ActiveFault) {
-        let (is_target, link) = (fault.targets.contains(&i), self.uplinks.entry(i).or_default());
+        let is_target = fault.targets.contains(&i);
+        let link = self.uplinks.entry(i).or_default();
         let (is_mute, is_deaf) = match &fault.kind {
             FaultKind::Isolate { .. } | FaultKind::Flap { .. } => (is_target, is_target),
             FaultKind::Mute { .. } => (is_target, false),
@@ -159,75 +181,105 @@ impl Conditions {
         link.cut_replies |= is_deaf;
     }
 
+    /// The speed of a server's clock, in percent.
+    pub(super) fn clock_rate(&self, i: usize) -> u32 {
+        self.clocks.get(&i).copied().unwrap_or(100)
+    }
+
     /// Whether a server can serve: its clock is about right, and its disk and its messages are not
     /// much slower than usual. This does not consider whether the server is down.
     pub(super) fn is_healthy(&self, i: usize) -> bool {
-        let clock = self.clocks.get(&i).copied().unwrap_or(100);
-        let write = self.write_times.get(&i).map_or(Duration::ZERO, |(_, most)| *most);
+        let write = self.write_times.get(&i).map_or(Duration::ZERO, |time| time.longest);
         let delay = self.server_delays.get(&i).copied().unwrap_or_default();
-        self.pauses.is_none()
+        self.task_delays.is_none()
             && !self.hanging.contains(&i)
             && !self.paused.contains(&i)
-            && (50..=200).contains(&clock)
-            && write <= TOLERABLE
-            && delay <= TOLERABLE
+            && (50..=200).contains(&self.clock_rate(i))
+            && write <= TOLERABLE_DELAY
+            && delay <= TOLERABLE_DELAY
     }
 
     /// Whether a direct call into a server may block, because it needs a lock or an answer from a
     /// task that is waiting for its disk, is paused or is stalled.
     pub(super) fn may_block_servers(&self) -> bool {
         let delays_writes = !self.write_times.is_empty() || !self.hanging.is_empty();
-        let delays_tasks = !self.paused.is_empty() || self.pauses.is_some();
+        let delays_tasks = !self.paused.is_empty() || self.task_delays.is_some();
         delays_writes || delays_tasks
     }
 
     /// Whether messages pass between two servers in both directions, about as fast and reliably as
     /// on a healthy network.
     pub(super) fn are_linked(&self, i: usize, j: usize) -> bool {
-        let is_good = |link: &LinkFaults| is_good(link, self.distance);
-        [(i, j), (j, i)].iter().all(|link| self.links.get(link).is_none_or(is_good))
+        let links = [(i, j), (j, i)];
+        links
+            .iter()
+            .filter_map(|link| self.links.get(link))
+            .all(|link| is_healthy_link(link, self.base_latency))
     }
 
     /// Whether clients reach the servers.
     pub(super) fn clients_reach_servers(&self) -> bool {
-        is_good(&self.clients, Duration::ZERO) && !self.reordering
+        is_healthy_link(&self.clients, Duration::ZERO) && !self.reordering
     }
 
     /// Whether no message between servers is lost or delayed at random. Random losses and delays
     /// can cause elections at any time.
     pub(super) fn loses_nothing(&self) -> bool {
-        if self.pauses.is_some() {
+        if self.task_delays.is_some() {
             return false; // heartbeats may be late
         }
-        let loses = |link: &LinkFaults| link.loss + link.corrupt + link.long_delay > 0.0;
+        let loses = |link: &LinkFaults| failure_rate(link) > 0.0;
         !self.unreliable && !self.reordering && !self.links.values().any(loses)
     }
 
-    fn link(&mut self, link: (usize, usize)) -> &mut LinkFaults {
+    fn link(&mut self, link: Link) -> &mut LinkFaults {
         self.links.entry(link).or_default()
     }
 
-    /// Cuts all messages from `from` to `to`: requests, and replies to requests of `to`.
-    fn cut(&mut self, from: usize, to: usize) {
-        self.link((from, to)).cut_requests = true;
-        self.link((to, from)).cut_replies = true;
+    /// Cuts all messages in the direction of each link: its requests, and the replies to requests
+    /// in the other direction.
+    fn cut(&mut self, links: impl IntoIterator<Item = Link>) {
+        for (from, to) in links {
+            self.link((from, to)).cut_requests = true;
+            self.link((to, from)).cut_replies = true;
+        }
     }
 
-    fn cut_both(&mut self, one: usize, other: usize) {
-        self.cut(one, other);
-        self.cut(other, one);
+    fn cut_both(&mut self, links: impl IntoIterator<Item = Link>) {
+        for (from, to) in links {
+            self.cut([(from, to), (to, from)]);
+        }
     }
 }
 
 /// The largest additional delay of a server or link that still counts as healthy.
-const TOLERABLE: Duration = Duration::from_millis(20);
+const TOLERABLE_DELAY: Duration = Duration::from_millis(20);
 
-fn is_good(link: &LinkFaults, distance: Duration) -> bool {
+/// The largest [`failure_rate`] of a link that still counts as healthy.
+const TOLERABLE_FAILURE_RATE: f64 = 0.1;
+
+fn all_links(servers: usize) -> impl Iterator<Item = Link> {
+    links_from(0..servers, servers)
+}
+
+/// The links from each of `callers` to every other server of a group of this size.
+fn links_from(callers: impl Iterator<Item = usize>, servers: usize) -> impl Iterator<Item = Link> {
+    let pairs = callers.flat_map(move |from| (0..servers).map(move |to| (from, to)));
+    pairs.filter(|(from, to)| from != to)
+}
+
+/// Roughly the share of messages that are lost, or arrive too late to be of use.
+fn failure_rate(link: &LinkFaults) -> f64 {
+    link.loss + link.corrupt + link.long_delay
+}
+
+/// Whether a link is about as fast and reliable as one without faults.
+fn is_healthy_link(link: &LinkFaults, base_latency: Duration) -> bool {
     !link.cut_requests
         && !link.cut_replies
-        && link.latency <= distance + TOLERABLE
-        && link.loss + link.corrupt + link.long_delay <= 0.1
-        && link.patience.is_none_or(|timeout| timeout >= 10 * TOLERABLE)
+        && link.latency <= base_latency + TOLERABLE_DELAY
+        && failure_rate(link) <= TOLERABLE_FAILURE_RATE
+        && link.patience.is_none_or(|timeout| timeout >= 10 * TOLERABLE_DELAY)
 }
 
 /// Combines a fault with the faults that the link already has, keeping the worse of each value.
@@ -238,6 +290,7 @@ fn worsen(link: &mut LinkFaults, messages: Messages) {
     link.corrupt = link.corrupt.max(probability(messages.corrupt));
     link.long_delay = link.long_delay.max(probability(messages.held_up));
     link.latency = link.latency.saturating_add(Duration::from_millis(messages.latency_ms));
+
     let timeout = messages.patience_ms.map(Duration::from_millis);
     link.patience = match (link.patience, timeout) {
         (Some(one), Some(other)) => Some(one.min(other)),

@@ -1,4 +1,7 @@
 //! Faults that last for a whole run, as outages in a real cluster often do.
+//!
+//! A random schedule mostly tests whether a cluster recovers once its faults have ended. These
+//! schedules test whether it keeps serving, without wasting resources, while one fault persists.
 
 use std::fmt;
 
@@ -74,6 +77,8 @@ kinds! {
     Crowd: "a crowd of clients",
 }
 
+/// The length of every schedule here.
+const DURATION_MS: u64 = 20_000;
 /// The time in ms until the first leader is elected and serves.
 const SETTLED_MS: u64 = 1500;
 const DAY_MS: u64 = 24 * 3600 * 1000;
@@ -82,90 +87,117 @@ impl Lasting {
     /// The schedule for this seed. The seed also chooses the number of servers, from `servers`, and
     /// the server with the fault.
     pub fn schedule(self, seed: u64, servers: &[usize]) -> Schedule {
-        const DURATION_MS: u64 = 20_000;
         let mut rng = Rng::new(seed);
         let servers = *rng.one_of(servers).unwrap_or(&3);
         let server = rng.server(servers);
         let who = Target::Server(server);
-        let mut faults = Vec::new();
-        let mut from = |at_ms: u64, kind: FaultKind| {
-            faults.push(Fault { at_ms, lasts_ms: DURATION_MS - at_ms, kind });
-        };
         let leader = Target::Leader;
-        let (mut clients, mut operations, mut latency_ms, mut value_bytes) = (3, 60, 0, 0);
-        match self {
-            Lasting::DeadServer => from(0, FaultKind::Crash { who }),
-            Lasting::DeafServer => from(0, FaultKind::Deaf { who }),
-            Lasting::DeafLeader => from(SETTLED_MS, FaultKind::Deaf { who: leader }),
-            Lasting::MuteLeader => from(SETTLED_MS, FaultKind::Mute { who: leader }),
-            Lasting::Star => from(0, FaultKind::Star { center: server }),
-            Lasting::Chain => from(0, FaultKind::Chain),
-            Lasting::MissingLink => {
-                from(0, FaultKind::MissingLink { from: server, to: (server + 1) % servers });
-            }
-            Lasting::FlappingServer => {
-                from(0, FaultKind::Flap { who, period_ms: 50 + rng.below(1500) });
-            }
-            Lasting::SlowDisk => {
-                from(0, FaultKind::SlowDisk { who, write_us: 5_000, up_to_us: 5_000_000 });
-            }
-            Lasting::HangingDisk => from(SETTLED_MS, FaultKind::HangingDisk { who: leader }),
-            Lasting::FailedDisk => {
-                let (nth, written) = (1 + rng.below(40), rng.written());
-                from(0, FaultKind::FailingDisk { who, nth, written });
-            }
-            Lasting::EmptiedDisks => {
-                // The next server loses its disk after the previous one has recovered.
-                let targets = [who, leader, Target::Server((server + 1) % servers)];
-                let times = (SETTLED_MS..).step_by(6000);
-                faults.extend(times.zip(targets).map(|(at_ms, who)| Fault {
-                    at_ms,
-                    lasts_ms: 100 + rng.below(1000),
-                    kind: FaultKind::EmptyDisk { who },
-                }));
-            }
-            Lasting::PowerCuts => {
-                operations = 200;
-                // The server is up for long enough to save a few snapshots.
-                const PERIOD_MS: u64 = 400;
-                for at_ms in (SETTLED_MS..DURATION_MS - PERIOD_MS).step_by(PERIOD_MS as usize) {
-                    let (nth, written) = (1 + rng.below(16), rng.written());
-                    let kind = FaultKind::CrashInWrite { who, nth, written };
-                    faults.push(Fault { at_ms, lasts_ms: PERIOD_MS - 50, kind });
-                }
-            }
-            Lasting::FrozenLeader => from(SETTLED_MS, FaultKind::Pause { who: leader }),
-            Lasting::FastClock => from(0, FaultKind::Clock { who, percent: 500 }),
-            Lasting::HundredDays => {
-                let forward_ms = 100 * DAY_MS;
-                from(SETTLED_MS, FaultKind::ClockJump { who: Target::All, forward_ms });
-                from(3 * SETTLED_MS, FaultKind::Crash { who: leader });
-            }
-            Lasting::DistantServers => (latency_ms, operations) = (500, 10),
-            Lasting::CorruptedMessages => {
-                let messages = Messages { corrupt: 5, ..Messages::default() };
-                from(0, FaultKind::Links { messages });
-                from(0, FaultKind::Clients { messages });
-            }
-            Lasting::LargeSnapshots => {
-                (operations, value_bytes) = (20, 20_000);
-                from(0, FaultKind::Flap { who, period_ms: 3000 });
-            }
-            Lasting::Crowd => {
-                (clients, operations) = (150, 8);
-                from(0, FaultKind::SlowServer { who, delay_ms: 200 });
-            }
-        }
-        Schedule {
+        let neighbour = (server + 1) % servers;
+
+        let mut schedule = Schedule {
             seed,
             servers,
-            clients,
-            operations,
+            clients: 3,
+            operations: 60,
             duration_ms: DURATION_MS,
-            latency_ms,
-            value_bytes,
-            faults,
             ..Schedule::default()
+        };
+        match self {
+            Lasting::DeadServer => schedule.add_until_end(0, FaultKind::Crash { who }),
+            Lasting::DeafServer => schedule.add_until_end(0, FaultKind::Deaf { who }),
+            Lasting::DeafLeader => {
+                schedule.add_until_end(SETTLED_MS, FaultKind::Deaf { who: leader })
+            }
+            Lasting::MuteLeader => {
+                schedule.add_until_end(SETTLED_MS, FaultKind::Mute { who: leader })
+            }
+            Lasting::Star => schedule.add_until_end(0, FaultKind::Star { center: server }),
+            Lasting::Chain => schedule.add_until_end(0, FaultKind::Chain),
+            Lasting::MissingLink => {
+                schedule.add_until_end(0, FaultKind::MissingLink { from: server, to: neighbour });
+            }
+            Lasting::FlappingServer => {
+                schedule.add_until_end(0, FaultKind::Flap { who, period_ms: 50 + rng.below(1500) });
+            }
+            Lasting::SlowDisk => {
+                schedule.add_until_end(
+                    0,
+                    FaultKind::SlowDisk { who, write_us: 5_000, up_to_us: 5_000_000 },
+                );
+            }
+            Lasting::HangingDisk => {
+                schedule.add_until_end(SETTLED_MS, FaultKind::HangingDisk { who: leader })
+            }
+            Lasting::FailedDisk => {
+                let nth = 1 + rng.below(40);
+                let written = rng.written();
+                schedule.add_until_end(0, FaultKind::FailingDisk { who, nth, written });
+            }
+            Lasting::EmptiedDisks => {
+                schedule.faults = disk_losses([who, leader, Target::Server(neighbour)], &mut rng);
+            }
+            Lasting::PowerCuts => {
+                schedule.operations = 200;
+                schedule.faults = power_cuts(who, &mut rng);
+            }
+            Lasting::FrozenLeader => {
+                schedule.add_until_end(SETTLED_MS, FaultKind::Pause { who: leader })
+            }
+            Lasting::FastClock => schedule.add_until_end(0, FaultKind::Clock { who, percent: 500 }),
+            Lasting::HundredDays => {
+                let forward_ms = 100 * DAY_MS;
+                schedule.add_until_end(
+                    SETTLED_MS,
+                    FaultKind::ClockJump { who: Target::All, forward_ms },
+                );
+                schedule.add_until_end(3 * SETTLED_MS, FaultKind::Crash { who: leader });
+            }
+            Lasting::DistantServers => {
+                schedule.latency_ms = 500;
+                schedule.operations = 10;
+            }
+            Lasting::CorruptedMessages => {
+                let messages = Messages { corrupt: 5, ..Messages::default() };
+                schedule.add_until_end(0, FaultKind::Links { messages });
+                schedule.add_until_end(0, FaultKind::Clients { messages });
+            }
+            Lasting::LargeSnapshots => {
+                schedule.operations = 20;
+                schedule.value_bytes = 20_000;
+                schedule.add_until_end(0, FaultKind::Flap { who, period_ms: 3000 });
+            }
+            Lasting::Crowd => {
+                schedule.clients = 150;
+                schedule.operations = 8;
+                schedule.add_until_end(0, FaultKind::SlowServer { who, delay_ms: 200 });
+            }
         }
+        schedule
     }
+}
+
+/// Faults in which `targets` lose their disks, one after the other.
+fn disk_losses(targets: [Target; 3], rng: &mut Rng) -> Vec<Fault> {
+    // The next server loses its disk after the previous one has recovered.
+    const PERIOD_MS: usize = 6000;
+
+    let mut faults = Vec::new();
+    for (at_ms, who) in (SETTLED_MS..).step_by(PERIOD_MS).zip(targets) {
+        let lasts_ms = 100 + rng.below(1000);
+        faults.push(Fault { at_ms, lasts_ms, kind: FaultKind::EmptyDisk { who } });
+    }
+    faults
+}
+
+/// Faults in which `who` loses power in one of its next few writes, again and again.
+fn power_cuts(who: Target, rng: &mut Rng) -> Vec<Fault> {
+    // The server is up for long enough to save a few snapshots.
+    const PERIOD_MS: u64 = 400;
+
+    let mut faults = Vec::new();
+    for at_ms in (SETTLED_MS..DURATION_MS - PERIOD_MS).step_by(PERIOD_MS as usize) {
+        let kind = FaultKind::CrashInWrite { who, nth: 1 + rng.below(16), written: rng.written() };
+        faults.push(Fault { at_ms, lasts_ms: PERIOD_MS - 50, kind });
+    }
+    faults
 }

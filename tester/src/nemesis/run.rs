@@ -1,4 +1,11 @@
 //! The task that executes a schedule.
+//!
+//! The *nemesis* turns the schedule into a list of [`Step`]s, and sleeps from one to the next. It
+//! crashes and restarts servers directly. All other faults are [`Conditions`], which it computes
+//! anew after each step. It also tells the group's [oracle](crate::oracle) which servers can serve.
+//!
+//! A fault's `number` is its position in the schedule. A *switch point* is a place at which the
+//! simulator may run another task, such as a lock or a send.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,11 +14,12 @@ use labrt::events::{self, Fault};
 use labrt::{Instant, JoinHandle, TornWrite, WriteError, channel};
 use parking_lot::Mutex;
 use runner::spawn_named;
-use view::annotation::NEMESIS_ROW as ROW;
+use view::annotation::NEMESIS_ROW;
 
-use super::conditions::{ActiveFault, Conditions};
+use super::conditions::{ActiveFault, Conditions, WriteTime};
+use super::display::InGroup;
 use super::report::GroupsHit;
-use super::schedule::{FaultKind, InGroup, Schedule, Target};
+use super::schedule::{FaultKind, Schedule, Target};
 use crate::cluster::annotations::Kind;
 use crate::cluster::group::Group;
 use crate::cluster::{Cluster, GROUP_0};
@@ -28,7 +36,7 @@ const CHECK_INTERVAL: Duration = Duration::from_micros(500);
 const LEADER_TIMEOUT: Duration = Duration::from_millis(10);
 
 /// Returns the current leader, if the test knows it.
-type Leader = Arc<dyn Fn() -> Option<usize> + Send + Sync>;
+type FindLeader = Arc<dyn Fn() -> Option<usize> + Send + Sync>;
 
 /// A schedule that is being executed on one or more groups of a cluster.
 #[must_use = "its faults end, and its servers come back, only while somebody waits for it"]
@@ -89,13 +97,17 @@ impl Nemesis {
         if gids.is_empty() {
             fatal!("a nemesis needs at least one group");
         }
-        let (leader, mut groups) = (Arc::new(leader), Vec::<(Group, Leader)>::new());
+
+        let leader = Arc::new(leader);
+        let mut groups: Vec<(Group, FindLeader)> = Vec::new();
         for (position, &gid) in gids.iter().enumerate() {
-            let (group, leader) = (cluster.group(gid), Arc::clone(&leader));
+            let group = cluster.group(gid);
+            let leader = Arc::clone(&leader);
             if gids[..position].contains(&gid) {
                 fatal!("the groups of a nemesis must differ, but group {gid} is listed twice");
             }
-            let (has, needs) = (group.n(), schedule.servers);
+            let has = group.n();
+            let needs = schedule.servers;
             if has < needs {
                 fatal!("group {gid} has {has} servers, but the schedule is for {needs}");
             }
@@ -104,31 +116,35 @@ impl Nemesis {
         Nemesis::launch(cluster, groups, schedule, usual_budgets(cluster, schedule))
     }
 
+    /// Starts an oracle for each group, if there are `budgets`, and then the nemesis's task.
     fn launch(
         cluster: &Cluster,
-        groups: Vec<(Group, Leader)>,
+        groups: Vec<(Group, FindLeader)>,
         schedule: &Schedule,
         budgets: Option<Budgets>,
     ) -> Nemesis {
         report_missing_faults(schedule);
-        let budgets = budgets.filter(|_| labrt::is_simulated());
+        let budgets = if labrt::is_simulated() { budgets } else { None };
         let has_several_groups = cluster.groups().len() > 1;
         if has_several_groups {
             let gids = groups.iter().map(|(group, _)| group.gid()).collect();
-            runner::current().local::<GroupsHit>().0.lock().insert(gids);
+            runner::current().local::<GroupsHit>().record(gids);
         }
-        let (mut runs, mut oracles) = (Vec::new(), Vec::new());
+
+        let mut injectors = Vec::new();
+        let mut oracles = Vec::new();
         for (group, leader) in groups {
             let shown_gid = has_several_groups.then(|| group.gid());
-            let oracle = budgets.clone().map(|it| Oracle::start(cluster, &group, shown_gid, it));
-            runs.push(Run {
+            let oracle =
+                budgets.clone().map(|budgets| Oracle::start(cluster, &group, shown_gid, budgets));
+            injectors.push(Injector {
                 cluster: cluster.clone(),
                 down: vec![0; group.n()],
                 armed: vec![0; group.n()],
-                active: schedule.faults.iter().map(|_| None).collect(),
+                active: vec![None; schedule.faults.len()],
                 group,
                 shown_gid,
-                is_first: runs.is_empty(),
+                is_first: injectors.is_empty(),
                 schedule: schedule.clone(),
                 leader,
                 conditions: Conditions::default(),
@@ -136,8 +152,11 @@ impl Nemesis {
             });
             oracles.extend(oracle);
         }
-        let (schedule, begun) = (schedule.clone(), labrt::now());
-        Nemesis { task: spawn_named("nemesis", move || execute(&schedule, begun, runs)), oracles }
+
+        let schedule = schedule.clone();
+        let begun = labrt::now();
+        let task = spawn_named("nemesis", move || execute(&schedule, begun, injectors));
+        Nemesis { task, oracles }
     }
 
     /// Waits until the last fault has ended: all servers run, and all conditions are normal.
@@ -146,7 +165,9 @@ impl Nemesis {
         if let Err(error) = self.task.join() {
             fatal!("the nemesis has failed: {error}");
         }
-        self.oracles.into_iter().for_each(Oracle::stop);
+        for oracle in self.oracles {
+            oracle.stop();
+        }
     }
 }
 
@@ -164,17 +185,13 @@ fn usual_budgets(cluster: &Cluster, schedule: &Schedule) -> Option<Budgets> {
 /// On threads, says how many faults of the schedule will have no effect. If that is all of them,
 /// the test is skipped.
 fn report_missing_faults(schedule: &Schedule) {
-    use FaultKind::{Clock, ClockJump, HeldTasks, Pause};
-    let kinds = schedule.faults.iter().map(|fault| &fault.kind);
-    let missing = kinds
-        .filter(|it| {
-            matches!(it, Pause { .. } | HeldTasks { .. } | Clock { .. } | ClockJump { .. })
-        })
-        .count();
-    let (all, what) = (schedule.faults.len(), "pause a server or change its clock");
+    let missing = schedule.faults.iter().filter(|fault| fault.kind.needs_simulator()).count();
     if labrt::is_simulated() || missing == 0 {
         return;
     }
+
+    let all = schedule.faults.len();
+    let what = "pause a server or change its clock";
     if missing == all {
         crate::simulator_can(what);
     } else {
@@ -184,79 +201,111 @@ fn report_missing_faults(schedule: &Schedule) {
     }
 }
 
-/// A point in the life of a fault at which the nemesis must act.
+/// A point in the life of a fault at which the nemesis must act. The order of the fields determines
+/// the order of the steps.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Step {
+struct Step {
+    at: Duration,
+    number: usize,
+    change: Change,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Change {
     Begin,
     /// A flapping link is cut or restored.
     Toggle,
     End,
 }
 
-/// Injects the faults of `schedule`, whose times count from `begun`. `runs` is not empty.
-fn execute(schedule: &Schedule, begun: Instant, mut runs: Vec<Run>) {
+/// Injects the faults of `schedule`, whose times count from `begun`. `injectors` is not empty.
+fn execute(schedule: &Schedule, begun: Instant, mut injectors: Vec<Injector>) {
     labrt::sim::exempt_from_stalls();
 
-    runs.iter_mut().for_each(Run::apply_conditions);
-    for (at, number, step) in steps(schedule) {
-        wait_until(begun + at, &mut runs);
+    for injector in &mut injectors {
+        injector.apply_conditions();
+    }
+
+    for Step { at, number, change } in steps(schedule) {
+        wait_until(begun + at, &mut injectors);
         let fault = &schedule.faults[number];
-        let chosen = fault.position_among(runs.len());
-        let hit = if fault.kind.is_cluster_wide() { 0..runs.len() } else { chosen..chosen + 1 };
-        for run in &mut runs[hit] {
-            match step {
-                Step::Begin => run.begin(number),
-                Step::Toggle => run.toggle(number),
-                Step::End => run.end(number),
+        let chosen = fault.position_among(injectors.len());
+        let hit =
+            if fault.kind.is_cluster_wide() { 0..injectors.len() } else { chosen..chosen + 1 };
+        for injector in &mut injectors[hit] {
+            match change {
+                Change::Begin => injector.begin(number),
+                Change::Toggle => injector.toggle(number),
+                Change::End => injector.end(number),
             }
-            run.apply_conditions();
+            injector.apply_conditions();
         }
     }
-    wait_until(begun + schedule.duration(), &mut runs);
-    for run in &mut runs {
-        run.schedule.latency_ms = 0;
-        run.apply_conditions();
+
+    wait_until(begun + schedule.duration(), &mut injectors);
+    for injector in &mut injectors {
+        injector.schedule.latency_ms = 0;
+        injector.apply_conditions();
     }
-    runs[0].cluster.annotations().point_of(Kind::Info, ROW, "all faults have ended", "");
+    injectors[0].cluster.annotations().point_of(
+        Kind::Info,
+        NEMESIS_ROW,
+        "all faults have ended",
+        "",
+    );
     events::emit(|| Fault::AllEnded);
 }
 
 /// Waits until `moment`, and disconnects any servers that crash in the meantime.
-fn wait_until(moment: Instant, runs: &mut [Run]) {
-    while runs.iter().flat_map(|run| &run.armed).any(|armed| *armed > 0) {
+fn wait_until(moment: Instant, injectors: &mut [Injector]) {
+    while injectors.iter().flat_map(|injector| &injector.armed).any(|armed| *armed > 0) {
         let next = labrt::now() + CHECK_INTERVAL;
         if next >= moment {
             break;
         }
         labrt::sleep_until(next);
-        runs.iter_mut().for_each(Run::reap);
+        take_down_crashed_servers(injectors);
     }
     labrt::sleep_until(moment);
-    runs.iter_mut().for_each(Run::reap);
+    take_down_crashed_servers(injectors);
+}
+
+/// Takes the armed servers that have crashed off the network.
+fn take_down_crashed_servers(injectors: &mut [Injector]) {
+    for injector in injectors {
+        for i in 0..injector.group.n() {
+            if injector.armed[i] > 0
+                && injector.group.is_running(i)
+                && injector.group.node(i).is_crashed()
+            {
+                injector.crash(i);
+            }
+        }
+    }
 }
 
 /// All changes of all faults, in chronological order.
-fn steps(schedule: &Schedule) -> Vec<(Duration, usize, Step)> {
+fn steps(schedule: &Schedule) -> Vec<Step> {
     let mut steps = Vec::new();
     for (number, fault) in schedule.faults.iter().enumerate() {
-        let (begin, end) = schedule.span(fault);
-        steps.push((begin, number, Step::Begin));
+        let span = schedule.span(fault);
+        steps.push(Step { at: span.start, number, change: Change::Begin });
         if let FaultKind::Flap { period_ms, .. } = fault.kind {
             let period = Duration::from_millis(period_ms.max(1));
-            let mut at = begin + period;
-            while at < end {
-                steps.push((at, number, Step::Toggle));
+            let mut at = span.start + period;
+            while at < span.end {
+                steps.push(Step { at, number, change: Change::Toggle });
                 at += period;
             }
         }
-        steps.push((end, number, Step::End));
+        steps.push(Step { at: span.end, number, change: Change::End });
     }
     steps.sort();
     steps
 }
 
-/// The faults in one group.
-struct Run {
+/// Injects the faults of one group.
+struct Injector {
     cluster: Cluster,
     group: Group,
     /// The group's number in the names of faults, or `None` if the cluster has no other group.
@@ -264,7 +313,8 @@ struct Run {
     /// Whether this is the first group of the nemesis, which reports the cluster-wide faults.
     is_first: bool,
     schedule: Schedule,
-    leader: Leader,
+    leader: FindLeader,
+    /// The conditions that have been applied to the group.
     conditions: Conditions,
     /// For each fault, its start time and its state, or `None` if it is not active.
     active: Vec<Option<(Instant, ActiveFault)>>,
@@ -278,16 +328,7 @@ struct Run {
 }
 
 #[expect(clippy::disallowed_methods, reason = "`report_missing_faults` covers threads")]
-impl Run {
-    /// Disconnects armed servers that have crashed.
-    fn reap(&mut self) {
-        for i in 0..self.group.n() {
-            if self.armed[i] > 0 && self.group.is_running(i) && self.group.node(i).is_crashed() {
-                self.crash(i);
-            }
-        }
-    }
-
+impl Injector {
     /// The name of a fault in events and on the timeline, or `None` if another group reports it.
     fn name(&self, kind: &FaultKind) -> Option<String> {
         let is_ours = self.is_first || !kind.is_cluster_wide();
@@ -299,6 +340,7 @@ impl Run {
         if !self.conditions.may_block_servers() {
             return (self.leader)();
         }
+
         let (sender, receiver) = channel::bounded(1);
         let leader = Arc::clone(&self.leader);
         spawn_named("who-leads", move || {
@@ -309,37 +351,38 @@ impl Run {
         receiver.recv_timeout(LEADER_TIMEOUT).ok().flatten()
     }
 
-    fn begin(&mut self, number: usize) {
-        let kind = self.schedule.faults[number].kind.clone();
-        let targets = match kind.target() {
+    /// The servers that a fault hits if it begins now.
+    fn resolve_targets(&self, kind: &FaultKind) -> Vec<usize> {
+        match kind.target() {
             None => Vec::new(),
             Some(Target::All) => (0..self.group.n()).collect(),
             Some(Target::Server(server)) => vec![server],
-            Some(Target::Leader) => {
-                let leader = self.leader();
-                leader.filter(|&leader| self.group.is_running(leader)).into_iter().collect()
-            }
-        };
+            Some(Target::Leader) => match self.leader() {
+                Some(leader) if self.group.is_running(leader) => vec![leader],
+                _ => Vec::new(),
+            },
+        }
+    }
+
+    /// Activates a fault, and carries out those of its effects that are not conditions.
+    fn begin(&mut self, number: usize) {
+        let kind = self.schedule.faults[number].kind.clone();
+        let targets = self.resolve_targets(&kind);
         if let Some(name) = self.name(&kind) {
             events::emit(|| Fault::Began { fault: number, name, targets: targets.clone() });
         }
-        for &i in targets.iter().filter(|_| kind.is_crash()) {
-            self.down[i] += 1;
-            if self.group.is_running(i) && !self.arm(i, &kind) {
-                self.crash(i);
-            }
-            if let FaultKind::EmptyDisk { .. } = kind {
-                self.group.erase_disk(i);
-            }
-        }
-        if let FaultKind::Absent { .. } = kind {
-            targets.iter().for_each(|&i| self.group.absent(i, true));
-        }
-        if let FaultKind::ClockJump { forward_ms, .. } = kind {
-            for &i in &targets {
-                self.group.node(i).jump_clock(Duration::from_millis(forward_ms));
+
+        for &i in &targets {
+            match kind {
+                FaultKind::Absent { .. } => self.group.begin_absence(i),
+                FaultKind::ClockJump { forward_ms, .. } => {
+                    self.group.node(i).jump_clock(Duration::from_millis(forward_ms));
+                }
+                _ if kind.is_crash() => self.bring_down(i, &kind),
+                _ => {}
             }
         }
+
         if let Some(situation) = &self.situation {
             let name = InGroup(&kind, self.shown_gid);
             let name = match targets[..] {
@@ -348,16 +391,17 @@ impl Run {
             };
             situation.lock().begin(number, name);
         }
-        let fault = ActiveFault { kind, targets, paused: false };
+        let fault = ActiveFault { kind, targets, is_suspended: false };
         self.active[number] = Some((labrt::now(), fault));
     }
 
     fn toggle(&mut self, number: usize) {
         if let Some((_, fault)) = &mut self.active[number] {
-            fault.paused = !fault.paused;
+            fault.is_suspended = !fault.is_suspended;
         }
     }
 
+    /// Deactivates a fault, and records its whole duration on the timeline.
     fn end(&mut self, number: usize) {
         let Some((begun, fault)) = self.active[number].take() else { return };
         let ActiveFault { kind, targets, .. } = fault;
@@ -365,18 +409,35 @@ impl Run {
         if let Some(name) = name.clone() {
             events::emit(|| Fault::Ended { fault: number, name, targets: targets.clone() });
         }
-        for &i in targets.iter().filter(|_| kind.is_crash()) {
-            self.bring_up(i, &kind);
+
+        for &i in &targets {
+            match kind {
+                FaultKind::Absent { .. } => self.group.end_absence(i),
+                _ if kind.is_crash() => self.bring_up(i, &kind),
+                _ => {}
+            }
         }
-        if let FaultKind::Absent { .. } = kind {
-            targets.iter().for_each(|&i| self.group.absent(i, false));
-        }
+
         if let Some(situation) = &self.situation {
             situation.lock().end(number);
         }
         let Some(name) = name else { return };
         let details = if targets.is_empty() { String::new() } else { format!("{targets:?}") };
-        self.cluster.annotations().interval_of(Kind::Fault, ROW, begun, &name, &details);
+        self.cluster.annotations().interval_of(Kind::Fault, NEMESIS_ROW, begun, &name, &details);
+    }
+
+    /// Begins a crash fault: arms the server if possible, and otherwise crashes it now.
+    fn bring_down(&mut self, i: usize, kind: &FaultKind) {
+        self.down[i] += 1;
+        if self.group.is_running(i) {
+            let is_armed = self.arm(i, kind);
+            if !is_armed {
+                self.crash(i);
+            }
+        }
+        if let FaultKind::EmptyDisk { .. } = kind {
+            self.group.erase_disk(i);
+        }
     }
 
     /// Arms a crash of a running server at a later switch point or write. Returns false if the back
@@ -384,12 +445,13 @@ impl Run {
     fn arm(&mut self, i: usize, kind: &FaultKind) -> bool {
         if let FaultKind::FailingDisk { nth, written, .. } = *kind {
             // The server stops by itself, without a crash.
-            self.group.persister(i).fail_write(nth, WriteError::Io, torn(written));
+            self.group.persister(i).fail_write(nth, WriteError::Io, torn_write(written));
             return true;
         }
         if !labrt::is_simulated() {
             return false;
         }
+
         match *kind {
             FaultKind::CrashAtSwitch { nth, .. } => {
                 if self.group.node(i).crash_at_switch_point(nth).is_err() {
@@ -397,7 +459,7 @@ impl Run {
                 }
             }
             FaultKind::CrashInWrite { nth, written, .. } => {
-                self.group.crash_in_write(i, nth, torn(written));
+                self.group.crash_in_write(i, nth, torn_write(written));
             }
             _ => return false,
         }
@@ -425,6 +487,7 @@ impl Run {
                 self.crash(i); // it has stopped, and needs a new start
             }
         }
+
         if !self.group.is_running(i) && self.down[i] == 0 {
             self.group.start_server(i);
             self.group.connect_one(i);
@@ -460,15 +523,22 @@ impl Run {
     fn apply_conditions(&mut self) {
         let faults: Vec<ActiveFault> =
             self.active.iter().flatten().map(|(_, fault)| fault.clone()).collect();
-        let distance = Duration::from_millis(self.schedule.latency_ms);
-        let wanted = Conditions::of(self.group.n(), distance, &faults);
+        let base_latency = Duration::from_millis(self.schedule.latency_ms);
+        let wanted = Conditions::of(self.group.n(), base_latency, &faults);
         let before = std::mem::replace(&mut self.conditions, wanted);
+
+        self.apply_to_links(&before);
+        self.apply_to_servers(&before);
+        self.apply_to_cluster(&before);
+        self.report_health();
+    }
+
+    fn apply_to_links(&self, before: &Conditions) {
         let wanted = &self.conditions;
-        let network = self.cluster.network();
-        for link in before.links.keys().chain(wanted.links.keys()) {
-            let (before, after) = (before.links.get(link), wanted.links.get(link));
-            if before != after {
-                self.group.change_link(link.0, link.1, after.cloned().unwrap_or_default());
+        for link @ &(from, to) in before.links.keys().chain(wanted.links.keys()) {
+            let faults = wanted.links.get(link);
+            if before.links.get(link) != faults {
+                self.group.change_link(from, to, faults.cloned().unwrap_or_default());
             }
         }
         for i in 0..self.group.n() {
@@ -476,15 +546,22 @@ impl Run {
         }
         for i in before.server_delays.keys().chain(wanted.server_delays.keys()) {
             let delay = wanted.server_delays.get(i).copied().unwrap_or_default();
-            network.set_server_delay(self.group.server_name(*i), delay);
+            self.cluster.network().set_server_delay(self.group.server_name(*i), delay);
         }
+    }
+
+    /// Updates the disks, the pauses and the clocks of the servers.
+    fn apply_to_servers(&self, before: &Conditions) {
+        let wanted = &self.conditions;
         for &i in before.write_times.keys().chain(wanted.write_times.keys()) {
-            let (least, most) = wanted.write_times.get(&i).copied().unwrap_or_default();
-            self.group.persister(i).set_write_times(least..=most);
+            let WriteTime { shortest, longest } =
+                wanted.write_times.get(&i).copied().unwrap_or_default();
+            self.group.persister(i).set_write_times(shortest..=longest);
         }
         for &i in before.hanging.union(&wanted.hanging) {
             self.group.persister(i).set_hanging(wanted.hanging.contains(&i));
         }
+
         // Tasks cannot be stopped on threads, so neither call has an effect there.
         for &i in before.paused.difference(&wanted.paused) {
             let _ = self.group.node(i).resume();
@@ -492,22 +569,28 @@ impl Run {
         for &i in wanted.paused.difference(&before.paused) {
             let _ = self.group.node(i).pause();
         }
+
         for &i in before.clocks.keys().chain(wanted.clocks.keys()) {
-            let rate = |conditions: &Conditions| conditions.clocks.get(&i).copied().unwrap_or(100);
-            if rate(&before) != rate(wanted) {
-                self.group.node(i).set_clock_rate(rate(wanted));
+            if before.clock_rate(i) != wanted.clock_rate(i) {
+                self.group.node(i).set_clock_rate(wanted.clock_rate(i));
             }
         }
-        if before.pauses != wanted.pauses {
-            labrt::sim::set_pauses(wanted.pauses);
+    }
+
+    /// Updates the conditions that all groups share.
+    fn apply_to_cluster(&self, before: &Conditions) {
+        let wanted = &self.conditions;
+        if before.task_delays != wanted.task_delays {
+            labrt::sim::set_pauses(wanted.task_delays);
         }
         if before.clients != wanted.clients {
             self.cluster.set_client_links(wanted.clients.clone());
         }
+
+        let network = self.cluster.network();
         network.set_reliable(!wanted.unreliable);
         network.set_long_reordering(wanted.reordering);
         network.set_long_delays(wanted.long_delays);
-        self.report_health();
     }
 
     /// Tells the oracle which servers can serve now.
@@ -518,17 +601,21 @@ impl Run {
         let is_healthy =
             |i: usize| self.down[i] == 0 && self.group.is_running(i) && conditions.is_healthy(i);
         let healthy: Vec<bool> = (0..self.group.n()).map(is_healthy).collect();
-        let reaches_all = |i: usize, servers: &[usize]| {
-            servers.iter().all(|&j| i == j || conditions.are_linked(i, j))
-        };
+
         // Under a star or a chain, a server that reaches a majority can lead it, but only if its
         // log is complete. That is certain only if no other server has ever led.
         let one_is_enough = self.schedule.is_constant();
         let can_serve = |servers: &[usize]| {
-            let mut reaching = servers.iter().map(|&i| reaches_all(i, servers));
-            let linked = if one_is_enough { reaching.any(|it| it) } else { reaching.all(|it| it) };
+            let reaches_all =
+                |&i: &usize| servers.iter().all(|&j| i == j || conditions.are_linked(i, j));
+            let linked = if one_is_enough {
+                servers.iter().any(reaches_all)
+            } else {
+                servers.iter().all(reaches_all)
+            };
             linked && servers.iter().all(|&i| healthy[i])
         };
+
         let reachable = conditions.clients_reach_servers();
         let lossless = conditions.loses_nothing();
         situation.lock().set_health(can_serve, reachable, lossless);
@@ -536,7 +623,7 @@ impl Run {
 }
 
 /// The torn write of which `written` thousandths reach the disk.
-fn torn(written: u16) -> TornWrite {
+fn torn_write(written: u16) -> TornWrite {
     match written {
         0 => TornWrite::Nothing,
         1000.. => TornWrite::Everything,

@@ -1,4 +1,7 @@
 //! The limits for the resources of a group and for the waiting time of its clients.
+//!
+//! The [oracle](super) measures each server's [`Usage`] and the [`Load`] from clients, and fails
+//! the run if a server uses more than that load justifies.
 
 use std::time::Duration;
 
@@ -53,52 +56,61 @@ pub struct Budgets {
 }
 
 /// The time for which a client waits for a server that does not answer.
-const FOR_EACH_SILENT_SERVER: Duration = TRY_TIME;
+const WAIT_PER_SILENT_SERVER: Duration = TRY_TIME;
 /// The time for an election, which a fault may cause when it begins or ends.
-const FOR_EACH_CHANGE: Duration = Duration::from_millis(1500);
+const WAIT_PER_CHANGE: Duration = Duration::from_millis(1500);
 /// A rate may be exceeded briefly: the budget for this much time may be used in a single burst.
 const BURST: Duration = Duration::from_secs(10);
+/// A generous size for a log entry without its value.
+const ENTRY_OVERHEAD_BYTES: u64 = 200;
+const MINUTE_MS: u64 = 60_000;
 
 impl Budgets {
     /// The budgets of a group under this schedule. The limit for the log suits a service that takes
     /// a snapshot when its log has a few thousand bytes.
     pub fn of(schedule: &Schedule) -> Budgets {
         let clients = schedule.clients as u64;
-        let value = schedule.value_bytes;
+
         // A server with a fast clock sends its heartbeats faster.
-        let fastest = schedule.faults.iter().filter_map(|fault| match fault.kind {
+        let clock_rates = schedule.faults.iter().filter_map(|fault| match fault.kind {
             FaultKind::Clock { percent, .. } => Some(u64::from(percent)),
             _ => None,
         });
-        let speed = fastest.max().unwrap_or(100).max(100);
-        // A server that was cut off for a moment may need a snapshot when it returns.
-        let returns = schedule.faults.iter().map(|fault| match fault.kind {
-            FaultKind::Flap { period_ms, .. } => 30_000 / period_ms.max(1),
+        let clock_percent = clock_rates.max().unwrap_or(100).max(100);
+
+        // A server that was cut off for a moment may need a snapshot when it returns, which a
+        // flapping server does in every second period.
+        let returns_per_minute = schedule.faults.iter().map(|fault| match fault.kind {
+            FaultKind::Flap { period_ms, .. } => MINUTE_MS / 2 / period_ms.max(1),
             _ => 0,
         });
+
         let round_trips = Duration::from_millis(schedule.latency_ms.saturating_mul(20));
         Budgets {
             serve_within: Duration::from_secs(4) + round_trips,
             // A vote may be split several times, and more often while a disk is slow.
             elections: 5,
-            calls: 1500 * speed / 100,
+            calls: 1500 * clock_percent / 100,
             calls_per_call: 6,
-            bytes: 200_000 * speed / 100,
+            bytes: 200_000 * clock_percent / 100,
             bytes_per_byte: 6,
-            snapshots: 60 + returns.sum::<u64>(),
+            snapshots: 60 + returns_per_minute.sum::<u64>(),
             open_calls: 70,
             open_bytes: 1 << 20,
             tasks: 50 + 10 * clients,
-            log_bytes: (16 << 10) + 4 * clients * (200 + value),
+            log_bytes: (16 << 10) + 4 * clients * (ENTRY_OVERHEAD_BYTES + schedule.value_bytes),
         }
     }
 
-    pub(super) fn wait(&self, silent: usize, changes: usize) -> Duration {
+    /// How long a client may wait if `silent` servers may not answer, and faults have begun or
+    /// ended `changes` times meanwhile.
+    pub(super) fn max_wait(&self, silent: usize, changes: usize) -> Duration {
         let times = |time: Duration, n: usize| time * u32::try_from(n).unwrap_or(u32::MAX);
-        self.serve_within + times(FOR_EACH_SILENT_SERVER, silent) + times(FOR_EACH_CHANGE, changes)
+        self.serve_within + times(WAIT_PER_SILENT_SERVER, silent) + times(WAIT_PER_CHANGE, changes)
     }
 
-    /// Each limit, with the amount that a server has used in `time`.
+    /// Each limit, with the amount that a server has used in `time`. `snapshot_bytes` is the size
+    /// of the group's largest snapshot.
     pub(super) fn limits(
         &self,
         peers: u64,
@@ -106,20 +118,26 @@ impl Budgets {
         load: Load,
         snapshot_bytes: u64,
         used: &Usage,
-    ) -> [Excess; 7] {
-        let rate = |a_minute: u64| {
+    ) -> [Consumption; 7] {
+        let idle_allowance = |per_peer_and_minute: u64| {
             let millis = (time + BURST).as_millis() as u64;
-            a_minute.saturating_mul(peers).saturating_mul(millis) / 60_000
+            per_peer_and_minute.saturating_mul(peers).saturating_mul(millis) / MINUTE_MS
         };
-        let limit = |name, used, allowed| Excess { name, used, allowed };
-        let snapshots = used.snapshots.saturating_mul(snapshot_bytes.saturating_mul(5) / 4 + 1000);
+
+        // The snapshots that were sent may have been larger than the present one, and have headers.
+        let bytes_per_snapshot = snapshot_bytes.saturating_mul(5) / 4 + 1000;
+        let snapshots = used.snapshots.saturating_mul(bytes_per_snapshot);
         let load_bytes = load.bytes + load.uplink_bytes;
-        let bytes = rate(self.bytes) + peers * self.bytes_per_byte * load_bytes + snapshots;
+        let bytes =
+            idle_allowance(self.bytes) + peers * self.bytes_per_byte * load_bytes + snapshots;
         let open_bytes = peers * (self.open_bytes + 2 * snapshot_bytes + load.uplink_bytes);
+        let calls = idle_allowance(self.calls) + peers * self.calls_per_call * load.calls;
+
+        let limit = |name, used, allowed| Consumption { name, used, allowed };
         [
-            limit("RPCs", used.calls, rate(self.calls) + peers * self.calls_per_call * load.calls),
+            limit("RPCs", used.calls, calls),
             limit("bytes", used.bytes, bytes),
-            limit("snapshots sent", used.snapshots, rate(self.snapshots)),
+            limit("snapshots sent", used.snapshots, idle_allowance(self.snapshots)),
             limit("RPCs without an answer", used.open_calls, peers * self.open_calls),
             limit("bytes in memory for RPCs", used.open_bytes, open_bytes),
             limit("tasks", used.tasks, self.tasks + peers * self.open_calls),
@@ -130,15 +148,15 @@ impl Budgets {
 
 /// How much of one budget a server has used.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Excess {
+pub(super) struct Consumption {
     pub(super) name: &'static str,
     pub(super) used: u64,
     pub(super) allowed: u64,
 }
 
-impl Excess {
+impl Consumption {
     /// The percentage of the budget that is used.
-    pub(super) fn share(&self) -> u64 {
+    pub(super) fn percent_used(&self) -> u64 {
         100 * self.used / self.allowed.max(1)
     }
 }
@@ -204,6 +222,7 @@ mod tests {
             let limits = budgets.limits(2, Duration::from_secs(8), Load::default(), 0, &used);
             limits.iter().all(|limit| limit.used <= limit.allowed)
         };
+
         let kind = FaultKind::Flap { who: Target::Server(0), period_ms: 100 };
         assert!(allows_forty(vec![Fault { at_ms: 0, lasts_ms: 8000, kind }]));
         assert!(!allows_forty(Vec::new()));

@@ -1,6 +1,7 @@
 //! Tracks the faults that the nemesis has injected and that are still active, so that the oracle
 //! knows when the cluster can be expected to serve clients.
 
+use std::fmt;
 use std::time::Duration;
 
 use labrt::Instant;
@@ -12,34 +13,49 @@ use super::majorities::Majorities;
 pub(crate) struct Situation {
     majorities: Majorities,
     /// The time since which clients have been able to reach the servers. `None` while they cannot.
-    reachable: Option<Instant>,
+    reachable_since: Option<Instant>,
     /// The time since which no message has been lost at random.
-    lossless: Option<Instant>,
-    /// The number, the start time and the name of each active fault.
-    faults: Vec<(usize, Instant, String)>,
-    /// The times at which faults began and ended.
+    lossless_since: Option<Instant>,
+    faults: Vec<FaultInForce>,
+    /// The time at which the oracle started, and the times at which faults began and ended.
     changes: Vec<Instant>,
+}
+
+#[derive(Debug)]
+struct FaultInForce {
+    /// Its position in the schedule.
+    number: usize,
+    since: Instant,
+    name: String,
+}
+
+impl fmt::Display for FaultInForce {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let since = Duration::from_nanos(self.since.as_nanos()).as_secs_f64();
+        write!(f, "{} (since {since:.1} s)", self.name)
+    }
 }
 
 impl Situation {
     pub(super) fn new(servers: usize, now: Instant) -> Situation {
         Situation {
             majorities: Majorities::new(servers, now),
-            reachable: Some(now),
-            lossless: Some(now),
+            reachable_since: Some(now),
+            lossless_since: Some(now),
             faults: Vec::new(),
             changes: vec![now],
         }
     }
 
+    /// Records that the fault with this position in the schedule begins now.
     pub(crate) fn begin(&mut self, number: usize, name: String) {
         let now = labrt::now();
-        self.faults.push((number, now, name));
+        self.faults.push(FaultInForce { number, since: now, name });
         self.changes.push(now);
     }
 
     pub(crate) fn end(&mut self, number: usize) {
-        self.faults.retain(|(other, ..)| *other != number);
+        self.faults.retain(|fault| fault.number != number);
         self.changes.push(labrt::now());
     }
 
@@ -54,23 +70,23 @@ impl Situation {
         let now = labrt::now();
         let since = |before: Option<Instant>, holds: bool| holds.then(|| before.unwrap_or(now));
         self.majorities.update(now, can_serve);
-        self.reachable = since(self.reachable, reachable);
-        self.lossless = since(self.lossless, lossless);
+        self.reachable_since = since(self.reachable_since, reachable);
+        self.lossless_since = since(self.lossless_since, lossless);
     }
 
     /// The majority that can serve, and since when.
     pub(super) fn serving(&self) -> Option<(Instant, Vec<usize>)> {
         let (since, servers) = self.majorities.serving()?;
-        Some((since.max(self.reachable?), servers.to_vec()))
+        Some((since.max(self.reachable_since?), servers.to_vec()))
     }
 
     /// Returns the time since which nothing could have justified an election: a majority has been
     /// healthy, no message has been lost at random, and no fault has begun or ended. Returns `None`
-    /// if that is not the case now, or if no fault has begun yet.
+    /// if that is not the case now.
     pub(super) fn calm_since(&self) -> Option<Instant> {
-        let (healthy, _) = self.majorities.serving()?;
-        let changed = *self.changes.last()?;
-        Some(healthy.max(self.lossless?).max(changed))
+        let (healthy_since, _) = self.majorities.serving()?;
+        let last_change = *self.changes.last()?;
+        Some(healthy_since.max(self.lossless_since?).max(last_change))
     }
 
     /// The number of faults that began or ended after this moment.
@@ -78,13 +94,9 @@ impl Situation {
         self.changes.iter().filter(|at| **at > moment).count()
     }
 
+    /// Lists the active faults, for a failure message.
     pub(super) fn faults_in_force(&self) -> String {
-        let since = |at: &Instant| Duration::from_nanos(at.as_nanos()).as_secs_f64();
-        let list: Vec<String> = self
-            .faults
-            .iter()
-            .map(|(_, begun, name)| format!("{name} (since {:.1} s)", since(begun)))
-            .collect();
+        let list: Vec<String> = self.faults.iter().map(ToString::to_string).collect();
         if list.is_empty() { "none".to_owned() } else { list.join(", ") }
     }
 }

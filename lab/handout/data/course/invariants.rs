@@ -1,4 +1,8 @@
-//! Groups of servers whose invariants can be checked: see the crate `raftcheck`.
+//! Connects the servers of a cluster to the invariant checker, which is the crate `raftcheck`.
+//!
+//! The checker compares the servers of a group, to detect two leaders in one term, for example. So
+//! it must know which server runs on which *node*, the simulated machine. It sees your Raft only
+//! from outside, and exists only in the simulator.
 
 use labrt::events::raft::Position;
 #[allow(unused_imports, reason = "it serves only a Raft without the method `inside`")]
@@ -18,19 +22,22 @@ pub(crate) fn check_run() {
 /// The log and the indexes of your Raft, if it shows them. Only reports and pages use them.
 pub(crate) fn inside(raft: &raft::Raft) -> Option<Inside> {
     let shown = raft.inside()?;
-    let base = Position { index: shown.snapshot_index, term: shown.snapshot_term };
-    let (commit, applied) = (shown.commit_index, shown.last_applied);
-    Some(Inside { base, entries: shown.entries, commit, applied })
+    Some(Inside {
+        base: Position { index: shown.snapshot_index, term: shown.snapshot_term },
+        entries: shown.entries,
+        commit: shown.commit_index,
+        applied: shown.last_applied,
+    })
 }
 
-/// A new life of server `me` begins on `node`.
+/// Records that server `me` of `group` starts, or restarts, on `node`.
 pub(crate) fn assign(node: &labrt::Node, group: GroupId, me: usize, _disk: &labrt::Persister) {
     if let Some(checker) = Checker::of_run() {
         checker.assign(node, group, me);
     }
 }
 
-/// A group that the checker knows. `None` on threads.
+/// Adds a group with this number of servers to the checker. Returns `None` on threads.
 pub(crate) fn add_group(gid: u64, servers: usize) -> Option<GroupId> {
     Some(Checker::of_run()?.add_group(format!("group {gid}"), servers))
 }

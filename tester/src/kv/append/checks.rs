@@ -1,4 +1,7 @@
 //! Checks of values to which clients have appended elements.
+//!
+//! Each client numbers its [elements](element) from 0, so the final value shows whether an Append
+//! was lost, executed twice, or executed out of order.
 
 use crate::{fatal, violation};
 
@@ -24,7 +27,7 @@ pub fn check_appends(client: usize, value: &str, count: usize) {
             );
         }
         if number > next {
-            let comes_later = elements_of(client, value).any(|it| it == next);
+            let comes_later = elements_of(client, value).any(|later| later == next);
             violation!(
                 "not linearizable: {} element {:?} in Append result",
                 if comes_later { "misplaced" } else { "missing" },
@@ -33,6 +36,7 @@ pub fn check_appends(client: usize, value: &str, count: usize) {
         }
         next += 1;
     }
+
     if next < count {
         violation!(
             "not linearizable: missing element {:?} in Append result",
@@ -45,7 +49,11 @@ pub fn check_appends(client: usize, value: &str, count: usize) {
 /// has emptied its key first. [`check_appends`] would report a duplicate, but nothing ran twice.
 #[track_caller]
 pub(super) fn check_emptied(client: usize, before: &str, value: &str, count: usize) {
-    let Some(rest) = value.strip_prefix(before).filter(|_| !before.is_empty()) else { return };
+    if before.is_empty() {
+        return;
+    }
+    let Some(rest) = value.strip_prefix(before) else { return };
+
     if rest == (0..count).map(|number| element(client, number)).collect::<String>() {
         // The grade must be the one that the other checks would lead to.
         runner::current().concerns_safety(count > 0);
@@ -78,6 +86,7 @@ fn elements_of(client: usize, value: &str) -> impl Iterator<Item = usize> + '_ {
 mod tests {
     use super::*;
 
+    /// Whether `value` is accepted as having the first `count` elements of client 1.
     fn passes(value: &str, count: usize) -> bool {
         std::panic::catch_unwind(|| check_appends(1, value, count)).is_ok()
     }
@@ -88,6 +97,7 @@ mod tests {
             let thrown = std::panic::catch_unwind(|| check_emptied(1, before, value, count));
             thrown.err().map(|payload| *payload.downcast::<String>().unwrap())
         };
+
         let old = "x 1 0 yx 1 1 y";
         let lost = message(old, "x 1 0 yx 1 1 yx 1 0 y", 1).unwrap();
         assert!(lost.starts_with("not linearizable: Put(1, \"\") has returned, but"), "{lost}");

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use super::super::{ELECTION_TIMEOUT, GenericTest};
 use super::checks::{check_appends, check_emptied, element};
 use super::harness::{AppendHarness, TestClerk};
 use crate::cluster::GROUP_0;
 use crate::fatal;
+use crate::kv::{ELECTION_TIMEOUT, GenericTest};
 
 /// The number of rounds in the scenario.
 const ROUNDS: usize = 3;
@@ -32,9 +32,10 @@ impl GenericTest {
         harness.cluster().begin(&self.early_title());
         let clerk = harness.make_clerk();
         let group = harness.cluster().group(GROUP_0);
+
         let mut values = vec![String::new(); self.clients];
         for _ in 0..ROUNDS {
-            values = self.append_round(harness, &clerk, &values);
+            values = self.run_append_round(harness, &clerk, &values);
             self.wait_for_trimmed_logs(&group);
             self.check_sizes(&group);
         }
@@ -43,24 +44,29 @@ impl GenericTest {
 
     /// Takes the value of each client's key before the round, and returns the values after it.
     #[track_caller]
-    fn append_round(
+    fn run_append_round(
         &self,
         harness: &AppendHarness,
         clerk: &TestClerk,
         before: &[String],
     ) -> Vec<String> {
         let done = Arc::new(AtomicBool::new(false));
-        let (theirs, until, test) =
-            (harness.with_budget(OPS_PER_SECOND), Arc::clone(&done), self.clone());
-        let old_values = before.to_vec();
-        let clients = harness.spawn_clients(self.clients, move |me, clerk| {
-            test.append_client(&theirs, me, clerk, &old_values[me], &until)
+        let clients = harness.spawn_clients(self.clients, {
+            let harness = harness.with_budget(OPS_PER_SECOND);
+            let done = Arc::clone(&done);
+            let test = self.clone();
+            let before = before.to_vec();
+            move |me, clerk| test.run_append_client(&harness, me, clerk, &before[me], &done)
         });
-        let partitioner = self.partitions.then(|| {
+
+        // Inject the faults while the clients run.
+        let partitioner = if self.partitions {
             // The clients first get some time without partitions.
             labrt::sleep(ELECTION_TIMEOUT);
-            harness.start_partitioner()
-        });
+            Some(harness.start_partitioner())
+        } else {
+            None
+        };
         labrt::sleep(CLIENT_TIME);
         done.store(true, Ordering::SeqCst);
         if let Some(partitioner) = partitioner {
@@ -73,6 +79,8 @@ impl GenericTest {
             labrt::sleep(ELECTION_TIMEOUT);
             group.start_servers();
         }
+
+        // Each key must now hold exactly what its client has appended.
         let mut values = Vec::new();
         for (me, client) in clients.into_iter().enumerate() {
             let count = AppendHarness::join(client);
@@ -89,7 +97,7 @@ impl GenericTest {
     /// Runs one client until `done` is set. Returns the number of its elements. `before` is the
     /// value that the previous round has left in its key.
     #[track_caller]
-    fn append_client(
+    fn run_append_client(
         &self,
         harness: &AppendHarness,
         me: usize,
@@ -98,33 +106,38 @@ impl GenericTest {
         done: &AtomicBool,
     ) -> usize {
         let mut written = 0;
-        let mut last = String::new();
-        let own = me.to_string();
+        let mut expected = String::new();
+        let own_key = me.to_string();
         if !self.random_keys {
-            harness.put(clerk, &own, "");
+            harness.put(clerk, &own_key, "");
         }
+
         while !done.load(Ordering::SeqCst) {
-            let random = self.random_keys.then(|| labrt::random_range(0..self.clients).to_string());
-            let key = random.as_ref().unwrap_or(&own);
-            let next = element(me, written);
+            let random_key =
+                self.random_keys.then(|| labrt::random_range(0..self.clients).to_string());
+            let key = random_key.as_ref().unwrap_or(&own_key);
+            let next_element = element(me, written);
+
+            // Half of the operations are Appends. A few of the others are Puts, but only on shared
+            // keys, whose values no client predicts.
             if labrt::random_bool(0.5) {
-                harness.append(clerk, key, &next);
-                last.push_str(&next);
+                harness.append(clerk, key, &next_element);
+                expected.push_str(&next_element);
                 written += 1;
             } else if self.random_keys && labrt::random_bool(0.1) {
-                harness.put(clerk, key, &next);
+                harness.put(clerk, key, &next_element);
                 written += 1;
             } else {
                 let value = harness.get(clerk, key);
-                if !self.random_keys && value != last {
+                if !self.random_keys && value != expected {
                     // The values are long, so name the element that differs if there is one.
                     check_emptied(me, before, &value, written);
                     check_appends(me, &value, written);
                     fatal!(
                         "Get({key}) gave a wrong value: it has {} bytes, but the client's writes \
-                         should have left {}\nwanted: {last}\ngot: {value}",
+                         should have left {}\nwanted: {expected}\ngot: {value}",
                         value.len(),
-                        last.len()
+                        expected.len()
                     );
                 }
             }
@@ -142,6 +155,7 @@ impl GenericTest {
         let bare = clerk.bare();
         // Waits for a leader.
         let _ = bare.get("x");
+
         let start = labrt::now();
         for number in 0..SPEED_OPS {
             if let Err(error) = bare.append("x", &element(0, number)) {
@@ -149,6 +163,7 @@ impl GenericTest {
             }
         }
         let took = start.elapsed();
+
         check_appends(0, &bare.get("x"), SPEED_OPS);
         if took > SPEED_LIMIT {
             fatal!("{SPEED_OPS} appends took {took:?}, at most {SPEED_LIMIT:?} are allowed");

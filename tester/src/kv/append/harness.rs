@@ -3,13 +3,13 @@
 use kvapi::append::Clerk;
 use labrpc::ClientEnd;
 
-use super::super::clerk;
-use super::super::harness::{Api, Harness};
-use super::super::op_log::{Answer, Op, Request, done};
-use super::super::verdict::{Legality, judge_append_history};
 use crate::cluster::Cluster;
 use crate::cluster::client::Client;
 use crate::fatal;
+use crate::kv::clerk;
+use crate::kv::harness::{Api, Harness};
+use crate::kv::op_log::{Answer, Op, Request, done};
+use crate::kv::verdict::{Legality, judge_append_history};
 
 /// The service of the earlier editions: Put, Append and Get, without versions.
 #[derive(Debug)]
@@ -40,7 +40,8 @@ impl Harness<Unversioned> {
         make_clerk: impl Fn(&Client, Vec<ClientEnd>) -> C + Send + Sync + 'static,
     ) -> AppendHarness {
         let boxed = move |client: &Client, servers| Box::new(make_clerk(client, servers)) as _;
-        Harness::with_maker(cluster, boxed, false)
+        let random_keys = false;
+        Harness::with_maker(cluster, boxed, random_keys)
     }
 
     /// Performs a Get, records it in the history and counts it.
@@ -64,8 +65,12 @@ impl Harness<Unversioned> {
     #[track_caller]
     pub fn put(&self, clerk: &TestClerk, key: &str, value: &str) {
         let request = Request::Set { key: key.to_owned(), value: value.to_owned() };
-        let result =
-            self.record(clerk, request, |clerk, until| clerk.put_until(until, key, value), done);
+        let result = self.record(
+            clerk,
+            request,
+            |clerk, deadline| clerk.put_until(deadline, key, value),
+            done,
+        );
         self.cluster().op();
         if let Err(error) = result {
             fatal!("Put({}, {value:?}) gave {error}", key.escape_debug());
@@ -92,8 +97,12 @@ impl Harness<Unversioned> {
         value: &str,
     ) -> Result<(), kvapi::Error> {
         let request = Request::Append { key: key.to_owned(), value: value.to_owned() };
-        let result =
-            self.record(clerk, request, |clerk, until| clerk.append_until(until, key, value), done);
+        let result = self.record(
+            clerk,
+            request,
+            |clerk, deadline| clerk.append_until(deadline, key, value),
+            done,
+        );
         self.cluster().op();
         result
     }
