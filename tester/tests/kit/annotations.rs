@@ -1,22 +1,20 @@
-//! The time line of a cluster.
+//! The timeline of a cluster. Its *annotations* are points and intervals with a text, and those
+//! with the same tag form a row. The tests pause for 10 ms between their steps.
 
 use std::time::Duration;
 
-use tester::{Annotation, Annotations, Backend, Cluster, ClusterOptions, Kind, TestOptions};
+use tester::{Annotation, Annotations, Cluster, ClusterOptions, Kind};
 
-use super::service::reach_server;
+use crate::service::reach_server;
+use crate::support::assert_passes;
 
-fn simulated(body: impl Fn() + Clone + Send + Sync + 'static) {
-    let outcome = tester::run(Backend::Sim, 1, &TestOptions::default(), body);
-    assert!(outcome.verdict.is_pass(), "{}", outcome.verdict.report());
-}
-
-/// `start..end text`, in ms.
+/// Formats an annotation as `start..end text`, in ms. A point has `?` for its end.
 fn show(item: &Annotation) -> String {
     let end = item.end.map_or_else(|| "?".to_owned(), |end| (end / 1_000_000).to_string());
     format!("{}..{end} {}", item.start / 1_000_000, item.text)
 }
 
+/// The formatted annotations with this tag.
 fn row(annotations: &Annotations, tag: &str) -> Vec<String> {
     annotations.items().iter().filter(|item| item.tag == tag).map(show).collect()
 }
@@ -27,24 +25,29 @@ fn pause() {
 
 #[test]
 fn faults_are_noted_by_the_cluster_itself() {
-    simulated(|| {
+    assert_passes(|| {
         let cluster = Cluster::new(ClusterOptions::new(5), reach_server);
         let group = cluster.group(0);
         pause();
+
         group.disconnect_all(2);
         pause();
         group.shutdown_server(3);
         group.shutdown_server(4);
         pause();
+
         group.start_server(3);
         group.start_server(4);
         group.connect_all();
         pause();
+
         group.partition(&[0, 2], &[1, 3, 4]);
         pause();
         group.partition(&[0, 1, 2, 3, 4], &[]);
         pause();
         cluster.cleanup();
+
+        // Each pair of brackets holds servers that can reach each other.
         let expected = [
             "10..20 partition = [2] [0 1 3 4]",
             "20..20 partition = [2] [0 1 4] / crash = [3]",
@@ -59,6 +62,7 @@ fn faults_are_noted_by_the_cluster_itself() {
         let got: Vec<&String> =
             got.iter().filter(|line| expected.contains(&line.as_str())).collect();
         assert_eq!(got, expected);
+
         let test_row = row(cluster.annotations(), tester::TEST_ROW);
         assert_eq!(test_row, ["60..60 test passed"]);
     });
@@ -66,7 +70,7 @@ fn faults_are_noted_by_the_cluster_itself() {
 
 #[test]
 fn a_cluster_without_faults_has_an_empty_fault_row() {
-    simulated(|| {
+    assert_passes(|| {
         let cluster = Cluster::new(ClusterOptions::new(3), reach_server);
         cluster.group(0).connect_all();
         assert_eq!(cluster.annotations().items(), []);
@@ -74,27 +78,31 @@ fn a_cluster_without_faults_has_an_empty_fault_row() {
 }
 
 #[test]
-fn kinds_of_items() {
-    simulated(|| {
+fn every_kind_of_annotation_is_recorded_once_it_has_ended() {
+    assert_passes(|| {
         let notes = Annotations::new();
         notes.test("some test", 3);
         notes.continuous_end("nothing runs here");
+
         let start = labrt::now();
         notes.continuous(Kind::User, "row", "one", "");
         pause();
         notes.continuous(Kind::User, "row", "two", "");
         notes.point("points", "here", "details");
         notes.interval("intervals", start, "there", "");
+
         notes.checker_begin("a check");
         pause();
         notes.checker_success("fine", "really");
         notes.checker_failure("not begun", "");
+
         notes.two_partitions(1, &[0, 2], &[1]);
         notes.clear_failure(1);
         notes.finalize("the end");
         notes.finalize("twice");
-        let got: Vec<(String, String)> =
-            notes.items().iter().map(|item| (item.tag.clone(), show(item))).collect();
+
+        let items = notes.items();
+        let got: Vec<_> = items.iter().map(|item| (item.tag.as_str(), show(item))).collect();
         let expected = [
             ("$ Test Info", "0..? some test (3 servers)"),
             ("row", "0..10 one"),
@@ -106,26 +114,27 @@ fn kinds_of_items() {
             ("row", "10..20 two"),
             ("$ Test Info", "20..20 the end"),
         ];
-        let expected: Vec<(String, String)> =
-            expected.iter().map(|(tag, text)| ((*tag).to_owned(), (*text).to_owned())).collect();
-        assert_eq!(got, expected);
-        let items = notes.items();
-        assert_eq!(items[4].details, "a check: really");
-        // The second continuous item begins a little after the first one's end.
-        assert_eq!(items[7].start - items[1].end.unwrap(), 1000);
-        assert_eq!(items[1].kind.colour(), "#FFF176");
+        assert_eq!(got, expected.map(|(tag, text)| (tag, text.to_owned())));
+
+        let item = |text: &str| items.iter().find(|item| item.text == text).unwrap();
+        assert_eq!(item("fine").details, "a check: really");
+        assert_eq!(item("one").kind.colour(), "#FFF176");
+        // Adjacent intervals of a row are a microsecond apart, so that they do not seem to overlap.
+        assert_eq!(item("two").start - item("one").end.unwrap(), 1000);
     });
 }
 
 #[test]
 fn json_lines_can_be_read_back() {
-    simulated(|| {
+    assert_passes(|| {
         let notes = Annotations::new();
         notes.info("title", "");
         notes.point_of(Kind::Failure, "row \"x\"", "line\nbreak", "more");
+
         let temporary = tempfile::tempdir().unwrap();
         let path = temporary.path().join("notes.jsonl");
         notes.write_json_lines(&path).unwrap();
+
         let text = std::fs::read_to_string(&path).unwrap();
         let read: Vec<Annotation> =
             text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();

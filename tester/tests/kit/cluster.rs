@@ -1,19 +1,26 @@
-//! The two tests of the tester from the specification, and tests of clients.
+//! Starting and stopping servers and groups, and which of them a client can reach.
+//!
+//! The servers share a counter, which answers each call with the number of calls so far. `seen`
+//! lets a test look at that counter, and at whether a server has been killed.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use labrpc::CallError;
-use tester::{ServerName, lab_test};
+use tester::{Backend, ServerName, TestOptions, lab_test};
 
-use super::service::{Count, Seen, counter, counter_cluster};
+use crate::service::{
+    Count, Seen, call_counter, counter, counter_cluster, observed_counter_cluster,
+};
+use crate::support::report_of;
 
 /// After one RPC by the client, the server returns the count 1.
 #[test]
 fn basic() {
     lab_test!(|| {
-        let (cluster, seen) = counter_cluster(1);
+        let (cluster, seen) = observed_counter_cluster(1);
         let client = cluster.make_client();
-        assert_eq!(client.call::<Count>(ServerName::new(0, 0), &()).unwrap(), 1);
+        assert_eq!(call_counter(&client, 0).unwrap(), 1);
         assert_eq!(seen.calls.load(Ordering::SeqCst), 1);
         cluster.cleanup();
     });
@@ -23,13 +30,14 @@ fn basic() {
 #[test]
 fn shutdown_server() {
     lab_test!(|| {
-        let (cluster, seen) = counter_cluster(1);
+        let (cluster, seen) = observed_counter_cluster(1);
         let client = cluster.make_client();
-        client.call::<Count>(ServerName::new(0, 0), &()).unwrap();
+        call_counter(&client, 0).unwrap();
         assert!(!seen.killed.load(Ordering::SeqCst));
+
         cluster.group(0).shutdown();
         assert!(seen.killed.load(Ordering::SeqCst));
-        assert_eq!(client.call::<Count>(ServerName::new(0, 0), &()), Err(CallError::NoReply));
+        assert_eq!(call_counter(&client, 0), Err(CallError::NoReply));
         cluster.cleanup();
     });
 }
@@ -37,15 +45,17 @@ fn shutdown_server() {
 /// The same two tests on threads, whatever the environment variables say.
 #[test]
 fn basic_and_shutdown_on_threads() {
-    let outcome = tester::run(tester::Backend::Threads, 0, &tester::TestOptions::default(), || {
-        let (cluster, seen) = counter_cluster(2);
+    let outcome = tester::run(Backend::Threads, 0, &TestOptions::default(), || {
+        let (cluster, seen) = observed_counter_cluster(2);
         let client = cluster.make_client();
-        assert_eq!(client.call::<Count>(ServerName::new(0, 1), &()).unwrap(), 1);
+        assert_eq!(call_counter(&client, 1).unwrap(), 1);
+
         cluster.group(0).shutdown_server(1);
         assert!(seen.killed.load(Ordering::SeqCst));
-        assert_eq!(client.call::<Count>(ServerName::new(0, 1), &()), Err(CallError::NoReply));
-        assert_eq!(client.call::<Count>(ServerName::new(0, 0), &()).unwrap(), 2);
+        assert_eq!(call_counter(&client, 1), Err(CallError::NoReply));
+        assert_eq!(call_counter(&client, 0).unwrap(), 2);
     });
+
     assert!(outcome.verdict.is_pass(), "{:?}", outcome.verdict);
     assert_eq!(outcome.rpcs, 3);
 }
@@ -54,27 +64,35 @@ fn basic_and_shutdown_on_threads() {
 #[test]
 fn clients_reach_what_they_are_allowed_to() {
     lab_test!(|| {
-        let (cluster, _) = counter_cluster(3);
+        let cluster = counter_cluster(3);
         let names = cluster.group(0).server_names();
         let client = cluster.make_client_to(&names[..1]);
-        let reaches = || names.iter().map(|&name| client.call::<Count>(name, &()).is_ok());
-        assert_eq!(reaches().collect::<Vec<_>>(), [true, false, false]);
+        let reached = || -> Vec<bool> {
+            (0..3).map(|server| call_counter(&client, server).is_ok()).collect()
+        };
+        assert_eq!(reached(), [true, false, false]);
+
         client.connect_to(&names[1..2]);
         // The end to the first server already exists, so it stays.
-        assert_eq!(reaches().collect::<Vec<_>>(), [true, true, false]);
+        assert_eq!(reached(), [true, true, false]);
         client.disconnect(names[0]);
-        assert_eq!(reaches().collect::<Vec<_>>(), [false, true, false]);
+        assert_eq!(reached(), [false, true, false]);
+
         client.connect_all();
-        assert_eq!(reaches().collect::<Vec<_>>(), [true, true, true]);
+        assert_eq!(reached(), [true, true, true]);
         client.disconnect_all();
-        assert_eq!(reaches().collect::<Vec<_>>(), [false, false, false]);
+        assert_eq!(reached(), [false, false, false]);
+
+        // A client may also start without any server.
         let other = cluster.make_client_to(&[]);
-        assert_eq!(other.call::<Count>(names[0], &()), Err(CallError::NoReply));
+        assert_eq!(call_counter(&other, 0), Err(CallError::NoReply));
         other.connect_all();
-        assert!(other.call::<Count>(names[0], &()).is_ok());
+        assert!(call_counter(&other, 0).is_ok());
+
+        // Deleting it cuts it off, and deleting it again is harmless.
         cluster.delete_client(&other);
         cluster.delete_client(&other);
-        assert_eq!(other.call::<Count>(names[0], &()), Err(CallError::NoReply));
+        assert_eq!(call_counter(&other, 0), Err(CallError::NoReply));
     });
 }
 
@@ -82,13 +100,16 @@ fn clients_reach_what_they_are_allowed_to() {
 #[test]
 fn further_groups() {
     lab_test!(|| {
-        let (cluster, _) = counter_cluster(1);
-        let seen = std::sync::Arc::<Seen>::default();
-        let theirs = seen.clone();
-        let group = cluster.make_group_start(7, 2, move |_| counter(&theirs));
+        let cluster = counter_cluster(1);
+        let seen = Arc::<Seen>::default();
+        let group = cluster.make_group_start(7, 2, {
+            let seen = Arc::clone(&seen);
+            move |_| counter(&seen)
+        });
         assert_eq!(group.server_names(), [0, 1].map(|i| ServerName::new(7, i)));
         let client = cluster.make_client();
         assert!(client.call::<Count>(ServerName::new(7, 1), &()).is_ok());
+
         cluster.exit_group(7);
         assert!(cluster.find_group(7).is_none());
         assert!(client.call::<Count>(ServerName::new(7, 1), &()).is_err());
@@ -99,14 +120,12 @@ fn further_groups() {
 /// Invalid calls fail the test with a message that explains the mistake.
 #[test]
 fn misuse_is_reported() {
-    let report = |body: fn()| {
-        let run = tester::run(tester::Backend::Sim, 1, &tester::TestOptions::default(), body);
-        run.verdict.report().to_owned()
-    };
-    let twice = report(|| counter_cluster(1).0.group(0).start_server(0));
+    let twice = report_of(|| counter_cluster(1).group(0).start_server(0));
     assert!(twice.contains("server-0-0 is already running: shut it down first"), "{twice}");
-    let beyond = report(|| counter_cluster(2).0.group(0).shutdown_server(2));
+
+    let beyond = report_of(|| counter_cluster(2).group(0).shutdown_server(2));
     assert!(beyond.contains("group 0 has 2 servers, so there is no server 2"), "{beyond}");
-    let unknown = report(|| drop(counter_cluster(1).0.group(4)));
+
+    let unknown = report_of(|| drop(counter_cluster(1).group(4)));
     assert!(unknown.contains("there is no group 4"), "{unknown}");
 }

@@ -1,11 +1,17 @@
-//! The limits of a linearizability check, and tests whose history is no evidence.
+//! Tests of [`History`], which records calls and checks them against a model of the service.
+//!
+//! A slow check must not be mistaken for an endless loop. And a test must not pass if its answers
+//! were never checked, or if it has got none.
 
 use std::time::Duration;
 
 use porcupine::Step;
 use runner::Stopwatch;
-use tester::{Backend, Cluster, ClusterOptions, History, TestOptions, Verdict};
+use tester::{Backend, Cluster, History, TestOptions, Verdict};
 
+use crate::support::{assert_contains, idle_cluster, report_of};
+
+/// A time that the tests here exceed, and one that they never reach.
 const SHORT: Duration = Duration::from_millis(300);
 const LONG: Duration = Duration::from_secs(60);
 
@@ -30,11 +36,12 @@ impl porcupine::Model for Slow {
     }
 }
 
-/// Checks a history of consecutive operations under these limits for CPU time.
-fn verdict(operations: usize, runaway: Duration, standstill: Duration) -> Verdict {
+/// Checks a history of consecutive operations under these limits for CPU time: `runaway` for a task
+/// that never yields, and `standstill` for a virtual clock that does not move.
+fn check_slow_history(operations: usize, runaway: Duration, standstill: Duration) -> Verdict {
     let options = TestOptions::default().without_pauses().cpu_limits(runaway, standstill);
     let outcome = tester::run(Backend::Sim, 1, &options, move || {
-        let cluster = Cluster::new(ClusterOptions::new(1), |_| Vec::new());
+        let cluster = idle_cluster(1);
         let history = History::new(&cluster, Slow);
         let client = history.new_client();
         for _ in 0..operations {
@@ -46,14 +53,15 @@ fn verdict(operations: usize, runaway: Duration, standstill: Duration) -> Verdic
     outcome.verdict
 }
 
+/// The hundred steps take a second, which is well beyond the limit.
 #[test]
 fn a_long_check_is_not_a_runaway() {
-    assert_eq!(verdict(100, SHORT, LONG), Verdict::Pass);
+    assert_eq!(check_slow_history(100, SHORT, LONG), Verdict::Pass);
 }
 
 #[test]
 fn a_check_that_reaches_the_standstill_limit_is_inconclusive() {
-    let verdict = verdict(3000, LONG, SHORT);
+    let verdict = check_slow_history(3000, LONG, SHORT);
     assert!(matches!(verdict, Verdict::Inconclusive(_)), "{verdict:?}");
 }
 
@@ -72,91 +80,131 @@ impl porcupine::Model for Echo {
     }
 }
 
-/// Runs a test on both back ends, and expects this verdict, with this text in the output.
+/// How a test ends, and the reason that it prints.
+#[derive(Clone, Copy, PartialEq)]
+enum Ending {
+    Passed,
+    Skipped(&'static str),
+    Inconclusive(&'static str),
+    Failed(&'static str),
+    Panicked,
+}
+
+/// Runs `body` with a new history, in the simulator and on threads.
 #[track_caller]
-fn assert_ends(word: &str, text: &str, body: fn(&Cluster, History<Echo>)) {
+fn assert_ends(expected: Ending, body: fn(&Cluster, History<Echo>)) {
+    let (word, text) = match expected {
+        Ending::Passed => ("pass", "Passed"),
+        Ending::Skipped(text) => ("pass", text),
+        Ending::Inconclusive(text) => ("inconclusive", text),
+        Ending::Failed(text) => ("fail", text),
+        Ending::Panicked => ("fail", ""),
+    };
+
     for backend in [Backend::Sim, Backend::Threads] {
         let run = tester::run(backend, 1, &TestOptions::default(), move || {
-            let cluster = Cluster::new(ClusterOptions::new(1), |_| Vec::new());
+            let cluster = idle_cluster(1);
             body(&cluster, History::new(&cluster, Echo));
         });
-        assert!(run.verdict.word() == word && run.output.contains(text), "{run:?}");
-        assert_eq!(run.output.contains("Passed"), text == "Passed", "{run:?}");
+        assert_eq!(run.verdict.word(), word, "{run:?}");
+        assert_contains(&run.output, text);
+        assert_eq!(run.output.contains("Passed"), expected == Ending::Passed, "{run:?}");
     }
 }
 
-/// Records a call with the input 1.
-fn record(history: &History<Echo>, answer: Option<u64>) {
-    let _ = history.record(history.new_client(), 1, |_| answer.ok_or(()));
+enum Answer {
+    Right,
+    Wrong,
+    Missing,
+}
+
+/// Records a call by a new client.
+fn record(history: &History<Echo>, answer: Answer) {
+    let _ = history.record(history.new_client(), 1, |input| match answer {
+        Answer::Right => Ok(input),
+        Answer::Wrong => Ok(input + 1),
+        Answer::Missing => Err(()),
+    });
 }
 
 #[test]
 fn answers_that_the_test_has_not_checked_are_checked_at_its_end() {
-    assert_ends("pass", "Passed", |cluster, history| {
-        record(&history, Some(1));
+    assert_ends(Ending::Passed, |cluster, history| {
+        record(&history, Answer::Right);
         cluster.end();
     });
-    assert_ends("fail", "not linearizable", |cluster, history| {
-        record(&history, Some(2));
+    assert_ends(Ending::Failed("not linearizable"), |cluster, history| {
+        record(&history, Answer::Wrong);
         cluster.end();
     });
-    assert_ends("fail", "not linearizable", |_, history| {
-        record(&history, Some(1));
+    assert_ends(Ending::Failed("not linearizable"), |_, history| {
+        record(&history, Answer::Right);
         history.check();
-        record(&history, Some(2));
+        record(&history, Answer::Wrong);
     });
 }
 
 #[test]
 fn a_test_without_any_answer_does_not_pass() {
-    assert_ends("inconclusive", "no call in the history was answered", |cluster, history| {
-        record(&history, None);
+    assert_ends(Ending::Inconclusive("no call in the history was answered"), |cluster, history| {
+        record(&history, Answer::Missing);
         history.check();
         cluster.end();
     });
-    assert_ends("pass", "Skipped -- the history is empty", |_, history| history.check());
-    assert_ends("fail", "", |_, history| {
-        record(&history, None);
+    assert_ends(Ending::Skipped("Skipped -- the history is empty"), |_, history| history.check());
+    assert_ends(Ending::Panicked, |_, history| {
+        record(&history, Answer::Missing);
         panic!("the missing answer must not hide this failure");
     });
 }
 
 #[test]
 fn one_answer_in_any_history_is_enough() {
-    assert_ends("pass", "Passed", |cluster, history| {
-        record(&history, None);
+    assert_ends(Ending::Passed, |cluster, history| {
+        record(&history, Answer::Missing);
         history.check();
-        record(&History::new(cluster, Echo), Some(1));
+        record(&History::new(cluster, Echo), Answer::Right);
         cluster.end();
     });
 }
 
+/// Starts a call by a new client after [`SHORT`], which hangs for the rest of the test.
+fn start_hanging_call(history: &History<Echo>, input: u64) {
+    let history = history.clone();
+    let client = history.new_client();
+    labrt::sleep(SHORT);
+    tester::spawn(move || {
+        history.record(client, input, |_| {
+            labrt::sleep(LONG);
+            Err(())
+        })
+    });
+}
+
+/// The first line of the report of a test that gives up after `limit`. The calls of clerks 0 and 1
+/// have ended by then, while those of clerks 2 and 3, with the inputs 7 and 8, hang.
+fn liveness_failure(limit: Duration) -> String {
+    let report = report_of(move || {
+        let cluster = idle_cluster(1);
+        let history = History::new(&cluster, Echo);
+        record(&history, Answer::Missing);
+        record(&history, Answer::Right);
+        start_hanging_call(&history, 7);
+        start_hanging_call(&history, 8);
+
+        tester::nemesis::within(limit, "it hangs", || false);
+    });
+    report.lines().next().unwrap_or_default().to_owned()
+}
+
 #[test]
 fn a_failure_of_liveness_names_the_call_that_has_waited_longest() {
-    let first_line = |limit: Duration| {
-        let run = tester::run(Backend::Sim, 1, &TestOptions::default(), move || {
-            let cluster = Cluster::new(ClusterOptions::new(1), |_| Vec::new());
-            let history = History::new(&cluster, Echo);
-            record(&history, None);
-            record(&history, Some(1));
-            for input in [7, 8] {
-                let (history, client) = (history.clone(), history.new_client());
-                labrt::sleep(SHORT);
-                tester::spawn(move || {
-                    history.record(client, input, |_| {
-                        labrt::sleep(LONG);
-                        Err(())
-                    })
-                });
-            }
-            tester::nemesis::within(limit, "it hangs", || false);
-        });
-        run.verdict.report().lines().next().unwrap_or_default().to_owned()
-    };
-    let line = first_line(Duration::from_secs(2));
-    assert!(
-        line.contains("it hangs; clerk 2 has waited since 0.3") && line.contains(" s for 7"),
-        "{line}"
-    );
-    assert!(first_line(SHORT).contains("it hangs at "), "{}", first_line(SHORT));
+    let line = liveness_failure(Duration::from_secs(2));
+    assert_contains(&line, "it hangs; clerk 2 has waited since 0.3");
+    assert_contains(&line, " s for 7");
+}
+
+#[test]
+fn a_failure_of_liveness_names_no_call_that_has_waited_only_briefly() {
+    assert_contains(&liveness_failure(SHORT), "it hangs at ");
 }

@@ -1,5 +1,9 @@
-//! The key/value harness: recording, workloads, verdicts, files.
+//! The harness of the versioned key/value service: its verdicts, history files and workloads.
+//!
+//! The verdicts are tested on hand-written histories of one key. The other tests run clerks against
+//! a single correct server.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use kvapi::{Clerk as _, Error, Version};
@@ -7,87 +11,121 @@ use labrt::Instant;
 use tester::kv::{
     Answer, ClientResult, Entry, GenericTest, KvHarness, Legality, Op, Request, judge_history,
 };
-use tester::{Backend, TestOptions, lab_test, randstring};
+use tester::{lab_test, randstring};
 
-use super::service::{Flaw, KvClerk, kv_cluster};
+use crate::service::{Delivery, Flaw, KvClerk, kv_cluster, kv_harness};
+use crate::support::{assert_contains, report_of, simulate};
 
-fn harness(reliable: bool) -> KvHarness {
-    KvHarness::new(kv_cluster(reliable, Flaw::None), KvClerk::new, false)
+fn start_harness(delivery: Delivery) -> KvHarness {
+    kv_harness(kv_cluster(delivery, Flaw::None))
 }
 
-fn op(client: i64, call: u64, end: u64, request: Request, answer: Answer) -> Op {
-    let returned = Some((Instant::from_nanos(end), answer));
-    Op { client, request, call: Instant::from_nanos(call), returned }
+/// A request and its answer.
+struct Call {
+    request: Request,
+    answer: Answer,
 }
 
-fn get(value: &str, version: u64) -> (Request, Answer) {
+impl Call {
+    fn failing_with(self, error: Error) -> Call {
+        Call { answer: Answer::Failed(error), ..self }
+    }
+
+    /// This call as an operation of `client`, from its call to its return in nanoseconds.
+    fn by(&self, client: i64, time: Range<u64>) -> Op {
+        Op {
+            client,
+            request: self.request.clone(),
+            call: Instant::from_nanos(time.start),
+            returned: Some((Instant::from_nanos(time.end), self.answer.clone())),
+        }
+    }
+}
+
+/// A Get that returns this value and version.
+fn get(value: &str, version: u64) -> Call {
     let answer = Answer::Value(value.to_owned(), Version::new(version));
-    (Request::Get { key: "k".to_owned() }, answer)
+    Call { request: Request::Get { key: "k".to_owned() }, answer }
 }
 
-fn put(value: &str, version: u64, answer: Answer) -> (Request, Answer) {
-    let (key, value, version) = ("k".to_owned(), value.to_owned(), Version::new(version));
-    (Request::Put { key, value, version }, answer)
+fn get_of_absent_key() -> Call {
+    get("", 0).failing_with(Error::NoKey)
 }
 
-fn sequential(steps: &[(Request, Answer)]) -> Legality {
-    let ops: Vec<Op> = (0_u64..)
-        .zip(steps)
-        .map(|(at, (request, answer))| op(0, 10 * at, 10 * at + 5, request.clone(), answer.clone()))
-        .collect();
+/// A Put that replaces this version, and succeeds.
+fn put(value: &str, version: u64) -> Call {
+    let version = Version::new(version);
+    let request = Request::Put { key: "k".to_owned(), value: value.to_owned(), version };
+    Call { request, answer: Answer::Done }
+}
+
+/// The verdict on one client that makes these calls one after the other.
+fn judge_sequence(calls: &[Call]) -> Legality {
+    let starts = (0..).step_by(10);
+    let ops: Vec<Op> =
+        starts.zip(calls).map(|(start, call)| call.by(0, start..start + 5)).collect();
     judge_history(&ops)
 }
 
+#[track_caller]
+fn assert_legal(calls: &[Call]) {
+    assert_eq!(judge_sequence(calls), Legality::Legal);
+}
+
+#[track_caller]
+fn assert_illegal(calls: &[Call]) {
+    assert!(matches!(judge_sequence(calls), Legality::Illegal(_)));
+}
+
 #[test]
-fn judgements() {
-    let failed = Answer::Failed;
-    assert_eq!(sequential(&[put("a", 0, Answer::Done), get("a", 1)]), Legality::Legal);
-    let missing = (get("", 0).0, failed(Error::NoKey));
-    assert_eq!(sequential(&[missing.clone(), put("a", 0, Answer::Done)]), Legality::Legal);
-    let illegal = |steps: &[_]| assert!(matches!(sequential(steps), Legality::Illegal(_)));
-    illegal(&[put("a", 0, Answer::Done), missing]);
-    // Stricter than the course's model: the version in the answer to a get counts.
-    illegal(&[put("a", 0, Answer::Done), get("a", 2)]);
-    illegal(&[put("a", 0, Answer::Done), put("b", 1, failed(Error::Version))]);
-    illegal(&[put("a", 0, failed(Error::WrongLeader))]);
-    illegal(&[put("a", 0, failed(Error::Version)), get("a", 1)]);
-    // A put with the right version takes effect. "Maybe" leaves open only whether the version was
-    // right.
-    let maybe = put("b", 1, failed(Error::Maybe));
-    assert_eq!(
-        sequential(&[put("a", 0, Answer::Done), maybe.clone(), get("b", 2)]),
-        Legality::Legal
-    );
-    illegal(&[put("a", 0, Answer::Done), maybe, get("a", 1)]);
-    let refused = put("b", 0, failed(Error::Maybe));
-    assert_eq!(sequential(&[put("a", 0, Answer::Done), refused, get("a", 1)]), Legality::Legal);
+fn a_key_exists_from_its_first_put_on() {
+    assert_legal(&[put("a", 0), get("a", 1)]);
+    assert_legal(&[get_of_absent_key(), put("a", 0)]);
+    assert_illegal(&[put("a", 0), get_of_absent_key()]);
+}
+
+/// This is stricter than the course's model.
+#[test]
+fn a_get_must_return_the_right_version() {
+    assert_illegal(&[put("a", 0), get("a", 2)]);
+}
+
+#[test]
+fn a_put_with_the_right_version_is_not_rejected() {
+    assert_illegal(&[put("a", 0), put("b", 1).failing_with(Error::Version)]);
+    assert_illegal(&[put("a", 0).failing_with(Error::WrongLeader)]);
+    assert_illegal(&[put("a", 0).failing_with(Error::Version), get("a", 1)]);
+}
+
+/// `ErrMaybe` leaves open only whether the version was right.
+#[test]
+fn an_uncertain_put_takes_effect_exactly_if_its_version_is_right() {
+    assert_legal(&[put("a", 0), put("b", 1).failing_with(Error::Maybe), get("b", 2)]);
+    assert_illegal(&[put("a", 0), put("b", 1).failing_with(Error::Maybe), get("a", 1)]);
+    assert_legal(&[put("a", 0), put("b", 0).failing_with(Error::Maybe), get("a", 1)]);
 }
 
 /// A history that cannot be checked is undecided, never legal.
 #[test]
 fn a_client_that_overlaps_itself_is_undecided() {
-    let (request, answer) = put("a", 0, Answer::Done);
-    let (read, seen) = get("a", 1);
-    let ops = [op(3, 0, 10, request, answer), op(3, 5, 15, read, seen)];
+    let ops = [put("a", 0).by(3, 0..10), get("a", 1).by(3, 5..15)];
     assert!(matches!(judge_history(&ops), Legality::Undecided(_)));
 }
 
 /// A put that never returned may have taken effect at any time since its call, or not at all.
 #[test]
 fn an_open_put_may_have_taken_effect() {
-    let (request, _) = put("a", 0, Answer::Done);
-    let open = Op { client: 1, request, call: Instant::from_nanos(0), returned: None };
-    let (read, seen) = get("a", 1);
-    let later = op(0, 1_000, 1_001, read.clone(), seen);
-    assert_eq!(judge_history(&[open.clone(), later]), Legality::Legal);
-    let not_seen = op(0, 1_000, 1_001, read, Answer::Failed(Error::NoKey));
-    assert_eq!(judge_history(&[open, not_seen]), Legality::Legal);
+    let open_put = Op { returned: None, ..put("a", 0).by(1, 0..1) };
+    for later_get in [get("a", 1), get_of_absent_key()] {
+        let ops = [open_put.clone(), later_get.by(0, 1_000..1_001)];
+        assert_eq!(judge_history(&ops), Legality::Legal);
+    }
 }
 
 #[test]
 fn a_history_in_a_file_is_the_same_history() {
     lab_test!(|| {
-        let harness = harness(true);
+        let harness = start_harness(Delivery::Reliable);
         let clerk = harness.make_clerk();
         let mut version = Version::ZERO;
         assert_eq!(harness.get(&clerk, "x"), Err(Error::NoKey));
@@ -96,6 +134,7 @@ fn a_history_in_a_file_is_the_same_history() {
             harness.check_get(&clerk, "x", value, version);
         }
         assert_eq!(harness.put(&clerk, "x", "late", Version::ZERO), Err(Error::Version));
+
         let temporary = tempfile::tempdir().unwrap();
         let path = temporary.path().join("history.jsonl");
         harness.log().write_json_lines(&path).unwrap();
@@ -110,10 +149,15 @@ fn bad_history_files_name_the_line() {
     let temporary = tempfile::tempdir().unwrap();
     let path = temporary.path().join("history.jsonl");
     let error = |line: &str| {
-        let good = r#"{"client":1,"op":"put","key":"k","value":"v","version":0,"err":"OK","call":1,"return":2,"new":3}"#;
+        // The bad line comes third, after one with an unknown field and a blank one.
+        let good = concat!(
+            r#"{"client":1,"op":"put","key":"k","value":"v","version":0,"err":"OK","#,
+            r#""call":1,"return":2,"new":3}"#
+        );
         std::fs::write(&path, format!("{good}\n\n{line}\n")).unwrap();
         Op::read_json_lines(&path).unwrap_err().to_string()
     };
+
     assert!(error("{").starts_with("line 3: "));
     assert!(error(r#"{"client":1,"op":"add","key":"k","call":1}"#).contains("\"add\""));
     assert!(
@@ -122,87 +166,92 @@ fn bad_history_files_name_the_line() {
     );
 }
 
-/// The course's workload on a network that loses messages. The counted puts agree with the final
-/// version, and #Ops agrees with the history.
+/// Runs the course's workload, in which four clients compete for one key. Their counted Puts must
+/// agree with its final version.
+fn compete_for_a_key(delivery: Delivery) {
+    let harness = start_harness(delivery);
+    harness.cluster().begin("Test: competing clients");
+    let keys = tester::kv::make_keys(1);
+    let results = harness.spawn_clients_and_wait(4, Duration::from_secs(1), {
+        let harness = harness.clone();
+        move |me, clerk, done| harness.one_client_put(me as i64, clerk, &keys, done)
+    });
+
+    // Every client succeeds at times, and only lost messages make a Put uncertain.
+    let is_reliable = delivery == Delivery::Reliable;
+    assert_eq!(results.len(), 4);
+    assert!(results.iter().all(|result| result.ok > 0), "{results:?}");
+    assert_eq!(results.iter().all(|result| result.maybe == 0), is_reliable, "{results:?}");
+
+    let clerk = harness.make_clerk();
+    harness.check_put_concurrent(&clerk, "k0", &results, &mut ClientResult::default(), is_reliable);
+    harness.cleanup();
+}
+
 #[test]
-fn competing_clients() {
-    for reliable in [true, false] {
-        let body = move || {
-            let harness = harness(reliable);
-            harness.cluster().begin("Test: competing clients");
-            let keys = tester::kv::make_keys(1);
-            let theirs = harness.clone();
-            let results = harness.spawn_clients_and_wait(
-                4,
-                Duration::from_secs(1),
-                move |me, clerk, done| theirs.one_client_put(me as i64, clerk, &keys, done),
-            );
-            assert_eq!(results.len(), 4);
-            assert!(results.iter().all(|result| result.ok > 0), "{results:?}");
-            let maybe: u64 = results.iter().map(|result| result.maybe).sum();
-            assert_eq!(maybe > 0, !reliable, "{results:?}");
-            let clerk = harness.make_clerk();
-            let mut total = ClientResult::default();
-            harness.check_put_concurrent(&clerk, "k0", &results, &mut total, reliable);
-            harness.cleanup();
-        };
-        let outcome = tester::run(Backend::Sim, 1, &TestOptions::default(), body);
+fn the_operations_of_competing_clients_are_counted() {
+    for delivery in [Delivery::Reliable, Delivery::Lossy] {
+        let outcome = simulate(move || compete_for_a_key(delivery));
         assert!(outcome.verdict.is_pass(), "{}", outcome.verdict.report());
-        let shown: u64 = outcome
-            .output
-            .split("#Ops")
-            .nth(1)
-            .unwrap()
-            .trim_start()
-            .split(' ')
-            .next()
-            .unwrap()
-            .parse()
-            .unwrap();
-        assert_eq!(shown, outcome.ops);
         assert!(outcome.ops > 100);
+
+        let (_, after_label) = outcome.output.split_once("#Ops").unwrap();
+        let printed_ops = after_label.split_whitespace().next().unwrap();
+        assert_eq!(printed_ops, outcome.ops.to_string());
     }
 }
 
-/// The checks detect one put too many and a wrong entry.
 #[test]
-fn the_checks_can_fail() {
-    let report = |body: fn(&KvHarness)| {
-        let run =
-            tester::run(Backend::Sim, 1, &TestOptions::default(), move || body(&harness(true)));
-        run.verdict.report().to_owned()
-    };
-    let entry = |version| serde_json::to_string(&Entry { id: 1, version }).unwrap();
-    assert_eq!(entry(7), r#"{"Id":1,"V":7}"#);
-    let counted = report(|harness| {
+fn an_entry_has_the_json_form_of_the_course() {
+    let json = serde_json::to_string(&Entry { id: 1, version: 7 }).unwrap();
+    assert_eq!(json, r#"{"Id":1,"V":7}"#);
+}
+
+/// The report of a test that makes `puts` Puts, and then checks a claim of `claimed` successes as
+/// it would on this kind of network.
+fn report_of_miscount(puts: u64, claimed: u64, delivery: Delivery) -> String {
+    report_of(move || {
+        let harness = start_harness(Delivery::Reliable);
         let clerk = harness.make_clerk();
-        let put = Entry { id: 1, version: 0 };
-        harness.put_json(&clerk, "k", &put, Version::ZERO).unwrap();
-        let one = ClientResult { ok: 2, maybe: 0 };
-        harness.check_put_concurrent(&clerk, "k", &[one], &mut ClientResult::default(), true);
-    });
-    assert!(counted.contains("k has version 1, but 2 puts returned OK"), "{counted}");
-    let too_many = report(|harness| {
-        let clerk = harness.make_clerk();
-        let put = Entry { id: 1, version: 0 };
-        harness.put_json(&clerk, "k", &put, Version::ZERO).unwrap();
-        harness.put_json(&clerk, "k", &put, Version::new(1)).unwrap();
-        let one = ClientResult { ok: 1, maybe: 0 };
-        harness.check_put_concurrent(&clerk, "k", &[one], &mut ClientResult::default(), false);
-    });
-    assert!(too_many.contains("k has version 2, but only 1 puts returned OK and 0"), "{too_many}");
-    let wrong = report(|harness| {
+        for version in (0..puts).map(Version::new) {
+            harness.put_json(&clerk, "k", &Entry { id: 1, version: 0 }, version).unwrap();
+        }
+
+        let results = [ClientResult { ok: claimed, maybe: 0 }];
+        let mut total = ClientResult::default();
+        let is_reliable = delivery == Delivery::Reliable;
+        harness.check_put_concurrent(&clerk, "k", &results, &mut total, is_reliable);
+    })
+}
+
+#[test]
+fn a_lost_put_is_detected_on_a_reliable_network() {
+    let report = report_of_miscount(1, 2, Delivery::Reliable);
+    assert_contains(&report, "k has version 1, but 2 puts returned OK");
+}
+
+#[test]
+fn a_put_too_many_is_detected_on_any_network() {
+    let report = report_of_miscount(2, 1, Delivery::Lossy);
+    assert_contains(&report, "k has version 2, but only 1 puts returned OK and 0");
+}
+
+#[test]
+fn check_get_detects_a_wrong_version() {
+    let report = report_of(|| {
+        let harness = start_harness(Delivery::Reliable);
         let clerk = harness.make_clerk();
         harness.put(&clerk, "k", "a", Version::ZERO).unwrap();
         harness.check_get(&clerk, "k", "a", Version::new(2));
     });
-    assert!(wrong.contains("expected \"a\" at version 2"), "{wrong}");
+    assert_contains(&report, "expected \"a\" at version 2");
 }
 
+/// Each of the ten keys gets a Put and a Get, and only the Gets count as operations.
 #[test]
 fn spread_puts_are_recorded_but_not_counted() {
-    let outcome = tester::run(Backend::Sim, 1, &TestOptions::default(), || {
-        let harness = harness(true);
+    let outcome = simulate(|| {
+        let harness = start_harness(Delivery::Reliable);
         let clerk = harness.make_clerk();
         let (keys, values) = harness.spread_puts(&clerk, 10);
         assert_eq!((keys.len(), values[3].len()), (10, 20));
@@ -217,14 +266,15 @@ fn spread_puts_are_recorded_but_not_counted() {
 #[test]
 fn one_clerk_in_two_tasks() {
     lab_test!(|| {
-        let harness = harness(true);
+        let harness = start_harness(Delivery::Reliable);
         let clerk = harness.make_clerk();
-        let tasks: Vec<_> = (0..5)
-            .map(|i| {
-                let (harness, clerk) = (harness.clone(), clerk.clone());
-                tester::spawn(move || harness.put(&clerk, &format!("k{i}"), "v", Version::ZERO))
-            })
-            .collect();
+
+        let mut tasks = Vec::new();
+        for key in tester::kv::make_keys(5) {
+            let harness = harness.clone();
+            let clerk = clerk.clone();
+            tasks.push(tester::spawn(move || harness.put(&clerk, &key, "v", Version::ZERO)));
+        }
         for task in tasks {
             task.join().unwrap().unwrap();
         }
@@ -236,7 +286,7 @@ fn one_clerk_in_two_tasks() {
 #[test]
 fn a_test_without_cleanup_may_write_through_a_clerk_of_its_own() {
     lab_test!(|| {
-        let harness = harness(true);
+        let harness = start_harness(Delivery::Reliable);
         let client = harness.cluster().make_client();
         let servers = client.ends_to(&harness.cluster().group(0).server_names());
         KvClerk::new(&client, servers).put("k", "v", Version::ZERO).unwrap();
@@ -248,8 +298,8 @@ fn a_test_without_cleanup_may_write_through_a_clerk_of_its_own() {
 #[test]
 fn a_test_without_cleanup_may_write_through_a_second_harness() {
     lab_test!(|| {
-        let reader = harness(true);
-        let writer = KvHarness::new(reader.cluster().clone(), KvClerk::new, false);
+        let reader = start_harness(Delivery::Reliable);
+        let writer = kv_harness(reader.cluster().clone());
         writer.put(&writer.make_clerk(), "k", "v", Version::ZERO).unwrap();
 
         reader.check_get(&reader.make_clerk(), "k", "v", Version::new(1));
@@ -259,15 +309,15 @@ fn a_test_without_cleanup_may_write_through_a_second_harness() {
 #[test]
 fn lists_that_clients_append_to() {
     lab_test!(|| {
-        let harness = harness(true);
+        let harness = start_harness(Delivery::Reliable);
         let clerk = harness.make_clerk();
         harness.put(&clerk, "k", "[]", Version::ZERO).unwrap();
-        let theirs = harness.clone();
-        let results = harness.spawn_clients_and_wait(
-            3,
-            Duration::from_millis(100),
-            move |me, clerk, done| theirs.one_client_append(me, clerk, done),
-        );
+
+        let results = harness.spawn_clients_and_wait(3, Duration::from_millis(100), {
+            let harness = harness.clone();
+            move |me, clerk, done| harness.one_client_append(me, clerk, done)
+        });
+
         let (version, list) = harness.get_json::<Vec<_>>(&clerk, "k");
         harness.check_appends(&list, 3, &results, version);
         harness.cleanup();
@@ -275,9 +325,10 @@ fn lists_that_clients_append_to() {
 }
 
 #[test]
-fn titles() {
+fn a_title_lists_the_features_of_its_test() {
     let basic = GenericTest::new("4B basic");
     assert_eq!(basic.title(), "Test: one client (4B basic)");
+
     let everything = GenericTest {
         clients: 15,
         crash: true,
@@ -288,6 +339,7 @@ fn titles() {
     };
     let title = "Test: restarts, partitions, snapshots, random keys, many clients (4C x)";
     assert_eq!(everything.title(), title);
+
     let rpc = GenericTest {
         clients: 0,
         max_raft_state: Some(1000),

@@ -4,13 +4,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use labrpc::{Method, Service};
+use labrpc::{CallError, Method, Service};
 use labrt::{Mutex, Persister};
 use tester::{
-    Backend, Cluster, ClusterOptions, Hosted, ServerName, ServerSetup, TestOptions, hosted,
+    Backend, Client, Cluster, ClusterOptions, Hosted, ServerName, ServerSetup, TestOptions, hosted,
     lab_test,
 };
 
+use crate::support::{assert_passes, report_of};
+
+/// Saves a text as the server's Raft state, together with the snapshot `snap`.
 enum Save {}
 impl Method for Save {
     const SERVICE: &'static str = "Disk";
@@ -19,17 +22,23 @@ impl Method for Save {
     type Reply = ();
 }
 
+/// Starts a server that answers [`Save`], and writes to its disk once more when it is killed.
 fn disk_server(setup: ServerSetup) -> Vec<Box<dyn Hosted>> {
     let disk = setup.persister.clone();
-    let save = Service::new("Disk").method::<Save>(move |text: String| {
+    let service = Service::new("Disk").method::<Save>(move |text: String| {
         disk.save(text.into_bytes(), Some(b"snap".to_vec())).unwrap()
     });
+
     // The data that it writes while it is killed comes after its disk was copied.
     let disk = setup.persister;
-    vec![hosted([save], move || disk.save(b"written while dying".to_vec(), None).unwrap())]
+    vec![hosted([service], move || disk.save(b"written while dying".to_vec(), None).unwrap())]
 }
 
-fn state(disk: &Persister) -> String {
+fn save(client: &Client, server: usize, text: &str) -> Result<(), CallError> {
+    client.call::<Save>(ServerName::new(0, server), &text.to_owned())
+}
+
+fn saved_text(disk: &Persister) -> String {
     String::from_utf8(disk.read_raft_state()).unwrap()
 }
 
@@ -40,18 +49,21 @@ fn a_restart_finds_what_was_saved_before_the_shutdown() {
         let group = cluster.group(0);
         assert_eq!((group.log_size(), group.snapshot_size()), (0, 0));
         let client = cluster.make_client();
-        client.call::<Save>(ServerName::new(0, 1), &"first life".to_owned()).unwrap();
-        assert_eq!((group.log_size(), group.snapshot_size()), (10, 4));
-        let old = group.persister(1);
+        save(&client, 1, "first life").unwrap();
+        assert_eq!((group.log_size(), group.snapshot_size()), ("first life".len(), "snap".len()));
+
+        // The write of the dying server does not reach the disk that the group keeps.
+        let old_disk = group.persister(1);
         group.shutdown_server(1);
-        assert_eq!(state(&old), "written while dying");
-        assert_eq!(state(&group.persister(1)), "first life");
-        assert_eq!(group.log_size(), 10);
+        assert_eq!(saved_text(&old_disk), "written while dying");
+        assert_eq!(saved_text(&group.persister(1)), "first life");
+        assert_eq!(group.log_size(), "first life".len());
+
         group.start_server(1);
-        assert_eq!(state(&group.persister(1)), "first life");
-        client.call::<Save>(ServerName::new(0, 1), &"second".to_owned()).unwrap();
-        assert_eq!(state(&group.persister(1)), "second");
-        assert_eq!(state(&group.persister(0)), "");
+        assert_eq!(saved_text(&group.persister(1)), "first life");
+        save(&client, 1, "second").unwrap();
+        assert_eq!(saved_text(&group.persister(1)), "second");
+        assert_eq!(saved_text(&group.persister(0)), "");
     });
 }
 
@@ -59,21 +71,22 @@ fn a_restart_finds_what_was_saved_before_the_shutdown() {
 /// happen.
 #[test]
 fn a_crash_kills_without_telling() {
-    let outcome = tester::run(Backend::Sim, 1, &TestOptions::default(), || {
+    assert_passes(|| {
         let cluster = Cluster::new(ClusterOptions::new(1), disk_server);
         let group = cluster.group(0);
         let client = cluster.make_client();
-        client.call::<Save>(ServerName::new(0, 0), &"kept".to_owned()).unwrap();
-        let old = group.persister(0);
+        save(&client, 0, "kept").unwrap();
+
+        let old_disk = group.persister(0);
         group.crash_server(0).unwrap();
-        assert_eq!(state(&old), "kept");
-        assert!(client.call::<Save>(ServerName::new(0, 0), &"lost".to_owned()).is_err());
+        assert_eq!(saved_text(&old_disk), "kept");
+        assert!(save(&client, 0, "lost").is_err());
         assert!(!group.is_running(0));
+
         group.start_server(0);
-        assert_eq!(state(&group.persister(0)), "kept");
-        client.call::<Save>(ServerName::new(0, 0), &"again".to_owned()).unwrap();
+        assert_eq!(saved_text(&group.persister(0)), "kept");
+        save(&client, 0, "again").unwrap();
     });
-    assert!(outcome.verdict.is_pass(), "{}", outcome.verdict.report());
 }
 
 #[test]
@@ -96,27 +109,36 @@ fn no_positive_reply_once_the_kill_begins() {
         type Args = ();
         type Reply = ();
     }
+
     lab_test!(|| {
-        let order = Arc::new(Mutex::new(Vec::new()));
-        let theirs = Arc::clone(&order);
-        let cluster = Cluster::new(ClusterOptions::new(1), move |_| {
-            let (one, two) = (Arc::clone(&theirs), Arc::clone(&theirs));
-            let slow =
-                Service::new("Slow").method::<Slow>(|()| labrt::sleep(Duration::from_millis(30)));
-            vec![
-                hosted([slow], move || {
-                    one.lock().push("first");
-                    labrt::sleep(Duration::from_millis(200));
-                }),
-                hosted([], move || two.lock().push("second")),
-            ]
+        // The server has two parts. Killing the first takes much longer than its handler.
+        let killed = Arc::new(Mutex::new(Vec::new()));
+        let cluster = Cluster::new(ClusterOptions::new(1), {
+            let killed = Arc::clone(&killed);
+            move |_| {
+                let service = Service::new("Slow")
+                    .method::<Slow>(|()| labrt::sleep(Duration::from_millis(30)));
+                let first = hosted([service], {
+                    let killed = Arc::clone(&killed);
+                    move || {
+                        killed.lock().push("first");
+                        labrt::sleep(Duration::from_millis(200));
+                    }
+                });
+                let killed = Arc::clone(&killed);
+                let second = hosted([], move || killed.lock().push("second"));
+                vec![first, second]
+            }
         });
+
+        // Shut the server down while the handler runs.
         let client = cluster.make_client();
         let call = tester::spawn(move || client.call::<Slow>(ServerName::new(0, 0), &()));
         labrt::sleep(Duration::from_millis(10));
         cluster.group(0).shutdown_server(0);
+
         assert!(call.join().unwrap().is_err());
-        assert_eq!(*order.lock(), ["first", "second"]);
+        assert_eq!(*killed.lock(), ["first", "second"]);
     });
 }
 
@@ -135,8 +157,8 @@ fn a_task_that_outlives_its_server_is_a_leak() {
             vec![hosted([], || {})]
         });
     }
-    let outcome = tester::run(Backend::Sim, 1, &TestOptions::default(), body);
-    let report = outcome.verdict.report();
+
+    let report = report_of(body);
     assert!(
         report.contains("still have running tasks 10 s after they were killed: server-0-1 (1)"),
         "{report}"
@@ -154,7 +176,8 @@ fn a_leak_of_an_earlier_life_is_found() {
         cluster.group(0).shutdown();
         cluster.group(0).start_server(0);
     }
-    let outcome = tester::run(Backend::Sim, 1, &TestOptions::default(), body);
-    let report = outcome.verdict.report();
+
+    // The server is listed once for each start, with its number of tasks.
+    let report = report_of(body);
     assert!(report.contains("server-0-0 (1), server-0-0 (1)"), "{report}");
 }

@@ -1,4 +1,5 @@
-//! Tests of the test kit itself, with a service that is as small as possible.
+//! Tests of the test framework itself. Most of them run a small test, and inspect its outcome.
+//! `support` has the ways to do that, and `service` the minimal services that those tests use.
 
 mod annotations;
 mod append;
@@ -20,3 +21,4 @@ mod runs;
 mod service;
 mod skips;
 mod statistics;
+mod support;

@@ -7,9 +7,11 @@ use labrpc::{ClientEnd, Method, Responder, Service};
 use labrt::{Persister, Write};
 use tester::nemesis::{Limits, Nemesis, Schedule};
 use tester::oracle::Budgets;
-use tester::{Backend, Cluster, ClusterOptions, GROUP_0, ServerSetup, TestOptions, hosted};
+use tester::{Cluster, ClusterOptions, GROUP_0, Hosted, ServerSetup, hosted};
 
-/// Takes bytes.
+use crate::support::report_of;
+
+/// Takes bytes, and answers immediately.
 enum Sink {}
 impl Method for Sink {
     const SERVICE: &'static str = "Sink";
@@ -19,8 +21,8 @@ impl Method for Sink {
 }
 
 /// Takes bytes and never answers.
-enum Abyss {}
-impl Method for Abyss {
+enum Unanswered {}
+impl Method for Unanswered {
     const SERVICE: &'static str = "Sink";
     const METHOD: &'static str = "Swallow";
     type Args = Vec<u8>;
@@ -35,9 +37,9 @@ enum Waste {
     Calls,
     /// 100 kB with each heartbeat.
     Bytes,
-    /// Makes ten calls per second to a server that does not answer.
+    /// Small calls that are never answered, 20 a second.
     OpenCalls,
-    /// The same with 50 kB each.
+    /// Calls of 50 kB that are never answered, 10 a second.
     OpenBytes,
     /// Thirty tasks a second that never end.
     Tasks,
@@ -45,22 +47,29 @@ enum Waste {
     Log,
 }
 
-fn waste(waste: Waste, peer: &ClientEnd, disk: &Persister) {
+/// Wastes a little every 100 ms, for ever.
+fn keep_wasting(waste: Waste, peer: &ClientEnd, disk: &Persister) {
     let bytes = |n: usize| vec![7_u8; n];
     loop {
         match waste {
             Waste::Nothing => return,
             Waste::Calls => {
-                (0..50).for_each(|_| peer.call_then::<Sink>(&bytes(10), drop));
+                for _ in 0..50 {
+                    peer.call_then::<Sink>(&bytes(10), drop);
+                }
             }
             Waste::Bytes => peer.call_then::<Sink>(&bytes(100_000), drop),
             Waste::OpenCalls => {
-                (0..2).for_each(|_| peer.call_then::<Abyss>(&bytes(10), drop));
+                for _ in 0..2 {
+                    peer.call_then::<Unanswered>(&bytes(10), drop);
+                }
             }
-            Waste::OpenBytes => peer.call_then::<Abyss>(&bytes(50_000), drop),
-            Waste::Tasks => (0..3).for_each(|_| {
-                drop(labrt::spawn(|| labrt::sleep(Duration::from_secs(1000))));
-            }),
+            Waste::OpenBytes => peer.call_then::<Unanswered>(&bytes(50_000), drop),
+            Waste::Tasks => {
+                for _ in 0..3 {
+                    labrt::spawn(|| labrt::sleep(Duration::from_secs(1000)));
+                }
+            }
             Waste::Log => {
                 let write = Write { append: vec![bytes(1000).into()], ..Write::default() };
                 disk.write(write).unwrap();
@@ -70,25 +79,33 @@ fn waste(waste: Waste, peer: &ClientEnd, disk: &Persister) {
     }
 }
 
+/// Starts a server. Server 0 directs its waste at server 1.
+fn start_server(setup: &ServerSetup, waste: Waste) -> Vec<Box<dyn Hosted>> {
+    if setup.me == 0 {
+        let peer = setup.peers[1].clone();
+        let disk = setup.persister.clone();
+        labrt::spawn(move || {
+            labrt::sleep(Duration::from_millis(10)); // until the servers are connected
+            keep_wasting(waste, &peer, &disk);
+        });
+    }
+
+    // A call stays open for as long as its responder exists.
+    let responders = labrt::Mutex::new(Vec::new());
+    let service = Service::new("Sink").method::<Sink>(|_| ()).deferred_method::<Unanswered>(
+        move |_, responder: Responder<Unanswered>| responders.lock().push(responder),
+    );
+    vec![hosted([service], || {})]
+}
+
 /// The report of a run of 15 s in which server 0 wastes resources in the given way, and a client
 /// waits for the given time.
-fn report(how: Waste, waits: Duration) -> String {
-    let run = tester::run(Backend::Sim, 1, &TestOptions::default(), move || {
-        let start = move |setup: ServerSetup| {
-            let (peer, disk) = (setup.peers[1].clone(), setup.persister.clone());
-            if setup.me == 0 {
-                labrt::spawn(move || {
-                    labrt::sleep(Duration::from_millis(10));
-                    waste(how, &peer, &disk);
-                });
-            }
-            let unanswered = labrt::Mutex::new(Vec::new());
-            let service = Service::new("Sink").method::<Sink>(|_| ()).deferred_method::<Abyss>(
-                move |_, caller: Responder<Abyss>| unanswered.lock().push(caller),
-            );
-            vec![hosted([service], || {})]
-        };
-        let cluster = Cluster::new(ClusterOptions::new(3), start);
+fn report(waste: Waste, client_wait: Duration) -> String {
+    report_of(move || {
+        let cluster =
+            Cluster::new(ClusterOptions::new(3), move |setup| start_server(&setup, waste));
+
+        // The oracle runs for as long as a nemesis does, so start one without faults.
         let schedule = Schedule {
             servers: 3,
             clients: 1,
@@ -98,18 +115,19 @@ fn report(how: Waste, waits: Duration) -> String {
             ..Schedule::generate(1, &Limits::default())
         };
         let mut budgets = Budgets::of(&schedule);
-        if let Waste::OpenBytes = how {
+        if let Waste::OpenBytes = waste {
             budgets.bytes = 1 << 40; // or it would be exceeded first
         }
         let nemesis = Nemesis::start_within(&cluster, GROUP_0, &schedule, Some(budgets), || None);
+
         let waiting = cluster.group(GROUP_0).waiting(|| "a client".to_owned());
-        labrt::sleep(waits);
+        labrt::sleep(client_wait);
         drop(waiting);
         nemesis.finish();
-    });
-    run.verdict.report().to_owned()
+    })
 }
 
+/// A client of three servers may wait for 6 s.
 #[test]
 fn a_cluster_within_its_limits_passes() {
     assert_eq!(report(Waste::Nothing, Duration::from_secs(5)), "");
@@ -118,7 +136,7 @@ fn a_cluster_within_its_limits_passes() {
 /// The report of a violation names the limit, the server, the figures and the faults.
 #[test]
 fn each_waste_is_found_and_named() {
-    for (how, what) in [
+    for (waste, what) in [
         (Waste::Calls, "RPCs"),
         (Waste::Bytes, "bytes"),
         (Waste::OpenCalls, "RPCs without an answer"),
@@ -126,9 +144,9 @@ fn each_waste_is_found_and_named() {
         (Waste::Tasks, "tasks"),
         (Waste::Log, "log bytes"),
     ] {
-        let report = report(how, Duration::ZERO);
+        let report = report(waste, Duration::ZERO);
         let line = report.lines().next().unwrap_or_default();
-        assert!(line.contains(&format!("limit on {what} exceeded: S0 has ")), "{how:?}: {line}");
+        assert!(line.contains(&format!("limit on {what} exceeded: S0 has ")), "{waste:?}: {line}");
         assert!(line.contains(" are allowed; nobody leads; faults in force: none"), "{line}");
     }
 }

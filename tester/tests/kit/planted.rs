@@ -1,14 +1,18 @@
-//! Puts wrong answers into recorded runs. The verdict must find all of them.
+//! Tests the linearizability check on real histories. Clients compete for one key of a correct
+//! server. One answer in their history is then replaced with a wrong one, which the check must
+//! find.
+
+use std::time::Duration;
 
 use kvapi::{Error, Version};
-use runner::{Settings, TestId, TestOptions};
 use tester::kv::{Answer, KvHarness, Legality, Op, Request, judge_history};
 
-use super::service::{Flaw, KvClerk, kv_cluster};
+use crate::service::{Delivery, Flaw, kv_cluster, kv_harness};
+use crate::support::run_test_with_seed;
 
 /// The ways in which one answer of a run is made wrong.
 #[derive(Clone, Copy, Debug)]
-enum Planted {
+enum Mistake {
     /// A client's get after its own put returns the value from before that put.
     MissesOwnPut,
     /// A get returns an older version than the same client's previous get.
@@ -19,11 +23,11 @@ enum Planted {
     RefusedIsDone,
 }
 
-const ALL: [Planted; 4] =
-    [Planted::MissesOwnPut, Planted::GoesBack, Planted::OtherValue, Planted::RefusedIsDone];
+const ALL_KINDS: [Mistake; 4] =
+    [Mistake::MissesOwnPut, Mistake::GoesBack, Mistake::OtherValue, Mistake::RefusedIsDone];
 
 /// The version that a put created, if it certainly took effect.
-fn made(op: &Op) -> Option<Version> {
+fn created_version(op: &Op) -> Option<Version> {
     match (&op.request, &op.returned) {
         (Request::Put { version, .. }, Some((_, Answer::Done))) => Some(version.next()),
         _ => None,
@@ -31,7 +35,7 @@ fn made(op: &Op) -> Option<Version> {
 }
 
 /// The value and version that a get returned.
-fn seen(op: &Op) -> Option<(&str, Version)> {
+fn read_result(op: &Op) -> Option<(&str, Version)> {
     match (&op.request, &op.returned) {
         (Request::Get { .. }, Some((_, Answer::Value(value, version)))) => Some((value, *version)),
         _ => None,
@@ -40,39 +44,37 @@ fn seen(op: &Op) -> Option<(&str, Version)> {
 
 /// The value that belongs to a version, from the put that created it.
 fn value_of(ops: &[Op], wanted: Version) -> Option<String> {
-    ops.iter().find(|op| made(op) == Some(wanted)).and_then(|op| match &op.request {
-        Request::Put { value, .. } => Some(value.clone()),
-        _ => None,
-    })
+    let put = ops.iter().find(|op| created_version(op) == Some(wanted))?;
+    let Request::Put { value, .. } = &put.request else { return None };
+    Some(value.clone())
 }
 
-/// A wrong answer of this kind for the operation at `at`, if there is one.
-fn wrong_answer(ops: &[Op], at: usize, kind: Planted) -> Option<Answer> {
-    let op = &ops[at];
-    let last_of_client = ops[..at].iter().rfind(|earlier| earlier.client == op.client);
+/// What a get would have returned just before `version` was created, if the key existed.
+fn answer_before(ops: &[Op], version: Version) -> Option<Answer> {
+    let older = Version::new(version.get().checked_sub(1)?);
+    Some(Answer::Value(value_of(ops, older)?, older))
+}
+
+/// A wrong answer of this kind for the operation at `index`, if there is one.
+fn wrong_answer(ops: &[Op], index: usize, kind: Mistake) -> Option<Answer> {
+    let op = &ops[index];
+    let is_read = read_result(op).is_some();
+    let mut own_earlier_ops =
+        ops[..index].iter().rev().filter(|earlier| earlier.client == op.client);
+
     match kind {
-        Planted::MissesOwnPut => {
-            seen(op)?;
-            let Request::Put { version, .. } =
-                &last_of_client.filter(|op| made(op).is_some())?.request
-            else {
-                return None;
-            };
-            Some(Answer::Value(value_of(ops, *version)?, *version))
+        Mistake::MissesOwnPut | Mistake::GoesBack if !is_read => None,
+        Mistake::MissesOwnPut => answer_before(ops, created_version(own_earlier_ops.next()?)?),
+        Mistake::GoesBack => {
+            let (_, last_read) = own_earlier_ops.find_map(read_result)?;
+            answer_before(ops, last_read)
         }
-        Planted::GoesBack => {
-            seen(op)?;
-            let mut gets = ops[..at].iter().filter(|other| other.client == op.client);
-            let (_, last) = gets.rfind(|other| seen(other).is_some()).and_then(seen)?;
-            let older = Version::new(last.get().checked_sub(1).filter(|version| *version > 0)?);
-            Some(Answer::Value(value_of(ops, older)?, older))
-        }
-        Planted::OtherValue => {
-            let (value, version) = seen(op)?;
+        Mistake::OtherValue => {
+            let (value, version) = read_result(op)?;
             let other = value_of(ops, Version::new(version.get().checked_sub(1)?))?;
             (other != value).then_some(Answer::Value(other, version))
         }
-        Planted::RefusedIsDone => {
+        Mistake::RefusedIsDone => {
             let Request::Put { version, .. } = &op.request else { return None };
             let refused = matches!(&op.returned, Some((_, Answer::Failed(Error::Version))));
             // Another put took effect at this version.
@@ -82,43 +84,46 @@ fn wrong_answer(ops: &[Op], at: usize, kind: Planted) -> Option<Answer> {
 }
 
 /// A copy of the run with one wrong answer near its middle.
-fn plant(ops: &[Op], kind: Planted) -> Option<Vec<Op>> {
+fn plant(ops: &[Op], kind: Mistake) -> Option<Vec<Op>> {
     let middle = ops.len() / 2;
-    let (at, answer) =
-        (middle..ops.len()).find_map(|at| Some((at, wrong_answer(ops, at, kind)?)))?;
+    let (index, answer) =
+        (middle..ops.len()).find_map(|index| Some((index, wrong_answer(ops, index, kind)?)))?;
+
     let mut planted = ops.to_vec();
-    planted[at].returned.as_mut()?.1 = answer;
+    let (_, recorded_answer) = planted[index].returned.as_mut()?;
+    *recorded_answer = answer;
     Some(planted)
 }
 
-/// Clients put and get for a second. The clock of the run stands still while no task sleeps.
+/// Lets this number of clients put and get for a second, and returns their history.
+fn record_history(harness: &KvHarness, clients: usize) -> Vec<Op> {
+    harness.spawn_clients_and_wait(clients, Duration::from_secs(1), {
+        let harness = harness.clone();
+        move |me, clerk, done| harness.one_client_put(me as i64, clerk, &["k".to_owned()], done)
+    });
+
+    // A single client is never rejected, so add some puts with an old version.
+    let clerk = harness.make_clerk();
+    for number in 0..3 {
+        let _ = harness.put(&clerk, "k", &format!("refused {number}"), Version::new(1));
+    }
+    harness.log().ops()
+}
+
+/// Plants each of the four mistakes in 14 histories, of one to nine clients. Many operations share
+/// a virtual time, because the clock stands still while no task sleeps.
 #[test]
 fn all_of_56_planted_violations_are_found() {
     for seed in 1..=14 {
-        let mut settings = Settings::default();
-        settings.seed = Some(seed);
-        let id = TestId::new("planted", "tester");
-        let judgement = runner::judge(&id, &TestOptions::default(), &settings, move || {
-            let cluster = kv_cluster(true, Flaw::None);
+        let clients = [1, 3, 5, 7, 9][seed as usize % 5];
+        let judgement = run_test_with_seed("planted", seed, move || {
+            let cluster = kv_cluster(Delivery::Reliable, Flaw::None);
             cluster.begin("Test: runs to plant violations into");
-            let harness = KvHarness::new(cluster, KvClerk::new, false);
-            let clients = harness.clone();
-            let time = std::time::Duration::from_secs(1);
-            harness.spawn_clients_and_wait(
-                1 + seed as usize % 5 * 2,
-                time,
-                move |me, clerk, done| {
-                    clients.one_client_put(me as i64, clerk, &["k".to_owned()], done)
-                },
-            );
-            // Somebody is always refused.
-            let clerk = harness.make_clerk();
-            for at in 0..3 {
-                let _ = harness.put(&clerk, "k", &format!("refused {at}"), Version::new(1));
-            }
-            let ops = harness.log().ops();
+            let harness = kv_harness(cluster);
+            let ops = record_history(&harness, clients);
             assert_eq!(judge_history(&ops), Legality::Legal);
-            for kind in ALL {
+
+            for kind in ALL_KINDS {
                 let planted = plant(&ops, kind).unwrap_or_else(|| panic!("no place for {kind:?}"));
                 let verdict = judge_history(&planted);
                 assert!(matches!(verdict, Legality::Illegal(_)), "{kind:?}: {verdict:?}");

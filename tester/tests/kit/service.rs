@@ -1,4 +1,8 @@
-//! A key/value server without replication, and helpers for the tests.
+//! Three minimal services, on which the framework is tested:
+//!
+//! - A key/value server without replication, which can be given a [`Flaw`].
+//! - A counter, which answers each call with the number of calls so far.
+//! - A server that reports which of its peers it can reach.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,9 +10,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use kvapi::{Clerk, Error, GetArgs, GetReply, PutArgs, PutReply, Version, VersionedStore};
-use labrpc::{ClientEnd, Method, Service};
+use labrpc::{CallError, ClientEnd, Method, Service};
 use labrt::{Instant, Mutex};
-use tester::{Client, Cluster, ClusterOptions, Hosted, ServerSetup, hosted};
+use tester::kv::KvHarness;
+use tester::{Client, Cluster, ClusterOptions, Hosted, ServerName, ServerSetup, hosted};
+
+/// The pause before a clerk repeats an unanswered request.
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(crate) enum Get {}
 impl Method for Get {
@@ -36,44 +44,78 @@ pub(crate) enum Flaw {
     OldOnce,
 }
 
-pub(crate) fn kv_service(flaw: Flaw) -> Service {
-    let store = Arc::new(Mutex::new(VersionedStore::new()));
-    let gets = AtomicU64::new(0);
-    let reads = Arc::clone(&store);
-    let before: Arc<Mutex<BTreeMap<String, (String, Version)>>> = Arc::default();
-    let replaced = Arc::clone(&before);
-    Service::new("KvServer")
-        .method::<Get>(move |args| {
-            let number = gets.fetch_add(1, Ordering::SeqCst);
-            let mut outcome = reads.lock().get(&args.key);
-            if flaw == Flaw::StaleVersions
-                && number % 10 == 9
-                && let Ok((_, version)) = &mut outcome
-            {
-                *version = Version::new(version.get() - 1);
-            }
-            if let Some(old) = before.lock().remove(&args.key) {
-                outcome = Ok(old);
-            }
-            GetReply { outcome }
-        })
-        .method::<Put>(move |args| {
-            let mut store = store.lock();
-            let held = store.get(&args.key);
-            let outcome = store.put(args.key.clone(), args.value, args.version);
-            if flaw == Flaw::OldOnce
-                && outcome.is_ok()
-                && let Ok(held) = held
-            {
-                replaced.lock().insert(args.key, held);
-            }
-            PutReply { outcome }
-        })
+struct KvServer {
+    flaw: Flaw,
+    store: Mutex<VersionedStore>,
+    gets: AtomicU64,
+    /// For [`Flaw::OldOnce`], the outdated answer that the next Get of each key receives.
+    stale_answers: Mutex<BTreeMap<String, (String, Version)>>,
 }
 
-pub(crate) fn kv_cluster(reliable: bool, flaw: Flaw) -> Cluster {
-    let options = ClusterOptions::new(1).reliable(reliable);
+impl KvServer {
+    fn get(&self, args: &GetArgs) -> GetReply {
+        let is_tenth = self.gets.fetch_add(1, Ordering::SeqCst) % 10 == 9;
+        let mut outcome = self.store.lock().get(&args.key);
+
+        if self.flaw == Flaw::StaleVersions
+            && is_tenth
+            && let Ok((_, version)) = &mut outcome
+        {
+            *version = Version::new(version.get() - 1);
+        }
+        if let Some(stale) = self.stale_answers.lock().remove(&args.key) {
+            outcome = Ok(stale);
+        }
+        GetReply { outcome }
+    }
+
+    fn put(&self, args: PutArgs) -> PutReply {
+        let mut store = self.store.lock();
+        let previous = store.get(&args.key);
+        let outcome = store.put(args.key.clone(), args.value, args.version);
+
+        if self.flaw == Flaw::OldOnce
+            && outcome.is_ok()
+            && let Ok(previous) = previous
+        {
+            self.stale_answers.lock().insert(args.key, previous);
+        }
+        PutReply { outcome }
+    }
+}
+
+pub(crate) fn kv_service(flaw: Flaw) -> Service {
+    let server = Arc::new(KvServer {
+        flaw,
+        store: Mutex::new(VersionedStore::new()),
+        gets: AtomicU64::new(0),
+        stale_answers: Mutex::default(),
+    });
+    Service::new("KvServer")
+        .method::<Get>({
+            let server = Arc::clone(&server);
+            move |args| server.get(&args)
+        })
+        .method::<Put>(move |args| server.put(args))
+}
+
+/// Whether the network delivers every message.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Delivery {
+    Reliable,
+    Lossy,
+}
+
+/// A cluster of one key/value server.
+pub(crate) fn kv_cluster(delivery: Delivery, flaw: Flaw) -> Cluster {
+    let options = ClusterOptions::new(1).reliable(delivery == Delivery::Reliable);
     Cluster::new(options, move |_| vec![hosted([kv_service(flaw)], || {})])
+}
+
+/// A harness whose clerks are [`KvClerk`]s.
+pub(crate) fn kv_harness(cluster: Cluster) -> KvHarness {
+    let random_keys = false;
+    KvHarness::new(cluster, KvClerk::new, random_keys)
 }
 
 /// A clerk of the first server.
@@ -94,7 +136,7 @@ impl Clerk for KvClerk {
             if let Ok(reply) = self.server.call::<Get>(&args) {
                 return reply.outcome;
             }
-            labrt::sleep(Duration::from_millis(10));
+            labrt::sleep(RETRY_INTERVAL);
         }
         Err(Error::TimedOut)
     }
@@ -107,19 +149,19 @@ impl Clerk for KvClerk {
         version: Version,
     ) -> Result<(), Error> {
         let args = PutArgs { key: key.to_owned(), value: value.to_owned(), version };
-        let mut first = true;
+        let mut is_first_attempt = true;
         while labrt::now() < deadline {
             if let Ok(reply) = self.server.call::<Put>(&args) {
-                return kvapi::clerk::put_outcome(first, reply.outcome);
+                return kvapi::clerk::put_outcome(is_first_attempt, reply.outcome);
             }
-            first = false;
-            labrt::sleep(Duration::from_millis(10));
+            is_first_attempt = false;
+            labrt::sleep(RETRY_INTERVAL);
         }
         Err(Error::TimedOut)
     }
 }
 
-/// The tester's own test service. It returns the number of its requests, and records the callers.
+/// Returns the number of calls so far, including this one.
 pub(crate) enum Count {}
 impl Method for Count {
     const SERVICE: &'static str = "Counter";
@@ -128,30 +170,44 @@ impl Method for Count {
     type Reply = u64;
 }
 
-/// The state of the servers that a test can check.
+/// What has happened to the counter servers that share this record.
 #[derive(Default)]
 pub(crate) struct Seen {
     pub(crate) calls: AtomicU64,
     pub(crate) killed: AtomicBool,
-    pub(crate) starts: AtomicU64,
 }
 
-pub(crate) fn counter_cluster(servers: usize) -> (Cluster, Arc<Seen>) {
+/// A cluster whose servers share one counter.
+pub(crate) fn counter_cluster(servers: usize) -> Cluster {
+    let (cluster, _) = observed_counter_cluster(servers);
+    cluster
+}
+
+pub(crate) fn observed_counter_cluster(servers: usize) -> (Cluster, Arc<Seen>) {
     let seen: Arc<Seen> = Arc::default();
-    let theirs = Arc::clone(&seen);
-    let cluster = Cluster::new(ClusterOptions::new(servers), move |_| counter(&theirs));
+    let cluster = Cluster::new(ClusterOptions::new(servers), {
+        let seen = Arc::clone(&seen);
+        move |_| counter(&seen)
+    });
     (cluster, seen)
 }
 
+/// Starts a counter server.
 pub(crate) fn counter(seen: &Arc<Seen>) -> Vec<Box<dyn Hosted>> {
-    seen.starts.fetch_add(1, Ordering::SeqCst);
-    let (calls, kill) = (Arc::clone(seen), Arc::clone(seen));
-    let service = Service::new("Counter")
-        .method::<Count>(move |()| calls.calls.fetch_add(1, Ordering::SeqCst) + 1);
-    vec![hosted([service], move || kill.killed.store(true, Ordering::SeqCst))]
+    let service = Service::new("Counter").method::<Count>({
+        let seen = Arc::clone(seen);
+        move |()| seen.calls.fetch_add(1, Ordering::SeqCst) + 1
+    });
+    let seen = Arc::clone(seen);
+    vec![hosted([service], move || seen.killed.store(true, Ordering::SeqCst))]
 }
 
-/// A cluster of servers that report, on request, which servers of their group they can reach.
+/// Calls the counter on this server of group 0.
+pub(crate) fn call_counter(client: &Client, server: usize) -> Result<u64, CallError> {
+    client.call::<Count>(ServerName::new(0, server), &())
+}
+
+/// Makes a server [`Ping`] all servers of its group, and returns which of them have answered.
 pub(crate) enum Reach {}
 impl Method for Reach {
     const SERVICE: &'static str = "Reach";

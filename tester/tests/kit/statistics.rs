@@ -1,42 +1,52 @@
 //! The counters of a cluster: RPCs, operations, time.
+//!
+//! Each *part* of a test, from `Cluster::begin` to `Cluster::end`, prints its own counts. The
+//! outcome of the run has the totals. `call_counter` makes exactly one RPC.
 
 use std::time::Duration;
 
-use tester::{Backend, Cluster, ClusterOptions, ServerName, TestOptions, fatal};
+use tester::{Backend, Cluster, ClusterOptions, TestOptions, fatal};
 
-use super::service::{Count, counter_cluster, reach_server};
+use crate::service::{call_counter, counter_cluster, reach_server};
+use crate::support::{simulate, without_wall_time};
 
-fn lines(body: fn()) -> Vec<String> {
+/// Runs a test that must pass, and returns the lines that it prints.
+fn run_passing(body: fn()) -> Vec<String> {
     let outcome = tester::run(Backend::Sim, 3, &TestOptions::default(), body);
     assert!(outcome.verdict.is_pass(), "{}", outcome.verdict.report());
-    // The wall clock is nobody's to predict.
-    let cut = |line: &str| line.split(" (virtual; ").next().unwrap().to_owned();
-    outcome.output.lines().map(cut).collect()
+    outcome.output.lines().map(|line| without_wall_time(line).to_owned()).collect()
 }
 
 #[test]
 fn parts_are_counted_each_on_its_own() {
-    let got = lines(|| {
-        let (cluster, _) = counter_cluster(3);
+    let printed = run_passing(|| {
+        let cluster = counter_cluster(3);
         let client = cluster.make_client();
-        client.call::<Count>(ServerName::new(0, 0), &()).unwrap();
+        // This call belongs to no part, so only the total counts it.
+        call_counter(&client, 0).unwrap();
+
         cluster.begin("Test: one");
         for _ in 0..5 {
-            client.call::<Count>(ServerName::new(0, 0), &()).unwrap();
+            call_counter(&client, 0).unwrap();
             cluster.op();
         }
         labrt::sleep(Duration::from_millis(1_234));
         cluster.end();
+
         cluster.set_reliable(false);
         cluster.begin("Test: two");
         labrt::sleep(Duration::from_secs(11));
         cluster.end();
+
+        // A part that is never ended prints only its title.
         cluster.begin("Test: three");
         cluster.begin("Test: four");
         cluster.end();
+
         assert_eq!(cluster.rpc_total(), 6);
         assert!(cluster.bytes_total() > 0);
     });
+
     let expected = [
         "Test: one (reliable network)...",
         "  ... Passed --  time  1.2s #peers 3 #RPCs     5 #Ops    5",
@@ -46,21 +56,22 @@ fn parts_are_counted_each_on_its_own() {
         "Test: four (unreliable network)...",
         "  ... Passed --  time  0.0s #peers 3 #RPCs     0 #Ops    0",
     ];
-    assert_eq!(got, expected);
+    assert_eq!(printed, expected);
 }
 
+/// Each of the two clusters has one operation and four RPCs, the last one after its part has ended.
 #[test]
 fn totals_of_a_run_count_all_its_clusters() {
     let outcome = tester::run(Backend::Sim, 3, &TestOptions::default(), || {
         for _ in 0..2 {
-            let (cluster, _) = counter_cluster(1);
+            let cluster = counter_cluster(1);
             let client = cluster.make_client();
             for _ in 0..3 {
-                client.call::<Count>(ServerName::new(0, 0), &()).unwrap();
+                call_counter(&client, 0).unwrap();
             }
             cluster.op();
             cluster.end();
-            client.call::<Count>(ServerName::new(0, 0), &()).unwrap();
+            call_counter(&client, 0).unwrap();
             cluster.cleanup();
         }
     });
@@ -71,8 +82,8 @@ fn totals_of_a_run_count_all_its_clusters() {
 #[test]
 fn totals_of_a_failed_run_count_its_calls() {
     let outcome = tester::run(Backend::Sim, 3, &TestOptions::default(), || {
-        let (cluster, _) = counter_cluster(1);
-        cluster.make_client().call::<Count>(ServerName::new(0, 0), &()).unwrap();
+        let cluster = counter_cluster(1);
+        call_counter(&cluster.make_client(), 0).unwrap();
         std::mem::forget(cluster); // as if the starter of its servers held a handle
         fatal!("the end");
     });
@@ -80,37 +91,43 @@ fn totals_of_a_failed_run_count_its_calls() {
     assert_eq!(outcome.rpcs, 1);
 }
 
+/// A server's count starts again when it restarts.
 #[test]
 fn incoming_calls_are_counted_for_each_life() {
-    lines(|| {
-        let (cluster, _) = counter_cluster(2);
+    run_passing(|| {
+        let cluster = counter_cluster(2);
         let group = cluster.group(0);
         let client = cluster.make_client();
         for _ in 0..3 {
-            client.call::<Count>(ServerName::new(0, 1), &()).unwrap();
+            call_counter(&client, 1).unwrap();
         }
         assert_eq!((group.rpc_count(0), group.rpc_count(1)), (0, 3));
+
         group.shutdown_server(1);
         assert_eq!(group.rpc_count(1), 0);
+
         group.start_server(1);
-        client.call::<Count>(ServerName::new(0, 1), &()).unwrap();
+        call_counter(&client, 1).unwrap();
         assert_eq!(group.rpc_count(1), 1);
     });
 }
 
 #[test]
 fn a_cluster_that_lives_too_long_fails_its_test() {
-    let late = |seconds: u64| {
+    let verdict_after = |seconds: u64| {
         let body = move || {
             let cluster = Cluster::new(ClusterOptions::new(1), reach_server);
             cluster.begin("Test: late");
             labrt::sleep(Duration::from_secs(seconds));
             cluster.end();
         };
-        tester::run(Backend::Sim, 1, &TestOptions::default(), body).verdict
+        simulate(body).verdict
     };
-    assert!(late(119).is_pass());
-    assert!(late(121).report().contains("test took longer than 120 seconds"));
+
+    assert!(verdict_after(119).is_pass());
+    assert!(verdict_after(121).report().contains("test took longer than 120 seconds"));
     // A test that hangs is stopped a little later than this limit.
-    assert!(late(1000).report().starts_with("time limit: the run has not ended after 135 s"));
+    assert!(
+        verdict_after(1000).report().starts_with("time limit: the run has not ended after 135 s")
+    );
 }

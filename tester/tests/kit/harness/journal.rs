@@ -1,8 +1,23 @@
 //! The report of a stuck service finds the cause, however long ago it was.
+//!
+//! The harness keeps a journal of all calls for that. An *operator* is a background task that
+//! `Harness::repeat` runs. Its clerks are *flaky*: they let some calls time out on purpose.
 
-use super::*;
+use std::time::Duration;
 
-/// A lock, which a request of `true` takes and one of `false` releases.
+use rsm::exactly_once::{CallError, Service};
+use rsm::queries::Queries;
+use serde::{Deserialize, Serialize};
+use service_tester::Harness;
+use tester::nemesis::{self, Schedule};
+
+use crate::support::run_test;
+
+/// The two requests of a [`Lock`].
+const ACQUIRE: bool = true;
+const RELEASE: bool = false;
+
+/// A lock. A query returns whether it is held.
 #[derive(Default, Serialize, Deserialize)]
 struct Lock(bool);
 
@@ -28,44 +43,62 @@ impl Queries for Lock {
     }
 }
 
+/// A schedule of 3 s, with one client, one operation and one random fault.
 fn short_schedule() -> Schedule {
     let mut limits = nemesis::Limits::default();
-    (limits.servers, limits.crowds, limits.duration_ms) = (vec![3], false, 3000..=3000);
-    (limits.clients, limits.operations, limits.faults) = (1..=1, 1..=1, 1..=1);
+    limits.servers = vec![3];
+    limits.crowds = false;
+    limits.duration_ms = 3000..=3000;
+    limits.clients = 1..=1;
+    limits.operations = 1..=1;
+    limits.faults = 1..=1;
     nemesis::schedule(&limits)
 }
 
 /// The operator gives up after its first timeout of a release, and a client waits for the lock.
 #[test]
 fn the_report_of_a_stuck_service_shows_the_injected_timeout_that_was_ignored() {
-    let (test, settings) = (runner::TestId::new("stuck_lock", "tester"), Default::default());
     let body = || {
         // The clerks must still be flaky after the operator's pause of 4 s.
-        let given = Schedule { duration_ms: 6000, ..short_schedule() };
-        let harness = Harness::with_queries(&given, |_| Lock::default());
-        let (steady, mut has_given_up) = (harness.clerk(), false);
+        let schedule = Schedule { duration_ms: 6000, ..short_schedule() };
+        let harness = Harness::with_queries(&schedule, |_| Lock::default());
+        let steady = harness.clerk();
+
+        let mut has_given_up = false;
         harness.repeat(move |flaky| {
-            if !has_given_up {
-                steady.call(true)?;
-                has_given_up = flaky[0].call(false).is_err();
-                if has_given_up {
-                    labrt::sleep(Duration::from_secs(4)); // a delayed copy has arrived by now
-                    steady.call(true)?;
-                    // This timeout is too far from the last change to be shown as its neighbour.
-                    (0..4).try_for_each(|_| steady.query(()).map(drop))?;
-                    while flaky[0].query(()).is_ok() {}
-                }
+            if has_given_up {
+                return Ok(());
             }
+            steady.call(ACQUIRE)?;
+            if flaky[0].call(RELEASE).is_ok() {
+                return Ok(());
+            }
+
+            // Leave the lock held, even if a delayed copy of the release arrives.
+            has_given_up = true;
+            labrt::sleep(Duration::from_secs(4));
+            steady.call(ACQUIRE)?;
+
+            // Provoke another timeout, too many calls after the last change to be shown as its
+            // neighbour.
+            for _ in 0..4 {
+                steady.query(())?;
+            }
+            while flaky[0].query(()).is_ok() {}
             Ok::<(), CallError>(())
         });
-        harness.run(&given, || || ());
+        let idle_client = || ();
+        harness.run(&schedule, || idle_client);
+
+        // Much later, a client waits for the lock in vain.
         labrt::sleep(Duration::from_secs(5));
         let clerk = harness.clerk();
         nemesis::within(Duration::from_secs(6), "it is held", || {
             clerk.query(()) == Ok(Some(false))
         });
     };
-    let report = runner::judge(&test, &TestOptions::default(), &settings, body).text;
+
+    let report = run_test("stuck_lock", body).text;
     for expected in [
         "in the last 5 s, the test has called only these",
         "not counting the timeouts of flaky clerks",
@@ -75,6 +108,7 @@ fn the_report_of_a_stuck_service_shows_the_injected_timeout_that_was_ignored() {
     ] {
         assert!(report.contains(expected), "{expected}\n{report}");
     }
+
     // The log, like the story, calls both clerks of the operator by its name.
     let log = report.lines().find_map(|line| line.strip_prefix("  log: ")).unwrap();
     let log = std::fs::read_to_string(log).unwrap();
@@ -84,12 +118,13 @@ fn the_report_of_a_stuck_service_shows_the_injected_timeout_that_was_ignored() {
 /// Two clerks wait for the lock to be taken. The first to begin its operation is the last to call.
 #[test]
 fn the_calls_in_a_report_are_those_of_the_clerk_in_its_first_line() {
-    let (test, settings) = (runner::TestId::new("two_waiters", "tester"), Default::default());
     let body = || {
         let harness = Harness::with_queries(&short_schedule(), |_| Lock::default());
         let history = tester::History::new(harness.cluster(), crate::history::Slow);
         for pause in [2, 0].map(Duration::from_secs) {
-            let (history, client, clerk) = (history.clone(), history.new_client(), harness.clerk());
+            let history = history.clone();
+            let client = history.new_client();
+            let clerk = harness.clerk();
             tester::spawn(move || {
                 history.record(client, (), |()| {
                     labrt::sleep(pause);
@@ -103,7 +138,8 @@ fn the_calls_in_a_report_are_those_of_the_clerk_in_its_first_line() {
         }
         nemesis::within(Duration::from_secs(9), "it is free", || false);
     };
-    let report = runner::judge(&test, &TestOptions::default(), &settings, body).text;
+
+    let report = run_test("two_waiters", body).text;
     assert!(report.contains("it is free; clerk 0 has waited since"), "{report}");
     assert!(report.contains("in the last 5 s, clerk 0 has called only these"), "{report}");
 }

@@ -1,9 +1,19 @@
 //! The oracle counts what a server pulls from another group as load, and still detects waste.
+//!
+//! The *oracle* watches a group while a schedule of faults runs. It fails the test if a server
+//! sends or stores much more than the load on the group justifies.
 
-use rsm::exactly_once::Clerk;
-use tester::nemesis::{self, Limits};
+use std::time::Duration;
 
-use super::*;
+use rsm::exactly_once::{Clerk, Server, Service};
+use rsm::queries::Queries;
+use serde::{Deserialize, Serialize};
+use service_tester::{Harness, Setup};
+use tester::nemesis::{self, Limits, Schedule};
+use tester::{Backend, TestOptions};
+
+use super::faultless_schedule;
+use crate::support::assert_fails;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -46,7 +56,8 @@ fn start_pulling(schedule: &Schedule, bytes: usize) -> Harness<Server<Shards>> {
     let harness = Harness::with_queries(Setup::from(schedule).groups(2), |_| Shards::default());
     harness.spawn_on_servers(move |server, host| {
         let raft = server.rsm().raft();
-        let (source, destination) = (host.clerk(1), host.clerk(0));
+        let source = host.clerk(1);
+        let destination = host.clerk(0);
         while host.group() == 0 && !raft.state().is_stopped() {
             labrt::sleep(Duration::from_millis(500));
             if raft.state().is_leader() && copy_shard(&source, &destination, bytes) {
@@ -96,7 +107,7 @@ fn a_server_may_pull_a_shard_of_1_mb() {
 #[test]
 fn a_server_that_has_pulled_a_shard_may_not_flood_its_peers() {
     assert_fails("limit on bytes exceeded in G0", || {
-        let schedule = schedule(Vec::new());
+        let schedule = faultless_schedule();
         let harness = start_pulling(&schedule, 100_000);
         let nemesis = harness.nemesis(&schedule);
         labrt::sleep(Duration::from_secs(3));
