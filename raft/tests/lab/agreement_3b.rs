@@ -1,316 +1,406 @@
 //! Part 3B: log replication.
+//!
+//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, and
+//! `cut` and `join` disconnect and reconnect a server. Server numbers wrap around.
 
-use crate::harness::{ELECTION_TIMEOUT, Fixture, random_command};
-use crate::servers::Cmd;
 use std::time::Duration;
+
 use tester::lab_test;
 
-/// Three commands are committed in order on all servers. Catches: a first index other than 1, gaps,
-/// commits before the first proposal.
+use crate::harness::{ELECTION_TIMEOUT, Fixture};
+use crate::servers::Cmd;
+
+/// How often a scenario that needs a stable leader is tried before the test fails.
+const MAX_ATTEMPTS: usize = 5;
+
+/// Three commands are committed in order on all servers.
+///
+/// Catches: a first index other than 1, gaps, commits before the first proposal.
 #[test]
 fn basic_agree_3b() {
     lab_test!(|| {
-        let f = Fixture::new("Test (3B): basic agreement", 3, true);
+        let fixture = Fixture::reliable("Test (3B): basic agreement", 3);
         for index in 1..=3 {
-            f.no_agreement(index);
-            let got = f.one(&Cmd::Int(index * 100), f.n, false);
+            fixture.no_agreement(index);
+            let got = fixture.commit_without_retry(&Cmd::Int(index * 100), fixture.n);
             assert_eq!(got, index, "got index {got}, expected {index}");
         }
-        f.finish();
+        fixture.finish();
     });
 }
 
-/// Each command is sent to each peer only once. Catches: sending entries again before the reply has
-/// arrived, sending the whole log.
+/// Each command is sent to each peer only once.
+///
+/// Catches: sending entries again before the reply has arrived, sending the whole log.
 #[test]
 fn rpc_bytes_3b() {
+    const COMMAND_BYTES: usize = 5000;
+    /// An allowance for heartbeats, replies and the other fields of the requests.
+    const OVERHEAD_BYTES: u64 = 50_000;
+
     lab_test!(|| {
-        let f = Fixture::new("Test (3B): RPC byte count", 3, true);
-        f.one(&Cmd::Int(99), f.n, false);
-        let before = f.cluster.bytes_total();
+        let fixture = Fixture::reliable("Test (3B): RPC byte count", 3);
+        fixture.commit_without_retry(&Cmd::Int(99), fixture.n);
+
+        let before = fixture.cluster.bytes_total();
         let mut sent = 0;
         for index in 2..12 {
-            let command = Cmd::Text(tester::randstring(5000));
-            let got = f.one(&command, f.n, false);
+            let command = Cmd::Text(tester::randstring(COMMAND_BYTES));
+            let got = fixture.commit_without_retry(&command, fixture.n);
             assert_eq!(got, index, "got index {got}, expected {index}");
-            sent += 5000;
+            sent += COMMAND_BYTES as u64;
         }
-        let got = f.cluster.bytes_total() - before;
-        let bound = f.n as u64 * sent + 50_000;
+
+        let got = fixture.cluster.bytes_total() - before;
+        let bound = fixture.n as u64 * sent + OVERHEAD_BYTES;
         assert!(got <= bound, "too many RPC bytes; got {got}, expected at most {bound}");
-        f.finish();
+        fixture.finish();
     });
 }
 
-/// One follower fails, then the other one. Catches: commits without a majority, stopping although
-/// only one follower is missing.
+/// One follower fails, then the other one.
+///
+/// Catches: commits without a majority, stopping although only one follower is missing.
 #[test]
 fn follower_failure_3b() {
     lab_test!(|| {
-        let f = Fixture::new("Test (3B): test progressive failure of followers", 3, true);
-        f.one(&Cmd::Int(101), f.n, false);
-        let first = f.leader();
-        f.cut(first + 1);
-        f.one(&Cmd::Int(102), f.n - 1, false);
+        let fixture = Fixture::reliable("Test (3B): test progressive failure of followers", 3);
+        fixture.commit_without_retry(&Cmd::Int(101), fixture.n);
+
+        // The leader and one follower are still a majority.
+        let first_leader = fixture.leader();
+        fixture.cut(first_leader + 1);
+        fixture.commit_without_retry(&Cmd::Int(102), fixture.n - 1);
         labrt::sleep(ELECTION_TIMEOUT);
-        f.one(&Cmd::Int(103), f.n - 1, false);
-        let second = f.leader();
-        f.cut(second + 1);
-        f.cut(second + 2);
-        let (index, _) =
-            f.start(second, &Cmd::Int(104)).expect("the last leader rejects `propose`");
+        fixture.commit_without_retry(&Cmd::Int(103), fixture.n - 1);
+
+        // Without followers, the leader accepts a command, but must not commit it.
+        let second_leader = fixture.leader();
+        fixture.cut(second_leader + 1);
+        fixture.cut(second_leader + 2);
+        let (index, _) = fixture
+            .start(second_leader, &Cmd::Int(104))
+            .expect("the last leader rejects `propose`");
         assert_eq!(index, 4, "expected index 4, got {index}");
         labrt::sleep(2 * ELECTION_TIMEOUT);
-        f.no_agreement(index);
-        f.finish();
+        fixture.no_agreement(index);
+        fixture.finish();
     });
 }
 
-/// One leader fails, then the next one. Catches: no new leader, isolated leaders that commit alone.
+/// One leader fails, then the next one.
+///
+/// Catches: no new leader, isolated leaders that commit alone.
 #[test]
 fn leader_failure_3b() {
     lab_test!(|| {
-        let f = Fixture::new("Test (3B): test failure of leaders", 3, true);
-        f.one(&Cmd::Int(101), f.n, false);
-        let first = f.leader();
-        f.cut(first);
-        f.one(&Cmd::Int(102), f.n - 1, false);
+        let fixture = Fixture::reliable("Test (3B): test failure of leaders", 3);
+        fixture.commit_without_retry(&Cmd::Int(101), fixture.n);
+
+        // The two remaining servers elect a new leader, and keep committing.
+        let first_leader = fixture.leader();
+        fixture.cut(first_leader);
+        fixture.commit_without_retry(&Cmd::Int(102), fixture.n - 1);
         labrt::sleep(ELECTION_TIMEOUT);
-        f.one(&Cmd::Int(103), f.n - 1, false);
-        let second = f.leader();
-        f.cut(second);
-        for i in 0..f.n {
-            let _ = f.start(i, &Cmd::Int(104));
+        fixture.commit_without_retry(&Cmd::Int(103), fixture.n - 1);
+
+        // Now every server is alone, so none may commit, even if it believes that it leads.
+        let second_leader = fixture.leader();
+        fixture.cut(second_leader);
+        for server in 0..fixture.n {
+            let _ = fixture.start(server, &Cmd::Int(104));
         }
         labrt::sleep(2 * ELECTION_TIMEOUT);
-        f.no_agreement(4);
-        f.finish();
+        fixture.no_agreement(4);
+        fixture.finish();
     });
 }
 
-/// A follower reconnects and catches up. Catches: a returning follower whose higher term blocks
-/// agreement.
+/// A follower reconnects and catches up.
+///
+/// Catches: a returning follower whose higher term blocks agreement.
 #[test]
 fn fail_agree_3b() {
     lab_test!(|| {
-        let f = Fixture::new("Test (3B): agreement after follower reconnects", 3, true);
-        f.one(&Cmd::Int(101), f.n, false);
-        let leader = f.leader();
-        f.cut(leader + 1);
-        f.one(&Cmd::Int(102), f.n - 1, false);
-        f.one(&Cmd::Int(103), f.n - 1, false);
+        let fixture = Fixture::reliable("Test (3B): agreement after follower reconnects", 3);
+        fixture.commit_without_retry(&Cmd::Int(101), fixture.n);
+
+        // One follower misses four commands, and has time to start elections.
+        let leader = fixture.leader();
+        fixture.cut(leader + 1);
+        fixture.commit_without_retry(&Cmd::Int(102), fixture.n - 1);
+        fixture.commit_without_retry(&Cmd::Int(103), fixture.n - 1);
         labrt::sleep(ELECTION_TIMEOUT);
-        f.one(&Cmd::Int(104), f.n - 1, false);
-        f.one(&Cmd::Int(105), f.n - 1, false);
-        f.join(leader + 1);
-        f.one(&Cmd::Int(106), f.n, true);
+        fixture.commit_without_retry(&Cmd::Int(104), fixture.n - 1);
+        fixture.commit_without_retry(&Cmd::Int(105), fixture.n - 1);
+
+        // After its return, it must apply those commands as well as new ones.
+        fixture.join(leader + 1);
+        fixture.commit(&Cmd::Int(106), fixture.n);
         labrt::sleep(ELECTION_TIMEOUT);
-        f.one(&Cmd::Int(107), f.n, true);
-        f.finish();
+        fixture.commit(&Cmd::Int(107), fixture.n);
+        fixture.finish();
     });
 }
 
-/// Three of five servers are disconnected, so there is no agreement. Catches: commits by a
-/// minority, uncommitted entries that wrongly survive.
+/// Three of five servers are disconnected, so there is no agreement.
+///
+/// Catches: commits by a minority, uncommitted entries that wrongly survive.
 #[test]
 fn fail_no_agree_3b() {
     lab_test!(|| {
-        let f = Fixture::new("Test (3B): no agreement if too many followers disconnect", 5, true);
-        f.one(&Cmd::Int(10), f.n, false);
-        let leader = f.leader();
-        (1..=3).for_each(|i| f.cut(leader + i));
-        let (index, _) = f.start(leader, &Cmd::Int(20)).expect("the last leader rejects `propose`");
+        let fixture =
+            Fixture::reliable("Test (3B): no agreement if too many followers disconnect", 5);
+        fixture.commit_without_retry(&Cmd::Int(10), fixture.n);
+
+        // With one follower left, the leader accepts a command, but must not commit it.
+        let leader = fixture.leader();
+        for offset in 1..=3 {
+            fixture.cut(leader + offset);
+        }
+        let (index, _) =
+            fixture.start(leader, &Cmd::Int(20)).expect("the last leader rejects `propose`");
         assert_eq!(index, 2, "expected index 2, got {index}");
         labrt::sleep(2 * ELECTION_TIMEOUT);
-        f.no_agreement(index);
-        (1..=3).for_each(|i| f.join(leader + i));
+        fixture.no_agreement(index);
+
+        for offset in 1..=3 {
+            fixture.join(leader + offset);
+        }
         // The disconnected majority may have elected its own leader, whose log lacks index 2.
-        let second = f.leader();
-        let (index, _) = f.start(second, &Cmd::Int(30)).expect("the last leader rejects `propose`");
+        let second_leader = fixture.leader();
+        let (index, _) =
+            fixture.start(second_leader, &Cmd::Int(30)).expect("the last leader rejects `propose`");
         assert!((2..=3).contains(&index), "unexpected index {index}");
-        f.one(&Cmd::Int(1000), f.n, true);
-        f.finish();
+        fixture.commit(&Cmd::Int(1000), fixture.n);
+        fixture.finish();
     });
 }
 
-/// Five proposals at once. Catches: races between proposals, entries lost or overwritten.
+/// Five proposals at once.
+///
+/// Catches: races between proposals, entries lost or overwritten.
 #[test]
 fn concurrent_starts_3b() {
     lab_test!(|| {
-        let f = Fixture::new("Test (3B): concurrent Start()s", 3, true);
-        let done = (0..5).any(|attempt| {
-            if attempt > 0 {
-                labrt::sleep(Duration::from_secs(3));
-            }
-            concurrent_starts(&f)
-        });
+        let fixture = Fixture::reliable("Test (3B): concurrent Start()s", 3);
+        let done = retry_while_terms_change(|| propose_concurrently(&fixture)).is_some();
         assert!(
             done,
             "term changed too often, or `propose` rejects commands\n\
              hint: does the leader send heartbeats?"
         );
-        f.finish();
+        fixture.finish();
     });
 }
 
-/// One attempt. Returns `false` if the leader changed in the meantime.
-fn concurrent_starts(f: &Fixture) -> bool {
-    let leader = f.leader();
-    let Some((_, term)) = f.start(leader, &Cmd::Int(1)) else { return false };
-    let starters: Vec<_> = (0..5)
-        .map(|i| {
-            let f = f.clone();
-            labrt::spawn(move || f.start(leader, &Cmd::Int(100 + i)))
-        })
-        .collect();
-    let accepted = starters.into_iter().filter_map(|starter| starter.join().unwrap());
-    let proposals: Vec<_> = accepted.filter(|&(_, in_term)| in_term == term).collect();
-    if !f.all_in_term(term) {
-        return false;
-    }
-    let mut commands = Vec::new();
-    for (index, _) in proposals {
-        match f.wait(index, f.n, Some(term)) {
-            Some(command) => commands.push(command),
-            None => return false,
+/// Returns the result of the first attempt that is not spoiled by an election.
+fn retry_while_terms_change<T>(scenario: impl Fn() -> Option<T>) -> Option<T> {
+    for attempt in 0..MAX_ATTEMPTS {
+        if attempt > 0 {
+            labrt::sleep(Duration::from_secs(3)); // for the elections to settle
+        }
+        if let Some(result) = scenario() {
+            return Some(result);
         }
     }
-    for i in 100..105 {
-        assert!(
-            commands.contains(&Cmd::Int(i)),
-            "command {i} is missing in {commands:?}, the commands at the indexes that `propose` gave"
-        );
-    }
-    true
+    None
 }
 
-/// A leader reconnects with entries that were never committed. Catches: comparing logs by length or
-/// value instead of term.
+/// Proposes the commands 100 to 104 from five tasks, and checks that all are committed. Returns
+/// `None` if the leader changed in the meantime.
+fn propose_concurrently(fixture: &Fixture) -> Option<()> {
+    let leader = fixture.leader();
+    let (_, term) = fixture.start(leader, &Cmd::Int(1))?;
+
+    let proposers: Vec<_> = (0..5)
+        .map(|offset| {
+            let fixture = fixture.clone();
+            labrt::spawn(move || fixture.start(leader, &Cmd::Int(100 + offset)))
+        })
+        .collect();
+    let accepted = proposers.into_iter().filter_map(|proposer| proposer.join().unwrap());
+    let proposals: Vec<_> = accepted.filter(|&(_, in_term)| in_term == term).collect();
+    if !fixture.all_in_term(term) {
+        return None;
+    }
+
+    // The order is up to the leader, but every command must be at one of the returned indexes.
+    let mut commands = Vec::new();
+    for (index, _) in proposals {
+        commands.push(fixture.wait(index, fixture.n, Some(term))?);
+    }
+    for value in 100..105 {
+        assert!(
+            commands.contains(&Cmd::Int(value)),
+            "command {value} is missing in {commands:?}, the commands at the indexes that \
+             `propose` gave"
+        );
+    }
+    Some(())
+}
+
+/// A leader reconnects with entries that were never committed.
+///
+/// Catches: comparing logs by length or value instead of term.
 #[test]
 fn rejoin_3b() {
     lab_test!(|| {
-        let f = Fixture::new("Test (3B): rejoin of partitioned leader", 3, true);
-        f.one(&Cmd::Int(101), f.n, true);
-        let first = f.leader();
-        f.cut(first);
-        for i in 102..=104 {
-            let _ = f.start(first, &Cmd::Int(i));
+        let fixture = Fixture::reliable("Test (3B): rejoin of partitioned leader", 3);
+        fixture.commit(&Cmd::Int(101), fixture.n);
+
+        // A disconnected leader appends three entries that it cannot commit.
+        let first_leader = fixture.leader();
+        fixture.cut(first_leader);
+        for value in 102..=104 {
+            let _ = fixture.start(first_leader, &Cmd::Int(value));
         }
-        f.one(&Cmd::Int(103), 2, true);
-        let second = f.leader();
-        f.cut(second);
-        f.join(first);
-        f.one(&Cmd::Int(104), 2, true);
-        f.join(second);
-        f.one(&Cmd::Int(105), f.n, true);
-        f.finish();
+
+        // Its successor commits another entry at index 2, and is then disconnected too.
+        fixture.commit(&Cmd::Int(103), 2);
+        let second_leader = fixture.leader();
+        fixture.cut(second_leader);
+
+        // The first leader returns. Its log is longer but older, so it must be overwritten.
+        fixture.join(first_leader);
+        fixture.commit(&Cmd::Int(104), 2);
+
+        fixture.join(second_leader);
+        fixture.commit(&Cmd::Int(105), fixture.n);
+        fixture.finish();
     });
 }
 
-/// Long runs of conflicting entries are overwritten quickly. Catches: going back only one index in
-/// each round trip, votes for servers with outdated logs.
+/// Long runs of conflicting entries are overwritten quickly.
+///
+/// Catches: going back only one index in each round trip, votes for servers with outdated logs.
 #[test]
 fn backup_3b() {
+    /// The length of each run of entries.
+    const ENTRIES: u64 = 50;
+
     lab_test!(|| {
-        let f = Fixture::new(
-            "Test (3B): leader backs up quickly over incorrect follower logs",
-            5,
-            true,
-        );
-        f.one(&random_command(), f.n, true);
-        let first = f.leader();
-        (2..=4).for_each(|i| f.cut(first + i));
-        for _ in 0..50 {
-            let _ = f.start(first, &random_command());
+        let fixture =
+            Fixture::reliable("Test (3B): leader backs up quickly over incorrect follower logs", 5);
+        fixture.commit_on_all();
+
+        // The leader and one follower get entries that cannot be committed.
+        let first_leader = fixture.leader();
+        for offset in 2..=4 {
+            fixture.cut(first_leader + offset);
         }
+        fixture.propose_many(first_leader, ENTRIES);
         labrt::sleep(ELECTION_TIMEOUT / 2);
-        (0..=1).for_each(|i| f.cut(first + i));
-        (2..=4).for_each(|i| f.join(first + i));
-        for _ in 0..50 {
-            f.one(&random_command(), 3, true);
+
+        // The three other servers commit different entries at the same indexes.
+        for offset in 0..=1 {
+            fixture.cut(first_leader + offset);
         }
-        let second = f.leader();
-        let mut other = (first + 2) % f.n;
-        if other == second {
-            other = (second + 1) % f.n;
+        for offset in 2..=4 {
+            fixture.join(first_leader + offset);
         }
-        f.cut(other);
-        for _ in 0..50 {
-            let _ = f.start(second, &random_command());
+        for _ in 0..ENTRIES {
+            fixture.commit_on_majority();
         }
+
+        // Their leader loses a follower, and also gets entries that cannot be committed.
+        let second_leader = fixture.leader();
+        let mut up_to_date = (first_leader + 2) % fixture.n;
+        if up_to_date == second_leader {
+            up_to_date = (second_leader + 1) % fixture.n;
+        }
+        fixture.cut(up_to_date);
+        fixture.propose_many(second_leader, ENTRIES);
         labrt::sleep(ELECTION_TIMEOUT / 2);
-        (0..f.n).for_each(|i| f.cut(i));
-        f.join(first);
-        f.join(first + 1);
-        f.join(other);
-        for _ in 0..50 {
-            f.one(&random_command(), 3, true);
+
+        // That follower meets the first two servers. Only it has the committed entries, so it must
+        // be elected and overwrite their logs.
+        for server in 0..fixture.n {
+            fixture.cut(server);
         }
-        (0..f.n).for_each(|i| f.join(i));
-        f.one(&random_command(), f.n, true);
-        f.finish();
+        fixture.join(first_leader);
+        fixture.join(first_leader + 1);
+        fixture.join(up_to_date);
+        for _ in 0..ENTRIES {
+            fixture.commit_on_majority();
+        }
+
+        // Finally, the logs of the second leader and its remaining follower must be repaired.
+        for server in 0..fixture.n {
+            fixture.join(server);
+        }
+        fixture.commit_on_all();
+        fixture.finish();
     });
 }
 
-/// Limits the number of RPCs for an election, for ten agreements, and for an idle second. Catches:
-/// one RPC for each proposal, heartbeats that are too frequent.
+/// Limits the number of RPCs for an election, for ten agreements, and for an idle second.
+///
+/// Catches: one RPC for each proposal, heartbeats that are too frequent.
 #[test]
 fn count_3b() {
     lab_test!(|| {
-        let f = Fixture::new("Test (3B): RPC counts aren't too high", 3, true);
-        f.leader();
-        let initial = f.rpcs();
+        let fixture = Fixture::reliable("Test (3B): RPC counts aren't too high", 3);
+        fixture.leader();
+        let initial = fixture.rpcs();
         assert!(
             (1..=30).contains(&initial),
             "too many or few RPCs ({initial}) to elect initial leader{}",
-            match f.term() {
+            match fixture.term() {
                 _ if initial == 0 => String::new(),
                 ..=2 => "\nhint: does it send more than ten heartbeats a second?".to_owned(),
                 terms => format!(": it took {terms} terms\nhint: are votes split?"),
             }
         );
-        let after = (0..5).find_map(|attempt| {
-            if attempt > 0 {
-                labrt::sleep(Duration::from_secs(3));
-            }
-            count_agreements(&f)
-        });
+
+        let after = retry_while_terms_change(|| count_agreements(&fixture));
         let after = after.expect("term changed too often, or `propose` rejects commands");
+
+        // An idle cluster may use 20 RPCs a second for each of its three servers.
         labrt::sleep(ELECTION_TIMEOUT);
-        let idle = f.rpcs() - after;
+        let idle = fixture.rpcs() - after;
         assert!(idle <= 3 * 20, "too many RPCs ({idle}) for 1 second of idleness");
-        f.finish();
+        fixture.finish();
     });
 }
 
 /// One attempt at ten agreements. Returns the number of RPCs so far, or `None` if the leader
 /// changed in the meantime.
-fn count_agreements(f: &Fixture) -> Option<u64> {
-    const ITERS: u64 = 10;
-    let leader = f.leader();
-    let before = f.rpcs();
-    let (start, term) = f.start(leader, &Cmd::Int(1))?;
+fn count_agreements(fixture: &Fixture) -> Option<u64> {
+    const ENTRIES: u64 = 10;
+    let leader = fixture.leader();
+    let before = fixture.rpcs();
+    let (start, term) = fixture.start(leader, &Cmd::Int(1))?;
+
+    // Propose the commands in one burst, so that the leader can batch them.
     let mut commands = Vec::new();
-    for i in 1..ITERS + 2 {
+    for offset in 1..ENTRIES + 2 {
         let command = Cmd::Int(labrt::random_range(0..1 << 31));
-        let (index, in_term) = f.start(leader, &command)?;
+        let (index, in_term) = fixture.start(leader, &command)?;
         if in_term != term {
             return None;
         }
-        assert_eq!(index, start + i, "the index that `propose` gives for consecutive commands");
+        assert_eq!(
+            index,
+            start + offset,
+            "the index that `propose` gives for consecutive commands"
+        );
         commands.push(command);
     }
-    for i in 1..=ITERS {
-        let applied = f.wait(start + i, f.n, Some(term))?;
-        let expected = &commands[i as usize - 1];
-        assert_eq!(applied, *expected, "wrong value committed for index {}", start + i);
+
+    for offset in 1..=ENTRIES {
+        let applied = fixture.wait(start + offset, fixture.n, Some(term))?;
+        let expected = &commands[offset as usize - 1];
+        assert_eq!(applied, *expected, "wrong value committed for index {}", start + offset);
     }
-    let after = f.rpcs();
-    if !f.all_in_term(term) {
+
+    // The course allows each of the three servers one RPC for each entry, and four more.
+    let after = fixture.rpcs();
+    if !fixture.all_in_term(term) {
         return None;
     }
-    let bound = (ITERS + 1 + 3) * 3;
+    let bound = (ENTRIES + 4) * 3;
     let used = after - before;
-    assert!(used <= bound, "too many RPCs ({used}) for {ITERS} entries, at most {bound}");
+    assert!(used <= bound, "too many RPCs ({used}) for {ENTRIES} entries, at most {bound}");
     Some(after)
 }

@@ -1,4 +1,11 @@
 //! Limits for a healthy group: elections, RPCs and bytes.
+//!
+//! A Raft can be correct and still too slow or too wasteful for labs 4 and 5. Each test here runs
+//! one workload, and compares its cost with a limit that leaves room for different designs.
+//!
+//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `cut`
+//! and `join` disconnect and reconnect a server, `down` shuts a server down, and `soon` waits up to
+//! a second for a condition. Server numbers wrap around.
 
 use std::time::Duration;
 
@@ -8,7 +15,7 @@ use crate::harness::{Fixture, ms};
 use crate::servers::Cmd;
 
 /// A command of about a thousand bytes.
-fn large() -> Cmd {
+fn large_command() -> Cmd {
     Cmd::Text(tester::randstring(1000))
 }
 
@@ -17,250 +24,327 @@ const IDLE_RPCS: u64 = 20;
 /// The maximum size in bytes of a heartbeat without entries, together with its reply. Ours need
 /// less than a hundred bytes.
 pub const IDLE_BYTES: u64 = 500;
+/// An allowance for heartbeats and message headers, in tests that count the bytes of commands.
+const OVERHEAD_BYTES: u64 = 100_000;
+
+/// What the network has carried.
+struct Traffic {
+    rpcs: u64,
+    bytes: u64,
+}
+
+impl Traffic {
+    /// The traffic since the start of the test.
+    fn total(fixture: &Fixture) -> Traffic {
+        Traffic { rpcs: fixture.cluster.rpc_total(), bytes: fixture.cluster.bytes_total() }
+    }
+
+    /// The traffic since an earlier total.
+    fn since(fixture: &Fixture, earlier: &Traffic) -> Traffic {
+        let total = Traffic::total(fixture);
+        Traffic { rpcs: total.rpcs - earlier.rpcs, bytes: total.bytes - earlier.bytes }
+    }
+}
 
 /// Nothing fails, and there are no proposals. The leader stays the same and sends only heartbeats.
+///
 /// Catches: heartbeats that do not restart the election timer, heartbeats that contain the log
 /// again.
 #[test]
 fn a_quiet_minute_costs_heartbeats_only() {
     lab_test!(|| {
-        let f = Fixture::new("Test: a quiet minute", 5, true);
+        let fixture = Fixture::reliable("Test: a quiet minute", 5);
         for _ in 0..20 {
-            f.one(&large(), 5, true);
+            fixture.commit(&large_command(), 5);
         }
-        f.leader();
+        fixture.leader();
+
         let seconds = if labrt::is_simulated() { 60 } else { 5 };
-        let before = (f.term(), f.cluster.rpc_total(), f.cluster.bytes_total());
+        let term_before = fixture.term();
+        let before = Traffic::total(&fixture);
         labrt::sleep(Duration::from_secs(seconds));
-        let after = (f.term(), f.cluster.rpc_total(), f.cluster.bytes_total());
+        let elections = fixture.term() - term_before;
+        let Traffic { rpcs, bytes } = Traffic::since(&fixture, &before);
+
         // On a real machine, a follower may miss a heartbeat.
-        let elections = after.0 - before.0;
         assert!(elections <= 1, "{elections} elections in {seconds} quiet seconds");
-        let (rpcs, most) = (after.1 - before.1, seconds * IDLE_RPCS * 4);
-        assert!(rpcs <= most, "too many RPCs ({rpcs}) in {seconds} quiet seconds, at most {most}");
-        let (bytes, most) = (after.2 - before.2, rpcs * IDLE_BYTES);
-        assert!(bytes <= most, "too many bytes ({bytes}) for {rpcs} idle RPCs, at most {most}");
-        f.finish();
+        let followers = 4;
+        let limit = seconds * IDLE_RPCS * followers;
+        assert!(
+            rpcs <= limit,
+            "too many RPCs ({rpcs}) in {seconds} quiet seconds, at most {limit}"
+        );
+        let limit = rpcs * IDLE_BYTES;
+        assert!(bytes <= limit, "too many bytes ({bytes}) for {rpcs} idle RPCs, at most {limit}");
+        fixture.finish();
     });
 }
 
-/// Many commands arrive at once. Catches: a leader that sends all unanswered entries again with
-/// every command, so that the cost grows with the square of the number of commands.
+/// Many commands arrive at once.
+///
+/// Catches: a leader that sends all unanswered entries again with every command, so that the cost
+/// grows with the square of the number of commands.
 #[test]
 fn a_burst_is_not_sent_again_and_again() {
     const BURST: u64 = 200;
     lab_test!(|| {
-        let f = Fixture::new("Test: a burst of commands", 3, true);
-        f.one(&Cmd::Int(1), 3, true);
-        let leader = f.leader();
-        let (bytes, rpcs) = (f.cluster.bytes_total(), f.cluster.rpc_total());
-        let (mut last, mut sent) = (0, 0);
+        let fixture = Fixture::reliable("Test: a burst of commands", 3);
+        fixture.commit(&Cmd::Int(1), 3);
+        let leader = fixture.leader();
+
+        let before = Traffic::total(&fixture);
+        let mut last = 0;
+        let mut sent = 0;
         for _ in 0..BURST {
-            let Some((index, _)) = f.start(leader, &large()) else { break };
+            let Some((index, _)) = fixture.start(leader, &large_command()) else { break };
             last = index;
             sent += 1000;
         }
-        f.wait(last, 3, None);
-        let used = f.cluster.bytes_total() - bytes;
-        let most = 2 * 5 * sent + 100_000;
-        assert!(used <= most, "too many bytes ({used}) for a burst of {sent}, at most {most}");
-        let (used, most) = (f.cluster.rpc_total() - rpcs, 2 * (2 * BURST + 100));
-        assert!(used <= most, "too many RPCs ({used}) for a burst of {BURST}, at most {most}");
-        f.finish();
+        fixture.wait(last, 3, None);
+
+        // Each of the two followers may get every command five times.
+        let Traffic { rpcs, bytes } = Traffic::since(&fixture, &before);
+        let limit = 2 * 5 * sent + OVERHEAD_BYTES;
+        assert!(bytes <= limit, "too many bytes ({bytes}) for a burst of {sent}, at most {limit}");
+
+        // Each may get two requests for every command, and a hundred heartbeats.
+        let limit = 2 * (2 * BURST + 100);
+        assert!(rpcs <= limit, "too many RPCs ({rpcs}) for a burst of {BURST}, at most {limit}");
+        fixture.finish();
     });
 }
 
-/// A follower missed a thousand commands. Catches: a leader that goes back entry by entry, or that
-/// sends the whole log in each attempt.
+/// A follower missed a thousand commands.
+///
+/// Catches: a leader that goes back entry by entry, or that sends the whole log in each attempt.
 #[test]
 fn a_follower_that_lags_costs_what_it_lacks() {
     lab_test!(|| {
-        let f = Fixture::new("Test: a follower that lags", 3, true);
-        f.one(&Cmd::Int(1), 3, true);
-        let leader = f.leader();
-        f.cut(leader + 1);
+        let fixture = Fixture::reliable("Test: a follower that lags", 3);
+        fixture.commit(&Cmd::Int(1), 3);
+        let leader = fixture.leader();
+
+        // The follower misses a hundred batches of ten commands, with 100 bytes in each command.
+        fixture.cut(leader + 1);
         let mut last = 0;
         for _ in 0..100 {
             for _ in 0..10 {
-                let Some((index, _)) = f.start(leader, &Cmd::Text(tester::randstring(100))) else {
+                let Some((index, _)) = fixture.start(leader, &Cmd::Text(tester::randstring(100)))
+                else {
                     break;
                 };
                 last = index;
             }
             labrt::sleep(ms(10));
         }
-        f.wait(last, 2, None);
-        let (bytes, rpcs) = (f.cluster.bytes_total(), f.cluster.rpc_total());
-        let began = labrt::now();
-        f.join(leader + 1);
-        f.wait(last, 3, None);
-        let seconds = began.elapsed().as_secs() + 1;
+        fixture.wait(last, 2, None);
+
+        let before = Traffic::total(&fixture);
+        let started_at = labrt::now();
+        fixture.join(leader + 1);
+        fixture.wait(last, 3, None);
+        let seconds = started_at.elapsed().as_secs() + 1;
+        let Traffic { rpcs, bytes } = Traffic::since(&fixture, &before);
+
         // A binary search for the last matching entry takes ten attempts, and each may send the
         // whole log.
-        let (used, most) = (f.cluster.bytes_total() - bytes, 12 * 100 * last + 100_000);
+        let log_bytes = 100 * last;
+        let limit = 12 * log_bytes + OVERHEAD_BYTES;
         assert!(
-            used <= most,
-            "too many bytes ({used}) to catch up, at most {most}\nhint: does the leader go back \
-             one entry at a time, and send the whole log each time (end of §5.3)?"
+            bytes <= limit,
+            "too many bytes ({bytes}) to catch up, at most {limit}\n\
+             hint: does the leader go back one entry at a time, and send the whole log each time \
+             (end of §5.3)?"
         );
-        let (used, most) = (f.cluster.rpc_total() - rpcs, 100 + 2 * IDLE_RPCS * seconds);
-        assert!(used <= most, "too many RPCs ({used}) to catch up, at most {most}");
-        f.finish();
+
+        // The repair may take a hundred requests, besides the heartbeats to both followers.
+        let limit = 100 + 2 * IDLE_RPCS * seconds;
+        assert!(rpcs <= limit, "too many RPCs ({rpcs}) to catch up, at most {limit}");
+        fixture.finish();
     });
 }
 
 /// Commands are proposed one after the other. The leader must send each one immediately, so it is
-/// committed long before the next heartbeat. Lab 4B needs this speed. Catches: entries that wait
-/// for the next heartbeat.
+/// committed long before the next heartbeat. Lab 4B needs this speed.
+///
+/// Catches: entries that wait for the next heartbeat.
 #[test]
 fn commands_do_not_wait_for_heartbeats_3b() {
     const COMMANDS: u32 = 20;
     lab_test!(|| {
-        let f = Fixture::new("Test (3B): commands one after the other", 3, true);
-        f.one(&Cmd::Int(1), 3, true);
-        let leader = f.leader();
-        let mut each = Duration::ZERO;
+        let fixture = Fixture::reliable("Test (3B): commands one after the other", 3);
+        fixture.commit(&Cmd::Int(1), 3);
+        let leader = fixture.leader();
+
+        let mut average = Duration::ZERO;
         for _ in 0..COMMANDS {
             labrt::sleep(ms(15)); // until no request is in flight
-            let began = labrt::now();
-            let Some((index, _)) = f.start(leader, &Cmd::Int(2)) else { break };
-            f.soon(|| f.peers.committed(index).0 > 0);
-            each += began.elapsed() / COMMANDS;
+            let started_at = labrt::now();
+            let Some((index, _)) = fixture.start(leader, &Cmd::Int(2)) else { break };
+            fixture.soon(|| fixture.count_applied(index) > 0);
+            average += started_at.elapsed() / COMMANDS;
         }
+
+        // Lab 4B demands three commands in each heartbeat interval of 100 ms.
         assert!(
-            each <= ms(33),
-            "a command took {} ms, at most 33 are allowed\nhint: does it wait for the next \
-             heartbeat?",
-            each.as_millis()
+            average <= ms(33),
+            "a command took {} ms, at most 33 are allowed\n\
+             hint: does it wait for the next heartbeat?",
+            average.as_millis()
         );
-        f.finish();
+        fixture.finish();
     });
 }
 
-/// A server is down, and each call to it fails soon. The leader goes on with heartbeats. Catches:
-/// calls that are repeated without end, so that their number grows with each heartbeat.
+/// A server is down, and each call to it fails soon. The leader goes on with heartbeats.
+///
+/// Catches: calls that are repeated without end, so that their number grows with each heartbeat.
 #[test]
 fn a_server_that_is_down_costs_heartbeats_only_3b() {
     lab_test!(|| {
-        let f = Fixture::new("Test (3B): the cost of a server that is down", 3, true);
-        f.cluster.set_long_delays(false);
-        f.one(&Cmd::Int(1), 3, true);
-        f.down(f.leader() + 1);
-        f.one(&Cmd::Int(2), 2, true);
+        let fixture = Fixture::reliable("Test (3B): the cost of a server that is down", 3);
+        fixture.cluster.set_long_delays(false);
+        fixture.commit(&Cmd::Int(1), 3);
+        fixture.down(fixture.leader() + 1);
+        fixture.commit(&Cmd::Int(2), 2);
+
+        // Give retries time to pile up. Then allow twice the idle rate, for two followers and 2 s.
         labrt::sleep(ms(5000));
-        let before = f.cluster.rpc_total();
+        let before = fixture.cluster.rpc_total();
         labrt::sleep(ms(2000));
-        let (rpcs, most) = (f.cluster.rpc_total() - before, 2 * 2 * 2 * IDLE_RPCS);
+        let rpcs = fixture.cluster.rpc_total() - before;
+        let limit = 2 * 2 * 2 * IDLE_RPCS;
         assert!(
-            rpcs <= most,
-            "too many RPCs ({rpcs}) in two idle seconds while a server is down, at most {most}"
+            rpcs <= limit,
+            "too many RPCs ({rpcs}) in two idle seconds while a server is down, at most {limit}"
         );
-        f.finish();
+        fixture.finish();
     });
 }
 
 /// A command is proposed while the previous one is in flight. The leader must send the new command
-/// no later than when it gets the reply for the previous one. Catches: commands that wait for the
-/// next heartbeat in this situation.
+/// no later than when it gets the reply for the previous one.
+///
+/// Catches: commands that wait for the next heartbeat in this situation.
 #[test]
 fn commands_that_follow_closely_do_not_wait_for_heartbeats() {
     const PAIRS: u32 = 20;
     lab_test!(|| {
-        let f = Fixture::new("Test: commands that follow closely", 3, true);
-        f.one(&Cmd::Int(1), 3, true);
-        let leader = f.leader();
-        f.cluster.network().set_latency(ms(2)..=ms(2));
-        let began = labrt::now();
+        let fixture = Fixture::reliable("Test: commands that follow closely", 3);
+        fixture.commit(&Cmd::Int(1), 3);
+        let leader = fixture.leader();
+
+        // A round trip takes 4 ms, so the second command of a pair finds the first one in flight.
+        fixture.cluster.network().set_latency(ms(2)..=ms(2));
+        let started_at = labrt::now();
         for _ in 0..PAIRS {
-            let _ = f.start(leader, &Cmd::Int(2));
+            let _ = fixture.start(leader, &Cmd::Int(2));
             labrt::sleep(ms(1));
-            let Some((index, _)) = f.start(leader, &Cmd::Int(3)) else { break };
-            f.soon(|| f.peers.committed(index).0 > 0);
+            let Some((index, _)) = fixture.start(leader, &Cmd::Int(3)) else { break };
+            fixture.soon(|| fixture.count_applied(index) > 0);
         }
-        let each = (began.elapsed() / PAIRS).as_millis();
+
+        // The limit is half a heartbeat interval.
+        let average = (started_at.elapsed() / PAIRS).as_millis();
         assert!(
-            each <= 50,
-            "a command that comes while another one is on its way takes {each} ms, at most 50 are \
-             allowed\nhint: does it wait for the next heartbeat?"
+            average <= 50,
+            "a command that comes while another one is on its way takes {average} ms, at most 50 \
+             are allowed\n\
+             hint: does it wait for the next heartbeat?"
         );
-        f.finish();
+        fixture.finish();
     });
 }
 
 /// Commands arrive continuously, and a reply takes longer than the heartbeat interval. The number
-/// of requests must not grow. Catches: a leader that follows each reply with a new request, so that
-/// each heartbeat starts another endless chain of them.
+/// of requests must not grow.
+///
+/// Catches: a leader that follows each reply with a new request, so that each heartbeat starts
+/// another endless chain of them.
 #[test]
 fn a_steady_stream_on_slow_links_costs_steadily() {
     lab_test!(|| {
-        let f = Fixture::new("Test: a steady stream on slow links", 3, true);
-        f.one(&Cmd::Int(1), 3, true);
-        let leader = f.leader();
-        f.cluster.network().set_latency(ms(60)..=ms(60));
-        let second = || {
-            let before = f.cluster.rpc_total();
+        let fixture = Fixture::reliable("Test: a steady stream on slow links", 3);
+        fixture.commit(&Cmd::Int(1), 3);
+        let leader = fixture.leader();
+        fixture.cluster.network().set_latency(ms(60)..=ms(60));
+
+        let count_rpcs_for_a_second = || {
+            let before = fixture.cluster.rpc_total();
             for _ in 0..20 {
-                let _ = f.start(leader, &Cmd::Int(2));
+                let _ = fixture.start(leader, &Cmd::Int(2));
                 labrt::sleep(ms(50));
             }
-            f.cluster.rpc_total() - before
+            fixture.cluster.rpc_total() - before
         };
-        let [first, .., last] = [(); 5].map(|()| second());
-        let most = 2 * 2 * (20 + IDLE_RPCS);
+        let [first, .., last] = [(); 5].map(|()| count_rpcs_for_a_second());
+
+        // Each of the two followers may get two requests for every command and every heartbeat.
+        let limit = 2 * 2 * (20 + IDLE_RPCS);
         assert!(
-            last <= most,
-            "too many RPCs ({last}, at first {first}) for 20 commands a second, at most {most}\n\
+            last <= limit,
+            "too many RPCs ({last}, at first {first}) for 20 commands a second, at most {limit}\n\
              hint: does each answer start a request, although a later one is on its way?"
         );
-        f.finish();
+        fixture.finish();
     });
 }
 
 /// Commands that are larger than any usual message must be replicated too, even to a server that
-/// reconnects later. Catches: a limit on the size of a request that is too small for a single
-/// entry.
+/// reconnects later.
+///
+/// Catches: a limit on the size of a request that is too small for a single entry.
 #[test]
 fn large_commands_are_replicated() {
     lab_test!(|| {
-        let f = Fixture::new("Test: large commands", 3, true);
-        f.one(&Cmd::Int(1), 3, true);
-        let leader = f.leader();
-        f.cut(leader + 1);
+        let fixture = Fixture::reliable("Test: large commands", 3);
+        fixture.commit(&Cmd::Int(1), 3);
+        let leader = fixture.leader();
+
+        fixture.cut(leader + 1);
         for bytes in [40_000, 40_000, 300_000] {
-            let Some((index, term)) = f.start(leader, &Cmd::Text("x".repeat(bytes))) else { break };
+            let Some((index, term)) = fixture.start(leader, &Cmd::Text("x".repeat(bytes))) else {
+                break;
+            };
+            // An election may lose the command, which is not this test's concern.
+            let is_decided = || fixture.count_applied(index) > 0 || !fixture.all_in_term(term);
             assert!(
-                f.soon(|| f.peers.committed(index).0 > 0 || !f.all_in_term(term)).is_some(),
+                fixture.soon(is_decided).is_some(),
                 "a command of {bytes} bytes is not committed\n\
                  hint: does a request carry at least one entry, however large?"
             );
         }
-        f.join(leader + 1);
-        f.one(&Cmd::Int(2), 3, true);
-        f.finish();
+
+        // The follower needs all three commands, which may not fit into one request.
+        fixture.join(leader + 1);
+        fixture.commit(&Cmd::Int(2), 3);
+        fixture.finish();
     });
 }
 
 /// On a slow link, heartbeats are sent while the only command is still in flight. No further
-/// command follows, and all servers must apply it. Catches: a leader that tells followers its
-/// commit index only in requests that carry entries.
+/// command follows, and all servers must apply it.
+///
+/// Catches: a leader that tells followers its commit index only in requests that carry entries.
 #[test]
 fn a_last_command_on_slow_links_is_applied_everywhere() {
     lab_test!(|| {
-        let f = Fixture::new("Test: a last command on slow links", 3, true);
-        f.one(&Cmd::Int(1), 3, true);
-        let leader = f.leader();
+        let fixture = Fixture::reliable("Test: a last command on slow links", 3);
+        fixture.commit(&Cmd::Int(1), 3);
+        let leader = fixture.leader();
         for latency in [30, 60, 90] {
-            f.cluster.network().set_latency(ms(latency)..=ms(latency));
+            fixture.cluster.network().set_latency(ms(latency)..=ms(latency));
             labrt::sleep(ms(500));
+
             let command = Cmd::Int(latency);
-            let Some((index, term)) = f.start(leader, &command) else { break };
+            let Some((index, term)) = fixture.start(leader, &command) else { break };
             labrt::sleep(ms(1000));
             assert!(
-                f.peers.committed(index).0 == 3 || !f.all_in_term(term),
+                fixture.count_applied(index) == 3 || !fixture.all_in_term(term),
                 "not all servers have applied entry {index} after a quiet second: {}",
-                f.progress(index, Some(&command.encode()))
+                fixture.progress(index, Some(&command.encode()))
             );
         }
-        f.finish();
+        fixture.finish();
     });
 }

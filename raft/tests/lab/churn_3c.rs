@@ -1,43 +1,56 @@
 //! Part 3C: clients propose commands while servers crash and restart.
+//!
+//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `cut`
+//! and `join` disconnect and reconnect a server, and `down` shuts a server down.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::harness::{ELECTION_TIMEOUT, FIRST, Fixture, ms, random_command};
-use crate::persist_3c::{Stop, client_pause};
-use crate::servers::Cmd;
 use tester::kv::full_load;
 use tester::lab_test;
 
-/// On a reliable network. Catches: committed entries that are lost or replaced, deadlocks when a
-/// server is killed.
+use crate::harness::{ELECTION_TIMEOUT, FIRST, Fixture, ms, percent_chance, random_command};
+use crate::servers::Cmd;
+
+const CLIENTS: u64 = 3;
+const FAULT_ROUNDS: usize = 20;
+
+/// Servers fail and return at random, on a reliable network.
+///
+/// Catches: committed entries that are lost or replaced, deadlocks when a server is killed.
 #[test]
 fn reliable_churn_3c() {
-    lab_test!(|| churn("Test (3C): churn", true));
+    lab_test!(|| run_churn(&Fixture::reliable("Test (3C): churn", 5)));
 }
 
-/// On an unreliable network.
+/// Like `reliable_churn_3c`, while the network also delays and drops messages.
 #[test]
 fn unreliable_churn_3c() {
-    lab_test!(|| churn("Test (3C): unreliable churn", false));
+    lab_test!(|| run_churn(&Fixture::unreliable("Test (3C): unreliable churn", 5)));
 }
 
 /// Proposes commands until `stop` is set. Returns the commands that it saw committed.
-fn client(f: &Fixture, me: u64, stop: &Stop) -> Vec<Cmd> {
+fn run_client(fixture: &Fixture, me: u64, stop: &AtomicBool) -> Vec<Cmd> {
     let mut committed = Vec::new();
-    while !stop.is_set() {
+    while !stop.load(Ordering::SeqCst) {
+        // Offer the command to every server, because several may believe that they lead.
         let command = random_command();
         let mut accepted = None;
-        for i in 0..f.n {
-            if let Some((index, _)) = f.start(i, &command) {
+        for server in 0..fixture.n {
+            if let Some((index, _)) = fixture.start(server, &command) {
                 accepted = Some(index);
             }
         }
         let Some(index) = accepted else {
-            labrt::sleep(client_pause(me));
+            // Each client has a pause of its own, so that they do not retry in step.
+            labrt::sleep(ms(79 + 17 * me));
             continue;
         };
+
+        // Wait briefly for the index. A later leader may have put another command there.
         for pause in [10, 20, 50, 100, 200] {
-            let (count, applied) = f.peers.committed(index);
+            let (count, applied) = fixture.peers.committed(index);
             if count > 0 {
                 if applied.as_ref() == Some(&command) {
                     committed.push(command);
@@ -46,6 +59,7 @@ fn client(f: &Fixture, me: u64, stop: &Stop) -> Vec<Cmd> {
             }
             labrt::sleep(ms(pause));
         }
+
         // This test is about crashes, not load. Without this pause, a run has three times the RPCs.
         if !full_load() {
             labrt::sleep(ms(20));
@@ -54,59 +68,72 @@ fn client(f: &Fixture, me: u64, stop: &Stop) -> Vec<Cmd> {
     committed
 }
 
-fn churn(title: &str, reliable: bool) {
-    let f = Fixture::new(title, 5, reliable);
-    let stop = Stop::default();
-    let clients: Vec<_> = (0..3)
+/// Runs clients during random faults, and checks that no command which they saw committed is lost.
+fn run_churn(fixture: &Fixture) {
+    let stop = Arc::new(AtomicBool::new(false));
+    let clients: Vec<_> = (0..CLIENTS)
         .map(|me| {
-            let (f, stop) = (f.clone(), stop.clone());
-            labrt::spawn_named("churn-client", move || client(&f, me, &stop))
+            let fixture = fixture.clone();
+            let stop = stop.clone();
+            labrt::spawn_named("churn-client", move || run_client(&fixture, me, &stop))
         })
         .collect();
-    for _ in 0..20 {
-        if labrt::random_range(0..1000) < 200 {
-            f.cut(labrt::random_range(0..f.n));
-        }
-        if labrt::random_range(0..1000) < 500 {
-            let i = labrt::random_range(0..f.n);
-            if !f.is_up(i) {
-                f.restart(i);
-            }
-            f.join(i);
-        }
-        if labrt::random_range(0..1000) < 200 {
-            let i = labrt::random_range(0..f.n);
-            if f.is_up(i) {
-                f.down(i);
-            }
-        }
+
+    for _ in 0..FAULT_ROUNDS {
+        inject_random_faults(fixture);
         // Crashes and restarts are faster than an election, but not so fast that no command is ever
         // committed.
         labrt::sleep(ELECTION_TIMEOUT * 7 / 10);
     }
+
+    // End all faults, and collect what the clients have seen.
     labrt::sleep(ELECTION_TIMEOUT);
-    f.cluster.set_reliable(true);
-    for i in 0..f.n {
-        if !f.is_up(i) {
-            f.restart(i);
-        }
-        f.join(i);
+    fixture.cluster.set_reliable(true);
+    for server in 0..fixture.n {
+        bring_back(fixture, server);
     }
-    stop.stop();
-    let mut recorded = Vec::new();
+    stop.store(true, Ordering::SeqCst);
+    let mut seen_committed = Vec::new();
     for client in clients {
-        recorded.extend(client.join().unwrap());
+        seen_committed.extend(client.join().unwrap());
     }
+
+    // The final log must contain all of it.
     labrt::sleep(ELECTION_TIMEOUT);
-    let last = f.one(&random_command(), f.n, true);
+    let last = fixture.commit_on_all();
     let log: BTreeSet<Cmd> = (FIRST..=last)
-        .map(|index| f.wait(index, f.n, None).expect("no term was asked for"))
+        .map(|index| fixture.wait(index, fixture.n, None).expect("no term was asked for"))
         .collect();
-    for command in &recorded {
+    for command in &seen_committed {
         assert!(
             log.contains(command),
             "didn't find a value: {command:?} was committed, but is not in the final log"
         );
     }
-    f.finish();
+    fixture.finish();
+}
+
+/// May disconnect one server, bring one back, and shut one down. Returns are more likely than
+/// failures, so that there is often a majority.
+fn inject_random_faults(fixture: &Fixture) {
+    if percent_chance(20) {
+        fixture.cut(labrt::random_range(0..fixture.n));
+    }
+    if percent_chance(50) {
+        bring_back(fixture, labrt::random_range(0..fixture.n));
+    }
+    if percent_chance(20) {
+        let server = labrt::random_range(0..fixture.n);
+        if fixture.is_up(server) {
+            fixture.down(server);
+        }
+    }
+}
+
+/// Restarts a server if it is shut down, and connects it.
+fn bring_back(fixture: &Fixture, server: usize) {
+    if !fixture.is_up(server) {
+        fixture.restart(server);
+    }
+    fixture.join(server);
 }

@@ -1,12 +1,17 @@
 //! Part 3B, beyond the course: entries that conflict, and commands that are proposed concurrently.
+//!
+//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `cut`
+//! and `join` disconnect and reconnect a server, `split` partitions the network, and `attempts`
+//! repeats a scenario, which may give up by returning `None`.
 
 use tester::{TestOptions, lab_test};
 
-use crate::harness::{Fixture, ms, random_command};
+use crate::harness::{Fixture, NORMAL_CLOCK, ms, poll, random_command, third_server};
 
 /// A follower replaces an entry that conflicts with the leader's. It must also remove all entries
-/// after it, even those of a later term (AppendEntries, rule 3). Catches: a follower that
-/// overwrites the conflicting entry, but keeps the ones after it.
+/// after it, even those of a later term (AppendEntries, rule 3).
+///
+/// Catches: a follower that overwrites the conflicting entry, but keeps the ones after it.
 ///
 /// ```text
 ///           A        B
@@ -18,93 +23,108 @@ use crate::harness::{Fixture, ms, random_command};
 #[test]
 fn entries_behind_a_replaced_one_go_3b() {
     lab_test!(|| {
-        let f = Fixture::new("Test (3B): entries behind a replaced one", 5, true);
-        f.attempts(2, round);
-        f.finish();
+        let fixture = Fixture::reliable("Test (3B): entries behind a replaced one", 5);
+        fixture.attempts(2, replace_first_of_two_entries);
+        fixture.finish();
     });
 }
 
-/// One attempt. `None` if a different server than planned leads.
-fn round(f: &Fixture) -> Option<()> {
-    let a = f.leader();
-    let [b, c, d, e] = [1, 2, 3, 4].map(|i| (a + i) % 5);
+/// Plays the four terms of the diagram. Returns `None` if another server than planned leads.
+fn replace_first_of_two_entries(fixture: &Fixture) -> Option<()> {
+    let a = fixture.leader();
+    let [b, c, d, e] = fixture.others(a);
     let apart: [&[usize]; 3] = [&[a], &[b], &[c, d, e]];
-    f.split(&apart);
-    let (index, _) = f.start(a, &random_command())?;
-    f.elect(b, &[b, c, d])?;
-    f.split(&apart);
-    f.start(b, &random_command())?;
-    f.elect(a, &[a, c, d, e])?;
-    f.split(&apart);
-    f.start(a, &random_command())?;
-    f.elect(b, &[b, c, d])?;
-    f.split(&[&[a, b, c, d]]);
+
+    // T1 to T3: A and B lead in turn, and each appends entries that nobody else gets.
+    fixture.split(&apart);
+    let (index, _) = fixture.start(a, &random_command())?;
+    fixture.elect(b, &[b, c, d])?;
+    fixture.split(&apart);
+    fixture.start(b, &random_command())?;
+    fixture.elect(a, &[a, c, d, e])?;
+    fixture.split(&apart);
+    fixture.start(a, &random_command())?;
+
+    // T4: B replaces A's first entry, which must remove the second one too.
+    fixture.elect(b, &[b, c, d])?;
+    fixture.split(&[&[a, b, c, d]]);
     labrt::sleep(ms(1000)); // ten heartbeats: A has the log of B now
-    f.elect(a, &[a, c, d])?;
-    let (next, _) = f.start(a, &random_command())?;
+
+    // The index of A's next entry shows how long its log is.
+    fixture.elect(a, &[a, c, d])?;
+    let (next, _) = fixture.start(a, &random_command())?;
     assert!(
         next <= index + 1,
         "S{a}'s next entry gets index {next}, though the test let S{b} reach it for 1 s to \
          replace its entries from index {index} on with a single one\n\
-         hint: does the leader repair its log, and is a conflicting entry removed with all \
-         entries after it (AppendEntries, 3)?"
+         hint: does the leader repair its log, and is a conflicting entry removed with all entries \
+         after it (AppendEntries, 3)?"
     );
     Some(())
 }
 
 /// A leader that was cut off has a hundred entries that nobody else has. The others have a hundred
 /// entries in their place. Each message takes 20 ms, so the new leader has no time to send the
-/// entries one by one. Catches: conflicting entries that are kept, or committed.
+/// entries one by one.
+///
+/// Catches: conflicting entries that are kept, or committed.
 #[test]
 fn a_long_wrong_log_is_repaired_soon_3b() {
-    const ENTRIES: usize = 100;
+    const ENTRIES: u64 = 100;
     lab_test!(|| {
-        let f = Fixture::new("Test (3B): a long wrong log", 3, true);
-        f.one(&random_command(), 3, true);
-        let wrong = f.leader();
-        f.cut(wrong);
-        (0..ENTRIES).for_each(|_| _ = f.start(wrong, &random_command()));
-        let right = f.leader();
-        (0..ENTRIES).for_each(|_| _ = f.start(right, &random_command()));
-        let last = f.one(&random_command(), 2, true);
-        f.cluster.network().set_latency(ms(20)..=ms(20));
-        f.join(wrong);
-        let repaired = (0..60).any(|_| {
-            labrt::sleep(ms(50));
-            f.peers.committed(last).0 == 3
-        });
+        let fixture = Fixture::reliable("Test (3B): a long wrong log", 3);
+        fixture.commit_on_all();
+
+        // Two leaders fill the same indexes, but only the second one can commit.
+        let deposed = fixture.leader();
+        fixture.cut(deposed);
+        fixture.propose_many(deposed, ENTRIES);
+        let successor = fixture.leader();
+        fixture.propose_many(successor, ENTRIES);
+        let last = fixture.commit_on_majority();
+
+        // The first one returns over slow links.
+        fixture.cluster.network().set_latency(ms(20)..=ms(20));
+        fixture.join(deposed);
+        let repaired = poll(ms(50), ms(3000), || fixture.count_applied(last) == 3);
         assert!(
             repaired,
-            "not all servers have applied entry {last} 3 s after the return of S{wrong}, which \
-             the test gave {ENTRIES} wrong entries; that is time for 75 round trips (end of \
-             §5.3); {}",
-            f.peers.applied_up_to()
+            "not all servers have applied entry {last} 3 s after the return of S{deposed}, which \
+             the test gave {ENTRIES} wrong entries; that is time for 75 round trips (end of §5.3); \
+             {}",
+            fixture.peers.applied_up_to()
         );
-        f.finish();
+        fixture.finish();
     });
 }
 
 /// Several tasks propose commands to one leader at the same time. Each gets the index of its own
-/// command. Catches: an index that is read only after another command has been appended.
+/// command.
+///
+/// Catches: an index that is read only after another command has been appended.
 #[test]
 fn commands_that_come_together_get_their_own_indexes_3b() {
     lab_test!(|| {
-        let f = Fixture::new("Test (3B): indexes of commands that come together", 3, true);
-        f.one(&random_command(), 3, true);
-        let leader = f.leader();
-        let propose = |_| {
-            let f = f.clone();
-            tester::spawn(move || {
-                let command = random_command();
-                Some((f.start(leader, &command)?, command))
-            })
-        };
+        let fixture = Fixture::reliable("Test (3B): indexes of commands that come together", 3);
+        fixture.commit_on_all();
+        let leader = fixture.leader();
+
         for _ in 0..5 {
-            let tasks: Vec<_> = (0..10).map(propose).collect();
-            let placed: Vec<_> =
-                tasks.into_iter().filter_map(|task| task.join().expect("it proposes")).collect();
-            for ((index, term), command) in placed {
-                if let Some(applied) = f.wait(index, 3, Some(term)) {
+            let mut tasks = Vec::new();
+            for _ in 0..10 {
+                let fixture = fixture.clone();
+                tasks.push(tester::spawn(move || {
+                    let command = random_command();
+                    Some((fixture.start(leader, &command)?, command))
+                }));
+            }
+            let accepted: Vec<_> = tasks
+                .into_iter()
+                .filter_map(|task| task.join().expect("a panic ends the run"))
+                .collect();
+
+            for ((index, term), command) in accepted {
+                if let Some(applied) = fixture.wait(index, 3, Some(term)) {
                     assert_eq!(
                         applied, command,
                         "`propose` returned index {index}, but another command is applied there"
@@ -112,61 +132,79 @@ fn commands_that_come_together_get_their_own_indexes_3b() {
                 }
             }
         }
-        f.finish();
+        fixture.finish();
     });
 }
 
 /// A follower lacks entries, so it rejects the new leader's heartbeats. Its replies are lost, so
 /// the leader never repairs its log. Even a rejected heartbeat shows that the leader is alive, and
-/// must restart the election timer (Figure 2, Followers). Catches: a timer that is restarted only
-/// when a request is accepted.
+/// must restart the election timer (Figure 2, Followers).
+///
+/// Catches: a timer that is restarted only when a request is accepted.
 #[test]
 fn rejected_entries_restart_the_timer_3b() {
     lab_test!(TestOptions::default().without_pauses(), || {
-        let f = Fixture::new("Test (3B): a timer after rejected entries", 3, true);
-        f.one(&random_command(), 3, true);
-        let old = f.leader();
-        let (away, leader) = ((old + 1) % 3, (old + 2) % 3);
-        f.set_clock_rate(away, 10); // so it starts no election while it is cut off
-        labrt::sleep(ms(700));
-        f.cut(away);
-        f.one(&random_command(), 2, true);
-        f.split(&[&[0], &[1], &[2]]);
-        f.set_requests(leader, old, true);
-        let leads = || f.peers.state(leader).is_some_and(|(_, leads)| leads);
-        if (0..3).any(|_| f.soon(leads).is_some()) {
-            stays_a_follower(&f, leader, away, "heartbeats that fail its consistency check");
+        let fixture = Fixture::reliable("Test (3B): a timer after rejected entries", 3);
+        fixture.commit_on_all();
+        let old = fixture.leader();
+        let [follower, leader] = fixture.others(old);
+
+        // One follower misses an entry.
+        fixture.delay_elections(follower);
+        fixture.cut(follower);
+        fixture.commit_on_majority();
+
+        // The other follower is elected, so its heartbeats name that entry as prevLogIndex.
+        fixture.isolate_all();
+        fixture.allow_requests(leader, old);
+        let leads = || fixture.is_leader(leader);
+        if fixture.within_secs(3, leads).is_some() {
+            check_stays_a_follower(
+                &fixture,
+                leader,
+                follower,
+                "heartbeats that fail its consistency check",
+            );
         }
-        f.finish();
+        fixture.finish();
     });
 }
 
-/// Lets the leader of three servers reach `away` again, but drops all replies of `away`. Then sets
-/// the slow clock of `away` back to normal, and checks that it starts no election. `gets` describes
-/// the requests that the leader should send, for the hint.
-pub fn stays_a_follower(f: &Fixture, leader: usize, away: usize, gets: &str) {
-    f.split(&[&[leader, 3 - leader - away], &[away]]);
-    f.lose_answers(leader, away);
-    f.join(away);
+/// Lets the leader of three servers reach `follower` again, but drops all replies of `follower`.
+/// Then sets the slow clock of `follower` back to normal, and checks that it starts no election.
+/// `expected_requests` describes the requests that the leader should send, for the hint.
+pub fn check_stays_a_follower(
+    fixture: &Fixture,
+    leader: usize,
+    follower: usize,
+    expected_requests: &str,
+) {
+    fixture.split(&[&[leader, third_server(leader, follower)], &[follower]]);
+    fixture.lose_answers(leader, follower);
+    fixture.join(follower);
     labrt::sleep(ms(300));
-    f.set_clock_rate(away, 100);
-    let term = |i| f.peers.state(i).map(|(term, _)| term);
-    let (before, sent) = (term(leader), f.group().rpc_count(away));
+    fixture.set_clock_rate(follower, NORMAL_CLOCK);
+
+    // Three seconds cover several election timeouts.
+    let term = |server| fixture.term_of(server);
+    let before = term(leader);
+    let requests_before = fixture.group().rpc_count(follower);
     labrt::sleep(ms(3000));
-    let requests = f.group().rpc_count(away) - sent;
-    if term(leader) == before && term(away) > before {
+    let requests = fixture.group().rpc_count(follower) - requests_before;
+    if term(leader) == before && term(follower) > before {
         assert!(
             requests > 0,
-            "S{away} has had no request for 3 s, though the test lets S{leader} reach it\n\
-             hint: does a leader that gets no reply keep sending {gets}?"
+            "S{follower} has had no request for 3 s, though the test lets S{leader} reach it\n\
+             hint: does a leader that gets no reply keep sending {expected_requests}?"
         );
         panic!(
-            "S{away} has started an election, though it has had {requests} requests from \
+            "S{follower} has started an election, though it has had {requests} requests from \
              S{leader} in 3 s\n\
-             hint: does the leader keep sending {gets}, and does each such request restart the \
-             election timer (Figure 2, Followers)?"
+             hint: does the leader keep sending {expected_requests}, and does each such request \
+             restart the election timer (Figure 2, Followers)?"
         );
     }
-    f.split(&[&[0, 1, 2]]);
-    f.one(&random_command(), 3, true);
+
+    fixture.heal();
+    fixture.commit_on_all();
 }

@@ -1,60 +1,74 @@
 //! Part 3A, beyond the course: typical mistakes with election timers and votes.
+//!
+//! In the fixture (`harness.rs`), `cut` and `join` disconnect and reconnect a server, `split`
+//! partitions the network, and `soon` waits up to a second for a condition.
 
 use labrpc::LinkFaults;
-use raft::Tuning;
-use tester::{ClusterOptions, TestOptions, lab_test};
+use tester::{TestOptions, lab_test};
 
-use crate::harness::{Fixture, ms};
+use crate::harness::{Fixture, NORMAL_CLOCK, heartbeats, ms, poll, slow_link};
 
 /// Each message takes 30 ms. Servers that time out together vote for themselves before they learn
 /// of each other, so only random timeouts can end the split votes (§5.2). A candidate that loses
-/// becomes a follower of the leader of its term. Catches: equal timeouts, candidates that stay
-/// candidates.
+/// becomes a follower of the leader of its term.
+///
+/// Catches: equal timeouts, candidates that stay candidates.
 #[test]
 fn split_votes_end_3a() {
     lab_test!(TestOptions::default().without_pauses(), || {
-        let f = Fixture::new("Test (3A): split votes", 3, true);
-        f.cluster.network().set_latency(ms(30)..=ms(31));
+        let fixture = Fixture::reliable("Test (3A): split votes", 3);
+        fixture.cluster.network().set_latency(ms(30)..=ms(31));
         for _ in 0..6 {
-            let leader = f.leader();
-            let term = f.peers.state(leader);
-            labrt::sleep(ms(300)); // three heartbeats
-            for i in (0..3).filter(|&i| i != leader) {
-                let is_candidate = f.peers.is_candidate(i);
-                if is_candidate && f.peers.state(i).map(|it| it.0) == term.map(|it| it.0) {
+            let leader = fixture.leader();
+            let term = fixture.term_of(leader);
+
+            // After a few heartbeats, the losers of the election must have become followers.
+            labrt::sleep(heartbeats(3));
+            for server in (0..3).filter(|&server| server != leader) {
+                let is_candidate = fixture.peers.is_candidate(server);
+                if is_candidate && fixture.term_of(server) == term {
                     panic!(
-                        "S{i} is still a candidate, or is one again, in the term that S{leader} \
-                         led 300 ms ago\n\
+                        "S{server} is still a candidate, or is one again, in the term that \
+                         S{leader} led 300 ms ago\n\
                          hint: does a leader send heartbeats to all servers, and does a candidate \
                          follow the leader of its term (Figure 2)?"
                     );
                 }
             }
-            f.cut(leader);
-            f.leader();
-            f.join(leader);
+
+            // Force the next election.
+            fixture.cut(leader);
+            fixture.leader();
+            fixture.join(leader);
         }
-        f.finish();
+        fixture.finish();
     });
 }
 
 /// A server starts an election in a term that already has a leader, and then hears from that leader
-/// (Figure 2, Candidates). Catches: a candidate that steps down only for a later term.
+/// (Figure 2, Candidates).
+///
+/// Catches: a candidate that steps down only for a later term.
 #[test]
 fn a_candidate_follows_the_leader_of_its_term_3a() {
     lab_test!(|| {
-        let f = Fixture::new("Test (3A): a candidate that has lost", 5, true);
+        let fixture = Fixture::reliable("Test (3A): a candidate that has lost", 5);
         for _ in 0..3 {
-            let old = f.leader();
-            let [late, others @ ..] = [1, 2, 3, 4].map(|i| (old + i) % 5);
-            f.split(&[&others, &[late], &[old]]);
-            let term = |i| f.peers.state(i).map(|(term, _)| term);
-            let leader = || f.leader_now().filter(|&i| i != old);
-            let has_lost = || f.peers.is_candidate(late) && term(late) == leader().and_then(term);
-            if f.soon(has_lost).is_some()
+            let old = fixture.leader();
+            let [late, others @ ..] = fixture.others::<4>(old);
+
+            // Three servers elect a leader, while an isolated one runs for the same term.
+            fixture.split(&[&others, &[late], &[old]]);
+            let term = |server| fixture.peers.state(server).map(|(term, _)| term);
+            let leader = || fixture.leader_now().filter(|&server| server != old);
+            let has_lost =
+                || fixture.peers.is_candidate(late) && term(late) == leader().and_then(term);
+
+            // The winner's heartbeats must end that candidacy.
+            if fixture.soon(has_lost).is_some()
                 && let Some(leader) = leader()
             {
-                f.set_requests(leader, late, true);
+                fixture.allow_requests(leader, late);
                 labrt::sleep(ms(500));
                 assert!(
                     !has_lost(),
@@ -64,53 +78,64 @@ fn a_candidate_follows_the_leader_of_its_term_3a() {
                      follow the leader of its term (Figure 2)?"
                 );
             }
-            f.split(&[&[0, 1, 2, 3, 4]]);
+            fixture.heal();
         }
-        f.finish();
+        fixture.finish();
     });
 }
 
 /// A deposed leader still reaches all servers, but nothing reaches it. So it sends heartbeats of a
 /// term that is over. The new leader fails, and the others must replace it: only the leader of the
-/// current term restarts their election timers (Figure 2, Followers). Catches: a timer that is also
-/// restarted by heartbeats of an old term.
+/// current term restarts their election timers (Figure 2, Followers).
+///
+/// Catches: a timer that is also restarted by heartbeats of an old term.
 #[test]
 fn heartbeats_of_an_earlier_term_hold_up_nobody_3a() {
     lab_test!(|| {
-        let f = Fixture::new("Test (3A): heartbeats of an earlier term", 5, true);
-        let old = f.leader();
-        f.cut(old);
-        let new = f.leader();
-        for i in (0..5).filter(|&i| i != old) {
-            f.set_link(old, i, LinkFaults { cut_replies: true, ..LinkFaults::default() });
-            f.set_requests(i, old, false);
+        let fixture = Fixture::reliable("Test (3A): heartbeats of an earlier term", 5);
+        let old = fixture.leader();
+        fixture.cut(old);
+        let new = fixture.leader();
+
+        // The old leader returns, but gets no message from which it could learn the new term.
+        for server in (0..5).filter(|&server| server != old) {
+            fixture.set_link(
+                old,
+                server,
+                LinkFaults { cut_replies: true, ..LinkFaults::default() },
+            );
+            fixture.block_requests(server, old);
         }
-        f.join(old);
-        f.cut(new);
-        let leads = |i: usize| f.peers.state(i).is_some_and(|(_, leads)| leads);
-        let elected = (0..100).any(|_| {
-            labrt::sleep(ms(50));
-            (0..5).any(|i| i != old && i != new && leads(i))
+        fixture.join(old);
+
+        // The three others must notice that the new leader is gone.
+        fixture.cut(new);
+        let elected = poll(ms(50), ms(5000), || {
+            (0..5).any(|server| server != old && server != new && fixture.is_leader(server))
         });
         assert!(
             elected,
             "no leader within 5 s after the test cut off the leader S{new}, and let the requests \
              of the earlier leader S{old} through{}",
-            if (0..5).any(|i| i != old && i != new && f.peers.is_candidate(i)) {
+            if (0..5)
+                .any(|server| server != old && server != new && fixture.peers.is_candidate(server))
+            {
                 ", though there is a candidate"
             } else {
                 "\nhint: do heartbeats of an earlier term restart the election timer?"
             }
         );
-        f.split(&[&[0, 1, 2, 3, 4]]);
-        f.join(new);
-        f.leader();
-        f.finish();
+
+        fixture.heal();
+        fixture.join(new);
+        fixture.leader();
+        fixture.finish();
     });
 }
 
 /// A vote reaches its candidate only after the candidate has moved on to a later term. It must not
 /// count in that term (Figure 2), because the voter is free to vote for somebody else there.
+///
 /// Catches: two leaders of one term.
 ///
 /// ```text
@@ -120,149 +145,171 @@ fn heartbeats_of_an_earlier_term_hold_up_nobody_3a() {
 #[test]
 fn votes_of_an_earlier_term_elect_nobody_3a() {
     lab_test!(|| {
-        let f = Fixture::new("Test (3A): votes of an earlier term", 3, true);
+        let fixture = Fixture::reliable("Test (3A): votes of an earlier term", 3);
+
+        // At these latencies, a round trip outlasts a typical election timeout.
         for latency in [310, 330, 450] {
-            let third = f.leader();
-            let (candidate, voter) = ((third + 1) % 3, (third + 2) % 3);
-            [(third, candidate), (candidate, third), (voter, candidate)]
-                .into_iter()
-                .for_each(|(from, to)| f.set_requests(from, to, false));
-            let late = LinkFaults { latency: ms(latency), ..LinkFaults::default() };
-            f.set_link(candidate, voter, late);
-            let leads = || f.peers.state(candidate).is_some_and(|(_, leads)| leads);
-            if (0..300).any(|_| {
-                labrt::sleep(ms(5));
-                leads()
-            }) {
-                f.set_requests(candidate, voter, false);
+            let third = fixture.leader();
+            let [candidate, voter] = fixture.others(third);
+
+            // The candidate hears nobody, and reaches only the voter.
+            fixture.block_requests(third, candidate);
+            fixture.block_requests(candidate, third);
+            fixture.block_requests(voter, candidate);
+            fixture.set_link(candidate, voter, slow_link(ms(latency)));
+
+            // If it claims to lead, isolate it. The tester fails if another server wins the same
+            // term.
+            if poll(ms(5), ms(1500), || fixture.is_leader(candidate)) {
+                fixture.block_requests(candidate, voter);
                 labrt::sleep(ms(1500)); // the others elect a leader
             }
-            f.split(&[&[0, 1, 2]]);
+            fixture.heal();
         }
-        f.leader();
-        f.finish();
+        fixture.leader();
+        fixture.finish();
     });
 }
 
 /// A candidate asks for votes again and again, but the replies are lost. The voter restarts its own
 /// election timer with each vote that it grants (Figure 2, Followers), and so starts no election.
 /// The test uses only the paper's rules, because granting a pre-vote (an extension of the paper)
-/// does not count as a vote. Catches: a voter that deposes the leader which it has just elected.
+/// does not count as a vote.
+///
+/// Catches: a voter that deposes the leader which it has just elected.
 #[test]
 fn a_vote_restarts_the_timer_3a() {
     lab_test!(TestOptions::default().without_pauses(), || {
-        let options = ClusterOptions::new(3).tuning(Tuning::paper());
-        let f = Fixture::with_options("Test (3A): a timer after a vote", options, 3, false);
+        let fixture = Fixture::with_paper_rules("Test (3A): a timer after a vote", 3);
         for _ in 0..3 {
-            let third = f.leader();
-            let (candidate, voter) = ((third + 1) % 3, (third + 2) % 3);
-            f.split(&[&[candidate], &[voter], &[third]]);
-            f.set_requests(voter, third, true);
-            ask_without_answers(&f, candidate, voter);
-            let term = || f.peers.state(candidate).map(|(term, _)| term);
-            let before = term();
+            let third = fixture.leader();
+            let [candidate, voter] = fixture.others(third);
+
+            // If the voter's timer expires, the third server elects it, which the test can see.
+            fixture.split(&[&[candidate], &[voter], &[third]]);
+            fixture.allow_requests(voter, third);
+            ask_without_answers(&fixture, candidate, voter);
+
+            let term_before = fixture.term_of(candidate);
             // Wait until the fast clock has taken effect and the candidate has the latest term.
             labrt::sleep(ms(2300));
-            let asks = term() > before; // otherwise it asks only for pre-votes
+            // A candidate whose term has not risen asks only for pre-votes.
+            let asks_for_votes = fixture.term_of(candidate) > term_before;
+
+            // Watch the voter for 1.5 s, which is longer than any election timeout.
             for _ in 0..150 {
                 labrt::sleep(ms(10));
                 assert!(
-                    !asks || f.peers.state(voter).is_none_or(|(_, leads)| !leads),
+                    !asks_for_votes || !fixture.is_leader(voter),
                     "S{voter} has run for election and won, although S{candidate} has entered a \
                      new term, and the test lets it ask for votes on a fast clock\n\
                      hint: does S{voter} grant them, and does its timer run on? A vote must \
                      restart it (Figure 2, Followers)"
                 );
             }
-            f.set_clock_rate(candidate, 100);
-            f.split(&[&[0, 1, 2]]);
+
+            fixture.set_clock_rate(candidate, NORMAL_CLOCK);
+            fixture.heal();
         }
-        f.leader();
-        f.finish();
+        fixture.leader();
+        fixture.finish();
     });
 }
 
 /// A server asks for votes several times a second, but with outdated terms. The voter hears from no
 /// leader, and must start an election: only granting a vote restarts its timer (Figure 2,
-/// Followers), and it grants none for an earlier term. Catches: rejected requests that restart the
-/// timer.
+/// Followers), and it grants none for an earlier term.
+///
+/// Catches: rejected requests that restart the timer.
 #[test]
 fn requests_of_an_earlier_term_hold_up_nobody_3a() {
     lab_test!(TestOptions::default().without_pauses(), || {
-        let options = ClusterOptions::new(5).tuning(Tuning::paper());
-        let f = Fixture::with_options("Test (3A): requests of earlier terms", options, 5, false);
-        let _ = ask_in_earlier_terms(&f);
-        f.split(&[&[0, 1, 2, 3, 4]]);
-        f.leader();
-        f.finish();
+        let fixture = Fixture::with_paper_rules("Test (3A): requests of earlier terms", 5);
+        let _ = ask_in_earlier_terms(&fixture);
+        fixture.heal();
+        fixture.leader();
+        fixture.finish();
     });
 }
 
-/// `None` if a different server than planned leads.
-fn ask_in_earlier_terms(f: &Fixture) -> Option<()> {
-    let a = f.leader();
-    let [ahead, voter, candidate, b] = [1, 2, 3, 4].map(|i| (a + i) % 5);
+/// Puts a voter many terms ahead of a candidate, and checks that its timer still expires. Returns
+/// `None` if another server than planned leads.
+fn ask_in_earlier_terms(fixture: &Fixture) -> Option<()> {
+    let old_leader = fixture.leader();
+    let [ahead, voter, candidate, follower] = fixture.others(old_leader);
+
     // A server that is alone with a fast clock starts an election every 0.1 s.
-    f.split(&[&[ahead], &[a, b, voter, candidate]]);
-    f.set_clock_rate(ahead, 400);
+    fixture.split(&[&[ahead], &[old_leader, follower, voter, candidate]]);
+    fixture.set_clock_rate(ahead, 4 * NORMAL_CLOCK);
     labrt::sleep(ms(4000));
-    f.elect(ahead, &[ahead, a, b])?;
-    f.split(&[&[ahead, a, b], &[voter], &[candidate]]);
-    ask_without_answers(f, candidate, voter);
+    fixture.elect(ahead, &[ahead, old_leader, follower])?;
+
+    // The candidate, which is far behind, begins to ask the voter.
+    fixture.split(&[&[ahead, old_leader, follower], &[voter], &[candidate]]);
+    ask_without_answers(fixture, candidate, voter);
     labrt::sleep(ms(1000)); // until sleeps that began at the normal rate have ended
+
     // The voter learns of the high term from its leader, and has not voted in that term.
-    f.set_requests(ahead, voter, true);
+    fixture.allow_requests(ahead, voter);
     labrt::sleep(ms(150));
-    f.set_requests(ahead, voter, false);
-    let term = |i| f.peers.state(i).map(|(term, _)| term);
-    let before = term(voter);
+    fixture.block_requests(ahead, voter);
+
+    // The voter must time out, unless the candidate has caught up with its term.
+    let term = |server| fixture.term_of(server);
+    let term_before = term(voter);
     labrt::sleep(ms(2000));
     assert!(
-        term(voter) > before || term(candidate) >= before,
+        term(voter) > term_before || term(candidate) >= term_before,
         "S{voter} has started no election for 2 s, in which only S{candidate}, which is in an \
          earlier term, could reach it\n\
          hint: do requests of earlier terms restart its election timer (Figure 2, Followers)?"
     );
-    f.set_clock_rate(candidate, 100);
+    fixture.set_clock_rate(candidate, NORMAL_CLOCK);
     Some(())
 }
 
 /// A candidate reaches one server, which is many terms ahead. No request reaches the candidate, so
-/// only the answers show the later term (Figure 2, All Servers). Catches: a candidate that checks
-/// only whether the vote was granted.
+/// only the answers show the later term (Figure 2, All Servers).
+///
+/// Catches: a candidate that checks only whether the vote was granted.
 #[test]
 fn an_answer_of_a_later_term_ends_a_candidacy_3a() {
     lab_test!(TestOptions::default().without_pauses(), || {
-        let options = ClusterOptions::new(3).tuning(Tuning::paper());
-        let f = Fixture::with_options("Test (3A): answers to a candidate", options, 3, false);
-        let leader = f.leader();
-        let (ahead, candidate) = ((leader + 1) % 3, (leader + 2) % 3);
-        let term = |i| f.peers.state(i).map_or(0, |(term, _)| term);
-        f.split(&[&[leader, candidate], &[ahead]]);
-        f.set_clock_rate(ahead, 400);
+        let fixture = Fixture::with_paper_rules("Test (3A): answers to a candidate", 3);
+        let leader = fixture.leader();
+        let [ahead, candidate] = fixture.others(leader);
+        let term = |server| fixture.term_of(server);
+
+        // An isolated server with a fast clock gets many terms ahead.
+        fixture.split(&[&[leader, candidate], &[ahead]]);
+        fixture.set_clock_rate(ahead, 4 * NORMAL_CLOCK);
         labrt::sleep(ms(3000));
-        f.set_clock_rate(ahead, 100);
-        let (before, later) = (term(candidate), term(ahead));
-        f.split(&[&[leader], &[candidate], &[ahead]]);
-        f.set_requests(candidate, ahead, true);
+        fixture.set_clock_rate(ahead, NORMAL_CLOCK);
+        let term_before = term(candidate);
+        let later_term = term(ahead);
+
+        // A candidate that has begun a second election must have seen a reply to its first.
+        fixture.split(&[&[leader], &[candidate], &[ahead]]);
+        fixture.allow_requests(candidate, ahead);
         labrt::sleep(ms(2000));
-        let now = term(candidate);
+        let term_after = term(candidate);
         assert!(
-            now <= before + 1 || now >= later,
-            "S{ahead} has reached T{later}, but S{candidate} is only in T{now}, 2 s after the \
-             test let it call S{ahead}\n\
+            term_after <= term_before + 1 || term_after >= later_term,
+            "S{ahead} has reached T{later_term}, but S{candidate} is only in T{term_after}, 2 s \
+             after the test let it call S{ahead}\n\
              hint: does a reply carry its sender's term? A later term counts in any message \
              (Figure 2)"
         );
-        f.split(&[&[0, 1, 2]]);
-        f.leader();
-        f.finish();
+
+        fixture.heal();
+        fixture.leader();
+        fixture.finish();
     });
 }
 
 /// Delivers the requests of `from` to `to`, but drops the replies. Also speeds up the clock of
 /// `from`, so that it starts several elections a second.
-fn ask_without_answers(f: &Fixture, from: usize, to: usize) {
-    f.lose_answers(from, to);
-    f.set_clock_rate(from, 300);
+fn ask_without_answers(fixture: &Fixture, from: usize, to: usize) {
+    fixture.lose_answers(from, to);
+    fixture.set_clock_rate(from, 3 * NORMAL_CLOCK);
 }

@@ -1,105 +1,131 @@
 //! Part 3C: the history of the paper's Figure 8, repeated many times.
+//!
+//! Leaders fail so quickly that most entries reach only some servers, and later leaders find logs
+//! with uncommitted entries of many terms. The tests need no assertion of their own, because the
+//! fixture fails as soon as two servers apply different commands at one index.
+//!
+//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `cut`
+//! and `join` disconnect and reconnect a server, and `down` shuts a server down.
 
 mod seeds;
 
-use crate::harness::{ELECTION_TIMEOUT, Fixture, ms, random_command};
-use crate::servers::Cmd;
 use tester::lab_test;
+
+use crate::harness::{ELECTION_TIMEOUT, Fixture, ms, percent_chance, random_command};
+use crate::servers::Cmd;
+
+const SERVERS: usize = 5;
+const MAJORITY: usize = 3;
+/// The number of times that a leader gets a command and may then fail.
+const ROUNDS: usize = 1000;
+/// The round from which the unreliable network also holds replies back for a long time.
+const REORDERING_FROM_ROUND: usize = 200;
 
 /// A pause between two crashes. Most pauses are too short for an agreement; some last half an
 /// election timeout.
-fn pause() {
-    let longest = if labrt::random_range(0..1000) < 100 {
-        ELECTION_TIMEOUT.as_millis() as u64 / 2
-    } else {
-        13
-    };
-    labrt::sleep(ms(labrt::random_range(0..longest)));
+fn pause_randomly() {
+    let max_ms = if percent_chance(10) { ELECTION_TIMEOUT.as_millis() as u64 / 2 } else { 13 };
+    labrt::sleep(ms(labrt::random_range(0..max_ms)));
 }
 
-/// Leaders crash right after a proposal. Catches: committing an entry of an older term by counting
-/// copies (§5.4.2).
+/// Leaders crash right after a proposal.
+///
+/// Catches: committing an entry of an older term by counting copies (§5.4.2).
 #[test]
 fn figure8_3c() {
     lab_test!(|| {
-        let f = Fixture::new("Test (3C): Figure 8", 5, true);
-        f.one(&random_command(), 1, true);
-        let mut up = f.n;
-        for _ in 0..1000 {
+        let fixture = Fixture::reliable("Test (3C): Figure 8", SERVERS);
+        fixture.commit(&random_command(), 1);
+
+        let mut available = fixture.n;
+        for _ in 0..ROUNDS {
+            // Whichever server accepts a command crashes soon afterwards.
             let mut leader = None;
-            for i in (0..f.n).filter(|&i| f.is_up(i)) {
-                if f.start(i, &random_command()).is_some() {
-                    leader = Some(i);
+            for server in (0..fixture.n).filter(|&server| fixture.is_up(server)) {
+                if fixture.start(server, &random_command()).is_some() {
+                    leader = Some(server);
                 }
             }
-            pause();
+            pause_randomly();
             if let Some(leader) = leader {
-                f.down(leader);
-                up -= 1;
+                fixture.down(leader);
+                available -= 1;
             }
-            if up < 3 {
-                let s = labrt::random_range(0..f.n);
-                if !f.is_up(s) {
-                    f.restart(s);
-                    up += 1;
+
+            // Bring servers back only until there is a bare majority, so that the logs keep
+            // differing.
+            if available < MAJORITY {
+                let server = labrt::random_range(0..fixture.n);
+                if !fixture.is_up(server) {
+                    fixture.restart(server);
+                    available += 1;
                 }
             }
         }
-        for i in (0..f.n).filter(|&i| !f.is_up(i)) {
-            f.restart(i);
+
+        // In the end, all servers must agree on one log.
+        for server in (0..fixture.n).filter(|&server| !fixture.is_up(server)) {
+            fixture.restart(server);
         }
-        f.one(&random_command(), f.n, true);
-        f.finish();
+        fixture.commit_on_all();
+        fixture.finish();
     });
 }
 
+/// A random command of at most four digits, as in the course's test.
 fn small_command() -> Cmd {
     Cmd::Int(labrt::random_u64() % 10_000)
 }
 
-/// Like `figure8_3c`, with lost, late and reordered messages instead of crashes. Catches: late
-/// replies that move indexes back, an old AppendEntries that truncates the log.
+/// Like `figure8_3c`, with lost, late and reordered messages instead of crashes.
+///
+/// Catches: late replies that move indexes back, an old AppendEntries that truncates the log.
 #[test]
 fn figure8_unreliable_3c() {
     lab_test!(|| {
-        let f = diverging_logs();
-        f.one(&small_command(), f.n, true);
-        f.finish();
+        let fixture = make_logs_diverge();
+        fixture.commit(&small_command(), fixture.n);
+        fixture.finish();
     });
 }
 
 /// Cuts off one leader after another, and then connects all servers again.
-fn diverging_logs() -> Fixture {
-    let f = Fixture::new("Test (3C): Figure 8 (unreliable)", 5, false);
-    f.one(&small_command(), 1, true);
-    let mut up = f.n;
-    for iters in 0..1000 {
-        if iters == 200 {
-            f.cluster.set_long_reordering(true);
+fn make_logs_diverge() -> Fixture {
+    let fixture = Fixture::unreliable("Test (3C): Figure 8 (unreliable)", SERVERS);
+    fixture.commit(&small_command(), 1);
+
+    let mut available = fixture.n;
+    for round in 0..ROUNDS {
+        if round == REORDERING_FROM_ROUND {
+            fixture.cluster.set_long_reordering(true);
         }
+
+        // Disconnected leaders get commands too, which makes their logs diverge further.
         let mut leader = None;
-        for i in 0..f.n {
-            if f.start(i, &small_command()).is_some() && f.is_connected(i) {
-                leader = Some(i);
+        for server in 0..fixture.n {
+            if fixture.start(server, &small_command()).is_some() && fixture.is_connected(server) {
+                leader = Some(server);
             }
         }
-        pause();
+        pause_randomly();
         if let Some(leader) = leader
-            && labrt::random_range(0..1000) < 500
+            && percent_chance(50)
         {
-            f.cut(leader);
-            up -= 1;
+            fixture.cut(leader);
+            available -= 1;
         }
-        if up < 3 {
-            let s = labrt::random_range(0..f.n);
-            if !f.is_connected(s) {
-                f.join(s);
-                up += 1;
+
+        if available < MAJORITY {
+            let server = labrt::random_range(0..fixture.n);
+            if !fixture.is_connected(server) {
+                fixture.join(server);
+                available += 1;
             }
         }
     }
-    for i in (0..f.n).filter(|&i| !f.is_connected(i)) {
-        f.join(i);
+
+    for server in (0..fixture.n).filter(|&server| !fixture.is_connected(server)) {
+        fixture.join(server);
     }
-    f
+    fixture
 }

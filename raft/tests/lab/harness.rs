@@ -1,12 +1,35 @@
 //! The course's test fixture: a cluster of Raft peers, and the checks that the tests use.
+//!
+//! A test starts a [`Fixture`], injects faults, commits commands, and calls [`Fixture::finish`].
+//! Peers are numbered from 0, and the numbers wrap around, so `leader + 1` is always another peer.
+//! There are three ways to take a peer away:
+//!
+//! | fault | effect | undone by |
+//! |---|---|---|
+//! | `cut` | disconnects it, and checks such as `leader` ignore it | `join` |
+//! | `split` | drops requests between the sides, but checks still see all peers | `heal` |
+//! | `down` | kills it, and keeps its disk | `restart` |
+//!
+//! The names `one`, `start` and `wait` come from the course's Go tests. [`steps`] has shorthands
+//! for their common uses.
 
+mod steps;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use labrpc::LinkFaults;
 use tester::{Cluster, ClusterOptions, Group};
 
+pub use self::steps::{
+    FAST_CLOCK, NORMAL_CLOCK, SLOW_CLOCK, delayed_requests, heartbeats, percent_chance, poll,
+    slow_link, third_server,
+};
 use crate::servers::{Cmd, Peers};
+
+/// The index of the first entry of a log.
+pub const FIRST: u64 = 1;
 
 /// The time within which there should be a leader. Heartbeats and elections are much faster.
 pub const ELECTION_TIMEOUT: Duration = Duration::from_millis(1000);
@@ -26,8 +49,11 @@ pub const fn ms(milliseconds: u64) -> Duration {
 /// Dropping it does not clean up; tests end with [`Fixture::finish`].
 #[derive(Clone)]
 pub struct Fixture {
+    /// The network, the disks and the servers' processes.
     pub cluster: Cluster,
+    /// Each peer's Raft, and the commands that it has delivered.
     pub peers: Arc<Peers>,
+    /// The number of peers, including those that are shut down.
     pub n: usize,
 }
 
@@ -74,25 +100,26 @@ impl Fixture {
         self.peers.check_error();
     }
 
+    /// The cluster's only Raft group.
     pub fn group(&self) -> Group {
         self.cluster.group(0)
     }
 
     /// Cuts a peer off from all others.
-    pub fn cut(&self, i: usize) {
-        self.group().disconnect_all(i % self.n);
+    pub fn cut(&self, server: usize) {
+        self.group().disconnect_all(server % self.n);
     }
 
     /// Connects a peer with all that are connected.
-    pub fn join(&self, i: usize) {
-        self.group().connect_one(i % self.n);
+    pub fn join(&self, server: usize) {
+        self.group().connect_one(server % self.n);
     }
 
     /// Partitions the network: new requests pass only between peers of the same side, and unlisted
     /// peers form one more side. Calls in flight still get their replies, and `is_connected` is
     /// unaffected. To heal the partition, pass a single side that contains all peers.
     pub fn split(&self, sides: &[&[usize]]) {
-        let side_of = |i: usize| sides.iter().position(|side| side.contains(&i));
+        let side_of = |server: usize| sides.iter().position(|side| side.contains(&server));
         for from in 0..self.n {
             for to in (0..self.n).filter(|&to| to != from) {
                 self.set_requests(from, to, side_of(from) == side_of(to));
@@ -105,34 +132,30 @@ impl Fixture {
     /// with all servers connected and an entry on all of them.
     pub fn attempts(&self, rounds: usize, round: impl Fn(&Fixture) -> Option<()>) {
         for _ in 0..rounds {
-            self.one(&random_command(), self.n, true);
+            self.commit_on_all();
             let _ = round(self);
-            let all: Vec<usize> = (0..self.n).collect();
-            self.split(&[&all]);
+            self.heal();
         }
-        self.one(&random_command(), self.n, true);
+        self.commit_on_all();
     }
 
-    /// Makes `who` the leader of a new term, by speeding up its clock so that it times out first.
-    /// The peers in `among` are split from the rest, and stay so. `None` if it does not lead soon.
-    pub fn elect(&self, who: usize, among: &[usize]) -> Option<()> {
-        let terms = (0..self.n).filter_map(|i| self.peers.state(i)).map(|(term, _)| term);
+    /// Makes `candidate` the leader of a new term, by speeding up its clock so that it times out
+    /// first. The peers in `among` are split from the rest, and stay so. `None` if it does not lead
+    /// soon.
+    pub fn elect(&self, candidate: usize, among: &[usize]) -> Option<()> {
+        let terms = (0..self.n).filter_map(|server| self.peers.state(server)).map(|(term, _)| term);
         let newest = terms.max().unwrap_or(0);
+
         self.split(&[among]);
-        self.set_clock_rate(who, 250);
-        let state = || self.peers.state(who);
-        let elected = self.soon(|| state().is_some_and(|(term, leads)| leads && term > newest));
-        self.set_clock_rate(who, 100);
+        self.set_clock_rate(candidate, FAST_CLOCK);
+        let elected = self.soon(|| self.leads_after(candidate, newest));
+        self.set_clock_rate(candidate, NORMAL_CLOCK);
         elected
     }
 
     /// Waits for up to a second. `None` if `done` does not become true.
     pub fn soon(&self, done: impl Fn() -> bool) -> Option<()> {
-        let done = (0..200).any(|_| {
-            labrt::sleep(ms(5));
-            done()
-        });
-        done.then_some(())
+        self.within_secs(1, done)
     }
 
     /// Sets whether requests of one peer reach another one. Answers always pass.
@@ -157,23 +180,23 @@ impl Fixture {
     }
 
     /// Sets the rate of a peer's clock, in percent of the true rate. Skips the test on threads.
-    pub fn set_clock_rate(&self, i: usize, percent: u32) {
-        self.group().set_clock_rate(i % self.n, percent);
+    pub fn set_clock_rate(&self, server: usize, percent: u32) {
+        self.group().set_clock_rate(server % self.n, percent);
     }
 
     /// The disk of a peer.
-    pub fn disk(&self, i: usize) -> labrt::Persister {
-        self.group().persister(i % self.n)
+    pub fn disk(&self, server: usize) -> labrt::Persister {
+        self.group().persister(server % self.n)
     }
 
     /// Shuts a peer down.
-    pub fn down(&self, i: usize) {
-        self.group().shutdown_server(i % self.n);
+    pub fn down(&self, server: usize) {
+        self.group().shutdown_server(server % self.n);
     }
 
     /// Restarts a peer, and connects it to all others (as the course does).
-    pub fn restart(&self, i: usize) {
-        self.group().start_server(i % self.n);
+    pub fn restart(&self, server: usize) {
+        self.group().start_server(server % self.n);
         self.group().connect_all();
     }
 
@@ -183,13 +206,14 @@ impl Fixture {
         self.group().start_servers();
     }
 
-    pub fn is_connected(&self, i: usize) -> bool {
-        self.group().is_connected(i % self.n)
+    /// Whether a peer is on the network. A partition by [`Fixture::split`] does not change this.
+    pub fn is_connected(&self, server: usize) -> bool {
+        self.group().is_connected(server % self.n)
     }
 
     /// Whether a peer is up, connected or not.
-    pub fn is_up(&self, i: usize) -> bool {
-        self.peers.raft(i % self.n).is_some()
+    pub fn is_up(&self, server: usize) -> bool {
+        self.peers.raft(server % self.n).is_some()
     }
 
     /// Bytes of the largest saved Raft state.
@@ -199,12 +223,12 @@ impl Fixture {
 
     /// Requests that have reached any of the peers.
     pub fn rpcs(&self) -> u64 {
-        (0..self.n).map(|i| self.group().rpc_count(i)).sum()
+        (0..self.n).map(|server| self.group().rpc_count(server)).sum()
     }
 
     /// Proposes a command at one peer. Returns index and term if that peer leads.
-    pub fn start(&self, i: usize, command: &Cmd) -> Option<(u64, u64)> {
-        let proposed = self.peers.propose(i % self.n, command)?;
+    pub fn start(&self, server: usize, command: &Cmd) -> Option<(u64, u64)> {
+        let proposed = self.peers.propose(server % self.n, command)?;
         Some((proposed.index.get(), proposed.term.get()))
     }
 
@@ -212,18 +236,15 @@ impl Fixture {
     pub fn leader(&self) -> usize {
         for _ in 0..10 {
             labrt::sleep(ms(450 + labrt::random_range(0..100)));
-            let mut newest: Option<(u64, usize)> = None;
-            let mut leaders: Vec<(u64, usize)> = Vec::new();
-            for i in (0..self.n).filter(|&i| self.is_connected(i)) {
-                if let Some((term, true)) = self.peers.state(i) {
-                    if let Some((_, other)) = leaders.iter().find(|(other, _)| *other == term) {
-                        tester::violation!("term {term} has two leaders: {other} and {i}");
-                    }
-                    leaders.push((term, i));
-                    newest = newest.max(Some((term, i)));
+
+            let mut leader_by_term = BTreeMap::new();
+            for server in (0..self.n).filter(|&server| self.is_connected(server)) {
+                let Some(term) = self.led_term(server) else { continue };
+                if let Some(other) = leader_by_term.insert(term, server) {
+                    tester::violation!("term {term} has two leaders: {other} and {server}");
                 }
             }
-            if let Some((_, leader)) = newest {
+            if let Some((_, leader)) = leader_by_term.pop_last() {
                 return leader;
             }
         }
@@ -232,20 +253,20 @@ impl Fixture {
 
     /// The connected peer that claims to lead in the newest term. Does not wait.
     pub fn leader_now(&self) -> Option<usize> {
-        let leads = |i: usize| match self.peers.state(i) {
-            Some((term, true)) if self.is_connected(i) => Some((term, i)),
+        let leads = |server: usize| match self.peers.state(server) {
+            Some((term, true)) if self.is_connected(server) => Some((term, server)),
             _ => None,
         };
-        (0..self.n).filter_map(leads).max().map(|(_, i)| i)
+        (0..self.n).filter_map(leads).max().map(|(_, server)| server)
     }
 
     /// The term that all connected peers are in.
     pub fn term(&self) -> u64 {
         let mut term = None;
-        for i in (0..self.n).filter(|&i| self.is_connected(i)) {
-            if let Some((theirs, _)) = self.peers.state(i) {
-                let first = *term.get_or_insert(theirs);
-                assert_eq!(first, theirs, "servers disagree on the term");
+        for server in (0..self.n).filter(|&server| self.is_connected(server)) {
+            if let Some((peer_term, _)) = self.peers.state(server) {
+                let first = *term.get_or_insert(peer_term);
+                assert_eq!(first, peer_term, "servers disagree on the term");
             }
         }
         term.expect("no server is connected")
@@ -253,9 +274,11 @@ impl Fixture {
 
     /// No connected peer may believe that it is the leader.
     pub fn no_leader(&self) {
-        for i in (0..self.n).filter(|&i| self.is_connected(i)) {
-            if let Some((_, true)) = self.peers.state(i) {
-                panic!("expected no leader among connected servers, but {i} claims to be leader");
+        for server in (0..self.n).filter(|&server| self.is_connected(server)) {
+            if self.is_leader(server) {
+                panic!(
+                    "expected no leader among connected servers, but {server} claims to be leader"
+                );
             }
         }
     }
@@ -265,8 +288,8 @@ impl Fixture {
         let (count, _) = self.peers.committed(index);
         if count > 0 {
             tester::violation!(
-                "{count} servers committed index {index}, though the test has let only {} \
-                 commands reach a majority",
+                "{count} servers committed index {index}, though the test has let only {} commands \
+                 reach a majority",
                 index - 1
             );
         }
@@ -274,34 +297,34 @@ impl Fixture {
 
     /// Whether any running peer is in a later term than `term`.
     fn has_moved_on(&self, term: u64) -> bool {
-        (0..self.n).any(|i| self.peers.state(i).is_some_and(|(theirs, _)| theirs > term))
+        (0..self.n)
+            .any(|server| self.peers.state(server).is_some_and(|(peer_term, _)| peer_term > term))
     }
 
     /// Whether every running peer is in `term`.
     pub fn all_in_term(&self, term: u64) -> bool {
-        (0..self.n).all(|i| self.peers.state(i).is_none_or(|(theirs, _)| theirs == term))
+        (0..self.n)
+            .all(|server| self.peers.state(server).is_none_or(|(peer_term, _)| peer_term == term))
     }
 
     /// Proposes `command`, waits until at least `expected` peers have applied it, and returns its
     /// index. With `retry`, proposes it again if a leader fails; the command may then be in the log
     /// several times.
     pub fn one(&self, command: &Cmd, expected: usize, retry: bool) -> u64 {
-        let started = labrt::now();
-        let mut starts = 0;
+        let started_at = labrt::now();
+        let mut server = 0;
         // The index and the term of each proposal that was accepted.
         let mut tried = Vec::new();
-        while started.elapsed() < Duration::from_secs(10) {
-            let accepted = (0..self.n).find_map(|_| {
-                starts = (starts + 1) % self.n;
-                self.is_connected(starts).then(|| self.start(starts, command))?
-            });
-            let Some((index, _)) = accepted else {
+        while started_at.elapsed() < Duration::from_secs(10) {
+            let Some((index, term)) = self.propose_in_turn(&mut server, command) else {
                 labrt::sleep(ms(50));
                 continue;
             };
-            tried.extend(accepted);
-            let proposed = labrt::now();
-            while proposed.elapsed() < Duration::from_secs(2) {
+            tried.push((index, term));
+
+            // The peer may be a deposed leader, so another command may be applied at this index.
+            let proposed_at = labrt::now();
+            while proposed_at.elapsed() < Duration::from_secs(2) {
                 let (count, applied) = self.peers.committed(index);
                 if count > 0 && count >= expected && applied.as_ref() == Some(command) {
                     return index;
@@ -314,13 +337,29 @@ impl Fixture {
                 self.why_not_applied(command, &tried)
             );
         }
+
         let cause = self.why_not_applied(command, &tried);
         panic!("no agreement of {expected} servers within 10 s: {cause}");
+    }
+
+    /// Offers `command` to each connected peer after `server`, and leaves `server` at the last one
+    /// tried. Returns the index and the term from the first peer that accepts it.
+    fn propose_in_turn(&self, server: &mut usize, command: &Cmd) -> Option<(u64, u64)> {
+        for _ in 0..self.n {
+            *server = (*server + 1) % self.n;
+            if self.is_connected(*server)
+                && let Some(accepted) = self.start(*server, command)
+            {
+                return Some(accepted);
+            }
+        }
+        None
     }
 
     /// Waits until at least `n` peers have applied `index`, and returns the command. `None` if a
     /// peer enters a later term than `start_term`.
     pub fn wait(&self, index: u64, n: usize, start_term: Option<u64>) -> Option<Cmd> {
+        // Poll with exponential backoff, for about half a minute in all.
         let mut pause = ms(10);
         for _ in 0..30 {
             let (count, _) = self.peers.committed(index);
@@ -337,6 +376,7 @@ impl Fixture {
                 return None;
             }
         }
+
         let (count, command) = self.peers.committed(index);
         assert!(
             count >= n,
@@ -346,6 +386,3 @@ impl Fixture {
         command
     }
 }
-
-/// The index of the first command ever.
-pub const FIRST: u64 = 1;

@@ -1,4 +1,4 @@
-//! Checks four requirements in every test, and not only in the scenes that aim at them:
+//! Checks four requirements in every test, and not only in the scenarios that aim at them:
 //!
 //! * An entry is delivered with the same term everywhere, as a command or as the end of a snapshot
 //!   (3B, 1 and 3D, 3).
@@ -28,17 +28,26 @@ struct Entry {
     command: Command,
 }
 
+/// Identifies a proposal. A correct Raft never accepts two with the same identifier.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ProposalId {
+    server: usize,
+    term: u64,
+    index: u64,
+}
+
 /// What the servers of a test have told their services.
 #[derive(Default)]
 pub struct History {
-    /// The accepted proposals, by their server, term and index.
-    proposed: Mutex<BTreeMap<(usize, u64, u64), Entry>>,
+    /// The proposals that a server has accepted.
+    proposed: Mutex<BTreeMap<ProposalId, Entry>>,
     /// The first delivery of each index, from index 1 on.
     delivered: Mutex<Vec<Entry>>,
     /// The first violation.
     violation: Mutex<Option<Finding>>,
 }
 
+/// A server, as the list of nodes that a step of a report is about.
 fn node(server: usize) -> [ServerName; 1] {
     [ServerName::new(0, server)]
 }
@@ -49,7 +58,8 @@ fn entry_at(entries: &[Entry], index: u64) -> Option<&Entry> {
 }
 
 impl History {
-    fn note(&self, finding: Finding) {
+    /// Stores a violation for the end of the test, unless there is an earlier one.
+    fn defer_violation(&self, finding: Finding) {
         let mut violation = self.violation.lock();
         if violation.is_none() {
             *violation = Some(finding);
@@ -58,25 +68,32 @@ impl History {
 
     /// Records that `server` has accepted a command.
     pub fn record_proposal(&self, server: usize, proposed: Proposed, command: Command) {
-        let (index, term) = (proposed.index.get(), proposed.term.get());
+        let index = proposed.index.get();
+        let term = proposed.term.get();
         let entry = Entry { server, at: run_time(), index, term, command: command.clone() };
-        let Some(twin) = self.proposed.lock().insert((server, term, index), entry) else { return };
+        let Some(earlier) = self.proposed.lock().insert(ProposalId { server, term, index }, entry)
+        else {
+            return;
+        };
+
+        // The server has already given this index to another proposal of the same term.
         let observed = format!(
             "two calls of `propose` at S{server} have both returned index {index} in T{term}"
         );
-        let call = |command: &Command| match labgob::decode::<Cmd>(command) {
+        let describe_call = |command: &Command| match labgob::decode::<Cmd>(command) {
             Ok(command) => format!("`propose({command:?})` at S{server} returns index {index}"),
             Err(_) => format!("`propose` at S{server} returns index {index}"),
         };
-        let hint = if twin.command == command {
+        let hint = if earlier.command == command {
             "the two commands are equal. Does each get an entry of its own?"
         } else {
             "does `propose` hold the lock from the append until it reads the index?"
         };
+
         let finding = Finding::new("each proposal gets an index of its own", observed)
             .nodes(node(server))
-            .step(twin.at, node(server), call(&twin.command))
-            .step(run_time(), node(server), call(&command))
+            .step(earlier.at, node(server), describe_call(&earlier.command))
+            .step(run_time(), node(server), describe_call(&command))
             .hint(hint);
         Findings::of_run().record_violation(finding);
     }
@@ -87,18 +104,23 @@ impl History {
             ApplyMsg::Command { index, term, command } => (index.get(), term.get(), Some(command)),
             ApplyMsg::Snapshot { index, term, .. } => (index.get(), term.get(), None),
         };
+
         let mut delivered = self.delivered.lock();
         if let Some(command) = command
             && index == delivered.len() as u64 + 1
         {
             delivered.push(Entry { server, at: run_time(), index, term, command: command.clone() });
         }
-        let Some(first) = entry_at(&delivered, index).filter(|it| it.term != term) else { return };
+
+        // Every later delivery of the index must have the term of the first one.
+        let Some(first) = entry_at(&delivered, index).filter(|other| other.term != term) else {
+            return;
+        };
         let what = if command.is_some() { "entry" } else { "a snapshot up to" };
         let now = format!("S{server} delivers {what} {index} with T{term}");
         let before = format!("S{} has delivered entry {index} with T{}", first.server, first.term);
         let observed = format!("{now}, but {before}");
-        self.note(
+        self.defer_violation(
             Finding::new("an `ApplyMsg` has the term of its entry", observed)
                 .not_safety()
                 .step(first.at, node(first.server), before)
@@ -114,15 +136,15 @@ impl History {
     /// Records that the snapshot on the disk of `server` has shrunk, in bytes. A snapshot of these
     /// tests contains all commands up to its index, so a smaller one is an older one.
     pub fn record_smaller_snapshot(&self, server: usize, before: usize, now: usize) {
-        let (has, hint) = if now == 0 {
+        let (remainder, hint) = if now == 0 {
             ("none", "does every `save` pass the current snapshot? `None` deletes it")
         } else {
             ("a smaller one", "is a snapshot ignored if the current one covers its index?")
         };
-        let observed = format!("S{server} had a snapshot on its disk, and now has {has}");
+        let observed = format!("S{server} had a snapshot on its disk, and now has {remainder}");
         let step =
             format!("the test finds {now} bytes of snapshot at S{server}, down from {before}");
-        self.note(
+        self.defer_violation(
             Finding::new("only a newer snapshot replaces the saved one", observed)
                 .nodes(node(server))
                 .step(run_time(), node(server), step)
@@ -133,25 +155,33 @@ impl History {
     /// Compares the proposals with the deliveries. A proposal may be lost, and the same command may
     /// be proposed many times, but an index and a term identify one entry (§5.3).
     fn check_proposals(&self) {
-        let (proposed, delivered) = (self.proposed.lock(), self.delivered.lock());
+        let proposed = self.proposed.lock();
+        let delivered = self.delivered.lock();
         for proposal in proposed.values() {
             let Entry { server, at, index, term, .. } = *proposal;
             let Some(entry) = entry_at(&delivered, index) else { continue };
-            let is_entry = |it: &Entry| {
-                it.index == index && it.term == entry.term && it.command == entry.command
+
+            // The same term must mean the same command. The same command may have another term only
+            // if it was also proposed in that term.
+            let explains_delivery = |other: &Entry| {
+                other.index == index && other.term == entry.term && other.command == entry.command
             };
             let is_same_command = proposal.command == entry.command;
             let what = if term == entry.term && !is_same_command {
                 "another command"
-            } else if term != entry.term && is_same_command && !proposed.values().any(is_entry) {
+            } else if term != entry.term
+                && is_same_command
+                && !proposed.values().any(explains_delivery)
+            {
                 "that command"
             } else {
                 continue;
             };
+
             let before = format!("`propose` at S{server} has returned index {index} and T{term}");
             let then = format!("S{} delivers {what} at {index} with T{}", entry.server, entry.term);
             let observed = format!("{before}, but {then}");
-            self.note(
+            self.defer_violation(
                 Finding::new("`propose` returns the index and the term of its entry", observed)
                     .step(at, node(server), before)
                     .step(entry.at, node(entry.server), then),

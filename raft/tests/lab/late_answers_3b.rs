@@ -1,4 +1,9 @@
 //! Part 3B, beyond the course: replies that arrive after the leader's state has changed.
+//!
+//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `cut`
+//! and `join` disconnect and reconnect a server, `split` partitions the network, `soon` waits up to
+//! a second for a condition, and `attempts` repeats a scenario, which may give up by returning
+//! `None`. Server numbers wrap around.
 
 use tester::lab_test;
 
@@ -8,8 +13,9 @@ use crate::servers::Cmd;
 
 /// A leader is deposed, its entries are replaced, and it becomes leader again. Then a reply from
 /// its first term arrives, which says that B has stored two entries. These entries no longer exist,
-/// so the reply must not count (Figure 2). Catches: an entry that is committed although only two of
-/// five servers have it.
+/// so the reply must not count (Figure 2).
+///
+/// Catches: an entry that is committed although only two of five servers have it.
 ///
 /// ```text
 ///   A leads   A B | C D E    A appends two entries; the answer of B to the second is late
@@ -19,38 +25,42 @@ use crate::servers::Cmd;
 #[test]
 fn answers_of_an_earlier_term_commit_nothing_3b() {
     lab_test!(|| {
-        let f = Fixture::new("Test (3B): late answers", 5, true);
+        let fixture = Fixture::reliable("Test (3B): late answers", 5);
         let rounds = if labrt::is_simulated() { 12 } else { 1 };
-        f.attempts(rounds, round);
-        f.finish();
+        fixture.attempts(rounds, deliver_reply_of_earlier_term);
+        fixture.finish();
     });
 }
 
-/// One attempt. `None` if a different server than planned leads.
-fn round(f: &Fixture) -> Option<()> {
-    let a = f.leader();
-    let [b, c, d, e] = [1, 2, 3, 4].map(|i| (a + i) % 5);
-    f.split(&[&[a, b], &[c, d, e]]);
-    f.start(a, &random_command())?;
+/// Plays the three terms of the diagram. Returns `None` if another server than planned leads.
+fn deliver_reply_of_earlier_term(fixture: &Fixture) -> Option<()> {
+    let a = fixture.leader();
+    let [b, c, d, e] = fixture.others(a);
+
+    // A appends two entries. Long reordering holds back most replies that are sent while it is on.
+    fixture.split(&[&[a, b], &[c, d, e]]);
+    fixture.start(a, &random_command())?;
     labrt::sleep(ms(20));
-    f.cluster.set_long_reordering(true);
-    f.start(a, &random_command())?;
+    fixture.cluster.set_long_reordering(true);
+    fixture.start(a, &random_command())?;
     labrt::sleep(ms(5));
-    f.cluster.set_long_reordering(false);
+    fixture.cluster.set_long_reordering(false);
 
-    f.elect(c, &[c, d, e])?;
-    let (replaced, _) = f.start(c, &random_command())?;
+    // C replaces both entries on all servers.
+    fixture.elect(c, &[c, d, e])?;
+    let (replaced, _) = fixture.start(c, &random_command())?;
     labrt::sleep(ms(20));
-    f.split(&[&[a, b, c, d, e]]);
-    f.soon(|| f.peers.committed(replaced).0 == 5)?;
+    fixture.heal();
+    fixture.soon(|| fixture.count_applied(replaced) == 5)?;
 
-    f.elect(a, &[a, b, d, e])?;
-    f.split(&[&[a, d], &[b, c, e]]);
-    let (index, _) = f.start(a, &random_command())?;
+    // A leads again, and reuses the index that B's late reply acknowledges.
+    fixture.elect(a, &[a, b, d, e])?;
+    fixture.split(&[&[a, d], &[b, c, e]]);
+    let (index, _) = fixture.start(a, &random_command())?;
     assert_eq!(index, replaced + 1, "the index of a proposal");
     labrt::sleep(ms(1500));
     assert!(
-        f.peers.committed(index).0 == 0,
+        fixture.count_applied(index) == 0,
         "S{a} has committed entry {index} without a majority\n\
          hint: does an acknowledgement of an earlier term count, whether it is late or remembered \
          (Figure 2, Leaders)?"
@@ -60,37 +70,47 @@ fn round(f: &Fixture) -> Option<()> {
 
 /// A reply to AppendEntries arrives after the leader has replicated fifty more entries. It confirms
 /// only the entries of its own request, so it must not change `matchIndex` (Figure 2, Leaders).
+///
 /// Catches: a leader that lowers `matchIndex` and sends entries again, or raises it and counts
 /// entries as replicated too early.
 #[test]
 fn a_late_answer_proves_what_its_request_had_3b() {
     lab_test!(|| {
-        let f = Fixture::new("Test (3B): late answers of the same term", 3, true);
-        f.one(&random_command(), 3, true);
-        let leader = f.leader();
+        let fixture = Fixture::reliable("Test (3B): late answers of the same term", 3);
+        fixture.commit_on_all();
+        let leader = fixture.leader();
         for _ in 0..3 {
-            f.cluster.set_long_reordering(true);
-            let _ = f.start(leader, &random_command());
+            // Hold back the replies for one entry, and replicate 50 kB after it.
+            fixture.cluster.set_long_reordering(true);
+            let _ = fixture.start(leader, &random_command());
             labrt::sleep(ms(5));
-            f.cluster.set_long_reordering(false);
+            fixture.cluster.set_long_reordering(false);
             for _ in 0..50 {
-                let _ = f.start(leader, &Cmd::Text(tester::randstring(1000)));
+                let _ = fixture.start(leader, &Cmd::Text(tester::randstring(1000)));
             }
-            f.one(&random_command(), 3, true);
+            fixture.commit_on_all();
             labrt::sleep(ms(100));
-            let (bytes, rpcs) = (f.cluster.bytes_total(), f.cluster.rpc_total());
-            labrt::sleep(ms(2500)); // the answer arrives
-            let (bytes, rpcs) = (f.cluster.bytes_total() - bytes, f.cluster.rpc_total() - rpcs);
+
+            // When the late replies arrive, the leader must keep sending only heartbeats.
+            let bytes_before = fixture.cluster.bytes_total();
+            let rpcs_before = fixture.cluster.rpc_total();
+            labrt::sleep(ms(2500)); // longer than any reply is held back
+            let bytes = fixture.cluster.bytes_total() - bytes_before;
+            let rpcs = fixture.cluster.rpc_total() - rpcs_before;
             assert!(
                 bytes <= rpcs * IDLE_BYTES,
                 "{bytes} bytes for {rpcs} RPCs, although all servers have all entries\n\
                  hint: does a late answer move `matchIndex` back (Figure 2, Leaders)?"
             );
         }
-        (1..3).for_each(|i| f.cut(leader + i));
-        if let Some((index, _)) = f.start(leader, &random_command()) {
+
+        // If the late replies have raised `matchIndex`, the leader now commits without followers.
+        for offset in 1..3 {
+            fixture.cut(leader + offset);
+        }
+        if let Some((index, _)) = fixture.start(leader, &random_command()) {
             labrt::sleep(ms(100));
-            let (count, _) = f.peers.committed(index);
+            let count = fixture.count_applied(index);
             assert!(
                 count == 0,
                 "S{leader} has committed entry {index}, which no other server has\n\
@@ -98,8 +118,11 @@ fn a_late_answer_proves_what_its_request_had_3b() {
                  Leaders)?"
             );
         }
-        (1..3).for_each(|i| f.join(leader + i));
-        f.one(&random_command(), 3, true);
-        f.finish();
+
+        for offset in 1..3 {
+            fixture.join(leader + offset);
+        }
+        fixture.commit_on_all();
+        fixture.finish();
     });
 }

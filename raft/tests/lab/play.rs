@@ -16,7 +16,7 @@ use labrpc::{Method, Service};
 use labrt::events::{self, Operation};
 use labrt::{Condvar, Mutex};
 use raft::{ApplyMsg, Options, Raft};
-use tester::nemesis::{self, Limits, Nemesis, Placed, Schedule};
+use tester::nemesis::{self, Limits, Nemesis, Schedule};
 use tester::{
     Client, Cluster, ClusterOptions, GROUP_0, Hosted, ServerName, ServerSetup, hosted, lab_test,
 };
@@ -38,76 +38,109 @@ impl Method for Add {
 const CALL_TIMEOUT: Duration = ms(400);
 
 /// The beginning of the message of a `todo!`.
-const UNWRITTEN: &str = "not yet implemented";
+const TODO_MESSAGE: &str = "not yet implemented";
 
+/// The numbers that a server has applied, in the order of the log.
+#[derive(Default)]
+struct List {
+    numbers: Mutex<Vec<u64>>,
+    /// Notified whenever a number is appended.
+    grown: Condvar,
+}
+
+impl List {
+    fn append(&self, number: u64) {
+        self.numbers.lock().push(number);
+        self.grown.notify_all();
+    }
+
+    /// Waits until `index` is applied, and returns it if that entry is `number`.
+    fn wait_for(&self, index: u64, number: u64) -> Result<u64, String> {
+        let mut numbers = self.numbers.lock();
+        let deadline = labrt::now() + CALL_TIMEOUT - ms(50);
+        while (numbers.len() as u64) < index {
+            let timed_out = self.grown.wait_until(&mut numbers, deadline);
+            if timed_out {
+                return Err(format!("entry {index} is not committed"));
+            }
+        }
+
+        match numbers[index as usize - 1] {
+            found if found == number => Ok(index),
+            other => Err(format!("entry {index} is {other} now")),
+        }
+    }
+}
+
+/// `make play` runs this test with the schedule that the user has edited.
 #[test]
 fn play() {
-    lab_test!(|| follow(&nemesis::schedule(&Limits::default())));
+    lab_test!(|| play_schedule(&nemesis::schedule(&Limits::default())));
 }
 
 /// Runs the cluster and its clients under this schedule.
-fn follow(schedule: &Schedule) {
+fn play_schedule(schedule: &Schedule) {
     tester::describe_commands::<u64>();
-    let n = schedule.servers;
-    let rafts: Arc<Mutex<Vec<Option<Raft>>>> = Arc::new(Mutex::new(vec![None; n]));
+    let servers = schedule.servers;
+    let rafts: Arc<Mutex<Vec<Option<Raft>>>> = Arc::new(Mutex::new(vec![None; servers]));
     let started = Arc::clone(&rafts);
-    let options = ClusterOptions::new(n).tuning(schedule.tuning());
+    let options = ClusterOptions::new(servers).tuning(schedule.tuning());
     let cluster = Cluster::new(options, move |setup| {
-        let (me, raft, parts) = start(setup);
+        let me = setup.me;
+        let (raft, parts) = start_server(setup);
         started.lock()[me] = Some(raft);
         parts
     });
     cluster.begin("play");
+
     let group = cluster.group(0);
-    // A Raft may hold its lock while its disk hangs.
-    let leads = move |&i: &usize| {
-        let raft = rafts.lock()[i].clone().filter(|_| group.is_responsive(i));
+    // Only responsive servers are asked, because a Raft may hold its lock while its disk hangs.
+    let leads = move |&server: &usize| {
+        let raft = rafts.lock()[server].clone().filter(|_| group.is_responsive(server));
         raft.is_some_and(|raft| raft.state().is_leader())
     };
-    let leader = move || (0..n).find(&leads);
+    let leader = move || (0..servers).find(&leads);
     let nemesis = Nemesis::start_within(&cluster, GROUP_0, schedule, None, leader);
-    let clients = [write, add_placed].map(|run| {
-        let (client, schedule) = (cluster.make_client(), schedule.clone());
+
+    let clients = [add_counting, add_scheduled].map(|run| {
+        let client = cluster.make_client();
+        let schedule = schedule.clone();
         tester::spawn(move || run(&client, &schedule))
     });
     nemesis.finish();
-    clients.into_iter().for_each(|client| client.join().expect("it ends with the schedule"));
+    for client in clients {
+        client.join().expect("it ends with the schedule");
+    }
     cluster.end();
 }
 
 /// Starts a server: its Raft, and the list of what Raft has committed.
-fn start(setup: ServerSetup) -> (usize, Raft, Vec<Box<dyn Hosted>>) {
+fn start_server(setup: ServerSetup) -> (Raft, Vec<Box<dyn Hosted>>) {
     let ServerSetup { peers, me, persister, tuning, checks, .. } = setup;
     let (raft, committed) = Raft::start(Options { peers, me, persister, tuning })
         .unwrap_or_else(|error| panic!("server {me}: {error}"));
     checks.watch(&raft);
-    let list: Arc<(Mutex<Vec<u64>>, Condvar)> = Arc::default();
-    let (adding, asked) = (Arc::clone(&list), raft.clone());
+
+    let list = Arc::new(List::default());
+    let applier_list = Arc::clone(&list);
     labrt::spawn_named("list", move || {
         for message in &committed {
             if let ApplyMsg::Command { index, command, .. } = message {
                 checks.applied(index.get(), &command);
-                list.0.lock().push(labgob::decode(&command).expect("only numbers are added"));
-                list.1.notify_all();
+                applier_list.append(labgob::decode(&command).expect("only numbers are added"));
             }
         }
     });
-    let service = Service::new(Add::SERVICE).method::<Add>(move |number| {
-        let index = propose(&asked, number)?;
-        let (mut list, deadline) = (adding.0.lock(), labrt::now() + CALL_TIMEOUT - ms(50));
-        while (list.len() as u64) < index {
-            if adding.1.wait_until(&mut list, deadline) {
-                return Err(format!("entry {index} is not committed"));
-            }
-        }
-        match list[index as usize - 1] {
-            found if found == number => Ok(index),
-            other => Err(format!("entry {index} is {other} now")),
-        }
+
+    let service = Service::new(Add::SERVICE).method::<Add>({
+        let raft = raft.clone();
+        move |number| list.wait_for(propose(&raft, number)?, number)
     });
-    let killed = raft.clone();
-    let parts = vec![hosted([service, raft.service()], move || killed.kill())];
-    (me, raft, parts)
+    let server = hosted([service, raft.service()], {
+        let raft = raft.clone();
+        move || raft.kill()
+    });
+    (raft, vec![server])
 }
 
 /// Proposes a command, and returns its index. If `propose` is still a `todo!`, that becomes an
@@ -120,7 +153,7 @@ fn propose(raft: &Raft, number: u64) -> Result<u64, String> {
         Err(panic) => {
             let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
             match text.or_else(|| panic.downcast_ref::<String>().cloned()) {
-                Some(text) if text.starts_with(UNWRITTEN) => Err(text),
+                Some(text) if text.starts_with(TODO_MESSAGE) => Err(text),
                 _ => resume_unwind(panic),
             }
         }
@@ -129,20 +162,22 @@ fn propose(raft: &Raft, number: u64) -> Result<u64, String> {
 
 /// Adds 1, 2, 3, … until the schedule ends. If adding one number takes long, the numbers whose time
 /// has passed meanwhile are skipped.
-fn write(client: &Client, schedule: &Schedule) {
+fn add_counting(client: &Client, schedule: &Schedule) {
     let start = labrt::now();
     let end = start + schedule.duration();
     let mut server = 0;
     for number in 1..=schedule.operations {
-        let at = start + schedule.duration().mul_f64(number as f64 / schedule.operations as f64);
-        if at < labrt::now() {
+        let due = start + schedule.duration().mul_f64(number as f64 / schedule.operations as f64);
+        if due < labrt::now() {
             continue;
         }
-        labrt::sleep_until(at);
-        record(client, 0, number, || {
+        labrt::sleep_until(due);
+
+        // Try one server after the other, until one commits the number.
+        record_operation(client, 0, number, || {
             loop {
-                match ask(client, server, number) {
-                    Err(why) if labrt::now() < end && !why.starts_with(UNWRITTEN) => {
+                match add_at_server(client, server, number) {
+                    Err(reason) if labrt::now() < end && !reason.starts_with(TODO_MESSAGE) => {
                         server = (server + 1) % schedule.servers;
                         labrt::sleep(ms(20));
                     }
@@ -154,29 +189,45 @@ fn write(client: &Client, schedule: &Schedule) {
 }
 
 /// Adds the numbers that the user has scheduled, each at its chosen time and server.
-fn add_placed(client: &Client, schedule: &Schedule) {
-    let (start, mut placed) = (labrt::now(), schedule.placed.clone());
-    placed.sort_by_key(|it| it.at_ms);
-    let add = |(it, clerk): (Placed, i64)| {
-        labrt::sleep_until(start + ms(it.at_ms));
-        let (client, number) = (client.clone(), it.value.unwrap_or_default());
-        tester::spawn(move || record(&client, clerk, number, || ask(&client, it.server, number)))
-    };
-    let asked: Vec<_> = placed.into_iter().zip(1..).map(add).collect();
-    asked.into_iter().for_each(|it| it.join().expect("a server answers, or patience ends"));
+fn add_scheduled(client: &Client, schedule: &Schedule) {
+    let start = labrt::now();
+    let mut placed = schedule.placed.clone();
+    placed.sort_by_key(|operation| operation.at_ms);
+
+    // Each number gets a task of its own, so that a slow one does not delay the next. Clerk 0 is
+    // the counting client.
+    let mut tasks = Vec::new();
+    for (operation, clerk) in placed.into_iter().zip(1..) {
+        labrt::sleep_until(start + ms(operation.at_ms));
+        let client = client.clone();
+        let number = operation.value.unwrap_or_default();
+        tasks.push(tester::spawn(move || {
+            record_operation(&client, clerk, number, || {
+                add_at_server(&client, operation.server, number)
+            })
+        }));
+    }
+    for task in tasks {
+        task.join().expect("a server answers, or patience ends");
+    }
 }
 
 /// Asks one server to add the number.
-fn ask(client: &Client, server: usize, number: u64) -> Result<u64, String> {
+fn add_at_server(client: &Client, server: usize, number: u64) -> Result<u64, String> {
     let answer =
         client.end_to(ServerName::new(0, server)).call_within::<Add>(CALL_TIMEOUT, &number);
     answer.unwrap_or_else(|error| Err(error.to_string()))
 }
 
 /// Shows an operation on the page. `clerk` is the number of its client in the history.
-fn record(client: &Client, clerk: i64, number: u64, add: impl FnOnce() -> Result<u64, String>) {
+fn record_operation(
+    client: &Client,
+    clerk: i64,
+    number: u64,
+    add: impl FnOnce() -> Result<u64, String>,
+) {
     events::emit(|| Operation::Clerk { clerk, node: format!("client-{}", client.number()) });
     events::emit(|| Operation::Called { clerk, request: format!("add {number}") });
-    let answer = add().map_or_else(|why| why, |index| format!("entry {index}"));
+    let answer = add().map_or_else(|reason| reason, |index| format!("entry {index}"));
     events::emit(|| Operation::Returned { clerk, answer });
 }

@@ -1,5 +1,9 @@
 //! The service that the tests run on each Raft peer. It stores the applied commands and compares
 //! them with those of the other peers.
+//!
+//! [`Peers::start`] starts a Raft and a task that reads its apply channel. That task fails the test
+//! if an index is skipped, if two peers apply different commands at one index, or if a snapshot
+//! takes the service back to an earlier state. In the tests of 3D it also takes snapshots.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,6 +32,7 @@ pub enum Cmd {
 }
 
 impl Cmd {
+    /// The bytes that are proposed to Raft.
     pub fn encode(&self) -> Vec<u8> {
         labgob::encode(self).expect("a command can be encoded")
     }
@@ -43,8 +48,12 @@ struct Snapshot {
     commands: Vec<Cmd>,
 }
 
-/// A snapshot that the service is about to pass to this Raft: its last index, and its bytes.
-type DueSnapshot = (OnNode<Raft>, u64, Vec<u8>);
+/// A snapshot that the service will pass to its Raft once it has released its own lock.
+struct DueSnapshot {
+    raft: OnNode<Raft>,
+    last_index: u64,
+    data: Vec<u8>,
+}
 
 /// The last index that a snapshot of these tests covers. 0 if the bytes are not such a snapshot.
 pub fn snapshot_index(data: &[u8]) -> u64 {
@@ -55,10 +64,11 @@ pub fn snapshot_index(data: &[u8]) -> u64 {
 /// it is restarted.
 #[derive(Default)]
 struct Peer {
+    /// `None` while the peer is shut down.
     raft: Option<OnNode<Raft>>,
     /// How often the peer has been started. This tells the current service from one of an earlier
     /// start, which may still be receiving the messages of its own Raft instance.
-    life: u64,
+    incarnation: u64,
     /// All commands that the peer has applied, from index 1 on.
     log: Vec<Cmd>,
     last_applied: u64,
@@ -71,6 +81,7 @@ struct Peer {
     /// When the peer crashed right after a write, and when its previous incarnation did.
     crashed_at: Option<Duration>,
     previous_crash: Option<Duration>,
+    /// Tells the tester's invariant checker what this service sees.
     checks: ServiceChecks,
     disk: Persister,
     /// The size of the snapshot on the disk when it was last measured, in bytes.
@@ -98,7 +109,8 @@ pub struct Peers {
     error: Mutex<Option<String>>,
     /// For each index, the command that was applied there first, with which the other peers'
     /// commands are compared. It stays empty if the invariant checker observes Raft's steps.
-    first: Mutex<BTreeMap<u64, Applied>>,
+    first_applied: Mutex<BTreeMap<u64, Applied>>,
+    /// Whether the services take and accept snapshots.
     snapshots: bool,
     /// For each peer, the number of commands that its service applies between taking a snapshot and
     /// passing it to Raft.
@@ -109,6 +121,7 @@ pub struct Peers {
 }
 
 impl Peers {
+    /// Prepares `n` peers, none of which is running yet.
     pub fn new(n: usize, snapshots: bool) -> Arc<Peers> {
         Peers::with_late_snapshots(vec![0; n], snapshots)
     }
@@ -116,43 +129,43 @@ impl Peers {
     /// Peers whose snapshots are late by these numbers of commands.
     pub fn with_late_snapshots(late_by: Vec<u64>, snapshots: bool) -> Arc<Peers> {
         let list = late_by.iter().map(|_| Peer::default()).collect();
-        let (error, first, receiving, history) = Default::default();
         Arc::new(Peers {
             list: Mutex::new(list),
-            error,
-            first,
+            error: Mutex::default(),
+            first_applied: Mutex::default(),
             snapshots,
             late_by,
-            receiving,
-            history,
+            receiving: AtomicUsize::new(0),
+            history: History::default(),
         })
     }
 
     /// The Raft instance of a running peer. Its methods run on that peer's node.
-    pub fn raft(&self, i: usize) -> Option<OnNode<Raft>> {
-        self.list.lock()[i].raft.clone()
+    pub fn raft(&self, server: usize) -> Option<OnNode<Raft>> {
+        self.list.lock()[server].raft.clone()
     }
 
     /// Proposes a command at a peer. `None` if it is shut down or rejects the command.
-    pub fn propose(&self, i: usize, command: &Cmd) -> Option<Proposed> {
-        self.measure_snapshot(i);
-        let (raft, command) = (self.raft(i)?, Command::from(command.encode()));
+    pub fn propose(&self, server: usize, command: &Cmd) -> Option<Proposed> {
+        self.measure_snapshot(server);
+        let raft = self.raft(server)?;
+        let command = Command::from(command.encode());
         let proposed = raft.propose(command.clone()).ok()?;
-        self.history.record_proposal(i, proposed, command);
+        self.history.record_proposal(server, proposed, command);
         Some(proposed)
     }
 
     /// Tells the history if the snapshot on a peer's disk has shrunk. The next save may repair
     /// that, so this is called whenever the test or the service uses the peer.
-    fn measure_snapshot(&self, i: usize) {
+    fn measure_snapshot(&self, server: usize) {
         if !self.snapshots {
             return;
         }
         let mut list = self.list.lock();
-        let now = list[i].disk.snapshot_size();
-        let before = std::mem::replace(&mut list[i].snapshot_bytes, now);
-        if now < before && list[i].raft.is_some() {
-            self.history.record_smaller_snapshot(i, before, now);
+        let now = list[server].disk.snapshot_size();
+        let before = std::mem::replace(&mut list[server].snapshot_bytes, now);
+        if now < before && list[server].raft.is_some() {
+            self.history.record_smaller_snapshot(server, before, now);
         }
     }
 
@@ -190,39 +203,40 @@ impl Peers {
     pub fn applied_up_to(&self) -> String {
         let list = self.list.lock();
         let running = list.iter().enumerate().filter(|(_, peer)| peer.raft.is_some());
-        let parts: Vec<String> =
-            running.map(|(i, peer)| format!("S{i} up to {}", peer.last_applied)).collect();
+        let parts: Vec<String> = running
+            .map(|(server, peer)| format!("S{server} up to {}", peer.last_applied))
+            .collect();
         format!("applied: {}", parts.join(", "))
     }
 
     /// The last index that a peer has applied.
-    pub fn last_applied(&self, i: usize) -> u64 {
-        self.list.lock()[i].last_applied
+    pub fn last_applied(&self, server: usize) -> u64 {
+        self.list.lock()[server].last_applied
     }
 
     /// When a peer received `index` since its last start, as a command or in a snapshot, for a step
     /// of a finding. If it has not, this is the present time.
-    pub fn delivered_at(&self, i: usize, index: u64) -> Duration {
+    pub fn delivered_at(&self, server: usize, index: u64) -> Duration {
         let list = self.list.lock();
-        let delivery = list[i].deliveries.iter().find(|delivery| delivery.index >= index);
+        let delivery = list[server].deliveries.iter().find(|delivery| delivery.index >= index);
         delivery.map_or_else(run_time, |delivery| delivery.at)
     }
 
     /// Records that a peer is crashing right after a write to its disk.
-    pub fn record_crash(&self, i: usize) {
-        self.list.lock()[i].crashed_at = Some(run_time());
+    pub fn record_crash(&self, server: usize) {
+        self.list.lock()[server].crashed_at = Some(run_time());
     }
 
     /// If a peer's first message after such a crash is the wrong one, adds the crash to the report.
-    fn explain_by_crash(&self, i: usize) {
-        let peer = &self.list.lock()[i];
+    fn explain_by_crash(&self, server: usize) {
+        let peer = &self.list.lock()[server];
         let (Some(crashed_at), [first]) = (peer.previous_crash, &peer.deliveries[..]) else {
             return;
         };
 
-        let nodes = [ServerName::new(0, i)];
+        let nodes = [ServerName::new(0, server)];
         let delivers = format!(
-            "S{i} delivers index {}, but its service has restored the state after {} commands",
+            "S{server} delivers index {}, but its service has restored the state after {} commands",
             first.index, peer.last_applied
         );
         let finding = Finding::new(
@@ -231,19 +245,19 @@ impl Peers {
         )
         .nodes(nodes)
         .caused_at(crashed_at)
-        .step(crashed_at, nodes, format!("S{i} crashes right after a write to its disk"))
+        .step(crashed_at, nodes, format!("S{server} crashes right after a write to its disk"))
         .step(first.at, nodes, delivers);
         Findings::of_run().record(finding);
     }
 
     /// The term with which a peer has received index 1.
-    pub fn first_term(&self, i: usize) -> u64 {
-        self.list.lock()[i].first_term
+    pub fn first_term(&self, server: usize) -> u64 {
+        self.list.lock()[server].first_term
     }
 
     /// The index and the term of the last snapshot that a peer has received since its start.
-    pub fn delivered_snapshot(&self, i: usize) -> Option<(u64, u64)> {
-        self.list.lock()[i].delivered_snapshot
+    pub fn delivered_snapshot(&self, server: usize) -> Option<(u64, u64)> {
+        self.list.lock()[server].delivered_snapshot
     }
 
     /// The number of Rafts whose apply channel is open.
@@ -256,33 +270,39 @@ impl Peers {
         let ServerSetup { peers, me, persister, tuning, checks, .. } = setup;
         let mut peer = Peer { checks: checks.clone(), ..Peer::default() };
         peer.disk = persister.clone();
+
+        // A service loads its saved snapshot itself, before it starts Raft.
         let saved = persister.read_snapshot();
         if self.snapshots && !saved.is_empty() {
-            ingest(&mut peer, &saved, None).unwrap_or_else(|error| panic!("server {me}: {error}"));
+            restore_snapshot(&mut peer, &saved, None)
+                .unwrap_or_else(|error| panic!("server {me}: {error}"));
         }
         let options = Options { peers, me, persister, tuning };
         let (raft, applied) = Raft::start(options)
             .unwrap_or_else(|error| panic!("S{me} does not start, and reports \"{error}\""));
         peer.raft = Some(OnNode::new(raft.clone()));
-        let life = {
+
+        let incarnation = {
             let mut list = self.list.lock();
-            peer.life = list[me].life + 1;
+            peer.incarnation = list[me].incarnation + 1;
             peer.previous_crash = list[me].crashed_at;
             list[me] = peer;
-            list[me].life
+            list[me].incarnation
         };
         checks.watch(&raft);
         checks.limit_repeated_requests();
+
         let peers = Arc::clone(self);
         self.receiving.fetch_add(1, Ordering::SeqCst);
         labrt::spawn_named("applier-of-test", move || {
-            peers.apply_all((me, life), &applied, &checks);
+            peers.apply_all(me, incarnation, &applied, &checks);
             peers.receiving.fetch_sub(1, Ordering::SeqCst);
         });
-        let wrapper = Arc::clone(self);
+
+        let peers = Arc::clone(self);
         // A shutdown first drops the test's handle to the Raft, and then kills the Raft.
         vec![
-            hosted([], move || drop(wrapper.list.lock()[me].raft.take())),
+            hosted([], move || drop(peers.list.lock()[me].raft.take())),
             hosted([raft.service()], move || raft.kill()),
         ]
     }
@@ -290,57 +310,31 @@ impl Peers {
     /// Receives the messages of Raft until it closes the channel.
     fn apply_all(
         &self,
-        (me, life): (usize, u64),
+        me: usize,
+        incarnation: u64,
         applied: &Receiver<ApplyMsg>,
         checks: &ServiceChecks,
     ) {
         for message in applied {
-            self.history.record_delivery(me, &message);
-            if let Some(peer) = self.list.lock().get_mut(me)
-                && peer.life == life
-            {
-                peer.deliveries.push(Delivery { index: message.index().get(), at: run_time() });
-            }
+            self.record_delivery(me, incarnation, &message, checks);
 
-            match &message {
-                ApplyMsg::Command { index, term, command } => {
-                    if index.get() == 1 {
-                        self.list.lock()[me].first_term = term.get();
-                    }
-                    if let Some(in_term) = checks.watched_term() {
-                        self.compare(me, index.get(), command, (term.get(), in_term));
-                    }
-                    checks.applied(index.get(), command);
-                }
-                ApplyMsg::Snapshot { index, .. } => checks.applied_snapshot(index.get()),
-            }
             let result = match message {
                 ApplyMsg::Snapshot { .. } if !self.snapshots => Ok(None),
                 ApplyMsg::Snapshot { index, term, data } => {
                     let mut list = self.list.lock();
-                    if list[me].life != life {
+                    if list[me].incarnation != incarnation {
                         return;
                     }
                     list[me].delivered_snapshot = Some((index.get(), term.get()));
-                    ingest(&mut list[me], &data, Some(index.get())).map(|()| None)
+                    restore_snapshot(&mut list[me], &data, Some(index.get())).map(|()| None)
                 }
                 ApplyMsg::Command { index, command, .. } => {
-                    self.apply_command((me, life), index.get(), &command)
+                    self.apply_command(me, incarnation, index.get(), &command)
                 }
             };
+
             match result {
-                Ok(Some((raft, index, snapshot))) => {
-                    // The report of a panic or of a wrong save shows this line.
-                    labrt::events::emit(|| labrt::events::Log {
-                        level: labrt::events::Level::Debug,
-                        target: "service".into(),
-                        text: format!("the service calls snapshot({index})"),
-                        fields: BTreeMap::new(),
-                    });
-                    self.measure_snapshot(me);
-                    raft.snapshot(Index::new(index), snapshot);
-                    self.measure_snapshot(me);
-                }
+                Ok(Some(snapshot)) => self.pass_snapshot_to_raft(me, snapshot),
                 Ok(None) => {}
                 Err(error) => {
                     self.explain_by_crash(me);
@@ -351,72 +345,139 @@ impl Peers {
         }
     }
 
+    /// Shows a message to the history and to the tester's checks, before it is applied.
+    fn record_delivery(
+        &self,
+        me: usize,
+        incarnation: u64,
+        message: &ApplyMsg,
+        checks: &ServiceChecks,
+    ) {
+        self.history.record_delivery(me, message);
+        if let Some(peer) = self.list.lock().get_mut(me)
+            && peer.incarnation == incarnation
+        {
+            peer.deliveries.push(Delivery { index: message.index().get(), at: run_time() });
+        }
+
+        match message {
+            ApplyMsg::Command { index, term, command } => {
+                if index.get() == 1 {
+                    self.list.lock()[me].first_term = term.get();
+                }
+                if let Some(server_term) = checks.watched_term() {
+                    self.check_same_command(me, index.get(), command, term.get(), server_term);
+                }
+                checks.applied(index.get(), command);
+            }
+            ApplyMsg::Snapshot { index, .. } => checks.applied_snapshot(index.get()),
+        }
+    }
+
+    /// Calls `Raft::snapshot`, and watches whether that makes the saved snapshot shrink.
+    fn pass_snapshot_to_raft(&self, me: usize, snapshot: DueSnapshot) {
+        let DueSnapshot { raft, last_index, data } = snapshot;
+        // The report of a panic or of a wrong save shows this line.
+        labrt::events::emit(|| labrt::events::Log {
+            level: labrt::events::Level::Debug,
+            target: "service".into(),
+            text: format!("the service calls snapshot({last_index})"),
+            fields: BTreeMap::new(),
+        });
+
+        self.measure_snapshot(me);
+        raft.snapshot(Index::new(last_index), data);
+        self.measure_snapshot(me);
+    }
+
     /// Stops the run, with the likely cause, if a peer has applied another command at `index`.
-    fn compare(&self, by: usize, index: u64, command: &Command, (of_term, in_term): (u64, u64)) {
-        let (list, mut first) = (self.list.lock(), self.first.lock());
-        if command.is_empty() || first.get(&index).is_some_and(|first| first.command == *command) {
+    fn check_same_command(
+        &self,
+        server: usize,
+        index: u64,
+        command: &Command,
+        entry_term: u64,
+        server_term: u64,
+    ) {
+        let list = self.list.lock();
+        let mut first = self.first_applied.lock();
+        let is_same = first.get(&index).is_some_and(|earlier| earlier.command == *command);
+        if command.is_empty() || is_same {
             return;
         }
-        // A search of long logs would take longer than the test.
-        let is_short = |peer: &Peer| peer.disk.raft_state_size() < 2000;
-        let copies = || list.iter().filter(|peer| causes::has_saved(&peer.disk, command)).count();
-        let copies = (!self.snapshots && list.iter().all(is_short)).then(copies);
-        let copies = copies.filter(|&copies| copies > 0);
-        let (at, command) = (run_time(), command.clone());
-        let applied = Applied { by, at, command, of_term, in_term, copies };
-        let Some(other) = first.get(&index) else { return drop(first.insert(index, applied)) };
-        let detail = causes::conflict(index, other, &applied, list.len());
-        causes::record_conflict(index, other, &applied, &detail);
+
+        let copies = self.count_saved_copies(&list, command);
+        let applied = Applied {
+            server,
+            at: run_time(),
+            command: command.clone(),
+            entry_term,
+            server_term,
+            copies,
+        };
+        let Some(earlier) = first.get(&index) else {
+            first.insert(index, applied);
+            return;
+        };
+
+        let detail = causes::describe_conflict(index, earlier, &applied, list.len());
+        causes::record_conflict(index, earlier, &applied, &detail);
         drop((list, first));
         labrt::sim::broken(causes::SAFETY, &detail);
+    }
+
+    /// The number of disks that contain `command`, or `None` if a search cannot tell.
+    fn count_saved_copies(&self, peers: &[Peer], command: &Command) -> Option<usize> {
+        /// A search of longer logs would take longer than the test.
+        const MAX_SEARCH_BYTES: usize = 2000;
+
+        let is_long = |peer: &Peer| peer.disk.raft_state_size() >= MAX_SEARCH_BYTES;
+        if self.snapshots || peers.iter().any(is_long) {
+            return None;
+        }
+        let copies = peers.iter().filter(|peer| causes::has_saved(&peer.disk, command)).count();
+        (copies > 0).then_some(copies)
     }
 
     /// Applies one command. Returns a snapshot for Raft if one is due.
     fn apply_command(
         &self,
-        (me, life): (usize, u64),
+        me: usize,
+        incarnation: u64,
         index: u64,
         bytes: &[u8],
     ) -> Result<Option<DueSnapshot>, String> {
         if bytes.is_empty() {
             return Err(format!(
-                "server {me} applied an empty command at index {index}\nhint: is it the \
-                 placeholder before the first entry, or a no-op of a new leader (§8)? The labs \
-                 allow no no-op"
+                "server {me} applied an empty command at index {index}\n\
+                 hint: is it the placeholder before the first entry, or a no-op of a new leader \
+                 (§8)? The labs allow no no-op"
             ));
         }
         let command: Cmd = labgob::decode(bytes)
             .map_err(|error| format!("server {me} applied garbage at index {index}: {error}"))?;
+
         let mut list = self.list.lock();
-        if list[me].life != life {
+        if list[me].incarnation != incarnation {
             return Ok(None);
         }
         if self.snapshots && index != list[me].last_applied + 1 {
-            let expected = list[me].last_applied + 1;
-            let hint = match expected {
-                1 => {
-                    "\nhint: no snapshot has the commands before it. Is the snapshot saved \
-                     together with the log, and read after a restart (§7)?"
-                }
-                _ => {
-                    "\nhint: does the log begin where the snapshot ends, also on the disk after \
-                     each write (§7)?"
-                }
-            };
-            return Err(format!(
-                "server {me} apply error: expected index {expected}, got {index}{hint}"
-            ));
+            return Err(describe_wrong_index(me, list[me].last_applied + 1, index));
         }
+
+        // No other peer may have applied a different command at this index (Figure 3).
         for (other, peer) in list.iter().enumerate() {
-            if let Some(theirs) = peer.applied(index)
-                && *theirs != command
+            if let Some(applied) = peer.applied(index)
+                && *applied != command
             {
                 Findings::of_run().breaks_safety();
                 return Err(format!(
-                    "commit index={index} server={me} {command:?} != server={other} {theirs:?}"
+                    "commit index={index} server={me} {command:?} != server={other} {applied:?}"
                 ));
             }
         }
+
+        // The command must leave no gap in the log.
         let peer = &mut list[me];
         match (index as usize).checked_sub(1) {
             Some(at) if at < peer.log.len() => peer.log[at] = command,
@@ -428,21 +489,27 @@ impl Peers {
             }
         }
         peer.last_applied = index;
-        let last = index.saturating_sub(self.late_by[me]);
+        self.due_snapshot(me, peer)
+    }
+
+    /// Takes a snapshot if the command that `peer` has just applied calls for one.
+    fn due_snapshot(&self, me: usize, peer: &Peer) -> Result<Option<DueSnapshot>, String> {
+        let last = peer.last_applied.saturating_sub(self.late_by[me]);
         if !self.snapshots || last == 0 || !(last + 1).is_multiple_of(SNAPSHOT_INTERVAL) {
             return Ok(None);
         }
+
         let Some(raft) = peer.raft.clone() else { return Ok(None) };
         let commands = peer.log[..last as usize].to_vec();
         let snapshot = labgob::encode(&Snapshot { last, commands })
             .map_err(|error| format!("server {me}: {error}"))?;
-        Ok(Some((raft, last, snapshot)))
+        Ok(Some(DueSnapshot { raft, last_index: last, data: snapshot }))
     }
 
     /// Makes the service of a running peer take a snapshot now. Returns its last index.
-    pub fn take_snapshot(&self, i: usize) -> u64 {
+    pub fn take_snapshot(&self, server: usize) -> u64 {
         let (raft, snapshot) = {
-            let peer = &self.list.lock()[i];
+            let peer = &self.list.lock()[server];
             (peer.raft.clone(), Snapshot { last: peer.last_applied, commands: peer.log.clone() })
         };
         let bytes = labgob::encode(&snapshot).expect("a snapshot can be encoded");
@@ -451,16 +518,16 @@ impl Peers {
     }
 
     /// Whether a running peer is a candidate.
-    pub fn is_candidate(&self, i: usize) -> bool {
-        self.raft(i).is_some_and(|raft| raft.state().role == Role::Candidate)
+    pub fn is_candidate(&self, server: usize) -> bool {
+        self.raft(server).is_some_and(|raft| raft.state().role == Role::Candidate)
     }
 
     /// The term of a peer, and whether it believes that it leads. `None` if it is shut down.
-    pub fn state(&self, i: usize) -> Option<(u64, bool)> {
-        self.measure_snapshot(i);
+    pub fn state(&self, server: usize) -> Option<(u64, bool)> {
+        self.measure_snapshot(server);
         let (raft, checks) = {
             let list = self.list.lock();
-            (list[i].raft.clone()?, list[i].checks.clone())
+            (list[server].raft.clone()?, list[server].checks.clone())
         };
         let status = raft.state();
         if status.is_leader() {
@@ -470,8 +537,23 @@ impl Peers {
     }
 }
 
-/// Replaces a peer's state by a snapshot.
-fn ingest(peer: &mut Peer, bytes: &[u8], index: Option<u64>) -> Result<(), String> {
+/// The error for a peer that delivers `index` when its service needs `expected`.
+fn describe_wrong_index(me: usize, expected: u64, index: u64) -> String {
+    let hint = if expected == 1 {
+        "\n\
+         hint: no snapshot has the commands before it. Is the snapshot saved together with the \
+         log, and read after a restart (§7)?"
+    } else {
+        "\n\
+         hint: does the log begin where the snapshot ends, also on the disk after each write \
+         (§7)?"
+    };
+    format!("server {me} apply error: expected index {expected}, got {index}{hint}")
+}
+
+/// Replaces a peer's state by a snapshot. `index` is the index with which Raft has delivered it, or
+/// `None` if the service has read it from the disk.
+fn restore_snapshot(peer: &mut Peer, bytes: &[u8], index: Option<u64>) -> Result<(), String> {
     let snapshot: Snapshot =
         labgob::decode(bytes).map_err(|error| format!("undecodable snapshot: {error}"))?;
     if let Some(index) = index
@@ -490,6 +572,7 @@ fn ingest(peer: &mut Peer, bytes: &[u8], index: Option<u64>) -> Result<(), Strin
             snapshot.last, peer.last_applied
         ));
     }
+
     peer.log = snapshot.commands;
     peer.last_applied = snapshot.last;
     Ok(())

@@ -1,140 +1,176 @@
 //! Part 3D: snapshots (§7).
+//!
+//! The service on each server takes a snapshot every ten commands. Raft must then discard the
+//! entries that it covers, and send the snapshot to any follower that still needs them.
+//!
+//! In the fixture (`harness.rs`), `cut` and `join` disconnect and reconnect a server, and `down`
+//! shuts a server down.
 
 use std::time::Duration;
 
-use crate::harness::{Fixture, ms, random_command};
 use tester::lab_test;
+
+use crate::harness::{Fixture, ms, random_command};
+use crate::servers::SNAPSHOT_INTERVAL;
 
 /// The limit for the size of the saved Raft state, in bytes.
 const MAX_LOG_SIZE: usize = 2000;
 
 /// A random number of commands, from half a snapshot interval to one and a half.
-fn burst() -> u64 {
-    5 + labrt::random_range(0..10)
+fn random_burst_size() -> u64 {
+    SNAPSHOT_INTERVAL / 2 + labrt::random_range(0..SNAPSHOT_INTERVAL)
 }
 
 /// What happens to the victim in each round.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum Fault {
     Nothing,
     Disconnect,
     Crash,
 }
 
-/// Runs thirty rounds. In each, one server (the victim) suffers `fate` while the others commit a
+/// Runs thirty rounds. In each, one server (the victim) suffers `fault` while the others commit a
 /// burst of commands.
-fn common(title: &str, fate: Fate, reliable: bool) {
-    let f = Fixture::with_snapshots(title, 3, reliable, true);
-    f.one(&random_command(), f.n, true);
-    let mut leader = f.leader();
+fn commit_bursts(fixture: &Fixture, fault: Fault) {
+    fixture.commit_on_all();
+    let mut leader = fixture.leader();
     for round in 0..30 {
-        let (mut victim, mut sender) = ((leader + 1) % f.n, leader);
-        if round % 3 == 1 {
-            (victim, sender) = (sender, victim);
+        // In every third round, the victim is the leader itself.
+        let follower = (leader + 1) % fixture.n;
+        let (victim, sender) = if round % 3 == 1 { (leader, follower) } else { (follower, leader) };
+        match fault {
+            Fault::Nothing => {}
+            Fault::Disconnect => fixture.cut(victim),
+            Fault::Crash => fixture.down(victim),
         }
-        match fate {
-            Fate::Nothing => {}
-            Fate::Disconnect => f.cut(victim),
-            Fate::Crash => f.down(victim),
-        }
-        if fate != Fate::Nothing {
-            f.one(&random_command(), f.n - 1, true);
+        if fault != Fault::Nothing {
+            fixture.commit(&random_command(), fixture.n - 1);
             // Wait until the leader considers the victim unreachable. Until then, a leader may keep
             // the entries that the victim needs, and would not have to send a snapshot.
             labrt::sleep(ms(100));
         }
-        for _ in 0..burst() {
-            let _ = f.start(sender, &random_command());
-        }
+
+        // The burst usually causes a snapshot, which must keep the saved state small.
+        fixture.propose_many(sender, random_burst_size());
         // Without a victim, all servers must keep up, so that no snapshot needs to be sent.
-        let all = if fate == Fate::Nothing { f.n } else { f.n - 1 };
-        f.one(&random_command(), all, true);
-        let size = f.log_size();
+        let reachable = if fault == Fault::Nothing { fixture.n } else { fixture.n - 1 };
+        fixture.commit(&random_command(), reachable);
+        let size = fixture.log_size();
         assert!(size < MAX_LOG_SIZE, "log size too large: {size} bytes, limit {MAX_LOG_SIZE}");
-        match fate {
-            Fate::Nothing => continue,
-            Fate::Disconnect => f.join(victim),
-            Fate::Crash => f.restart(victim),
+
+        // The victim returns, and may need a snapshot to catch up.
+        match fault {
+            Fault::Nothing => continue,
+            Fault::Disconnect => fixture.join(victim),
+            Fault::Crash => fixture.restart(victim),
         }
-        f.one(&random_command(), f.n, true);
-        leader = f.leader();
+        fixture.commit_on_all();
+        leader = fixture.leader();
     }
-    f.finish();
+    fixture.finish();
 }
 
+/// Snapshots keep the log small while nothing fails.
+///
 /// Catches: a log that is not trimmed, wrong index arithmetic after trimming, a deadlock between
 /// applying commands and taking snapshots.
 #[test]
 fn snapshot_basic_3d() {
-    lab_test!(|| common("Test (3D): snapshots basic", Fate::Nothing, true));
+    lab_test!(|| {
+        let fixture = Fixture::reliable_with_snapshots("Test (3D): snapshots basic", 3);
+        commit_bursts(&fixture, Fault::Nothing);
+    });
 }
 
+/// A server that was disconnected catches up from the leader's snapshot.
+///
 /// Catches: a follower that lags behind and gets no snapshot, entries that are delivered again
 /// after a snapshot.
 #[test]
 fn snapshot_install_3d() {
-    lab_test!(|| common("Test (3D): install snapshots (disconnect)", Fate::Disconnect, true));
+    lab_test!(|| {
+        let title = "Test (3D): install snapshots (disconnect)";
+        commit_bursts(&Fixture::reliable_with_snapshots(title, 3), Fault::Disconnect);
+    });
 }
 
+/// Like `snapshot_install_3d`, while messages are delayed and lost.
+///
 /// Catches: an old or repeated snapshot that resets the service to an earlier state.
 #[test]
 fn snapshot_install_unreliable_3d() {
-    lab_test!(|| common("Test (3D): install snapshots (disconnect)", Fate::Disconnect, false));
+    lab_test!(|| {
+        let title = "Test (3D): install snapshots (disconnect)";
+        commit_bursts(&Fixture::unreliable_with_snapshots(title, 3), Fault::Disconnect);
+    });
 }
 
+/// A server restarts from its own snapshot, and then catches up from the leader's.
+///
 /// Catches: a snapshot that is not saved together with the trimmed log, a wrong position after a
 /// restart.
 #[test]
 fn snapshot_install_crash_3d() {
-    lab_test!(|| common("Test (3D): install snapshots (crash)", Fate::Crash, true));
+    lab_test!(|| {
+        let title = "Test (3D): install snapshots (crash)";
+        commit_bursts(&Fixture::reliable_with_snapshots(title, 3), Fault::Crash);
+    });
 }
 
 /// Crashes on an unreliable network. Catches the mistakes of the two tests above.
 #[test]
 fn snapshot_install_un_crash_3d() {
-    lab_test!(|| common("Test (3D): install snapshots (crash)", Fate::Crash, false));
-}
-
-/// All servers crash, five times. Catches: a restart without the snapshot, or with a wrong base
-/// index.
-#[test]
-fn snapshot_all_crash_3d() {
     lab_test!(|| {
-        let f = Fixture::with_snapshots("Test (3D): crash and restart all servers", 3, false, true);
-        f.one(&random_command(), f.n, true);
-        for _ in 0..5 {
-            for _ in 0..burst() {
-                f.one(&random_command(), f.n, true);
-            }
-            let before = f.one(&random_command(), f.n, true);
-            f.restart_all();
-            let after = f.one(&random_command(), f.n, true);
-            assert!(after > before, "index decreased from {before} to {after}");
-        }
-        f.finish();
+        let title = "Test (3D): install snapshots (crash)";
+        commit_bursts(&Fixture::unreliable_with_snapshots(title, 3), Fault::Crash);
     });
 }
 
+/// All servers crash, five times.
+///
+/// Catches: a restart without the snapshot, or with a wrong base index.
+#[test]
+fn snapshot_all_crash_3d() {
+    lab_test!(|| {
+        let fixture =
+            Fixture::unreliable_with_snapshots("Test (3D): crash and restart all servers", 3);
+        fixture.commit_on_all();
+        for _ in 0..5 {
+            for _ in 0..random_burst_size() {
+                fixture.commit_on_all();
+            }
+
+            // The log must continue where it ended before the crash.
+            let before = fixture.commit_on_all();
+            fixture.restart_all();
+            let after = fixture.commit_on_all();
+            assert!(after > before, "index decreased from {before} to {after}");
+        }
+        fixture.finish();
+    });
+}
+
+/// A snapshot must survive two restarts with a save in between.
+///
 /// Catches: a restarted server that does not load its snapshot and erases it with its next save.
 #[test]
 fn snapshot_init_3d() {
     lab_test!(|| {
-        let f = Fixture::with_snapshots(
-            "Test (3D): snapshot initialization after crash",
-            3,
-            false,
-            true,
-        );
-        f.one(&random_command(), f.n, true);
-        for _ in 0..=10 {
-            f.one(&random_command(), f.n, true);
+        let fixture =
+            Fixture::unreliable_with_snapshots("Test (3D): snapshot initialization after crash", 3);
+        fixture.commit_on_all();
+
+        // Commit enough for a snapshot, and restart from it.
+        for _ in 0..=SNAPSHOT_INTERVAL {
+            fixture.commit_on_all();
         }
-        f.restart_all();
+        fixture.restart_all();
+
         // A single command, which makes Raft save its state.
-        f.one(&random_command(), f.n, true);
-        f.restart_all();
-        f.one(&random_command(), f.n, true);
-        f.finish();
+        fixture.commit_on_all();
+        fixture.restart_all();
+        fixture.commit_on_all();
+        fixture.finish();
     });
 }
 
@@ -146,23 +182,29 @@ fn snapshot_init_3d() {
 fn a_snapshot_is_sent_again_once_its_server_is_back() {
     lab_test!(|| {
         let title = "Test: a snapshot for a server that comes and goes";
-        let f = Fixture::with_snapshots(title, 3, true, true);
-        f.one(&random_command(), 3, true);
-        let server = (f.leader() + 1) % 3;
+        let fixture = Fixture::reliable_with_snapshots(title, 3);
+        fixture.commit_on_all();
+        let server = (fixture.leader() + 1) % 3;
         for _ in 0..8 {
-            f.cut(server);
+            // The server misses more than a snapshot interval.
+            fixture.cut(server);
             for _ in 0..12 {
-                f.one(&random_command(), 2, true);
+                fixture.commit_on_majority();
             }
-            f.join(server);
+
+            // It returns for about one heartbeat, so that the leader may begin to send the
+            // snapshot.
+            fixture.join(server);
             labrt::sleep(Duration::from_micros(labrt::random_range(90_000..110_000)));
-            f.cut(server);
+            fixture.cut(server);
             labrt::sleep(ms(1500));
-            f.join(server);
-            // The lost call has failed by then.
+
+            // A call to a disconnected server takes up to 7 s to fail. After that, it must catch
+            // up.
+            fixture.join(server);
             labrt::sleep(ms(7500));
-            f.one(&random_command(), 3, false);
+            fixture.commit_without_retry(&random_command(), 3);
         }
-        f.finish();
+        fixture.finish();
     });
 }

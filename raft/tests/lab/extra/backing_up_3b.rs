@@ -1,97 +1,123 @@
 //! Part 3B: a new leader must search a long way back for the last entry that a follower shares.
+//!
+//! In the fixture (`harness.rs`), `cut` and `join` disconnect and reconnect a server, `split`
+//! partitions the network, and `attempts` repeats a scenario, which may give up by returning
+//! `None`.
 
-use labrpc::LinkFaults;
+use std::time::Duration;
+
 use tester::{fatal, lab_test};
 
 use super::{status, three_servers};
-use crate::harness::{Fixture, ms, random_command};
+use crate::harness::{Fixture, ms, slow_link, third_server};
+
+/// The latency of every link while a log is repaired, so that a round trip takes 40 ms.
+const LATENCY: Duration = ms(20);
 
 /// A follower has a hundred conflicting entries. The new leader has as many entries in their place
 /// when it is elected, so its `nextIndex` starts a hundred entries beyond the last match. At 40 ms
-/// per round trip, it has no time to try them all (end of §5.3). Catches: `nextIndex` that falls by
-/// one per rejection.
+/// per round trip, it has no time to try them all (end of §5.3).
+///
+/// Catches: `nextIndex` that falls by one per rejection.
 #[test]
 fn a_new_leader_backs_up_quickly_3b() {
-    const ENTRIES: usize = 100;
+    const ENTRIES: u64 = 100;
     lab_test!(|| {
-        let f = three_servers("Test (3B): a new leader backs up", false);
-        f.one(&random_command(), 3, true);
-        let wrong = f.leader();
-        f.cut(wrong);
-        (0..ENTRIES).for_each(|_| _ = f.start(wrong, &random_command()));
-        let right = f.leader();
-        (0..ENTRIES).for_each(|_| _ = f.start(right, &random_command()));
-        let last = f.one(&random_command(), 2, true);
+        let fixture = three_servers("Test (3B): a new leader backs up");
+        fixture.commit_on_all();
 
-        // Of the two that remain, only `next` has a log with which it can win.
-        let next = 3 - wrong - right;
-        f.cut(right);
-        f.cluster.network().set_latency(ms(20)..=ms(20));
-        f.join(wrong);
-        let within =
-            |seconds, done: &dyn Fn() -> bool| (0..seconds).any(|_| f.soon(done).is_some());
-        let leads = || status(&f, next).is_leader();
-        if within(5, &leads) && !within(3, &|| f.peers.last_applied(wrong) >= last) {
+        // Two leaders fill the same indexes, but only the second one can commit.
+        let diverged = fixture.leader();
+        fixture.cut(diverged);
+        fixture.propose_many(diverged, ENTRIES);
+        let second_leader = fixture.leader();
+        fixture.propose_many(second_leader, ENTRIES);
+        let last_index = fixture.commit_on_majority();
+
+        // Of the two that remain, only `third_leader` has a log with which it can win.
+        let third_leader = third_server(diverged, second_leader);
+        fixture.cut(second_leader);
+        fixture.cluster.network().set_latency(LATENCY..=LATENCY);
+        fixture.join(diverged);
+
+        let is_elected =
+            fixture.within_secs(5, || status(&fixture, third_leader).is_leader()).is_some();
+        if is_elected
+            && fixture
+                .within_secs(3, || fixture.peers.last_applied(diverged) >= last_index)
+                .is_none()
+        {
             fatal!(
-                "S{wrong}, which the test gave {ENTRIES} wrong entries, has not applied the right \
-                 ones 3 s after the election of S{next}; that is time for 75 round trips\n\
+                "S{diverged}, which the test gave {ENTRIES} wrong entries, has not applied the \
+                 right ones 3 s after the election of S{third_leader}; that is time for 75 round \
+                 trips\n\
                  hint: does the leader back up by more than one entry per rejection (end of \
                  §5.3)?"
             );
         }
-        f.join(right);
-        f.one(&random_command(), 3, true);
-        f.finish();
+
+        fixture.join(second_leader);
+        fixture.commit_on_all();
+        fixture.finish();
     });
 }
 
 /// A follower has conflicting entries of two terms, and the leader's log ends among those of the
 /// first. At the pace of the previous test, the leader would get past them in 9 s, and it has 10.
+///
 /// Catches: a search for the start of the conflicting term that works only for the log's last term.
 #[test]
 fn a_leader_backs_up_within_an_older_term_3b() {
     lab_test!(|| {
-        let f = three_servers("Test (3B): a conflict of two terms", false);
-        f.attempts(1, conflict_in_two_terms);
-        f.finish();
+        let fixture = three_servers("Test (3B): a conflict of two terms");
+        fixture.attempts(1, conflict_in_two_terms);
+        fixture.finish();
     });
 }
 
-/// `None` if a different server than planned leads.
-fn conflict_in_two_terms(f: &Fixture) -> Option<()> {
-    const ENTRIES: usize = 300;
-    let propose = |at, n| (0..n).try_for_each(|_| f.start(at, &random_command()).map(drop));
-    let within = |seconds, done: &dyn Fn() -> bool| (0..seconds).find_map(|_| f.soon(done));
-    let wrong = f.leader();
-    let (voter, term) = ((wrong + 1) % 3, status(f, wrong).term);
-    f.split(&[&[wrong]]);
-    propose(wrong, ENTRIES)?;
-    within(2, &|| status(f, voter).term > term)?;
-    // It is elected again over a slow link, which is cut before it can send any entries.
-    f.set_link(wrong, voter, LinkFaults { latency: ms(20), ..LinkFaults::default() });
-    within(5, &|| f.peers.state(wrong).is_some_and(|it| it.1 && it.0 > term.get()))?;
-    f.split(&[&[wrong]]);
-    propose(wrong, ENTRIES + 10)?;
+/// Gives one server uncommitted entries of two terms, and times the repair of its log. Returns
+/// `None` if another server than planned leads.
+fn conflict_in_two_terms(fixture: &Fixture) -> Option<()> {
+    const ENTRIES: u64 = 300;
 
-    f.cut(wrong);
-    let right = f.leader();
-    propose(right, ENTRIES - 1)?;
-    let last = f.one(&random_command(), 2, true);
-    f.cut(right);
-    f.split(&[&[0, 1, 2]]);
-    f.cluster.network().set_latency(ms(20)..=ms(20));
-    f.join(wrong);
-    let next = 3 - wrong - right;
-    if within(5, &|| status(f, next).is_leader()).is_some()
-        && within(10, &|| f.peers.last_applied(wrong) >= last).is_none()
+    // An isolated leader appends the first run of entries, while the others enter a later term.
+    let diverged = fixture.leader();
+    let voter = (diverged + 1) % 3;
+    let term = status(fixture, diverged).term;
+    fixture.split(&[&[diverged]]);
+    fixture.try_propose_many(diverged, ENTRIES)?;
+    fixture.within_secs(2, || status(fixture, voter).term > term)?;
+
+    // It is elected again over a slow link, which is cut before it can send any entries.
+    fixture.set_link(diverged, voter, slow_link(LATENCY));
+    fixture.within_secs(5, || fixture.leads_after(diverged, term.get()))?;
+    fixture.split(&[&[diverged]]);
+    fixture.try_propose_many(diverged, ENTRIES + 10)?;
+
+    // The others commit as many entries as the first run has.
+    fixture.cut(diverged);
+    let second_leader = fixture.leader();
+    fixture.try_propose_many(second_leader, ENTRIES - 1)?;
+    let last_index = fixture.commit_on_majority();
+
+    // Their leader is cut off, so the third server must be elected and repair the long log.
+    fixture.cut(second_leader);
+    fixture.heal();
+    fixture.cluster.network().set_latency(LATENCY..=LATENCY);
+    fixture.join(diverged);
+    let third_leader = third_server(diverged, second_leader);
+    if fixture.within_secs(5, || status(fixture, third_leader).is_leader()).is_some()
+        && fixture.within_secs(10, || fixture.peers.last_applied(diverged) >= last_index).is_none()
     {
         fatal!(
-            "S{wrong}, which the test gave wrong entries of two terms, has not applied index \
-             {last} 10 s after the election of S{next}; that is time for 250 round trips\n\
+            "S{diverged}, which the test gave wrong entries of two terms, has not applied index \
+             {last_index} 10 s after the election of S{third_leader}; that is time for 250 round \
+             trips\n\
              hint: does the leader back up by more than one entry if the conflict is not in the \
              last term of the follower's log?"
         );
     }
-    f.join(right);
+
+    fixture.join(second_leader);
     Some(())
 }

@@ -4,28 +4,36 @@ use labrt::{TornWrite, WriteError};
 use tester::lab_test;
 
 use super::{status, three_servers};
-use crate::harness::ELECTION_TIMEOUT;
+use crate::harness::{ELECTION_TIMEOUT, NORMAL_CLOCK};
 
 /// A candidate cannot save its new term, so it must not ask for votes in that term.
 #[test]
 fn a_candidate_with_a_failed_disk_asks_nobody() {
     lab_test!(|| {
-        let f = three_servers("Test: a candidate on a disk that fails", false);
-        let leader = f.leader();
-        let (voter, candidate) = ((leader + 1) % 3, (leader + 2) % 3);
-        f.set_clock_rate(voter, 10); // so it starts no election
+        let fixture = three_servers("Test: a candidate on a disk that fails");
+        let leader = fixture.leader();
+        let [voter, candidate] = fixture.others(leader);
+
+        // On a slow clock, the voter starts no election itself.
+        fixture.set_clock_rate(voter, NORMAL_CLOCK / 10);
+        labrt::sleep(ELECTION_TIMEOUT); // until sleeps that began at the normal rate have ended
+
+        // The candidate loses its leader and times out, but from its next write on, all fail.
+        fixture.disk(candidate).fail_write(1, WriteError::Io, TornWrite::Nothing);
+        fixture.cut(leader);
+        let newest_term_before =
+            [0, 1, 2].map(|server| status(&fixture, server).term).into_iter().max();
         labrt::sleep(ELECTION_TIMEOUT);
-        f.disk(candidate).fail_write(1, WriteError::Io, TornWrite::Nothing);
-        f.cut(leader);
-        let newest = [0, 1, 2].map(|i| status(&f, i).term).into_iter().max();
-        labrt::sleep(ELECTION_TIMEOUT);
-        let term = status(&f, voter).term;
+
+        // The voter can know the candidate's new term only from a RequestVote.
+        let voter_term = status(&fixture, voter).term;
         assert!(
-            Some(term) <= newest || status(&f, candidate).term != term,
+            Some(voter_term) <= newest_term_before
+                || status(&fixture, candidate).term != voter_term,
             "S{voter} has entered T{}, the term of S{candidate}, whose writes all fail\n\
              hint: does a candidate ask for votes although it could not save its term?",
-            term.get()
+            voter_term.get()
         );
-        f.finish();
+        fixture.finish();
     });
 }

@@ -14,52 +14,65 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use labrt::sim::{self, Pauses};
 use tester::{lab_test, require_simulator};
 
-use super::{STALL, three_servers};
+use super::{STALL, three_servers, three_servers_with_snapshots};
 use crate::harness::{Fixture, ms, random_command};
 use crate::servers::{Cmd, SNAPSHOT_INTERVAL};
 
 /// For six seconds, stalls tasks at about half of the points where they can stall. Each second,
 /// every clock gets a random rate from `rates` (in percent), and `set_links` is called with the
 /// number of that second.
-fn stall_with_fast_clocks(f: &Fixture, rates: RangeInclusive<u32>, set_links: impl Fn(usize)) {
+fn stall_with_fast_clocks(
+    fixture: &Fixture,
+    rates: RangeInclusive<u32>,
+    set_links: impl Fn(usize),
+) {
     sim::set_pauses(Some(Pauses { one_in: 2, longest: STALL }));
     for second in 0..6 {
-        (0..3).for_each(|i| f.set_clock_rate(i, labrt::random_range(rates.clone())));
+        for server in 0..3 {
+            fixture.set_clock_rate(server, labrt::random_range(rates.clone()));
+        }
         set_links(second);
         labrt::sleep(ms(1000));
     }
+
     sim::set_pauses(None);
-    (0..3).for_each(|i| f.set_clock_rate(i, 100));
-    f.split(&[&[0, 1, 2]]);
+    fixture.reset_clocks();
+    fixture.heal();
 }
 
 /// Each server reaches only one neighbour. So one server never hears the leader, which keeps the
-/// elections going, and two candidates never ask the same voter. Catches: an election that is
-/// begun in two steps, with the lock released in between.
+/// elections going, and two candidates never ask the same voter.
+///
+/// Catches: an election that is begun in two steps, with the lock released in between.
 #[test]
 fn elections_fit_into_a_stall_3a() {
     lab_test!(|| {
         require_simulator("change a server's clock");
-        let f = three_servers("Test (3A): elections within a stall", false);
-        stall_with_fast_clocks(&f, 6000..=12_000, |second| {
+        let fixture = three_servers("Test (3A): elections within a stall");
+
+        // At 60 to 120 times their speed, the timers expire several times during a stall.
+        stall_with_fast_clocks(&fixture, 6000..=12_000, |second| {
             let is_clockwise = second.is_multiple_of(2);
-            for i in 0..3 {
-                f.set_requests(i, i + 1, is_clockwise);
-                f.set_requests(i, i + 2, !is_clockwise);
+            for server in 0..3 {
+                fixture.set_requests(server, server + 1, is_clockwise);
+                fixture.set_requests(server, server + 2, !is_clockwise);
             }
         });
-        f.leader();
-        f.finish();
+
+        fixture.leader();
+        fixture.finish();
     });
 }
 
 /// Proposes commands at one server until `is_over`. Returns each accepted command with the index
 /// that `propose` returned for it.
-fn propose_until(f: &Fixture, server: usize, is_over: &AtomicBool) -> Vec<(Cmd, u64)> {
+fn propose_until(fixture: &Fixture, server: usize, is_over: &AtomicBool) -> Vec<(Cmd, u64)> {
     let mut accepted = Vec::new();
     while !is_over.load(Ordering::SeqCst) {
         let command = random_command();
-        accepted.extend(f.start(server, &command).map(|(index, _)| (command, index)));
+        if let Some((index, _)) = fixture.start(server, &command) {
+            accepted.push((command, index));
+        }
         labrt::sleep(ms(labrt::random_range(0..40)));
     }
     accepted
@@ -67,23 +80,33 @@ fn propose_until(f: &Fixture, server: usize, is_over: &AtomicBool) -> Vec<(Cmd, 
 
 /// Every server gets proposals all the time. The clocks are slower than in 3A, so that a leader
 /// sometimes lasts long enough to commit.
-fn propose_with_fast_clocks(title: &str, snapshots: bool) {
-    require_simulator("change a server's clock");
-    let (f, is_over) = (three_servers(title, snapshots), Arc::new(AtomicBool::new(false)));
+fn propose_with_fast_clocks(fixture: &Fixture) {
+    let is_over = Arc::new(AtomicBool::new(false));
     let proposers = [0, 1, 2].map(|server| {
-        let (f, is_over) = (f.clone(), Arc::clone(&is_over));
-        tester::spawn(move || propose_until(&f, server, &is_over))
+        let fixture = fixture.clone();
+        let is_over = Arc::clone(&is_over);
+        tester::spawn(move || propose_until(&fixture, server, &is_over))
     });
-    stall_with_fast_clocks(&f, 500..=2500, |_| {});
+    stall_with_fast_clocks(fixture, 500..=2500, |_second| {});
     is_over.store(true, Ordering::SeqCst);
-    let promised: BTreeMap<Cmd, u64> =
-        proposers.into_iter().flat_map(|it| it.join().expect("a panic ends the run")).collect();
+
+    let mut promised_indexes = BTreeMap::new();
+    for proposer in proposers {
+        promised_indexes.extend(proposer.join().expect("a panic ends the run"));
+    }
+
     // These commands cause a snapshot even if none has been committed so far.
-    let last = (0..SNAPSHOT_INTERVAL).map(|_| f.one(&random_command(), f.n, true)).max();
-    for index in 1..=last.unwrap_or(0) {
-        let (_, command) = f.peers.committed(index);
-        let promised = command.and_then(|command| promised.get(&command).copied());
-        if let Some(promised) = promised.filter(|&promised| promised != index) {
+    let mut last_index = 0;
+    for _ in 0..SNAPSHOT_INTERVAL {
+        last_index = last_index.max(fixture.commit_on_all());
+    }
+
+    // A command may be lost, but if it is delivered, then at the index that `propose` returned.
+    for index in 1..=last_index {
+        if let (_, Some(command)) = fixture.peers.committed(index)
+            && let Some(&promised) = promised_indexes.get(&command)
+            && promised != index
+        {
             panic!(
                 "a command is delivered at index {index}, but `propose` has returned index \
                  {promised} for it\n\
@@ -91,18 +114,30 @@ fn propose_with_fast_clocks(title: &str, snapshots: bool) {
             );
         }
     }
-    f.finish();
+    fixture.finish();
 }
 
+/// Leaders change while proposals and requests are stalled.
+///
 /// Catches: a `propose`, a request or a commit that checks the role or the term, releases the lock,
 /// and then uses the log.
 #[test]
 fn elections_fit_into_a_stall_3b() {
-    lab_test!(|| propose_with_fast_clocks("Test (3B): proposals within a stall", false));
+    lab_test!(|| {
+        require_simulator("change a server's clock");
+        propose_with_fast_clocks(&three_servers("Test (3B): proposals within a stall"));
+    });
 }
 
+/// Like the test of 3B, with services that take snapshots.
+///
 /// Catches: an index that is read under the lock, and used after a snapshot has cut the log.
 #[test]
 fn elections_fit_into_a_stall_3d() {
-    lab_test!(|| propose_with_fast_clocks("Test (3D): snapshots within a stall", true));
+    lab_test!(|| {
+        require_simulator("change a server's clock");
+        propose_with_fast_clocks(&three_servers_with_snapshots(
+            "Test (3D): snapshots within a stall",
+        ));
+    });
 }

@@ -1,14 +1,21 @@
 //! Part 3D: a request is delayed until its term is over, so it is rejected. By then, its sender is
 //! the leader again, in a later term.
+//!
+//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `split`
+//! partitions the network, `soon` waits up to a second for a condition, and `attempts` repeats a
+//! scenario, which may give up by returning `None`.
 
 use std::time::Duration;
 
-use labrpc::LinkFaults;
 use raft::Role;
 use tester::{Finding, Findings, lab_test, run_time};
 
-use super::{commit_up_to_a_snapshot, name, status, three_servers, took_role_at};
-use crate::harness::{Fixture, ms, random_command};
+use super::{
+    commit_up_to_a_snapshot, server_name, status, three_servers_with_snapshots, took_role_at,
+};
+use crate::harness::{
+    FAST_CLOCK, Fixture, NORMAL_CLOCK, SLOW_CLOCK, delayed_requests, ms, random_command,
+};
 
 /// For how long the network holds the requests back. That is enough for two elections.
 const DELAY: Duration = ms(1500);
@@ -21,9 +28,10 @@ enum Rpc {
 }
 
 /// The term in the rejection is no higher than the leader's current term, so it looks like any
-/// other reply. But it answers a request of an earlier term, and must not count. Catches: a check
-/// of the request's term that is missing for one of the two RPCs. An InstallSnapshot reply has no
-/// `success`, so its refusal looks like a success.
+/// other reply. But it answers a request of an earlier term, and must not count.
+///
+/// Catches: a check of the request's term that is missing for one of the two RPCs. An
+/// InstallSnapshot reply has no `success`, so its refusal looks like a success.
 ///
 /// ```text
 ///   A leads T1   A sends to B, which is behind; the network holds the request back
@@ -33,70 +41,125 @@ enum Rpc {
 #[test]
 fn a_refusal_of_an_earlier_term_confirms_nothing_3d() {
     lab_test!(|| {
-        let f = three_servers("Test (3D): late refusals", true);
+        let fixture = three_servers_with_snapshots("Test (3D): late refusals");
         for rpc in [Rpc::AppendEntries, Rpc::InstallSnapshot] {
-            f.attempts(2, |f| {
-                let leader = f.leader();
-                let done = refuse_late(f, leader, rpc);
-                (0..3).for_each(|i| f.set_clock_rate(i, 100));
-                done
+            fixture.attempts(2, |fixture| {
+                let leader = fixture.leader();
+                let outcome = refuse_late(fixture, leader, rpc);
+                fixture.reset_clocks();
+                outcome
             });
         }
-        f.finish();
+        fixture.finish();
     });
 }
 
-/// `None` if other servers than planned lead, as they do with pre-vote.
-fn refuse_late(f: &Fixture, a: usize, rpc: Rpc) -> Option<()> {
-    let (b, c, old) = ((a + 1) % 3, (a + 2) % 3, status(f, a).term);
-    // B can ask only A for its vote, and C can ask nobody.
-    f.split(&[&[a, c]]);
-    f.set_requests(b, a, true);
-    f.set_requests(c, a, false);
-    let missed = match rpc {
-        Rpc::AppendEntries => f.start(a, &random_command())?.0,
-        Rpc::InstallSnapshot => commit_up_to_a_snapshot(f, a)?,
-    };
-    let sent_at = run_time();
-    let held = LinkFaults { long_delay: 1.0, held_up: DELAY..=DELAY, ..LinkFaults::default() };
-    f.set_link(a, b, held);
-    labrt::sleep(ms(150)); // for a heartbeat
-    f.set_requests(a, b, false);
+/// Plays the diagram with `leader` as A. Returns `None` if other servers than planned lead, as they
+/// do with pre-vote.
+fn refuse_late(fixture: &Fixture, leader: usize, rpc: Rpc) -> Option<()> {
+    let [follower, voter] = fixture.others(leader);
+    let old_term = status(fixture, leader).term;
 
-    f.soon(|| status(f, a).term > old)?;
-    f.set_requests(b, a, false);
-    // Slow clocks keep the others from getting ahead of A.
-    [b, c].into_iter().for_each(|i| f.set_clock_rate(i, 20));
-    f.set_clock_rate(a, 250);
-    f.soon(|| status(f, a).is_leader())?;
-    [a, c].into_iter().for_each(|i| f.set_clock_rate(i, 100));
-    let leads = status(f, a);
+    // The follower falls behind. It can ask only the leader for a vote, and the voter can ask
+    // nobody.
+    fixture.split(&[&[leader, voter]]);
+    fixture.allow_requests(follower, leader);
+    fixture.block_requests(voter, leader);
+    let missed_index = match rpc {
+        Rpc::AppendEntries => fixture.propose_many(leader, 1)?,
+        Rpc::InstallSnapshot => commit_up_to_a_snapshot(fixture, leader)?,
+    };
+
+    // The network holds back the request that would bring it up to date.
+    let sent_at = run_time();
+    fixture.set_link(leader, follower, delayed_requests(DELAY));
+    labrt::sleep(ms(150)); // for a heartbeat
+    fixture.block_requests(leader, follower);
+
+    // The follower times out and deposes the leader.
+    fixture.soon(|| status(fixture, leader).term > old_term)?;
+    fixture.block_requests(follower, leader);
+
+    // The leader wins the next term, because slow clocks keep the others from getting ahead.
+    for server in [follower, voter] {
+        fixture.set_clock_rate(server, SLOW_CLOCK);
+    }
+    fixture.set_clock_rate(leader, FAST_CLOCK);
+    fixture.soon(|| status(fixture, leader).is_leader())?;
+    for server in [leader, voter] {
+        fixture.set_clock_rate(server, NORMAL_CLOCK);
+    }
+    let re_elected = status(fixture, leader);
+
+    // Wait until the delayed request has arrived and has been rejected.
     labrt::sleep((sent_at + DELAY + ms(300)).saturating_sub(run_time()));
 
+    // The leader must still know that the follower is behind, and repair its log.
     let connected_at = run_time();
-    f.split(&[&[0, 1, 2]]);
-    labrt::sleep(ms(200)); // for a heartbeat to restart B's timer
-    f.set_clock_rate(b, 100);
+    fixture.heal();
+    labrt::sleep(ms(200)); // for a heartbeat to restart the follower's timer
+    fixture.set_clock_rate(follower, NORMAL_CLOCK);
     // A new leader may commit earlier entries only together with one of its own (§5.4.2).
-    f.start(a, &random_command())?;
-    let has_caught_up = (0..4).find_map(|_| f.soon(|| f.peers.last_applied(b) >= missed));
-    if has_caught_up.is_none() && status(f, a) == leads {
-        let (old, new) = (old.get(), leads.term.get());
+    fixture.start(leader, &random_command())?;
+    let has_caught_up =
+        fixture.within_secs(4, || fixture.peers.last_applied(follower) >= missed_index);
+    if has_caught_up.is_none() && status(fixture, leader) == re_elected {
+        let old_term = old_term.get();
+        let new_term = re_elected.term.get();
+        let failure = LeftBehind {
+            leader,
+            follower,
+            rpc,
+            missed_index,
+            old_term,
+            new_term,
+            sent_at,
+            connected_at,
+        };
+        failure.report(fixture);
+    }
+    Some(())
+}
+
+/// A follower has not caught up after it rejected a delayed request.
+struct LeftBehind {
+    leader: usize,
+    follower: usize,
+    rpc: Rpc,
+    missed_index: u64,
+    old_term: u64,
+    new_term: u64,
+    sent_at: Duration,
+    connected_at: Duration,
+}
+
+impl LeftBehind {
+    /// Fails the test, with these observations as the steps of its report.
+    fn report(self, fixture: &Fixture) {
+        let Self { leader, follower, rpc, missed_index, old_term, new_term, .. } = self;
         let observed = format!(
-            "S{b} has not delivered entry {missed}, although the leader S{a} has been able to \
-             reach it for 4 s"
+            "S{follower} has not delivered entry {missed_index}, although the leader S{leader} has \
+             been able to reach it for 4 s"
         );
-        let nodes = [a, b].map(name);
-        let elected_at = took_role_at(f, a, new, Role::Leader);
+        let nodes = [leader, follower].map(server_name);
+        let elected_at = took_role_at(fixture, leader, new_term, Role::Leader);
+
         let finding = Finding::new("a follower catches up", observed)
             .not_safety()
             .nodes(nodes)
-            .step(sent_at, nodes, format!("the test delays requests of S{a} to S{b} in T{old}"))
-            .step(elected_at, [name(a)], format!("S{a} has been deposed, and now leads T{new}"))
-            .step(sent_at + DELAY, nodes, "the delay of these requests ends")
-            .step(connected_at, nodes, format!("S{a} can reach S{b} again"))
+            .step(
+                self.sent_at,
+                nodes,
+                format!("the test delays requests of S{leader} to S{follower} in T{old_term}"),
+            )
+            .step(
+                elected_at,
+                [server_name(leader)],
+                format!("S{leader} has been deposed, and now leads T{new_term}"),
+            )
+            .step(self.sent_at + DELAY, nodes, "the delay of these requests ends")
+            .step(self.connected_at, nodes, format!("S{leader} can reach S{follower} again"))
             .hint(format!("does a reply to {rpc:?} count only in the term of its request?"));
         Findings::of_run().fail(finding);
     }
-    Some(())
 }

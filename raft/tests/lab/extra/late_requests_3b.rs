@@ -11,21 +11,28 @@ use crate::harness::{Fixture, ms, random_command};
 #[test]
 fn a_late_request_removes_no_entry_3b() {
     lab_test!(|| {
-        let f = Fixture::new("Test (3B): late requests", 3, true);
-        f.one(&random_command(), 3, true);
+        let fixture = Fixture::reliable("Test (3B): late requests", 3);
+        fixture.commit_on_all();
         for _ in 0..3 {
-            let leader = f.leader();
-            let set_link = |faults| f.group().set_link(leader, (leader + 1) % 3, faults);
+            let leader = fixture.leader();
+            let follower = (leader + 1) % 3;
+
+            // The network holds back the request with the first entry.
             let held_up = ms(800)..=ms(900);
-            set_link(LinkFaults { long_delay: 1.0, held_up, ..LinkFaults::default() });
-            let _ = f.start(leader, &random_command());
-            labrt::sleep(ms(20));
-            set_link(LinkFaults::default());
-            (0..4).for_each(|_| _ = f.start(leader, &random_command()));
-            f.one(&random_command(), 3, true);
-            labrt::sleep(ms(1000)); // the request arrives
+            let delayed = LinkFaults { long_delay: 1.0, held_up, ..LinkFaults::default() };
+            fixture.set_link(leader, follower, delayed);
+            let _ = fixture.start(leader, &random_command());
+            labrt::sleep(ms(20)); // for the request to leave
+            fixture.set_link(leader, follower, LinkFaults::default());
+
+            // Five more entries overtake it.
+            fixture.propose_many(leader, 4);
+            fixture.commit_on_all();
+
+            // The old request arrives, and must leave the log as it is.
+            labrt::sleep(ms(1000));
         }
-        f.one(&random_command(), 3, true);
-        f.finish();
+        fixture.commit_on_all();
+        fixture.finish();
     });
 }

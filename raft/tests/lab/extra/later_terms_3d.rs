@@ -1,41 +1,56 @@
 //! Part 3D: servers that have a snapshot enter a later term.
+//!
+//! In the fixture (`harness.rs`), `soon` waits up to a second for a condition, and `attempts`
+//! repeats a scenario, which may give up by returning `None`.
 
 use tester::lab_test;
 
-use super::{replace_leader, status, three_servers};
-use crate::harness::{ms, random_command};
+use super::{BACKGROUND_SAVE, replace_leader, status, three_servers_with_snapshots};
+use crate::harness::{Fixture, third_server};
 use crate::servers::SNAPSHOT_INTERVAL;
 
 /// A leader is replaced. One server runs for election, one votes, and the deposed leader adopts the
-/// new term from a heartbeat. None of them has anything else to save. Catches: a `save` for a new
-/// term, for a candidacy or for a vote that passes no snapshot, and so deletes it.
+/// new term from a heartbeat. None of them has anything else to save.
+///
+/// Catches: a `save` for a new term, for a candidacy or for a vote that passes no snapshot, and so
+/// deletes it.
 #[test]
 fn a_new_term_is_saved_with_the_snapshot_3d() {
     lab_test!(|| {
-        let f = three_servers("Test (3D): a new term after a snapshot", true);
-        f.attempts(2, |f| {
-            for _ in 0..2 * SNAPSHOT_INTERVAL {
-                f.one(&random_command(), 3, true);
-            }
-            labrt::sleep(ms(200)); // for the services to take their snapshots
-            let old = f.leader();
-            let has_snapshot = |i: usize| f.disk(i).snapshot_size() > 0;
-            let had_snapshot = [0, 1, 2].map(has_snapshot);
-            had_snapshot[old].then_some(())?;
-            let new = replace_leader(f, old)?;
-            let term = status(f, new).term;
-            f.set_requests(new, old, true);
-            f.soon(|| status(f, old).term >= term)?;
-            for i in [old, new, 3 - old - new] {
-                assert!(
-                    has_snapshot(i) || !had_snapshot[i],
-                    "S{i} had a snapshot on its disk, and has none after the election of T{}\n\
-                     hint: does every `save` pass the current snapshot? `None` deletes it",
-                    term.get()
-                );
-            }
-            Some(())
-        });
-        f.finish();
+        let fixture = three_servers_with_snapshots("Test (3D): a new term after a snapshot");
+        fixture.attempts(2, change_term_after_snapshot);
+        fixture.finish();
     });
+}
+
+/// Checks that all snapshots survive an election. Returns `None` if the leader has no snapshot, or
+/// is not replaced in time.
+fn change_term_after_snapshot(fixture: &Fixture) -> Option<()> {
+    // Give every server a snapshot.
+    for _ in 0..2 * SNAPSHOT_INTERVAL {
+        fixture.commit_on_all();
+    }
+    labrt::sleep(BACKGROUND_SAVE);
+    let old_leader = fixture.leader();
+    let has_snapshot = |server: usize| fixture.disk(server).snapshot_size() > 0;
+    let had_snapshot = [0, 1, 2].map(has_snapshot);
+    if !had_snapshot[old_leader] {
+        return None;
+    }
+
+    // The two followers hold an election, and the old leader hears of it afterwards.
+    let new_leader = replace_leader(fixture, old_leader)?;
+    let term = status(fixture, new_leader).term;
+    fixture.allow_requests(new_leader, old_leader);
+    fixture.soon(|| status(fixture, old_leader).term >= term)?;
+
+    for server in [old_leader, new_leader, third_server(old_leader, new_leader)] {
+        assert!(
+            has_snapshot(server) || !had_snapshot[server],
+            "S{server} had a snapshot on its disk, and has none after the election of T{}\n\
+             hint: does every `save` pass the current snapshot? `None` deletes it",
+            term.get()
+        );
+    }
+    Some(())
 }

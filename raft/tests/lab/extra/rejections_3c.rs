@@ -4,14 +4,24 @@
 //! knows that they are committed. It then gets requests that it must reject. Its replies are lost,
 //! so nobody repairs its log. Finally the other of the two goes down, and the next leader has the
 //! entries only if the holder has kept them.
+//!
+//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `split`
+//! partitions the network, `down` shuts a server down, `soon` waits up to a second for a condition,
+//! and `attempts` repeats a scenario, which may give up by returning `None`.
 
-use labrpc::LinkFaults;
+use std::time::Duration;
+
 use tester::{Finding, Findings, lab_test, run_time};
 
 use super::saved_3c::restart_once;
-use super::{commit_up_to_a_snapshot, name, replace_leader, status, three_servers};
+use super::{
+    commit_up_to_a_snapshot, replace_leader, server_name, status, three_servers,
+    three_servers_with_snapshots,
+};
 use crate::causes::has_saved;
-use crate::harness::{Fixture, ms, random_command};
+use crate::harness::{
+    FAST_CLOCK, Fixture, NORMAL_CLOCK, ms, random_command, slow_link, third_server,
+};
 
 /// Why the holder must reject the requests.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -24,6 +34,7 @@ enum Reason {
 }
 
 impl Reason {
+    /// The request that is rejected, in the words of a report.
     fn request(self) -> &'static str {
         match self {
             Reason::Conflict => "an AppendEntries with another term at prevLogIndex",
@@ -36,9 +47,11 @@ impl Reason {
 }
 
 /// A follower may remove the conflicting entry at prevLogIndex as soon as it rejects the request,
-/// but no entry before it (AppendEntries, 2 and 3). Catches: a follower that drops the whole
-/// conflicting term, one that cuts its log back to its commit index when it rejects entries or
-/// refuses a vote, and one that changes its log before it has compared the terms.
+/// but no entry before it (AppendEntries, 2 and 3).
+///
+/// Catches: a follower that drops the whole conflicting term, one that cuts its log back to its
+/// commit index when it rejects entries or refuses a vote, and one that changes its log before it
+/// has compared the terms.
 ///
 /// ```text
 ///   index    1    2    3    4
@@ -50,101 +63,151 @@ impl Reason {
 fn a_rejected_request_removes_no_committed_entry_3c() {
     lab_test!(|| {
         tester::require_simulator("change a server's clock");
-        let f = three_servers("Test (3C): the log after a rejected request", false);
-        restart_once(&f);
+        let fixture = three_servers("Test (3C): the log after a rejected request");
+        restart_once(&fixture);
         for reason in
             [Reason::Conflict, Reason::ShortLog, Reason::OldEntries, Reason::OutdatedCandidate]
         {
-            f.attempts(1, |f| reject(f, reason));
+            fixture.attempts(1, |fixture| reject_and_check_log(fixture, reason));
         }
-        f.finish();
+        fixture.finish();
     });
 }
 
+/// The holder rejects the snapshot of a deposed leader, and must keep its log.
+///
 /// Catches: an InstallSnapshot handler that discards the log before it has checked the request.
 #[test]
 fn a_rejected_snapshot_removes_no_committed_entry_3d() {
     lab_test!(|| {
-        let f = three_servers("Test (3D): the log after a rejected snapshot", true);
-        f.attempts(1, |f| reject(f, Reason::OldSnapshot));
-        f.finish();
+        let fixture = three_servers_with_snapshots("Test (3D): the log after a rejected snapshot");
+        fixture.attempts(1, |fixture| reject_and_check_log(fixture, Reason::OldSnapshot));
+        fixture.finish();
     });
 }
 
 /// One attempt. `None` if a step takes too long. The check at the end is Leader Completeness
 /// (Figure 3), so it also holds for a Raft that sends other requests than planned.
-fn reject(f: &Fixture, reason: Reason) -> Option<()> {
-    let behind = f.leader_now()?;
+fn reject_and_check_log(fixture: &Fixture, reason: Reason) -> Option<()> {
+    let behind = fixture.leader_now()?;
     if reason == Reason::OldSnapshot {
         // The server that misses the snapshot cannot win the next election, so it is the holder.
-        f.split(&[&[behind, (behind + 1) % 3]]);
-        commit_up_to_a_snapshot(f, behind)?;
+        fixture.split(&[&[behind, (behind + 1) % 3]]);
+        commit_up_to_a_snapshot(fixture, behind)?;
     }
-    let leader = replace_leader(f, behind)?;
-    let _ = f.start(behind, &random_command());
+
+    // Two servers commit entries that the deposed leader, `behind`, lacks.
+    let leader = replace_leader(fixture, behind)?;
+    let _ = fixture.start(behind, &random_command());
     // With two entries, the log of `behind` is too short as well as wrong.
     let command = random_command();
-    f.start(leader, &random_command())?;
-    let (index, term) = f.start(leader, &command)?;
-    f.soon(|| f.peers.committed(index) == (2, Some(command.clone())))?;
-    let voter = 3 - behind - leader;
-    let committed_at = f.peers.delivered_at(leader, index).max(f.peers.delivered_at(voter, index));
+    fixture.start(leader, &random_command())?;
+    let (index, term) = fixture.start(leader, &command)?;
+    fixture.soon(|| fixture.peers.committed(index) == (2, Some(command.clone())))?;
+    let voter = third_server(behind, leader);
+    let committed_at =
+        fixture.peers.delivered_at(leader, index).max(fixture.peers.delivered_at(voter, index));
 
-    f.split(&[&[0], &[1], &[2]]);
+    // The holder restarts. While it is down, another server gets ready to send the request.
+    fixture.isolate_all();
     let holder = if reason == Reason::OldSnapshot { voter } else { leader };
-    let other = 3 - behind - holder;
+    let other = third_server(behind, holder);
     if reason == Reason::Conflict {
-        f.start(holder, &random_command())?;
+        fixture.start(holder, &random_command())?;
         labrt::sleep(ms(100)); // a task may save in the background
     }
-    f.down(holder);
-    let sender = match reason {
-        Reason::Conflict | Reason::ShortLog => lead_with_a_longer_log(f, other, behind),
-        Reason::OldEntries | Reason::OldSnapshot => Some(behind),
-        Reason::OutdatedCandidate => {
-            f.down(behind);
-            f.restart(behind);
-            f.set_clock_rate(behind, 250); // so that its term overtakes the holder's
-            Some(behind)
-        }
-    };
-    f.restart(holder);
+    fixture.down(holder);
+    let sender = prepare_sender(fixture, reason, other, behind);
+    fixture.restart(holder);
     let sender = sender?;
-    let had_saved = has_saved(&f.disk(holder), &command.encode());
-    let (sent_at, requests) = (run_time(), f.group().rpc_count(holder));
-    f.lose_answers(sender, holder);
-    let _ = (0..2).find_map(|_| f.soon(|| f.group().rpc_count(holder) >= requests + 4));
+
+    // The holder rejects a few requests, and nobody hears its replies.
+    let had_saved = has_saved(&fixture.disk(holder), &command.encode());
+    let sent_at = run_time();
+    let requests = fixture.group().rpc_count(holder);
+    fixture.lose_answers(sender, holder);
+    let _ = fixture.within_secs(2, || fixture.group().rpc_count(holder) >= requests + 4);
     if reason == Reason::OutdatedCandidate {
-        f.set_clock_rate(behind, 100);
+        fixture.set_clock_rate(behind, NORMAL_CLOCK);
     }
 
-    f.down(other);
-    f.split(&[&[holder, behind]]);
+    // Now only the holder can have the entries. The next leader's first index shows if it has them.
+    fixture.down(other);
+    fixture.split(&[&[holder, behind]]);
     let down_at = run_time();
-    let leads = |&i: &usize| f.peers.state(i).is_some_and(|(now, leads)| leads && now > term);
+    let leads = |&server: &usize| fixture.leads_after(server, term);
     let elected = || [holder, behind].into_iter().find(leads);
-    if (0..5).any(|_| f.soon(|| elected().is_some()).is_some())
-        && let Some(new) = elected()
-        && let Some((next, new_term)) = f.start(new, &random_command())
-        && next <= index
+    if fixture.within_secs(5, || elected().is_some()).is_some()
+        && let Some(new_leader) = elected()
+        && let Some((next_index, new_term)) = fixture.start(new_leader, &random_command())
+        && next_index <= index
     {
+        let failure = LostEntry {
+            reason,
+            holder,
+            other,
+            behind,
+            sender,
+            new_leader,
+            new_term,
+            index,
+            next_index,
+            had_saved,
+            committed_at,
+            sent_at,
+            down_at,
+        };
+        failure.report();
+    }
+    fixture.restart(other);
+    Some(())
+}
+
+/// A server was elected without the committed entry at `index`.
+struct LostEntry {
+    reason: Reason,
+    holder: usize,
+    other: usize,
+    behind: usize,
+    sender: usize,
+    new_leader: usize,
+    new_term: u64,
+    index: u64,
+    next_index: u64,
+    had_saved: bool,
+    committed_at: Duration,
+    sent_at: Duration,
+    down_at: Duration,
+}
+
+impl LostEntry {
+    /// Fails the test, with these observations as the steps of its report.
+    fn report(self) {
+        let Self { holder, other, behind, sender, new_leader, new_term, index, next_index, .. } =
+            self;
         let observed = format!(
-            "S{new} was elected in T{new_term} without entry {index}, which S{holder} and \
+            "S{new_leader} was elected in T{new_term} without entry {index}, which S{holder} and \
              S{other} have delivered"
         );
-        let (both, request) = ([holder, other].map(name), reason.request());
+        let both = [holder, other].map(server_name);
+        let request = self.reason.request();
         let sent = format!("S{holder} has restarted, and S{sender} should now send it {request}");
+
         let mut finding = Finding::new("a leader has every committed entry", observed)
-            .nodes([holder, other, behind].map(name))
+            .nodes([holder, other, behind].map(server_name))
             .step(
-                committed_at,
+                self.committed_at,
                 both,
                 format!("S{holder} and S{other} have now delivered entry {index}"),
             )
-            .step(sent_at, [sender, holder].map(name), sent)
-            .step(down_at, [name(other)], format!("S{other} is shut down"))
-            .step(run_time(), [name(new)], format!("S{new} gives index {next} to a new command"));
-        if had_saved {
+            .step(self.sent_at, [sender, holder].map(server_name), sent)
+            .step(self.down_at, [server_name(other)], format!("S{other} is shut down"))
+            .step(
+                run_time(),
+                [server_name(new_leader)],
+                format!("S{new_leader} gives index {next_index} to a new command"),
+            );
+        if self.had_saved {
             finding = finding.hint(format!(
                 "S{holder} had the entry on its disk. Does it remove entries when it rejects \
                  {request}, or vote for a server that lacks them (§5.4.1)?"
@@ -152,29 +215,42 @@ fn reject(f: &Fixture, reason: Reason) -> Option<()> {
         }
         Findings::of_run().fail(finding);
     }
-    f.restart(other);
-    Some(())
+}
+
+/// Returns the server whose next requests the holder must reject for this `reason`, or `None` if it
+/// is not elected in time.
+fn prepare_sender(fixture: &Fixture, reason: Reason, other: usize, behind: usize) -> Option<usize> {
+    match reason {
+        Reason::Conflict | Reason::ShortLog => lead_with_a_longer_log(fixture, other, behind),
+        Reason::OldEntries | Reason::OldSnapshot => Some(behind),
+        Reason::OutdatedCandidate => {
+            fixture.down(behind);
+            fixture.restart(behind);
+            fixture.set_clock_rate(behind, FAST_CLOCK); // so that its term overtakes the holder's
+            Some(behind)
+        }
+    }
 }
 
 /// Lets `server` append an entry as the leader, and then win another term, in which its requests
 /// begin with that entry as prevLogIndex. Returns `server`, or `None` if it is not elected.
-fn lead_with_a_longer_log(f: &Fixture, server: usize, voter: usize) -> Option<usize> {
-    elect_without_repair(f, server, voter)?;
-    f.start(server, &random_command())?;
+fn lead_with_a_longer_log(fixture: &Fixture, server: usize, voter: usize) -> Option<usize> {
+    elect_without_repair(fixture, server, voter)?;
+    fixture.start(server, &random_command())?;
     labrt::sleep(ms(100)); // a task may save in the background
-    f.down(server);
-    f.restart(server);
-    elect_without_repair(f, server, voter)?;
+    fixture.down(server);
+    fixture.restart(server);
+    elect_without_repair(fixture, server, voter)?;
     Some(server)
 }
 
 /// Lets an isolated server win the vote of `voter`. The link between them is slow, and is cut
 /// before the new leader has learned which entries the voter lacks.
-fn elect_without_repair(f: &Fixture, server: usize, voter: usize) -> Option<()> {
-    f.set_link(server, voter, LinkFaults { latency: ms(40), ..LinkFaults::default() });
-    f.set_clock_rate(server, 250);
-    let elected = (0..3).find_map(|_| f.soon(|| status(f, server).is_leader()));
-    f.set_requests(server, voter, false);
-    f.set_clock_rate(server, 100);
+fn elect_without_repair(fixture: &Fixture, server: usize, voter: usize) -> Option<()> {
+    fixture.set_link(server, voter, slow_link(ms(40)));
+    fixture.set_clock_rate(server, FAST_CLOCK);
+    let elected = fixture.within_secs(3, || status(fixture, server).is_leader());
+    fixture.block_requests(server, voter);
+    fixture.set_clock_rate(server, NORMAL_CLOCK);
     elected
 }

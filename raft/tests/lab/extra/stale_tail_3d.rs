@@ -1,15 +1,22 @@
 //! Part 3D: a snapshot arrives at a server whose log is longer than the snapshot, but conflicts.
+//!
+//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `cut`
+//! and `join` disconnect and reconnect a server, `soon` waits up to a second for a condition, and
+//! `attempts` repeats a scenario, which may give up by returning `None`.
 
 use tester::lab_test;
 
+use super::BACKGROUND_SAVE;
 use crate::causes::has_saved;
-use crate::harness::{Fixture, ms, random_command};
-use crate::servers::SNAPSHOT_INTERVAL;
+use crate::harness::{FAST_CLOCK, Fixture, NORMAL_CLOCK, random_command};
+use crate::servers::{Cmd, SNAPSHOT_INTERVAL};
 
 /// A deposed leader has an entry at the snapshot's last index, but of another term, so it must
 /// discard its whole log (Figure 13, steps 6 and 7). It is then as up to date as the others, and
-/// can be elected. Catches: entries that are kept after a snapshot without comparing terms, and an
-/// InstallSnapshot handler that does not adopt a later term.
+/// can be elected.
+///
+/// Catches: entries that are kept after a snapshot without comparing terms, and an InstallSnapshot
+/// handler that does not adopt a later term.
 ///
 /// ```text
 ///   index     1   2  …  9  10  …  21
@@ -19,80 +26,117 @@ use crate::servers::SNAPSHOT_INTERVAL;
 #[test]
 fn a_snapshot_replaces_a_conflicting_log_3d() {
     lab_test!(|| {
-        let f = Fixture::with_snapshots("Test (3D): a snapshot over a wrong log", 3, true, true);
-        f.attempts(2, round);
-        f.finish();
+        let fixture = Fixture::reliable_with_snapshots("Test (3D): a snapshot over a wrong log", 3);
+        fixture.attempts(2, install_over_conflicting_log);
+        fixture.finish();
     });
 }
 
-/// One attempt. `None` if a different server than planned leads.
-fn round(f: &Fixture) -> Option<()> {
-    let deposed = f.leader();
-    f.cut(deposed);
-    let stale = random_command();
-    let proposed = (0..2 * SNAPSHOT_INTERVAL).filter_map(|_| f.start(deposed, &stale));
-    let stale_end = proposed.max().map_or(0, |(index, _)| index);
+/// Builds the logs of the diagram, and checks the deposed leader after it has got the snapshot.
+/// Returns `None` if another server than planned leads.
+fn install_over_conflicting_log(fixture: &Fixture) -> Option<()> {
+    let deposed = fixture.leader();
+    fixture.cut(deposed);
+    let stale_command = random_command();
+    let mut stale_end = 0;
+    for _ in 0..2 * SNAPSHOT_INTERVAL {
+        if let Some((index, _)) = fixture.start(deposed, &stale_command) {
+            stale_end = stale_end.max(index);
+        }
+    }
+
     // The new leader gets no entry after the snapshot. Such an entry would conflict with the stale
     // ones and remove them, which would hide the mistake.
-    let ends_with_snapshot = |index: &u64| (index + 1).is_multiple_of(SNAPSHOT_INTERVAL);
-    let last = (0..).map(|_| f.one(&random_command(), 2, true)).find(ends_with_snapshot)?;
-    labrt::sleep(ms(200)); // for the services to take their snapshots
+    let last_index = fixture.commit_until_snapshot();
+    labrt::sleep(BACKGROUND_SAVE);
 
+    check_snapshot_brings_term(fixture, deposed);
+    for other in fixture.others::<2>(deposed) {
+        fixture.allow_requests(other, deposed);
+    }
+    fixture.wait(last_index, 3, None);
+
+    check_log_is_discarded(fixture, deposed, last_index, &stale_command, stale_end)
+}
+
+/// Reconnects the deposed leader, and checks that it adopts the term of an InstallSnapshot.
+fn check_snapshot_brings_term(fixture: &Fixture, deposed: usize) {
     // Nothing from the deposed leader arrives at first, so the new one keeps sending its snapshot,
     // and no other message tells the deposed one about the new term.
     for other in [deposed + 1, deposed + 2] {
-        f.set_requests(deposed, other, false);
-        f.lose_answers(other, deposed);
+        fixture.block_requests(deposed, other);
+        fixture.lose_answers(other, deposed);
     }
-    let term = |i: usize| f.peers.state(i % 3).map_or(0, |(term, _)| term);
-    let (new_term, requests) = (term(deposed + 1), f.group().rpc_count(deposed));
-    f.join(deposed);
-    let adopted = (0..3).find_map(|_| f.soon(|| term(deposed) >= new_term));
+    let new_term = fixture.term_of(deposed + 1);
+    let requests = fixture.group().rpc_count(deposed);
+    fixture.join(deposed);
+
+    let adopted = fixture.within_secs(3, || fixture.term_of(deposed) >= new_term);
     assert!(
-        adopted.is_some() || f.group().rpc_count(deposed) == requests,
+        adopted.is_some() || fixture.group().rpc_count(deposed) == requests,
         "S{deposed} stays in T{}, although it gets requests, and another server has reached \
          T{new_term}\n\
          hint: does InstallSnapshot adopt it? A later term counts in any message (Figure 2, All \
          Servers)",
-        term(deposed)
+        fixture.term_of(deposed)
     );
-    (1..3).for_each(|i| f.set_requests(deposed + i, deposed, true));
-    f.wait(last, 3, None);
+}
 
+/// Checks that the log of `deposed` ends with the snapshot, at `last_index`, by electing it. It
+/// used to have copies of `stale_command` up to `stale_end`. Returns `None` if it is deposed again
+/// too soon.
+fn check_log_is_discarded(
+    fixture: &Fixture,
+    deposed: usize,
+    last_index: u64,
+    stale_command: &Cmd,
+    stale_end: u64,
+) -> Option<()> {
     // From now on, it is the only server that can ask for votes.
-    f.split(&[&[0], &[1], &[2]]);
-    (1..3).for_each(|i| f.set_requests(deposed, deposed + i, true));
-    f.set_clock_rate(deposed, 250);
-    let leads = || f.peers.state(deposed).is_some_and(|(_, leads)| leads);
-    let elected = (0..10).find_map(|_| f.soon(leads));
-    f.set_clock_rate(deposed, 100);
+    fixture.isolate_all();
+    for other in fixture.others::<2>(deposed) {
+        fixture.allow_requests(deposed, other);
+    }
+    fixture.set_clock_rate(deposed, FAST_CLOCK);
+    let leads = || fixture.is_leader(deposed);
+    let elected = fixture.within_secs(10, leads);
+    fixture.set_clock_rate(deposed, NORMAL_CLOCK);
+
+    // Stale entries at the end of its log would make the others refuse their votes.
     let hint = "hint: is the whole log discarded unless it contains the snapshot's last entry with \
                 the same term (Figure 13, steps 6 and 7)?";
-    if elected.is_none() && stale_end > last && has_saved(&f.disk(deposed), &stale.encode()) {
+    if elected.is_none()
+        && stale_end > last_index
+        && has_saved(&fixture.disk(deposed), &stale_command.encode())
+    {
         panic!(
-            "S{deposed} has applied entry {last}, still has conflicting entries on its disk, and \
-             is not elected within 10 s\n\
+            "S{deposed} has applied entry {last_index}, still has conflicting entries on its \
+             disk, and is not elected within 10 s\n\
              {hint}"
         );
     }
     assert!(
         elected.is_some(),
-        "S{deposed} has applied all {last} entries and is the only server that can ask for votes, \
-         but is not elected within 10 s\n\
+        "S{deposed} has applied all {last_index} entries and is the only server that can ask for \
+         votes, but is not elected within 10 s\n\
          hint: does its log end with the index and the term of the snapshot's last entry?"
     );
-    let (next, _) = f.start(deposed, &random_command())?;
+
+    // The index of its next entry shows how long its log is.
+    let (next_index, _) = fixture.start(deposed, &random_command())?;
     assert!(
-        next <= last + 1 || next != stale_end + 1,
-        "S{deposed} has applied entry {last}, and its next entry gets index {next}, as if it had \
-         kept its conflicting entries\n\
+        next_index <= last_index + 1 || next_index != stale_end + 1,
+        "S{deposed} has applied entry {last_index}, and its next entry gets index {next_index}, \
+         as if it had kept its conflicting entries\n\
          {hint}"
     );
     Some(())
 }
 
-/// The conflicting entry may also be of a *later* term than the snapshot, as in Figure 8. Catches:
-/// a follower that keeps its log unless that entry is of an earlier term, and never catches up.
+/// The conflicting entry may also be of a *later* term than the snapshot, as in Figure 8.
+///
+/// Catches: a follower that keeps its log unless that entry is of an earlier term, and never
+/// catches up.
 ///
 /// ```text
 ///   index    1   2   …     9  10  11  12
@@ -102,21 +146,27 @@ fn round(f: &Fixture) -> Option<()> {
 #[test]
 fn a_snapshot_replaces_entries_of_a_later_term_3d() {
     lab_test!(|| {
-        let f = Fixture::with_snapshots("Test (3D): a snapshot over a later term", 3, true, true);
-        f.attempts(2, |f| {
-            let first = f.leader();
-            let (second, voter) = ((first + 1) % 3, (first + 2) % 3);
-            let propose_alone = |at| {
-                f.split(&[&[0], &[1], &[2]]);
-                (0..SNAPSHOT_INTERVAL).try_for_each(|_| f.start(at, &random_command()).map(drop))
+        let fixture =
+            Fixture::reliable_with_snapshots("Test (3D): a snapshot over a later term", 3);
+        fixture.attempts(2, |fixture| {
+            let first = fixture.leader();
+            let [second, voter] = fixture.others(first);
+            let propose_alone = |leader| {
+                fixture.isolate_all();
+                fixture.try_propose_many(leader, SNAPSHOT_INTERVAL)
             };
+
+            // T1 and T2: each leader fills the same indexes with entries that nobody else gets.
             propose_alone(first)?;
-            f.elect(second, &[second, voter])?;
+            fixture.elect(second, &[second, voter])?;
             propose_alone(second)?;
-            f.elect(first, &[first, voter])?;
-            let (last, _) = f.start(first, &random_command())?;
-            f.soon(|| f.peers.committed(last).0 >= 2)
+
+            // T3: the first one commits its entries and takes a snapshot. When the attempt ends,
+            // the second one is reconnected, and must catch up from that snapshot.
+            fixture.elect(first, &[first, voter])?;
+            let (last_index, _) = fixture.start(first, &random_command())?;
+            fixture.soon(|| fixture.count_applied(last_index) >= 2)
         });
-        f.finish();
+        fixture.finish();
     });
 }

@@ -1,54 +1,88 @@
 //! Part 3B: a leader steps down while stalled callers are inside `propose`.
+//!
+//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, and
+//! `attempts` repeats a scenario, which may give up by returning `None`.
 
 use std::time::Duration;
 
 use labrt::sim::{self, Pauses};
 use tester::{Finding, Findings, lab_test, require_simulator, run_time};
 
-use super::{STALL, name, replace_leader, three_servers};
-use crate::harness::random_command;
+use super::{STALL, replace_leader, server_name, three_servers};
+use crate::harness::{Fixture, random_command};
 
-/// Many callers are inside `propose` whenever a leader is deposed. Catches: a `propose` that checks
-/// the role, releases the lock, and then appends with the term of the next leader.
+/// The number of tasks that propose at the same time.
+const CALLERS: usize = 8;
+/// With its stalls, a caller needs longer than a heartbeat interval for this many proposals.
+const PROPOSALS_PER_CALLER: usize = 20;
+
+/// Many callers are inside `propose` whenever a leader is deposed.
+///
+/// Catches: a `propose` that checks the role, releases the lock, and then appends with the term of
+/// the next leader.
 #[test]
 fn a_leader_is_deposed_during_proposals_3b() {
-    const CALLERS: usize = 8;
     lab_test!(|| {
         require_simulator("stall tasks");
-        let f = three_servers("Test (3B): a leader is deposed during proposals", false);
-        f.attempts(3, |f| {
-            let old = f.leader_now()?;
-            let new = replace_leader(f, old)?;
-            let (term, _) = f.peers.state(new).filter(|(_, leads)| *leads)?;
-            let elected_at = run_time();
-            sim::set_pauses(Some(Pauses { one_in: 2, longest: STALL }));
-            let callers = [(); CALLERS].map(|()| {
-                let f = f.clone();
-                tester::spawn(move || {
-                    let mut accepted = (0..20).map_while(|_| f.start(old, &random_command()));
-                    if accepted.any(|(_, of)| of == term) {
-                        Findings::of_run().fail(accepts_as_a_follower(old, new, term, elected_at));
-                    }
-                })
-            });
-            f.split(&[&[0, 1, 2]]);
-            for caller in callers {
-                caller.join().expect("a panic ends the run");
-            }
-            sim::set_pauses(None);
-            Some(())
-        });
-        f.finish();
+        let fixture = three_servers("Test (3B): a leader is deposed during proposals");
+        fixture.attempts(3, depose_during_proposals);
+        fixture.finish();
     });
 }
 
-fn accepts_as_a_follower(old: usize, new: usize, term: u64, elected_at: Duration) -> Finding {
+/// Checks that a deposed leader accepts no command in its successor's term. Returns `None` if no
+/// successor is elected in time.
+fn depose_during_proposals(fixture: &Fixture) -> Option<()> {
+    // The others elect a new leader, without the old one noticing.
+    let old = fixture.leader_now()?;
+    let new = replace_leader(fixture, old)?;
+    let term = fixture.led_term(new)?;
+    let elected_at = run_time();
+
+    // The callers propose to the old leader, and are often stalled while they hold no lock.
+    sim::set_pauses(Some(Pauses { one_in: 2, longest: STALL }));
+    let mut callers = Vec::new();
+    for _ in 0..CALLERS {
+        let fixture = fixture.clone();
+        callers.push(tester::spawn(move || {
+            for _ in 0..PROPOSALS_PER_CALLER {
+                let Some((_, accepted_term)) = fixture.start(old, &random_command()) else { break };
+                if accepted_term == term {
+                    Findings::of_run().fail(describe_wrong_acceptance(old, new, term, elected_at));
+                }
+            }
+        }));
+    }
+
+    // The next heartbeat deposes it in the middle of these calls.
+    fixture.heal();
+    for caller in callers {
+        caller.join().expect("a panic ends the run");
+    }
+    sim::set_pauses(None);
+    Some(())
+}
+
+/// The report for an `old` leader that has accepted a command in the `term` of the `new` one.
+fn describe_wrong_acceptance(old: usize, new: usize, term: u64, elected_at: Duration) -> Finding {
     let observed = format!("`propose` at S{old} accepts a command in T{term}, which S{new} leads");
     Finding::new("`propose` returns `NotLeader` unless it leads", observed)
         .not_safety()
-        .nodes([old, new].map(name))
-        .step(elected_at, [name(new)], format!("S{new} leads T{term}, and S{old} does not know"))
-        .step(elected_at, [name(old)], format!("S{old} is reconnected during many proposals"))
-        .step(run_time(), [name(old)], format!("`propose` at S{old} returns an index in T{term}"))
+        .nodes([old, new].map(server_name))
+        .step(
+            elected_at,
+            [server_name(new)],
+            format!("S{new} leads T{term}, and S{old} does not know"),
+        )
+        .step(
+            elected_at,
+            [server_name(old)],
+            format!("S{old} is reconnected during many proposals"),
+        )
+        .step(
+            run_time(),
+            [server_name(old)],
+            format!("`propose` at S{old} returns an index in T{term}"),
+        )
         .hint("does `propose` hold the lock from the check of the role to the append?")
 }

@@ -2,7 +2,7 @@
 
 use tester::{TestOptions, lab_test};
 
-use super::{diverging_logs, small_command};
+use super::{make_logs_diverge, small_command};
 
 /// The coverage point at which a leader keeps its progress in spite of a late rejection.
 const LATE_REJECTION: &str = "raft: refusal of an earlier request not heeded";
@@ -10,14 +10,14 @@ const LATE_REJECTION: &str = "raft: refusal of an earlier request not heeded";
 /// Runs `figure8_unreliable_3c`. If the run has this `seed`, also checks that the leader gets late
 /// rejections during the last agreement.
 fn agree_despite_late_rejections(seed: u64) {
-    let f = diverging_logs();
+    let fixture = make_logs_diverge();
     let before = labrt::mark::counts()[LATE_REJECTION];
-    f.one(&small_command(), f.n, true);
+    fixture.commit(&small_command(), fixture.n);
     assert!(
         labrt::mark::counts()[LATE_REJECTION] > before || !runner::current().is_pinned_to(seed),
         "no rejection is late in the last agreement any more, so choose another seed"
     );
-    f.finish();
+    fixture.finish();
 }
 
 /// In runs like those of this seed and the next one, a follower once did not catch up within the
@@ -29,7 +29,7 @@ fn figure8_unreliable_seed_326_3c() {
     lab_test!(TestOptions::default().seed(326), || agree_despite_late_rejections(326));
 }
 
-/// See above.
+/// A second run with the late rejections that are described for seed 326.
 #[test]
 fn figure8_unreliable_seed_487_3c() {
     lab_test!(TestOptions::default().seed(487), || agree_despite_late_rejections(487));

@@ -1,12 +1,16 @@
 //! Our Raft at its limits: those of `Tuning` and `Timing`, and the smallest group. Beyond the
 //! course.
+//!
+//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `cut`
+//! and `join` disconnect and reconnect a server, `split` partitions the network, `down` shuts a
+//! server down, `soon` waits up to a second for a condition, and `attempts` repeats a scenario,
+//! which may give up by returning `None`. Server numbers wrap around.
 
-use labrpc::LinkFaults;
 use raft::{ProposeError, Tuning};
 use tester::{ClusterOptions, assert_eq, lab_test};
 
-use super::returning;
-use crate::harness::{ELECTION_TIMEOUT, Fixture, ms, random_command};
+use super::{start_tuned, start_with_pre_vote};
+use crate::harness::{ELECTION_TIMEOUT, Fixture, NORMAL_CLOCK, ms, random_command, slow_link};
 use crate::servers::Cmd;
 
 /// A follower lacks more than one request may carry, and so does a single command. The invariant
@@ -14,16 +18,17 @@ use crate::servers::Cmd;
 #[test]
 fn a_long_backlog_is_sent_in_parts() {
     lab_test!(|| {
-        let f = Fixture::new("Test: a follower lacks 6 MiB", 3, true);
-        f.one(&random_command(), 3, true);
-        let away = (f.leader() + 1) % 3;
-        f.cut(away);
+        let fixture = Fixture::reliable("Test: a follower lacks 6 MiB", 3);
+        fixture.commit_on_all();
+        let follower = (fixture.leader() + 1) % 3;
+
+        fixture.cut(follower);
         for mebibytes in [1, 5] {
-            f.one(&Cmd::Text("x".repeat(mebibytes << 20)), 2, true);
+            fixture.commit(&Cmd::Text("x".repeat(mebibytes << 20)), 2);
         }
-        f.join(away);
-        f.one(&random_command(), 3, true);
-        f.finish();
+        fixture.join(follower);
+        fixture.commit_on_all();
+        fixture.finish();
     });
 }
 
@@ -32,72 +37,95 @@ fn a_long_backlog_is_sent_in_parts() {
 #[test]
 fn a_hung_disk_holds_no_tasks() {
     lab_test!(|| {
-        let f = Fixture::new("Test: requests to a server whose disk hangs", 3, true);
-        f.one(&random_command(), 3, true);
-        let leader = f.leader();
+        let fixture = Fixture::reliable("Test: requests to a server whose disk hangs", 3);
+        fixture.commit_on_all();
+        let leader = fixture.leader();
         let follower = (leader + 1) % 3;
-        let before = f.group().node(follower).live_tasks();
-        f.disk(follower).set_hanging(true);
+        let before = fixture.group().node(follower).live_tasks();
+
+        // A hundred requests wait for the disk, but only a few tasks may be added.
+        fixture.disk(follower).set_hanging(true);
         for _ in 0..100 {
-            f.start(leader, &random_command()).expect("it leads");
+            fixture.start(leader, &random_command()).expect("it leads");
             labrt::sleep(ms(50));
         }
-        let tasks = f.group().node(follower).live_tasks();
+        let tasks = fixture.group().node(follower).live_tasks();
         assert!(tasks <= before + 5, "{tasks} tasks, and {before} before the disk hung");
-        f.disk(follower).set_hanging(false);
-        f.one(&random_command(), 3, true);
-        f.finish();
+
+        fixture.disk(follower).set_hanging(false);
+        fixture.commit_on_all();
+        fixture.finish();
     });
 }
 
 /// A leader accepts commands until ten of them wait for a majority. The limit is set once as a
 /// number of entries, and once as the size of ten commands in bytes. Committed commands do not
-/// count. Catches: a limit that never takes effect, or that keeps rejecting commands once it has
-/// been reached.
+/// count.
+///
+/// Catches: a limit that never takes effect, or that keeps rejecting commands once it has been
+/// reached.
 #[test]
 fn a_leader_limits_what_is_not_committed() {
+    const LIMIT: usize = 10;
+
     lab_test!(|| {
         let command = Cmd::Text("x".repeat(100)).encode();
         let usual = Tuning::default();
-        let entries = Tuning { max_uncommitted_entries: 10, ..usual };
-        for tuning in [entries, Tuning { max_uncommitted_bytes: 10 * command.len(), ..usual }] {
-            let options = ClusterOptions::new(3).tuning(tuning);
-            let f = Fixture::with_options("Test: uncommitted commands", options, 3, false);
-            f.one(&random_command(), 3, true);
-            let leader = f.leader();
-            let raft = f.peers.raft(leader).expect("it leads");
+        let by_entries = Tuning { max_uncommitted_entries: LIMIT, ..usual };
+        let by_bytes = Tuning { max_uncommitted_bytes: LIMIT * command.len(), ..usual };
+        for tuning in [by_entries, by_bytes] {
+            let fixture = start_tuned("Test: uncommitted commands", 3, tuning);
+            fixture.commit_on_all();
+            let leader = fixture.leader();
+            let raft = fixture.peers.raft(leader).expect("it leads");
             for _ in 0..3 {
-                f.split(&[&[leader]]);
-                let mut answers = (0..12).map(|_| raft.propose(command.clone()));
-                let accepted = answers.by_ref().map_while(Result::ok).count();
-                assert_eq!(accepted, 10, "uncommitted commands that a leader with a limit accepts");
-                assert_eq!(answers.next(), Some(Err(ProposeError::Overloaded)));
-                f.split(&[&[0, 1, 2]]);
+                // An isolated leader commits nothing, so it reaches its limit.
+                fixture.split(&[&[leader]]);
+                let mut accepted = 0;
+                while accepted < LIMIT + 2 && raft.propose(command.clone()).is_ok() {
+                    accepted += 1;
+                }
+                assert_eq!(
+                    accepted, LIMIT,
+                    "uncommitted commands that a leader with a limit accepts"
+                );
+                assert_eq!(raft.propose(command.clone()), Err(ProposeError::Overloaded));
+
+                // Once these commands are committed, the whole limit is available again.
+                fixture.heal();
                 labrt::sleep(ms(1000));
             }
-            f.finish();
+            fixture.finish();
         }
     });
 }
 
 /// A leader whose disk hangs steps down after `disk_patience`, and starts no election: it could not
-/// save its vote. Catches: a leader whose unsaved entries pile up.
+/// save its vote.
+///
+/// Catches: a leader whose unsaved entries pile up.
 #[test]
 fn a_leader_with_a_stuck_disk_steps_down() {
     lab_test!(|| {
-        let f = returning::fixture("Test: a leader whose disk is stuck", 3);
-        f.one(&random_command(), 3, true);
-        let leader = f.leader();
-        let (term, _) = f.peers.state(leader).expect("it leads");
-        (1..3).for_each(|i| f.set_clock_rate(leader + i, 10)); // so they start no election
-        f.disk(leader).set_hanging(true);
-        let _ = f.start(leader, &random_command());
+        let fixture = start_with_pre_vote("Test: a leader whose disk is stuck", 3);
+        fixture.commit_on_all();
+        let leader = fixture.leader();
+        let (term, _) = fixture.peers.state(leader).expect("it leads");
+
+        // On slow clocks the followers start no election, so only the disk can depose the leader.
+        for offset in 1..3 {
+            fixture.set_clock_rate(leader + offset, NORMAL_CLOCK / 10);
+        }
+        fixture.disk(leader).set_hanging(true);
+        let _ = fixture.start(leader, &random_command());
         labrt::sleep(ms(Tuning::default().timing.disk_patience + 200));
-        let leads = f.peers.state(leader) == Some((term, true));
+        let leads = fixture.led_term(leader) == Some(term);
         assert!(!leads, "S{leader} still leads, though its disk is stuck (`disk_patience`)");
+
+        // Watch it for 1.5 s, which is more than two election timeouts.
         for _ in 0..100 {
             labrt::sleep(ms(15));
-            let raft = f.peers.raft(leader).expect("it runs");
+            let raft = fixture.peers.raft(leader).expect("the server is running");
             let voted_for_itself =
                 raft.call(|raft| raft.inspect(|node| node.voted_for() == Some(node.id())));
             assert!(
@@ -105,10 +133,13 @@ fn a_leader_with_a_stuck_disk_steps_down() {
                 "S{leader} starts an election, though its disk is stuck (`disk_patience`)"
             );
         }
-        f.disk(leader).set_hanging(false);
-        (1..3).for_each(|i| f.set_clock_rate(leader + i, 100));
-        f.one(&random_command(), 3, true);
-        f.finish();
+
+        fixture.disk(leader).set_hanging(false);
+        for offset in 1..3 {
+            fixture.set_clock_rate(leader + offset, NORMAL_CLOCK);
+        }
+        fixture.commit_on_all();
+        fixture.finish();
     });
 }
 
@@ -118,83 +149,108 @@ fn a_leader_with_a_stuck_disk_steps_down() {
 #[test]
 fn entries_that_are_replaced_during_their_save_are_not_durable() {
     lab_test!(|| {
-        let f = Fixture::new("Test: entries that are replaced during their save", 3, true);
-        f.attempts(2, |f| {
-            let old = f.leader();
-            f.split(&[&[old], &[(old + 1) % 3, (old + 2) % 3]]);
-            f.disk(old).set_write_time(ms(1500));
-            (0..5).for_each(|_| _ = f.start(old, &random_command()));
-            let elected = f.elect((old + 1) % 3, &[(old + 1) % 3, (old + 2) % 3]);
-            let _ = elected.and_then(|()| f.start(old + 1, &random_command()));
-            f.split(&[&[0, 1, 2]]);
+        let fixture = Fixture::reliable("Test: entries that are replaced during their save", 3);
+        fixture.attempts(2, |fixture| {
+            let old = fixture.leader();
+            let [successor, voter] = fixture.others(old);
+
+            // The isolated leader begins a write that outlasts the next election.
+            fixture.split(&[&[old], &[successor, voter]]);
+            fixture.disk(old).set_write_time(ms(1500));
+            fixture.propose_many(old, 5);
+
+            // A single entry replaces the five. The invariant checker watches the write complete.
+            if fixture.elect(successor, &[successor, voter]).is_some() {
+                let _ = fixture.start(successor, &random_command());
+            }
+            fixture.heal();
             labrt::sleep(ms(2000));
-            f.disk(old).set_write_time(ms(0));
+            fixture.disk(old).set_write_time(ms(0));
             Some(())
         });
-        f.finish();
+        fixture.finish();
     });
 }
 
 /// All disks are slow, so one write combines the changes of several steps: entries are appended,
 /// replaced, and compacted into snapshots. Leaders are cut off with entries that nobody else has,
-/// and servers restart from these writes. Catches: replies that are never sent, writes that are
-/// merged wrongly.
+/// and servers restart from these writes.
+///
+/// Catches: replies that are never sent, writes that are merged wrongly.
 #[test]
 fn slow_disks_keep_up_with_changing_leaders() {
     lab_test!(|| {
-        let f = Fixture::with_snapshots("Test: slow disks and changing leaders", 3, true, true);
-        let slow_down = |i| f.disk(i).set_write_times(ms(1)..=ms(60));
-        let burst = |i| {
+        let fixture = Fixture::reliable_with_snapshots("Test: slow disks and changing leaders", 3);
+        let slow_down = |server| fixture.disk(server).set_write_times(ms(1)..=ms(60));
+        let propose_burst = |server| {
             for _ in 0..labrt::random_range(1..15) {
-                let _ = f.start(i, &random_command());
+                let _ = fixture.start(server, &random_command());
                 labrt::sleep(ms(labrt::random_range(0..8)));
             }
         };
-        (0..3).for_each(slow_down);
+        for server in 0..3 {
+            slow_down(server);
+        }
+
         for round in 0..12 {
-            f.one(&random_command(), 3, true);
-            let old = f.leader();
-            f.disk(old).set_hanging(round % 2 == 0);
-            burst(old);
-            f.cut(old);
-            burst(old);
-            let next = f.leader();
-            match round % 4 {
-                0 => _ = f.start(next, &random_command()), // too few for a snapshot
-                _ => burst(next),
+            fixture.commit_on_all();
+            let old = fixture.leader();
+
+            // The leader gets entries before and after it is cut off. Every other time, its disk
+            // hangs.
+            fixture.disk(old).set_hanging(round % 2 == 0);
+            propose_burst(old);
+            fixture.cut(old);
+            propose_burst(old);
+
+            // Its successor appends other entries.
+            let successor = fixture.leader();
+            if round % 4 == 0 {
+                let _ = fixture.start(successor, &random_command()); // too few for a snapshot
+            } else {
+                propose_burst(successor);
             }
-            f.join(old);
+
+            // The old leader returns, and restarts at a random point of the repair.
+            fixture.join(old);
             labrt::sleep(ms(labrt::random_range(0..400)));
-            f.disk(old).set_hanging(false);
+            fixture.disk(old).set_hanging(false);
             labrt::sleep(ms(labrt::random_range(0..200)));
-            f.down(old);
-            f.restart(old);
+            fixture.down(old);
+            fixture.restart(old);
             slow_down(old);
         }
-        f.one(&random_command(), 3, true);
-        f.finish();
+        fixture.commit_on_all();
+        fixture.finish();
     });
 }
 
 /// A read takes one round trip, even if the follower that answered last is now cut off (§8).
+///
 /// Catches: reads that wait for the next heartbeat.
 #[test]
 fn reads_do_not_wait_for_heartbeats() {
     lab_test!(|| {
-        let f = Fixture::new("Test: the time of a read", 3, true);
-        f.one(&random_command(), 3, true);
-        let leader = f.leader();
-        let raft = f.peers.raft(leader).expect("it leads");
-        let began = labrt::now();
+        let fixture = Fixture::reliable("Test: the time of a read", 3);
+        fixture.commit_on_all();
+        let leader = fixture.leader();
+        let raft = fixture.peers.raft(leader).expect("it leads");
+
+        // The two followers are cut off in turn.
+        let started_at = labrt::now();
         for round in 0..10 {
-            f.cut(leader + 1 + round % 2);
+            fixture.cut(leader + 1 + round % 2);
             let read = raft.call(|raft| raft.read_index(ms(500)));
             assert!(read.is_ok(), "a read of a leader with a majority gets {read:?}");
-            f.join(leader + 1 + round % 2);
+            fixture.join(leader + 1 + round % 2);
         }
-        let each = (began.elapsed() / 10).as_millis();
-        assert!(each <= 20, "a read takes {each} ms\nhint: does it wait for the next heartbeat?");
-        f.finish();
+
+        let average = (started_at.elapsed() / 10).as_millis();
+        assert!(
+            average <= 20,
+            "a read takes {average} ms\nhint: does it wait for the next heartbeat?"
+        );
+        fixture.finish();
     });
 }
 
@@ -205,54 +261,69 @@ fn reads_do_not_wait_for_heartbeats() {
 fn a_snapshot_of_an_earlier_term_is_not_installed() {
     lab_test!(|| {
         let options = ClusterOptions::new(3).tuning(Tuning::paper());
-        let f = Fixture::with_options("Test: a snapshot that comes too late", options, 3, true);
-        f.one(&random_command(), 3, true);
-        let leader = f.leader();
-        let (away, next) = ((leader + 1) % 3, (leader + 2) % 3);
-        let set_latency =
-            |from, latency| f.set_link(from, away, LinkFaults { latency, ..LinkFaults::default() });
-        f.set_clock_rate(away, 10); // so it starts no election
-        labrt::sleep(ms(700));
-        f.split(&[&[leader, next]]);
-        (0..25).for_each(|_| _ = f.start(leader, &random_command()));
+        let snapshots = true;
+        let fixture =
+            Fixture::with_options("Test: a snapshot that comes too late", options, 3, snapshots);
+        fixture.commit_on_all();
+        let leader = fixture.leader();
+        let [follower, successor] = fixture.others(leader);
+        let set_latency = |from, latency| fixture.set_link(from, follower, slow_link(latency));
+
+        // One follower misses enough entries to need a snapshot.
+        fixture.delay_elections(follower);
+        fixture.split(&[&[leader, successor]]);
+        fixture.propose_many(leader, 25);
         labrt::sleep(ms(500));
+
         // The leader sends the snapshot when a heartbeat has been answered.
-        let requests = f.group().rpc_count(away);
+        let requests = fixture.group().rpc_count(follower);
         set_latency(leader, ms(20));
-        f.soon(|| f.group().rpc_count(away) > requests);
+        fixture.soon(|| fixture.group().rpc_count(follower) > requests);
         set_latency(leader, ms(1500));
-        f.set_requests(leader, next, false);
-        set_latency(next, ms(30));
-        f.soon(|| f.peers.state(next).is_some_and(|(_, leads)| leads));
-        f.set_requests(next, away, false);
+
+        // While it is in flight, the third server is elected with the follower's vote.
+        fixture.block_requests(leader, successor);
+        set_latency(successor, ms(30));
+        fixture.soon(|| fixture.is_leader(successor));
+        fixture.block_requests(successor, follower);
         labrt::sleep(ms(1500));
-        f.set_clock_rate(away, 100);
-        f.split(&[&[0, 1, 2]]);
-        f.one(&random_command(), 3, true);
-        f.finish();
+
+        fixture.set_clock_rate(follower, NORMAL_CLOCK);
+        fixture.heal();
+        fixture.commit_on_all();
+        fixture.finish();
     });
 }
 
-/// On a slow link, several requests are in flight. Each entry is in only one of them. Catches: a
-/// reply that moves nextIndex back to entries that are still in flight.
+/// On a slow link, several requests are in flight. Each entry is in only one of them.
+///
+/// Catches: a reply that moves nextIndex back to entries that are still in flight.
 #[test]
 fn entries_in_flight_are_sent_once() {
     const COMMANDS: u64 = 100;
     lab_test!(|| {
-        let f = Fixture::new("Test: entries in flight", 3, true);
-        f.one(&random_command(), 3, true);
-        let leader = f.leader();
-        f.cluster.network().set_latency(ms(30)..=ms(30));
-        (0..20).for_each(|_| _ = f.one(&random_command(), 1, true)); // measures the round trip
-        let before = f.cluster.bytes_total();
+        let fixture = Fixture::reliable("Test: entries in flight", 3);
+        fixture.commit_on_all();
+        let leader = fixture.leader();
+
+        // The first commands let the leader measure the round trip.
+        fixture.cluster.network().set_latency(ms(30)..=ms(30));
+        for _ in 0..20 {
+            fixture.commit(&random_command(), 1);
+        }
+
+        let before = fixture.cluster.bytes_total();
         for _ in 0..COMMANDS {
-            let _ = f.start(leader, &Cmd::Text("x".repeat(2000)));
+            let _ = fixture.start(leader, &Cmd::Text("x".repeat(2000)));
             labrt::sleep(ms(5));
         }
-        f.one(&random_command(), 3, true);
-        let (bytes, most) = (f.cluster.bytes_total() - before, 2 * COMMANDS * 3000);
-        assert!(bytes <= most, "entries in flight are sent again: {bytes} bytes, at most {most}");
-        f.finish();
+        fixture.commit_on_all();
+
+        // Each of the two followers may get one and a half times the size of the commands.
+        let bytes = fixture.cluster.bytes_total() - before;
+        let limit = 2 * COMMANDS * 3000;
+        assert!(bytes <= limit, "entries in flight are sent again: {bytes} bytes, at most {limit}");
+        fixture.finish();
     });
 }
 
@@ -261,41 +332,47 @@ fn entries_in_flight_are_sent_once() {
 #[test]
 fn a_confirmation_under_way_confirms_no_later_read() {
     lab_test!(|| {
-        let f = Fixture::new("Test: a read behind a confirmation", 3, true);
-        f.one(&random_command(), 3, true);
-        let leader = f.leader();
-        let raft = f.peers.raft(leader).expect("it leads");
-        let slow = LinkFaults { latency: ms(20), ..LinkFaults::default() };
-        (1..3).for_each(|i| f.set_link(leader, leader + i, slow.clone()));
+        let fixture = Fixture::reliable("Test: a read behind a confirmation", 3);
+        fixture.commit_on_all();
+        let leader = fixture.leader();
+        let raft = fixture.peers.raft(leader).expect("it leads");
+
+        // After 25 ms, the requests of the first read have arrived, and the replies are in flight.
+        let slow = slow_link(ms(20));
+        for offset in 1..3 {
+            fixture.set_link(leader, leader + offset, slow.clone());
+        }
         let _ = raft.call(|raft| raft.read_index_then(ms(200), (), |(), _| ()));
         labrt::sleep(ms(25));
-        f.split(&[&[leader]]);
+
+        fixture.split(&[&[leader]]);
         let read = raft.call(|raft| raft.read_index(ms(200)));
         assert!(
             read.is_err(),
             "S{leader} is cut off, but confirms a read that began afterwards: {read:?}\n\
              hint: do answers to requests that were sent before the read count for it (§8)?"
         );
-        f.finish();
+        fixture.finish();
     });
 }
 
-/// One server is a majority of one: it needs no answer to lead or to commit (§5.2, §5.3). Catches:
-/// votes and copies that are counted only when an answer arrives.
+/// One server is a majority of one: it needs no answer to lead or to commit (§5.2, §5.3).
+///
+/// Catches: votes and copies that are counted only when an answer arrives.
 #[test]
 fn a_group_of_one_needs_no_answer() {
     lab_test!(|| {
-        let f = Fixture::new("Test: a group of one", 1, true);
+        let fixture = Fixture::reliable("Test: a group of one", 1);
         for _ in 0..2 {
             labrt::sleep(2 * ELECTION_TIMEOUT);
-            let started = f.start(0, &random_command());
+            let started = fixture.start(0, &random_command());
             let (index, _) = started.expect("a single server has a majority of the votes (§5.2)");
             assert!(
-                f.soon(|| f.peers.committed(index).0 == 1).is_some(),
+                fixture.soon(|| fixture.count_applied(index) == 1).is_some(),
                 "a single server does not commit entry {index}: its own copy is a majority (§5.3)"
             );
-            f.restart_all();
+            fixture.restart_all();
         }
-        f.finish();
+        fixture.finish();
     });
 }

@@ -9,13 +9,16 @@ use tester::nemesis::{Fault, FaultKind, Lasting, Schedule, Target};
 use tester::oracle::Budgets;
 use tester::{Backend, TestOptions, lab_test};
 
-use crate::nemesis::{under, under_with};
+use crate::nemesis::{self, RunOptions, run_schedule};
 
-/// The report of a run with the paper's rules. The oracle expects the usual rules.
-fn by_the_paper(kind: Lasting, seed: u64) -> String {
+/// Runs three servers with the paper's rules under a fault that never heals, and returns the first
+/// line of the report. The oracle expects the usual rules, so the run should fail.
+fn failure_with_paper_rules(kind: Lasting) -> String {
+    let seed = 1;
     let schedule = kind.schedule(seed, &[3]);
     let run = tester::run(Backend::Sim, seed, &TestOptions::default(), move || {
-        under_with(&schedule, Tuning::paper(), Some(Budgets::of(&schedule)), None);
+        let options = RunOptions { budgets: Some(Budgets::of(&schedule)), ..RunOptions::default() };
+        nemesis::run(&schedule, Tuning::paper(), options);
     });
     run.verdict.report().lines().next().unwrap_or_default().to_owned()
 }
@@ -23,7 +26,7 @@ fn by_the_paper(kind: Lasting, seed: u64) -> String {
 /// Without pre-vote, a server that receives nothing starts one election after the other.
 #[test]
 fn a_deaf_server_breaks_the_paper_s_election_budget() {
-    let line = by_the_paper(Lasting::DeafServer, 1);
+    let line = failure_with_paper_rules(Lasting::DeafServer);
     assert!(line.contains("limit on elections exceeded"), "{line}");
     assert!(line.contains("faults in force: deafen S"), "{line}");
 }
@@ -32,33 +35,36 @@ fn a_deaf_server_breaks_the_paper_s_election_budget() {
 /// served.
 #[test]
 fn a_deaf_leader_breaks_the_paper_s_availability() {
-    let line = by_the_paper(Lasting::DeafLeader, 1);
+    let line = failure_with_paper_rules(Lasting::DeafLeader);
     assert!(line.contains("limit on waiting time exceeded"), "{line}");
     assert!(line.contains("faults in force: deafen the leader S"), "{line}");
 }
 
+/// With the usual rules, the oracle has no complaint about faults that last for a long time.
 #[test]
 fn nemesis_ten_minutes() {
-    lasting_faults(Duration::from_secs(600));
+    run_with_lasting_faults(Duration::from_secs(600));
 }
 
+/// The same for long enough to show a slow leak.
 #[test]
 #[ignore = "endurance"]
 fn nemesis_two_hours() {
-    lasting_faults(Duration::from_secs(2 * 3600));
+    run_with_lasting_faults(Duration::from_secs(2 * 3600));
 }
 
 /// For all this time, one server receives nothing and another one has a slow disk. All rates stay
 /// constant, and no queue grows.
-fn lasting_faults(time: Duration) {
+fn run_with_lasting_faults(time: Duration) {
+    // The extra minute is for the checks after the faults.
     let limit = time + Duration::from_secs(60);
     lab_test!(TestOptions::default().time_limit(limit), move || {
-        let always = |kind| Fault { at_ms: 0, lasts_ms: time.as_millis() as u64, kind };
+        let permanent = |kind| Fault { at_ms: 0, lasts_ms: time.as_millis() as u64, kind };
         let schedule = Schedule {
             duration_ms: time.as_millis() as u64,
             faults: vec![
-                always(FaultKind::Deaf { who: Target::Server(0) }),
-                always(FaultKind::SlowDisk {
+                permanent(FaultKind::Deaf { who: Target::Server(0) }),
+                permanent(FaultKind::SlowDisk {
                     who: Target::Server(1),
                     write_us: 5_000,
                     up_to_us: 200_000,
@@ -66,6 +72,6 @@ fn lasting_faults(time: Duration) {
             ],
             ..Lasting::DeafServer.schedule(1, &[5])
         };
-        under(&schedule, Some(limit));
+        run_schedule(&schedule, Some(limit));
     });
 }

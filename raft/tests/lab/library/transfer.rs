@@ -1,39 +1,60 @@
 //! Leadership transfer: beyond the course (Ongaro's dissertation §3.10).
+//!
+//! The leader stops accepting proposals, brings the target's log up to date, and sends it a
+//! TimeoutNow request, which makes it start an election immediately.
+//!
+//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `cut`
+//! and `join` disconnect and reconnect a server, and `down` shuts a server down.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use labrpc::LinkFaults;
 use labrt::Mutex;
-use raft::{ProposeError, ServerId, TransferError};
-use tester::{assert_eq, lab_test};
+use raft::{ProposeError, Raft, ServerId, TransferError};
+use tester::{OnNode, assert_eq, lab_test};
 
-use super::returning;
-use crate::harness::{Fixture, ms, random_command};
+use super::start_with_pre_vote;
+use crate::harness::{Fixture, heartbeats, ms, random_command, slow_link};
+
+/// The longest election timeout, after which a leader gives up a transfer.
+const TRANSFER_TIMEOUT: Duration = ms(600);
+/// Well below the shortest election timeout, so only a transfer changes the leader this quickly.
+const MAX_HANDOVER_TIME: Duration = ms(100);
+
+fn server_id(server: usize) -> ServerId {
+    ServerId::new(server as u32)
+}
+
+/// Asks a leader to transfer its leadership to `target`, and waits for the result.
+fn transfer_to(leader: &OnNode<Raft>, target: usize) -> Result<(), TransferError> {
+    leader.call(|raft| raft.transfer_leadership(Some(server_id(target))))
+}
 
 /// When the call returns, the named server leads, and no acknowledged command is lost. No election
 /// timeout passes in between.
 #[test]
 fn leadership_moves_to_the_server_that_is_named() {
     lab_test!(|| {
-        let f = Fixture::new("Test: leadership transfer", 3, true);
-        f.one(&random_command(), 3, true);
+        let fixture = Fixture::reliable("Test: leadership transfer", 3);
+        fixture.commit_on_all();
         for round in 1..=6 {
-            let leader = f.leader();
+            let leader = fixture.leader();
             let target = (leader + 1 + round % 2) % 3;
-            let raft = f.peers.raft(leader).expect("it leads");
-            let began = labrt::now();
-            assert_eq!(
-                raft.call(|raft| raft.transfer_leadership(Some(ServerId::new(target as u32)))),
-                Ok(())
-            );
-            let took = began.elapsed();
-            assert!(took < ms(100), "the transfer took {took:?}");
-            assert!(f.start(target, &random_command()).is_some(), "{target} leads");
+            let raft = fixture.peers.raft(leader).expect("it leads");
+
+            let started_at = labrt::now();
+            assert_eq!(transfer_to(&raft, target), Ok(()));
+            let took = started_at.elapsed();
+            assert!(took < MAX_HANDOVER_TIME, "the transfer took {took:?}");
+
+            // The roles have changed by the time that the call returns.
+            assert!(fixture.start(target, &random_command()).is_some(), "{target} leads");
             assert_eq!(raft.propose("late"), Err(ProposeError::NotLeader));
-            f.one(&random_command(), 3, true);
+            fixture.commit_on_all();
         }
-        f.finish();
+        fixture.finish();
     });
 }
 
@@ -42,38 +63,38 @@ fn leadership_moves_to_the_server_that_is_named() {
 #[test]
 fn a_transfer_to_a_server_that_is_cut_off_ends() {
     lab_test!(|| {
-        let f = Fixture::new("Test: leadership transfer to a server that is cut off", 3, true);
-        f.one(&random_command(), 3, true);
-        let leader = f.leader();
+        let fixture = Fixture::reliable("Test: leadership transfer to a server that is cut off", 3);
+        fixture.commit_on_all();
+        let leader = fixture.leader();
         let target = (leader + 1) % 3;
-        f.cut(target);
-        let raft = f.peers.raft(leader).expect("it leads");
-        let to = ServerId::new(target as u32);
-        let asking = raft.clone();
-        let transfer =
-            tester::spawn(move || asking.call(|raft| raft.transfer_leadership(Some(to))));
+        fixture.cut(target);
+        let raft = fixture.peers.raft(leader).expect("it leads");
+
+        // While the transfer is in progress, the leader rejects proposals.
+        let transfer = {
+            let raft = raft.clone();
+            tester::spawn(move || transfer_to(&raft, target))
+        };
         labrt::sleep(ms(100));
         assert_eq!(raft.propose("meanwhile"), Err(ProposeError::Transferring));
-        let began = labrt::now();
-        let ended = transfer.join().unwrap();
+
+        let started_at = labrt::now();
+        let result = transfer.join().unwrap();
         assert_eq!(
-            ended,
-            Err(TransferError::TimedOut(to)),
+            result,
+            Err(TransferError::TimedOut(server_id(target))),
             "a transfer to a server that is cut off, after which S{leader} {}",
-            if matches!(f.peers.state(leader), Some((_, true))) {
-                "leads"
-            } else {
-                "has stepped down"
-            }
+            if fixture.is_leader(leader) { "leads" } else { "has stepped down" }
         );
-        let took = began.elapsed();
+        let took = started_at.elapsed();
         assert!(
-            took <= ms(700),
+            took <= TRANSFER_TIMEOUT + ms(100),
             "a transfer needs more than {took:?} to fail, longer than an election timeout"
         );
-        f.one(&random_command(), 2, false);
-        f.join(target);
-        f.finish();
+
+        fixture.commit_without_retry(&random_command(), 2);
+        fixture.join(target);
+        fixture.finish();
     });
 }
 
@@ -82,101 +103,115 @@ fn a_transfer_to_a_server_that_is_cut_off_ends() {
 #[test]
 fn a_lost_request_to_take_over_is_repeated() {
     lab_test!(|| {
-        let f = Fixture::new("Test: leadership transfer with a lost request", 3, true);
-        f.one(&random_command(), 3, true);
-        let leader = f.leader();
-        let (raft, target) = (f.peers.raft(leader).expect("it leads"), (leader + 1) % 3);
-        f.set_requests(leader, target, false);
-        let to = ServerId::new(target as u32);
-        let transfer = tester::spawn(move || raft.call(|raft| raft.transfer_leadership(Some(to))));
+        let fixture = Fixture::reliable("Test: leadership transfer with a lost request", 3);
+        fixture.commit_on_all();
+        let leader = fixture.leader();
+        let raft = fixture.peers.raft(leader).expect("it leads");
+        let target = (leader + 1) % 3;
+
+        // The link is cut only while the first request is sent.
+        fixture.block_requests(leader, target);
+        let transfer = tester::spawn(move || transfer_to(&raft, target));
         labrt::sleep(ms(20));
-        f.set_requests(leader, target, true);
+        fixture.allow_requests(leader, target);
         assert_eq!(transfer.join().unwrap(), Ok(()), "a transfer whose first TimeoutNow is lost");
-        f.finish();
+        fixture.finish();
     });
 }
 
 /// The target has missed commands. The leader must first send them, because nobody votes for a
-/// server that lacks committed entries. Catches: a request to take over that is sent too early, and
-/// costs an election.
+/// server that lacks committed entries.
+///
+/// Catches: a request to take over that is sent too early, and costs an election.
 #[test]
 fn a_target_that_lags_gets_the_log_first() {
     lab_test!(|| {
-        let f = returning::fixture("Test: leadership transfer to a server that lags", 3);
+        let fixture = start_with_pre_vote("Test: leadership transfer to a server that lags", 3);
         // After a short absence, the leader has not noticed yet that its requests were lost.
         for lag in [1, 1, 1, 20] {
-            f.one(&random_command(), 3, true);
-            let leader = f.leader();
+            fixture.commit_on_all();
+            let leader = fixture.leader();
             let target = (leader + 1) % 3;
-            f.cut(target);
-            (0..lag).for_each(|_| _ = f.one(&random_command(), 2, true));
-            f.join(target);
-            let (term, _) = f.peers.state(leader).expect("it runs");
-            let raft = f.peers.raft(leader).expect("it runs");
-            let moved =
-                raft.call(|raft| raft.transfer_leadership(Some(ServerId::new(target as u32))));
-            assert_eq!(moved, Ok(()), "the transfer to S{target}, which lacks {lag} entries");
+            fixture.cut(target);
+            for _ in 0..lag {
+                fixture.commit_on_majority();
+            }
+            fixture.join(target);
+
+            // The target must win the very next term.
+            let (term, _) = fixture.peers.state(leader).expect("the server is running");
+            let raft = fixture.peers.raft(leader).expect("the server is running");
+            let result = transfer_to(&raft, target);
+            assert_eq!(result, Ok(()), "the transfer to S{target}, which lacks {lag} entries");
             assert_eq!(
-                f.peers.state(target),
+                fixture.peers.state(target),
                 Some((term + 1, true)),
                 "term and role of S{target}, which must have the whole log before it takes over"
             );
         }
-        f.finish();
+        fixture.finish();
     });
 }
 
 /// The request to take over arrives after the leader has given up the transfer and has committed
 /// further commands. The target starts an election at once, and lacks these commands. The others
-/// must compare its log as in any election (§5.4.1). Catches: votes for any server that the leader
-/// has chosen.
+/// must compare its log as in any election (§5.4.1).
+///
+/// Catches: votes for any server that the leader has chosen.
 #[test]
 fn a_target_that_learns_of_it_late_does_not_win() {
     lab_test!(|| {
         // Use pre-vote and check-quorum. With the paper's rules, a server on a link this slow would
         // time out and depose the leader without being asked to.
-        let f = returning::fixture("Test: a late leadership transfer", 3);
+        let fixture = start_with_pre_vote("Test: a late leadership transfer", 3);
         for _ in 0..3 {
-            f.one(&random_command(), 3, true);
-            let leader = f.leader();
+            fixture.commit_on_all();
+            let leader = fixture.leader();
             let target = (leader + 1) % 3;
-            let slow = LinkFaults { latency: ms(900), ..LinkFaults::default() };
-            f.set_link(leader, target, slow);
-            let raft = f.peers.raft(leader).expect("it runs");
-            let to = ServerId::new(target as u32);
+
+            // The request takes longer than the leader waits for the transfer.
+            fixture.set_link(leader, target, slow_link(TRANSFER_TIMEOUT + ms(300)));
+            let raft = fixture.peers.raft(leader).expect("the server is running");
             assert!(
-                raft.call(|raft| raft.transfer_leadership(Some(to))).is_err(),
+                transfer_to(&raft, target).is_err(),
                 "S{target} has deposed a live leader before it was asked to take over (§4.2.3, \
                  §9.6 of the dissertation)"
             );
+
+            // This command is committed before the request arrives, and must survive the election.
             let command = random_command();
-            let index = f.one(&command, 2, true);
-            labrt::sleep(ms(600));
-            f.set_link(leader, target, LinkFaults::default());
-            f.one(&random_command(), 3, true);
-            assert_eq!(f.wait(index, 3, None), Some(command), "the entry at {index}");
+            let index = fixture.commit(&command, 2);
+            labrt::sleep(ms(600)); // for the request to arrive, and the election to end
+            fixture.set_link(leader, target, LinkFaults::default());
+            fixture.commit_on_all();
+            assert_eq!(fixture.wait(index, 3, None), Some(command), "the entry at {index}");
         }
-        f.finish();
+        fixture.finish();
     });
 }
 
 /// A follower dies while the group is idle, so it has the whole log. Without a target, the leader
-/// must choose the other one, which answers. Catches: an orderly shutdown that waits for a dead
-/// server.
+/// must choose the other one, which answers.
+///
+/// Catches: an orderly shutdown that waits for a dead server.
 #[test]
 fn a_transfer_without_a_target_chooses_a_server_that_answers() {
     lab_test!(|| {
         for offset in [1, 2] {
-            let f = Fixture::new("Test: leadership transfer without a target", 3, true);
-            f.one(&random_command(), 3, true);
-            let leader = f.leader();
+            let fixture = Fixture::reliable("Test: leadership transfer without a target", 3);
+            fixture.commit_on_all();
+            let leader = fixture.leader();
             let dead = (leader + offset) % 3;
-            f.down(dead);
-            labrt::sleep(ms(500));
-            let moved =
-                f.peers.raft(leader).expect("it runs").call(|raft| raft.transfer_leadership(None));
-            assert_eq!(moved, Ok(()), "a transfer to any server, while S{dead} is down");
-            f.finish();
+            fixture.down(dead);
+            labrt::sleep(heartbeats(5)); // for the leader to notice the silence
+
+            let result = fixture
+                .peers
+                .raft(leader)
+                .expect("the server is running")
+                .call(|raft| raft.transfer_leadership(None));
+            assert_eq!(result, Ok(()), "a transfer to any server, while S{dead} is down");
+            fixture.finish();
         }
     });
 }
@@ -186,23 +221,27 @@ fn a_transfer_without_a_target_chooses_a_server_that_answers() {
 #[test]
 fn a_polite_shutdown_hands_over_first() {
     lab_test!(|| {
-        let f = Fixture::new("Test: polite shutdown", 5, true);
-        f.one(&random_command(), 5, true);
-        for up in [4, 3] {
-            let leader = f.leader();
-            let began = labrt::now();
-            f.peers.raft(leader).expect("it leads").call(raft::Raft::shutdown);
-            f.down(leader);
-            let leads = |i: &usize| f.is_up(*i) && f.start(*i, &random_command()).is_some();
-            assert!((0..5).any(|i| leads(&i)), "nobody has taken over");
-            let took = began.elapsed();
+        let fixture = Fixture::reliable("Test: polite shutdown", 5);
+        fixture.commit_on_all();
+        for remaining in [4, 3] {
+            let leader = fixture.leader();
+            let started_at = labrt::now();
+            fixture.peers.raft(leader).expect("it leads").call(Raft::shutdown);
+            fixture.down(leader);
+
+            // Another server must accept a command without any waiting.
+            let leads = |server| {
+                fixture.is_up(server) && fixture.start(server, &random_command()).is_some()
+            };
+            assert!((0..5).any(leads), "nobody has taken over");
+            let took = started_at.elapsed();
             assert!(
-                took < ms(100),
+                took < MAX_HANDOVER_TIME,
                 "{took:?} without a leader\nhint: does the old one transfer first?"
             );
-            f.one(&random_command(), up, true);
+            fixture.commit(&random_command(), remaining);
         }
-        f.finish();
+        fixture.finish();
     });
 }
 
@@ -211,16 +250,19 @@ fn a_polite_shutdown_hands_over_first() {
 #[test]
 fn one_leader_in_a_term_at_any_moment() {
     lab_test!(|| {
-        const ASKING: usize = 4;
-        let f = Fixture::new("Test: asking for the leader during transfers", 3, true);
-        f.one(&random_command(), 3, true);
+        const OBSERVERS_PER_SERVER: usize = 4;
+        let fixture = Fixture::reliable("Test: asking for the leader during transfers", 3);
+        fixture.commit_on_all();
+
+        // Each observer polls one server, and records the terms that it claims to lead.
         let leaders: Arc<Mutex<BTreeMap<u64, usize>>> = Arc::default();
-        let over = Arc::new(Mutex::new(false));
-        let ask = |server: usize| {
-            let (peers, leaders, over) =
-                (Arc::clone(&f.peers), Arc::clone(&leaders), Arc::clone(&over));
+        let should_stop = Arc::new(Mutex::new(false));
+        let spawn_observer = |server: usize| {
+            let peers = Arc::clone(&fixture.peers);
+            let leaders = Arc::clone(&leaders);
+            let should_stop = Arc::clone(&should_stop);
             tester::spawn(move || {
-                while !*over.lock() {
+                while !*should_stop.lock() {
                     if let Some((term, true)) = peers.state(server) {
                         let leader = *leaders.lock().entry(term).or_insert(server);
                         assert_eq!(leader, server, "term {term} has two leaders");
@@ -229,19 +271,25 @@ fn one_leader_in_a_term_at_any_moment() {
                 }
             })
         };
-        let asking: Vec<_> = (0..3 * ASKING).map(|i| ask(i % 3)).collect();
-        let mut leader = f.leader();
+        let observers: Vec<_> =
+            (0..3 * OBSERVERS_PER_SERVER).map(|number| spawn_observer(number % 3)).collect();
+
+        // Pass the leadership round in a circle.
+        let mut leader = fixture.leader();
         for _ in 0..30 {
             let target = (leader + 1) % 3;
-            let raft = f.peers.raft(leader).expect("it runs");
+            let raft = fixture.peers.raft(leader).expect("the server is running");
             // There may have been an election in the meantime.
-            match raft.call(|raft| raft.transfer_leadership(Some(ServerId::new(target as u32)))) {
+            match transfer_to(&raft, target) {
                 Ok(()) => leader = target,
-                Err(_) => leader = f.leader(),
+                Err(_) => leader = fixture.leader(),
             }
         }
-        *over.lock() = true;
-        asking.into_iter().for_each(|task| task.join().unwrap());
-        f.finish();
+
+        *should_stop.lock() = true;
+        for task in observers {
+            task.join().unwrap();
+        }
+        fixture.finish();
     });
 }

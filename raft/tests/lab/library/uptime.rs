@@ -1,4 +1,4 @@
-//! Servers that run for years.
+//! Servers that have run for a long time, so that their clocks are far advanced or their logs long.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,7 +6,8 @@ use std::time::Duration;
 use raft::Tuning;
 use tester::{Cluster, ClusterOptions, TestOptions, lab_test};
 
-use crate::harness::{Fixture, random_command};
+use super::start_tuned;
+use crate::harness::Fixture;
 use crate::servers::Peers;
 
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -21,31 +22,42 @@ fn elections_go_on_after_ten_years() {
     let options = TestOptions::default().time_limit(11 * YEAR);
     lab_test!(options, || {
         tester::require_simulator("let years pass");
-        let peers = Peers::new(3, false);
+        let snapshots = false;
+        let peers = Peers::new(3, snapshots);
         let starter = Arc::clone(&peers);
         let options = ClusterOptions::new(3).time_limit(11 * YEAR);
         let cluster = Cluster::new(options, move |setup| starter.start(setup));
         cluster.begin("Test: ten years of uptime");
-        let f = Fixture { cluster, peers, n: 3 };
-        f.one(&random_command(), 3, true);
+        let fixture = Fixture { cluster, peers, n: 3 };
+        fixture.commit_on_all();
+
         for years in [1, 9] {
-            let look = |i| {
-                let raft = f.peers.raft(i).expect("it is up");
-                tester::spawn(move || {
-                    raft.call(|raft| raft.inspect(|_| labrt::sleep(years * YEAR)))
-                })
-            };
-            let looks: Vec<_> = (0..3).map(look).collect();
-            looks.into_iter().for_each(|look| look.join().unwrap());
-            f.one(&random_command(), 3, true);
-            let leader = f.leader();
-            f.cut(leader);
-            f.one(&random_command(), 2, true);
-            f.join(leader);
-            f.one(&random_command(), 3, true);
+            freeze_servers(&fixture, years * YEAR);
+            fixture.commit_on_all();
+
+            // The election timers must still expire when the leader is gone.
+            let leader = fixture.leader();
+            fixture.cut(leader);
+            fixture.commit_on_majority();
+            fixture.join(leader);
+            fixture.commit_on_all();
         }
-        f.finish();
+        fixture.finish();
     });
+}
+
+/// Holds the lock of every server for `duration`, so that time passes without any heartbeats.
+fn freeze_servers(fixture: &Fixture, duration: Duration) {
+    let mut tasks = Vec::new();
+    for server in 0..fixture.n {
+        let raft = fixture.peers.raft(server).expect("the server is running");
+        tasks.push(tester::spawn(move || {
+            raft.call(|raft| raft.inspect(|_| labrt::sleep(duration)))
+        }));
+    }
+    for task in tasks {
+        task.join().unwrap();
+    }
 }
 
 /// After a restart no server knows which entries are committed, so the whole log counts as
@@ -53,16 +65,17 @@ fn elections_go_on_after_ten_years() {
 /// commands nevertheless.
 #[test]
 fn a_log_longer_than_the_limit_survives_a_restart() {
-    const LIMIT: usize = 10;
+    const MAX_UNCOMMITTED: usize = 10;
     lab_test!(|| {
-        let tuning = Tuning { max_uncommitted_entries: LIMIT, ..Tuning::default() };
+        let tuning = Tuning { max_uncommitted_entries: MAX_UNCOMMITTED, ..Tuning::default() };
         let title = "Test: a long log after a restart";
-        let f = Fixture::with_options(title, ClusterOptions::new(3).tuning(tuning), 3, false);
-        for _ in 0..5 * LIMIT {
-            f.one(&random_command(), 3, true);
+        let fixture = start_tuned(title, 3, tuning);
+        for _ in 0..5 * MAX_UNCOMMITTED {
+            fixture.commit_on_all();
         }
-        f.restart_all();
-        f.one(&random_command(), 3, true);
-        f.finish();
+
+        fixture.restart_all();
+        fixture.commit_on_all();
+        fixture.finish();
     });
 }

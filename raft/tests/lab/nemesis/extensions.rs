@@ -1,5 +1,8 @@
 //! Faults that a Raft survives only with extensions of the paper: lost or slow disks, transfers of
 //! the leadership, and faults that never heal.
+//!
+//! The parent module runs the clients and checks the result. Its *oracle* also limits how long
+//! clients may wait during the faults, but only in the tests that pass it budgets.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -8,7 +11,7 @@ use tester::nemesis::{self, Lasting, Limits, Schedule, Target};
 use tester::oracle::Budgets;
 use tester::{Cluster, lab_test};
 
-use super::{Prepare, run, under};
+use super::{Prepare, RunOptions, run, run_schedule};
 use crate::harness::ms;
 use crate::servers::Peers;
 
@@ -24,18 +27,21 @@ fn nemesis_emptied_disk_raft() {
         let schedule = nemesis::schedule(&Limits::default().empty_disks(true));
         let mut tuning = schedule.tuning();
         tuning.rules.pre_vote &= !schedule.seed.is_multiple_of(4);
-        run(&schedule, tuning, None, None, Some(transfer_to_restarted), None);
+        let options = RunOptions { disturb: Some(transfer_to_restarted), ..RunOptions::default() };
+        run(&schedule, tuning, options);
     });
 }
 
 /// Like `nemesis_raft`, while an operator transfers the leadership again and again. There is no
-/// oracle, because each transfer is an election. Catches: targets that lack committed entries,
-/// requests to take over that arrive late.
+/// oracle, because each transfer is an election.
+///
+/// Catches: targets that lack committed entries, requests to take over that arrive late.
 #[test]
 fn nemesis_leadership_transfers_raft() {
     lab_test!(|| {
         let schedule = nemesis::schedule(&Limits::default());
-        run(&schedule, schedule.tuning(), None, None, Some(transfer_leadership), None);
+        let options = RunOptions { disturb: Some(transfer_at_random), ..RunOptions::default() };
+        run(&schedule, schedule.tuning(), options);
     });
 }
 
@@ -44,9 +50,15 @@ fn nemesis_leadership_transfers_raft() {
 fn nemesis_rules_of_real_servers_raft() {
     lab_test!(|| {
         let schedule = nemesis::schedule(&Limits::default().stranded_leaders(true));
-        let (tuning, budgets) = (schedule.tuning(), Budgets::of(&schedule));
-        let budgets = tuning.rules.pre_vote.then_some(budgets);
-        run(&schedule, tuning, budgets, None, None, Some(|raft, _| raft.tolerate_slow_disks()));
+        let tuning = schedule.tuning();
+        let budgets = Budgets::of(&schedule);
+        let options = RunOptions {
+            // Without pre-vote, Raft does not promise to stay available.
+            budgets: tuning.rules.pre_vote.then_some(budgets),
+            prepare: Some(|raft, _disk| raft.tolerate_slow_disks()),
+            ..RunOptions::default()
+        };
+        run(&schedule, tuning, options);
     });
 }
 
@@ -60,33 +72,36 @@ fn nemesis_slow_disks_raft() {
             raft.tolerate_slow_disks();
             disk.set_write_time(ms(labrt::random_range(0..=500)));
         };
-        run(&schedule, schedule.tuning(), None, None, None, Some(prepare));
+        let options = RunOptions { prepare: Some(prepare), ..RunOptions::default() };
+        run(&schedule, schedule.tuning(), options);
     });
 }
 
 /// Asks a random server to transfer its leadership to a random target, several times a second,
 /// until `stop` is set.
-fn transfer_leadership(cluster: &Cluster, peers: &Peers, _: &Schedule, stop: &AtomicBool) {
+fn transfer_at_random(cluster: &Cluster, peers: &Peers, _: &Schedule, stop: &AtomicBool) {
     while !stop.load(Ordering::SeqCst) {
         labrt::sleep(ms(labrt::random_range(30..500)));
         let leader = labrt::random_range(0..cluster.n());
-        transfer(cluster, peers, leader, labrt::random_range(0..cluster.n()));
+        request_transfer(cluster, peers, leader, labrt::random_range(0..cluster.n()));
     }
 }
 
 /// Asks for a transfer to each server that has just restarted, before its first heartbeat.
 fn transfer_to_restarted(cluster: &Cluster, peers: &Peers, schedule: &Schedule, _: &AtomicBool) {
     let start = labrt::now();
-    for (at, who) in schedule.restarts() {
-        labrt::sleep_until(start + at + ms(1));
-        if let Target::Server(target) = who {
-            (0..cluster.n()).for_each(|leader| transfer(cluster, peers, leader, target));
+    for (restarted_at, restarted) in schedule.restarts() {
+        labrt::sleep_until(start + restarted_at + ms(1));
+        if let Target::Server(target) = restarted {
+            for leader in 0..cluster.n() {
+                request_transfer(cluster, peers, leader, target);
+            }
         }
     }
 }
 
 /// Asks a server to transfer its leadership. One that is not the leader rejects that.
-fn transfer(cluster: &Cluster, peers: &Peers, leader: usize, target: usize) {
+fn request_transfer(cluster: &Cluster, peers: &Peers, leader: usize, target: usize) {
     let Some(raft) = peers.raft(leader) else { return };
     // The call runs on the server's node, so that it is stopped if the server crashes.
     cluster.group(0).node(leader).spawn_detached("operator", move || {
@@ -99,7 +114,7 @@ macro_rules! lasting {
     ($($name:ident: $kind:ident,)*) => {$(
         #[test]
         fn $name() {
-            lab_test!(|| under(&nemesis::lasting(Lasting::$kind, &[3, 5]), None));
+            lab_test!(|| run_schedule(&nemesis::lasting(Lasting::$kind, &[3, 5]), None));
         }
     )*};
 }
