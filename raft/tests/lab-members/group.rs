@@ -14,29 +14,38 @@ use tester::{Cluster, ClusterOptions, Hosted, ServerSetup, TestOptions, fatal, h
 
 pub const SERVERS: usize = 5;
 
+/// The servers 0 to 2 are the voters at the beginning.
+const FIRST_VOTERS: usize = 3;
+
 /// The time that a change or an entry gets to be committed.
 pub const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The two of the first voters that follow `server`.
+pub fn other_voters(server: usize) -> [usize; 2] {
+    [1, 2].map(|offset| (server + offset) % FIRST_VOTERS)
+}
 
 pub fn id(number: usize) -> ServerId {
     ServerId::new(number as u32)
 }
 
-pub fn add(number: usize) -> Change {
+/// The change that adds this server as a learner, at its correct address.
+pub fn add_learner(number: usize) -> Change {
     Change::Add { id: id(number), address: number.to_string() }
 }
 
 /// The options of a test in which only the test ends a leadership.
-pub fn calm() -> TestOptions {
+pub fn without_pauses() -> TestOptions {
     TestOptions::default().without_pauses()
 }
 
 /// The disk of the tester, with a flag that makes it report that it is full.
-struct Fillable {
+struct FillableDisk {
     disk: Persister,
     is_full: Arc<AtomicBool>,
 }
 
-impl Medium for Fillable {
+impl Medium for FillableDisk {
     fn write(&self, write: &Write) -> Result<(), WriteError> {
         self.disk.write(write.clone())
     }
@@ -46,29 +55,37 @@ impl Medium for Fillable {
     }
 }
 
-/// One life of a server.
+/// A server from one start until the next.
 struct Running {
     raft: Raft,
     _applied: Receiver<ApplyMsg>,
     is_full: Arc<AtomicBool>,
 }
 
+/// The latest instance of each server, which is `None` only before its first start.
 type Servers = Arc<Mutex<Vec<Option<Running>>>>;
 
-fn launch(setup: ServerSetup, servers: &Servers) -> Vec<Box<dyn Hosted>> {
+/// Starts a server from its disk, and stores it in `servers`.
+fn start_server(setup: ServerSetup, servers: &Servers) -> Vec<Box<dyn Hosted>> {
     let ServerSetup { peers, me, persister: disk, tuning, .. } = setup;
     let is_full = Arc::new(AtomicBool::new(false));
-    let (header, snapshot) = (disk.header(), disk.stored_snapshot());
+    let header = disk.header();
+    let snapshot = disk.stored_snapshot();
     let content = Content { header, records: disk.records().into(), snapshot };
-    let medium = Fillable { disk, is_full: Arc::clone(&is_full) };
+    let medium = FillableDisk { disk, is_full: Arc::clone(&is_full) };
     let persister = Persister::on(Box::new(medium), content);
 
-    let member = |at| Member { id: id(at), kind: MemberKind::Voter, address: at.to_string() };
-    let first = if me < 3 { (0..3).map(member).collect() } else { Vec::new() };
+    let member =
+        |server| Member { id: id(server), kind: MemberKind::Voter, address: server.to_string() };
+    let first =
+        if me < FIRST_VOTERS { (0..FIRST_VOTERS).map(member).collect() } else { Vec::new() };
     let nowhere = Network::new().make_end("nowhere").unwrap();
-    let end =
-        move |it: &Member| it.address.parse().map_or(&nowhere, |at: usize| &peers[at]).clone();
+    let end = move |member: &Member| match member.address.parse::<usize>() {
+        Ok(server) => peers[server].clone(),
+        Err(_) => nowhere.clone(),
+    };
     let connect = Arc::new(move |all: &[Member]| all.iter().map(&end).collect());
+
     let options = Options { peers: Vec::new(), me, persister, tuning };
     let (raft, _applied) = Raft::start_changing(options, Directory { first, connect }, |_| Ok(()))
         .unwrap_or_else(|error| panic!("server {me}: {error}"));
@@ -76,14 +93,21 @@ fn launch(setup: ServerSetup, servers: &Servers) -> Vec<Box<dyn Hosted>> {
     vec![hosted([raft.service()], move || raft.kill())]
 }
 
-/// Clones are handles to the same group.
+/// The members as of a commit index.
+#[derive(Default)]
+struct CommittedMembers {
+    index: Index,
+    members: Vec<Member>,
+}
+
+/// The cluster of a test. Clones are handles to the same group.
 #[derive(Clone)]
 pub struct Group {
     pub cluster: Cluster,
     servers: Servers,
-    /// The latest result of [`committed`](Group::committed). A server forgets its commit index when
+    /// The latest result of [`Group::committed_members`]. A server forgets its commit index when
     /// it restarts.
-    committed: Arc<Mutex<(Index, Vec<Member>)>>,
+    committed: Arc<Mutex<CommittedMembers>>,
 }
 
 impl Group {
@@ -95,39 +119,55 @@ impl Group {
         let servers: Servers = Arc::new(Mutex::new((0..SERVERS).map(|_| None).collect()));
         let started = Arc::clone(&servers);
         let options = ClusterOptions::new(SERVERS).tuning(tuning);
+
         // The cluster's observers must come first, or the trace lacks the step that breaks a rule.
-        let rules = std::sync::Once::new();
+        let register_rules = std::sync::Once::new();
         let cluster = Cluster::new(options, move |setup| {
-            rules.call_once(crate::rules::check_run);
-            launch(setup, &started)
+            register_rules.call_once(crate::rules::check_run);
+            start_server(setup, &started)
         });
         cluster.begin(title);
         Group { cluster, servers, committed: Arc::default() }
     }
 
+    /// The latest instance of a server, which may have been killed.
     pub fn raft(&self, server: usize) -> Raft {
         self.servers.lock()[server].as_ref().expect("all were started").raft.clone()
     }
 
-    /// The flag is cleared at a restart.
+    /// Makes a server's disk report that it is full, until it is freed or the server restarts.
+    pub fn fill_disk(&self, server: usize) {
+        self.set_full(server, true);
+    }
+
+    pub fn free_disk(&self, server: usize) {
+        self.set_full(server, false);
+    }
+
     pub fn set_full(&self, server: usize, is_full: bool) {
         let servers = self.servers.lock();
         let running = servers[server].as_ref().expect("all were started");
         running.is_full.store(is_full, Ordering::Relaxed);
     }
 
-    /// Connects a server to all others, or cuts it off.
-    pub fn connect(&self, server: usize, is_connected: bool) {
-        if is_connected {
-            self.cluster.group(0).connect_one(server)
-        } else {
-            self.cluster.group(0).disconnect_all(server)
-        }
+    /// Connects a server to all others.
+    pub fn connect(&self, server: usize) {
+        self.cluster.group(0).connect_one(server);
     }
 
-    /// Cuts these servers off from the others. An empty list ends the partition.
-    pub fn separate(&self, side: &[usize]) {
-        let others: Vec<usize> = (0..SERVERS).filter(|at| !side.contains(at)).collect();
+    /// Cuts a server off from all others.
+    pub fn disconnect(&self, server: usize) {
+        self.cluster.group(0).disconnect_all(server);
+    }
+
+    /// Ends a partition.
+    pub fn heal(&self) {
+        self.partition(&[]);
+    }
+
+    /// Cuts these servers off from the others.
+    pub fn partition(&self, side: &[usize]) {
+        let others: Vec<usize> = (0..SERVERS).filter(|server| !side.contains(server)).collect();
         self.cluster.group(0).partition(side, &others);
     }
 
@@ -139,19 +179,30 @@ impl Group {
         }
     }
 
+    /// Kills a server, starts it from its disk, and connects it.
     pub fn restart(&self, server: usize) {
         let group = self.cluster.group(0);
         group.shutdown_server(server);
-        self.committed();
+        self.committed_members(); // records the commit index, which the restart loses
         group.start_server(server);
         group.connect_one(server);
     }
 
-    /// The server that leads in the highest term. Waits for one other than `not`.
-    pub fn leader(&self, not: Option<usize>) -> usize {
+    /// Waits for a leader, and returns the one with the highest term.
+    pub fn leader(&self) -> usize {
+        self.wait_for_leader(None)
+    }
+
+    /// Waits for a leader other than `old_leader`.
+    pub fn successor_of(&self, old_leader: usize) -> usize {
+        self.wait_for_leader(Some(old_leader))
+    }
+
+    fn wait_for_leader(&self, excluded: Option<usize>) -> usize {
         for _ in 0..2000 {
             let states = (0..SERVERS).map(|server| (self.raft(server).state(), server));
-            let leaders = states.filter(|(state, at)| state.is_leader() && Some(*at) != not);
+            let leaders =
+                states.filter(|(state, server)| state.is_leader() && Some(*server) != excluded);
             if let Some((_, leader)) = leaders.max_by_key(|(state, _)| state.term) {
                 return leader;
             }
@@ -160,13 +211,14 @@ impl Group {
         fatal!("no leader for 20 s: {}", self.cluster.group(0).situation())
     }
 
-    /// Whether this leader commits a new entry.
-    pub fn commits(&self, leader: usize) -> bool {
+    /// Proposes an entry, and returns whether this leader commits it in its term.
+    pub fn try_commit(&self, leader: usize) -> bool {
         let raft = self.raft(leader);
-        let Ok(at) = raft.propose(b"x".to_vec()) else { return false };
-        let began = labrt::now();
-        while began.elapsed() < COMMIT_TIMEOUT && raft.state().term == at.term {
-            if raft.inspect(|node| node.commit() >= at.index && node.term() == at.term) {
+        let Ok(proposed) = raft.propose(b"x".to_vec()) else { return false };
+        let started_at = labrt::now();
+        while started_at.elapsed() < COMMIT_TIMEOUT && raft.state().term == proposed.term {
+            if raft.inspect(|node| node.commit() >= proposed.index && node.term() == proposed.term)
+            {
                 return true;
             }
             sleep(Duration::from_millis(10));
@@ -177,54 +229,59 @@ impl Group {
     /// Lets a leader that reaches a majority commit an entry.
     #[track_caller]
     pub fn commit(&self, leader: usize) {
-        assert!(self.commits(leader), "S{leader} reaches a majority, and commits nothing");
+        assert!(self.try_commit(leader), "S{leader} reaches a majority, and commits nothing");
     }
 
     /// Asks the leader for a change, and asks again after errors that end by themselves.
     pub fn change(&self, change: &Change) {
-        let until = labrt::now() + 5 * COMMIT_TIMEOUT;
+        let deadline = labrt::now() + 5 * COMMIT_TIMEOUT;
         loop {
             use ChangeRejected::{Behind, NoMajority, NotLeader, Unreachable};
-            match self.raft(self.leader(None)).change_members(change, COMMIT_TIMEOUT) {
+            match self.raft(self.leader()).change_members(change, COMMIT_TIMEOUT) {
                 Ok(()) => return,
                 Err(ChangeError::Rejected(
                     NotLeader | NoMajority | Unreachable(_) | Behind { .. },
-                )) if labrt::now() < until => sleep(Duration::from_millis(50)),
+                )) if labrt::now() < deadline => sleep(Duration::from_millis(50)),
                 Err(error) => fatal!("{change:?} returns the error \"{error}\""),
             }
         }
     }
 
     /// The members at the highest index that any server has committed. Empty before a change.
-    pub fn committed(&self) -> Vec<Member> {
+    pub fn committed_members(&self) -> Vec<Member> {
         for server in 0..SERVERS {
             let seen = self.raft(server).inspect(|node| {
-                let list = node.members_entry(node.commit()).and_then(|it| Member::decode(it));
-                (node.commit(), list.unwrap_or_default())
+                let list =
+                    node.members_entry(node.commit()).and_then(|entry| Member::decode(entry));
+                CommittedMembers { index: node.commit(), members: list.unwrap_or_default() }
             });
             let mut committed = self.committed.lock();
-            if seen.0 > committed.0 {
+            if seen.index > committed.index {
                 *committed = seen;
             }
         }
-        self.committed.lock().1.clone()
+        self.committed.lock().members.clone()
     }
 
-    /// Waits until a server has a new entry of the leader. `who` describes the server.
+    /// Waits until a server has a new entry of the leader. `description` describes the server.
     #[track_caller]
-    pub fn catches_up(&self, server: usize, who: &str) {
-        let leader = self.leader(None);
+    pub fn assert_catches_up(&self, server: usize, description: &str) {
+        let leader = self.leader();
         self.commit(leader);
-        let commit = |at| self.raft(at).inspect(|node| node.commit());
-        let (wanted, until) = (commit(leader), labrt::now() + 5 * COMMIT_TIMEOUT);
+        let commit = |server| self.raft(server).inspect(|node| node.commit());
+        let wanted = commit(leader);
+        let deadline = labrt::now() + 5 * COMMIT_TIMEOUT;
         while commit(server) < wanted {
-            assert!(labrt::now() < until, "S{server}, {who}, does not catch up with S{leader}");
+            assert!(
+                labrt::now() < deadline,
+                "S{server}, {description}, does not catch up with S{leader}"
+            );
             sleep(Duration::from_millis(20));
         }
     }
 
     /// Takes a snapshot of all that this server has delivered.
-    pub fn snapshot(&self, server: usize) {
+    pub fn take_snapshot(&self, server: usize) {
         let raft = self.raft(server);
         let index = raft.inspect(|node| node.last_delivered(node.applied()));
         raft.snapshot(index, b"state".to_vec());

@@ -1,4 +1,8 @@
-//! A snapshot that arrives when its receiver has gone on (§7).
+//! A snapshot that arrives when its receiver has already committed later entries (§7). A snapshot
+//! includes the members, so installing it would undo a membership change.
+//!
+//! A `Group` begins with the servers 0 to 2 as voters, and has 3 and 4 as spares. A spare joins as
+//! a learner, which gets the log but has no vote until it is promoted.
 
 use std::time::Duration;
 
@@ -6,28 +10,34 @@ use raft::InstallSnapshot;
 use raft::messages::InstallSnapshotArgs;
 use tester::{assert_eq, lab_test};
 
-use crate::group::{Group, add, calm, id};
+use crate::group::{Group, add_learner, id, without_pauses};
 
-/// The follower has no snapshot of its own, and has committed a change behind that of the leader.
+/// The follower has no snapshot of its own, and has committed a change after the leader's snapshot.
 #[test]
 fn a_late_snapshot_takes_back_no_change() {
-    lab_test!(calm(), || {
+    lab_test!(without_pauses(), || {
         let group = Group::start("Test: a late snapshot");
-        let leader = group.leader(None);
+        let leader = group.leader();
         let follower = (leader + 1) % 3;
+
+        // Build the request that the leader would send now, and keep it for later.
         group.commit(leader);
         labrt::sleep(Duration::from_millis(100));
-        group.snapshot(leader);
+        group.take_snapshot(leader);
         labrt::sleep(Duration::from_millis(100));
         let args = group.raft(leader).inspect(|node| {
             let snapshot = node.snapshot().expect("it has taken one").clone();
             InstallSnapshotArgs { term: node.term(), leader: id(leader), snapshot }
         });
-        group.change(&add(3));
-        group.catches_up(follower, "a voter");
 
+        // The follower moves on to other members.
+        group.change(&add_learner(3));
+        group.assert_catches_up(follower, "a voter");
+
+        // The old request arrives, and must change nothing.
         let state = || group.raft(follower).inspect(|node| (node.commit(), node.members()));
-        let (before, name) = (state(), group.cluster.group(0).server_name(follower));
+        let before = state();
+        let name = group.cluster.group(0).server_name(follower);
         group.cluster.make_client().end_to(name).call::<InstallSnapshot>(&args).unwrap();
         assert_eq!(state(), before, "a late snapshot: the commit falls, or the members change");
         group.cluster.end();

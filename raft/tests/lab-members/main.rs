@@ -1,5 +1,6 @@
-//! Changes of the members (§6) beside restarts, full disks, lagging servers, reads and other
-//! operators. `rules` checks each start and each step of every server.
+//! Membership changes (§6) in combination with restarts, full disks, lagging servers, reads and
+//! other operators. `group` has the cluster that the tests use, and `rules` checks each start and
+//! each step of every server.
 
 mod answers;
 mod group;

@@ -1,4 +1,7 @@
 //! Two operators change the members at once, under random faults. Each answer must be true.
+//!
+//! A `Group` begins with the servers 0 to 2 as voters, and has 3 and 4 as spares. A spare joins as
+//! a learner, which gets the log but has no vote until it is promoted.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,12 +12,14 @@ use raft::consensus::{Member, MemberKind};
 use raft::{Change, ChangeError, Index};
 use tester::{Backend, TestOptions, assert_eq, lab_test};
 
-use crate::group::{COMMIT_TIMEOUT, Group, SERVERS, add, id};
+use crate::group::{COMMIT_TIMEOUT, Group, SERVERS, add_learner, id};
+
+const FAULT_ROUNDS: usize = 12;
 
 /// Whether the list shows the change, or a later state of its server. Servers only move on from
 /// learner to voter to removed.
-fn shows(list: &[Member], change: &Change) -> bool {
-    let kind = |id| list.iter().find(|member| member.id == id).map(|member| member.kind);
+fn reflects(members: &[Member], change: &Change) -> bool {
+    let kind = |id| members.iter().find(|member| member.id == id).map(|member| member.kind);
     match *change {
         Change::Add { id, .. } | Change::Move { id, .. } => kind(id).is_some(),
         Change::Promote(id) => kind(id).is_some_and(|kind| kind != MemberKind::Learner),
@@ -23,23 +28,27 @@ fn shows(list: &[Member], change: &Change) -> bool {
 }
 
 /// Makes the changes in order. Asks random servers, and checks each answer.
-fn operate(group: &Group, changes: &[Change], is_over: &AtomicBool) {
+fn run_operator(group: &Group, changes: &[Change], is_over: &AtomicBool) {
     for change in changes {
+        // After a timeout, the change may be committed later, whatever the next answer is.
         let mut may_be_done = false;
         while !is_over.load(Ordering::Relaxed) {
             let server = random_range(0..SERVERS);
             let answer = group.raft(server).change_members(change, COMMIT_TIMEOUT);
-            let list = group.committed();
+            let members = group.committed_members();
             match answer {
                 Ok(()) => {
-                    let is_done = shows(&list, change);
-                    assert!(is_done, "{change:?} is reported as done, and not committed: {list:?}");
+                    let is_done = reflects(&members, change);
+                    assert!(
+                        is_done,
+                        "{change:?} is reported as done, and not committed: {members:?}"
+                    );
                     break;
                 }
                 Err(ChangeError::TimedOut) => may_be_done = true,
-                Err(problem) => assert!(
-                    may_be_done || !shows(&list, change),
-                    "{change:?} is committed, although the answer was: {problem}"
+                Err(error) => assert!(
+                    may_be_done || !reflects(&members, change),
+                    "{change:?} is committed, although the answer was: {error}"
                 ),
             }
             sleep(Duration::from_millis(random_range(0..60)));
@@ -49,9 +58,10 @@ fn operate(group: &Group, changes: &[Change], is_over: &AtomicBool) {
 }
 
 /// Reads on all servers. A read includes all that was acknowledged before it began.
-fn read(group: &Group, acknowledged: &Mutex<Index>, is_over: &AtomicBool) {
+fn run_reader(group: &Group, acknowledged: &Mutex<Index>, is_over: &AtomicBool) {
     while !is_over.load(Ordering::Relaxed) {
-        let (server, before) = (random_range(0..SERVERS), *acknowledged.lock());
+        let server = random_range(0..SERVERS);
+        let before = *acknowledged.lock();
         if let Ok(index) = group.raft(server).read_index(COMMIT_TIMEOUT) {
             assert!(index >= before, "a stale read: S{server} reads at {index}, not at {before}");
         }
@@ -61,13 +71,20 @@ fn read(group: &Group, acknowledged: &Mutex<Index>, is_over: &AtomicBool) {
 
 /// The leader may be cut off, and another disk may be full or slow. Then a server takes a snapshot,
 /// and some restart.
-fn round_of_faults(group: &Group, acknowledged: &Mutex<Index>) {
-    let (leader, other) = (group.leader(None), random_range(0..SERVERS));
-    group.connect(leader, random_bool(0.5));
+fn inject_faults(group: &Group, acknowledged: &Mutex<Index>) {
+    let leader = group.leader();
+    let other = random_range(0..SERVERS);
+    if random_bool(0.5) {
+        group.connect(leader);
+    } else {
+        group.disconnect(leader);
+    }
     group.set_full(other, random_bool(0.3));
     let disk = group.cluster.group(0).persister(other);
     disk.set_write_time(Duration::from_millis(if random_bool(0.3) { 20 } else { 0 }));
     sleep(Duration::from_millis(random_range(0..900)));
+
+    // Add entries, and note the highest index that any server has committed.
     for server in 0..SERVERS {
         let raft = group.raft(server);
         let _ = raft.propose(b"x".to_vec()); // most do not lead
@@ -75,42 +92,73 @@ fn round_of_faults(group: &Group, acknowledged: &Mutex<Index>) {
         let mut acknowledged = acknowledged.lock();
         *acknowledged = delivered.max(*acknowledged);
     }
-    group.snapshot(random_range(0..SERVERS));
+
+    group.take_snapshot(random_range(0..SERVERS));
     sleep(Duration::from_millis(random_range(0..30)));
-    (0..SERVERS).filter(|_| random_bool(0.2)).for_each(|server| group.restart(server));
-    group.connect(leader, true);
-    group.set_full(other, false);
+    for server in 0..SERVERS {
+        if random_bool(0.2) {
+            group.restart(server);
+        }
+    }
+
+    group.connect(leader);
+    group.free_disk(other);
     disk.set_write_time(Duration::ZERO);
 }
 
+/// One operator replaces server 0 by 3, and the other 1 by 4, while a third task reads.
 fn operators_under_faults() {
     let group = Group::start("Test: two operators under faults");
     let is_over = Arc::new(AtomicBool::new(false));
     let acknowledged = Arc::new(Mutex::new(Index::ZERO));
+
     let operators = [(3, 0), (4, 1)].map(|(new, old)| {
-        let (group, is_over) = (group.clone(), Arc::clone(&is_over));
-        let changes = [add(new), Change::Promote(id(new)), Change::Remove(id(old))];
-        tester::spawn(move || operate(&group, &changes, &is_over))
+        let group = group.clone();
+        let is_over = Arc::clone(&is_over);
+        let changes = [add_learner(new), Change::Promote(id(new)), Change::Remove(id(old))];
+        tester::spawn(move || run_operator(&group, &changes, &is_over))
     });
     let reader = {
-        let (group, is_over) = (group.clone(), Arc::clone(&is_over));
+        let group = group.clone();
+        let is_over = Arc::clone(&is_over);
         let acknowledged = Arc::clone(&acknowledged);
-        tester::spawn(move || read(&group, &acknowledged, &is_over))
+        tester::spawn(move || run_reader(&group, &acknowledged, &is_over))
     };
-    (0..12).for_each(|_| round_of_faults(&group, &acknowledged));
-    let until = labrt::now() + Duration::from_secs(20);
-    while labrt::now() < until && !operators.iter().all(|operator| operator.is_finished()) {
+
+    for _ in 0..FAULT_ROUNDS {
+        inject_faults(&group, &acknowledged);
+    }
+
+    // Without faults, both operators must be able to finish.
+    let deadline = labrt::now() + Duration::from_secs(20);
+    while labrt::now() < deadline && !operators.iter().all(|operator| operator.is_finished()) {
         sleep(Duration::from_millis(100));
     }
     is_over.store(true, Ordering::Relaxed);
-    operators.into_iter().chain([reader]).for_each(|task| task.join().unwrap());
-    (0..SERVERS).for_each(|server| group.restart(server));
-    let commits = || Some(group.leader(None)).filter(|leader| group.commits(*leader));
-    let leader = (0..3).find_map(|_| commits()).expect("no leader commits after the faults");
+    for task in operators.into_iter().chain([reader]) {
+        task.join().unwrap();
+    }
+
+    // After a restart of all servers, the new voters must commit and confirm reads.
+    for server in 0..SERVERS {
+        group.restart(server);
+    }
+    let leader = find_working_leader(&group);
     let voters = group.raft(leader).inspect(|node| node.members().voters);
     assert_eq!(voters.iter().collect::<Vec<_>>(), [2, 3, 4].map(id), "the voters in the end");
     assert!(group.raft(leader).read_index(COMMIT_TIMEOUT).is_ok(), "a read is not confirmed");
     group.cluster.end();
+}
+
+/// Returns a leader that commits an entry. The first leaders after a restart may still be deposed.
+fn find_working_leader(group: &Group) -> usize {
+    for _ in 0..3 {
+        let leader = group.leader();
+        if group.try_commit(leader) {
+            return leader;
+        }
+    }
+    panic!("no leader commits after the faults");
 }
 
 #[test]

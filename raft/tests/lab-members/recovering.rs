@@ -2,6 +2,9 @@
 //!
 //! Such a server replies and stores entries like any other, but it counts towards no majority until
 //! its recovery is complete (`recovery.rs` in raft/core).
+//!
+//! A `Group` begins with the servers 0 to 2 as voters, and has 3 and 4 as spares. A spare joins as
+//! a learner, which gets the log but has no vote until it is promoted.
 
 use std::time::Duration;
 
@@ -11,18 +14,19 @@ use raft::consensus::{ChangeRejected, Past, Rules};
 use raft::{Change, Tuning};
 use tester::{assert_eq, lab_test};
 
-use crate::group::{COMMIT_TIMEOUT, Group, add, calm, id};
+use crate::group::{COMMIT_TIMEOUT, Group, add_learner, id, other_voters, without_pauses};
 
 /// A recovery takes at least the maximum election timeout, which these tests set to this value.
-const RECOVERY: Duration = Duration::from_millis(1500);
+const RECOVERY_TIME: Duration = Duration::from_millis(1500);
 
-/// A group without check-quorum, so that its leader stays in office when it lacks a majority.
+/// Starts a group without check-quorum, so that its leader stays in office when it lacks a
+/// majority. Returns the group and that leader.
 fn start(title: &str) -> (Group, usize) {
     let rules = Rules { pre_vote: true, check_quorum: false, recovery: true };
     let mut tuning = Tuning { rules, ..Tuning::default() };
-    tuning.timing.election_max = RECOVERY.as_millis() as u64;
+    tuning.timing.election_max = RECOVERY_TIME.as_millis() as u64;
     let group = Group::with_tuning(title, tuning);
-    let leader = group.leader(None);
+    let leader = group.leader();
     group.commit(leader);
     (group, leader)
 }
@@ -35,32 +39,38 @@ fn lose_disk(group: &Group, server: usize) {
     servers.start_server(server);
 }
 
-fn past(group: &Group, server: usize) -> Past {
+/// Whether a server is still recovering, or is a full member.
+fn recovery_state(group: &Group, server: usize) -> Past {
     group.raft(server).inspect(|node| node.past())
 }
 
 /// Wipes a server's disk, and returns when it has the whole log again but is still recovering.
 fn begin_recovery(group: &Group, server: usize) {
     lose_disk(group, server);
-    group.connect(server, true);
-    group.catches_up(server, "which lost its disk");
-    assert_eq!(past(group, server), Past::Recovering, "S{server} has just lost its disk");
+    group.connect(server);
+    group.assert_catches_up(server, "which lost its disk");
+    assert_eq!(recovery_state(group, server), Past::Recovering, "S{server} has just lost its disk");
 }
 
 #[track_caller]
 fn assert_recovers(group: &Group, server: usize) {
-    sleep(2 * RECOVERY);
-    assert_eq!(past(group, server), Past::Member, "S{server} should have completed its recovery");
+    sleep(2 * RECOVERY_TIME);
+    assert_eq!(
+        recovery_state(group, server),
+        Past::Member,
+        "S{server} should have completed its recovery"
+    );
 }
 
 /// The removal would leave the leader and the recovering server. They could not commit the change,
 /// and a recovery does not complete during a change, so the group would stall for good.
 #[test]
 fn a_recovering_voter_does_not_allow_a_removal() {
-    lab_test!(calm(), || {
+    lab_test!(without_pauses(), || {
         let (group, leader) = start("Test: a removal during a recovery");
-        let [wiped, healthy] = [1, 2].map(|after| (leader + after) % 3);
+        let [wiped, healthy] = other_voters(leader);
         begin_recovery(&group, wiped);
+
         let remove =
             || group.raft(leader).change_members(&Change::Remove(id(healthy)), COMMIT_TIMEOUT);
         assert_eq!(
@@ -69,6 +79,7 @@ fn a_recovering_voter_does_not_allow_a_removal() {
             "the removal of S{healthy} does not fail with NoMajority, although S{wiped}, one of \
              the two remaining voters, is recovering"
         );
+
         assert_recovers(&group, wiped);
         assert_eq!(
             remove(),
@@ -80,19 +91,22 @@ fn a_recovering_voter_does_not_allow_a_removal() {
     });
 }
 
+/// A new voter that cannot vote yet would only make majorities harder to reach.
 #[test]
 fn a_recovering_learner_is_not_promoted() {
-    lab_test!(calm(), || {
+    lab_test!(without_pauses(), || {
         let (group, leader) = start("Test: a promotion during a recovery");
-        group.change(&add(3));
+        group.change(&add_learner(3));
         assert_recovers(&group, 3); // a new server cannot be told from one that lost its disk
         begin_recovery(&group, 3);
+
         let promote = || group.raft(leader).change_members(&Change::Promote(id(3)), COMMIT_TIMEOUT);
         assert_eq!(
             promote(),
             Err(ChangeRejected::Behind { id: id(3), entries: 0 }.into()),
             "the wrong answer to the promotion of S3, which has the whole log but is recovering"
         );
+
         assert_recovers(&group, 3);
         assert_eq!(promote(), Ok(()), "S3 has recovered, but its promotion still fails");
         group.cluster.end();
@@ -102,12 +116,13 @@ fn a_recovering_learner_is_not_promoted() {
 /// An operator who replaces a faulty machine need not wait for its recovery.
 #[test]
 fn a_recovering_voter_can_be_replaced() {
-    lab_test!(calm(), || {
+    lab_test!(without_pauses(), || {
         let (group, leader) = start("Test: a recovering voter is replaced");
         let wiped = (leader + 1) % 3;
-        group.change(&add(3));
+        group.change(&add_learner(3));
         assert_recovers(&group, 3);
         begin_recovery(&group, wiped);
+
         for change in [Change::Promote(id(3)), Change::Remove(id(wiped))] {
             let outcome = group.raft(leader).change_members(&change, COMMIT_TIMEOUT);
             assert_eq!(
@@ -127,16 +142,19 @@ fn a_recovering_voter_can_be_replaced() {
 /// two that are out of reach.
 #[test]
 fn a_recovery_waits_for_an_uncommitted_removal() {
-    lab_test!(calm(), || {
+    lab_test!(without_pauses(), || {
         let (group, leader) = start("Test: a recovery during a removal");
         for new in [3, 4] {
-            group.change(&add(new));
+            group.change(&add_learner(new));
             group.change(&Change::Promote(id(new)));
         }
-        let [near, wiped] = [1, 2].map(|after| (leader + after) % 3);
+
+        let [healthy, wiped] = other_voters(leader);
         lose_disk(&group, wiped);
-        sleep(RECOVERY);
-        // The probe needs S3, whose slow link leaves time to cut it off before it has the change.
+        sleep(RECOVERY_TIME);
+
+        // The leader first tests the remaining voters with an entry. That needs S3, whose slow link
+        // then leaves time to cut it off before it acknowledges the change.
         group.set_latency(3, Duration::from_millis(30));
         let raft = group.raft(leader);
         let removal = tester::spawn(move || {
@@ -147,19 +165,23 @@ fn a_recovery_waits_for_an_uncommitted_removal() {
         while !has_appended() && !removal.is_finished() {
             sleep(Duration::from_millis(1));
         }
+
+        // The wiped server returns while the removal cannot be committed.
         let cut = LinkFaults { cut_replies: true, ..LinkFaults::default() };
         let servers = group.cluster.group(0);
         servers.set_link(leader, 3, cut);
-        group.separate(&[leader, near, wiped]);
-        sleep(RECOVERY);
+        group.partition(&[leader, healthy, wiped]);
+        sleep(RECOVERY_TIME);
         assert_eq!(
-            past(&group, wiped),
+            recovery_state(&group, wiped),
             Past::Recovering,
             "S{wiped} is not recovering, although it must not complete its recovery while a \
              membership change is uncommitted"
         );
+
+        // Once the removal is committed, the recovery can complete.
         servers.set_link(leader, 3, LinkFaults::default());
-        group.separate(&[]);
+        group.heal();
         assert_eq!(removal.join().unwrap(), Ok(()));
         assert_recovers(&group, wiped);
         group.cluster.end();
@@ -171,20 +193,22 @@ fn a_recovery_waits_for_an_uncommitted_removal() {
 /// from after the maximum election timeout proves that the leader has not been deposed.
 #[test]
 fn early_confirmations_do_not_complete_a_recovery() {
-    lab_test!(calm(), || {
+    lab_test!(without_pauses(), || {
         let (group, leader) = start("Test: early confirmations of a leader");
-        let [wiped, third] = [1, 2].map(|after| (leader + after) % 3);
+        let [wiped, third] = other_voters(leader);
         begin_recovery(&group, wiped);
-        sleep(RECOVERY / 3);
-        group.connect(third, false);
-        sleep(2 * RECOVERY);
+
+        sleep(RECOVERY_TIME / 3);
+        group.disconnect(third);
+        sleep(2 * RECOVERY_TIME);
         assert_eq!(
-            past(&group, wiped),
+            recovery_state(&group, wiped),
             Past::Recovering,
-            "S{wiped} is no longer recovering, although S{third} last confirmed the leader \
-             before the election timeout had passed"
+            "S{wiped} is no longer recovering, although S{third} last confirmed the leader before \
+             the election timeout had passed"
         );
-        group.connect(third, true);
+
+        group.connect(third);
         assert_recovers(&group, wiped);
         group.cluster.end();
     });

@@ -14,28 +14,36 @@ use raft::types::{Entry, LogPosition, Snapshot};
 use raft::{AppendEntries, ApplyMsg, Index, InstallSnapshot, Options, Raft, Term, Tuning};
 use tester::{assert_eq, lab_test};
 
-use crate::group::{calm, id};
+use crate::group::{id, without_pauses};
 
 /// The snapshot up to this index takes [`SLOW_WRITE`] to write. All other writes are fast.
-const SLOW: u64 = 10;
+const SLOW_INDEX: u64 = 10;
 const SLOW_WRITE: Duration = Duration::from_secs(1);
+/// The term of the leader and of all its entries.
 const TERM: Term = Term::new(1);
+/// Long enough for the follower to handle a request, and much shorter than the slow write.
+const HANDLING_TIME: Duration = Duration::from_millis(50);
 
+/// The content of the snapshot up to `index`.
 fn state_at(index: u64) -> Vec<u8> {
     format!("the state up to {index}").into_bytes()
 }
 
 /// Keeps what is written on a second disk in memory, from which a server can restart.
-struct Disk(Persister);
+struct SlowDisk {
+    content: Persister,
+}
 
-impl Medium for Disk {
+impl Medium for SlowDisk {
     fn write(&self, write: &Write) -> Result<(), WriteError> {
-        let is_slow = write.snapshot.as_ref().is_some_and(|it| *it.data == state_at(SLOW));
+        let is_slow =
+            write.snapshot.as_ref().is_some_and(|snapshot| *snapshot.data == state_at(SLOW_INDEX));
         sleep(if is_slow { SLOW_WRITE } else { Duration::from_millis(1) });
-        self.0.write(write.clone())
+        self.content.write(write.clone())
     }
 }
 
+/// Server 0 of three, with the end through which the test sends it the leader's requests.
 struct Follower {
     raft: Raft,
     _applied: Receiver<ApplyMsg>,
@@ -52,14 +60,17 @@ impl Follower {
     fn start(disk: Persister) -> Follower {
         let records = disk.records().iter().map(|record| Arc::from(&record[..])).collect();
         let content = Content { header: disk.header(), records, snapshot: disk.stored_snapshot() };
-        let persister = Persister::on(Box::new(Disk(disk.clone())), content);
+        let persister = Persister::on(Box::new(SlowDisk { content: disk.clone() }), content);
+
         let network = Network::new();
         let peers = ["0", "1", "2"].map(|name| network.make_end(name).unwrap()).to_vec();
         let mut tuning = Tuning::paper();
         // The test sends no heartbeats.
-        (tuning.timing.election_min, tuning.timing.election_max) = (60_000, 61_000);
+        tuning.timing.election_min = 60_000;
+        tuning.timing.election_max = 61_000;
         let options = Options { peers, me: 0, persister, tuning };
         let (raft, _applied) = Raft::start(options).unwrap_or_else(|error| panic!("{error}"));
+
         network.add_server("follower", Server::new().add(raft.service()));
         let end = network.make_end("leader").unwrap();
         network.connect("leader", "follower").unwrap();
@@ -79,23 +90,24 @@ impl Follower {
             refill: None,
         };
         self.end.call_then::<AppendEntries>(&args, drop);
-        sleep(Duration::from_millis(50));
+        sleep(HANDLING_TIME);
     }
 
     /// Sends the leader's snapshot once. Does not wait for the disk.
     fn install(&self, index: u64) {
-        let (last, data) = (LogPosition { index: Index::new(index), term: TERM }, state_at(index));
+        let last = LogPosition { index: Index::new(index), term: TERM };
+        let data = state_at(index);
         let checksum = crc32fast::hash(&data);
         let snapshot = Snapshot::new(last, Arc::new(data), checksum);
         let args = InstallSnapshotArgs { term: TERM, leader: id(1), snapshot };
         self.end.call_then::<InstallSnapshot>(&args, drop);
-        sleep(Duration::from_millis(50));
+        sleep(HANDLING_TIME);
     }
 
     /// Takes the service's own snapshot. Does not wait for the disk.
     fn take_snapshot(&self, index: u64) {
         self.raft.snapshot(Index::new(index), state_at(index));
-        sleep(Duration::from_millis(50));
+        sleep(HANDLING_TIME);
     }
 
     /// Waits for all writes. The server must then restart from the snapshot up to `index`.
@@ -108,6 +120,7 @@ impl Follower {
             String::from_utf8_lossy(&state_at(index)),
             "an older snapshot has replaced a newer one on the disk"
         );
+
         let restarted = Follower::start(self.disk.copy());
         assert_eq!(restarted.raft.inspect(|node| node.base().index), Index::new(index));
         restarted.raft.kill();
@@ -116,10 +129,10 @@ impl Follower {
 
 #[test]
 fn a_slow_own_snapshot_does_not_replace_the_leaders() {
-    lab_test!(calm(), || {
+    lab_test!(without_pauses(), || {
         let follower = Follower::new();
         follower.append(0, 20);
-        follower.take_snapshot(SLOW);
+        follower.take_snapshot(SLOW_INDEX);
         follower.install(30);
         sleep(SLOW_WRITE);
         follower.install(30); // the leader retries, because the follower may have been busy
@@ -129,10 +142,10 @@ fn a_slow_own_snapshot_does_not_replace_the_leaders() {
 
 #[test]
 fn a_slow_snapshot_of_the_leader_does_not_replace_an_own_one() {
-    lab_test!(calm(), || {
+    lab_test!(without_pauses(), || {
         let follower = Follower::new();
-        follower.install(SLOW);
-        follower.append(SLOW, 20);
+        follower.install(SLOW_INDEX);
+        follower.append(SLOW_INDEX, 20);
         follower.take_snapshot(20);
         follower.assert_restarts_from(20);
     });
@@ -141,10 +154,10 @@ fn a_slow_snapshot_of_the_leader_does_not_replace_an_own_one() {
 /// A service that encodes its snapshots on several tasks may deliver them in any order.
 #[test]
 fn the_newest_own_snapshot_stays() {
-    lab_test!(calm(), || {
+    lab_test!(without_pauses(), || {
         let follower = Follower::new();
         follower.append(0, 20);
-        for index in [SLOW, 18, 15] {
+        for index in [SLOW_INDEX, 18, 15] {
             follower.take_snapshot(index);
         }
         sleep(SLOW_WRITE);
