@@ -1,21 +1,28 @@
-//! Disks that are full for a while.
+//! Disks that are full for a while. A follower without free space cannot store large entries, but
+//! it must keep answering, so that its group keeps its leader and can still serve reads.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use labrpc::{Network, Server};
-use labrt::channel::Receiver;
-use labrt::sim::{self, Config};
 use labrt::{Content, Medium, Persister, Write, WriteError, sleep};
-use raft::{ApplyMsg, Index, Options, Raft, ServerId, Tuning};
+use raft::{Index, Options, Raft, ServerId, Tuning};
+
+use crate::support::{RunningServer, connect_to_peers, simulate};
+
+/// The server whose disk is never full, and which the test makes the leader.
+const LEADER: usize = 2;
 
 /// A disk that has room only for small entries while it is full. A larger write waits.
-struct Limited(Arc<AtomicBool>);
+struct FillableDisk {
+    is_full: Arc<AtomicBool>,
+}
 
-const SMALL: usize = 1000;
+/// The largest write that a full disk still accepts.
+const SMALL_WRITE_BYTES: usize = 1000;
 
-impl Medium for Limited {
+impl Medium for FillableDisk {
     fn write(&self, write: &Write) -> Result<(), WriteError> {
         let bytes: usize = write.append.iter().map(|record| record.len()).sum();
         while !self.has_room_in_log(bytes) {
@@ -25,30 +32,24 @@ impl Medium for Limited {
     }
 
     fn has_room(&self, _bytes: usize) -> bool {
-        !self.0.load(Ordering::Relaxed)
+        !self.is_full.load(Ordering::Relaxed)
     }
 
     fn has_room_in_log(&self, bytes: usize) -> bool {
-        bytes <= SMALL || self.has_room(bytes)
+        bytes <= SMALL_WRITE_BYTES || self.has_room(bytes)
     }
 }
 
 /// Three servers, of which the first two have disks that can be full.
-fn group(network: &Network, is_full: &Arc<AtomicBool>) -> Vec<(Raft, Receiver<ApplyMsg>)> {
+fn start_group(network: &Network, is_full: &Arc<AtomicBool>) -> Vec<RunningServer> {
     let start = |me: usize| {
-        let peers = (0..3).map(|to| {
-            let name = format!("{me} to {to}");
-            let end = network.make_end(&name).unwrap();
-            network.connect(&name, to.to_string()).unwrap();
-            network.enable(&name, true).unwrap();
-            end
-        });
-        let disk = if me < 2 { Arc::clone(is_full) } else { Arc::default() };
-        let persister = Persister::on(Box::new(Limited(disk)), Content::default());
-        let options = Options { peers: peers.collect(), me, persister, tuning: Tuning::default() };
+        let is_full = if me == LEADER { Arc::default() } else { Arc::clone(is_full) };
+        let persister = Persister::on(Box::new(FillableDisk { is_full }), Content::default());
+        let peers = connect_to_peers(network, me, 3);
+        let options = Options { peers, me, persister, tuning: Tuning::default() };
         let (raft, applied) = Raft::start(options).unwrap();
         network.add_server(me.to_string(), Server::new().add(raft.service()));
-        (raft, applied)
+        RunningServer { raft, _applied: applied }
     };
     (0..3).map(start).collect()
 }
@@ -56,34 +57,40 @@ fn group(network: &Network, is_full: &Arc<AtomicBool>) -> Vec<(Raft, Receiver<Ap
 /// A large entry waits until the followers have room for it. Votes, heartbeats and reads do not.
 #[test]
 fn full_followers_vote_and_confirm_reads() {
-    let run = sim::run(Config::new(4), || {
-        let (network, is_full) = (Network::new(), Arc::default());
-        let group = group(&network, &is_full);
-        let last = &group[2].0;
-        while !last.state().is_leader() {
+    simulate(4, || {
+        let network = Network::new();
+        let is_full = Arc::default();
+        let group = start_group(&network, &is_full);
+
+        // Whichever other server is elected hands its leadership over.
+        let leader = &group[LEADER].raft;
+        while !leader.state().is_leader() {
             sleep(Duration::from_millis(50));
-            for (raft, _) in &group[..2] {
-                let _ = raft.transfer_leadership(Some(ServerId::new(2))); // most do not lead
+            for server in &group[..LEADER] {
+                let _ = server.raft.transfer_leadership(Some(ServerId::new(LEADER as u32)));
             }
         }
-        let committed = |at: usize| group[at].0.inspect(|node| node.commit());
-        is_full.store(true, Ordering::Relaxed);
-        let small = last.propose(b"small".to_vec()).unwrap();
-        sleep(Duration::from_secs(1));
-        assert_eq!(committed(0), small.index);
+        let commit_index = |server: usize| group[server].raft.inspect(|node| node.commit());
 
-        let large = last.propose(vec![0; 2 * SMALL]).unwrap();
+        // A small entry still fits on the full disks.
+        is_full.store(true, Ordering::Relaxed);
+        let small = leader.propose(b"small".to_vec()).unwrap();
+        sleep(Duration::from_secs(1));
+        assert_eq!(commit_index(0), small.index);
+
+        // A large one does not. For ten seconds, reads succeed and the leader stays.
+        let large = leader.propose(vec![0; 2 * SMALL_WRITE_BYTES]).unwrap();
         for _ in 0..20 {
             sleep(Duration::from_millis(500));
-            assert_eq!(last.read_index(Duration::from_secs(1)), Ok(small.index));
+            assert_eq!(leader.read_index(Duration::from_secs(1)), Ok(small.index));
         }
-        assert_eq!(last.state().term, large.term, "there was an election");
-        assert_eq!(committed(2), small.index);
+        assert_eq!(leader.state().term, large.term, "there was an election");
+        assert_eq!(commit_index(LEADER), small.index);
 
+        // With free space, it is committed everywhere.
         is_full.store(false, Ordering::Relaxed);
         sleep(Duration::from_secs(1));
-        let all: Vec<Index> = (0..3).map(committed).collect();
+        let all: Vec<Index> = (0..3).map(commit_index).collect();
         assert_eq!(all, [large.index; 3]);
     });
-    run.result.unwrap_or_else(|failure| panic!("{failure}"));
 }
