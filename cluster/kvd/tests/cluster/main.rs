@@ -217,13 +217,13 @@ fn run(plan: &Schedule) -> Result<Outcome, String> {
     let operations = history.len();
     match check_history(&history) {
         Ok(()) if has_enough_answers => Ok(Outcome { occurred, operations, unknown }),
-        Ok(()) => Err(save_failure(&cluster, plan, "too few operations were answered")),
-        Err(problem) => Err(save_failure(&cluster, plan, &problem)),
+        Ok(()) => Err(save_failure(cluster, plan, "too few operations were answered")),
+        Err(problem) => Err(save_failure(cluster, plan, &problem)),
     }
 }
 
 /// Keeps the cluster's files, adds the schedule to them, and returns the report.
-fn save_failure(cluster: &Cluster, plan: &Schedule, problem: &str) -> String {
+fn save_failure(cluster: Cluster, plan: &Schedule, problem: &str) -> String {
     let folder = cluster.rig.folder.keep();
     let file = folder.join("schedule.json");
     std::fs::write(&file, Schedule { fails: problem.to_owned(), ..plan.clone() }.to_json())

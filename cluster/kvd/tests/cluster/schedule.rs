@@ -213,7 +213,8 @@ fn begin_fault(kind: &FaultKind, who: &[usize], cluster: &Cluster) -> bool {
             }
             FaultKind::Pause { .. } => cluster.signal(server, "STOP"),
             FaultKind::SlowDisk { write_us, up_to_us, .. } => {
-                cluster.disturb(server, Disturbance::Slow(write_us, up_to_us));
+                let slow = Disturbance::Slow { min_micros: write_us, max_micros: up_to_us };
+                cluster.disturb(server, slow);
             }
             FaultKind::HangingDisk { .. } => cluster.disturb(server, Disturbance::Hanging(true)),
             FaultKind::FailingDisk { nth, .. } => {
@@ -257,7 +258,9 @@ fn end_fault(fault: &ActiveFault, others: &[ActiveFault], cluster: &Cluster) {
     for &server in &fault.who {
         match fault.kind {
             FaultKind::Pause { .. } => cluster.signal(server, "CONT"),
-            FaultKind::SlowDisk { .. } => cluster.disturb(server, Disturbance::Slow(0, 0)),
+            FaultKind::SlowDisk { .. } => {
+                cluster.disturb(server, Disturbance::Slow { min_micros: 0, max_micros: 0 });
+            }
             FaultKind::HangingDisk { .. } => cluster.disturb(server, Disturbance::Hanging(false)),
             FaultKind::FailingDisk { .. } => {
                 // The server has stopped by itself, or has not reached the write that was to fail.

@@ -77,7 +77,7 @@ fn run(program: &str, words: &[&str]) -> Option<String> {
 }
 
 /// `redis-cli`, `curl` and `etcdctl` each get access with the certificate or the token, and are
-/// refused without both.
+/// refused if they have neither.
 #[test]
 fn tools_connect_with_tls() {
     let cluster = Cluster::start_secure(3);

@@ -40,7 +40,7 @@ pub(super) enum Form {
     Number,
     /// Whether the condition held.
     Condition,
-    /// `string`, or `empty_page` if the key is absent.
+    /// `string`, or `none` if the key is absent.
     Type,
     /// The keys that match a pattern.
     Keys(Vec<u8>),

@@ -63,7 +63,7 @@ async fn check_common_calls(mut client: Client) -> Result<()> {
     Ok(())
 }
 
-/// Writes numbered keys and prints each outcome, at least 200 latencies and until `$STOP` exists.
+/// Writes numbered keys and prints each outcome, at least 200 times and until `$STOP` exists.
 async fn count(mut client: Client) -> Result<()> {
     let run = std::env::var("RUN")?;
     let stop = std::env::var("STOP")?;
