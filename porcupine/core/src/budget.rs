@@ -1,4 +1,8 @@
 //! Limits on the steps, memory and time of a check.
+//!
+//! A check can take exponential time, so the user bounds it with a [`Budget`]. Each partition of
+//! the history gets a [`Meter`], to which the search reports its work. When the meter returns a
+//! [`Limit`], the search ends and the verdict is unknown.
 
 use std::cell::Cell;
 use std::fmt;
@@ -51,8 +55,11 @@ impl fmt::Debug for Budget<'_> {
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limit {
+    /// [`Budget::steps`] is used up.
     Steps,
+    /// [`Budget::memory`] is exceeded.
     Memory,
+    /// [`Budget::stop`] returned `true`.
     Stopped,
     /// The model answered [`Step::Interrupted`](crate::Step::Interrupted).
     Interrupted,
@@ -73,31 +80,36 @@ impl fmt::Display for Limit {
 }
 
 /// The number of steps between two checks of the memory and of [`Budget::stop`].
-const INTERVAL: u64 = 512;
+const POLL_INTERVAL: u64 = 512;
 
 /// Counts the steps spent on one partition, and enforces its limits.
 #[derive(Clone)]
 pub(crate) struct Meter<'a> {
     stop: Option<&'a (dyn Fn() -> bool + Sync)>,
     steps: Cell<u64>,
-    most_steps: u64,
-    memory: usize,
-    /// How many more bytes of new states the search may create.
-    copies_left: Cell<usize>,
+    max_steps: u64,
+    /// The number of bytes that may be in use at one time.
+    max_memory: usize,
+    /// How many more bytes of new states the search may create, or `usize::MAX` for no limit.
+    state_bytes_left: Cell<usize>,
 }
 
 impl<'a> Meter<'a> {
     /// Creates a meter for a partition on which earlier searches have already taken `spent` steps.
-    pub(crate) fn new(budget: &Budget<'a>, memory: usize, spent: u64) -> Self {
-        let most_steps = budget.steps.unwrap_or(u64::MAX);
-        let copies_left = Cell::new(usize::MAX);
-        Meter { stop: budget.stop, steps: Cell::new(spent), most_steps, memory, copies_left }
+    pub(crate) fn new(budget: &Budget<'a>, max_memory: usize, spent: u64) -> Self {
+        Meter {
+            stop: budget.stop,
+            steps: Cell::new(spent),
+            max_steps: budget.steps.unwrap_or(u64::MAX),
+            max_memory,
+            state_bytes_left: Cell::new(usize::MAX),
+        }
     }
 
     /// The same limits, with at most `steps` further steps and `bytes` of new states.
     pub(crate) fn with_at_most(&self, steps: u64, bytes: usize) -> Self {
-        let most_steps = self.most_steps.min(self.steps().saturating_add(steps));
-        Meter { most_steps, copies_left: Cell::new(bytes), ..self.clone() }
+        let max_steps = self.max_steps.min(self.steps().saturating_add(steps));
+        Meter { max_steps, state_bytes_left: Cell::new(bytes), ..self.clone() }
     }
 
     pub(crate) fn steps(&self) -> u64 {
@@ -106,32 +118,38 @@ impl<'a> Meter<'a> {
 
     /// Counts steps, and periodically calls `memory` to get the current memory use in bytes.
     #[inline]
-    pub(crate) fn count(&self, more: u64, memory: impl FnOnce() -> usize) -> Result<(), Limit> {
+    pub(crate) fn count(
+        &self,
+        new_steps: u64,
+        memory: impl FnOnce() -> usize,
+    ) -> Result<(), Limit> {
         let before = self.steps.get();
-        let steps = before.saturating_add(more);
+        let steps = before.saturating_add(new_steps);
         self.steps.set(steps);
-        if steps >= self.most_steps {
+        if steps >= self.max_steps {
             return Err(Limit::Steps);
         }
-        if steps / INTERVAL != before / INTERVAL {
-            self.hold(memory())?;
-            self.before_model()?;
+        if steps / POLL_INTERVAL != before / POLL_INTERVAL {
+            self.check_memory(memory())?;
+            self.poll_stop()?;
         }
         Ok(())
     }
 
-    /// Counts the bytes of a new state.
+    /// Counts the bytes of a new state. This limits the time spent on copying rather than the
+    /// memory in use, so the error is [`Limit::Steps`].
     #[inline]
-    pub(crate) fn copy(&self, bytes: usize) -> Result<(), Limit> {
-        if self.copies_left.get() != usize::MAX {
-            self.copies_left.set(self.copies_left.get().checked_sub(bytes).ok_or(Limit::Steps)?);
+    pub(crate) fn count_state_bytes(&self, bytes: usize) -> Result<(), Limit> {
+        let bytes_left = self.state_bytes_left.get();
+        if bytes_left != usize::MAX {
+            self.state_bytes_left.set(bytes_left.checked_sub(bytes).ok_or(Limit::Steps)?);
         }
         Ok(())
     }
 
     /// Polls [`Budget::stop`] before a step of the model, which may be slow.
     #[inline]
-    pub(crate) fn before_model(&self) -> Result<(), Limit> {
+    pub(crate) fn poll_stop(&self) -> Result<(), Limit> {
         match self.stop {
             Some(stop) if stop() => Err(Limit::Stopped),
             _ => Ok(()),
@@ -140,7 +158,7 @@ impl<'a> Meter<'a> {
 
     /// Fails if `bytes` exceeds the memory limit.
     #[inline]
-    pub(crate) fn hold(&self, bytes: usize) -> Result<(), Limit> {
-        if bytes > self.memory { Err(Limit::Memory) } else { Ok(()) }
+    pub(crate) fn check_memory(&self, bytes: usize) -> Result<(), Limit> {
+        if bytes > self.max_memory { Err(Limit::Memory) } else { Ok(()) }
     }
 }

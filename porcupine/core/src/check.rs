@@ -1,13 +1,19 @@
 //! Checks all partitions of a history, on one or several threads, and combines their verdicts.
+//!
+//! A *partition* holds the operations on one independent part of the object, such as a key. Each
+//! becomes a [`Task`] of the search. The *width* of a search is the number of candidate orders that
+//! it keeps. A narrow search is cheap but may be inconclusive, so the check proceeds in rounds of
+//! growing width, until every partition is decided or the budget runs out.
 
+use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::budget::{Budget, Limit};
 use crate::history::{Event, HistoryError, Operation, operations_from_events};
 use crate::model::Model;
-use crate::progress::{Progress, Share};
-use crate::search::{Detail, Ending, Found, Method, Solve, Task};
-use crate::split::{History, Times, split};
+use crate::progress::{PartitionProgress, Progress};
+use crate::search::{Detail, Ending, Method, Outcome, Solve, Task};
+use crate::split::{Times, TimesOf, split};
 use crate::timeline::Timeline;
 
 /// The options of a check.
@@ -94,10 +100,10 @@ pub struct Stuck {
 impl Report {
     /// The overall verdict: illegal if any partition is, otherwise unknown if any is, otherwise ok.
     pub fn verdict(&self) -> Verdict {
-        let is = |verdict| self.partitions.iter().any(|part| part.verdict == verdict);
-        if is(Verdict::Illegal) {
+        let any_is = |verdict| self.partitions.iter().any(|part| part.verdict == verdict);
+        if any_is(Verdict::Illegal) {
             Verdict::Illegal
-        } else if is(Verdict::Unknown) {
+        } else if any_is(Verdict::Unknown) {
             Verdict::Unknown
         } else {
             Verdict::Ok
@@ -140,7 +146,7 @@ pub fn check_operations<M: Model>(
     history: &[Operation<M::Input, M::Output>],
     options: &Options<'_>,
 ) -> Result<Report, HistoryError> {
-    check(model, history, options, Detail::Place)
+    check(model, history, options, Detail::StuckEvent)
 }
 
 /// Like [`check_operations`], but checks all partitions, and lists the operations of each.
@@ -170,7 +176,7 @@ pub fn check_events<M: Model>(
     events: impl IntoIterator<Item = Event<M::Input, M::Output>>,
     options: &Options<'_>,
 ) -> Result<Report, HistoryError> {
-    check(model, &operations_from_events(events)?, options, Detail::Place)
+    check(model, &operations_from_events(events)?, options, Detail::StuckEvent)
 }
 
 /// [`check_operations_verbose`] for calls and returns in the order in which they happened.
@@ -184,149 +190,193 @@ pub fn check_events_verbose<M: Model>(
     check(model, &operations_from_events(events)?, options, Detail::Orders)
 }
 
+/// Checks `history`, and reports as much as `detail` asks for. All public checks call this one.
 pub(crate) fn check<M: Model>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],
     options: &Options<'_>,
     detail: Detail,
 ) -> Result<Report, HistoryError> {
-    let verbose = detail >= Detail::Partitions;
     let informed = model.informed(history);
     let model = informed.as_ref().unwrap_or(model);
     let timelines = split(model, history)?;
     if let Some(progress) = options.progress {
         progress.begin(timelines.iter().map(|timeline| timeline.events.len()).sum());
     }
-    let task = |timeline| {
-        let share = Share::new(options.progress);
-        Task {
+
+    let tasks: Vec<Task<'_, M>> = timelines
+        .iter()
+        .map(|timeline| Task {
             model,
             history,
             timeline,
             budget: options.budget,
             method: options.method,
             detail,
-            share,
-        }
-    };
-    let tasks: Vec<Task<'_, M>> = timelines.iter().map(task).collect();
+            progress: PartitionProgress::new(options.progress),
+        })
+        .collect();
     let tasks: Vec<&dyn Solve> = tasks.iter().map(|task| task as &dyn Solve).collect();
+    let outcomes = Scheduler::solve_all(&tasks, options, detail);
+
+    let times_of = |entry: usize| Times::of(&history[entry]);
     let mut partitions = Vec::with_capacity(timelines.len());
-    for (timeline, found) in timelines.iter().zip(solve(&tasks, options, verbose)) {
-        let Some(found) = found else { continue };
-        if let Ending::WrongHint { operation, hint } = found.ending {
+    for (timeline, outcome) in timelines.iter().zip(outcomes) {
+        let Some(outcome) = outcome else { continue };
+        if let Ending::WrongHint { operation, hint } = outcome.ending {
             let entry = timeline.operations[operation as usize] as usize;
             let recorded = &history[entry];
             let operation = model.describe_operation(&recorded.input, recorded.output());
             let model = std::any::type_name::<M>();
             return Err(HistoryError::WrongHint { entry, operation, model, hint });
         }
-        partitions.push(report(timeline, found, &|entry| Times::of(&history[entry]), verbose));
+        partitions.push(partition_report(timeline, outcome, &times_of, detail));
     }
     Ok(Report { partitions })
 }
 
-/// Returns the result for each partition. The plain check leaves out partitions that it did not
-/// need to decide.
-///
-/// This is iterative widening: every partition first gets a narrow search, then the undecided ones
-/// a wider one, and so on. An easy violation thus ends the check, however hard the rest is.
-fn solve(tasks: &[&dyn Solve], options: &Options<'_>, verbose: bool) -> Vec<Option<Found>> {
-    let mut found: Vec<Option<Found>> = tasks.iter().map(|_| None).collect();
-    let mut left: Vec<usize> = (0..tasks.len()).collect();
-    left.sort_by_key(|at| tasks[*at].timeline().operations.len());
-    for width in options.method.widths() {
-        if left.is_empty() || solve_round(tasks, &left, width, options, verbose, &mut found) {
-            break;
-        }
-        left.retain(|at| found[*at].as_ref().is_some_and(Found::is_narrow));
-    }
-    for found in found.iter_mut().filter(|found| found.as_ref().is_none_or(Found::is_narrow)) {
-        let stopped = Found { ending: Ending::Limit(Limit::Stopped), steps: 0 };
-        *found = verbose.then_some(stopped);
-    }
-    found
+/// Runs the searches of all partitions, in rounds of growing width.
+struct Scheduler<'a> {
+    /// One task for each partition.
+    tasks: &'a [&'a dyn Solve],
+    options: &'a Options<'a>,
+    detail: Detail,
+    /// The outcome of each task's latest search, or `None` before its first.
+    outcomes: Vec<Option<Outcome>>,
+    /// The indexes of the tasks that need another search, smallest partition first.
+    queue: Vec<usize>,
 }
 
-/// Searches the partitions in `left`. Returns whether one of them ends the check.
-///
-/// Each thread takes the next partition until none is left or one is found that ends the check. The
-/// results of later partitions are dropped, so that the report does not depend on the number of
-/// threads.
+/// The outcome for the task at one position of [`Scheduler::queue`].
+struct Searched {
+    position: usize,
+    outcome: Outcome,
+}
+
+impl<'a> Scheduler<'a> {
+    /// Returns the outcome of each task, or `None` if the check did not need to decide it.
+    ///
+    /// Every partition first gets a narrow search, then the undecided ones a wider one, and so on.
+    /// An easy violation thus ends the check, however hard the rest is.
+    fn solve_all(
+        tasks: &'a [&'a dyn Solve],
+        options: &'a Options<'a>,
+        detail: Detail,
+    ) -> Vec<Option<Outcome>> {
+        let outcomes = tasks.iter().map(|_| None).collect();
+        let mut queue: Vec<usize> = (0..tasks.len()).collect();
+        queue.sort_by_key(|task| tasks[*task].timeline().operations.len());
+
+        let mut scheduler = Scheduler { tasks, options, detail, outcomes, queue };
+        for width in options.method.widths() {
+            if scheduler.queue.is_empty() || scheduler.run_round(width).is_break() {
+                break;
+            }
+        }
+
+        // If the check ended early, a report that lists all partitions shows the rest as stopped.
+        for outcome in &mut scheduler.outcomes {
+            if outcome.as_ref().is_none_or(Outcome::is_inconclusive) {
+                let stopped = Outcome { ending: Ending::Limit(Limit::Stopped), steps: 0 };
+                *outcome = detail.lists_all_partitions().then_some(stopped);
+            }
+        }
+        scheduler.outcomes
+    }
+
+    /// Searches the queued partitions, and leaves the inconclusive ones in the queue.
+    ///
+    /// Breaks if an outcome ends the check. The outcomes of later partitions are then dropped, so
+    /// that the report does not depend on the number of threads.
+    fn run_round(&mut self, width: usize) -> ControlFlow<()> {
+        let threads = self.options.threads.clamp(1, self.queue.len().max(1));
+        let all_memory = self.options.budget.memory.unwrap_or(usize::MAX);
+        let mut searched = self.search_queue(threads, width, all_memory / threads);
+        searched.sort_by_key(|searched| searched.position);
+
+        for Searched { position, mut outcome } in searched {
+            let task = self.queue[position];
+            if threads > 1 && matches!(outcome.ending, Ending::Limit(Limit::Memory)) {
+                // One thread's share was too little, but now the partition has the memory to
+                // itself.
+                outcome = self.search(task, width, all_memory);
+            }
+            let ends_check = self.ends_check(&outcome);
+            self.outcomes[task] = Some(outcome);
+            if ends_check {
+                return ControlFlow::Break(());
+            }
+        }
+
+        self.queue
+            .retain(|task| self.outcomes[*task].as_ref().is_some_and(Outcome::is_inconclusive));
+        ControlFlow::Continue(())
+    }
+
+    /// Lets each thread take the next queued partition, until none is left or one ends the check.
+    fn search_queue(&self, threads: usize, width: usize, memory_each: usize) -> Vec<Searched> {
+        let next_position = AtomicUsize::new(0);
+        let last_needed = AtomicUsize::new(usize::MAX);
+        collect_from_threads(threads, || {
+            let mut searched = Vec::new();
+            loop {
+                let position = next_position.fetch_add(1, Ordering::Relaxed);
+                if position >= self.queue.len() || position > last_needed.load(Ordering::Relaxed) {
+                    return searched;
+                }
+                let outcome = self.search(self.queue[position], width, memory_each);
+                if self.ends_check(&outcome) {
+                    last_needed.fetch_min(position, Ordering::Relaxed);
+                }
+                searched.push(Searched { position, outcome });
+            }
+        })
+    }
+
+    /// Searches one partition. The steps of its earlier rounds count against the budget.
+    fn search(&self, task: usize, width: usize, memory: usize) -> Outcome {
+        let spent = self.outcomes[task].as_ref().map_or(0, |outcome| outcome.steps);
+        self.tasks[task].solve(width, spent, memory)
+    }
+
+    /// Whether the remaining partitions are skipped after this outcome.
+    fn ends_check(&self, outcome: &Outcome) -> bool {
+        match outcome.ending {
+            Ending::Stuck { .. } => !self.detail.lists_all_partitions(),
+            Ending::WrongHint { .. } | Ending::Limit(Limit::Stopped) => true,
+            _ => false,
+        }
+    }
+}
+
+/// Runs `work` on `threads` threads, including the current one, and concatenates the results.
 #[expect(
     clippy::disallowed_methods,
     reason = "only with Options::threads > 1, which nobody asks for inside a simulation"
 )]
-fn solve_round(
-    tasks: &[&dyn Solve],
-    left: &[usize],
-    width: usize,
-    options: &Options<'_>,
-    verbose: bool,
-    found: &mut [Option<Found>],
-) -> bool {
-    let threads = options.threads.clamp(1, left.len().max(1));
-    let all_memory = options.budget.memory.unwrap_or(usize::MAX);
-    let spent = |at: &usize| found[*at].as_ref().map_or(0, |found| found.steps);
-    let spent: Vec<u64> = left.iter().map(spent).collect();
-    let solve = |place: usize, memory| tasks[left[place]].solve(width, spent[place], memory);
-    let ends = |found: &Found| match found.ending {
-        Ending::Stuck { .. } => !verbose,
-        Ending::WrongHint { .. } | Ending::Limit(Limit::Stopped) => true,
-        _ => false,
-    };
-    let next = AtomicUsize::new(0);
-    let last = AtomicUsize::new(usize::MAX);
-    let work = || {
-        let mut done = Vec::new();
-        loop {
-            let place = next.fetch_add(1, Ordering::Relaxed);
-            if place >= left.len() || place > last.load(Ordering::Relaxed) {
-                return done;
-            }
-            let one = solve(place, all_memory / threads);
-            if ends(&one) {
-                last.fetch_min(place, Ordering::Relaxed);
-            }
-            done.push((place, one));
-        }
-    };
-    let mut done = if threads == 1 {
-        work()
-    } else {
-        std::thread::scope(|scope| {
-            let others: Vec<_> = (1..threads).map(|_| scope.spawn(work)).collect();
-            let mut done = work();
-            for thread in others {
-                // If the model panicked, so does this thread.
-                done.extend(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
-            }
-            done
-        })
-    };
-    done.sort_by_key(|(place, _)| *place);
-    for (place, mut one) in done {
-        if threads > 1 && matches!(one.ending, Ending::Limit(Limit::Memory)) {
-            one = solve(place, all_memory); // alone
-        }
-        let enough = ends(&one);
-        found[left[place]] = Some(one);
-        if enough {
-            return true;
-        }
+fn collect_from_threads<T: Send>(threads: usize, work: impl Fn() -> Vec<T> + Sync) -> Vec<T> {
+    if threads == 1 {
+        return work();
     }
-    false
+    std::thread::scope(|scope| {
+        let others: Vec<_> = (1..threads).map(|_| scope.spawn(&work)).collect();
+        let mut results = work();
+        for thread in others {
+            // If the model panicked, so does this thread.
+            results.extend(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+        }
+        results
+    })
 }
 
-fn report(
+/// Converts an outcome, which numbers operations within the partition, into a report, which uses
+/// indexes into the history.
+fn partition_report(
     timeline: &Timeline,
-    found: Found,
-    history: History<'_>,
-    verbose: bool,
+    outcome: Outcome,
+    times_of: TimesOf<'_>,
+    detail: Detail,
 ) -> PartitionReport {
-    let positions = |order: Vec<u32>| {
-        order.iter().map(|at| timeline.operations[*at as usize] as usize).collect()
-    };
     let mut report = PartitionReport {
         name: timeline.name.clone(),
         verdict: Verdict::Ok,
@@ -334,32 +384,32 @@ fn report(
         stuck: None,
         operations: Vec::new(),
         linearizations: Vec::new(),
-        steps: found.steps,
+        steps: outcome.steps,
     };
-    if verbose {
-        report.operations = timeline.operations.iter().map(|index| *index as usize).collect();
+    if detail.lists_all_partitions() {
+        report.operations = timeline.operations.iter().map(|entry| *entry as usize).collect();
     }
-    match found.ending {
-        Ending::Order(order) if order.is_empty() => {}
-        Ending::Order(order) => report.linearizations.push(positions(order)),
+
+    let to_history_indexes = |order: Vec<u32>| {
+        order.iter().map(|operation| timeline.operations[*operation as usize] as usize).collect()
+    };
+    match outcome.ending {
+        Ending::Linearizable(order) if order.is_empty() => {}
+        Ending::Linearizable(order) => report.linearizations.push(to_history_indexes(order)),
         Ending::Stuck { event, partial } => {
             let event = timeline.events[event];
             let operation = timeline.operations[event.operation()] as usize;
-            let time = if event.is_return() {
-                history(operation).returned.expect("it has a return event")
-            } else {
-                history(operation).call
-            };
+            let time = times_of(operation).time_of(event);
             report.verdict = Verdict::Illegal;
             report.stuck = Some(Stuck { operation, at_return: event.is_return(), time });
-            report.linearizations = partial.into_iter().map(positions).collect();
+            report.linearizations = partial.into_iter().map(to_history_indexes).collect();
         }
         Ending::Limit(limit) => {
             report.verdict = Verdict::Unknown;
             report.limit = Some(limit);
         }
-        // Neither case can occur here.
-        Ending::Narrow | Ending::WrongHint { .. } => report.verdict = Verdict::Unknown,
+        // Neither occurs here: the scheduler replaces the first, and `check` fails on the second.
+        Ending::Inconclusive | Ending::WrongHint { .. } => report.verdict = Verdict::Unknown,
     }
     report
 }

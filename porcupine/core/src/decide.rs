@@ -30,11 +30,30 @@ impl<I, O> Interval<'_, I, O> {
     pub const NEVER: u32 = u32::MAX;
 }
 
+/// The reason why a built-in decision procedure does not accept a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NotAccepted {
+    /// The partition is certainly not linearizable.
+    Illegal,
+    /// The procedure does not apply, or has used up its budget. The search must decide.
+    Undecided,
+}
+
+/// Converts the result of a built-in procedure into that of
+/// [`Model::decide`](crate::Model::decide).
+pub(crate) fn to_decision(result: Result<(), NotAccepted>) -> Option<bool> {
+    match result {
+        Ok(()) => Some(true),
+        Err(NotAccepted::Illegal) => Some(false),
+        Err(NotAccepted::Undecided) => None,
+    }
+}
+
 /// Returns the input and the output of the operation at a position in the partition.
 pub(crate) type Recorded<'a, I, O> = dyn Fn(usize) -> (&'a I, Option<&'a O>) + 'a;
 
 /// The approximate number of bytes that a decision procedure needs for each operation.
-const BYTES: usize = 200;
+const BYTES_PER_OPERATION: usize = 200;
 
 /// The operations of one partition of a history.
 ///
@@ -78,12 +97,18 @@ impl<'a, I, O> Partition<'a, I, O> {
         self.meter.count(steps as u64, || 0).ok()
     }
 
+    /// [`Partition::count`] for the built-in procedures, which return a `Result`.
+    #[inline]
+    pub(crate) fn charge(&self, steps: usize) -> Result<(), NotAccepted> {
+        self.meter.count(steps as u64, || 0).map_err(|_| NotAccepted::Undecided)
+    }
+
     /// Checks that the procedure may use this many bytes. Returns `None` if it may not; the
     /// procedure must then return `None`, too. Call it if memory grows faster than the number of
     /// operations.
     pub fn hold(&self, bytes: usize) -> Option<()> {
-        let own = self.timeline.operations.len().saturating_mul(BYTES);
-        self.meter.hold(own.saturating_add(bytes)).ok()
+        let base_bytes = self.timeline.operations.len().saturating_mul(BYTES_PER_OPERATION);
+        self.meter.check_memory(base_bytes.saturating_add(bytes)).ok()
     }
 
     /// The number of calls and returns. Every position is smaller.
@@ -101,11 +126,10 @@ impl<'a, I, O> Partition<'a, I, O> {
     /// The operations that were called. `None` if the budget is used up, or if the partition has
     /// [links](Partition::linked_intervals).
     pub fn intervals(&self) -> Option<Vec<Interval<'a, I, O>>> {
-        self.timeline
-            .after
-            .is_empty()
-            .then(|| self.called())?
-            .map(|all| all.into_iter().flatten().collect())
+        if self.timeline.has_links() {
+            return None;
+        }
+        Some(self.called()?.into_iter().flatten().collect())
     }
 
     /// The operations that were called, in the order of [`Interval::call`], each with its link.
@@ -118,17 +142,22 @@ impl<'a, I, O> Partition<'a, I, O> {
     #[expect(clippy::type_complexity, reason = "a list of pairs")]
     pub fn linked_intervals(&self) -> Option<Vec<(Interval<'a, I, O>, Option<usize>)>> {
         let mut called = self.called()?;
-        let (mut linked, mut index) = (Vec::new(), vec![0; called.len()]);
+        let mut linked = Vec::new();
+        let mut linked_index = vec![0; called.len()];
         for event in self.timeline.events[..self.events].iter().filter(|event| !event.is_return()) {
             let operation = event.operation();
-            index[operation] = linked.len();
-            let link = self.timeline.before(operation).map(|before| index[before as usize]);
+            linked_index[operation] = linked.len();
+            let link = self
+                .timeline
+                .predecessor(operation)
+                .map(|predecessor| linked_index[predecessor as usize]);
             linked.push((called[operation].take()?, link));
         }
         Some(linked)
     }
 
-    /// The interval of each operation, if it was called.
+    /// The interval of each operation, with a gap for those that were not called within the prefix.
+    /// Returns `None` if the budget is used up.
     fn called(&self) -> Option<Vec<Option<Interval<'a, I, O>>>> {
         let mut intervals: Vec<Option<Interval<'a, I, O>>> = Vec::new();
         intervals.resize_with(self.timeline.operations.len(), || None);
@@ -141,8 +170,8 @@ impl<'a, I, O> Partition<'a, I, O> {
                     interval.end = position;
                     interval.output = answer;
                 }
-                none => {
-                    *none =
+                vacant => {
+                    *vacant =
                         Some(Interval { input, output: None, answer, call: position, end: NONE });
                 }
             }
@@ -157,10 +186,15 @@ impl<'a, I, O> Partition<'a, I, O> {
         operations: &[(J, Option<P>)],
         procedure: impl FnOnce(&Partition<'_, J, P>) -> Option<bool>,
     ) -> Option<bool> {
-        let recorded = |at: usize| (&operations[at].0, operations[at].1.as_ref());
         let Partition { timeline, events, meter, .. } = *self;
-        let fits = operations.len() == timeline.operations.len();
-        fits.then(|| procedure(&Partition { recorded: &recorded, timeline, events, meter }))?
+        if operations.len() != timeline.operations.len() {
+            return None;
+        }
+        let recorded = |operation: usize| {
+            let (input, output) = &operations[operation];
+            (input, output.as_ref())
+        };
+        procedure(&Partition { recorded: &recorded, timeline, events, meter })
     }
 
     /// Calls a decision procedure whose input type is a part of this one. Use it in a model that
@@ -170,8 +204,8 @@ impl<'a, I, O> Partition<'a, I, O> {
         part: impl Fn(&I) -> &J,
         procedure: impl FnOnce(&Partition<'_, J, O>) -> R,
     ) -> R {
-        let recorded = |at: usize| {
-            let (input, output) = (self.recorded)(at);
+        let recorded = |operation: usize| {
+            let (input, output) = (self.recorded)(operation);
             (part(input), output)
         };
         let Partition { timeline, events, meter, .. } = *self;

@@ -1,6 +1,9 @@
 //! The observations of clients: operations with the times of call and return.
+//!
+//! A *history* is a list of [`Operation`]s. If you have no times, but only the order in which calls
+//! and returns happened, record [`Event`]s and convert them with [`operations_from_events`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// One operation, as its client observed it.
@@ -100,18 +103,18 @@ pub fn operations_from_events<I, O>(
     events: impl IntoIterator<Item = Event<I, O>>,
 ) -> Result<Vec<Operation<I, O>>, HistoryError> {
     let mut operations: Vec<Operation<I, O>> = Vec::new();
-    let mut calls = std::collections::BTreeMap::new();
+    let mut index_by_id = BTreeMap::new();
     for (entry, event) in events.into_iter().enumerate() {
         let time = entry as u64;
         match event.kind {
             EventKind::Call(input) => {
-                if calls.insert(event.id, operations.len()).is_some() {
+                if index_by_id.insert(event.id, operations.len()).is_some() {
                     return Err(HistoryError::DuplicateId { entry, id: event.id });
                 }
                 operations.push(Operation::pending(event.client, time, input));
             }
             EventKind::Return(output) => {
-                let Some(&call) = calls.get(&event.id) else {
+                let Some(&call) = index_by_id.get(&event.id) else {
                     return Err(HistoryError::UnmatchedReturn { entry, id: event.id });
                 };
                 let operation = &mut operations[call];
@@ -138,13 +141,21 @@ pub fn operations_from_events<I, O>(
 #[non_exhaustive]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HistoryError {
+    /// An operation returns earlier than it is called.
     ReturnBeforeCall { entry: usize, call: u64, returned: u64 },
+    /// A client makes a call while its entry `earlier` is still open.
     Overlap { entry: usize, earlier: usize, client: i64 },
+    /// A call has the id of an earlier call.
     DuplicateId { entry: usize, id: u64 },
+    /// A return has an id that no earlier call has.
     UnmatchedReturn { entry: usize, id: u64 },
+    /// A call returns twice.
     SecondReturn { entry: usize, id: u64 },
+    /// A call that `caller` made returns to a different client.
     OtherClient { entry: usize, client: i64, caller: i64 },
+    /// The fault is the model's: for this operation, its `step` contradicts its method `hint`.
     WrongHint { entry: usize, operation: String, model: &'static str, hint: &'static str },
+    /// The history has more operations than the checker can number.
     TooLong { operations: usize },
 }
 

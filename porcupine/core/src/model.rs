@@ -1,6 +1,7 @@
 //! The behaviour of a correct object, one operation at a time.
 
 use std::borrow::Cow;
+use std::convert::identity;
 use std::fmt::Debug;
 use std::hash::Hash;
 
@@ -231,10 +232,14 @@ pub trait Model: Sync {
     }
 }
 
+/// An operation with the input and output types of the model `M`.
+pub(crate) type OperationOf<M> = Operation<<M as Model>::Input, <M as Model>::Output>;
+
 /// How the answers of an explanation relate to a write. See `Model::written`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Written {
+    /// No answer contains its value.
     Unseen,
     /// Its value is in a collection that was read, like many others.
     Seen,
@@ -251,10 +256,12 @@ impl Written {
     /// Classifies a write for answers that are collections. `contained` says, for each collection
     /// that should contain the value, whether it does.
     pub(crate) fn if_contained(contained: impl Iterator<Item = bool> + Clone) -> Written {
-        match (contained.clone().any(|it| it), contained.clone().all(|it| it)) {
-            (false, _) => Written::Unseen,
-            (true, true) => Written::Seen,
-            (true, false) => Written::InQuestion,
+        if !contained.clone().any(identity) {
+            Written::Unseen
+        } else if contained.clone().all(identity) {
+            Written::Seen
+        } else {
+            Written::InQuestion
         }
     }
 }

@@ -138,6 +138,7 @@ impl<M: NondeterministicModel> Model for PowerSet<M> {
     }
 }
 
+/// Brings a set of states into its canonical form, so that equal sets compare and hash as equal.
 fn sorted<S: Ord>(mut states: Vec<S>) -> Vec<S> {
     states.sort_unstable();
     states.dedup();

@@ -1,4 +1,7 @@
-//! The progress of a check.
+//! The progress of a check, for progress bars and estimates of the remaining time.
+//!
+//! Partitions are searched concurrently, and some of them several times. Each therefore has a
+//! [`PartitionProgress`], which adds only new ground to the [`Progress`] that the user reads.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -11,21 +14,21 @@ use std::time::Duration;
 #[derive(Debug, Default)]
 pub struct Progress {
     /// The number of calls and returns in the history; 0 until the check has counted them.
-    all: AtomicUsize,
-    /// Never more than `all`. Never decreases while a check runs.
+    total: AtomicUsize,
+    /// Never more than `total`. Never decreases while a check runs.
     done: AtomicUsize,
 }
 
 impl Progress {
     /// The progress of a check that has not started.
     pub const fn new() -> Self {
-        Progress { all: AtomicUsize::new(0), done: AtomicUsize::new(0) }
+        Progress { total: AtomicUsize::new(0), done: AtomicUsize::new(0) }
     }
 
     /// The finished share of the history, from 0 to 1.
     pub fn fraction(&self) -> f64 {
-        let all = self.all.load(Ordering::Relaxed);
-        if all == 0 { 0.0 } else { self.done.load(Ordering::Relaxed) as f64 / all as f64 }
+        let total = self.total.load(Ordering::Relaxed);
+        if total == 0 { 0.0 } else { self.done.load(Ordering::Relaxed) as f64 / total as f64 }
     }
 
     /// Estimates the remaining time. `elapsed` is the time since the start of the check. The
@@ -40,27 +43,27 @@ impl Progress {
     }
 
     /// Starts a check of the given number of calls and returns.
-    pub(crate) fn begin(&self, all: usize) {
+    pub(crate) fn begin(&self, total: usize) {
         self.done.store(0, Ordering::Relaxed);
-        self.all.store(all, Ordering::Relaxed);
+        self.total.store(total, Ordering::Relaxed);
     }
 }
 
 /// One partition's share of a [`Progress`].
 #[derive(Debug)]
-pub(crate) struct Share<'a> {
+pub(crate) struct PartitionProgress<'a> {
     progress: Option<&'a Progress>,
     /// Calls and returns that are done. Never decreases, even if a search restarts.
     done: AtomicUsize,
 }
 
-impl<'a> Share<'a> {
+impl<'a> PartitionProgress<'a> {
     pub(crate) fn new(progress: Option<&'a Progress>) -> Self {
-        Share { progress, done: AtomicUsize::new(0) }
+        PartitionProgress { progress, done: AtomicUsize::new(0) }
     }
 
     /// Reports how many calls and returns of the partition are done.
-    pub(crate) fn reach(&self, events: usize) {
+    pub(crate) fn advance_to(&self, events: usize) {
         let Some(progress) = self.progress else { return };
         let before = self.done.fetch_max(events, Ordering::Relaxed);
         if events > before {

@@ -1,4 +1,8 @@
 //! Records a history while clients call an object, from any number of threads.
+//!
+//! A [`Recorder`] hands out [`Client`]s, and a client hands out one [`Call`] at a time. The call is
+//! stored as pending when it starts, and completed when its outcome is reported. So if a thread
+//! panics or hangs, the history still shows an operation that may have taken effect.
 
 use std::fmt;
 use std::sync::{Arc, PoisonError};
@@ -21,17 +25,19 @@ pub struct Recorder<I, O> {
     shared: Arc<Shared<I, O>>,
 }
 
+/// What all handles of one recorder share.
 struct Shared<I, O> {
     clock: Box<dyn Fn() -> u64 + Send + Sync>,
     recording: Mutex<Recording<I, O>>,
 }
 
+/// The part of a recorder that is under its lock.
 struct Recording<I, O> {
     /// The operations in the order of their calls, with `None` for those that failed without
     /// effect.
     operations: Vec<Option<Operation<I, O>>>,
-    /// The id of the first of them.
-    first: u64,
+    /// The id of `operations[0]`. Ids count all calls, including those that have been taken out.
+    first_id: u64,
     next_client: i64,
     listener: Option<Listener<I, O>>,
 }
@@ -82,7 +88,7 @@ impl<I, O> Recorder<I, O> {
     /// same for all clients, and monotonic.
     pub fn with_clock(clock: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
         let recording =
-            Recording { operations: Vec::new(), first: 0, next_client: 0, listener: None };
+            Recording { operations: Vec::new(), first_id: 0, next_client: 0, listener: None };
         let shared = Shared { clock: Box::new(clock), recording: Mutex::new(recording) };
         Recorder { shared: Arc::new(shared) }
     }
@@ -125,7 +131,7 @@ impl<I, O> Recorder<I, O> {
     pub fn take(&self) -> Vec<Operation<I, O>> {
         let mut recording = self.recording();
         let operations = std::mem::take(&mut recording.operations);
-        recording.first += operations.len() as u64;
+        recording.first_id += operations.len() as u64;
         operations.into_iter().flatten().collect()
     }
 
@@ -142,15 +148,16 @@ impl<I, O> Recording<I, O> {
         number
     }
 
-    fn tell(&mut self, heard: Heard<'_, I, O>) {
+    fn notify(&mut self, heard: Heard<'_, I, O>) {
         if let Some(listener) = &mut self.listener {
             listener(heard);
         }
     }
 
-    /// The operation with this id. It is gone after [`Recorder::take`].
-    fn operation(&mut self, id: u64) -> Option<&mut Option<Operation<I, O>>> {
-        self.operations.get_mut(usize::try_from(id.checked_sub(self.first)?).ok()?)
+    /// The entry in `operations` for this id, unless [`Recorder::take`] has removed it.
+    fn entry_mut(&mut self, id: u64) -> Option<&mut Option<Operation<I, O>>> {
+        let index = usize::try_from(id.checked_sub(self.first_id)?).ok()?;
+        self.operations.get_mut(index)
     }
 }
 
@@ -172,16 +179,16 @@ impl<I, O> Client<I, O> {
     /// the returned [`Call`]. If you drop that instead, the outcome counts as unknown.
     pub fn call(&mut self, input: I) -> Call<'_, I, O> {
         let number = self.number;
-        let shared = &*self.recorder.shared;
-        let mut recording = shared.recording.lock().unwrap_or_else(PoisonError::into_inner);
-        let id = recording.first + recording.operations.len() as u64;
+        let mut recording = self.recorder.recording();
+        let id = recording.first_id + recording.operations.len() as u64;
         let kind = EventKind::Call(&input);
-        recording.tell(Heard::Event(Event { client: number, id, kind }));
+        recording.notify(Heard::Event(Event { client: number, id, kind }));
+
         // Read the clock last, so that the listener's time does not count towards the operation.
-        let time = (shared.clock)();
+        let time = (self.recorder.shared.clock)();
         recording.operations.push(Some(Operation::pending(number, time, input)));
         drop(recording);
-        Call { client: self, id, open: true }
+        Call { client: self, id, is_open: true }
     }
 }
 
@@ -191,42 +198,47 @@ impl<I, O> Client<I, O> {
 pub struct Call<'c, I, O> {
     client: &'c mut Client<I, O>,
     id: u64,
-    open: bool,
+    /// Whether no outcome has been recorded yet.
+    is_open: bool,
 }
 
 impl<I, O> Call<'_, I, O> {
     /// Records the response. Call this as soon as the response arrives.
     pub fn returned(mut self, output: O) {
         let time = (self.client.recorder.shared.clock)();
-        self.open = false;
+        self.is_open = false;
         let mut recording = self.client.recorder.recording();
         let kind = EventKind::Return(&output);
-        recording.tell(Heard::Event(Event { client: self.client.number, id: self.id, kind }));
-        if let Some(Some(operation)) = recording.operation(self.id) {
+        recording.notify(Heard::Event(Event { client: self.client.number, id: self.id, kind }));
+        if let Some(Some(operation)) = recording.entry_mut(self.id) {
             operation.returned = Some(Returned { time, output });
         }
     }
 
     /// Records that the call definitely had no effect, which removes it from the history.
     pub fn did_not_happen(mut self) {
-        self.open = false;
+        self.is_open = false;
         let mut recording = self.client.recorder.recording();
-        recording.tell(Heard::DidNotHappen { client: self.client.number, id: self.id });
-        if let Some(operation) = recording.operation(self.id) {
+        recording.notify(Heard::DidNotHappen { client: self.client.number, id: self.id });
+        if let Some(operation) = recording.entry_mut(self.id) {
             *operation = None;
         }
     }
 
     /// Records that the call may or may not take effect, for example after a lost
     /// connection or a timeout.
-    pub fn unknown(self) {}
+    pub fn unknown(self) {
+        drop(self);
+    }
 }
 
 impl<I, O> Drop for Call<'_, I, O> {
+    /// Leaves a call without an outcome pending. The operations of one client must not overlap, so
+    /// the client continues under a new number.
     fn drop(&mut self) {
-        if self.open {
+        if self.is_open {
             let mut recording = self.client.recorder.recording();
-            recording.tell(Heard::Unknown { client: self.client.number, id: self.id });
+            recording.notify(Heard::Unknown { client: self.client.number, id: self.id });
             let number = recording.new_client();
             drop(recording);
             self.client.number = number;

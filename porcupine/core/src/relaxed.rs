@@ -17,8 +17,17 @@ pub(crate) enum Demand {
     Effect,
 }
 
-/// A model in which each operation carries a [`Demand`].
-pub(crate) struct Relaxed<'a, M>(pub(crate) &'a M);
+impl Demand {
+    /// The output that the model gets to see. Without one, it accepts any answer.
+    fn visible_output<O>(self, output: Option<&O>) -> Option<&O> {
+        if self == Demand::Effect { None } else { output }
+    }
+}
+
+/// Wraps a model so that each operation carries a [`Demand`].
+pub(crate) struct Relaxed<'a, M> {
+    pub(crate) model: &'a M,
+}
 
 impl<M: Model> Model for Relaxed<'_, M> {
     type State = M::State;
@@ -26,7 +35,7 @@ impl<M: Model> Model for Relaxed<'_, M> {
     type Output = M::Output;
 
     fn init(&self) -> M::State {
-        self.0.init()
+        self.model.init()
     }
 
     fn step(
@@ -35,18 +44,17 @@ impl<M: Model> Model for Relaxed<'_, M> {
         (demand, input): &Self::Input,
         output: Option<&M::Output>,
     ) -> Step<M::State> {
-        match self.0.step(state, input, output.filter(|_| *demand != Demand::Effect)) {
+        match self.model.step(state, input, demand.visible_output(output)) {
             Step::To(_) if *demand == Demand::Answer => Step::Unchanged,
             step => step,
         }
     }
 
     fn read_only(&self, (demand, input): &Self::Input, output: Option<&M::Output>) -> bool {
-        *demand == Demand::Answer
-            || self.0.read_only(input, output.filter(|_| *demand != Demand::Effect))
+        *demand == Demand::Answer || self.model.read_only(input, demand.visible_output(output))
     }
 
     fn state_bytes(&self, state: &M::State) -> usize {
-        self.0.state_bytes(state)
+        self.model.state_bytes(state)
     }
 }

@@ -1,11 +1,15 @@
 //! Splits a history into one timeline of calls and returns for each partition.
+//!
+//! A history lists operations with timestamps, in any order. The search needs no timestamps, but
+//! only the sequence of calls and returns within one partition, such as a key. In this module, an
+//! *entry* is an index into the history, and a *number* is an operation's index in its partition.
 
 use std::borrow::Cow;
 
 use crate::hash::Map;
 use crate::history::{HistoryError, Operation};
 use crate::model::Model;
-use crate::timeline::{Happening, NONE, Timeline, sort_by_times};
+use crate::timeline::{NONE, Timeline, TimelineEvent, sort_by_times};
 
 /// Checks that `history` is valid and splits it.
 ///
@@ -18,20 +22,17 @@ use crate::timeline::{Happening, NONE, Timeline, sort_by_times};
 /// ```
 ///
 /// No single sequence of calls and returns expresses all four facts. The calls at an instant
-/// therefore come before the returns, and [`Timeline::after`] records the order of a client's
-/// operations that is lost in this way. If only one client has a return and a call at the same
-/// instant, which is the usual case, there is such a sequence (see [`Part::untangle`]).
+/// therefore come before the returns, and [`Timeline::predecessors`] records the order of a
+/// client's operations that is lost in this way. If only one client has a return and a call at the
+/// same instant, which is the usual case, there is such a sequence (see
+/// [`TimelineBuilder::order_touching`]).
 pub(crate) fn split<M: Model>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],
 ) -> Result<Vec<Timeline>, HistoryError> {
-    let partition = |entry: usize| model.partition(&history[entry].input);
-    split_times(
-        history.len(),
-        &|entry| Times::of(&history[entry]),
-        &partition,
-        model.clients_go_on(),
-    )
+    let times_of = |entry: usize| Times::of(&history[entry]);
+    let partition_of = |entry: usize| model.partition(&history[entry].input);
+    build_timelines(history.len(), &times_of, &partition_of, model.clients_go_on())
 }
 
 /// Who called an operation, and when.
@@ -51,151 +52,203 @@ impl Times {
     /// same time, the one that returns earlier comes first, because a client may make its next call
     /// at the instant at which it received an answer.
     ///
-    /// If clients `go_on` after a call that never returned, they may do so immediately.
-    pub(crate) fn interval(self, go_on: bool) -> (u64, u64) {
-        (self.call, self.returned.unwrap_or(if go_on { self.call } else { u64::MAX }))
+    /// If `clients_go_on` after a call that never returned, they may do so immediately.
+    pub(crate) fn interval(self, clients_go_on: bool) -> (u64, u64) {
+        (self.call, self.returned.unwrap_or(if clients_go_on { self.call } else { u64::MAX }))
+    }
+
+    /// The time of `event`, which is the call or the return of this operation.
+    pub(crate) fn time_of(self, event: TimelineEvent) -> u64 {
+        match self.returned {
+            Some(returned) if event.is_return() => returned,
+            _ => self.call,
+        }
+    }
+
+    /// Whether this operation keeps its client from making another call at `time`.
+    fn blocks_client_at(self, time: u64, clients_go_on: bool) -> bool {
+        match self.returned {
+            Some(returned) => returned > time,
+            None => !clients_go_on,
+        }
     }
 }
 
-/// Returns the times of the operation at a position in a history. Code that needs only the times is
-/// compiled once, rather than for each model.
-pub(crate) type History<'h> = &'h dyn Fn(usize) -> Times;
+/// Returns the times of an entry of a history. Code that needs only the times is compiled once,
+/// rather than for each model.
+pub(crate) type TimesOf<'h> = &'h dyn Fn(usize) -> Times;
 
-fn split_times<'h>(
-    operations: usize,
-    history: History<'_>,
-    partition: &dyn Fn(usize) -> Cow<'h, str>,
-    go_on: bool,
+/// The part of [`split`] that does not depend on the model. The timelines are sorted by name.
+fn build_timelines<'h>(
+    history_len: usize,
+    times_of: TimesOf<'_>,
+    partition_of: &dyn Fn(usize) -> Cow<'h, str>,
+    clients_go_on: bool,
 ) -> Result<Vec<Timeline>, HistoryError> {
-    if operations > (u32::MAX >> 1) as usize {
-        return Err(HistoryError::TooLong { operations });
+    if history_len > TimelineEvent::MAX_OPERATIONS {
+        return Err(HistoryError::TooLong { operations: history_len });
     }
-    let mut order: Vec<usize> = (0..operations).collect();
-    if !(0..operations).is_sorted_by_key(|entry| history(entry).interval(go_on)) {
-        sort_by_times(&mut order, |entry| history(entry).interval(go_on));
+    let interval_of = |entry| times_of(entry).interval(clients_go_on);
+    let mut entries: Vec<usize> = (0..history_len).collect();
+    if !(0..history_len).is_sorted_by_key(interval_of) {
+        sort_by_times(&mut entries, interval_of);
     }
-    let mut parts: Vec<Part<'_>> = Vec::new();
-    let mut known: Map<Cow<'_, str>, usize> = Map::default();
-    // The last operation of each client, and its last answered one in each part.
-    let mut last: Map<i64, usize> = Map::default();
-    let mut last_in_part: Map<(i64, usize), u32> = Map::default();
-    for entry in order {
-        let operation = history(entry);
-        let (client, (call, end)) = (operation.client, operation.interval(go_on));
-        if end < call {
-            return Err(HistoryError::ReturnBeforeCall { entry, call, returned: end });
+
+    let mut builders: Vec<TimelineBuilder<'_>> = Vec::new();
+    let mut index_by_name: Map<Cow<'_, str>, usize> = Map::default();
+    let mut last_entry_by_client: Map<i64, usize> = Map::default();
+    // For each client and partition, the number of the last operation that returned.
+    let mut last_answered: Map<(i64, usize), u32> = Map::default();
+    for entry in entries {
+        // Validate the operation.
+        let Times { client, call, returned } = times_of(entry);
+        if let Some(returned) = returned
+            && returned < call
+        {
+            return Err(HistoryError::ReturnBeforeCall { entry, call, returned });
         }
-        if let Some(earlier) = last.insert(client, entry)
-            && history(earlier).returned.map_or(!go_on, |free| free > call)
+        if let Some(earlier) = last_entry_by_client.insert(client, entry)
+            && times_of(earlier).blocks_client_at(call, clients_go_on)
         {
             return Err(HistoryError::Overlap { entry, earlier, client });
         }
-        let name = partition(entry);
-        let at = match &*parts {
+
+        // Find its partition. Many histories have only one, which is found without hashing.
+        let name = partition_of(entry);
+        let partition = match &*builders {
             [only] if only.name == name => 0,
-            _ => *known.entry(name).or_insert_with_key(|name| {
-                let name = name.clone();
-                parts.push(Part { name, operations: vec![], returns: vec![], touching: vec![] });
-                parts.len() - 1
+            _ => *index_by_name.entry(name).or_insert_with_key(|name| {
+                builders.push(TimelineBuilder::new(name.clone(), times_of));
+                builders.len() - 1
             }),
         };
-        let part = &mut parts[at];
-        let number = part.operations.len() as u32;
-        let before = match operation.returned {
-            Some(_) => last_in_part.insert((client, at), number),
-            None => last_in_part.get(&(client, at)).copied(),
+        let builder = &mut builders[partition];
+
+        // Add it, and note whether it touches its client's previous operation.
+        let number = builder.entries.len() as u32;
+        let previous = match returned {
+            Some(_) => last_answered.insert((client, partition), number),
+            None => last_answered.get(&(client, partition)).copied(),
         };
-        if let Some(before) = before
-            && history(part.operations[before as usize] as usize).returned == Some(call)
+        if let Some(previous) = previous
+            && builder.times(previous).returned == Some(call)
         {
-            part.touching.push((number, before));
+            builder.touching.push(Touching { earlier: previous, later: number });
         }
-        part.operations.push(entry as u32);
-        if operation.returned.is_some() {
-            part.returns.push((end, number));
+        builder.entries.push(entry as u32);
+        if let Some(time) = returned {
+            builder.returns.push((time, number));
         }
     }
-    parts.sort_by(|a, b| a.name.cmp(&b.name));
-    Ok(parts.into_iter().map(|part| part.timeline(history)).collect())
+
+    builders.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(builders.into_iter().map(TimelineBuilder::build).collect())
+}
+
+/// Two operations of one client, by number. The later is called at the instant of the earlier's
+/// return.
+struct Touching {
+    earlier: u32,
+    later: u32,
 }
 
 /// A timeline under construction.
-struct Part<'a> {
+struct TimelineBuilder<'a> {
     name: Cow<'a, str>,
-    /// Positions in the history, in the order of the calls.
-    operations: Vec<u32>,
-    /// The time of each return, with its operation.
+    times_of: TimesOf<'a>,
+    /// The entries of the partition, in the order of their calls.
+    entries: Vec<u32>,
+    /// The time of each return, with the number of its operation.
     returns: Vec<(u64, u32)>,
-    /// Operations that were called at the instant of their client's last return, each with the
-    /// operation that returned.
-    touching: Vec<(u32, u32)>,
+    /// The pairs of touching operations, in chronological order.
+    touching: Vec<Touching>,
 }
 
-impl Part<'_> {
-    fn timeline(mut self, history: History<'_>) -> Timeline {
+impl<'a> TimelineBuilder<'a> {
+    fn new(name: Cow<'a, str>, times_of: TimesOf<'a>) -> Self {
+        TimelineBuilder { name, times_of, entries: vec![], returns: vec![], touching: vec![] }
+    }
+
+    #[inline]
+    fn times(&self, number: u32) -> Times {
+        (self.times_of)(self.entries[number as usize] as usize)
+    }
+
+    fn build(mut self) -> Timeline {
+        let mut events = self.merge_calls_and_returns();
+        let predecessors = self.order_touching(&mut events);
+
+        let mut linked = vec![false; predecessors.len()];
+        for (number, &predecessor) in predecessors.iter().enumerate() {
+            if predecessor != NONE {
+                linked[number] = true;
+                linked[predecessor as usize] = true;
+            }
+        }
+        let name = self.name.into_owned();
+        Timeline { name, operations: self.entries, events, predecessors, linked }
+    }
+
+    /// Returns all events in chronological order. At each instant, the calls come first.
+    fn merge_calls_and_returns(&mut self) -> Vec<TimelineEvent> {
         self.returns.sort_unstable();
         let mut returns = self.returns.iter().peekable();
-        let mut events = Vec::with_capacity(self.operations.len() + self.returns.len());
-        for (number, entry) in (0..).zip(&self.operations) {
-            let call = history(*entry as usize).call;
-            while let Some((_, before)) = returns.next_if(|(end, _)| *end < call) {
-                events.push(Happening::ret(*before));
+        let mut events = Vec::with_capacity(self.entries.len() + self.returns.len());
+        for (number, entry) in (0..).zip(&self.entries) {
+            let call = (self.times_of)(*entry as usize).call;
+            while let Some((_, returning)) = returns.next_if(|(time, _)| *time < call) {
+                events.push(TimelineEvent::return_of(*returning));
             }
-            events.push(Happening::call(number));
+            events.push(TimelineEvent::call_of(number));
         }
-        events.extend(returns.map(|(_, number)| Happening::ret(*number)));
-        let after = self.untangle(&mut events, history);
-        let mut linked = vec![false; after.len()];
-        for (operation, before) in after.iter().enumerate().filter(|(_, at)| **at != NONE) {
-            linked[operation] = true;
-            linked[*before as usize] = true;
-        }
-        let (name, operations) = (self.name.into_owned(), self.operations);
-        Timeline { name, operations, events, after, linked }
+        events.extend(returns.map(|(_, number)| TimelineEvent::return_of(*number)));
+        events
     }
 
     /// Sorts the events of each instant so that they express the rules of [`split`], if there is
-    /// such an order. For all other instants, returns the entries of [`Timeline::after`].
-    ///
-    /// If one client has touching operations, the order is: the calls of the other clients, the
-    /// returns and calls of this client in their order, the returns of the other clients.
-    fn untangle(&self, events: &mut [Happening], history: History<'_>) -> Vec<u32> {
-        let mut after = Vec::new();
-        let of = |number: u32| history(self.operations[number as usize] as usize);
-        let time = |event: Happening| {
-            let operation = of(event.operation() as u32);
-            match operation.returned {
-                Some(end) if event.is_return() => end,
-                _ => operation.call,
-            }
-        };
-        let mut sorted: Vec<Happening> = Vec::new();
-        let mut at = 0;
-        for same in self.touching.chunk_by(|a, b| of(a.0).call == of(b.0).call) {
-            let instant = of(same[0].0).call;
-            let client = of(same[0].0).client;
-            if same.iter().any(|(number, _)| of(*number).client != client) {
-                after.resize(self.operations.len(), NONE);
-                for (number, before) in same {
-                    after[*number as usize] = *before;
+    /// such an order. For all other instants, returns the [`Timeline::predecessors`].
+    fn order_touching(&self, events: &mut [TimelineEvent]) -> Vec<u32> {
+        let time_of = |event: &TimelineEvent| self.times(event.operation() as u32).time_of(*event);
+        let mut predecessors = Vec::new();
+        let mut buffer = Vec::new();
+        let mut start = 0;
+
+        let by_instant =
+            self.touching.chunk_by(|a, b| self.times(a.later).call == self.times(b.later).call);
+        for pairs in by_instant {
+            let Times { client, call: instant, .. } = self.times(pairs[0].later);
+            if pairs.iter().all(|pair| self.times(pair.later).client == client) {
+                start += events[start..].partition_point(|event| time_of(event) < instant);
+                let len = events[start..].partition_point(|event| time_of(event) == instant);
+                self.order_instant(&mut events[start..start + len], client, &mut buffer);
+                start += len;
+            } else {
+                predecessors.resize(self.entries.len(), NONE);
+                for pair in pairs {
+                    predecessors[pair.later as usize] = pair.earlier;
                 }
-                continue;
             }
-            at += events[at..].partition_point(|event| time(*event) < instant);
-            let end = at + events[at..].partition_point(|event| time(*event) == instant);
-            let events = &mut events[at..end];
-            let is_its = |event: &Happening| of(event.operation() as u32).client == client;
-            let others =
-                |returns| move |event: &&Happening| event.is_return() == returns && !is_its(event);
-            sorted.clear();
-            sorted.extend(events.iter().filter(others(false)));
-            let first = sorted.len();
-            sorted.extend(events.iter().filter(|event| is_its(event)));
-            sorted[first..].sort_unstable();
-            sorted.extend(events.iter().filter(others(true)));
-            events.copy_from_slice(&sorted);
-            at = end;
         }
-        after
+        predecessors
+    }
+
+    /// Sorts the events of an instant at which only `client` has touching operations: first the
+    /// calls of the others, then its own events in their order, and then the returns of the others.
+    fn order_instant(
+        &self,
+        events: &mut [TimelineEvent],
+        client: i64,
+        buffer: &mut Vec<TimelineEvent>,
+    ) {
+        let is_own = |event: &TimelineEvent| self.times(event.operation() as u32).client == client;
+        buffer.clear();
+        buffer.extend(events.iter().filter(|event| !event.is_return() && !is_own(event)));
+
+        let first_own = buffer.len();
+        buffer.extend(events.iter().filter(|event| is_own(event)));
+        buffer[first_own..].sort_unstable();
+
+        buffer.extend(events.iter().filter(|event| event.is_return() && !is_own(event)));
+        events.copy_from_slice(buffer);
     }
 }

@@ -4,43 +4,59 @@ use std::borrow::Cow;
 use std::fmt::Debug;
 
 /// The number of characters that [`short_line`] keeps at each end of a long text.
-const KEPT: usize = 150;
-/// The number of members that [`members`] shows.
-const SHOWN: usize = 12;
+const KEPT_CHARS: usize = 150;
+/// How many more characters [`short_line`] tolerates, because its note on the cut takes space too.
+const TOLERATED_CHARS: usize = 50;
+/// The number of members that [`list_members`] shows.
+const MAX_LISTED_MEMBERS: usize = 12;
 
 /// Escapes control characters and bidirectional formatting characters, so that the text stays on
 /// one line whatever the keys and values of a history contain.
 pub fn one_line(text: &str) -> Cow<'_, str> {
-    let is_plain = |c: char| {
-        !c.is_control() && !matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-    };
-    if text.chars().all(is_plain) {
+    if !text.chars().any(needs_escape) {
         return text.into();
     }
-    let escaped =
-        |c: char| if is_plain(c) { c.to_string() } else { c.escape_default().to_string() };
-    text.chars().map(escaped).collect::<String>().into()
+
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        if needs_escape(character) {
+            escaped.extend(character.escape_default());
+        } else {
+            escaped.push(character);
+        }
+    }
+    escaped.into()
+}
+
+/// Whether a character can break a line, or change the direction in which it is displayed.
+fn needs_escape(character: char) -> bool {
+    let is_line_separator = matches!(character, '\u{2028}' | '\u{2029}');
+    let changes_direction = matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    character.is_control() || is_line_separator || changes_direction
 }
 
 /// Like [`one_line`], but shortens a text of more than 350 characters to its first and last 150,
 /// and says how many were omitted.
 pub fn short_line(text: &str) -> Cow<'_, str> {
-    let left_out = text.chars().count().saturating_sub(2 * KEPT);
-    if left_out <= 50 {
+    let left_out = text.chars().count().saturating_sub(2 * KEPT_CHARS);
+    if left_out <= TOLERATED_CHARS {
         return one_line(text);
     }
-    let head = text.char_indices().nth(KEPT).map_or(0, |(at, _)| at);
-    let tail = text.char_indices().nth_back(KEPT - 1).map_or(0, |(at, _)| at);
-    let (head, tail) = (one_line(&text[..head]), one_line(&text[tail..]));
+
+    let head_end = text.char_indices().nth(KEPT_CHARS).map_or(0, |(offset, _)| offset);
+    let tail_start = text.char_indices().nth_back(KEPT_CHARS - 1).map_or(0, |(offset, _)| offset);
+    let head = one_line(&text[..head_end]);
+    let tail = one_line(&text[tail_start..]);
     format!("{head}… ({left_out} more characters) …{tail}").into()
 }
 
 /// The first members of a collection, and how many more it has.
-pub(crate) fn members(all: impl ExactSizeIterator<Item: Debug>) -> String {
-    let more = all.len().saturating_sub(SHOWN);
-    let mut shown: Vec<String> = all.take(SHOWN).map(|member| format!("{member:?}")).collect();
-    if more > 0 {
-        shown.push(format!("and {more} more"));
+pub(crate) fn list_members(members: impl ExactSizeIterator<Item: Debug>) -> String {
+    let omitted = members.len().saturating_sub(MAX_LISTED_MEMBERS);
+    let mut shown: Vec<String> =
+        members.take(MAX_LISTED_MEMBERS).map(|member| format!("{member:?}")).collect();
+    if omitted > 0 {
+        shown.push(format!("and {omitted} more"));
     }
     shown.join(", ")
 }

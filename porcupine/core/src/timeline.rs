@@ -1,4 +1,8 @@
 //! The calls and returns of one partition, in chronological order.
+//!
+//! This is the form in which the search reads a history. Timestamps are gone: one operation must
+//! precede another if its return comes before the other's call. Equal timestamps can require orders
+//! that no sequence of events expresses, and these are recorded separately, as *links*.
 
 /// A placeholder position, for a return that never happens or a slot that is not in use.
 pub(crate) const NONE: u32 = u32::MAX;
@@ -11,17 +15,22 @@ pub(crate) struct Timeline {
     /// Positions in the history, in the order of the calls.
     pub(crate) operations: Vec<u32>,
     /// The calls and returns, in chronological order.
-    pub(crate) events: Vec<Happening>,
+    pub(crate) events: Vec<TimelineEvent>,
     /// For each operation, the one of the same client that must come before it although the two
     /// overlap in `events`, or [`NONE`]. Empty if there is no such operation.
-    pub(crate) after: Vec<u32>,
-    /// Whether an operation is in [`Timeline::after`], as the earlier or the later one. Empty if
-    /// `after` is empty.
+    pub(crate) predecessors: Vec<u32>,
+    /// Whether an operation is in [`Timeline::predecessors`], as the earlier or the later one.
+    /// Empty if `predecessors` is empty.
     pub(crate) linked: Vec<bool>,
 }
 
 impl Timeline {
-    /// Whether [`Timeline::after`] orders this operation and another one.
+    /// Whether any operation has a [predecessor](Timeline::predecessors).
+    pub(crate) fn has_links(&self) -> bool {
+        !self.predecessors.is_empty()
+    }
+
+    /// Whether [`Timeline::predecessors`] orders this operation and another one.
     #[inline]
     pub(crate) fn is_linked(&self, operation: usize) -> bool {
         self.linked.get(operation).is_some_and(|linked| *linked)
@@ -30,24 +39,28 @@ impl Timeline {
     /// The operation that must come before `operation` although they overlap in
     /// [`Timeline::events`].
     #[inline]
-    pub(crate) fn before(&self, operation: usize) -> Option<u32> {
-        self.after.get(operation).copied().filter(|before| *before != NONE)
+    pub(crate) fn predecessor(&self, operation: usize) -> Option<u32> {
+        self.predecessors.get(operation).copied().filter(|predecessor| *predecessor != NONE)
     }
 }
 
 /// One call or return of the operation at some position of [`Timeline::operations`].
 ///
-/// The events of each client are in the order in which they happened.
+/// The lowest bit is set for a return, and the other bits hold the position. Sorting the events of
+/// one client therefore puts them in the order in which they happened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Happening(u32);
+pub(crate) struct TimelineEvent(u32);
 
-impl Happening {
-    pub(crate) fn call(operation: u32) -> Self {
-        Happening(operation << 1)
+impl TimelineEvent {
+    /// The length of the longest history whose events can be represented.
+    pub(crate) const MAX_OPERATIONS: usize = (u32::MAX >> 1) as usize;
+
+    pub(crate) fn call_of(operation: u32) -> Self {
+        TimelineEvent(operation << 1)
     }
 
-    pub(crate) fn ret(operation: u32) -> Self {
-        Happening(operation << 1 | 1)
+    pub(crate) fn return_of(operation: u32) -> Self {
+        TimelineEvent(operation << 1 | 1)
     }
 
     pub(crate) fn operation(self) -> usize {
@@ -59,17 +72,21 @@ impl Happening {
     }
 }
 
+/// Sorts positions by the time that `time` returns for each, and breaks ties by position.
+pub(crate) fn sort_by_time(positions: &mut [usize], time: impl Fn(usize) -> u64) {
+    sort_by_times(positions, |position| (time(position), 0));
+}
+
 /// Sorts positions by the pair that `times` returns for each, and breaks ties by position.
-///
-/// The sorting is compiled once, and not for each model.
 pub(crate) fn sort_by_times(positions: &mut [usize], times: impl Fn(usize) -> (u64, u64)) {
-    let mut keys: Vec<_> = positions.iter().map(|at| (times(*at), *at)).collect();
-    sort(&mut keys);
-    for (position, (_, at)) in positions.iter_mut().zip(keys) {
-        *position = at;
+    let mut keys: Vec<_> = positions.iter().map(|&position| (times(position), position)).collect();
+    sort_keys(&mut keys);
+    for (target, (_, position)) in positions.iter_mut().zip(keys) {
+        *target = position;
     }
 }
 
-fn sort(keys: &mut [((u64, u64), usize)]) {
+/// This function is not generic, so that the sort is compiled once, and not for each model.
+fn sort_keys(keys: &mut [((u64, u64), usize)]) {
     keys.sort_unstable();
 }

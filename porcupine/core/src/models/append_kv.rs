@@ -21,18 +21,22 @@
 //! If all written values are distinct, a get also reveals the order in which the parts of its value
 //! were written, so no search is needed.
 
+mod distinct;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::clusters::{Clusters, Span};
-use crate::decide::Partition;
+use crate::decide::{Partition, to_decision};
 use crate::history::Operation;
 use crate::model::{Model, Step, Written};
 
-/// The model. By default a history is split by key.
+/// The model of a key/value store with appends.
+///
+/// By default a history is split by key.
 #[derive(Clone, Debug, Default)]
 pub struct AppendKv {
+    /// Whether all keys are checked together, as one partition.
     whole: bool,
     /// For each key, the sorted values that the history's gets returned, leaving out any that is a
     /// prefix of another.
@@ -87,7 +91,7 @@ impl Input {
         }
     }
 
-    fn written(&self) -> Option<&str> {
+    fn written_value(&self) -> Option<&str> {
         match self {
             Input::Get { .. } => None,
             Input::Put { value, .. } | Input::Append { value, .. } => Some(value),
@@ -126,12 +130,35 @@ impl State {
 }
 
 impl AppendKv {
-    /// Whether a get of the history returns a value that begins with this one.
+    /// Whether a get of the history returns a value that begins with this one. A model that has not
+    /// been informed about the history assumes so.
     fn is_shown(&self, key: &str, value: &str) -> bool {
         self.texts.get(key).is_none_or(|texts| {
             let first = texts.partition_point(|text| **text < *value);
             texts.get(first).is_some_and(|text| text.starts_with(value))
         })
+    }
+
+    /// The step of a put or an append after which `key` has this value.
+    fn store(
+        &self,
+        state: &State,
+        key: &Arc<str>,
+        value: &str,
+        output: Option<&Output>,
+    ) -> Step<State> {
+        let shown_value: Option<Arc<str>> = self.is_shown(key, value).then(|| value.into());
+        if shown_value.is_none() && output.is_none() {
+            // No get needs this write, and it never returned, so the search may leave it out.
+            return Step::Illegal;
+        }
+        if state.0.get(key) == Some(&shown_value) {
+            return Step::Unchanged;
+        }
+
+        let mut next_state = state.clone();
+        next_state.0.insert(key.clone(), shown_value);
+        Step::To(next_state)
     }
 }
 
@@ -155,31 +182,23 @@ impl Model for AppendKv {
     }
 
     fn step(&self, state: &State, input: &Input, output: Option<&Output>) -> Step<State> {
-        let (key, value, keep) = match (input, output) {
-            (Input::Get { .. }, None) => return Step::Unchanged,
-            (Input::Get { key }, Some(Output::Value(seen)))
-                if state.get(key) == &**seen && !state.is_unseen(key) =>
-            {
-                return Step::Unchanged;
+        match (input, output) {
+            (Input::Get { .. }, None) => Step::Unchanged,
+            (Input::Get { key }, Some(Output::Value(seen))) => {
+                let is_current = state.get(key) == &**seen && !state.is_unseen(key);
+                if is_current { Step::Unchanged } else { Step::Illegal }
             }
-            (Input::Put { key, value }, None | Some(Output::Done)) => (key, value, false),
-            (Input::Append { key, value }, None | Some(Output::Done)) => (key, value, true),
-            _ => return Step::Illegal,
-        };
-        if keep && state.is_unseen(key) {
-            return Step::Unchanged;
+            (Input::Put { key, value }, None | Some(Output::Done)) => {
+                self.store(state, key, value, output)
+            }
+            (Input::Append { key, value }, None | Some(Output::Done)) => {
+                if state.is_unseen(key) {
+                    return Step::Unchanged;
+                }
+                self.store(state, key, &[state.get(key), value].concat(), output)
+            }
+            _ => Step::Illegal,
         }
-        let value = [if keep { state.get(key) } else { "" }, value].concat();
-        let value: Option<Arc<str>> = self.is_shown(key, &value).then(|| value.into());
-        if value.is_none() && output.is_none() {
-            return Step::Illegal;
-        }
-        if state.0.get(key) == Some(&value) {
-            return Step::Unchanged;
-        }
-        let mut after = state.clone();
-        after.0.insert(key.clone(), value);
-        Step::To(after)
     }
 
     fn read_only(&self, input: &Input, _output: Option<&Output>) -> bool {
@@ -198,6 +217,7 @@ impl Model for AppendKv {
                 add_text(texts, value.clone());
             }
         }
+
         for texts in shown.values_mut() {
             // In this order, a text comes directly before its extensions.
             texts.sort_unstable();
@@ -208,70 +228,14 @@ impl Model for AppendKv {
         Some(AppendKv { whole: self.whole, texts: shown })
     }
 
-    /// Applies to keys whose written values are all distinct, with none a prefix of another. Each
-    /// append then acts like a compare-and-set on the preceding write. See `clusters`.
+    /// Applies to keys whose written values are all distinct, with none a prefix of another.
     fn decide(&self, partition: &Partition<'_, Input, Output>) -> Option<bool> {
-        let (first, _) = partition.answers().next()?;
-        let texts = self.texts.get(first.key()).filter(|_| !self.whole)?;
-        // Writes are numbered by their position in this list, from 1. The empty value has number 0.
-        let mut values: Vec<&str> =
-            partition.answers().filter_map(|(input, _)| input.written()).collect();
-        partition.count(values.len())?;
-        values.sort_unstable();
-        let number = |value: &str| values.partition_point(|other| *other <= value);
-        if values.first() == Some(&"") || values.windows(2).any(|two| two[1].starts_with(two[0])) {
+        if self.whole {
             return None;
         }
-        // Find the predecessor of each write, and for each text, the writes that make it up and the
-        // offsets at which they end.
-        let mut before: Vec<Option<usize>> = vec![None; values.len() + 1];
-        let mut ends: Vec<Vec<(usize, usize)>> = Vec::new();
-        for text in texts {
-            let (mut writes, mut end, mut last) = (vec![(0, 0)], 0, 0);
-            while end < text.len() {
-                partition.count(1)?;
-                let write = number(&text[end..]);
-                // Stop if no order of the writes can produce the rest of this text.
-                if write == 0
-                    || !text[end..].starts_with(values[write - 1])
-                    || *before[write].get_or_insert(last) != last
-                {
-                    break;
-                }
-                end += values[write - 1].len();
-                last = write;
-                writes.push((end, write));
-            }
-            ends.push(writes);
-        }
-        let mut clusters = Clusters::new(values.len() + 1);
-        for interval in &partition.intervals()? {
-            partition.count(1)?;
-            let span = Span::of(interval);
-            let (value, replaces) = match (interval.input, interval.output) {
-                (Input::Get { .. }, None) => continue,
-                (Input::Get { .. }, Some(Output::Value(seen))) => {
-                    let writes = ends.get(texts.partition_point(|text| **text < **seen))?;
-                    match writes.binary_search_by_key(&seen.len(), |(end, _)| *end) {
-                        Ok(at) => clusters.read(writes[at].1, span),
-                        Err(_) => return Some(false),
-                    }
-                    continue;
-                }
-                (Input::Put { value, .. }, None | Some(Output::Done)) => (value, true),
-                (Input::Append { value, .. }, None | Some(Output::Done)) => (value, false),
-                _ => return Some(false),
-            };
-            let write = number(value);
-            match before[write] {
-                None if interval.output.is_some() => clusters.unseen(span),
-                None => {}
-                Some(0) if replaces => clusters.write(write, None, span),
-                Some(_) if replaces => return Some(false),
-                last => clusters.write(write, last, span),
-            }
-        }
-        clusters.decide(partition)
+        let (first_input, _) = partition.answers().next()?;
+        let texts = self.texts.get(first_input.key())?;
+        to_decision(distinct::decide(partition, texts))
     }
 
     fn partition<'a>(&self, input: &'a Input) -> Cow<'a, str> {
@@ -279,7 +243,8 @@ impl Model for AppendKv {
     }
 
     fn state_bytes(&self, state: &State) -> usize {
-        // Count only one value, because the others are shared with earlier states.
+        // The nodes of a B-tree may be half empty. Count only one value, because the others are
+        // shared with earlier states.
         let longest = state.0.values().flatten().map(|value| value.len()).max();
         state.0.len() * 2 * size_of::<(Arc<str>, Option<Arc<str>>)>() + longest.unwrap_or(0)
     }

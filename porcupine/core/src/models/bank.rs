@@ -1,4 +1,7 @@
 //! Accounts, transfers between them, and reads of all balances.
+//!
+//! A transfer changes two accounts atomically, so no read may see money that has left one account
+//! and not yet reached the other. `A` is the type that identifies an account.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -44,23 +47,25 @@ pub enum Output<A = i64> {
 }
 
 impl<A: Clone + Ord + Hash + Debug + Send + Sync> Bank<A> {
-    fn transfer(
+    /// The balances after a transfer, or `None` if the bank refuses it.
+    fn balances_after_transfer(
         &self,
         state: &BTreeMap<A, i64>,
         from: &A,
         to: &A,
         amount: i64,
     ) -> Option<BTreeMap<A, i64>> {
-        let left = state.get(from)?.checked_sub(amount)?;
-        state.get(to)?;
-        if amount < 0 || (left < 0 && !self.overdraft) {
+        let remaining = state.get(from)?.checked_sub(amount)?;
+        let is_covered = remaining >= 0 || self.overdraft;
+        if amount < 0 || !is_covered || !state.contains_key(to) {
             return None;
         }
-        let mut after = state.clone();
-        after.insert(from.clone(), left);
-        let balance = after.get_mut(to)?;
+
+        let mut next_state = state.clone();
+        next_state.insert(from.clone(), remaining);
+        let balance = next_state.get_mut(to)?;
         *balance = balance.checked_add(amount)?;
-        Some(after)
+        Some(next_state)
     }
 }
 
@@ -83,9 +88,11 @@ impl<A: Clone + Ord + Hash + Debug + Send + Sync> Model for Bank<A> {
             (Input::Read, None) => Step::Unchanged,
             (Input::Read, Some(Output::Balances(seen))) if seen == state => Step::Unchanged,
             (Input::Transfer { from, to, amount }, _) => {
-                match (self.transfer(state, from, to, *amount), output) {
-                    (Some(after), None | Some(Output::Done)) if after == *state => Step::Unchanged,
-                    (Some(after), None | Some(Output::Done)) => Step::To(after),
+                match (self.balances_after_transfer(state, from, to, *amount), output) {
+                    (Some(next_state), None | Some(Output::Done)) if next_state == *state => {
+                        Step::Unchanged
+                    }
+                    (Some(next_state), None | Some(Output::Done)) => Step::To(next_state),
                     (None, None | Some(Output::Refused)) => Step::Unchanged,
                     _ => Step::Illegal,
                 }

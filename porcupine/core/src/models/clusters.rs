@@ -29,10 +29,17 @@
 //! no get shows the append, it can come after any block, and is inserted into the order like the
 //! failed compare-and-sets.
 
-use crate::decide::{Interval, Partition};
+use crate::decide::{Interval, NotAccepted, Partition};
 use crate::timeline::NONE;
 
-/// The first return and the last call among some operations. -1 is before everything.
+/// The number of a cluster. The model gives one to each written value.
+pub(super) type ClusterId = usize;
+/// The cluster of the initial value.
+pub(super) const INITIAL: ClusterId = 0;
+/// Stands for the cluster of a value that nobody wrote.
+pub(super) const NO_CLUSTER: ClusterId = usize::MAX;
+
+/// The first return and the last call among some operations, as positions in the partition.
 #[derive(Clone, Copy)]
 pub(super) struct Span {
     first_end: i64,
@@ -42,12 +49,15 @@ pub(super) struct Span {
 impl Span {
     /// The span of an empty set of operations.
     const EMPTY: Span = Span { first_end: i64::MAX, last_call: i64::MIN };
+    /// The span of the imaginary write of the initial value.
+    const BEFORE_EVERYTHING: Span = Span { first_end: -1, last_call: -1 };
 
     pub(super) fn of<I, O>(interval: &Interval<'_, I, O>) -> Span {
         Span { first_end: interval.end.into(), last_call: interval.call.into() }
     }
 
-    fn and(self, other: Span) -> Span {
+    /// The span of both sets of operations together.
+    fn union(self, other: Span) -> Span {
         Span {
             first_end: self.first_end.min(other.first_end),
             last_call: self.last_call.max(other.last_call),
@@ -55,234 +65,271 @@ impl Span {
     }
 }
 
-/// The cluster number for the expected value of a compare-and-set, if that value was never written.
-pub(super) const NOBODY: usize = usize::MAX;
-
 /// A write or a successful compare-and-set, and the reads of its value.
 #[derive(Clone)]
 struct Cluster {
     /// The span of the write, or `None` until its call is found.
-    writer: Option<Span>,
+    write: Option<Span>,
     reads: Span,
-    /// The cluster that the compare-and-set ends.
-    from: Option<usize>,
-    /// The cluster that begins where this one ends.
-    next: Option<usize>,
-    /// Whether the write definitely took effect.
-    used: bool,
+    /// If the write is a compare-and-set, the cluster of the value that it replaces.
+    previous: Option<ClusterId>,
+    /// The next cluster of the same block.
+    next: Option<ClusterId>,
+    /// Whether the write definitely took effect. The other clusters are left out of the order.
+    took_effect: bool,
 }
 
 impl Cluster {
     const UNWRITTEN: Cluster =
-        Cluster { writer: None, reads: Span::EMPTY, from: None, next: None, used: false };
+        Cluster { write: None, reads: Span::EMPTY, previous: None, next: None, took_effect: false };
+
+    fn write_span(&self) -> Span {
+        self.write.unwrap_or(Span::EMPTY)
+    }
+
+    fn span(&self) -> Span {
+        self.reads.union(self.write_span())
+    }
 }
 
-/// The operations of a partition, by cluster. Clusters have numbers; the initial value has number
-/// 0.
+/// An operation that belongs to no cluster, and is inserted once the clusters are ordered.
+struct Insertion {
+    span: Span,
+    /// The cluster in which it must not be placed, or [`NO_CLUSTER`].
+    excluded: ClusterId,
+}
+
+/// A point in the order at which operations can be inserted.
+struct Gap {
+    cluster: ClusterId,
+    /// The last call among the operations that must come before the gap.
+    last_call_before: i64,
+    /// The first return among the operations that must come after it.
+    first_end_after: i64,
+}
+
+/// The operations of a partition, by cluster. A model adds them all, and then calls `decide`.
 pub(super) struct Clusters {
     clusters: Vec<Cluster>,
-    /// Compare-and-sets that found a different value, each with the cluster of the value that it
-    /// expected, in which it cannot be placed.
-    differing: Vec<(Span, usize)>,
-    /// Writes whose values were never read, and which belong to no cluster.
-    unseen: Vec<(Span, usize)>,
+    /// Compare-and-sets that found a different value than they expected.
+    failed_compares: Vec<Insertion>,
+    /// Writes whose values were never read.
+    unread_writes: Vec<Insertion>,
 }
 
 impl Clusters {
     /// Creates `count` clusters, including that of the initial value.
     pub(super) fn new(count: usize) -> Clusters {
-        let start = Span { first_end: -1, last_call: -1 };
         let mut clusters = vec![Cluster::UNWRITTEN; count];
-        clusters[0] = Cluster { writer: Some(start), used: true, ..Cluster::UNWRITTEN };
-        Clusters { clusters, differing: Vec::new(), unseen: Vec::new() }
+        clusters[INITIAL].write = Some(Span::BEFORE_EVERYTHING);
+        clusters[INITIAL].took_effect = true;
+        Clusters { clusters, failed_compares: Vec::new(), unread_writes: Vec::new() }
     }
 
-    pub(super) fn read(&mut self, cluster: usize, span: Span) {
-        let cluster = &mut self.clusters[cluster];
-        cluster.reads = cluster.reads.and(span);
-        cluster.used = true;
+    pub(super) fn add_read(&mut self, id: ClusterId, span: Span) {
+        let cluster = &mut self.clusters[id];
+        cluster.reads = cluster.reads.union(span);
+        cluster.took_effect = true;
     }
 
-    /// Adds a write. If it also ends another cluster, `from` is that cluster.
-    pub(super) fn write(&mut self, cluster: usize, from: Option<usize>, span: Span) {
-        let cluster = &mut self.clusters[cluster];
-        cluster.writer = Some(span);
-        cluster.used |= span.first_end != i64::from(NONE);
-        cluster.from = from;
+    /// Adds a write. If it must directly follow another cluster, `previous` is that cluster.
+    pub(super) fn add_write(&mut self, id: ClusterId, previous: Option<ClusterId>, span: Span) {
+        let has_returned = span.first_end != i64::from(NONE);
+        let cluster = &mut self.clusters[id];
+        cluster.write = Some(span);
+        cluster.took_effect |= has_returned;
+        cluster.previous = previous;
     }
 
-    /// Adds a compare-and-set that did not find the value of this cluster.
-    pub(super) fn differs(&mut self, cluster: usize, span: Span) {
-        self.differing.push((span, cluster));
+    /// Adds a compare-and-set that did not find the value of the cluster `expected`.
+    pub(super) fn add_failed_compare(&mut self, expected: ClusterId, span: Span) {
+        self.failed_compares.push(Insertion { span, excluded: expected });
     }
 
     /// Adds a write that returned, but whose value was never read.
-    pub(super) fn unseen(&mut self, span: Span) {
-        self.unseen.push((span, NOBODY));
+    pub(super) fn add_unread_write(&mut self, span: Span) {
+        self.unread_writes.push(Insertion { span, excluded: NO_CLUSTER });
     }
 
-    pub(super) fn decide<I, O>(mut self, partition: &Partition<'_, I, O>) -> Option<bool> {
-        let clusters = &mut self.clusters;
-        let Some(order) = order(clusters) else { return Some(false) };
-        partition.count(order.len())?;
-        if !keeps_real_time(clusters, &order) {
-            return Some(false);
+    /// Succeeds if the operations are linearizable. The work is charged to `partition`.
+    pub(super) fn decide<I, O>(
+        mut self,
+        partition: &Partition<'_, I, O>,
+    ) -> Result<(), NotAccepted> {
+        // Order the clusters.
+        self.mark_replaced_writes()?;
+        self.link_blocks()?;
+        let order = self.sort_blocks()?;
+        partition.charge(order.len())?;
+        if !self.respects_real_time(&order) {
+            return Err(NotAccepted::Illegal);
         }
-        if self.differing.iter().any(|(span, cluster)| is_inside(*span, clusters, *cluster)) {
-            return Some(false);
-        }
-        partition.count(self.differing.len() + self.unseen.len())?;
-        if !fit(&mut self.differing, &Places::inside(clusters, &order)) {
-            return None; // a write that was left out may supply a place
-        }
-        let behind = Places::behind_blocks(clusters, &order);
-        // If there is only one block, there is no other order.
-        let is_only = behind.clusters.len() == 1;
-        let fits = fit(&mut self.unseen, &behind);
-        (fits || is_only).then_some(fits)
-    }
-}
 
-/// The used clusters, in the only order that has to be tried. `None` if there is no valid order.
-fn order(clusters: &mut [Cluster]) -> Option<Vec<usize>> {
-    // The value that a compare-and-set found must have been written, too.
-    for cluster in 0..clusters.len() {
-        let mut at = cluster;
-        while clusters[at].used
-            && let Some(from) = clusters[at].from
-            && !clusters.get(from)?.used
-        {
-            clusters[from].used = true;
-            at = from;
+        // Insert the failed compare-and-sets.
+        if self.failed_compares.iter().any(|cas| self.holds_throughout(cas.excluded, cas.span)) {
+            return Err(NotAccepted::Illegal);
         }
-    }
-    for cluster in 0..clusters.len() {
-        let Cluster { used, writer, from, .. } = clusters[cluster];
-        if !used {
-            continue;
+        partition.charge(self.failed_compares.len() + self.unread_writes.len())?;
+        let mut gaps = self.gaps_after_writes(&order);
+        if !can_insert_all(&mut self.failed_compares, &gaps) {
+            // A write that was left out may supply the missing gap.
+            return Err(NotAccepted::Undecided);
         }
-        writer?;
-        if let Some(from) = from
-            && clusters[from].next.replace(cluster).is_some()
-        {
-            return None; // two of them ended one cluster
+
+        // Insert the unread writes. They would break a block, so they go after its last read.
+        gaps.retain(|gap| self.clusters[gap.cluster].next.is_none());
+        for gap in &mut gaps {
+            let last_read = self.clusters[gap.cluster].reads.last_call;
+            gap.last_call_before = gap.last_call_before.max(last_read);
+        }
+        if can_insert_all(&mut self.unread_writes, &gaps) {
+            Ok(())
+        } else if gaps.len() == 1 {
+            // There is only one block, so there is no other order.
+            Err(NotAccepted::Illegal)
+        } else {
+            Err(NotAccepted::Undecided)
         }
     }
-    let mut blocks: Vec<(i64, usize)> = Vec::new();
-    for (first, cluster) in clusters.iter().enumerate() {
-        if cluster.used && cluster.from.is_none() {
-            let all = block(clusters, first).map(|at| &clusters[at]);
-            let span = all.fold(Span::EMPTY, |span, cluster| {
-                span.and(cluster.reads).and(cluster.writer.unwrap_or(Span::EMPTY))
-            });
-            blocks.push((span.first_end.min(span.last_call), first));
-        }
-    }
-    blocks.sort_unstable();
-    let order: Vec<usize> =
-        blocks.into_iter().flat_map(|(_, first)| block(clusters, first)).collect();
-    // Any used cluster that is missing from the order belongs to a cycle of compare-and-sets.
-    let used = clusters.iter().filter(|cluster| cluster.used).count();
-    (order.len() == used).then_some(order)
-}
 
-/// The clusters of a block, starting with its first one.
-fn block(clusters: &[Cluster], first: usize) -> impl Iterator<Item = usize> {
-    std::iter::successors(Some(first), move |at| clusters[*at].next)
-}
-
-/// Whether the order respects real time: no operation returned before the call of an operation that
-/// the order puts before it.
-fn keeps_real_time(clusters: &[Cluster], order: &[usize]) -> bool {
-    let mut first_end = i64::MAX;
-    order.iter().rev().all(|cluster| {
-        let cluster = &clusters[*cluster];
-        [cluster.reads, cluster.writer.unwrap_or(Span::EMPTY)].into_iter().all(|span| {
-            let fits = span.last_call < first_end;
-            first_end = first_end.min(span.first_end);
-            fits
-        })
-    })
-}
-
-/// Whether a cluster began before an operation was called, and ended after it returned.
-fn is_inside(operation: Span, clusters: &[Cluster], cluster: usize) -> bool {
-    let Cluster { writer: Some(writer), reads, next, used: true, .. } = clusters[cluster] else {
-        return false;
-    };
-    let ended_by = next.and_then(|next| clusters[next].writer).unwrap_or(Span::EMPTY);
-    writer.and(reads).first_end < operation.last_call
-        && operation.first_end < reads.and(ended_by).last_call
-}
-
-/// The places in the order at which operations that belong to no cluster can be inserted, in
-/// chronological order.
-struct Places {
-    /// The cluster of each place.
-    clusters: Vec<usize>,
-    /// For each place, the last call among the operations before it.
-    called: Vec<i64>,
-    /// For each place, the first return among the operations after it.
-    returned: Vec<i64>,
-}
-
-impl Places {
-    /// Returns one place in each cluster, directly after the write.
-    fn inside(clusters: &[Cluster], order: &[usize]) -> Places {
-        let mut called: Vec<i64> = Vec::with_capacity(order.len());
-        let mut last_call = i64::MIN;
-        for cluster in order {
-            let writer = clusters[*cluster].writer.unwrap_or(Span::EMPTY);
-            last_call = last_call.max(writer.last_call);
-            called.push(last_call);
-            last_call = last_call.max(clusters[*cluster].reads.last_call);
-        }
-        let mut returned: Vec<i64> = vec![i64::MAX; order.len()];
-        for at in (1..order.len()).rev() {
-            let behind = &clusters[order[at]];
-            let behind = behind.reads.and(behind.writer.unwrap_or(Span::EMPTY)).first_end;
-            returned[at - 1] = returned[at].min(behind);
-        }
-        Places { clusters: order.to_vec(), called, returned }
-    }
-
-    /// Returns one place after each block.
-    fn behind_blocks(clusters: &[Cluster], order: &[usize]) -> Places {
-        let inside = Places::inside(clusters, order);
-        let mut places = Places { clusters: Vec::new(), called: Vec::new(), returned: Vec::new() };
-        for (at, cluster) in order.iter().enumerate() {
-            if clusters[*cluster].next.is_none() {
-                places.clusters.push(*cluster);
-                places.called.push(inside.called[at].max(clusters[*cluster].reads.last_call));
-                places.returned.push(inside.returned[at]);
+    /// Notes that if a compare-and-set took effect, so did the write whose value it replaced. Fails
+    /// if nobody wrote that value.
+    fn mark_replaced_writes(&mut self) -> Result<(), NotAccepted> {
+        for start in 0..self.clusters.len() {
+            let mut id = start;
+            while let Cluster { took_effect: true, previous: Some(previous), .. } =
+                self.clusters[id]
+            {
+                if previous == NO_CLUSTER {
+                    return Err(NotAccepted::Illegal);
+                }
+                if self.clusters[previous].took_effect {
+                    break;
+                }
+                self.clusters[previous].took_effect = true;
+                id = previous;
             }
         }
-        places
+        Ok(())
+    }
+
+    /// Sets [`Cluster::next`]. Fails if a value was seen although its write was not called, or if
+    /// two compare-and-sets replaced the same value.
+    fn link_blocks(&mut self) -> Result<(), NotAccepted> {
+        for id in 0..self.clusters.len() {
+            let Cluster { took_effect, write, previous, .. } = self.clusters[id];
+            if !took_effect {
+                continue;
+            }
+            if write.is_none() {
+                return Err(NotAccepted::Illegal);
+            }
+
+            let Some(previous) = previous else { continue };
+            if self.clusters[previous].next.is_some() {
+                return Err(NotAccepted::Illegal);
+            }
+            self.clusters[previous].next = Some(id);
+        }
+        Ok(())
+    }
+
+    /// Returns the clusters that took effect, in the only order that has to be tried.
+    fn sort_blocks(&self) -> Result<Vec<ClusterId>, NotAccepted> {
+        let mut blocks = Vec::new();
+        for (first, cluster) in self.clusters.iter().enumerate() {
+            if cluster.took_effect && cluster.previous.is_none() {
+                let spans = self.block(first).map(|id| self.clusters[id].span());
+                let span = spans.fold(Span::EMPTY, Span::union);
+                let sort_key = span.first_end.min(span.last_call);
+                blocks.push((sort_key, first));
+            }
+        }
+        blocks.sort_unstable();
+        let order: Vec<_> = blocks.into_iter().flat_map(|(_, first)| self.block(first)).collect();
+
+        // Any cluster that is missing from the order belongs to a cycle of compare-and-sets.
+        let expected_len = self.clusters.iter().filter(|cluster| cluster.took_effect).count();
+        if order.len() == expected_len { Ok(order) } else { Err(NotAccepted::Illegal) }
+    }
+
+    /// The clusters of a block, starting with its first one.
+    fn block(&self, first: ClusterId) -> impl Iterator<Item = ClusterId> {
+        std::iter::successors(Some(first), |id| self.clusters[*id].next)
+    }
+
+    /// Whether no operation returned before the call of one that the order puts before it.
+    fn respects_real_time(&self, order: &[ClusterId]) -> bool {
+        let mut first_end_after = i64::MAX;
+        for id in order.iter().rev() {
+            let cluster = &self.clusters[*id];
+            for span in [cluster.reads, cluster.write_span()] {
+                if span.last_call >= first_end_after {
+                    return false;
+                }
+                first_end_after = first_end_after.min(span.first_end);
+            }
+        }
+        true
+    }
+
+    /// Whether the object certainly held a cluster's value from an operation's call to its return.
+    fn holds_throughout(&self, id: ClusterId, operation: Span) -> bool {
+        let cluster = &self.clusters[id];
+        let next_write = cluster.next.map_or(Span::EMPTY, |next| self.clusters[next].write_span());
+        let began_before = cluster.span().first_end < operation.last_call;
+        let ended_after = operation.first_end < cluster.reads.union(next_write).last_call;
+        cluster.took_effect && began_before && ended_after
+    }
+
+    /// Returns one gap in each cluster of `order`, after the write.
+    fn gaps_after_writes(&self, order: &[ClusterId]) -> Vec<Gap> {
+        let mut gaps = Vec::with_capacity(order.len());
+        let mut last_call = i64::MIN;
+        for &id in order {
+            let cluster = &self.clusters[id];
+            last_call = last_call.max(cluster.write_span().last_call);
+            gaps.push(Gap { cluster: id, last_call_before: last_call, first_end_after: i64::MAX });
+            last_call = last_call.max(cluster.reads.last_call);
+        }
+
+        let mut first_end = i64::MAX;
+        for gap in gaps.iter_mut().rev() {
+            gap.first_end_after = first_end;
+            first_end = first_end.min(self.clusters[gap.cluster].span().first_end);
+        }
+        gaps
     }
 }
 
-/// Whether each operation has a place outside the cluster with which it is paired.
-fn fit(operations: &mut [(Span, usize)], places: &Places) -> bool {
-    // Give each operation the earliest possible place. To respect real time, that place must not
-    // precede the place of any operation that returned before this one was called.
-    operations.sort_unstable_by_key(|(span, _)| span.last_call);
+/// Whether each operation fits into one of the `gaps`, which are in chronological order.
+///
+/// This sorts the operations by their calls, and gives each the earliest possible gap.
+fn can_insert_all(operations: &mut [Insertion], gaps: &[Gap]) -> bool {
+    operations.sort_unstable_by_key(|operation| operation.span.last_call);
+    let end_of = |index: &usize| operations[*index].span.first_end;
     let mut by_end: Vec<usize> = (0..operations.len()).collect();
-    by_end.sort_unstable_by_key(|at| operations[*at].0.first_end);
+    by_end.sort_unstable_by_key(end_of);
     let mut by_end = by_end.into_iter().peekable();
-    let mut taken: Vec<usize> = Vec::with_capacity(operations.len());
-    let mut earliest = 0;
-    for (span, not_in) in operations.iter() {
-        while let Some(before) = by_end.next_if(|at| operations[*at].0.first_end < span.last_call) {
-            earliest = earliest.max(taken[before]);
+
+    let mut chosen_gaps: Vec<usize> = Vec::with_capacity(operations.len());
+    let mut earliest_gap = 0;
+    for Insertion { span, excluded } in operations.iter() {
+        // It must follow all operations that returned before its call, inserted or not.
+        while let Some(earlier) = by_end.next_if(|index| end_of(index) < span.last_call) {
+            earliest_gap = earliest_gap.max(chosen_gaps[earlier]);
         }
-        let mut place = earliest.max(places.returned.partition_point(|end| *end < span.last_call));
-        if places.clusters.get(place) == Some(not_in) {
-            place += 1;
+        let first_open_gap = gaps.partition_point(|gap| gap.first_end_after < span.last_call);
+        let mut chosen = earliest_gap.max(first_open_gap);
+        if gaps.get(chosen).is_some_and(|gap| gap.cluster == *excluded) {
+            chosen += 1;
         }
-        if places.called.get(place).is_none_or(|call| *call >= span.first_end) {
+
+        // It must not follow an operation that was called after its return.
+        if gaps.get(chosen).is_none_or(|gap| gap.last_call_before >= span.first_end) {
             return false;
         }
-        taken.push(place);
+        chosen_gaps.push(chosen);
     }
     true
 }

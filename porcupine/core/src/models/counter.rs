@@ -2,7 +2,9 @@
 
 use crate::model::{Model, Step};
 
-/// The model. A counter starts at 0, or at [`Counter::starting_at`].
+/// The model of a counter.
+///
+/// A counter starts at 0, or at [`Counter::starting_at`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counter {
     initial: i64,
@@ -25,6 +27,7 @@ impl Counter {
 pub enum Input {
     /// Adds a number, which may be negative. A sum outside 64 bits wraps around.
     Add(i64),
+    /// Adds a number, and returns the new sum.
     AddAndGet(i64),
     Read,
 }
@@ -46,20 +49,23 @@ impl Model for Counter {
     }
 
     fn step(&self, sum: &i64, input: &Input, output: Option<&Output>) -> Step<i64> {
-        let (added, seen) = match (*input, output) {
-            (Input::Read, None) => return Step::Unchanged,
-            (Input::Read, Some(Output::Value(seen))) if seen == sum => return Step::Unchanged,
-            (Input::Add(n), None | Some(Output::Done)) | (Input::AddAndGet(n), None) => (n, None),
-            (Input::AddAndGet(n), Some(Output::Value(seen))) => (n, Some(*seen)),
-            _ => return Step::Illegal,
+        let added = match *input {
+            Input::Add(amount) | Input::AddAndGet(amount) => amount,
+            Input::Read => 0,
         };
-        let after = sum.wrapping_add(added);
-        if seen.is_some_and(|seen| seen != after) {
+        let new_sum = sum.wrapping_add(added);
+        let is_legal = match (input, output) {
+            (_, None) | (Input::Add(_), Some(Output::Done)) => true,
+            (Input::Read | Input::AddAndGet(_), Some(Output::Value(seen))) => *seen == new_sum,
+            _ => false,
+        };
+
+        if !is_legal {
             Step::Illegal
         } else if added == 0 {
             Step::Unchanged
         } else {
-            Step::To(after)
+            Step::To(new_sum)
         }
     }
 
@@ -78,8 +84,8 @@ impl Model for Counter {
 
     fn describe_operation(&self, input: &Input, output: Option<&Output>) -> String {
         let call = match input {
-            Input::Add(n) => format!("add {n}"),
-            Input::AddAndGet(n) => format!("add {n} and get"),
+            Input::Add(amount) => format!("add {amount}"),
+            Input::AddAndGet(amount) => format!("add {amount} and get"),
             Input::Read => "read".into(),
         };
         match output {

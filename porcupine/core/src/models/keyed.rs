@@ -86,8 +86,8 @@ impl<M: Model> Model for Keyed<M> {
     }
 
     fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
-        let same = found.iter().filter(|(other, _)| other.key == input.key);
-        let found: Vec<_> = same.map(|(other, output)| (&other.input, *output)).collect();
+        let same_key = found.iter().filter(|(other, _)| other.key == input.key);
+        let found: Vec<_> = same_key.map(|(other, output)| (&other.input, *output)).collect();
         self.0.written(&input.input, &found)
     }
 

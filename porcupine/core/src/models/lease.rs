@@ -17,7 +17,9 @@
 
 use crate::model::{Model, Step};
 
-/// The model. The lock is initially free, and the first token is 1.
+/// The model of a lease with consecutive tokens.
+///
+/// The lock is initially free, and the first token is 1.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Lease;
 
@@ -25,13 +27,16 @@ pub struct Lease;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Input {
     Acquire,
+    /// Extends the lease with this token.
     Renew(u64),
+    /// Ends the lease with this token.
     Release(u64),
 }
 
 /// An answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Output {
+    /// An acquire succeeded, and this is the new token.
     Granted(u64),
     Done,
     Refused,
@@ -56,29 +61,29 @@ impl Model for Lease {
     }
 
     fn step(&self, state: &State, input: &Input, output: Option<&Output>) -> Step<State> {
-        let (runs, stopped) = (state.runs, State { runs: false, ..*state });
-        let is_last = |token| token == state.token;
-        let after = match (*input, output) {
-            (Input::Acquire, None | Some(Output::Granted(_))) => {
-                State { token: state.token.saturating_add(1), runs: true }
-            }
-            (Input::Acquire, Some(Output::Refused)) if runs => *state,
-            (Input::Renew(token), Some(Output::Done)) if runs && is_last(token) => *state,
-            (Input::Release(token), Some(Output::Done)) if runs && is_last(token) => stopped,
-            (Input::Renew(token), Some(Output::Refused))
-            | (Input::Release(token), None | Some(Output::Refused))
-                if is_last(token) =>
+        let ended = State { runs: false, ..*state };
+        let granted = State { token: state.token.saturating_add(1), runs: true };
+        let is_valid = |token| state.runs && token == state.token;
+
+        let next_state = match (*input, output) {
+            // An acquire can always succeed, because the previous lease may have expired.
+            (Input::Acquire, None) => granted,
+            (Input::Acquire, Some(Output::Granted(token))) if *token == granted.token => granted,
+            (Input::Acquire, Some(Output::Refused)) if state.runs => *state,
+
+            (Input::Renew(token), Some(Output::Done)) if is_valid(token) => *state,
+            (Input::Release(token), None | Some(Output::Done)) if is_valid(token) => ended,
+
+            // The refusal of a token that seemed valid shows that its lease has expired.
+            (Input::Renew(token) | Input::Release(token), Some(Output::Refused))
+                if is_valid(token) =>
             {
-                stopped
+                ended
             }
             (Input::Renew(_) | Input::Release(_), None | Some(Output::Refused)) => *state,
             _ => return Step::Illegal,
         };
-        match output {
-            Some(Output::Granted(token)) if *token != after.token => Step::Illegal,
-            _ if after == *state => Step::Unchanged,
-            _ => Step::To(after),
-        }
+        if next_state == *state { Step::Unchanged } else { Step::To(next_state) }
     }
 
     fn read_only(&self, input: &Input, output: Option<&Output>) -> bool {

@@ -1,15 +1,17 @@
 //! A lock that only its owner can release.
 
 pub use super::mutex::Output;
-use super::mutex::{answered, locked};
+use super::mutex::{Effect, describe_with_answer};
 use crate::model::{Model, Step};
 
-/// The model. The lock is initially free. It refuses an acquire while it is held, even by the same
+/// The model of a lock with an owner.
+///
+/// The lock is initially free. It refuses an acquire while it is held, even by the same
 /// owner, and a release by anybody but its holder.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Lock;
 
-/// A request.
+/// A request, with the owner on whose behalf it is made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Input {
     Acquire(u64),
@@ -32,11 +34,12 @@ impl Model for Lock {
         input: &Input,
         output: Option<&Output>,
     ) -> Step<Option<u64>> {
-        let after = match *input {
-            Input::Acquire(owner) => holder.is_none().then_some(Some(owner)),
-            Input::Release(owner) => (*holder == Some(owner)).then_some(None),
+        let effect = match *input {
+            Input::Acquire(owner) if holder.is_none() => Effect::Granted(Some(owner)),
+            Input::Release(owner) if *holder == Some(owner) => Effect::Granted(None),
+            _ => Effect::Refused,
         };
-        locked(after, output)
+        effect.check_answer(output)
     }
 
     fn read_only(&self, _input: &Input, output: Option<&Output>) -> bool {
@@ -45,8 +48,8 @@ impl Model for Lock {
 
     fn describe_operation(&self, input: &Input, output: Option<&Output>) -> String {
         match input {
-            Input::Acquire(owner) => answered(format!("acquire for {owner}"), output),
-            Input::Release(owner) => answered(format!("release for {owner}"), output),
+            Input::Acquire(owner) => describe_with_answer(format!("acquire for {owner}"), output),
+            Input::Release(owner) => describe_with_answer(format!("release for {owner}"), output),
         }
     }
 

@@ -7,7 +7,9 @@ use std::hash::Hash;
 use super::transaction;
 use crate::model::{Model, Step, Written};
 
-/// The model. A register is empty before its first write, unless [`MultiRegister::starting_at`]
+/// The model of registers with keys `K` and values `V`.
+///
+/// A register is empty before its first write, unless [`MultiRegister::starting_at`]
 /// gives it a value.
 #[derive(Clone, Debug)]
 pub struct MultiRegister<K = i64, V = i64> {
@@ -32,6 +34,7 @@ impl<K, V> MultiRegister<K, V> {
     }
 }
 
+// Defines `enum Access<K, V> { Read(K), Write(K, V) }`.
 transaction::access!(Write);
 
 /// A request: the steps of a transaction, which execute atomically and in order.
@@ -62,25 +65,29 @@ where
         // A transaction sees its own writes. Nothing is copied before the answers are known to be
         // correct.
         let mut written: BTreeMap<&K, &V> = BTreeMap::new();
-        let found = output.map(|found| &found[..]);
-        let right = transaction::is_right(input, found, |access, answer| match access {
+        let answers = output.map(Vec::as_slice);
+        let is_legal = transaction::execute(input, answers, |access, answer| match access {
             Access::Write(key, value) => {
                 written.insert(key, value);
                 true
             }
-            Access::Read(key) => answer.is_none_or(|answer| {
-                answer.as_ref() == written.get(key).copied().or_else(|| state.get(key))
-            }),
+            Access::Read(key) => {
+                // A transaction that never returned may have read anything.
+                let Some(answer) = answer else { return true };
+                let current = written.get(key).copied().or_else(|| state.get(key));
+                answer.as_ref() == current
+            }
         });
-        if !right {
+        if !is_legal {
             return Step::Illegal;
         }
         if written.iter().all(|(key, value)| state.get(*key) == Some(value)) {
             return Step::Unchanged;
         }
-        let mut after = state.clone();
-        after.extend(written.into_iter().map(|(key, value)| (key.clone(), value.clone())));
-        Step::To(after)
+
+        let mut next_state = state.clone();
+        next_state.extend(written.into_iter().map(|(key, value)| (key.clone(), value.clone())));
+        Step::To(next_state)
     }
 
     fn read_only(&self, input: &Input<K, V>, _output: Option<&Output<V>>) -> bool {
@@ -100,14 +107,16 @@ where
     }
 
     fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
-        let is_it = |value: &V, seen: &Option<V>| seen.as_ref() == Some(value);
-        Written::if_returned(transaction::seen_by(input, found, is_it).concat().contains(&true))
+        let matches_by_write = transaction::compare_with_reads(input, found, |value, seen| {
+            seen.as_ref() == Some(value)
+        });
+        Written::if_returned(matches_by_write.iter().any(|matches| matches.contains(&true)))
     }
 
     fn describe_operation(&self, input: &Input<K, V>, output: Option<&Output<V>>) -> String {
         transaction::describe(
             input,
-            output.map(|found| &found[..]),
+            output.map(Vec::as_slice),
             |key, value| format!("write {key:?} {value:?}"),
             |found| found.as_ref().map_or("nothing".into(), |value| format!("{value:?}")),
         )

@@ -5,7 +5,9 @@
 
 use crate::model::{Model, Step};
 
-/// The model. The mutex is initially free, unless you create it with [`Mutex::held`].
+/// The model of a lock without an owner.
+///
+/// The mutex is initially free, unless you create it with [`Mutex::held`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Mutex {
     held: bool,
@@ -40,6 +42,7 @@ pub enum Output {
 }
 
 impl Model for Mutex {
+    /// Whether the mutex is held.
     type State = bool;
     type Input = Input;
     type Output = Output;
@@ -49,8 +52,10 @@ impl Model for Mutex {
     }
 
     fn step(&self, held: &bool, input: &Input, output: Option<&Output>) -> Step<bool> {
-        let after = *input == Input::Acquire;
-        locked((*held != after).then_some(after), output)
+        let held_after = *input == Input::Acquire;
+        let effect =
+            if *held == held_after { Effect::Refused } else { Effect::Granted(held_after) };
+        effect.check_answer(output)
     }
 
     fn read_only(&self, _input: &Input, output: Option<&Output>) -> bool {
@@ -59,7 +64,7 @@ impl Model for Mutex {
 
     fn describe_operation(&self, input: &Input, output: Option<&Output>) -> String {
         let call = if *input == Input::Acquire { "acquire" } else { "release" };
-        answered(call.into(), output)
+        describe_with_answer(call.into(), output)
     }
 
     fn describe_state(&self, held: &bool) -> String {
@@ -67,16 +72,26 @@ impl Model for Mutex {
     }
 }
 
-/// The step of an operation that leads to `after`, or that the lock refuses (`None`).
-pub(super) fn locked<S>(after: Option<S>, output: Option<&Output>) -> Step<S> {
-    match (after, output) {
-        (Some(after), None | Some(Output::Done)) => Step::To(after),
-        (None, None | Some(Output::Refused)) => Step::Unchanged,
-        _ => Step::Illegal,
+/// What a correct lock, of any of the three kinds, does with a request.
+pub(super) enum Effect<S> {
+    /// It executes the request, which leads to this state.
+    Granted(S),
+    Refused,
+}
+
+impl<S> Effect<S> {
+    /// Returns the step with this effect, which is illegal if the recorded answer says otherwise.
+    pub(super) fn check_answer(self, output: Option<&Output>) -> Step<S> {
+        match (self, output) {
+            (Effect::Granted(next_state), None | Some(Output::Done)) => Step::To(next_state),
+            (Effect::Refused, None | Some(Output::Refused)) => Step::Unchanged,
+            _ => Step::Illegal,
+        }
     }
 }
 
-pub(super) fn answered(call: String, output: Option<&Output>) -> String {
+/// Appends the answer to the description of a call, as in "acquire: refused".
+pub(super) fn describe_with_answer(call: String, output: Option<&Output>) -> String {
     let answer = match output {
         None => "no answer",
         Some(Output::Done) => "ok",

@@ -9,7 +9,9 @@ use std::marker::PhantomData;
 pub use super::queue::Output;
 use crate::model::{Model, Step, Written};
 
-/// The model. The queue is initially empty, and it keeps duplicate values.
+/// The model of a priority queue.
+///
+/// The queue is initially empty, and it keeps duplicate values.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PriorityQueue<V = i64>(PhantomData<fn() -> V>);
 
@@ -25,6 +27,7 @@ impl<V> PriorityQueue<V> {
 pub enum Input<V = i64> {
     Insert(V),
     RemoveMin,
+    /// Returns the smallest value without removing it.
     Min,
 }
 
@@ -39,25 +42,29 @@ impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for PriorityQueue<V> {
     }
 
     fn step(&self, state: &Vec<V>, input: &Input<V>, output: Option<&Output<V>>) -> Step<Vec<V>> {
-        match (input, output) {
-            (Input::Insert(value), None | Some(Output::Done)) => {
-                let at = state.partition_point(|other| other <= value);
-                let mut after = Vec::with_capacity(state.len() + 1);
-                after.extend_from_slice(&state[..at]);
-                after.push(value.clone());
-                after.extend_from_slice(&state[at..]);
-                return Step::To(after);
+        let is_legal = match (input, output) {
+            (_, None) | (Input::Insert(_), Some(Output::Done)) => true,
+            (Input::RemoveMin | Input::Min, Some(Output::Empty)) => state.is_empty(),
+            (Input::RemoveMin | Input::Min, Some(Output::Value(seen))) => {
+                state.first() == Some(seen)
             }
-            (Input::RemoveMin | Input::Min, None) => {}
-            (Input::RemoveMin | Input::Min, Some(Output::Empty)) if state.is_empty() => {}
-            (Input::RemoveMin | Input::Min, Some(Output::Value(value)))
-                if state.first() == Some(value) => {}
-            _ => return Step::Illegal,
+            _ => false,
+        };
+        if !is_legal {
+            return Step::Illegal;
         }
-        if *input == Input::RemoveMin && !state.is_empty() {
-            Step::To(state[1..].to_vec())
-        } else {
-            Step::Unchanged
+
+        match input {
+            Input::Insert(value) => {
+                let position = state.partition_point(|other| other <= value);
+                let mut next_state = Vec::with_capacity(state.len() + 1);
+                next_state.extend_from_slice(&state[..position]);
+                next_state.push(value.clone());
+                next_state.extend_from_slice(&state[position..]);
+                Step::To(next_state)
+            }
+            Input::RemoveMin if !state.is_empty() => Step::To(state[1..].to_vec()),
+            Input::RemoveMin | Input::Min => Step::Unchanged,
         }
     }
 

@@ -2,14 +2,17 @@
 
 use super::lock::Lock;
 pub use super::lock::{Input, Output};
-use super::mutex::locked;
+use super::mutex::Effect;
 use crate::model::{Model, Step};
 
-/// The model. The lock is initially free. It refuses an acquire if another owner holds it or if the
+/// The model of a reentrant lock.
+///
+/// The lock is initially free. It refuses an acquire if another owner holds it or if the
 /// caller has reached the limit, and a release by anybody but its holder.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReentrantLock {
-    most: Option<u32>,
+    /// How often the owner may hold the lock at once, if that is limited.
+    max_times: Option<u32>,
 }
 
 impl ReentrantLock {
@@ -18,9 +21,9 @@ impl ReentrantLock {
         ReentrantLock::default()
     }
 
-    /// A lock that its owner may hold at most `most` times at once.
-    pub fn at_most(most: u32) -> Self {
-        ReentrantLock { most: Some(most) }
+    /// A lock that its owner may hold at most `max_times` times at once.
+    pub fn at_most(max_times: u32) -> Self {
+        ReentrantLock { max_times: Some(max_times) }
     }
 }
 
@@ -46,23 +49,24 @@ impl Model for ReentrantLock {
         input: &Input,
         output: Option<&Output>,
     ) -> Step<Option<Held>> {
-        // The state after the operation, if the lock allows it.
-        let after = match (*held, *input) {
-            (None, Input::Acquire(owner)) if self.most != Some(0) => {
-                Some(Some(Held { owner, times: 1 }))
-            }
-            (Some(held), Input::Acquire(owner)) if held.owner == owner => {
-                let times = held.times.checked_add(1);
-                times
-                    .filter(|times| self.most.is_none_or(|most| *times <= most))
-                    .map(|times| Some(Held { owner, times }))
-            }
-            (Some(held), Input::Release(owner)) if held.owner == owner => {
-                Some((held.times > 1).then(|| Held { owner, times: held.times - 1 }))
-            }
-            _ => None,
+        let (Input::Acquire(owner) | Input::Release(owner)) = *input;
+        let times = match held {
+            None => 0,
+            Some(held) if held.owner == owner => held.times,
+            Some(_) => return Effect::Refused.check_answer(output),
         };
-        locked(after, output)
+
+        let effect = match input {
+            Input::Acquire(_) if times < self.max_times.unwrap_or(u32::MAX) => {
+                Effect::Granted(Some(Held { owner, times: times + 1 }))
+            }
+            Input::Release(_) if times > 1 => {
+                Effect::Granted(Some(Held { owner, times: times - 1 }))
+            }
+            Input::Release(_) if held.is_some() => Effect::Granted(None),
+            _ => Effect::Refused,
+        };
+        effect.check_answer(output)
     }
 
     fn read_only(&self, _input: &Input, output: Option<&Output>) -> bool {

@@ -1,5 +1,9 @@
 //! A set whose operations report whether they changed it.
+//!
+//! Operations on different values are independent, so each value can be checked alone, unless
+//! somebody reads the whole set. For that case, the model has a decision procedure.
 
+mod instants;
 mod lives;
 
 use std::borrow::Cow;
@@ -8,16 +12,19 @@ use std::fmt::Debug;
 use std::hash::Hash;
 use std::marker::PhantomData;
 
-use crate::decide::Partition;
+use crate::decide::{Partition, to_decision};
 use crate::history::Operation;
 use crate::model::{Model, Step, Written};
-use crate::text::members;
+use crate::text::list_members;
 
-/// The model. The set is empty at first.
+/// The model of a set of values `V`.
+///
+/// The set is empty at first.
 ///
 /// A history in which nobody reads the whole set is partitioned by value.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Set<V = i64> {
+    /// Whether each value is a partition of its own.
     by_value: bool,
     values: PhantomData<fn() -> V>,
 }
@@ -61,6 +68,7 @@ pub enum Output<V = i64> {
     Done,
     /// An add or a remove was executed, and the set changed (`true`) or did not change.
     Changed(bool),
+    /// The answer to [`Input::Contains`].
     Is(bool),
     Members(BTreeSet<V>),
 }
@@ -81,32 +89,35 @@ impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for Set<V> {
         output: Option<&Output<V>>,
     ) -> Step<BTreeSet<V>> {
         let legal_when = |legal| if legal { Step::Unchanged } else { Step::Illegal };
-        let (value, adds) = match (input, output) {
+        let value = match (input, output) {
             (Input::Contains(_) | Input::Members, None) => return Step::Unchanged,
-            (Input::Contains(value), Some(Output::Is(is))) => {
-                return legal_when(state.contains(value) == *is);
+            (Input::Contains(value), Some(Output::Is(is_member))) => {
+                return legal_when(state.contains(value) == *is_member);
             }
             (Input::Members, Some(Output::Members(seen))) => return legal_when(seen == state),
-            (Input::Add(value), None | Some(Output::Done | Output::Changed(_))) => (value, true),
-            (Input::Remove(value), None | Some(Output::Done | Output::Changed(_))) => {
-                (value, false)
-            }
+            (
+                Input::Add(value) | Input::Remove(value),
+                None | Some(Output::Done | Output::Changed(_)),
+            ) => value,
             _ => return Step::Illegal,
         };
-        let changes = state.contains(value) != adds;
-        match output {
-            Some(Output::Changed(changed)) if *changed != changes => Step::Illegal,
-            _ if !changes => Step::Unchanged,
-            _ => {
-                let mut after = state.clone();
-                if adds {
-                    after.insert(value.clone());
-                } else {
-                    after.remove(value);
-                }
-                Step::To(after)
-            }
+
+        let is_add = matches!(input, Input::Add(_));
+        let changes_set = state.contains(value) != is_add;
+        if matches!(output, Some(Output::Changed(reported)) if *reported != changes_set) {
+            return Step::Illegal;
         }
+        if !changes_set {
+            return Step::Unchanged;
+        }
+
+        let mut next_state = state.clone();
+        if is_add {
+            next_state.insert(value.clone());
+        } else {
+            next_state.remove(value);
+        }
+        Step::To(next_state)
     }
 
     fn informed(&self, history: &[Operation<Input<V>, Output<V>>]) -> Option<Self> {
@@ -123,12 +134,12 @@ impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for Set<V> {
 
     /// Applies to histories in which no value is added again after a remove. See `lives`.
     fn decide(&self, partition: &Partition<'_, Input<V>, Output<V>>) -> Option<bool> {
-        let mut has_members = false;
+        let mut reads_whole_set = false;
         for (input, _) in partition.answers() {
             partition.count(1)?;
-            has_members |= matches!(input, Input::Members);
+            reads_whole_set |= matches!(input, Input::Members);
         }
-        has_members.then(|| lives::decide(partition)).flatten()
+        if reads_whole_set { to_decision(lives::decide(partition)) } else { None }
     }
 
     fn independent(&self, one: &Input<V>, other: &Input<V>) -> bool {
@@ -155,8 +166,10 @@ impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for Set<V> {
         let Input::Add(value) = input else { return Written::Unseen };
         Written::if_contained(found.iter().filter_map(|found| match found {
             (_, Output::Members(members)) => Some(members.contains(value)),
-            (Input::Contains(asked), Output::Is(is))
-            | (Input::Remove(asked), Output::Changed(is)) => (asked == value).then_some(*is),
+            (Input::Contains(asked), Output::Is(is_member))
+            | (Input::Remove(asked), Output::Changed(is_member)) => {
+                (asked == value).then_some(*is_member)
+            }
             (Input::Add(added), Output::Changed(false)) => (added == value).then_some(true),
             _ => None,
         }))
@@ -174,13 +187,13 @@ impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for Set<V> {
             Some(Output::Done) => format!("{call}: ok"),
             Some(Output::Changed(true)) => format!("{call}: changed"),
             Some(Output::Changed(false)) => format!("{call}: unchanged"),
-            Some(Output::Is(is)) => format!("{call}: {is}"),
+            Some(Output::Is(is_member)) => format!("{call}: {is_member}"),
             Some(Output::Members(seen)) => format!("{call}: {}", self.describe_state(seen)),
         }
     }
 
     fn describe_state(&self, state: &BTreeSet<V>) -> String {
-        format!("{{{}}}", members(state.iter()))
+        format!("{{{}}}", list_members(state.iter()))
     }
 
     /// Compares the last read of all members with the other operations.
@@ -193,27 +206,28 @@ impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for Set<V> {
             Some(Output::Members(seen)) => Some(seen),
             _ => None,
         });
-        let last = reads.next()?;
-        let named = || found.iter().filter_map(|(input, _)| input.value());
-        let added = all.iter().filter(|input| matches!(input, Input::Add(_)));
-        let added: BTreeSet<&V> = added.filter_map(|input| input.value()).collect();
-        let kinds: [(BTreeSet<&V>, _, _); 3] = [
-            (
-                named().chain(reads.flatten()).filter(|value| !last.contains(value)).collect(),
-                "lacks",
-                "",
-            ),
-            (named().filter(|value| last.contains(value)).collect(), "has", ""),
-            (
-                last.iter().filter(|value| !added.contains(value)).collect(),
-                "has",
-                ", which nobody added",
-            ),
-        ];
-        let kinds = kinds.iter().filter(|(values, ..)| !values.is_empty());
-        let texts: Vec<String> = kinds
-            .map(|(values, verb, rest)| format!("{verb} {}{rest}", members(values.iter())))
-            .collect();
-        (!texts.is_empty()).then(|| format!("the last read {}", texts.join("; it ")))
+        let last_read = reads.next()?;
+
+        // The values of interest are those that the other operations name, or have read.
+        let named = found.iter().filter_map(|(input, _)| input.value());
+        let (present, mut missing): (BTreeSet<&V>, BTreeSet<&V>) =
+            named.partition(|value| last_read.contains(value));
+        missing.extend(reads.flatten().filter(|value| !last_read.contains(value)));
+
+        let adds = all.iter().filter(|input| matches!(input, Input::Add(_)));
+        let added: BTreeSet<&V> = adds.filter_map(|input| input.value()).collect();
+        let invented: Vec<&V> = last_read.iter().filter(|value| !added.contains(value)).collect();
+
+        let mut clauses = Vec::new();
+        if !missing.is_empty() {
+            clauses.push(format!("lacks {}", list_members(missing.iter())));
+        }
+        if !present.is_empty() {
+            clauses.push(format!("has {}", list_members(present.iter())));
+        }
+        if !invented.is_empty() {
+            clauses.push(format!("has {}, which nobody added", list_members(invented.iter())));
+        }
+        (!clauses.is_empty()).then(|| format!("the last read {}", clauses.join("; it ")))
     }
 }

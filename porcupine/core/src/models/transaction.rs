@@ -1,4 +1,7 @@
 //! Code shared by the models of transactions, which execute several steps on keys atomically.
+//!
+//! A transaction is a list of [`Access`]es. Its output has one *answer* for each read, in order:
+//! `[read x, write y 1, read y]` may return `[5, 1]`.
 
 use std::fmt::Debug;
 
@@ -7,11 +10,13 @@ pub(super) trait Access {
     type Key: PartialEq + Debug;
     type Value;
 
-    /// The key that the step uses, and the value that it writes. A step without a value is a read.
-    fn parts(&self) -> (&Self::Key, Option<&Self::Value>);
+    fn key(&self) -> &Self::Key;
+
+    /// The value that the step writes, or `None` if it is a read.
+    fn written_value(&self) -> Option<&Self::Value>;
 
     fn is_read(&self) -> bool {
-        self.parts().1.is_none()
+        self.written_value().is_none()
     }
 }
 
@@ -37,10 +42,15 @@ macro_rules! access {
             type Key = K;
             type Value = V;
 
-            fn parts(&self) -> (&K, Option<&V>) {
+            fn key(&self) -> &K {
+                let (Access::Read(key) | Access::$change(key, _)) = self;
+                key
+            }
+
+            fn written_value(&self) -> Option<&V> {
                 match self {
-                    Access::Read(key) => (key, None),
-                    Access::$change(key, value) => (key, Some(value)),
+                    Access::Read(_) => None,
+                    Access::$change(_, value) => Some(value),
                 }
             }
         }
@@ -56,64 +66,77 @@ pub(super) fn reads_and_writes(transaction: &[impl Access]) -> bool {
     transaction.iter().any(Access::is_read) && !is_read_only(transaction)
 }
 
-/// For each write of a transaction, calls `compare` with the written value and with each result
-/// that `found` has for a read of the same key.
-pub(super) fn seen_by<A: Access, V, R>(
+/// Compares each value that `transaction` writes with each answer that the `readers` got for the
+/// same key. Returns one list of results for each write.
+pub(super) fn compare_with_reads<A: Access, V, R>(
     transaction: &[A],
-    found: &[(&Vec<A>, &Vec<V>)],
+    readers: &[(&Vec<A>, &Vec<V>)],
     compare: impl Fn(&A::Value, &V) -> R,
 ) -> Vec<Vec<R>> {
-    let reads = || {
-        found
+    let mut results = Vec::new();
+    for write in transaction {
+        let Some(value) = write.written_value() else { continue };
+        let comparisons = readers
             .iter()
-            .flat_map(|(steps, answers)| steps.iter().filter(|it| it.is_read()).zip(*answers))
-    };
-    let writes =
-        transaction.iter().filter_map(|access| Some((access.parts().0, access.parts().1?)));
-    let seen = |(key, value)| {
-        let own = reads().filter(|(read, _)| read.parts().0 == key);
-        own.map(|(_, answer)| compare(value, answer)).collect()
-    };
-    writes.map(seen).collect()
+            .flat_map(|(steps, answers)| steps.iter().filter(|step| step.is_read()).zip(*answers))
+            .filter(|(read, _)| read.key() == write.key())
+            .map(|(_, answer)| compare(value, answer));
+        results.push(comparisons.collect());
+    }
+    results
 }
 
 /// Whether neither transaction writes a key that the other one uses.
 pub(super) fn are_independent<A: Access>(one: &[A], other: &[A]) -> bool {
-    let clash = |a: &A, b: &A| a.parts().0 == b.parts().0 && !(a.is_read() && b.is_read());
-    !one.iter().any(|a| other.iter().any(|b| clash(a, b)))
+    let conflict = |a: &A, b: &A| a.key() == b.key() && !(a.is_read() && b.is_read());
+    !one.iter().any(|a| other.iter().any(|b| conflict(a, b)))
 }
 
-/// Whether the answers to the reads of a transaction are correct: there are as many answers as
+/// Executes a transaction, and returns whether its answers are correct: there are as many as
 /// reads, and `step` accepts each one.
 ///
 /// `step` gets the steps in order. Each read comes with its answer if the transaction has returned.
-pub(super) fn is_right<'a, A: Access, V>(
+pub(super) fn execute<'a, A: Access, V>(
     transaction: &'a [A],
-    found: Option<&[V]>,
+    output: Option<&[V]>,
     mut step: impl FnMut(&'a A, Option<&V>) -> bool,
 ) -> bool {
-    let reads = transaction.iter().filter(|access| access.is_read()).count();
-    let mut answers = found.into_iter().flatten();
-    let mut answer = |access: &A| if access.is_read() { answers.next() } else { None };
-    found.is_none_or(|found| found.len() == reads)
-        && transaction.iter().all(|access| step(access, answer(access)))
+    let read_count = transaction.iter().filter(|access| access.is_read()).count();
+    if output.is_some_and(|answers| answers.len() != read_count) {
+        return false;
+    }
+
+    let mut answers = output.unwrap_or_default().iter();
+    for access in transaction {
+        let answer = if access.is_read() { answers.next() } else { None };
+        if !step(access, answer) {
+            return false;
+        }
+    }
+    true
 }
 
 /// The text of a transaction with the results of its reads.
 pub(super) fn describe<A: Access, V>(
     transaction: &[A],
-    found: Option<&[V]>,
-    write: impl Fn(&A::Key, &A::Value) -> String,
-    answer: impl Fn(&V) -> String,
+    output: Option<&[V]>,
+    describe_write: impl Fn(&A::Key, &A::Value) -> String,
+    describe_answer: impl Fn(&V) -> String,
 ) -> String {
-    let mut answers = found.into_iter().flatten();
-    let step = |access: &A| match access.parts() {
-        (key, Some(value)) => write(key, value),
-        (key, None) if found.is_none() => format!("read {key:?}"),
-        (key, None) => {
-            format!("read {key:?}: {}", answers.next().map_or("nothing".into(), &answer))
-        }
-    };
-    let steps: Vec<String> = transaction.iter().map(step).collect();
-    format!("{}{}", steps.join(", "), if found.is_none() { ": no answer" } else { "" })
+    let mut answers = output.unwrap_or_default().iter();
+    let mut steps = Vec::new();
+    for access in transaction {
+        let key = access.key();
+        steps.push(match access.written_value() {
+            Some(value) => describe_write(key, value),
+            None if output.is_none() => format!("read {key:?}"),
+            None => {
+                let answer = answers.next().map_or("nothing".into(), &describe_answer);
+                format!("read {key:?}: {answer}")
+            }
+        });
+    }
+
+    let steps = steps.join(", ");
+    if output.is_some() { steps } else { format!("{steps}: no answer") }
 }

@@ -15,7 +15,9 @@ use std::sync::Arc;
 
 use crate::model::{Model, Outlook, Step, Written};
 
-/// The model. Histories are partitioned by key.
+/// The model of a key/value store with versions.
+///
+/// Histories are partitioned by key.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct VersionedKv;
 
@@ -26,13 +28,18 @@ pub enum Input {
     Put { version: u64, value: Arc<str>, key: Arc<str> },
 }
 
-/// An answer. The names of errors have the form `ErrNoKey` in the table above.
+/// An answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
+    /// A get found the key.
     Value { version: u64, value: Arc<str> },
+    /// `OK`: a put took effect.
     Done,
+    /// `ErrNoKey`: the key does not exist.
     NoKey,
+    /// `ErrVersion`: a put was rejected, because the key has another version.
     Version,
+    /// `ErrMaybe`: a put may or may not have taken effect.
     Maybe,
 }
 
@@ -97,8 +104,8 @@ impl Model for VersionedKv {
         }
     }
 
-    /// Versions never decrease. So once the version in an answer has passed, that answer is no
-    /// longer possible.
+    /// The rules of the store, from which `step` is derived. Versions never decrease, so once the
+    /// version in an answer has passed, that answer is no longer possible.
     #[inline]
     fn outlook(&self, state: &State, input: &Input, output: Option<&Output>) -> Outlook {
         use std::cmp::Ordering::{Equal, Greater, Less};

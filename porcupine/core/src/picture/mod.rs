@@ -15,7 +15,7 @@ use crate::model::Model;
 
 const PAGE: &str = include_str!("page.html");
 /// The placeholder in the page that is replaced with the data.
-const PLACE: &str = "/*DATA*/null";
+const DATA_PLACEHOLDER: &str = "/*DATA*/null";
 
 /// Draws a history that was checked with
 /// [`check_operations_verbose`](crate::check_operations_verbose).
@@ -40,6 +40,7 @@ pub fn picture_with_names<M: Model>(
     name_of: &dyn Fn(i64) -> Option<String>,
 ) -> String {
     let data = data::json(model, history, report, options, name_of);
-    let (before, after) = PAGE.split_once(PLACE).expect("the page has a place for its data");
+    let (before, after) =
+        PAGE.split_once(DATA_PLACEHOLDER).expect("the page has a place for its data");
     [before, &data, after].concat()
 }

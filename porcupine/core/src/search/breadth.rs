@@ -26,6 +26,11 @@
 //! operations, not on the length of the history. For most histories the same is true of the number
 //! of configurations. That is why histories of a million operations are practical.
 //!
+//! Invariant: after each event, the kept configurations, called the *frontier*, can be continued to
+//! a linearization if any order of the past can. Each open operation occupies a numbered *slot*, so
+//! that a set of them is a bit set. A [`Configuration`] has two such sets: it `needs` the
+//! operations that must still be linearized, and those that can still change the state are `live`.
+//!
 //! Six rules keep the number of configurations small. None of them loses a solution:
 //!
 //! 1. *Read-only and spent operations* are linearized as soon as they are legal.
@@ -56,52 +61,75 @@
 //! # Operations of one client at the same instant
 //!
 //! Two operations of one client may overlap in the events although their order is known
-//! ([`Timeline::after`]). The later one is then *blocked* until the earlier one has been
+//! ([`Timeline::predecessors`]). The later one is then *blocked* until the earlier one has been
 //! linearized. Rules 2 and 5 do not apply to such a pair.
 
 use std::cmp::Reverse;
 
 use crate::budget::{Limit, Meter};
 use crate::model::Outlook;
-use crate::progress::Share;
+use crate::progress::PartitionProgress;
 use crate::search::Ending;
 use crate::search::bits::Bits;
 use crate::search::configurations::{Configuration, ConfigurationSet};
-use crate::search::space::StateSpace;
-use crate::search::states::States;
+use crate::search::space::{StateId, StateSpace};
+use crate::search::states::StateCache;
 use crate::timeline::{NONE, Timeline};
 
 /// The inputs of a search that do not depend on the model.
 pub(crate) struct Plan<'h> {
     pub(crate) timeline: &'h Timeline,
+    /// The maximum number of configurations that are kept after a return.
     pub(crate) width: usize,
     /// Whether to report the order that was found.
-    pub(crate) explain: bool,
-    pub(crate) share: &'h Share<'h>,
+    pub(crate) wants_order: bool,
+    pub(crate) progress: &'h PartitionProgress<'h>,
     pub(crate) meter: &'h Meter<'h>,
 }
 
 /// One step on the path to a configuration.
 #[derive(Clone, Copy)]
 struct TraceStep {
-    before: u32,
+    /// The index of the previous step in [`Search::trace`], or [`NONE`] for the first step.
+    previous: u32,
     operation: u32,
 }
 
-struct Open<const N: usize> {
+/// The operation that occupies a slot.
+struct OpenOperation<const N: usize> {
     operation: u32,
     /// The slots of equal operations that come first.
     twins: Bits<N>,
     /// The slot of the operation that must come before this one, if this slot is in
     /// [`Search::waiting`].
-    before: usize,
+    predecessor: usize,
 }
 
 /// A search may keep only a limited number of configurations after each return. To find them, it
 /// tries up to this many times that number.
-const TRIED: usize = 16;
+const TRIED_PER_KEPT: usize = 16;
 /// A search collects up to this many times as many candidates as it may keep after a return.
-const FOUND: usize = 4;
+const CANDIDATES_PER_KEPT: usize = 4;
+
+/// Looking for twins is free for this many comparisons.
+const FREE_COMPARISONS: u32 = 64;
+/// Beyond those, this many comparisons take about as long as a step.
+const COMPARISONS_PER_STEP: u32 = 8;
+
+/// The total length of the partial orders that are reconstructed for a report, because long ones
+/// take a lot of memory.
+const MAX_TRACED_OPERATIONS: usize = 4_000_000;
+/// This many orders are reconstructed, however long they are.
+const MIN_TRACED_ORDERS: usize = 4;
+/// More orders than this are of no use to a reader.
+const MAX_TRACED_ORDERS: usize = 256;
+
+/// Whether a configuration may still lead to a linearization (rule 3).
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Prospect {
+    Hopeless,
+    Viable,
+}
 
 /// The search with `64 * N` slots for open operations.
 ///
@@ -111,30 +139,38 @@ pub(crate) struct Search<'h, S: StateSpace + ?Sized, const N: usize> {
     space: &'h mut S,
     plan: &'h Plan<'h>,
     timeline: &'h Timeline,
+    /// The position of the current event in the timeline.
     cursor: usize,
     /// For each operation, the position of its return; [`NONE`] if it never returns.
-    ends: Vec<u32>,
-    slots: Vec<Open<N>>,
+    return_positions: Vec<u32>,
+
+    /// The operation in each slot. Only the slots in `used` are meaningful.
+    slots: Vec<OpenOperation<N>>,
     /// The slot of each operation while it is open.
     slot_of: Vec<u16>,
     used: Bits<N>,
     /// Slots of operations that never return.
     pending: Bits<N>,
     read_only: Bits<N>,
-    /// Slots of operations that [`Timeline::after`] orders, as the earlier or the later one.
+    /// Slots of operations that [`Timeline::predecessors`] orders, as the earlier or the later one.
     linked: Bits<N>,
     /// The linked slots whose operations must come after another open operation.
     waiting: Bits<N>,
-    states: States<N>,
+
+    /// What the model has said about the open operations in each state.
+    states: StateCache<N>,
+    /// The configurations that result from the events before the current one.
     frontier: Vec<Configuration<N>>,
     /// The configurations in which the returning operation is not yet done.
-    work: ConfigurationSet<N>,
+    unfinished: ConfigurationSet<N>,
     /// The configurations in which the returning operation is done.
-    next: ConfigurationSet<N>,
+    finished: ConfigurationSet<N>,
     /// The operations that must be ordered before the returning operation.
     involved: Bits<N>,
+
     /// Whether a configuration was left out because there were too many.
-    is_narrow: bool,
+    has_discarded: bool,
+    /// The paths to all configurations, as a tree. It is only recorded if the plan wants the order.
     trace: Option<Vec<TraceStep>>,
 }
 
@@ -142,12 +178,14 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
     /// Searches until there is a result, or until the budget runs out.
     pub(crate) fn run(space: &'h mut S, plan: &'h Plan<'h>) -> Ending {
         let timeline = plan.timeline;
-        let mut ends = vec![NONE; timeline.operations.len()];
-        for (position, event) in (0..).zip(&timeline.events).filter(|(_, event)| event.is_return())
-        {
-            ends[event.operation()] = position;
+        let mut return_positions = vec![NONE; timeline.operations.len()];
+        for (position, event) in (0..).zip(&timeline.events) {
+            if event.is_return() {
+                return_positions[event.operation()] = position;
+            }
         }
-        let mut states = States::<N>::default();
+
+        let mut states = StateCache::<N>::default();
         let init = space.init();
         states.enter(init);
         let mut search = Self {
@@ -155,8 +193,8 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
             plan,
             timeline,
             cursor: 0,
-            slot_of: vec![0; ends.len()],
-            ends,
+            slot_of: vec![0; return_positions.len()],
+            return_positions,
             slots: Vec::new(),
             used: Bits::EMPTY,
             pending: Bits::EMPTY,
@@ -165,15 +203,18 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
             waiting: Bits::EMPTY,
             states,
             frontier: vec![Configuration::new(init)],
-            work: ConfigurationSet::new(),
-            next: ConfigurationSet::new(),
+            unfinished: ConfigurationSet::new(),
+            finished: ConfigurationSet::new(),
             involved: Bits::EMPTY,
-            is_narrow: false,
-            trace: plan.explain.then(Vec::new),
+            has_discarded: false,
+            trace: plan.wants_order.then(Vec::new),
         };
-        search.read_events().err().unwrap_or_else(|| {
-            Ending::Order(search.frontier.first().map_or(Vec::new(), |kept| search.way(kept.trace)))
-        })
+
+        if let Err(ending) = search.read_events() {
+            return ending;
+        }
+        let order = search.frontier.first().map(|kept| search.traced_order(kept.trace));
+        Ending::Linearizable(order.unwrap_or_default())
     }
 
     fn read_events(&mut self) -> Result<(), Ending> {
@@ -189,14 +230,15 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
         Ok(())
     }
 
+    /// Charges steps to the budget. Now and then, this also reports the progress and memory use.
     #[inline]
     fn count(&self, steps: u64) -> Result<(), Limit> {
         self.plan.meter.count(steps, || {
-            self.plan.share.reach(self.cursor);
+            self.plan.progress.advance_to(self.cursor);
             let trace = self.trace.as_ref().map_or(0, |trace| trace.capacity());
             self.space.memory()
-                + self.work.memory()
-                + self.next.memory()
+                + self.unfinished.memory()
+                + self.finished.memory()
                 + self.states.memory()
                 + trace * size_of::<TraceStep>()
         })
@@ -204,8 +246,8 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
 
     /// The result when none of the kept configurations allows the current event.
     fn stuck(&self) -> Ending {
-        if self.is_narrow {
-            return Ending::Narrow;
+        if self.has_discarded {
+            return Ending::Inconclusive;
         }
         Ending::Stuck { event: self.cursor, partial: self.partial_orders() }
     }
@@ -213,76 +255,91 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
     // ---- calls ----
 
     /// Gives the operation a slot and adds it to every configuration.
-    fn on_call(&mut self, at: usize) -> Result<(), Ending> {
-        let read_only = self.space.read_only(at as u32);
-        let pending = self.ends[at] == NONE;
-        if pending && read_only {
-            return Ok(()); // nobody needs it
+    fn on_call(&mut self, operation: usize) -> Result<(), Ending> {
+        let is_read_only = self.space.read_only(operation as u32);
+        let is_pending = self.return_positions[operation] == NONE;
+        if is_pending && is_read_only {
+            // A read without an answer makes no difference, whether it happens or not.
+            return Ok(());
         }
-        let slot = self.used.first_free().ok_or(Limit::TooManyOpen)?;
-        self.used.insert(slot);
-        self.slot_of[at] = slot as u16;
-        let open = Open { operation: at as u32, twins: Bits::EMPTY, before: slot };
-        match self.slots.get_mut(slot) {
-            Some(free) => *free = open,
-            None => self.slots.push(open),
-        }
-        if pending {
+
+        let slot = self.allocate_slot(operation)?;
+        if is_pending {
             self.pending.insert(slot);
         }
-        if self.timeline.is_linked(at) {
-            self.linked.insert(slot);
-        }
-        if let Some(before) = self.timeline.before(at) {
-            self.waiting.insert(slot);
-            self.slots[slot].before = self.slot_of[before as usize].into();
-        }
-        if read_only {
+        if is_read_only {
             self.read_only.insert(slot);
         } else if !self.linked.contains(slot) {
             self.find_twins(slot)?;
         }
 
-        let mut list = std::mem::take(&mut self.frontier);
-        for configuration in &mut list {
+        let mut frontier = std::mem::take(&mut self.frontier);
+        for configuration in &mut frontier {
             if !self.states.get(configuration.state).known.contains(slot) {
                 self.count(1)?;
-                self.learn(configuration.state, slot)?;
+                self.learn_outlook(configuration.state, slot)?;
             }
-            if !pending {
+            if !is_pending {
                 configuration.needs.insert(slot);
             }
-            if !read_only {
+            if !is_read_only {
                 configuration.live.insert(slot);
             }
-            if !self.settle(configuration) {
-                configuration.state = NONE;
+            if self.simplify(configuration) == Prospect::Hopeless {
+                configuration.mark_dropped();
             }
         }
-        if list.iter().all(|configuration| configuration.state == NONE) {
-            // Keep the path to this point, because it is the longest one.
-            self.work.list = list;
+
+        if frontier.iter().all(Configuration::is_dropped) {
+            // Keep the paths to this point for the report, because they are the longest ones.
+            self.unfinished.list = frontier;
             return Err(self.stuck());
         }
-        list.retain(|configuration| configuration.state != NONE);
-        self.frontier = list;
+        frontier.retain(|configuration| !configuration.is_dropped());
+        self.frontier = frontier;
         Ok(())
+    }
+
+    /// Puts an operation into the first free slot, and notes its link to another one, if any.
+    #[inline]
+    fn allocate_slot(&mut self, operation: usize) -> Result<usize, Limit> {
+        let slot = self.used.first_free().ok_or(Limit::TooManyOpen)?;
+        self.used.insert(slot);
+        self.slot_of[operation] = slot as u16;
+        let open =
+            OpenOperation { operation: operation as u32, twins: Bits::EMPTY, predecessor: slot };
+        match self.slots.get_mut(slot) {
+            Some(free) => *free = open,
+            None => self.slots.push(open),
+        }
+
+        if self.timeline.is_linked(operation) {
+            self.linked.insert(slot);
+        }
+        if let Some(predecessor) = self.timeline.predecessor(operation) {
+            self.waiting.insert(slot);
+            self.slots[slot].predecessor = self.slot_of[predecessor as usize].into();
+        }
+        Ok(slot)
     }
 
     /// Applies rule 5 to the operation in `slot`. Operations that never return are ordered by their
     /// calls.
     fn find_twins(&mut self, slot: usize) -> Result<(), Limit> {
-        let at = self.slots[slot].operation;
+        let operation = self.slots[slot].operation;
         let mut others = self.used.without(&self.read_only).without(&self.linked);
         others.remove(slot);
-        // Beyond the first 64, eight comparisons take about as long as a step.
-        self.count(u64::from(others.len().saturating_sub(64) / 8))?;
+        let charged_comparisons = others.len().saturating_sub(FREE_COMPARISONS);
+        self.count(u64::from(charged_comparisons / COMPARISONS_PER_STEP))?;
+
         for other in others.iter() {
-            let old = self.slots[other].operation;
-            if !self.space.are_equal(old, at) {
+            let other_operation = self.slots[other].operation;
+            if !self.space.are_equal(other_operation, operation) {
                 continue;
             }
-            if self.ends[old as usize] <= self.ends[at as usize] {
+            if self.return_positions[other_operation as usize]
+                <= self.return_positions[operation as usize]
+            {
                 self.slots[slot].twins.insert(other);
             } else {
                 self.slots[other].twins.insert(slot);
@@ -292,7 +349,7 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
     }
 
     /// Asks the model for the outlook of the operation in `slot` in a state.
-    fn learn(&mut self, state: u32, slot: usize) -> Result<(), Ending> {
+    fn learn_outlook(&mut self, state: StateId, slot: usize) -> Result<(), Ending> {
         let operation = self.slots[slot].operation;
         let mut outlook = self.space.outlook(state, operation);
         if cfg!(debug_assertions)
@@ -300,6 +357,8 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
         {
             return Err(Ending::WrongHint { operation, hint });
         }
+
+        // Rule 1 must know immediately whether a read is legal, so execute it.
         if outlook == Outlook::Unsure && self.read_only.contains(slot) {
             outlook = match self.step(state, slot)? {
                 None => Outlook::NotYet,
@@ -307,15 +366,16 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
                 Some(_) => return Err(Ending::WrongHint { operation, hint: "read_only" }),
             };
         }
-        let entry = self.states.get_mut(state);
-        entry.known.insert(slot);
+
+        let outlooks = self.states.get_mut(state);
+        outlooks.known.insert(slot);
         match outlook {
-            Outlook::Spent => entry.spent.insert(slot),
-            Outlook::Never => entry.never.insert(slot),
-            Outlook::Idle => entry.idle.insert(slot),
-            Outlook::Moves => entry.moves.insert(slot),
+            Outlook::Spent => outlooks.spent.insert(slot),
+            Outlook::Never => outlooks.never.insert(slot),
+            Outlook::Idle => outlooks.idle.insert(slot),
+            Outlook::Moves => outlooks.moves.insert(slot),
             // The new state is computed when it is needed.
-            Outlook::Unsure => entry.unsure.insert(slot),
+            Outlook::Unsure => outlooks.unsure.insert(slot),
             Outlook::NotYet => {}
         }
         Ok(())
@@ -325,24 +385,25 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
     fn blocked(&self, configuration: &Configuration<N>) -> Bits<N> {
         let mut blocked = Bits::EMPTY;
         for slot in self.waiting.iter() {
-            if configuration.needs.contains(self.slots[slot].before) {
+            if configuration.needs.contains(self.slots[slot].predecessor) {
                 blocked.insert(slot);
             }
         }
         blocked
     }
 
-    /// Applies rules 1, 2 and 3 to a configuration, with the known outlooks in its state. Returns
-    /// `false` if the configuration is hopeless.
+    /// Applies rules 1, 2 and 3 to a configuration, with the known outlooks in its state.
     #[inline]
-    fn settle(&mut self, configuration: &mut Configuration<N>) -> bool {
+    fn simplify(&mut self, configuration: &mut Configuration<N>) -> Prospect {
         loop {
-            let entry = self.states.get(configuration.state);
-            if configuration.needs.intersects(&entry.never) {
-                return false;
+            let outlooks = self.states.get(configuration.state);
+            if configuration.needs.intersects(&outlooks.never) {
+                return Prospect::Hopeless;
             }
-            configuration.live = configuration.live.without(&entry.spent.or(&entry.never));
-            let legal = entry.spent.or(&entry.idle.without(&self.linked));
+            configuration.live = configuration.live.without(&outlooks.spent.or(&outlooks.never));
+
+            // Linearize the operations that are legal here and change nothing.
+            let legal = outlooks.spent.or(&outlooks.idle.without(&self.linked));
             let mut legal = configuration.needs.and(&legal);
             if !self.waiting.is_empty() {
                 legal = legal.without(&self.blocked(configuration));
@@ -350,70 +411,80 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
             configuration.needs = configuration.needs.without(&legal);
             if self.trace.is_some() {
                 for slot in legal.iter() {
-                    self.record(configuration, slot);
+                    self.record_step(configuration, slot);
                 }
             }
+
             // An operation that was just linearized may have unblocked another one.
             if legal.is_empty() || self.waiting.is_empty() {
-                return true;
+                return Prospect::Viable;
             }
         }
     }
 
-    fn record(&mut self, configuration: &mut Configuration<N>, slot: usize) {
+    /// Appends the operation in `slot` to the path that leads to `configuration`.
+    fn record_step(&mut self, configuration: &mut Configuration<N>, slot: usize) {
         if let Some(trace) = &mut self.trace {
             let operation = self.slots[slot].operation;
-            trace.push(TraceStep { before: configuration.trace, operation });
+            trace.push(TraceStep { previous: configuration.trace, operation });
             configuration.trace = (trace.len() - 1) as u32;
         }
     }
 
     // ---- returns ----
 
-    fn on_return(&mut self, at: usize) -> Result<(), Ending> {
-        let slot = usize::from(self.slot_of[at]);
+    /// Makes sure that the operation is done in every configuration, and frees its slot.
+    fn on_return(&mut self, operation: usize) -> Result<(), Ending> {
+        let slot = usize::from(self.slot_of[operation]);
         let is_open = |configuration: &Configuration<N>| {
             configuration.needs.contains(slot) || configuration.live.contains(slot)
         };
         if self.frontier.iter().any(is_open) {
-            self.force(slot)?;
+            self.linearize_returning(slot)?;
         }
-        self.release(slot);
+        self.release_slot(slot);
         Ok(())
     }
 
     /// Linearizes the operation in `slot`, after every relevant sequence of other open operations.
-    fn force(&mut self, slot: usize) -> Result<(), Ending> {
-        self.work.clear();
-        self.next.clear();
+    fn linearize_returning(&mut self, slot: usize) -> Result<(), Ending> {
+        self.unfinished.clear();
+        self.finished.clear();
         self.involved = self.involved_with(slot)?;
         for configuration in std::mem::take(&mut self.frontier) {
-            self.reach(configuration, slot);
+            self.add_configuration(configuration, slot);
         }
-        let (width, mut at) = (self.plan.width, 0);
-        while let Some(configuration) = self.work.list.get(at).copied() {
-            // The list begins with the configurations in which the fewest operations are linearized
-            // early.
-            if at / TRIED >= width || self.next.list.len() / FOUND >= width {
-                self.is_narrow = true;
+
+        // Expand breadth first. The list grows meanwhile, and begins with the configurations in
+        // which the fewest operations are linearized early.
+        let width = self.plan.width;
+        let mut tried = 0;
+        while let Some(configuration) = self.unfinished.list.get(tried).copied() {
+            if tried / TRIED_PER_KEPT >= width
+                || self.finished.list.len() / CANDIDATES_PER_KEPT >= width
+            {
+                self.has_discarded = true;
                 break;
             }
-            if configuration.state != NONE {
-                self.extend(configuration, slot)?;
+            if !configuration.is_dropped() {
+                self.expand(configuration, slot)?;
             }
-            at += 1;
+            tried += 1;
         }
-        self.work.list.retain(|configuration| configuration.state != NONE);
-        self.frontier.extend(self.next.list.iter().filter(|kept| kept.state != NONE));
+        self.unfinished.list.retain(|configuration| !configuration.is_dropped());
+
+        // The finished configurations become the new frontier, as far as the width allows.
+        self.frontier.extend(self.finished.list.iter().filter(|result| !result.is_dropped()));
         if self.frontier.is_empty() {
             return Err(self.stuck());
         }
         if self.frontier.len() > width {
-            self.is_narrow = true;
+            self.has_discarded = true;
             // A call that never returned can help at any later time, so it is worth keeping.
             sort_by_live(&mut self.frontier, &self.pending);
             self.frontier.truncate(width);
         }
+
         self.states.sweep(self.frontier.iter().map(|kept| kept.state), &mut *self.space);
         self.release_spent_pending();
         Ok(())
@@ -423,30 +494,32 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
     ///
     /// Operations that are done in every configuration are left out.
     fn involved_with(&self, slot: usize) -> Result<Bits<N>, Ending> {
-        let mut left = Bits::EMPTY;
+        let mut uninvolved = Bits::EMPTY;
         for configuration in &self.frontier {
-            left = left.or(&configuration.needs).or(&configuration.live);
+            uninvolved = uninvolved.or(&configuration.needs).or(&configuration.live);
         }
-        left.remove(slot);
+        uninvolved.remove(slot);
+
         let mut involved = Bits::EMPTY;
         involved.insert(slot);
-        let mut due = involved;
-        while let Some(one) = due.iter().next()
-            && !left.is_empty()
+        let mut unvisited = involved;
+        while let Some(one) = unvisited.iter().next()
+            && !uninvolved.is_empty()
         {
-            due.remove(one);
-            for other in left.iter() {
-                let before = self.waiting.contains(one) && self.slots[one].before == other;
-                let (at, other_at) = (self.slots[one].operation, self.slots[other].operation);
-                if before || !self.space.independent(at, other_at) {
-                    left.remove(other);
+            unvisited.remove(one);
+            for other in uninvolved.iter() {
+                let must_wait = self.waiting.contains(one) && self.slots[one].predecessor == other;
+                let operation = self.slots[one].operation;
+                let other_operation = self.slots[other].operation;
+                if must_wait || !self.space.independent(operation, other_operation) {
+                    uninvolved.remove(other);
                     involved.insert(other);
-                    due.insert(other);
+                    unvisited.insert(other);
                 } else if cfg!(debug_assertions)
                     && let Some(configuration) = self.frontier.first()
-                    && !self.space.independent_here(configuration.state, at, other_at)
+                    && !self.space.independent_here(configuration.state, operation, other_operation)
                 {
-                    return Err(Ending::WrongHint { operation: at, hint: "independent" });
+                    return Err(Ending::WrongHint { operation, hint: "independent" });
                 }
             }
         }
@@ -454,52 +527,62 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
     }
 
     /// Adds a configuration in which the returning operation is done.
-    fn pass(&mut self, mut configuration: Configuration<N>, slot: usize) {
-        configuration.live.remove(slot);
-        self.next.insert(configuration);
+    fn add_finished(&mut self, mut configuration: Configuration<N>, returning: usize) {
+        configuration.live.remove(returning);
+        self.finished.insert(configuration);
     }
 
     /// Tries every open operation that may come next after `configuration`.
-    fn extend(&mut self, mut configuration: Configuration<N>, slot: usize) -> Result<(), Ending> {
+    fn expand(
+        &mut self,
+        mut configuration: Configuration<N>,
+        returning: usize,
+    ) -> Result<(), Ending> {
         self.count(1)?;
         let state = configuration.state;
         let involved = configuration.live.and(&self.involved);
         for open in involved.and(&self.states.get(state).unsure).iter() {
-            self.resolve(state, open)?;
+            self.resolve_unsure(state, open)?;
         }
+
         // Another configuration with this state may already have found the idle operations, so this
         // step is necessary even if all outlooks were known.
-        let needed = configuration.needs.contains(slot);
-        self.settle(&mut configuration);
-        if needed && !configuration.needs.contains(slot) {
-            self.pass(configuration, slot);
+        let was_needed = configuration.needs.contains(returning);
+        self.simplify(&mut configuration);
+        if was_needed && !configuration.needs.contains(returning) {
+            self.add_finished(configuration, returning);
         }
-        let entry = self.states.get(state);
-        let mut candidates = involved.and(&entry.moves);
+
+        // The candidates are the operations that change the state, and the idle ones to which rule
+        // 2 does not apply because they are linked.
+        let outlooks = self.states.get(state);
+        let mut candidates = involved.and(&outlooks.moves);
         if !self.linked.is_empty() {
-            let idle = configuration.needs.and(&entry.idle).and(&self.involved);
+            let idle = configuration.needs.and(&outlooks.idle).and(&self.involved);
             candidates = candidates.or(&idle).without(&self.blocked(&configuration));
         }
-        if candidates.contains(slot) {
-            candidates.remove(slot);
-            self.put(&configuration, slot, slot)?;
+
+        // Try the returning operation first, because that commits to the fewest others.
+        if candidates.contains(returning) {
+            candidates.remove(returning);
+            self.linearize_next(&configuration, returning, returning)?;
         }
         for open in candidates.iter() {
-            self.put(&configuration, open, slot)?;
+            self.linearize_next(&configuration, open, returning)?;
         }
         Ok(())
     }
 
     /// Computes the next state for an operation about which the model had no outlook.
-    fn resolve(&mut self, state: u32, slot: usize) -> Result<(), Ending> {
+    fn resolve_unsure(&mut self, state: StateId, slot: usize) -> Result<(), Ending> {
         let target = self.step(state, slot)?;
-        let entry = self.states.get_mut(state);
-        entry.unsure.remove(slot);
+        let outlooks = self.states.get_mut(state);
+        outlooks.unsure.remove(slot);
         match target {
             None => {}
-            Some(target) if target == state => entry.idle.insert(slot),
+            Some(target) if target == state => outlooks.idle.insert(slot),
             Some(target) => {
-                entry.moves.insert(slot);
+                outlooks.moves.insert(slot);
                 self.states.set_target(state, slot, target);
             }
         }
@@ -507,29 +590,32 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
     }
 
     /// The number of the state after the operation in `slot`; `None` if it is illegal.
-    fn step(&mut self, state: u32, slot: usize) -> Result<Option<u32>, Limit> {
+    fn step(&mut self, state: StateId, slot: usize) -> Result<Option<StateId>, Limit> {
         self.count(1)?;
-        self.plan.meter.before_model()?;
-        let before = self.space.memory();
+        self.plan.meter.poll_stop()?;
+
+        let bytes_before = self.space.memory();
         let target = self.space.step(state, self.slots[slot].operation)?;
         if let Some(target) = target {
             self.states.enter(target);
-            let after = self.space.memory();
-            self.plan.meter.hold(after)?;
-            self.plan.meter.copy(after.saturating_sub(before))?;
+            let bytes_after = self.space.memory();
+            self.plan.meter.check_memory(bytes_after)?;
+            self.plan.meter.count_state_bytes(bytes_after.saturating_sub(bytes_before))?;
         }
         Ok(target)
     }
 
     /// Linearizes the operation in slot `open` after `configuration`, as a step towards the
-    /// returning operation in `slot`.
-    fn put(
+    /// operation in slot `returning`.
+    fn linearize_next(
         &mut self,
         configuration: &Configuration<N>,
         open: usize,
-        slot: usize,
+        returning: usize,
     ) -> Result<(), Ending> {
         self.count(1)?;
+
+        // Rule 5: a twin that returns earlier goes first.
         let mut twins = self.slots[open].twins.and(&configuration.live);
         if configuration.needs.contains(open) {
             twins = twins.and(&configuration.needs);
@@ -537,6 +623,7 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
         if !twins.is_empty() {
             return Ok(());
         }
+
         let state = configuration.state;
         let target = match self.states.target(state, open) {
             Some(target) => target,
@@ -549,39 +636,44 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
                 target
             }
         };
+
         let mut after = *configuration;
         after.state = target;
         after.needs.remove(open);
         after.live.remove(open);
-        self.record(&mut after, open);
+        self.record_step(&mut after, open);
+
         let unknown = after.needs.or(&after.live).without(&self.states.get(target).known);
         for other in unknown.iter() {
             self.count(1)?;
-            self.learn(target, other)?;
+            self.learn_outlook(target, other)?;
         }
-        self.reach(after, slot);
+        self.add_configuration(after, returning);
         Ok(())
     }
 
-    /// Keeps a configuration unless it is hopeless, whether or not the operation in `slot` is done
+    /// Keeps a configuration unless it is hopeless, whether or not the returning operation is done
     /// in it. The outlooks of all open operations in its state must be known.
-    fn reach(&mut self, mut after: Configuration<N>, slot: usize) {
-        if !self.settle(&mut after) {
+    fn add_configuration(&mut self, mut after: Configuration<N>, returning: usize) {
+        if self.simplify(&mut after) == Prospect::Hopeless {
             return;
         }
-        if !after.needs.contains(slot) {
-            self.pass(after, slot);
+        if !after.needs.contains(returning) {
+            self.add_finished(after, returning);
         }
-        if after.needs.contains(slot) || after.live.contains(slot) {
-            self.work.insert(after);
+        if after.needs.contains(returning) || after.live.contains(returning) {
+            self.unfinished.insert(after);
         }
     }
 
-    fn release(&mut self, slot: usize) {
+    /// Frees a slot and removes all references to it, so that another operation can use it.
+    fn release_slot(&mut self, slot: usize) {
         for open in &mut self.slots {
             open.twins.remove(slot);
         }
-        for waiting in self.waiting.iter().filter(|waiting| self.slots[*waiting].before == slot) {
+        for waiting in
+            self.waiting.iter().filter(|waiting| self.slots[*waiting].predecessor == slot)
+        {
             self.waiting.remove(waiting);
         }
         for slots in [&mut self.used, &mut self.pending, &mut self.read_only, &mut self.linked] {
@@ -596,12 +688,12 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
         if self.pending.is_empty() {
             return;
         }
-        let mut wanted = Bits::EMPTY;
+        let mut still_live = Bits::EMPTY;
         for configuration in &self.frontier {
-            wanted = wanted.or(&configuration.live);
+            still_live = still_live.or(&configuration.live);
         }
-        for slot in self.pending.without(&wanted).iter() {
-            self.release(slot);
+        for slot in self.pending.without(&still_live).iter() {
+            self.release_slot(slot);
         }
     }
 
@@ -611,19 +703,21 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
     ///
     /// An idle operation appears in the trace where it was legal, and again where it took effect.
     /// The last position counts.
-    fn way(&self, mut at: u32) -> Vec<u32> {
+    fn traced_order(&self, last_step: u32) -> Vec<u32> {
         let Some(trace) = &self.trace else { return Vec::new() };
-        let mut seen = vec![false; self.timeline.operations.len()];
-        let mut way = Vec::new();
-        while at != NONE {
-            let step = trace[at as usize];
-            if !std::mem::replace(&mut seen[step.operation as usize], true) {
-                way.push(step.operation);
+        let mut is_listed = vec![false; self.timeline.operations.len()];
+        let mut order = Vec::new();
+        let mut step = last_step;
+        while step != NONE {
+            let TraceStep { previous, operation } = trace[step as usize];
+            if !is_listed[operation as usize] {
+                is_listed[operation as usize] = true;
+                order.push(operation);
             }
-            at = step.before;
+            step = previous;
         }
-        way.reverse();
-        way
+        order.reverse();
+        order
     }
 
     /// Returns the longest order up to here, followed by the longest order for each open operation
@@ -632,17 +726,23 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
         if self.trace.is_none() {
             return Vec::new();
         }
-        // Limit the number of orders, because more than a screenful is of no use and long ones take
-        // a lot of memory.
-        let most = (4_000_000 / self.timeline.operations.len().max(1)).clamp(4, 256);
-        let mut ways: Vec<Vec<u32>> =
-            self.work.list.iter().take(most).map(|kept| self.way(kept.trace)).collect();
-        sort_longest_first(&mut ways);
-        let mut chosen: Vec<Vec<u32>> = ways.first().into_iter().cloned().collect();
+
+        let affordable = MAX_TRACED_OPERATIONS / self.timeline.operations.len().max(1);
+        let max_orders = affordable.clamp(MIN_TRACED_ORDERS, MAX_TRACED_ORDERS);
+        let mut orders: Vec<Vec<u32>> = self
+            .unfinished
+            .list
+            .iter()
+            .take(max_orders)
+            .map(|kept| self.traced_order(kept.trace))
+            .collect();
+        sort_longest_first(&mut orders);
+
+        let mut chosen: Vec<Vec<u32>> = orders.first().into_iter().cloned().collect();
         for slot in self.used.iter() {
             let operation = self.slots[slot].operation;
-            if !chosen.iter().any(|way| way.contains(&operation)) {
-                chosen.extend(ways.iter().find(|way| way.contains(&operation)).cloned());
+            if !chosen.iter().any(|order| order.contains(&operation)) {
+                chosen.extend(orders.iter().find(|order| order.contains(&operation)).cloned());
             }
         }
         chosen
@@ -657,6 +757,6 @@ fn sort_by_live<const N: usize>(configurations: &mut [Configuration<N>], slots: 
 }
 
 #[inline(never)]
-fn sort_longest_first(ways: &mut [Vec<u32>]) {
-    ways.sort_by_key(|way| Reverse(way.len()));
+fn sort_longest_first(orders: &mut [Vec<u32>]) {
+    orders.sort_by_key(|order| Reverse(order.len()));
 }

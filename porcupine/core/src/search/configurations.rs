@@ -17,26 +17,46 @@
 
 use crate::hash::Set;
 use crate::search::bits::Bits;
+use crate::search::space::StateId;
 use crate::timeline::NONE;
 
+/// A state of the model, and what remains to be done for up to `64 * N` open operations.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Configuration<const N: usize> {
     /// Open operations that must still be linearized.
     pub(crate) needs: Bits<N>,
     /// Open operations that can still change the state.
     pub(crate) live: Bits<N>,
-    /// The number of the state; [`NONE`] if another configuration covers this one.
-    pub(crate) state: u32,
+    /// The number of the state; [`NONE`] once the configuration has been dropped.
+    pub(crate) state: StateId,
     /// The last step on the path to this configuration; [`NONE`] if there is none or none is
     /// recorded.
     pub(crate) trace: u32,
-    /// The next configuration with the same state.
-    link: u32,
+    /// The index of the next older configuration in the same [`Chain`], or [`NONE`].
+    next_in_chain: u32,
 }
 
 impl<const N: usize> Configuration<N> {
-    pub(crate) fn new(state: u32) -> Self {
-        Configuration { needs: Bits::EMPTY, live: Bits::EMPTY, state, trace: NONE, link: NONE }
+    pub(crate) fn new(state: StateId) -> Self {
+        Configuration {
+            needs: Bits::EMPTY,
+            live: Bits::EMPTY,
+            state,
+            trace: NONE,
+            next_in_chain: NONE,
+        }
+    }
+
+    /// Marks the configuration as covered or hopeless. It stays in its list, so that the indexes of
+    /// the others remain valid.
+    #[inline(always)]
+    pub(crate) fn mark_dropped(&mut self) {
+        self.state = NONE;
+    }
+
+    #[inline(always)]
+    pub(crate) fn is_dropped(&self) -> bool {
+        self.state == NONE
     }
 
     #[inline]
@@ -48,37 +68,51 @@ impl<const N: usize> Configuration<N> {
 /// The maximum number of configurations with one state that are compared one by one. Beyond that,
 /// only equal ones are always found. Keeping a covered configuration costs time but does not change
 /// the result.
-const COMPARED: usize = 64;
+const MAX_COMPARISONS: usize = 64;
 
+/// A linked list of the configurations that have the same state, newest first.
 #[derive(Clone, Copy)]
-struct Head {
-    stamp: u32,
+struct Chain {
+    /// The chain counts as empty unless this equals [`ConfigurationSet::generation`].
+    generation: u32,
+    /// The index of the newest configuration, or [`NONE`].
     first: u32,
     count: u32,
 }
 
+/// The fields that make two configurations equal: `state`, `needs` and `live`.
+type Identity<const N: usize> = (StateId, Bits<N>, Bits<N>);
+
+/// A set of configurations that drops the covered ones.
 pub(crate) struct ConfigurationSet<const N: usize> {
+    /// The configurations in the order of their insertion, including those dropped since.
     pub(crate) list: Vec<Configuration<N>>,
-    /// For each state, the chain of its configurations. It is valid if its stamp is the current
-    /// one.
-    heads: Vec<Head>,
-    stamp: u32,
-    /// The configurations in long chains.
-    equal: Set<(u32, Bits<N>, Bits<N>)>,
+    /// The chain of each state.
+    chains: Vec<Chain>,
+    /// Incremented by `clear`, which thus empties all chains without visiting them.
+    generation: u32,
+    /// The configurations that were added to a chain that is too long to be compared in full.
+    in_long_chains: Set<Identity<N>>,
 }
 
 impl<const N: usize> ConfigurationSet<N> {
     pub(crate) fn new() -> Self {
-        ConfigurationSet { list: Vec::new(), heads: Vec::new(), stamp: 0, equal: Set::default() }
+        ConfigurationSet {
+            list: Vec::new(),
+            chains: Vec::new(),
+            generation: 0,
+            in_long_chains: Set::default(),
+        }
     }
 
     pub(crate) fn clear(&mut self) {
         self.list.clear();
-        self.equal.clear();
-        self.stamp = self.stamp.wrapping_add(1);
-        if self.stamp == 0 {
-            self.heads.clear();
-            self.stamp = 1;
+        self.in_long_chains.clear();
+        self.generation = self.generation.wrapping_add(1);
+        if self.generation == 0 {
+            // The counter has wrapped around, so old chains could be taken for current ones.
+            self.chains.clear();
+            self.generation = 1;
         }
     }
 
@@ -86,39 +120,44 @@ impl<const N: usize> ConfigurationSet<N> {
     /// covers.
     pub(crate) fn insert(&mut self, mut new: Configuration<N>) {
         let state = new.state as usize;
-        if state >= self.heads.len() {
-            self.heads.resize(state + 1, Head { stamp: 0, first: NONE, count: 0 });
+        if state >= self.chains.len() {
+            self.chains.resize(state + 1, Chain { generation: 0, first: NONE, count: 0 });
         }
-        let head = &mut self.heads[state];
-        if head.stamp != self.stamp {
-            *head = Head { stamp: self.stamp, first: NONE, count: 0 };
+        let chain = &mut self.chains[state];
+        if chain.generation != self.generation {
+            *chain = Chain { generation: self.generation, first: NONE, count: 0 };
         }
-        let mut at = head.first;
-        for _ in 0..COMPARED {
-            let Some(old) = self.list.get_mut(at as usize) else { break };
-            if old.state != NONE {
+
+        // Compare it with the newest configurations that have the same state.
+        let mut index = chain.first;
+        for _ in 0..MAX_COMPARISONS {
+            let Some(old) = self.list.get_mut(index as usize) else { break };
+            if !old.is_dropped() {
                 if old.covers(&new) {
                     return;
                 }
                 if new.covers(old) {
-                    old.state = NONE;
+                    old.mark_dropped();
                 }
             }
-            at = old.link;
+            index = old.next_in_chain;
         }
-        let is_long = head.count as usize > COMPARED;
-        if is_long && !self.equal.insert((new.state, new.needs, new.live)) {
+
+        let is_long = chain.count as usize > MAX_COMPARISONS;
+        if is_long && !self.in_long_chains.insert((new.state, new.needs, new.live)) {
             return;
         }
-        new.link = head.first;
-        head.first = self.list.len() as u32;
-        head.count += 1;
+
+        new.next_in_chain = chain.first;
+        chain.first = self.list.len() as u32;
+        chain.count += 1;
         self.list.push(new);
     }
 
+    /// The heap memory of the set, in bytes. A hash table has one control byte for each element.
     pub(crate) fn memory(&self) -> usize {
         self.list.capacity() * size_of::<Configuration<N>>()
-            + self.heads.capacity() * size_of::<Head>()
-            + self.equal.capacity() * (size_of::<(u32, Bits<N>, Bits<N>)>() + 1)
+            + self.chains.capacity() * size_of::<Chain>()
+            + self.in_long_chains.capacity() * (size_of::<Identity<N>>() + 1)
     }
 }

@@ -11,32 +11,45 @@ use crate::history::Operation;
 use crate::model::{Model, Outlook, Step};
 use crate::timeline::Timeline;
 
+/// The number of a state. Equal states have the same number, until it is freed.
+pub(crate) type StateId = u32;
+
+/// The size of the two reference counts of an `Rc`, in bytes.
+const RC_HEADER_BYTES: usize = 16;
+/// The approximate size of an element of [`Space::numbers`], with the hash table's overhead.
+const MAP_ENTRY_BYTES: usize = 18;
+
 /// A partition in the form that the search needs. Operations are positions in
 /// [`Timeline::operations`].
 pub(crate) trait StateSpace {
-    fn init(&mut self) -> u32;
+    /// The number of the initial state.
+    fn init(&mut self) -> StateId;
 
+    /// See [`Model::read_only`].
     fn read_only(&self, operation: u32) -> bool;
 
     /// Whether two operations have the same input and the same output.
     fn are_equal(&self, one: u32, other: u32) -> bool;
 
-    fn outlook(&self, state: u32, operation: u32) -> Outlook;
+    /// See [`Model::outlook`].
+    fn outlook(&self, state: StateId, operation: u32) -> Outlook;
 
     /// [`Model::step`]: the next state, which may be the present one; `None` if it is illegal.
-    fn step(&mut self, state: u32, operation: u32) -> Result<Option<u32>, Limit>;
+    fn step(&mut self, state: StateId, operation: u32) -> Result<Option<StateId>, Limit>;
 
+    /// See [`Model::independent`].
     fn independent(&self, one: u32, other: u32) -> bool;
 
     /// The hint that [`Model::step`] contradicts in this state, if there is one.
-    fn wrong_hint(&self, state: u32, operation: u32, outlook: Outlook) -> Option<&'static str>;
+    fn wrong_hint(&self, state: StateId, operation: u32, outlook: Outlook) -> Option<&'static str>;
 
     /// Whether two operations that the model declares independent are independent in this state.
-    fn independent_here(&self, state: u32, one: u32, other: u32) -> bool;
+    fn independent_here(&self, state: StateId, one: u32, other: u32) -> bool;
 
     /// Frees a state that the search no longer needs, so that its number can be reused.
-    fn free(&mut self, state: u32);
+    fn free(&mut self, state: StateId);
 
+    /// The approximate memory of all stored states, in bytes.
     fn memory(&self) -> usize;
 }
 
@@ -45,12 +58,13 @@ pub(crate) struct Space<'h, M: Model> {
     model: &'h M,
     history: &'h [Operation<M::Input, M::Output>],
     timeline: &'h Timeline,
+    /// The states by number. A freed state stays here until its number is reused.
     states: Vec<Rc<M::State>>,
-    free: Vec<u32>,
+    free_numbers: Vec<StateId>,
     /// The numbers of all states in use.
-    numbers: Map<Rc<M::State>, u32>,
+    numbers: Map<Rc<M::State>, StateId>,
     /// The heap memory of all states in use, in bytes.
-    bytes: usize,
+    heap_bytes: usize,
 }
 
 impl<'h, M: Model> Space<'h, M> {
@@ -59,23 +73,31 @@ impl<'h, M: Model> Space<'h, M> {
         history: &'h [Operation<M::Input, M::Output>],
         timeline: &'h Timeline,
     ) -> Self {
-        let (states, free, numbers) = (Vec::new(), Vec::new(), Map::default());
-        Space { model, history, timeline, states, free, numbers, bytes: 0 }
+        Space {
+            model,
+            history,
+            timeline,
+            states: Vec::new(),
+            free_numbers: Vec::new(),
+            numbers: Map::default(),
+            heap_bytes: 0,
+        }
     }
 
     #[inline]
-    fn operation(&self, at: u32) -> &'h Operation<M::Input, M::Output> {
-        &self.history[self.timeline.operations[at as usize] as usize]
+    fn operation(&self, position: u32) -> &'h Operation<M::Input, M::Output> {
+        &self.history[self.timeline.operations[position as usize] as usize]
     }
 
     /// The number of `state`. A state that is not in the table gets a new number.
-    fn intern(&mut self, state: M::State) -> u32 {
+    fn intern(&mut self, state: M::State) -> StateId {
         if let Some(number) = self.numbers.get(&state) {
             return *number;
         }
-        self.bytes += self.model.state_bytes(&state);
+
+        self.heap_bytes += self.model.state_bytes(&state);
         let state = Rc::new(state);
-        let number = self.free.pop().unwrap_or(self.states.len() as u32);
+        let number = self.free_numbers.pop().unwrap_or(self.states.len() as u32);
         match self.states.get_mut(number as usize) {
             Some(free) => *free = Rc::clone(&state),
             None => self.states.push(Rc::clone(&state)),
@@ -85,7 +107,7 @@ impl<'h, M: Model> Space<'h, M> {
     }
 
     /// The state after an operation; `None` if it is not legal.
-    fn after(&self, state: &M::State, operation: u32) -> Option<M::State> {
+    fn state_after(&self, state: &M::State, operation: u32) -> Option<M::State> {
         let operation = self.operation(operation);
         match self.model.step(state, &operation.input, operation.output()) {
             Step::Illegal | Step::Interrupted => None,
@@ -96,7 +118,7 @@ impl<'h, M: Model> Space<'h, M> {
 }
 
 impl<M: Model> StateSpace for Space<'_, M> {
-    fn init(&mut self) -> u32 {
+    fn init(&mut self) -> StateId {
         self.intern(self.model.init())
     }
 
@@ -113,12 +135,12 @@ impl<M: Model> StateSpace for Space<'_, M> {
     }
 
     #[inline(always)]
-    fn outlook(&self, state: u32, operation: u32) -> Outlook {
+    fn outlook(&self, state: StateId, operation: u32) -> Outlook {
         let operation = self.operation(operation);
         self.model.outlook(&self.states[state as usize], &operation.input, operation.output())
     }
 
-    fn step(&mut self, state: u32, operation: u32) -> Result<Option<u32>, Limit> {
+    fn step(&mut self, state: StateId, operation: u32) -> Result<Option<StateId>, Limit> {
         let operation = self.operation(operation);
         let before = &self.states[state as usize];
         match self.model.step(before, &operation.input, operation.output()) {
@@ -134,44 +156,52 @@ impl<M: Model> StateSpace for Space<'_, M> {
         self.model.independent(&self.operation(one).input, &self.operation(other).input)
     }
 
-    fn wrong_hint(&self, state: u32, operation: u32, outlook: Outlook) -> Option<&'static str> {
+    fn wrong_hint(&self, state: StateId, operation: u32, outlook: Outlook) -> Option<&'static str> {
         let read_only = self.read_only(operation);
         if outlook == Outlook::Unsure && !read_only {
             return None;
         }
+
         let operation = self.operation(operation);
         let state = &*self.states[state as usize];
-        let (legal, changes) = match self.model.step(state, &operation.input, operation.output()) {
-            Step::Illegal => (false, false),
-            Step::Unchanged => (true, false),
-            Step::To(after) => (true, after != *state),
+        let step = self.model.step(state, &operation.input, operation.output());
+        let changes_state = match &step {
+            Step::Illegal | Step::Unchanged => false,
+            Step::To(next_state) => next_state != state,
             Step::Interrupted => return None,
         };
-        let right = match outlook {
-            _ if read_only && changes => return Some("read_only"),
+        if read_only && changes_state {
+            return Some("read_only");
+        }
+
+        let is_legal = !matches!(step, Step::Illegal);
+        let outlook_holds = match outlook {
             Outlook::Unsure => true,
-            Outlook::Spent | Outlook::Idle => legal && !changes,
-            Outlook::Never | Outlook::NotYet => !legal,
-            Outlook::Moves => changes,
+            Outlook::Spent | Outlook::Idle => is_legal && !changes_state,
+            Outlook::Never | Outlook::NotYet => !is_legal,
+            Outlook::Moves => changes_state,
         };
-        (!right).then_some("outlook")
+        if outlook_holds { None } else { Some("outlook") }
     }
 
-    fn independent_here(&self, state: u32, one: u32, other: u32) -> bool {
+    fn independent_here(&self, state: StateId, one: u32, other: u32) -> bool {
         let state = &self.states[state as usize];
-        let both = |first, second| self.after(&self.after(state, first)?, second);
-        both(one, other) == both(other, one)
+        let run_in_order =
+            |first, second| self.state_after(&self.state_after(state, first)?, second);
+        run_in_order(one, other) == run_in_order(other, one)
     }
 
-    fn free(&mut self, state: u32) {
+    fn free(&mut self, state: StateId) {
         let freed = &self.states[state as usize];
-        self.bytes = self.bytes.saturating_sub(self.model.state_bytes(freed));
+        self.heap_bytes = self.heap_bytes.saturating_sub(self.model.state_bytes(freed));
         self.numbers.remove(freed);
-        self.free.push(state);
+        self.free_numbers.push(state);
     }
 
     fn memory(&self) -> usize {
-        let one = size_of::<Rc<M::State>>() + size_of::<M::State>() + 16;
-        self.states.capacity() * one + self.numbers.capacity() * 18 + self.bytes
+        let bytes_per_state = size_of::<Rc<M::State>>() + size_of::<M::State>() + RC_HEADER_BYTES;
+        self.states.capacity() * bytes_per_state
+            + self.numbers.capacity() * MAP_ENTRY_BYTES
+            + self.heap_bytes
     }
 }

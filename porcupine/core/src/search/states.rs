@@ -1,61 +1,88 @@
 //! Caches what the search has learned about the open operations in each state.
+//!
+//! Many configurations of the search share a state, and calling the model is expensive. So each
+//! state remembers the [`Outlook`](crate::Outlook) of each open operation, and the state to which
+//! the operation leads. Operations are identified by the *slot* that they occupy while they are
+//! open. Both slots and state numbers are reused, so the cache must forget what it knew about them.
 
 use crate::search::bits::Bits;
-use crate::search::space::StateSpace;
+use crate::search::space::{StateId, StateSpace};
 use crate::timeline::NONE;
 
-/// For each slot in `known`, the outlook of the operation in that slot.
+/// What is known about the open operations in one state.
 #[derive(Default)]
 pub(crate) struct Entry<const N: usize> {
-    /// Incremented each time the number is reused, so that old references are detected.
+    /// Incremented each time the state's number is freed, so that stale [`Target`]s are detected.
     generation: u32,
+    /// Whether the state is in [`StateCache::alive`].
     in_use: bool,
-    kept: bool,
+    /// Set during [`StateCache::sweep`] if the state is to survive.
+    is_marked: bool,
 
+    /// The slots whose outlook is known. Each is in one of the following sets, or in none if its
+    /// operation is illegal here but may become legal later.
     pub(crate) known: Bits<N>,
     /// The operations for which the search must call [`Model::step`](crate::Model::step).
     pub(crate) unsure: Bits<N>,
+    /// Operations that are legal here, and change nothing here or later.
     pub(crate) spent: Bits<N>,
+    /// Operations that are illegal here and in all later states.
     pub(crate) never: Bits<N>,
+    /// Operations that are legal here and change nothing, but may change a later state.
     pub(crate) idle: Bits<N>,
+    /// Operations that are legal here and change the state.
     pub(crate) moves: Bits<N>,
-    /// The state to which the operation in a slot leads, with the generation of that state.
-    targets: Vec<(u32, u32)>,
+    /// For each slot, the state to which its operation leads.
+    targets: Vec<Target>,
+}
+
+/// A weak reference to a state, which is valid while the state has the same generation.
+#[derive(Clone, Copy)]
+struct Target {
+    state: StateId,
+    generation: u32,
+}
+
+impl Target {
+    const UNKNOWN: Target = Target { state: NONE, generation: 0 };
 }
 
 /// An [`Entry`] for each state that configurations refer to. Numbers are those of the
 /// [`StateSpace`].
 #[derive(Default)]
-pub(crate) struct States<const N: usize> {
+pub(crate) struct StateCache<const N: usize> {
     entries: Vec<Entry<N>>,
-    alive: Vec<u32>,
+    /// The states whose entries are in use.
+    alive: Vec<StateId>,
     /// The heap memory of all `targets`, in bytes.
-    bytes: usize,
+    target_bytes: usize,
 }
 
-impl<const N: usize> States<N> {
+impl<const N: usize> StateCache<N> {
     #[inline]
-    pub(crate) fn get(&self, id: u32) -> &Entry<N> {
+    pub(crate) fn get(&self, id: StateId) -> &Entry<N> {
         &self.entries[id as usize]
     }
 
     #[inline]
-    pub(crate) fn get_mut(&mut self, id: u32) -> &mut Entry<N> {
+    pub(crate) fn get_mut(&mut self, id: StateId) -> &mut Entry<N> {
         &mut self.entries[id as usize]
     }
 
     pub(crate) fn memory(&self) -> usize {
-        self.entries.capacity() * size_of::<Entry<N>>() + self.bytes
+        self.entries.capacity() * size_of::<Entry<N>>() + self.target_bytes
     }
 
     /// Records that a configuration is about to refer to this state.
     #[inline]
-    pub(crate) fn enter(&mut self, id: u32) {
+    pub(crate) fn enter(&mut self, id: StateId) {
         while self.entries.len() <= id as usize {
             self.entries.push(Entry::default());
         }
+
         let entry = &mut self.entries[id as usize];
         if !entry.in_use {
+            // Reset the entry, but reuse its allocation.
             let mut targets = std::mem::take(&mut entry.targets);
             targets.clear();
             *entry =
@@ -66,22 +93,23 @@ impl<const N: usize> States<N> {
 
     /// The state to which the operation in `slot` leads from `id`, if it was computed before.
     #[inline]
-    pub(crate) fn target(&self, id: u32, slot: usize) -> Option<u32> {
-        let (target, generation) = *self.entries[id as usize].targets.get(slot)?;
-        let entry = self.entries.get(target as usize)?;
-        (entry.generation == generation).then_some(target)
+    pub(crate) fn target(&self, id: StateId, slot: usize) -> Option<StateId> {
+        let target = *self.entries[id as usize].targets.get(slot)?;
+        let entry = self.entries.get(target.state as usize)?;
+        (entry.generation == target.generation).then_some(target.state)
     }
 
+    /// Remembers that the operation in `slot` leads from `id` to `target`.
     #[inline]
-    pub(crate) fn set_target(&mut self, id: u32, slot: usize, target: u32) {
+    pub(crate) fn set_target(&mut self, id: StateId, slot: usize, target: StateId) {
         let generation = self.entries[target as usize].generation;
         let targets = &mut self.entries[id as usize].targets;
         if targets.len() <= slot {
-            let before = targets.capacity();
-            targets.resize(slot + 1, (NONE, 0));
-            self.bytes += (targets.capacity() - before) * size_of::<(u32, u32)>();
+            let old_capacity = targets.capacity();
+            targets.resize(slot + 1, Target::UNKNOWN);
+            self.target_bytes += (targets.capacity() - old_capacity) * size_of::<Target>();
         }
-        targets[slot] = (target, generation);
+        targets[slot] = Target { state: target, generation };
     }
 
     /// Discards the facts about `slot` in all states, because its operation is no longer open.
@@ -93,7 +121,7 @@ impl<const N: usize> States<N> {
                 slots.remove(slot);
             }
             if let Some(target) = targets.get_mut(slot) {
-                *target = (NONE, 0);
+                *target = Target::UNKNOWN;
             }
         }
     }
@@ -101,15 +129,15 @@ impl<const N: usize> States<N> {
     /// Frees the states that are not in `used`.
     pub(crate) fn sweep<S: StateSpace + ?Sized>(
         &mut self,
-        used: impl Iterator<Item = u32>,
+        used: impl Iterator<Item = StateId>,
         space: &mut S,
     ) {
         for id in used {
-            self.entries[id as usize].kept = true;
+            self.entries[id as usize].is_marked = true;
         }
         self.alive.retain(|id| {
             let entry = &mut self.entries[*id as usize];
-            if !std::mem::take(&mut entry.kept) {
+            if !std::mem::take(&mut entry.is_marked) {
                 entry.in_use = false;
                 entry.generation = entry.generation.wrapping_add(1);
                 space.free(*id);
