@@ -1,8 +1,14 @@
 //! Validates responses against their calls, so that none is silently dropped or misread.
+//!
+//! Every recorder has its own habits. Content that the check can safely ignore is counted in the
+//! [`Notes`], which the user gets to see. Content that might change the verdict is an error.
+
+use std::mem::discriminant;
 
 use porcupine_core::short_line;
 
-use super::error::wrong;
+use super::error::wrong_value;
+use super::micro_op::{MicroOp, parse_transaction};
 use super::notes::Notes;
 use super::{Error, Outcome, Problem, Record, Value};
 
@@ -12,31 +18,35 @@ use super::{Error, Outcome, Problem, Record, Value};
 /// Any other answer, such as `"ok"`, is returned unchanged and noted as unused. However, if the
 /// object can refuse the update (`may_refuse`) and the answer might report a refusal, as `"failed"`
 /// does, this is an error: ignoring the answer would turn the refusal into a success.
-pub(super) fn change_answer<'a>(
+pub(super) fn normalize_update_answer<'a>(
     record: &Record,
     argument: &Value,
     answer: &'a Value,
     may_refuse: impl FnOnce() -> bool,
     notes: &mut Notes,
 ) -> Result<&'a Value, Problem> {
-    let what =
-        || format!("the answer to {} {}", record.function, short_line(&argument.to_string()));
     if answer == argument {
         return Ok(&Value::Nil);
-    } else if matches!(answer, Value::Nil | Value::Bool(_)) {
-        return Ok(answer);
-    } else if std::mem::discriminant(answer) == std::mem::discriminant(argument)
-        && !record.is_one_line()
-    {
-        return Err(wrong(what(), answer, "the same value, or none"));
     }
+    if matches!(answer, Value::Nil | Value::Bool(_)) {
+        return Ok(answer);
+    }
+
+    // A separate event that echoes a different value probably belongs to another call.
+    let what =
+        || format!("the answer to {} {}", record.function, short_line(&argument.to_string()));
+    if discriminant(answer) == discriminant(argument) && !record.is_single_object() {
+        return Err(wrong_value(what(), answer, "the same value, or none"));
+    }
+
     // Jepsen's files report success separately, with the type `:ok`. In a JSON line, the answer may
     // be the only field that says whether the update succeeded, so an unfamiliar answer such as
     // `"busy"` might mean that the update was refused.
-    let is_unclear = record.is_one_line() && !is_collection(answer) && !means_yes(answer);
+    let is_unclear = record.is_single_object() && !is_collection(answer) && !means_yes(answer);
     if (is_unclear || means_no(answer)) && may_refuse() {
-        return Err(wrong(what(), answer, "true, false or none"));
+        return Err(wrong_value(what(), answer, "true, false or none"));
     }
+
     notes.add("answers of writes", record.answer_line());
     Ok(answer)
 }
@@ -49,11 +59,13 @@ fn is_one_of(value: &Value, words: &[&str]) -> bool {
     value.as_name().is_some_and(|name| words.iter().any(|word| word.eq_ignore_ascii_case(name)))
 }
 
+/// Whether an answer is one of the usual ways to report success.
 fn means_yes(answer: &Value) -> bool {
     *answer == Value::Int(1)
         || is_one_of(answer, &["", "ok", "true", "1", "yes", "done", "success"])
 }
 
+/// Whether an answer looks like a refusal, such as `0`, `"failed"` or `{"ok": false}`.
 fn means_no(answer: &Value) -> bool {
     let is_false = |value: &Value| *value == Value::Bool(false);
     match answer {
@@ -89,8 +101,8 @@ pub(super) fn note_reads_of_call(record: &Record, called: &Value, notes: &mut No
         Outcome::Ok { value, .. } => value.is_missing() || *value == record.value,
         _ => false,
     };
-    let has_result = |(name, _, value): &Step<'_>| is_read(name) && **value != Value::Nil;
-    if !is_answer && transaction(called).is_ok_and(|steps| steps.iter().any(has_result)) {
+    let has_result = |step: &MicroOp<'_>| step.is_read() && *step.value != Value::Nil;
+    if !is_answer && parse_transaction(called).is_ok_and(|steps| steps.iter().any(has_result)) {
         notes.add("results of reads in calls", record.line);
     }
 }
@@ -99,36 +111,51 @@ pub(super) fn note_reads_of_call(record: &Record, called: &Value, notes: &mut No
 /// return the string "1" after the number 1 was written. No call wrote that string, so the check
 /// would report a violation where the real problem is the format of the file.
 #[derive(Default)]
-pub(super) struct Types<'a> {
+pub(super) struct TypeCheck<'a> {
+    /// The numbers and names in the arguments of all calls.
     written: Vec<&'a Value>,
     /// The answers, each with its line number.
     answers: Vec<(&'a Value, u32)>,
 }
 
-impl<'a> Types<'a> {
-    pub(super) fn call(&mut self, function: &str, argument: &'a Value) {
-        values(function, argument, false, |value| value.add_simple(&mut self.written));
+impl<'a> TypeCheck<'a> {
+    /// Adds the argument of a call. Of a transaction, only the writes count.
+    pub(super) fn add_argument(&mut self, function: &str, argument: &'a Value) {
+        if function == "txn" {
+            let steps = parse_transaction(argument).unwrap_or_default();
+            for write in steps.iter().filter(|step| !step.is_read()) {
+                write.value.collect_scalars(&mut self.written);
+            }
+        } else {
+            argument.collect_scalars(&mut self.written);
+        }
     }
 
-    pub(super) fn answer(&mut self, function: &str, answer: &'a Value, line: u32) {
-        values(function, answer, true, |value| self.answers.push((value, line)));
+    /// Adds the answer of a read. Of a transaction, only the reads count.
+    pub(super) fn add_answer(&mut self, function: &str, answer: &'a Value, line: u32) {
+        if function == "txn" {
+            let steps = parse_transaction(answer).unwrap_or_default();
+            let reads = steps.iter().filter(|step| step.is_read());
+            self.answers.extend(reads.map(|read| (read.value, line)));
+        } else {
+            self.answers.push((answer, line));
+        }
     }
 
+    /// Fails at the first value that was read, but was written only with another type.
     pub(super) fn check(self) -> Result<(), Error> {
-        let Types { mut written, answers } = self;
+        let TypeCheck { mut written, answers } = self;
         written.sort_unstable();
         written.dedup();
-        let is_known = |value: &&Value| written.binary_search(value).is_ok();
-        let mut found = Vec::new();
+        let is_written = |value: &&Value| written.binary_search(value).is_ok();
+
+        let mut scalars = Vec::new();
         for (answer, line) in answers {
-            answer.add_simple(&mut found);
-            for answer in found.drain(..).filter(|answer| !is_known(answer)) {
-                let name = answer.as_name().map_or_else(|| answer.to_string(), str::to_owned);
-                let number = name.parse().map_or(Value::Nil, Value::Int);
-                let alike = [number, Value::text(&name), Value::Keyword(name.into())];
-                if let Some(alike) = alike.iter().find(is_known) {
+            answer.collect_scalars(&mut scalars);
+            for scalar in scalars.drain(..).filter(|scalar| !is_written(scalar)) {
+                if let Some(original) = lookalikes(scalar).iter().find(is_written) {
                     let text =
-                        format!("the answer {answer} has another type than the written {alike}");
+                        format!("the answer {scalar} has another type than the written {original}");
                     return Err(Error::at(line, Problem::Syntax(text)));
                 }
             }
@@ -137,39 +164,9 @@ impl<'a> Types<'a> {
     }
 }
 
-/// Passes `value` to `add`. A transaction mixes reads and writes, so only some of its steps are
-/// passed on: the values of its reads if `reads` is true, and otherwise the values of its writes.
-fn values<'a>(function: &str, value: &'a Value, reads: bool, mut add: impl FnMut(&'a Value)) {
-    if function != "txn" {
-        return add(value);
-    }
-    let steps = transaction(value).unwrap_or_default().into_iter();
-    steps.filter(|(name, ..)| is_read(name) == reads).for_each(|(.., value)| add(value));
-}
-
-/// A micro-operation of a transaction: name, key, value.
-pub(super) type Step<'a> = (&'a str, &'a Value, &'a Value);
-
-pub(super) fn is_read(name: &str) -> bool {
-    matches!(name, "r" | "read")
-}
-
-pub(super) fn transaction(value: &Value) -> Result<Vec<Step<'_>>, Problem> {
-    let steps =
-        value.as_seq().ok_or_else(|| wrong("the transaction", value, "a sequence of steps"))?;
-    steps
-        .iter()
-        .map(|step| {
-            let parts = match step.as_seq() {
-                Some([function, key, value]) => function.as_name().map(|name| (name, key, value)),
-                // Elle allows a call to omit the result of a read, which is not known yet.
-                Some([function, key]) => function
-                    .as_name()
-                    .filter(|name| is_read(name))
-                    .map(|name| (name, key, &Value::Nil)),
-                _ => None,
-            };
-            parts.ok_or_else(|| wrong("a step", step, "[function key value]"))
-        })
-        .collect()
+/// The number (or else nil), the string and the keyword that are spelt like `scalar`.
+fn lookalikes(scalar: &Value) -> [Value; 3] {
+    let spelling = scalar.as_name().map_or_else(|| scalar.to_string(), str::to_owned);
+    let number = spelling.parse().map_or(Value::Nil, Value::Int);
+    [number, Value::text(&spelling), Value::Keyword(spelling.into())]
 }

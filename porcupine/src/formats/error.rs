@@ -1,9 +1,15 @@
-//! An error in reading a history file.
+//! The errors of the history readers.
+//!
+//! Code that examines a single value returns a [`Problem`]. Its caller knows where the value came
+//! from, and adds the line number to make it an [`Error`].
 
 use porcupine_core::short_line;
 
 use super::nearest::nearest;
 use super::value::Value;
+
+/// The maximum number of characters that [`not_a`] quotes.
+const MAX_QUOTED_CHARS: usize = 60;
 
 /// An error in reading a history file.
 #[non_exhaustive]
@@ -33,13 +39,14 @@ pub enum Problem {
     Syntax(String),
     #[error("not a {expected}: {found:?}")]
     NotA { expected: &'static str, found: String },
+    /// The file is Jepsen's `results.edn`, and not a history.
     #[error("these are results; the operations are in history.edn beside them")]
     Results,
-    #[error("unknown field `{name}`{}", hint(.nearest.as_deref()))]
+    #[error("unknown field `{name}`{}", did_you_mean(.nearest.as_deref()))]
     UnknownField { name: String, nearest: Option<String> },
     #[error("missing field `{name}`")]
     MissingField { name: &'static str },
-    #[error("{what} {name:?}{}; expected {expected}", hint(.nearest.as_deref()))]
+    #[error("{what} {name:?}{}; expected {expected}", did_you_mean(.nearest.as_deref()))]
     UnknownName { what: &'static str, name: String, expected: String, nearest: Option<String> },
     #[error("{what} is {found}; expected {expected}")]
     Value { what: String, found: String, expected: &'static str },
@@ -70,10 +77,20 @@ impl Problem {
 }
 
 /// The problem that `what` has the value `found` instead of what was `expected`.
-pub(super) fn wrong(what: impl Into<String>, found: &Value, expected: &'static str) -> Problem {
+pub(super) fn wrong_value(
+    what: impl Into<String>,
+    found: &Value,
+    expected: &'static str,
+) -> Problem {
     Problem::Value { what: what.into(), found: short_line(&found.to_string()).into(), expected }
 }
 
-fn hint(nearest: Option<&str>) -> String {
+/// The problem that the text `found` does not begin with what was `expected`.
+pub(super) fn not_a(expected: &'static str, found: &str) -> Problem {
+    let first_line = found.trim().lines().next().unwrap_or_default();
+    Problem::NotA { expected, found: first_line.chars().take(MAX_QUOTED_CHARS).collect() }
+}
+
+fn did_you_mean(nearest: Option<&str>) -> String {
     nearest.map_or(String::new(), |name| format!(", did you mean {name:?}?"))
 }

@@ -34,21 +34,25 @@ mod answers;
 mod decode;
 mod edn;
 mod error;
+mod events;
 mod jepsen;
 mod json;
 mod jsonl;
+mod micro_op;
 mod nearest;
 mod notes;
 mod packed;
 mod readable;
 mod record;
+mod scan;
 mod transactions;
 mod value;
 
 use std::io::BufRead;
 
 use crate::models::{AppendKv, VersionedKv, append_kv, versioned_kv};
-use packed::plain;
+use packed::to_utf8;
+use scan::{InvalidUtf8, count_newlines, read_text};
 
 pub use annotations::annotations;
 #[doc(hidden)] // for the command
@@ -90,36 +94,57 @@ impl Format {
     pub fn detect(beginning: &[u8]) -> Option<Format> {
         let mut bytes = Vec::new();
         // The text may end in the middle of a character.
-        let _ = plain(beginning).ok()?.read_to_end(&mut bytes);
+        let _ = to_utf8(beginning).ok()?.read_to_end(&mut bytes);
         let text = String::from_utf8_lossy(&bytes);
-        let mut text = text.trim_start();
-        let is_blank = text.is_empty();
-        while ["//", ";", "# ", "#!", "#\n"].iter().any(|comment| text.starts_with(comment)) {
-            text = text.split_once('\n').map_or("", |(_, rest)| rest.trim_start());
+        if text.trim_start().is_empty() {
+            return None;
         }
-        let Some(first) = text.lines().next() else {
-            return (!is_blank).then_some(Format::Edn); // comments only
+
+        let text = skip_leading_comments(&text);
+        let Some(first_line) = text.lines().next() else {
+            // There are only comments, which is an empty history in EDN.
+            return Some(Format::Edn);
         };
-        let in_array = text.strip_prefix('[').map_or(text, str::trim_start);
-        let is_json = in_array.strip_prefix('{').map(str::trim_start).is_some_and(|inside| {
-            // In EDN, unlike JSON, the name of a field is not followed by a colon.
-            let name = inside.strip_prefix('"').and_then(|inside| inside.split_once('"'));
-            name.map_or(inside.starts_with('}'), |(_, rest)| rest.trim_start().starts_with(':'))
-        });
-        if is_json {
+        if starts_like_json(text) {
             Some(Format::JsonLines)
-        } else if first.starts_with(['{', '[', '(', '#']) {
+        } else if first_line.starts_with(['{', '[', '(', '#']) {
             Some(Format::Edn)
-        } else if text.lines().any(|line| jepsen::logged(line).is_some()) {
+        } else if text.lines().any(|line| jepsen::logged_message(line).is_some()) {
             Some(Format::Log)
+        } else if starts_with_process_and_type(first_line) {
+            Some(Format::Txt)
         } else {
-            let mut words = first.split_ascii_whitespace();
-            let process = words.next()?;
-            let kind = words.next()?;
-            let is_process = process.starts_with([':', '"']) || process.parse::<i64>().is_ok();
-            (is_process && kind.starts_with(':')).then_some(Format::Txt)
+            None
         }
     }
+}
+
+/// Skips white space and the comments of any format. A `#` before a name is an EDN tag.
+fn skip_leading_comments(text: &str) -> &str {
+    let mut text = text.trim_start();
+    while ["//", ";", "# ", "#!", "#\n"].iter().any(|prefix| text.starts_with(prefix)) {
+        text = text.split_once('\n').map_or("", |(_, rest)| rest.trim_start());
+    }
+    text
+}
+
+/// Whether the text begins with a JSON object, or with an array of them.
+fn starts_like_json(text: &str) -> bool {
+    let first_value = text.strip_prefix('[').map_or(text, str::trim_start);
+    let Some(fields) = first_value.strip_prefix('{').map(str::trim_start) else { return false };
+    match fields.strip_prefix('"').and_then(|rest| rest.split_once('"')) {
+        // In EDN, unlike JSON, the name of a field is not followed by a colon.
+        Some((_name, rest)) => rest.trim_start().starts_with(':'),
+        None => fields.starts_with('}'),
+    }
+}
+
+/// Whether a line begins like `0 :invoke`.
+fn starts_with_process_and_type(line: &str) -> bool {
+    let mut words = line.split_ascii_whitespace();
+    let process = words.next().unwrap_or_default();
+    let is_process = process.starts_with([':', '"']) || process.parse::<i64>().is_ok();
+    is_process && words.next().is_some_and(|kind| kind.starts_with(':'))
 }
 
 /// Reads JSON lines for [`VersionedKv`].
@@ -166,94 +191,21 @@ impl Records {
         renames: &Renames,
         notes: &mut Notes,
     ) -> Result<Records, Error> {
-        if format == Format::JsonLines {
-            return jsonl::records(from, renames, notes);
-        }
-        let text = text(from, true)?;
-        if let Some(at) = text.find(char::REPLACEMENT_CHARACTER) {
-            notes.add("bytes that are not UTF-8", 1 + text[..at].matches('\n').count() as u32);
-        }
-        let events = match format {
-            Format::Edn => jepsen::maps(&text, notes)?,
-            _ => jepsen::lines(&text, format == Format::Log, notes)?,
+        let parse_events = match format {
+            Format::JsonLines => return jsonl::read_records(from, renames, notes),
+            Format::Edn => jepsen::parse_edn,
+            Format::Txt => jepsen::parse_txt,
+            Format::Log => jepsen::parse_log,
         };
+
+        let text = read_text(from, InvalidUtf8::Replace)?;
+        if let Some(offset) = text.find(char::REPLACEMENT_CHARACTER) {
+            notes.add("bytes that are not UTF-8", 1 + count_newlines(&text[..offset]));
+        }
+        let events = parse_events(&text, notes)?;
+
+        // Free the text first, so that it is not in memory together with the records.
         drop(text);
-        events.records(renames, notes)
-    }
-}
-
-/// Reads the whole input as text. With `lossy`, invalid UTF-8 is tolerated, because Jepsen's files
-/// may contain the output of any program.
-fn text(from: impl BufRead, lossy: bool) -> Result<String, Error> {
-    let mut bytes = Vec::new();
-    plain(from)
-        .and_then(|mut from| from.read_to_end(&mut bytes))
-        .map_err(|source| Error::Unreadable { line: 1, source })?;
-    let text = match String::from_utf8(bytes) {
-        Ok(text) => text,
-        Err(error) if lossy => String::from_utf8_lossy(error.as_bytes()).into_owned(),
-        Err(error) => {
-            let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-            let line = 1 + valid.iter().filter(|byte| **byte == b'\n').count() as u32;
-            return Err(Error::at(line, Problem::Syntax("it is not UTF-8".into())));
-        }
-    };
-    // A lone carriage return also ends a line, so that the text after it is not lost.
-    let alone = |(at, _): (usize, &str)| !text[at + 1..].starts_with('\n');
-    let has_alone = text.match_indices('\r').any(alone);
-    Ok(if has_alone { text.replace("\r\n", "\n").replace('\r', "\n") } else { text })
-}
-
-/// Calls a function for each value in a text, passing the text from that value on and its line
-/// number. The function returns the length of the value.
-///
-/// The values may be separated by white space, commas and comments, and the whole list may be in
-/// brackets.
-fn each_value(
-    text: &str,
-    comments: &[&str],
-    mut add: impl FnMut(&str, u32) -> Result<usize, Error>,
-) -> Result<(), Error> {
-    let skip_blank = |mut rest| loop {
-        rest = str::trim_start_matches(rest, |c: char| c.is_whitespace() || c == ',');
-        if !comments.iter().any(|comment| rest.starts_with(comment)) {
-            return rest;
-        }
-        rest = rest.find('\n').map_or("", |end| &rest[end..]);
-    };
-    let (mut lines, mut counted) = (1, 0);
-    // Returns the line on which `rest` begins. Calls must move forward through the text.
-    let mut line_of = |rest: &str| {
-        let at = text.len() - rest.len();
-        lines += text[counted..at].bytes().filter(|byte| *byte == b'\n').count() as u32;
-        counted = at;
-        lines
-    };
-    let mut rest = skip_blank(text);
-    let close = match rest.chars().next() {
-        Some('[') => Some(']'),
-        Some('(') => Some(')'),
-        _ => None,
-    };
-    rest = &rest[usize::from(close.is_some())..];
-    loop {
-        rest = skip_blank(rest);
-        let line = line_of(rest);
-        match (rest.chars().next(), close) {
-            (None, None) => return Ok(()),
-            (None, Some(close)) => {
-                let problem = format!("the file ends without the closing {close:?}");
-                return Err(Error::at(line, Problem::Syntax(problem)));
-            }
-            (next, Some(_)) if next == close => {
-                rest = skip_blank(&rest[1..]);
-                if rest.is_empty() {
-                    return Ok(());
-                }
-                let problem = jepsen::not_a("history, which has ended", rest);
-                return Err(Error::at(line_of(rest), problem));
-            }
-            _ => rest = &rest[add(rest, line)?..],
-        }
+        events::into_records(events, renames, notes)
     }
 }

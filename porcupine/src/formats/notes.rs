@@ -1,4 +1,7 @@
 //! What a reader found in a file and did not use.
+//!
+//! A verdict is misleading if the check has silently skipped a part of the file. So the readers
+//! count everything that they ignore, and the command prints the counts with the verdict.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,33 +12,45 @@ use std::fmt;
 /// `Display` lists the kinds in one line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Notes {
-    kinds: BTreeMap<String, (usize, u32)>,
+    /// The ignored content, by its description, such as "events of the nemesis".
+    kinds: BTreeMap<String, Occurrences>,
+    /// The name in the file of each client that had to be given a number.
     clients: BTreeMap<i64, String>,
     /// Maps each number that a client was given after a timeout to the client's original number.
     successors: BTreeMap<i64, i64>,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Occurrences {
+    count: usize,
+    first_line: u32,
+}
+
 /// The maximum number of kinds and of names that are listed. Other kinds are counted together.
-const MOST: usize = 16;
+const MAX_LISTED: usize = 16;
 
 /// The note for values that accompany a call that failed or timed out.
 pub(super) const UNUSED_ANSWERS: &str = "values beside errors";
 
 impl Notes {
+    /// Counts one occurrence of ignored content.
     pub(super) fn add(&mut self, kind: &str, line: u32) {
-        let room = self.kinds.len() < MOST || self.kinds.contains_key(kind);
-        let kind = if room { kind } else { "other things" };
-        match self.kinds.get_mut(kind) {
-            Some((count, first)) => (*count, *first) = (*count + 1, line.min(*first)),
-            None => drop(self.kinds.insert(kind.to_owned(), (1, line))),
+        let is_listed = self.kinds.len() < MAX_LISTED || self.kinds.contains_key(kind);
+        let kind = if is_listed { kind } else { "other things" };
+        if let Some(occurrences) = self.kinds.get_mut(kind) {
+            occurrences.count += 1;
+            occurrences.first_line = occurrences.first_line.min(line);
+        } else {
+            self.kinds.insert(kind.to_owned(), Occurrences { count: 1, first_line: line });
         }
     }
 
-    pub(super) fn name(&mut self, client: i64, name: String) {
+    pub(super) fn add_client_name(&mut self, client: i64, name: String) {
         self.clients.insert(client, name);
     }
 
-    pub(super) fn succeed(&mut self, successor: i64, client: i64) {
+    /// Records that `client` continues under the number `successor` after a timeout.
+    pub(super) fn add_successor(&mut self, successor: i64, client: i64) {
         self.successors.insert(successor, client);
     }
 
@@ -55,13 +70,13 @@ impl Notes {
 
     /// Each kind of ignored content, with its count and the line of its first occurrence.
     pub fn kinds(&self) -> impl Iterator<Item = (&str, usize, u32)> {
-        self.kinds.iter().map(|(kind, (count, line))| (&**kind, *count, *line))
+        self.kinds.iter().map(|(kind, seen)| (kind.as_str(), seen.count, seen.first_line))
     }
 
     /// The clients whose names in the file are not whole numbers: the number that each got, and its
     /// name. At most 16 of them.
     pub fn clients(&self) -> impl Iterator<Item = (i64, &str)> {
-        self.clients.iter().take(MOST).map(|(number, name)| (*number, &**name))
+        self.clients.iter().take(MAX_LISTED).map(|(number, name)| (*number, &**name))
     }
 }
 

@@ -1,4 +1,11 @@
 //! How the ready-made models are read from files.
+//!
+//! A file has only function names and untyped [`Value`]s. Each implementation of [`Readable`] here
+//! turns these into one model's requests and answers. Its constants list all `FUNCTIONS`, those
+//! that return data (`READS`), those whose answer may repeat the argument (`ECHOES`), and the
+//! errors that stand for an ordinary answer (`NAMES`).
+//!
+//! The models share two conventions: nil means "no value", and `false` means "refused".
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,7 +17,7 @@ use porcupine_core::models::{
     register, set, versioned_kv,
 };
 
-use super::error::wrong;
+use super::error::wrong_value;
 use super::{Call, Problem, Readable, Rules, Value};
 use crate::workloads::{KeyValue, LeaseWithGaps, key_value};
 
@@ -19,41 +26,47 @@ type Answer<M> = <M as Model>::Output;
 
 /// The error for an unknown function. It suggests no names, because function names are validated
 /// before the model converts a call.
-fn no_such(function: &str) -> Problem {
+fn unknown_function(function: &str) -> Problem {
     Problem::unknown_name("op", function, &[])
 }
 
-fn integer(what: &str, value: &Value) -> Result<i64, Problem> {
-    value.as_int().ok_or_else(|| wrong(what, value, "a whole number"))
+fn parse_i64(what: &str, value: &Value) -> Result<i64, Problem> {
+    value.as_int().ok_or_else(|| wrong_value(what, value, "a whole number"))
 }
 
-fn natural(what: &str, value: &Value) -> Result<u64, Problem> {
-    u64::try_from(integer(what, value)?).map_err(|_| wrong(what, value, "not negative"))
+fn parse_u64(what: &str, value: &Value) -> Result<u64, Problem> {
+    u64::try_from(parse_i64(what, value)?).map_err(|_| wrong_value(what, value, "not negative"))
 }
 
 /// The key of an operation on a store.
-fn key(call: &Call<'_>) -> Result<Arc<str>, Problem> {
+fn required_key(call: &Call<'_>) -> Result<Arc<str>, Problem> {
     Ok(call.key.ok_or(Problem::MissingField { name: "key" })?.plain())
 }
 
 /// The value and the version that a client of a store writes or reads.
-fn text(value: &Value) -> Result<(Arc<str>, u64), Problem> {
+fn text_and_version(value: &Value) -> Result<(Arc<str>, u64), Problem> {
     match value.unversioned() {
         (Value::Text(text), version) if version >= 0 => Ok((text.clone(), version as u64)),
         (Value::Nil, version) if version >= 0 => Ok(("".into(), version as u64)),
-        _ => Err(wrong("the value", value, "a string")),
+        _ => Err(wrong_value("the value", value, "a string")),
     }
 }
 
-/// The answer to an operation that changes the object. `false` means that it was refused.
-fn done<O>(answer: &Value, done: O, refused: Option<O>) -> Result<O, Problem> {
-    match (answer, refused) {
-        (Value::Bool(false), Some(refused)) => Ok(refused),
-        (Value::Bool(false), None) => {
-            Err(wrong("the answer", answer, "none; if it did not happen, record it as failed"))
-        }
-        _ => Ok(done),
+/// The answer to an update that the object may refuse, which it reports with `false`.
+fn done_or_refused<O>(answer: &Value, done: O, refused: O) -> O {
+    if *answer == Value::Bool(false) { refused } else { done }
+}
+
+/// The answer to an update that the object cannot refuse, so that `false` is an error.
+fn always_done<O>(answer: &Value, done: O) -> Result<O, Problem> {
+    if *answer == Value::Bool(false) {
+        return Err(wrong_value(
+            "the answer",
+            answer,
+            "none; if it did not happen, record it as failed",
+        ));
     }
+    Ok(done)
 }
 
 impl Readable for Register<Value> {
@@ -62,28 +75,29 @@ impl Readable for Register<Value> {
     const ECHOES: &'static [&'static str] = &["write", "cas"];
     const NAMES: &'static [(&'static str, Value)] = &[("Differs", Value::Bool(false))];
 
+    /// A compare-and-set takes `[old new]`. In `[7 [old new]]`, the 7 must be a key.
     fn is_argument(function: &str, value: &Value) -> bool {
         function != "cas" || value.as_pair().is_some_and(|(_, new)| new.as_pair().is_none())
     }
 
     fn input(&self, call: &Call<'_>) -> Result<Request<Self>, Problem> {
-        let known = |value: &Value| match value {
+        let storable = |value: &Value| match value {
             // With `Register::new`, nil means that the register is empty, so it cannot also be a
             // value.
             Value::Nil if self.init().is_none() => {
                 let expected = "another value, or Register::starting_at(Value::Nil)";
-                Err(wrong(format!("a value of {}", call.function), value, expected))
+                Err(wrong_value(format!("a value of {}", call.function), value, expected))
             }
             value => Ok(value.clone()),
         };
         Ok(match call.function {
             "read" => register::Input::Read,
-            "write" => register::Input::Write(known(call.value)?),
+            "write" => register::Input::Write(storable(call.value)?),
             "cas" => {
                 let (old, new) = old_and_new(call)?;
-                register::Input::Cas(known(old)?, known(new)?)
+                register::Input::Cas(storable(old)?, storable(new)?)
             }
-            other => return Err(no_such(other)),
+            other => return Err(unknown_function(other)),
         })
     }
 
@@ -94,8 +108,8 @@ impl Readable for Register<Value> {
                 Ok(Output::Value(None))
             }
             Input::Read => Ok(Output::Value(Some(answer.clone()))),
-            Input::Write(_) => done(answer, Output::Done, None),
-            Input::Cas(..) => done(answer, Output::Done, Some(Output::Differs)),
+            Input::Write(_) => always_done(answer, Output::Done),
+            Input::Cas(..) => Ok(done_or_refused(answer, Output::Done, Output::Differs)),
         }
     }
 
@@ -106,7 +120,7 @@ impl Readable for Register<Value> {
 }
 
 /// The fields of a value with a version.
-const VERSIONED: &[(&str, &[&str])] = &[
+const VERSIONED_FIELDS: &[(&str, &[&str])] = &[
     ("get", &["value", "version"]),
     ("put", &["value", "version"]),
     ("append", &["value", "version"]),
@@ -118,17 +132,17 @@ impl Readable for VersionedKv {
     const ECHOES: &'static [&'static str] = &["put"];
     const NAMES: &'static [(&'static str, Value)] =
         &[("ErrNoKey", Value::Nil), ("ErrVersion", Value::Bool(false))];
-    const FIELDS: &'static [(&'static str, &'static [&'static str])] = VERSIONED;
+    const FIELDS: &'static [(&'static str, &'static [&'static str])] = VERSIONED_FIELDS;
 
     fn input(&self, call: &Call<'_>) -> Result<Request<Self>, Problem> {
-        let key = key(call)?;
+        let key = required_key(call)?;
         Ok(match call.function {
             "get" => versioned_kv::Input::Get { key },
             "put" => {
-                let (value, version) = text(call.value)?;
+                let (value, version) = text_and_version(call.value)?;
                 versioned_kv::Input::Put { key, value, version }
             }
-            other => return Err(no_such(other)),
+            other => return Err(unknown_function(other)),
         })
     }
 
@@ -138,10 +152,14 @@ impl Readable for VersionedKv {
                 Ok(versioned_kv::Output::NoKey)
             }
             (versioned_kv::Input::Get { .. }, answer) => {
-                let (value, version) = text(answer)?;
+                let (value, version) = text_and_version(answer)?;
                 Ok(versioned_kv::Output::Value { value, version })
             }
-            _ => done(answer, versioned_kv::Output::Done, Some(versioned_kv::Output::Version)),
+            _ => Ok(done_or_refused(
+                answer,
+                versioned_kv::Output::Done,
+                versioned_kv::Output::Version,
+            )),
         }
     }
 
@@ -161,36 +179,38 @@ impl Readable for AppendKv {
     const FUNCTIONS: &'static [&'static str] = &["get", "put", "append"];
     const READS: &'static [&'static str] = &["get"];
     const ECHOES: &'static [&'static str] = &["put", "append"];
-    const FIELDS: &'static [(&'static str, &'static [&'static str])] = VERSIONED;
+    const FIELDS: &'static [(&'static str, &'static [&'static str])] = VERSIONED_FIELDS;
 
     fn is_argument(_function: &str, value: &Value) -> bool {
-        *value != Value::Nil && text(value).is_ok()
+        *value != Value::Nil && text_and_version(value).is_ok()
     }
 
     fn input(&self, call: &Call<'_>) -> Result<Request<Self>, Problem> {
-        let key = key(call)?;
+        let key = required_key(call)?;
         Ok(match call.function {
             "get" => append_kv::Input::Get { key },
-            "put" => append_kv::Input::Put { key, value: plain(call.value)? },
-            "append" => append_kv::Input::Append { key, value: plain(call.value)? },
-            other => return Err(no_such(other)),
+            "put" => append_kv::Input::Put { key, value: unversioned_text(call.value)? },
+            "append" => append_kv::Input::Append { key, value: unversioned_text(call.value)? },
+            other => return Err(unknown_function(other)),
         })
     }
 
     fn output(&self, input: &Request<Self>, answer: &Value) -> Result<Answer<Self>, Problem> {
         match (input, answer) {
             (append_kv::Input::Get { .. }, Value::Nil) => Ok(append_kv::Output::value("")),
-            (append_kv::Input::Get { .. }, _) => Ok(append_kv::Output::Value(plain(answer)?)),
-            _ => done(answer, append_kv::Output::Done, None),
+            (append_kv::Input::Get { .. }, _) => {
+                Ok(append_kv::Output::Value(unversioned_text(answer)?))
+            }
+            _ => always_done(answer, append_kv::Output::Done),
         }
     }
 }
 
 /// The value in a store without versions.
-fn plain(value: &Value) -> Result<Arc<str>, Problem> {
-    match text(value)? {
+fn unversioned_text(value: &Value) -> Result<Arc<str>, Problem> {
+    match text_and_version(value)? {
         (text, 0) => Ok(text),
-        _ => Err(wrong("the value", value, NO_VERSION)),
+        _ => Err(wrong_value("the value", value, NO_VERSION)),
     }
 }
 
@@ -212,25 +232,25 @@ impl Readable for KeyValue<Value> {
         Ok(match call.function {
             "get" => key_value::Input::Get,
             "put" if *call.value == Value::Nil => {
-                return Err(wrong("the value of put", call.value, "not nil"));
+                return Err(wrong_value("the value of put", call.value, "not nil"));
             }
             "put" => key_value::Input::Put(without_version(call.value)?.clone()),
             "delete" => key_value::Input::Delete,
             "cas" => {
                 let (old, new) = old_and_new(call)?;
-                key_value::Input::Cas(some(old), some(new))
+                key_value::Input::Cas(non_nil(old), non_nil(new))
             }
-            other => return Err(no_such(other)),
+            other => return Err(unknown_function(other)),
         })
     }
 
     fn output(&self, input: &Request<Self>, answer: &Value) -> Result<Answer<Self>, Problem> {
         use key_value::{Input, Output};
         match (input, answer) {
-            (Input::Get, _) => Ok(Output::Value(some(without_version(answer)?))),
+            (Input::Get, _) => Ok(Output::Value(non_nil(without_version(answer)?))),
             (Input::Delete, Value::Bool(found)) => Ok(Output::Found(*found)),
-            (Input::Cas(..), _) => done(answer, Output::Done, Some(Output::Differs)),
-            _ => done(answer, Output::Done, None),
+            (Input::Cas(..), _) => Ok(done_or_refused(answer, Output::Done, Output::Differs)),
+            _ => always_done(answer, Output::Done),
         }
     }
 
@@ -257,7 +277,7 @@ fn without_version(value: &Value) -> Result<&Value, Problem> {
     match (value, value.unversioned()) {
         (Value::Map(entries), (inner, 0)) if entries.len() == 2 => Ok(inner),
         (Value::Map(entries), _) if entries.len() == 2 => {
-            Err(wrong("the value", value, NO_VERSION))
+            Err(wrong_value("the value", value, NO_VERSION))
         }
         _ => Ok(value),
     }
@@ -265,12 +285,12 @@ fn without_version(value: &Value) -> Result<&Value, Problem> {
 
 const NO_VERSION: &str = "one without a version, or --model versioned-kv";
 
-fn some(value: &Value) -> Option<Value> {
+fn non_nil(value: &Value) -> Option<Value> {
     (*value != Value::Nil).then(|| value.clone())
 }
 
 fn old_and_new<'a>(call: &Call<'a>) -> Result<(&'a Value, &'a Value), Problem> {
-    call.value.as_pair().ok_or_else(|| wrong("the argument of cas", call.value, "[old new]"))
+    call.value.as_pair().ok_or_else(|| wrong_value("the argument of cas", call.value, "[old new]"))
 }
 
 impl Readable for Counter {
@@ -283,21 +303,21 @@ impl Readable for Counter {
     }
 
     fn input(&self, call: &Call<'_>) -> Result<Request<Self>, Problem> {
-        let amount = || integer("the amount", call.value);
+        let amount = || parse_i64("the amount", call.value);
         Ok(match call.function {
             "add" => counter::Input::Add(amount()?),
             "add-and-get" => counter::Input::AddAndGet(amount()?),
             "read" => counter::Input::Read,
-            other => return Err(no_such(other)),
+            other => return Err(unknown_function(other)),
         })
     }
 
     fn output(&self, input: &Request<Self>, answer: &Value) -> Result<Answer<Self>, Problem> {
         match input {
-            counter::Input::Add(_) => done(answer, counter::Output::Done, None),
+            counter::Input::Add(_) => always_done(answer, counter::Output::Done),
             // A store has no value for the counter's key until the first add.
             counter::Input::Read if *answer == Value::Nil => Ok(counter::Output::Value(0)),
-            _ => Ok(counter::Output::Value(integer("the sum", answer)?)),
+            _ => Ok(counter::Output::Value(parse_i64("the sum", answer)?)),
         }
     }
 }
@@ -314,7 +334,7 @@ impl Readable for Set<Value> {
             "remove" => set::Input::Remove(value),
             "contains" => set::Input::Contains(value),
             "read" | "members" => set::Input::Members,
-            other => return Err(no_such(other)),
+            other => return Err(unknown_function(other)),
         })
     }
 
@@ -323,15 +343,15 @@ impl Readable for Set<Value> {
             (set::Input::Members, Value::Seq(values) | Value::Set(values)) => {
                 let members: BTreeSet<Value> = values.iter().cloned().collect();
                 if members.len() < values.len() {
-                    return Err(wrong("the answer", answer, "each member once"));
+                    return Err(wrong_value("the answer", answer, "each member once"));
                 }
                 set::Output::Members(members)
             }
             (set::Input::Members, Value::Nil) => set::Output::Members(Default::default()),
-            (set::Input::Members, other) => return Err(wrong("the answer", other, "a set")),
-            (set::Input::Contains(_), Value::Bool(is)) => set::Output::Is(*is),
+            (set::Input::Members, other) => return Err(wrong_value("the answer", other, "a set")),
+            (set::Input::Contains(_), Value::Bool(is_member)) => set::Output::Is(*is_member),
             (set::Input::Contains(_), other) => {
-                return Err(wrong("the answer", other, "true or false"));
+                return Err(wrong_value("the answer", other, "true or false"));
             }
             (_, Value::Bool(changed)) => set::Output::Changed(*changed),
             _ => set::Output::Done,
@@ -347,29 +367,29 @@ impl Readable for Queue<Value> {
 
     fn input(&self, call: &Call<'_>) -> Result<Request<Self>, Problem> {
         Ok(match call.function {
-            "enqueue" => queue::Input::Enqueue(member(call)?),
+            "enqueue" => queue::Input::Enqueue(queued_value(call)?),
             "dequeue" => queue::Input::Dequeue,
-            other => return Err(no_such(other)),
+            other => return Err(unknown_function(other)),
         })
     }
 
     fn output(&self, input: &Request<Self>, answer: &Value) -> Result<Answer<Self>, Problem> {
-        queued(matches!(input, queue::Input::Enqueue(_)), answer)
+        match input {
+            queue::Input::Enqueue(_) => always_done(answer, queue::Output::Done),
+            queue::Input::Dequeue => Ok(front_of_queue(answer)),
+        }
     }
 }
 
 /// The value that is put into a queue.
-fn member(call: &Call<'_>) -> Result<Value, Problem> {
-    some(call.value).ok_or_else(|| wrong("the value", call.value, "not nil, which means empty"))
+fn queued_value(call: &Call<'_>) -> Result<Value, Problem> {
+    non_nil(call.value)
+        .ok_or_else(|| wrong_value("the value", call.value, "not nil, which means empty"))
 }
 
 /// Converts the answer of a queue. An empty queue answers `nil`.
-fn queued(adds: bool, answer: &Value) -> Result<queue::Output<Value>, Problem> {
-    match answer {
-        _ if adds => done(answer, queue::Output::Done, None),
-        Value::Nil => Ok(queue::Output::Empty),
-        value => Ok(queue::Output::Value(value.clone())),
-    }
+fn front_of_queue(answer: &Value) -> queue::Output<Value> {
+    non_nil(answer).map_or(queue::Output::Empty, queue::Output::Value)
 }
 
 impl Readable for PriorityQueue<Value> {
@@ -381,31 +401,49 @@ impl Readable for PriorityQueue<Value> {
 
     fn input(&self, call: &Call<'_>) -> Result<Request<Self>, Problem> {
         Ok(match call.function {
-            "enqueue" | "insert" => priority_queue::Input::Insert(member(call)?),
+            "enqueue" | "insert" => priority_queue::Input::Insert(queued_value(call)?),
             "dequeue" | "remove-min" => priority_queue::Input::RemoveMin,
             "min" => priority_queue::Input::Min,
-            other => return Err(no_such(other)),
+            other => return Err(unknown_function(other)),
         })
     }
 
     fn output(&self, input: &Request<Self>, answer: &Value) -> Result<Answer<Self>, Problem> {
-        queued(matches!(input, priority_queue::Input::Insert(_)), answer)
+        match input {
+            priority_queue::Input::Insert(_) => always_done(answer, queue::Output::Done),
+            _ => Ok(front_of_queue(answer)),
+        }
     }
 }
 
 /// The owner in an operation on a lock: the argument if there is one, otherwise the process.
 fn owner(call: &Call<'_>) -> Result<u64, Problem> {
     match call.value {
-        Value::Nil => natural("the owner", &Value::Int(call.process)),
-        value => natural("the owner", value),
+        Value::Nil => parse_u64("the owner", &Value::Int(call.process)),
+        value => parse_u64("the owner", value),
     }
 }
 
 const REFUSED: &[(&str, Value)] = &[("Refused", Value::Bool(false))];
 
-/// All locks have the same functions and answers.
-macro_rules! readable_locks {
-    ($($model:ty),+: $module:ident, $call:ident => $acquire:expr, $release:expr) => {$(
+fn mutex_input(call: &Call<'_>) -> Result<mutex::Input, Problem> {
+    match call.function {
+        "acquire" => Ok(mutex::Input::Acquire),
+        "release" => Ok(mutex::Input::Release),
+        other => Err(unknown_function(other)),
+    }
+}
+
+fn owned_lock_input(call: &Call<'_>) -> Result<lock::Input, Problem> {
+    match mutex_input(call)? {
+        mutex::Input::Acquire => Ok(lock::Input::Acquire(owner(call)?)),
+        mutex::Input::Release => Ok(lock::Input::Release(owner(call)?)),
+    }
+}
+
+/// Implements [`Readable`] for a lock. All locks have the same functions and answers.
+macro_rules! readable_lock {
+    ($model:ty, $parse_input:ident) => {
         impl Readable for $model {
             const FUNCTIONS: &'static [&'static str] = &["acquire", "release"];
             const ECHOES: &'static [&'static str] = Self::FUNCTIONS;
@@ -415,26 +453,20 @@ macro_rules! readable_locks {
                 value.as_seq().is_none()
             }
 
-            fn input(&self, $call: &Call<'_>) -> Result<$module::Input, Problem> {
-                match $call.function {
-                    "acquire" => Ok($acquire),
-                    "release" => Ok($release),
-                    other => Err(no_such(other)),
-                }
+            fn input(&self, call: &Call<'_>) -> Result<Request<Self>, Problem> {
+                $parse_input(call)
             }
 
-            fn output(&self, _: &$module::Input, answer: &Value) -> Result<Answer<Self>, Problem> {
-                done(answer, mutex::Output::Done, Some(mutex::Output::Refused))
+            fn output(&self, _: &Request<Self>, answer: &Value) -> Result<Answer<Self>, Problem> {
+                Ok(done_or_refused(answer, mutex::Output::Done, mutex::Output::Refused))
             }
         }
-    )+};
+    };
 }
 
-readable_locks!(Mutex: mutex, call => mutex::Input::Acquire, mutex::Input::Release);
-readable_locks!(
-    Lock, ReentrantLock: lock,
-    call => lock::Input::Acquire(owner(call)?), lock::Input::Release(owner(call)?)
-);
+readable_lock!(Mutex, mutex_input);
+readable_lock!(Lock, owned_lock_input);
+readable_lock!(ReentrantLock, owned_lock_input);
 
 impl Readable for Lease {
     const FUNCTIONS: &'static [&'static str] = &["acquire", "renew", "release"];
@@ -450,9 +482,9 @@ impl Readable for Lease {
     fn input(&self, call: &Call<'_>) -> Result<Request<Self>, Problem> {
         Ok(match call.function {
             "acquire" => lease::Input::Acquire,
-            "renew" => lease::Input::Renew(natural("the token", call.value)?),
-            "release" => lease::Input::Release(natural("the token", call.value)?),
-            other => return Err(no_such(other)),
+            "renew" => lease::Input::Renew(parse_u64("the token", call.value)?),
+            "release" => lease::Input::Release(parse_u64("the token", call.value)?),
+            other => return Err(unknown_function(other)),
         })
     }
 
@@ -460,9 +492,9 @@ impl Readable for Lease {
         match (input, answer) {
             (lease::Input::Acquire, Value::Nil) => Ok(lease::Output::Refused),
             (lease::Input::Acquire, answer) if *answer != Value::Bool(false) => {
-                Ok(lease::Output::Granted(natural("the token", answer)?))
+                Ok(lease::Output::Granted(parse_u64("the token", answer)?))
             }
-            _ => done(answer, lease::Output::Done, Some(lease::Output::Refused)),
+            _ => Ok(done_or_refused(answer, lease::Output::Done, lease::Output::Refused)),
         }
     }
 }
@@ -499,18 +531,18 @@ impl Readable for Bank<Value> {
     }
 
     fn input(&self, call: &Call<'_>) -> Result<Request<Self>, Problem> {
-        let part = |name| {
+        let field = |name| {
             let expected = "a map with from, to and amount";
-            call.value.get(name).ok_or_else(|| wrong("the transfer", call.value, expected))
+            call.value.get(name).ok_or_else(|| wrong_value("the transfer", call.value, expected))
         };
         Ok(match call.function {
             "read" => bank::Input::Read,
             "transfer" => bank::Input::Transfer {
-                from: account(part("from")?),
-                to: account(part("to")?),
-                amount: integer("the amount", part("amount")?)?,
+                from: normalize_account(field("from")?),
+                to: normalize_account(field("to")?),
+                amount: parse_i64("the amount", field("amount")?)?,
             },
-            other => return Err(no_such(other)),
+            other => return Err(unknown_function(other)),
         })
     }
 
@@ -518,7 +550,7 @@ impl Readable for Bank<Value> {
         match input {
             bank::Input::Read => Ok(bank::Output::Balances(balances(answer)?)),
             bank::Input::Transfer { .. } => {
-                done(answer, bank::Output::Done, Some(bank::Output::Refused))
+                Ok(done_or_refused(answer, bank::Output::Done, bank::Output::Refused))
             }
         }
     }
@@ -534,26 +566,28 @@ impl Readable for Bank<Value> {
 /// [`Problem`] if `value` is neither, if a balance is not an integer, or if two names stand for
 /// one account.
 pub fn balances(value: &Value) -> Result<BTreeMap<Value, i64>, Problem> {
-    let amount = |value: &Value| integer("a balance", value);
+    let mut balances = BTreeMap::new();
     match value {
         Value::Map(entries) => {
-            let all = entries.iter().map(|(name, value)| Ok((account(name), amount(value)?)));
-            let all: BTreeMap<Value, i64> = all.collect::<Result<_, Problem>>()?;
-            if all.len() < entries.len() {
-                return Err(wrong("the balances", value, "each account once"));
+            for (name, balance) in entries.iter() {
+                balances.insert(normalize_account(name), parse_i64("a balance", balance)?);
             }
-            Ok(all)
+            if balances.len() < entries.len() {
+                return Err(wrong_value("the balances", value, "each account once"));
+            }
         }
-        Value::Seq(values) => (0..)
-            .zip(values.iter())
-            .map(|(at, value)| Ok((Value::Int(at), amount(value)?)))
-            .collect(),
-        other => Err(wrong("the balances", other, "a map")),
+        Value::Seq(values) => {
+            for (position, balance) in (0..).zip(values.iter()) {
+                balances.insert(Value::Int(position), parse_i64("a balance", balance)?);
+            }
+        }
+        other => return Err(wrong_value("the balances", other, "a map")),
     }
+    Ok(balances)
 }
 
 /// Normalises the name of an account, so that it is the same in a transfer, a JSON map and EDN.
-fn account(name: &Value) -> Value {
+fn normalize_account(name: &Value) -> Value {
     let Some(text) = name.as_name() else { return name.clone() };
     let number = text.parse().ok().filter(|number: &i64| number.to_string() == text);
     number.map_or_else(|| Value::text(text), Value::Int)

@@ -1,4 +1,8 @@
 //! The content of a file, independent of its format.
+//!
+//! Each parser produces [`Records`], whose values are still untyped. Once the model is known, they
+//! become a [`History`] of its operations. The checker needs whole numbers for times and clients,
+//! so this module also converts those of the file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -60,7 +64,7 @@ impl Record {
     }
 
     /// Whether the call and its answer are one object, and not two events as in Jepsen's files.
-    pub(super) fn is_one_line(&self) -> bool {
+    pub(super) fn is_single_object(&self) -> bool {
         matches!(self.outcome, Outcome::Ok { line, .. } if line == self.line)
     }
 }
@@ -91,20 +95,25 @@ pub struct Records {
 ///
 /// If all times are whole numbers, they stay as they are. If any has a fraction, all of them are
 /// scaled up, because a program may write 13 after 12.5. Seconds thus become nanoseconds.
-pub(super) struct Scale(i128);
+pub(super) struct Scale {
+    divisor: i128,
+}
 
 impl Scale {
-    pub(super) fn of(times: impl Iterator<Item = i128> + Clone) -> Scale {
-        let last = times.clone().max().unwrap_or(0);
-        let fits = |scale: &i128| u64::try_from(last / scale).is_ok();
-        let has_fraction = times.clone().any(|time| time % BILLION != 0);
-        let scale = [1, 1_000, 1_000_000].into_iter().find(|scale| has_fraction && fits(scale));
-        Scale(scale.unwrap_or(BILLION))
+    pub(super) fn of(mut times: impl Iterator<Item = i128> + Clone) -> Scale {
+        let latest = times.clone().max().unwrap_or(0);
+        if times.all(|time| time % BILLION == 0) {
+            return Scale { divisor: BILLION };
+        }
+
+        // Keep nine, six or three decimal places: as many as fit into 64 bits.
+        let fits = |divisor: &i128| u64::try_from(latest / divisor).is_ok();
+        Scale { divisor: [1, 1_000, 1_000_000].into_iter().find(fits).unwrap_or(BILLION) }
     }
 
     /// Converts a time, or returns `None` if it is negative.
-    pub(super) fn time(&self, time: i128) -> Option<u64> {
-        u64::try_from(time.div_euclid(self.0)).ok()
+    pub(super) fn convert(&self, time: i128) -> Option<u64> {
+        u64::try_from(time.div_euclid(self.divisor)).ok()
     }
 }
 
@@ -128,17 +137,19 @@ impl Renames {
 /// unused numbers.
 pub(super) fn client_numbers(clients: &[Value], notes: &mut Notes) -> Vec<i64> {
     let used: BTreeSet<i64> = clients.iter().filter_map(Value::as_int).collect();
-    let mut free = unused_clients(&used);
-    let mut others: BTreeMap<&Value, i64> = BTreeMap::new();
+    let mut unused = unused_clients(&used);
+    let mut assigned: BTreeMap<&Value, i64> = BTreeMap::new();
+
     let mut numbers = Vec::with_capacity(clients.len());
     for client in clients {
-        numbers.push(client.as_int().unwrap_or_else(|| {
-            *others.entry(client).or_insert_with(|| {
-                let number = free.next().unwrap_or_default();
-                notes.name(number, client.to_string());
-                number
-            })
-        }));
+        if let Some(number) = client.as_int().or_else(|| assigned.get(client).copied()) {
+            numbers.push(number);
+        } else {
+            let number = unused.next().unwrap_or_default();
+            assigned.insert(client, number);
+            notes.add_client_name(number, client.to_string());
+            numbers.push(number);
+        }
     }
     numbers
 }
@@ -151,15 +162,21 @@ pub(super) fn renumber<I, O>(operations: &mut [Operation<I, O>], notes: &mut Not
         return;
     }
     let used: BTreeSet<i64> = operations.iter().map(|operation| operation.client).collect();
-    let mut free = unused_clients(&used);
-    let mut order: Vec<&mut Operation<I, O>> = operations.iter_mut().collect();
-    order.sort_by_key(|it| (it.client, it.call, it.return_time().unwrap_or(it.call)));
-    for own in order.chunk_by_mut(|one, other| one.client == other.client) {
-        let client = own[0].client;
-        for life in own.split_inclusive_mut(|operation| operation.returned.is_none()).skip(1) {
-            let successor = free.next().unwrap_or_default();
-            notes.succeed(successor, client);
-            life.iter_mut().for_each(|operation| operation.client = successor);
+    let mut unused = unused_clients(&used);
+
+    let mut by_client: Vec<&mut Operation<I, O>> = operations.iter_mut().collect();
+    by_client.sort_by_key(|operation| {
+        (operation.client, operation.call, operation.return_time().unwrap_or(operation.call))
+    });
+    for of_client in by_client.chunk_by_mut(|one, other| one.client == other.client) {
+        let client = of_client[0].client;
+        let sessions = of_client.split_inclusive_mut(|operation| operation.returned.is_none());
+        for session in sessions.skip(1) {
+            let successor = unused.next().unwrap_or_default();
+            notes.add_successor(successor, client);
+            for operation in session {
+                operation.client = successor;
+            }
         }
     }
 }

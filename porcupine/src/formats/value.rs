@@ -8,6 +8,8 @@ use super::edn;
 
 /// Times are read in billionths of their unit.
 pub(super) const BILLION: i128 = 1_000_000_000;
+/// A round number just below 2^63. A float of smaller magnitude is within the range of `i64`.
+pub(super) const MAX_MAGNITUDE: f64 = 9e18;
 
 /// A value in a file. It compares equal to the same value from another format, except for keywords,
 /// which JSON does not have.
@@ -32,6 +34,20 @@ pub enum Value {
     /// Any other value, in its printed form: numbers with a fraction, symbols, characters, tagged
     /// values.
     Other(Arc<str>),
+}
+
+/// The kinds of values, in the order in which they sort.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Kind {
+    Nil,
+    Bool,
+    Number,
+    Text,
+    Keyword,
+    Seq,
+    Set,
+    Map,
+    Other,
 }
 
 impl Value {
@@ -110,7 +126,7 @@ impl Value {
             Value::Int(time) => Some(i128::from(*time) * BILLION),
             Value::Other(time) => {
                 let time = time.trim_end_matches('M').parse::<f64>().ok()?;
-                (time.abs() < 9e18).then_some((time * BILLION as f64) as i128)
+                (time.abs() < MAX_MAGNITUDE).then_some((time * BILLION as f64) as i128)
             }
             _ => None,
         }
@@ -136,18 +152,20 @@ impl Value {
     /// Looks up a name in a map, whether its key is a keyword or a string.
     pub fn get(&self, name: &str) -> Option<&Value> {
         let Value::Map(entries) = self else { return None };
-        let is_it = |key: &Value| {
+        let has_name = |key: &Value| {
             matches!(key, Value::Keyword(_) | Value::Text(_)) && key.as_name() == Some(name)
         };
-        entries.iter().find(|(key, _)| is_it(key)).map(|(_, value)| value)
+        entries.iter().find(|(key, _)| has_name(key)).map(|(_, value)| value)
     }
 
-    /// Adds the numbers and names in this value, or in its members, to `found`.
-    pub(super) fn add_simple<'a>(&'a self, found: &mut Vec<&'a Value>) {
+    /// Adds the numbers and names in this value, or in its members, to `scalars`.
+    pub(super) fn collect_scalars<'a>(&'a self, scalars: &mut Vec<&'a Value>) {
         match self {
-            Value::Int(_) | Value::Text(_) | Value::Keyword(_) => found.push(self),
+            Value::Int(_) | Value::Text(_) | Value::Keyword(_) => scalars.push(self),
             Value::Seq(values) | Value::Set(values) => {
-                values.iter().for_each(|value| value.add_simple(found));
+                for value in values.iter() {
+                    value.collect_scalars(scalars);
+                }
             }
             _ => {}
         }
@@ -162,13 +180,14 @@ impl Value {
         }
     }
 
-    /// The numeric value of any kind of number, as precisely as a double can hold it.
-    fn size(&self) -> Option<f64> {
+    /// The numeric value of any kind of number, as precisely as a double can hold it. EDN writes
+    /// a ratio as `1/3`, and an exact decimal as `0.5M`.
+    fn as_f64(&self) -> Option<f64> {
         match self {
             Value::Int(number) => Some(*number as f64),
             Value::Other(text) => match text.split_once('/') {
-                Some((above, below)) => {
-                    Some(above.parse::<f64>().ok()? / below.parse::<f64>().ok()?)
+                Some((numerator, denominator)) => {
+                    Some(numerator.parse::<f64>().ok()? / denominator.parse::<f64>().ok()?)
                 }
                 None => text.trim_end_matches('M').parse().ok(),
             },
@@ -176,26 +195,30 @@ impl Value {
         }
     }
 
-    /// The place of the value's kind in the order of values.
-    fn rank(&self) -> u8 {
+    fn kind(&self) -> Kind {
         match self {
-            Value::Nil => 0,
-            Value::Bool(_) => 1,
-            Value::Int(_) => 2,
-            Value::Text(_) => 3,
-            Value::Keyword(_) => 4,
-            Value::Seq(_) => 5,
-            Value::Set(_) => 6,
-            Value::Map(_) => 7,
-            Value::Other(_) if self.size().is_some() => 2,
-            Value::Other(_) => 8,
+            Value::Nil => Kind::Nil,
+            Value::Bool(_) => Kind::Bool,
+            Value::Int(_) => Kind::Number,
+            Value::Text(_) => Kind::Text,
+            Value::Keyword(_) => Kind::Keyword,
+            Value::Seq(_) => Kind::Seq,
+            Value::Set(_) => Kind::Set,
+            Value::Map(_) => Kind::Map,
+            Value::Other(_) if self.as_f64().is_some() => Kind::Number,
+            Value::Other(_) => Kind::Other,
         }
     }
 
+    /// Builds a map from entries in any order. A duplicate key is an error.
     pub(super) fn map(mut entries: Vec<(Value, Value)>) -> Result<Value, String> {
         entries.sort();
-        if let Some(twice) = entries.windows(2).find(|pair| pair[0].0 == pair[1].0) {
-            return Err(format!("duplicate field {}", twice[0].0));
+        for pair in entries.windows(2) {
+            if let [(key, _), (next_key, _)] = pair
+                && key == next_key
+            {
+                return Err(format!("duplicate field {key}"));
+            }
         }
         Ok(Value::Map(entries.into()))
     }
@@ -211,12 +234,12 @@ impl Ord for Value {
             (Seq(one), Seq(other)) | (Set(one), Set(other)) => one.cmp(other),
             (Map(one), Map(other)) => one.cmp(other),
             _ => {
-                let by_size = match (self.size(), other.size()) {
+                let by_magnitude_or_kind = match (self.as_f64(), other.as_f64()) {
                     (Some(one), Some(other)) => one.total_cmp(&other),
-                    _ => self.rank().cmp(&other.rank()),
+                    _ => self.kind().cmp(&other.kind()),
                 };
                 // Break ties, because 1 and 1.0 are different values.
-                by_size.then_with(|| match (self, other) {
+                by_magnitude_or_kind.then_with(|| match (self, other) {
                     (Other(one), Other(other)) => one.cmp(other),
                     _ => matches!(self, Other(_)).cmp(&matches!(other, Other(_))),
                 })
@@ -233,18 +256,18 @@ impl PartialOrd for Value {
 
 impl fmt::Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let all = |values: &[Value]| {
+        let join = |values: &[Value]| {
             values.iter().map(Value::to_string).collect::<Vec<String>>().join(" ")
         };
         match self {
             Value::Nil => f.write_str("nil"),
-            Value::Bool(is) => write!(f, "{is}"),
+            Value::Bool(boolean) => write!(f, "{boolean}"),
             Value::Int(number) => write!(f, "{number}"),
             Value::Text(text) => write!(f, "{text:?}"),
             Value::Keyword(name) => write!(f, ":{name}"),
             Value::Other(text) => f.write_str(text),
-            Value::Seq(values) => write!(f, "[{}]", all(values)),
-            Value::Set(values) => write!(f, "#{{{}}}", all(values)),
+            Value::Seq(values) => write!(f, "[{}]", join(values)),
+            Value::Set(values) => write!(f, "#{{{}}}", join(values)),
             Value::Map(entries) => {
                 let entry = |(key, value): &(Value, Value)| format!("{key} {value}");
                 let entries: Vec<String> = entries.iter().map(entry).collect();

@@ -24,177 +24,260 @@ use std::collections::{BTreeMap, BTreeSet};
 use porcupine_core::models::list_append::{Access, Input, Output};
 use porcupine_core::{Interval, Partition};
 
-/// What the transactions reveal about one list. Here and below, a transaction is identified by its
-/// index among the transactions of the partition.
+use super::decision::NotAccepted::{self, Illegal, Undecided};
+
+type Transaction<'a, K, V> = Interval<'a, Input<K, V>, Output<V>>;
+/// The index of a transaction in its partition, which is also its node in the [`Graph`].
+type TransactionId = usize;
+
+/// What the transactions reveal about one list.
 struct List<'a, V> {
-    /// Maps each value to the transaction that appended it.
-    appended: BTreeMap<&'a V, usize>,
-    longest: &'a [V],
-    /// Has a pair for each read of this list: the reading transaction, and how many of the values
-    /// that it saw were appended by other transactions.
-    reads: Vec<(usize, usize)>,
+    /// The transaction that appended each value.
+    appenders: BTreeMap<&'a V, TransactionId>,
+    longest_read: &'a [V],
+    reads: Vec<ListRead>,
 }
 
-type Lists<'a, K, V> = BTreeMap<&'a K, List<'a, V>>;
-type Transaction<'a, K, V> = Interval<'a, Input<K, V>, Output<V>>;
+/// The place of one read among the appends to its list.
+struct ListRead {
+    reader: TransactionId,
+    /// How many of the values that it saw were appended by other transactions.
+    prefix_len: usize,
+}
 
+impl<V: Ord> List<'_, V> {
+    fn new() -> Self {
+        List { appenders: BTreeMap::new(), longest_read: &[], reads: Vec::new() }
+    }
+
+    /// The transaction that appended each value of the longest read. Fails if nobody did.
+    fn append_order(&self) -> Result<Vec<TransactionId>, NotAccepted> {
+        self.longest_read
+            .iter()
+            .map(|value| self.appenders.get(value).copied().ok_or(Illegal))
+            .collect()
+    }
+}
+
+/// Succeeds if the partition is linearizable.
 pub(super) fn decide<K: Ord, V: Ord>(
     partition: &Partition<'_, Input<K, V>, Output<V>>,
-) -> Option<bool> {
-    let (transactions, links): (Vec<_>, Vec<_>) = partition.linked_intervals()?.into_iter().unzip();
-    let mut lists: Lists<'_, K, V> = BTreeMap::new();
-    for (at, transaction) in transactions.iter().enumerate() {
-        partition.count(transaction.input.len())?;
-        if !add(&mut lists, at, transaction)? {
-            return Some(false);
-        }
+) -> Result<(), NotAccepted> {
+    let intervals = partition.linked_intervals().ok_or(Undecided)?;
+    let (transactions, links): (Vec<_>, Vec<_>) = intervals.into_iter().unzip();
+    let mut lists = BTreeMap::new();
+    for (id, transaction) in transactions.iter().enumerate() {
+        partition.count(transaction.input.len()).ok_or(Undecided)?;
+        record_accesses(&mut lists, id, transaction)?;
     }
-    let mut happened: Vec<bool> = transactions.iter().map(|it| it.output.is_some()).collect();
-    // The longest read of a list shows the order of its appends. If that read returned [1 2], the
-    // list's entry in `orders` is the transaction that appended 1, then the one that appended 2.
-    // These transactions must have happened, even if they never returned.
-    let mut orders: Vec<Vec<usize>> = Vec::new();
+
+    // A transaction has happened if it returned, or if one of its values was read.
+    let mut happened: Vec<bool> =
+        transactions.iter().map(|transaction| transaction.output.is_some()).collect();
+    let mut append_orders = Vec::new();
     for list in lists.values() {
-        partition.count(1 + list.longest.len())?;
-        let order = list.longest.iter().map(|value| list.appended.get(value).copied());
-        let Some(order) = order.collect::<Option<Vec<usize>>>() else { return Some(false) };
-        order.iter().for_each(|at| happened[*at] = true);
-        orders.push(order);
+        partition.count(1 + list.longest_read.len()).ok_or(Undecided)?;
+        let append_order = list.append_order()?;
+        for appender in &append_order {
+            happened[*appender] = true;
+        }
+        append_orders.push(append_order);
     }
-    let mut graph = Graph { nodes: transactions.len(), edges: Vec::new() };
-    for (list, order) in lists.values().zip(&orders) {
-        graph.add_list(list, order, &happened);
+
+    // Collect the constraints on the order.
+    let mut graph = Graph { node_count: transactions.len(), edges: Vec::new() };
+    for (list, append_order) in lists.values().zip(&append_orders) {
+        graph.add_list(list, append_order, &happened);
     }
     graph.add_real_time(&transactions, partition.positions());
-    graph.edges.extend(links.iter().enumerate().filter_map(|(at, link)| Some(((*link)?, at))));
-    partition.hold(graph.edges.len() * size_of::<(usize, usize)>())?;
-    let Some(order) = graph.sorted() else { return Some(false) };
-
-    let mut state: BTreeMap<&K, Vec<&V>> = BTreeMap::new();
-    for at in order.into_iter().filter(|at| happened.get(*at) == Some(&true)) {
-        partition.count(1)?;
-        let mut answers = transactions[at].output.into_iter().flatten();
-        for access in transactions[at].input {
-            let list = state.entry(access.key()).or_default();
-            if let Access::Append(_, value) = access {
-                list.push(value);
-            } else if answers.next().is_some_and(|seen| !seen.iter().eq(list.iter().copied())) {
-                return Some(false);
-            }
+    for (id, link) in links.into_iter().enumerate() {
+        if let Some(predecessor) = link {
+            graph.add_edge(predecessor, id);
         }
     }
-    Some(true)
+    partition.hold(graph.edges.len() * size_of::<Edge>()).ok_or(Undecided)?;
+
+    // Execute one order that satisfies them.
+    let mut state = BTreeMap::new();
+    for node in graph.topological_order().ok_or(Illegal)? {
+        if node < transactions.len() && happened[node] {
+            partition.count(1).ok_or(Undecided)?;
+            execute(&mut state, &transactions[node])?;
+        }
+    }
+    Ok(())
 }
 
-/// Records the appends and reads of transaction `at` in `lists`. Returns `Some(false)` if its
-/// answer is impossible whatever the other transactions did, for example if it has too few results.
-/// Returns `None` if a value is appended twice to a list, because this module cannot decide such a
-/// history.
-fn add<'a, K: Ord, V: Ord>(
-    lists: &mut Lists<'a, K, V>,
-    at: usize,
+/// Records the appends and reads of a transaction in `lists`.
+///
+/// Fails if its answer is impossible whatever the other transactions did, for example if it has too
+/// few results. Gives up if a value is appended twice to a list.
+fn record_accesses<'a, K: Ord, V: Ord>(
+    lists: &mut BTreeMap<&'a K, List<'a, V>>,
+    id: TransactionId,
     transaction: &Transaction<'a, K, V>,
-) -> Option<bool> {
-    let mut answers = transaction.output.map(|answers| answers.iter());
-    let mut own: BTreeMap<&K, usize> = BTreeMap::new();
+) -> Result<(), NotAccepted> {
+    let mut answers = transaction.output.map(Vec::as_slice).unwrap_or_default().iter();
+    let mut own_appends: BTreeMap<&K, usize> = BTreeMap::new();
     for access in transaction.input {
-        let empty = || List { appended: BTreeMap::new(), longest: &[], reads: Vec::new() };
-        let list = lists.entry(access.key()).or_insert_with(empty);
-        match (access, &mut answers) {
-            (Access::Append(key, value), _) => {
-                *own.entry(key).or_default() += 1;
-                if list.appended.insert(value, at).is_some() {
-                    return None;
+        let list = lists.entry(access.key()).or_insert_with(List::new);
+        match access {
+            Access::Append(key, value) => {
+                *own_appends.entry(key).or_default() += 1;
+                if list.appenders.insert(value, id).is_some() {
+                    return Err(Undecided);
                 }
             }
-            (Access::Read(_), None) => {}
-            (Access::Read(key), Some(answers)) => {
-                let Some(seen) = answers.next() else { return Some(false) };
-                let own = own.get(key).copied().unwrap_or(0);
-                let Some(of_others) = seen.len().checked_sub(own) else { return Some(false) };
-                list.reads.push((at, of_others));
-                if seen.len() > list.longest.len() {
-                    list.longest = seen;
+            Access::Read(_) if transaction.output.is_none() => {}
+            Access::Read(key) => {
+                let seen = answers.next().ok_or(Illegal)?;
+                let own_count = own_appends.get(key).copied().unwrap_or(0);
+                let prefix_len = seen.len().checked_sub(own_count).ok_or(Illegal)?;
+                list.reads.push(ListRead { reader: id, prefix_len });
+                if seen.len() > list.longest_read.len() {
+                    list.longest_read = seen;
                 }
             }
         }
     }
-    Some(answers.is_none_or(|mut answers| answers.next().is_none()))
+
+    let has_surplus_answer = answers.next().is_some();
+    if has_surplus_answer { Err(Illegal) } else { Ok(()) }
 }
 
-/// The ordering constraints: an edge `(a, b)` means that `a` must precede `b`. The first nodes are
-/// the transactions. The others are auxiliary points in time, which let m transactions precede n
-/// others with m + n edges instead of m × n.
+/// Applies a transaction to the lists in `state`. Fails if a read differs from its recorded answer.
+fn execute<'a, K: Ord, V: Eq>(
+    state: &mut BTreeMap<&'a K, Vec<&'a V>>,
+    transaction: &Transaction<'a, K, V>,
+) -> Result<(), NotAccepted> {
+    let mut answers = transaction.output.into_iter().flatten();
+    for access in transaction.input {
+        let list = state.entry(access.key()).or_default();
+        if let Access::Append(_, value) = access {
+            list.push(value);
+        } else if let Some(seen) = answers.next()
+            && !seen.iter().eq(list.iter().copied())
+        {
+            return Err(Illegal);
+        }
+    }
+    Ok(())
+}
+
+/// The constraint that one node must precede another.
+struct Edge {
+    from: usize,
+    to: usize,
+}
+
+/// The ordering constraints. The first nodes are the transactions. The others are auxiliary points
+/// in time, which let m transactions precede n others with m + n edges instead of m × n.
 struct Graph {
-    nodes: usize,
-    edges: Vec<(usize, usize)>,
+    node_count: usize,
+    edges: Vec<Edge>,
 }
 
 impl Graph {
-    /// Adds the constraints that one list reveals. `order` holds the transactions that appended the
-    /// values of its longest read.
-    fn add_list<V>(&mut self, list: &List<'_, V>, order: &[usize], happened: &[bool]) {
+    /// Adds auxiliary nodes, and returns the first of them.
+    fn add_nodes(&mut self, count: usize) -> usize {
+        self.node_count += count;
+        self.node_count - count
+    }
+
+    #[inline]
+    fn add_edge(&mut self, from: usize, to: usize) {
+        self.edges.push(Edge { from, to });
+    }
+
+    /// Adds the constraints that one list reveals.
+    fn add_list<V>(
+        &mut self,
+        list: &List<'_, V>,
+        append_order: &[TransactionId],
+        happened: &[bool],
+    ) {
         // Three groups follow the last value that was read, in this order: the reads of the whole
         // list, a transaction that reads it all and then appends, and the appends that nobody read.
         // Two auxiliary nodes separate the groups.
-        let (after_reads, tail) = (self.nodes, self.nodes + 1);
-        self.nodes += 2;
-        self.edges.push((after_reads, tail));
-        let pairs = order.windows(2).map(|pair| (pair[0], pair[1]));
-        self.edges.extend(pairs.filter(|(one, next)| one != next));
-        self.edges.extend(order.last().map(|last| (*last, after_reads)));
-        let mut unread: BTreeSet<usize> =
-            list.appended.values().copied().filter(|at| happened[*at]).collect();
-        order.iter().for_each(|at| _ = unread.remove(at));
-        let mut reads_first = BTreeSet::new();
-        for (reader, length) in list.reads.iter().copied() {
-            self.edges.extend(order[..length].last().map(|last| (*last, reader)));
-            match order.get(length) {
+        let after_reads = self.add_nodes(1);
+        let before_unread = self.add_nodes(1);
+        self.add_edge(after_reads, before_unread);
+
+        for pair in append_order.windows(2).filter(|pair| pair[0] != pair[1]) {
+            self.add_edge(pair[0], pair[1]);
+        }
+        if let Some(last) = append_order.last() {
+            self.add_edge(*last, after_reads);
+        }
+
+        let mut unread_appenders: BTreeSet<TransactionId> =
+            list.appenders.values().copied().filter(|appender| happened[*appender]).collect();
+        for appender in append_order {
+            unread_appenders.remove(appender);
+        }
+
+        // A read comes after the last append that it saw, and before the next one.
+        let mut reading_appenders = BTreeSet::new();
+        for &ListRead { reader, prefix_len } in &list.reads {
+            if let Some(last_seen) = append_order[..prefix_len].last() {
+                self.add_edge(*last_seen, reader);
+            }
+            match append_order.get(prefix_len) {
                 Some(next) if *next == reader => {}
-                Some(next) => self.edges.push((reader, *next)),
-                None if unread.contains(&reader) => {
-                    self.edges.extend([(after_reads, reader), (reader, tail)]);
-                    reads_first.insert(reader);
+                Some(next) => self.add_edge(reader, *next),
+                None if unread_appenders.contains(&reader) => {
+                    self.add_edge(after_reads, reader);
+                    self.add_edge(reader, before_unread);
+                    reading_appenders.insert(reader);
                 }
-                None => self.edges.push((reader, after_reads)),
+                None => self.add_edge(reader, after_reads),
             }
         }
-        self.edges.extend(unread.difference(&reads_first).map(|at| (tail, *at)));
+
+        for appender in unread_appenders.difference(&reading_appenders) {
+            self.add_edge(before_unread, *appender);
+        }
     }
 
+    /// Adds a chain with a node for each call and return, and puts each transaction between its
+    /// two.
     fn add_real_time<I, O>(&mut self, transactions: &[Interval<'_, I, O>], positions: u32) {
-        let first = self.nodes;
-        self.nodes += positions as usize;
-        self.edges.extend((first + 1..self.nodes).map(|instant| (instant - 1, instant)));
-        for (at, transaction) in transactions.iter().enumerate() {
-            self.edges.push((first + transaction.call as usize, at));
+        let first = self.add_nodes(positions as usize);
+        self.edges.extend((first + 1..self.node_count).map(|to| Edge { from: to - 1, to }));
+
+        for (id, transaction) in transactions.iter().enumerate() {
+            self.add_edge(first + transaction.call as usize, id);
             if transaction.output.is_some() {
-                self.edges.push((at, first + transaction.end as usize));
+                self.add_edge(id, first + transaction.end as usize);
             }
         }
     }
 
-    /// The nodes in an order that follows all edges (Kahn 1962). `None` if there is a cycle.
-    fn sorted(self) -> Option<Vec<usize>> {
-        let mut waits_for = vec![0u32; self.nodes];
-        // The outgoing edges of each node form a linked list.
-        let (mut first, mut next) = (vec![None; self.nodes], Vec::with_capacity(self.edges.len()));
-        for (edge, (from, to)) in self.edges.iter().enumerate() {
-            waits_for[*to] += 1;
-            next.push(first[*from].replace(edge));
+    /// The nodes in an order that follows all edges (Kahn 1962), or `None` if there is a cycle.
+    fn topological_order(self) -> Option<Vec<usize>> {
+        // Count the incoming edges of each node, and link its outgoing edges into a list.
+        let mut in_degree = vec![0u32; self.node_count];
+        let mut first_edge = vec![None; self.node_count];
+        let mut next_edge = Vec::with_capacity(self.edges.len());
+        for (index, edge) in self.edges.iter().enumerate() {
+            in_degree[edge.to] += 1;
+            next_edge.push(first_edge[edge.from].replace(index));
         }
-        let mut order: Vec<usize> = (0..self.nodes).filter(|node| waits_for[*node] == 0).collect();
-        let mut done = 0;
-        while let Some(node) = order.get(done).copied() {
-            for edge in std::iter::successors(first[node], |edge| next[*edge]) {
-                let (_, to) = self.edges[edge];
-                waits_for[to] -= 1;
-                if waits_for[to] == 0 {
-                    order.push(to);
+
+        // A node joins the order once all its predecessors have. The order also serves as the
+        // queue.
+        let mut order: Vec<_> = (0..self.node_count).filter(|node| in_degree[*node] == 0).collect();
+        let mut visited = 0;
+        while let Some(&node) = order.get(visited) {
+            for index in std::iter::successors(first_edge[node], |index| next_edge[*index]) {
+                let successor = self.edges[index].to;
+                in_degree[successor] -= 1;
+                if in_degree[successor] == 0 {
+                    order.push(successor);
                 }
             }
-            done += 1;
+            visited += 1;
         }
-        (order.len() == self.nodes).then_some(order)
+        (order.len() == self.node_count).then_some(order)
     }
 }

@@ -8,7 +8,7 @@ use std::marker::PhantomData;
 use porcupine_core::models::register::{self, Register};
 use porcupine_core::{Model, Partition, Step, Written};
 
-/// The model. The key initially has no value.
+/// The model of one key with values `V`. The key initially has no value.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct KeyValue<V = i64>(PhantomData<fn() -> V>);
 
@@ -34,6 +34,7 @@ pub enum Input<V = i64> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Output<V = i64> {
+    /// A get found this value, or none.
     Value(Option<V>),
     /// A put, a delete or a compare-and-set took effect.
     Done,
@@ -58,7 +59,7 @@ impl<V: Clone + Eq + Hash + Debug + Send + Sync> Model for KeyValue<V> {
         input: &Input<V>,
         output: Option<&Output<V>>,
     ) -> Step<Option<V>> {
-        let after = match (input, output) {
+        let new_value = match (input, output) {
             (Input::Get, None) => state.as_ref(),
             (Input::Get, Some(Output::Value(seen))) if seen == state => state.as_ref(),
             (Input::Put(value), None | Some(Output::Done)) => Some(value),
@@ -68,7 +69,7 @@ impl<V: Clone + Eq + Hash + Debug + Send + Sync> Model for KeyValue<V> {
             (Input::Cas(old, _), None | Some(Output::Differs)) if old != state => state.as_ref(),
             _ => return Step::Illegal,
         };
-        if after == state.as_ref() { Step::Unchanged } else { Step::To(after.cloned()) }
+        if new_value == state.as_ref() { Step::Unchanged } else { Step::To(new_value.cloned()) }
     }
 
     fn read_only(&self, input: &Input<V>, output: Option<&Output<V>>) -> bool {
@@ -79,7 +80,8 @@ impl<V: Clone + Eq + Hash + Debug + Send + Sync> Model for KeyValue<V> {
     }
 
     /// A key that is never deleted behaves like a register, so the register's decision procedure
-    /// can be used.
+    /// can be used. The register's values are `Option<&V>`, because a compare-and-set may expect or
+    /// write the absence of a value.
     fn decide(&self, partition: &Partition<'_, Input<V>, Output<V>>) -> Option<bool> {
         let mut operations = Vec::new();
         for (input, output) in partition.answers() {
@@ -99,6 +101,7 @@ impl<V: Clone + Eq + Hash + Debug + Send + Sync> Model for KeyValue<V> {
             };
             operations.push((input, output));
         }
+
         partition.translated(&operations, |register| Register::starting_at(None).decide(register))
     }
 

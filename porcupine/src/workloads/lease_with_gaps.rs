@@ -35,8 +35,9 @@ pub enum State {
 }
 
 impl State {
-    /// The least token that the last lease can have.
-    fn least(&self) -> Option<u64> {
+    /// The least token that the last lease can have. Before the first lease, this is `None`, which
+    /// compares as less than every token.
+    fn min_token(&self) -> Option<u64> {
         match self {
             State::Unused => None,
             State::Known { token, .. } | State::Unseen { at_least: token, .. } => Some(*token),
@@ -55,38 +56,60 @@ impl State {
     /// The state after an operation, or `None` if the answer is illegal.
     fn after(&self, input: Input, output: Option<Output>) -> Option<State> {
         use Input::{Acquire, Release, Renew};
-        Some(match (input, output, self) {
-            (Acquire, None, _) => {
-                let at_least = self.least().map_or(Some(0), |least| least.checked_add(1));
-                at_least.map_or(self.clone(), |at_least| State::Unseen {
-                    at_least,
-                    refused: BTreeSet::new(),
-                })
+        match (input, output) {
+            (Acquire, None) => Some(self.after_unanswered_acquire()),
+            (Acquire, Some(Output::Granted(token))) if Some(token) > self.min_token() => {
+                Some(State::Known { token, runs: true })
             }
-            (Acquire, Some(Output::Granted(token)), _) if Some(token) > self.least() => {
-                State::Known { token, runs: true }
-            }
-            (Acquire, Some(Output::Refused), State::Known { runs: true, .. }) => self.clone(),
-            (Acquire, Some(Output::Refused), State::Unseen { at_least, refused }) => {
-                let at_least = (*at_least..=u64::MAX).find(|token| self.accepts(*token))?;
-                State::Unseen { at_least, refused: refused.clone() }
-            }
+            (Acquire, Some(Output::Refused)) => self.assuming_valid(),
+
             // A lease may expire at any time, so a release that never returned is never needed to
             // explain an answer.
-            (Renew(_) | Release(_), None, _) => self.clone(),
-            (Renew(token) | Release(token), Some(Output::Done), _) if self.accepts(token) => {
-                State::Known { token, runs: matches!(input, Renew(_)) }
+            (Renew(_) | Release(_), None) => Some(self.clone()),
+            (Renew(token) | Release(token), Some(Output::Done)) if self.accepts(token) => {
+                Some(State::Known { token, runs: matches!(input, Renew(_)) })
             }
-            (Renew(token) | Release(token), Some(Output::Refused), _) => match self {
-                _ if !self.accepts(token) => self.clone(),
-                State::Unseen { at_least, refused } => {
-                    let refused = refused.iter().copied().chain([token]).collect();
-                    State::Unseen { at_least: *at_least, refused }
-                }
-                _ => State::Known { token, runs: false },
-            },
-            _ => return None,
-        })
+            (Renew(token) | Release(token), Some(Output::Refused)) => {
+                Some(self.after_refusal(token))
+            }
+            _ => None,
+        }
+    }
+
+    /// The state in which somebody holds a higher token, unless the tokens are used up.
+    fn after_unanswered_acquire(&self) -> State {
+        let at_least = match self.min_token() {
+            None => 0,
+            Some(u64::MAX) => return self.clone(),
+            Some(token) => token + 1,
+        };
+        State::Unseen { at_least, refused: BTreeSet::new() }
+    }
+
+    /// The state given that the last lease is still valid, or `None` if it cannot be.
+    fn assuming_valid(&self) -> Option<State> {
+        match self {
+            State::Unused | State::Known { runs: false, .. } => None,
+            State::Known { runs: true, .. } => Some(self.clone()),
+            State::Unseen { at_least, refused } => {
+                let at_least = (*at_least..=u64::MAX).find(|token| self.accepts(*token))?;
+                Some(State::Unseen { at_least, refused: refused.clone() })
+            }
+        }
+    }
+
+    /// The state after `token` was refused: either the lease has another token, or it has ended.
+    fn after_refusal(&self, token: u64) -> State {
+        if !self.accepts(token) {
+            return self.clone();
+        }
+        match self {
+            State::Unseen { at_least, refused } => {
+                let refused = refused.iter().copied().chain([token]).collect();
+                State::Unseen { at_least: *at_least, refused }
+            }
+            _ => State::Known { token, runs: false },
+        }
     }
 }
 
@@ -113,16 +136,18 @@ impl Model for LeaseWithGaps {
 
     /// Relies on the fact that tokens never decrease.
     fn outlook(&self, state: &State, input: &Input, output: Option<&Output>) -> Outlook {
-        let is_old = |token: &u64| Some(*token) < state.least();
+        let is_superseded = |token: &u64| Some(*token) < state.min_token();
         match (input, output) {
-            (Input::Acquire, Some(Output::Granted(token))) if Some(*token) <= state.least() => {
+            (Input::Acquire, Some(Output::Granted(token))) if Some(*token) <= state.min_token() => {
                 Outlook::Never
             }
-            (Input::Renew(token) | Input::Release(token), Some(Output::Done)) if is_old(token) => {
+            (Input::Renew(token) | Input::Release(token), Some(Output::Done))
+                if is_superseded(token) =>
+            {
                 Outlook::Never
             }
             (Input::Renew(token) | Input::Release(token), Some(Output::Refused))
-                if is_old(token) =>
+                if is_superseded(token) =>
             {
                 Outlook::Spent
             }

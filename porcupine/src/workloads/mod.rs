@@ -5,9 +5,10 @@
 //! counters.
 
 mod appends;
+mod decision;
+mod frontier;
 pub mod key_value;
 pub mod lease_with_gaps;
-mod open;
 mod registers;
 mod sums;
 
@@ -18,6 +19,7 @@ use std::hash::Hash;
 use porcupine_core::models::{Counter, ListAppend, MultiRegister};
 use porcupine_core::{Model, Partition, Step, Written};
 
+use decision::to_decision;
 pub use key_value::KeyValue;
 pub use lease_with_gaps::LeaseWithGaps;
 
@@ -50,7 +52,7 @@ pub struct Direct<M>(pub M);
 
 /// Implements the methods of [`Model`] for a [`Direct`] model by forwarding to the wrapped model,
 /// except for the decision procedure.
-macro_rules! as_the_model {
+macro_rules! forward_to_wrapped_model {
     ($model:ty) => {
         type State = <$model as Model>::State;
         type Input = <$model as Model>::Input;
@@ -112,10 +114,10 @@ where
     K: Clone + Ord + Hash + Debug + Send + Sync,
     V: Clone + Ord + Hash + Debug + Send + Sync,
 {
-    as_the_model!(ListAppend<K, V>);
+    forward_to_wrapped_model!(ListAppend<K, V>);
 
     fn decide(&self, partition: &Partition<'_, Self::Input, Self::Output>) -> Option<bool> {
-        appends::decide(partition)
+        to_decision(appends::decide(partition))
     }
 }
 
@@ -124,17 +126,17 @@ where
     K: Clone + Ord + Hash + Debug + Send + Sync,
     V: Clone + Ord + Hash + Debug + Send + Sync,
 {
-    as_the_model!(MultiRegister<K, V>);
+    forward_to_wrapped_model!(MultiRegister<K, V>);
 
     fn decide(&self, partition: &Partition<'_, Self::Input, Self::Output>) -> Option<bool> {
-        registers::decide(&self.init(), partition)
+        to_decision(registers::decide(&self.init(), partition))
     }
 }
 
 impl Model for Direct<Counter> {
-    as_the_model!(Counter);
+    forward_to_wrapped_model!(Counter);
 
     fn decide(&self, partition: &Partition<'_, Self::Input, Self::Output>) -> Option<bool> {
-        sums::decide(self.init(), partition)
+        to_decision(sums::decide(self.init(), partition))
     }
 }

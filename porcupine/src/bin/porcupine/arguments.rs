@@ -1,4 +1,7 @@
-//! The command line.
+//! The command line, as clap parses it.
+//!
+//! The doc comments of the derived types are the text of `--help`, so remarks for maintainers are
+//! plain comments.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,20 +21,20 @@ Examples:
 #[command(name = "porcupine", version, after_help = EXAMPLES)]
 pub(crate) struct Command {
     #[command(subcommand)]
-    pub(crate) what: What,
+    pub(crate) action: Action,
 }
 
 #[derive(Subcommand)]
-pub(crate) enum What {
+pub(crate) enum Action {
     /// Check whether histories are linearizable (exit status 0: yes, 1: no, 2: invalid input or
     /// another error, 3: unknown, because a limit was reached)
-    Check(Wanted),
+    Check(CheckArgs),
     /// Render a history as HTML (exit status 0 if the page was written, whatever the verdict)
     Show {
         /// The history file, optionally compressed with gzip or zstd; - reads standard input
         file: PathBuf,
         #[command(flatten)]
-        how: How,
+        settings: Settings,
         /// The HTML file to write
         #[arg(long, value_name = "OUT")]
         html: PathBuf,
@@ -41,13 +44,14 @@ pub(crate) enum What {
     },
 }
 
+// The arguments of `check`. Those of `show` are converted into these too.
 #[derive(Args)]
-pub(crate) struct Wanted {
+pub(crate) struct CheckArgs {
     /// History files (plain, gzip or zstd) or Jepsen and Maelstrom run directories; - is stdin
     #[arg(required = true)]
     pub(crate) files: Vec<PathBuf>,
     #[command(flatten)]
-    pub(crate) how: How,
+    pub(crate) settings: Settings,
     /// Print a minimal set of operations that contradict each other
     #[arg(long)]
     pub(crate) explain: bool,
@@ -65,8 +69,9 @@ pub(crate) struct Wanted {
     pub(crate) show: bool,
 }
 
+// What both subcommands have in common: how to read a file, and the limits of its check.
 #[derive(Args)]
-pub(crate) struct How {
+pub(crate) struct Settings {
     /// The kind of object that the clients called [default: detected from the operations]
     #[arg(long)]
     pub(crate) model: Option<ModelName>,
@@ -78,7 +83,7 @@ pub(crate) struct How {
     #[arg(long, value_name = "VALUE", value_parser = Value::from_edn, allow_hyphen_values = true)]
     pub(crate) init: Option<Value>,
     /// Treat the operation named OLD as NEW, such as debit=transfer; may be repeated
-    #[arg(long, value_name = "OLD=NEW", value_parser = rename, value_delimiter = ',')]
+    #[arg(long, value_name = "OLD=NEW", value_parser = parse_rename, value_delimiter = ',')]
     pub(crate) rename: Vec<(String, String)>,
     /// Where to find the key of an operation
     #[arg(long, value_enum, default_value_t = Keys::Auto)]
@@ -90,14 +95,14 @@ pub(crate) struct How {
     #[arg(long)]
     pub(crate) allow_empty: bool,
     /// Give up after this much time in total, such as 500ms, 30s or 2m
-    #[arg(long, value_parser = duration)]
+    #[arg(long, value_parser = parse_duration)]
     pub(crate) timeout: Option<Duration>,
     /// Give up on a partition after this many search steps; unlike --timeout, this gives the same
     /// result on every machine
     #[arg(long)]
     pub(crate) steps: Option<u64>,
     /// Give up when the process uses this much memory, such as 500M or 4G
-    #[arg(long, value_parser = size)]
+    #[arg(long, value_parser = parse_size)]
     pub(crate) memory: Option<usize>,
     /// Number of threads that check partitions [default: number of cores]
     #[arg(long)]
@@ -173,25 +178,27 @@ pub(crate) enum FailedCas {
     Differs,
 }
 
-fn duration(text: &str) -> Result<Duration> {
-    let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
+/// Parses a duration such as `500ms` or `1.5h`. The default unit is the second.
+fn parse_duration(text: &str) -> Result<Duration> {
+    let unit_start = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let number: f64 =
-        text[..digits].parse().context("expected a number and a unit, such as 500ms or 30s")?;
-    let unit = match &text[digits..] {
+        text[..unit_start].parse().context("expected a number and a unit, such as 500ms or 30s")?;
+    let seconds_per_unit = match &text[unit_start..] {
         "ms" => 0.001,
         "" | "s" => 1.0,
         "m" => 60.0,
         "h" => 3600.0,
         other => bail!("unknown unit {other:?}: use ms, s, m or h"),
     };
-    Duration::try_from_secs_f64(number * unit).context("this duration is too long")
+    Duration::try_from_secs_f64(number * seconds_per_unit).context("this duration is too long")
 }
 
-fn size(text: &str) -> Result<usize> {
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
+/// Parses a number of bytes such as `500M`. The units are powers of 1024.
+fn parse_size(text: &str) -> Result<usize> {
+    let unit_start = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let number: usize =
-        text[..digits].parse().context("expected a number and a unit, such as 500M or 4G")?;
-    let shift = match &text[digits..] {
+        text[..unit_start].parse().context("expected a number and a unit, such as 500M or 4G")?;
+    let shift = match &text[unit_start..] {
         "" => 0,
         "K" => 10,
         "M" => 20,
@@ -201,7 +208,8 @@ fn size(text: &str) -> Result<usize> {
     number.checked_mul(1 << shift).context("this size is too large")
 }
 
-fn rename(text: &str) -> Result<(String, String)> {
+/// Parses `OLD=NEW` into the two names.
+fn parse_rename(text: &str) -> Result<(String, String)> {
     // EDN keywords begin with a colon, which is not part of the name.
     let name = |name: &str| name.strip_prefix(':').unwrap_or(name).to_owned();
     match text.split_once('=').map(|(old, new)| (name(old), name(new))) {

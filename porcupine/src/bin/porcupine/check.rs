@@ -1,4 +1,7 @@
 //! Checks a parsed history and reports on it: the verdict first, then the details.
+//!
+//! Details such as an explanation can take much longer than the verdict, and the [`Watchdog`] ends
+//! the process when a limit is exceeded. So each result is published as soon as it is known.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -7,17 +10,17 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use porcupine::formats::{History, Notes};
 use porcupine::{
-    Annotation, Budget, HistoryError, Model, Operation, Options, PictureOptions, Report, Verdict,
-    check_operations, check_operations_verbose, check_partitions, explain_with_failed, one_line,
-    picture_with_names,
+    Annotation, Budget, Explanation, HistoryError, Model, Operation, Options, PictureOptions,
+    Report, Verdict, check_operations, check_operations_verbose, check_partitions,
+    explain_with_failed, one_line, picture_with_names,
 };
 
-use crate::arguments::{ModelName, Wanted};
-use crate::as_read::AsRead;
+use crate::arguments::{CheckArgs, ModelName};
 use crate::exit::Exit;
+use crate::file_model::FileModel;
 use crate::output::{self, Summary};
 use crate::source::Progress;
-use crate::watch::Watch;
+use crate::watchdog::Watchdog;
 use crate::{initial, weaker};
 
 const NO_EXPLANATION: &str =
@@ -26,40 +29,42 @@ const NO_EXPLANATION: &str =
 /// Checks and reports on a history once its model is known.
 pub(crate) struct Check<'a> {
     pub(crate) file: &'a Path,
-    pub(crate) wanted: &'a Wanted,
+    pub(crate) args: &'a CheckArgs,
+    /// Where to write the page, if this file gets one.
     pub(crate) html: Option<&'a Path>,
     pub(crate) annotations: &'a [Annotation],
     pub(crate) progress: Progress,
-    pub(crate) watch: &'a Watch,
+    pub(crate) watchdog: &'a Watchdog,
     /// Lines such as `owner 3 is "alice"`, which map numbers in the output to names in the file.
     pub(crate) legend: Vec<String>,
 }
 
 impl Check<'_> {
     fn options<'a>(&self, stop: &'a (dyn Fn() -> bool + Sync)) -> Options<'a> {
-        let how = &self.wanted.how;
+        let settings = &self.args.settings;
         let cores = || std::thread::available_parallelism().map_or(1, |cores| cores.get());
         // Stop the search before the watchdog would kill the process, so that the other partitions
         // and files still get their verdicts.
-        let memory = how.memory.map(|memory| memory / 4 * 3);
-        let budget = Budget { steps: how.steps, memory, stop: Some(stop) };
-        Options { threads: how.threads.unwrap_or_else(cores), budget, ..Options::default() }
+        let memory = settings.memory.map(|memory| memory / 4 * 3);
+        let budget = Budget { steps: settings.steps, memory, stop: Some(stop) };
+        Options { threads: settings.threads.unwrap_or_else(cores), budget, ..Options::default() }
     }
 
     /// Returns the verdict without printing anything.
     pub(crate) fn verdict<M: Model + Clone>(
         &self,
         model: M,
-        read: &History<M::Input, M::Output>,
+        history: &History<M::Input, M::Output>,
     ) -> Result<Verdict> {
-        let stop = || self.watch.is_over();
-        let report = check_operations(&AsRead::new(model), &read.operations, &self.options(&stop));
-        Ok(report.map_err(|error| with_line(error, &read.lines))?.verdict())
+        let stop = || self.watchdog.should_stop();
+        let report =
+            check_operations(&FileModel::new(model), &history.operations, &self.options(&stop));
+        Ok(report.map_err(|error| with_line(error, &history.lines))?.verdict())
     }
 
     /// Whether the user has asked for an explanation of a violation, as text or on an HTML page.
-    pub(crate) fn explains(&self) -> bool {
-        self.wanted.explain || self.html.is_some()
+    pub(crate) fn wants_explanation(&self) -> bool {
+        self.args.explain || self.html.is_some()
     }
 
     /// Checks the history, and prints and draws everything that was requested. `failed` holds the
@@ -69,133 +74,164 @@ impl Check<'_> {
         &self,
         model: M,
         name: ModelName,
-        read: &History<M::Input, M::Output>,
+        history: &History<M::Input, M::Output>,
         failed: &[Operation<M::Input, M::Output>],
         notes: &Notes,
     ) -> Result<Exit> {
-        let Check { file, wanted, watch, .. } = *self;
-        let (model, operations) = (&AsRead::new(model), &read.operations);
-        let answered = operations.iter().filter(|operation| operation.returned.is_some());
-        self.refuse_empty(operations.len(), answered.count())?;
-        let far = Arc::new(porcupine::Progress::new());
-        self.progress.checking(operations.len(), &far);
-        watch.begin_check();
-        let stop = || watch.is_over();
-        let options = Options { progress: Some(&far), ..self.options(&stop) };
-        let (report, took) = &self.timed(model, read, &options)?;
+        let model = &FileModel::new(model);
+        let operations = &history.operations;
+        self.refuse_empty(operations)?;
 
-        let legend = &self.legend;
+        // Find the verdict.
+        let search_progress = Arc::new(porcupine::Progress::new());
+        self.progress.begin_check(operations.len(), &search_progress);
+        self.watchdog.begin_check();
+        let stop = || self.watchdog.should_stop();
+        let options = Options { progress: Some(&search_progress), ..self.options(&stop) };
+        let (report, elapsed) = self.timed_check(model, history, &options)?;
+
         let mut summary = Summary {
-            file,
+            file: self.file,
             model: name,
-            read,
-            report,
-            took: *took,
+            history,
+            report: &report,
+            elapsed,
             explanation: None,
             weaker: None,
             notes,
-            legend,
+            legend: &self.legend,
         };
-        let exit = match report.verdict() {
-            Verdict::Ok if !wanted.show => Exit::Passed,
-            Verdict::Illegal if !wanted.show => Exit::Failed,
-            // Either there is no verdict, or the command is `show`, which succeeds only once the
-            // HTML page has been written.
-            _ => Exit::Inconclusive,
-        };
-        // Text is printed as soon as each part is known. JSON must be a single object, so it is
-        // only stored here, and printed at the end or when the watchdog stops the process.
-        let tell = |text: &str, summary: &Summary<'_, _, _>| {
-            if wanted.json {
-                watch.print("", exit, output::json(model, summary))
-            } else {
-                watch.print(text, exit, String::new())
-            }
-        };
-        tell(&output::verdict(model, &summary), &summary)?;
-        let (mut explanation, mut reason) = (None, String::new());
+        self.publish(model, &summary, &output::verdict(model, &summary))?;
+
+        // Add the details of a violation, cheapest first.
+        let mut explanation = None;
         if report.verdict() == Verdict::Illegal {
             let weaker = weaker::check(model, operations, &options.budget)?;
-            (summary.weaker, reason) = (Some(weaker), weaker.text());
-            tell(&output::indented(&reason), &summary)?;
-            if wanted.how.init.is_none() {
-                let hint = initial::hint(model, name, read, report);
-                tell(&output::indented(&hint.unwrap_or_default()), &summary)?;
+            summary.weaker = Some(weaker);
+            self.publish(model, &summary, &output::indented(&weaker.text()))?;
+
+            if self.args.settings.init.is_none() {
+                let hint = initial::hint(model, name, history, &report).unwrap_or_default();
+                self.publish(model, &summary, &output::indented(&hint))?;
             }
-            if self.explains() {
+
+            if self.wants_explanation() {
                 explanation = explain_with_failed(model, operations, failed, &options)?;
             }
-            if wanted.explain {
+            if self.args.explain {
                 summary.explanation = explanation.as_ref();
-                let text = explanation.as_ref().map_or(NO_EXPLANATION, |it| &it.text);
-                tell(&output::indented(text), &summary)?;
+                let text = summary.explanation.map_or(NO_EXPLANATION, |found| &found.text);
+                self.publish(model, &summary, &output::indented(text))?;
             }
         }
+
         if let Some(html) = self.html {
-            let text = explanation.as_ref().map_or(String::new(), |it| it.text.clone()) + &reason;
-            let marked = explanation.as_ref().map_or(&[][..], |found| &found.operations);
-            let title = &file.display().to_string();
-            let style =
-                PictureOptions { title, marked, text: &text, annotations: self.annotations };
-            std::fs::write(html, page(model, read, report, &options, &style, notes)?)
+            let page = self.render_page(model, &summary, explanation.as_ref(), &options)?;
+            std::fs::write(html, page)
                 .with_context(|| format!("cannot write {}", html.display()))?;
-            let drawn = format!("{title}: wrote {}", html.display());
-            tell(&format!("{}\n", one_line(&drawn)), &summary)?;
+            let message = format!("{}: wrote {}", self.file.display(), html.display());
+            self.publish(model, &summary, &format!("{}\n", one_line(&message)))?;
         }
-        let exit = if wanted.show { Exit::Passed } else { exit };
-        let json = if wanted.json { output::json(model, &summary) } else { String::new() };
-        watch.print(&json, exit, String::new())?;
+
+        let exit = if self.args.show { Exit::Passed } else { self.exit_so_far(&report) };
+        let json = if self.args.json { output::json(model, &summary) } else { String::new() };
+        self.watchdog.print(&json, exit, String::new())?;
         Ok(exit)
+    }
+
+    /// Publishes a new result, which `text` describes and `summary` includes.
+    ///
+    /// Text is printed immediately. JSON must be a single object, so it is only stored here, and
+    /// printed at the end or when the watchdog stops the process.
+    fn publish<M: Model>(
+        &self,
+        model: &M,
+        summary: &Summary<'_, M::Input, M::Output>,
+        text: &str,
+    ) -> std::io::Result<()> {
+        let exit = self.exit_so_far(summary.report);
+        if self.args.json {
+            self.watchdog.print("", exit, output::json(model, summary))
+        } else {
+            self.watchdog.print(text, exit, String::new())
+        }
+    }
+
+    /// The exit status if nothing but the verdict gets done.
+    fn exit_so_far(&self, report: &Report) -> Exit {
+        if self.args.show {
+            // This command succeeds only once the page has been written.
+            return Exit::Inconclusive;
+        }
+        match report.verdict() {
+            Verdict::Ok => Exit::Passed,
+            Verdict::Illegal => Exit::Failed,
+            Verdict::Unknown => Exit::Inconclusive,
+        }
     }
 
     /// Checks the history, and measures how long that takes.
     #[expect(clippy::disallowed_methods, reason = "a command says how long it took")]
-    fn timed<M: Model>(
+    fn timed_check<M: Model>(
         &self,
         model: &M,
-        read: &History<M::Input, M::Output>,
+        history: &History<M::Input, M::Output>,
         options: &Options<'_>,
     ) -> Result<(Report, Duration)> {
-        let check = if self.wanted.json { check_partitions } else { check_operations };
+        let check = if self.args.json { check_partitions } else { check_operations };
         let begin = Instant::now();
-        let checked = check(model, &read.operations, options);
-        let took = begin.elapsed();
-        self.progress.done();
-        Ok((checked.map_err(|error| with_line(error, &read.lines))?, took))
+        let checked = check(model, &history.operations, options);
+        let elapsed = begin.elapsed();
+        self.progress.clear();
+        Ok((checked.map_err(|error| with_line(error, &history.lines))?, elapsed))
     }
 
-    fn refuse_empty(&self, all: usize, answered: usize) -> Result<()> {
-        if self.wanted.how.allow_empty {
-            Ok(())
-        } else if all == 0 {
-            bail!("nothing to check: no operation happened; --allow-empty accepts that")
-        } else if answered == 0 && !self.wanted.show {
-            bail!(
-                "nothing to check: none of {all} operations was answered; --allow-empty accepts it"
-            )
-        } else {
-            Ok(())
+    /// Rejects a history without answers, which would pass although nothing was tested.
+    fn refuse_empty<I, O>(&self, operations: &[Operation<I, O>]) -> Result<()> {
+        if self.args.settings.allow_empty {
+            return Ok(());
         }
+        if operations.is_empty() {
+            bail!("nothing to check: no operation happened; --allow-empty accepts that");
+        }
+        if !self.args.show && operations.iter().all(|operation| operation.returned.is_none()) {
+            bail!(
+                "nothing to check: none of {} operations was answered; --allow-empty accepts it",
+                operations.len()
+            );
+        }
+        Ok(())
+    }
+
+    /// Renders the history as an HTML page. To draw linearizations, this checks the history again
+    /// and records them. If that second check runs out of budget, the page has none.
+    fn render_page<M: Model>(
+        &self,
+        model: &M,
+        summary: &Summary<'_, M::Input, M::Output>,
+        explanation: Option<&Explanation>,
+        options: &Options<'_>,
+    ) -> Result<String> {
+        let Summary { history, report, notes, .. } = *summary;
+        let with_orders = check_operations_verbose(model, &history.operations, options)?;
+        let report = if with_orders.verdict() == report.verdict() { &with_orders } else { report };
+
+        let mut text = explanation.map(|found| found.text.clone()).unwrap_or_default();
+        if let Some(weaker) = summary.weaker {
+            text += &weaker.text();
+        }
+        let style = PictureOptions {
+            title: &self.file.display().to_string(),
+            marked: explanation.map(|found| found.operations.as_slice()).unwrap_or_default(),
+            text: &text,
+            annotations: self.annotations,
+        };
+        let name_of = |client| notes.name_of(client).map(|name| name.trim_matches('"').to_owned());
+        Ok(picture_with_names(model, &history.operations, report, &style, &name_of))
     }
 }
 
-/// Renders a history as an HTML page. To draw linearizations, this checks the history again and
-/// records them. If that second check runs out of budget, the page is drawn from `report`, without
-/// linearizations.
-fn page<M: Model>(
-    model: &M,
-    read: &History<M::Input, M::Output>,
-    report: &Report,
-    options: &Options<'_>,
-    style: &PictureOptions<'_>,
-    notes: &Notes,
-) -> Result<String> {
-    let with_orders = check_operations_verbose(model, &read.operations, options)?;
-    let report = if with_orders.verdict() == report.verdict() { &with_orders } else { report };
-    let name_of = |client| notes.name_of(client).map(|name| name.trim_matches('"').to_owned());
-    Ok(picture_with_names(model, &read.operations, report, style, &name_of))
-}
-
+/// Adds the line of the offending entry to an error. `lines` has the line of each entry.
 fn with_line(error: HistoryError, lines: &[u32]) -> anyhow::Error {
     match (error.entry(), anyhow::Error::new(error)) {
         (Some(entry), error) => error.context(format!("line {} (entry {entry})", lines[entry])),

@@ -1,6 +1,9 @@
 //! Detects the model of a file from its operations.
+//!
+//! The names of the functions usually settle it. Where models share their names, as a counter and a
+//! set share `add` and `read`, the arguments and answers decide.
 
-use anyhow::{Result, bail};
+use anyhow::{Error, Result, anyhow, bail};
 use porcupine::formats::{Outcome, Readable, Record, Records, Value, keys_are_inside, nearest};
 use porcupine::models::{
     AppendKv, Bank, Counter, Lease, MultiRegister, Mutex, PriorityQueue, Queue, Register, Set,
@@ -25,57 +28,79 @@ const MODELS: [(ModelName, &[&str]); 11] = [
 ];
 
 /// Returns the model that supports every function in the records.
-pub(crate) fn looks_like(file: &Records) -> Result<ModelName> {
+pub(crate) fn detect_model(file: &Records) -> Result<ModelName> {
     let records = &file.records;
     let mut functions: Vec<&str> = records.iter().map(|record| &*record.function).collect();
     functions.sort_unstable();
     functions.dedup();
-    let all =
-        |(_, known): &&(ModelName, &[&str])| functions.iter().all(|name| known.contains(name));
-    let appends = |record: &Record| {
-        let mut steps = record.value.as_seq().into_iter().flatten().filter_map(Value::as_seq);
-        steps.any(|step| step.first().and_then(Value::as_name) == Some("append"))
-    };
-    let has_map = |record| matches!(answer(record), Some(Value::Map(_)));
-    Ok(match MODELS.iter().find(all) {
-        Some((ModelName::AppendKv, _))
-            if !functions.contains(&"append") && records.iter().any(has_version) =>
-        {
-            ModelName::VersionedKv
-        }
-        Some((ModelName::AppendKv, _))
-            if !functions.contains(&"append") && has_other_values(file) =>
-        {
-            ModelName::Kv
-        }
-        Some((ModelName::Register, _)) if functions == ["read"] && records.iter().any(has_map) => {
+
+    let first_match =
+        MODELS.into_iter().find(|(_, known)| functions.iter().all(|name| known.contains(name)));
+    let Some((model, _)) = first_match else { return Err(no_model_error(records, &functions)) };
+
+    Ok(match model {
+        ModelName::AppendKv if !functions.contains(&"append") => kind_of_store(file),
+        ModelName::Register if functions == ["read"] && records.iter().any(returns_map) => {
             ModelName::Bank
         }
-        Some((ModelName::Mutex, _)) => kind_of_lock(file),
-        Some((ModelName::MultiRegister, _)) if records.iter().any(appends) => ModelName::ListAppend,
-        Some((ModelName::Counter, _)) if !functions.contains(&"add-and-get") => {
-            let reads = records.iter().filter(|record| &*record.function == "read");
-            // Both are nil before the first add.
-            match reads.filter_map(answer).find(|answer| **answer != Value::Nil) {
-                Some(Value::Int(_)) => ModelName::Counter,
-                Some(Value::Set(_)) => ModelName::Set,
-                _ => bail!("adds and reads fit two models: pass --model counter or --model set"),
-            }
-        }
-        Some((model, _)) => *model,
-        None => {
-            let known = || MODELS.iter().flat_map(|(_, known)| known.iter().copied());
-            let is_strange = |record: &&Record| known().all(|name| name != &*record.function);
-            if let Some(Record { function, line, .. }) = records.iter().find(is_strange) {
-                let meant = nearest(function, known());
-                let meant = meant.map_or(", which no model has.".into(), |name| {
-                    format!(", did you mean {name:?}?")
-                });
-                bail!("line {line}: op {function:?}{meant} --rename gives it another name");
-            }
-            bail!("no model has all of the operations {}: pass --model", functions.join(", "))
-        }
+        ModelName::Mutex => kind_of_lock(file),
+        ModelName::MultiRegister if records.iter().any(has_append_step) => ModelName::ListAppend,
+        ModelName::Counter if !functions.contains(&"add-and-get") => counter_or_set(file)?,
+        model => model,
     })
+}
+
+/// Says why no model fits: either a function is unknown, or the functions do not go together.
+fn no_model_error(records: &[Record], functions: &[&str]) -> Error {
+    let known: Vec<&str> = MODELS.iter().flat_map(|(_, known)| known.iter().copied()).collect();
+    let unknown = records.iter().find(|record| !known.contains(&&*record.function));
+    let Some(Record { function, line, .. }) = unknown else {
+        return anyhow!(
+            "no model has all of the operations {}: pass --model",
+            functions.join(", ")
+        );
+    };
+
+    let remark = match nearest(function, known) {
+        Some(name) => format!("did you mean {name:?}?"),
+        None => "which no model has.".into(),
+    };
+    anyhow!("line {line}: op {function:?}, {remark} --rename gives it another name")
+}
+
+/// Detects the kind of a store that has only gets and puts.
+fn kind_of_store(file: &Records) -> ModelName {
+    if file.records.iter().any(has_version) {
+        return ModelName::VersionedKv;
+    }
+
+    let keys_inside = keys_are_inside::<AppendKv>(file);
+    let stores_only_strings = calls_of(file, "put")
+        .all(|put| matches!(without_key(&put.value, keys_inside), Value::Text(_) | Value::Nil));
+    if stores_only_strings { ModelName::AppendKv } else { ModelName::Kv }
+}
+
+/// Tells a counter from a set by what a read returns. Both are nil before the first add.
+fn counter_or_set(file: &Records) -> Result<ModelName> {
+    match calls_of(file, "read").filter_map(answer).find(|answer| **answer != Value::Nil) {
+        Some(Value::Int(_)) => Ok(ModelName::Counter),
+        Some(Value::Set(_)) => Ok(ModelName::Set),
+        _ => bail!("adds and reads fit two models: pass --model counter or --model set"),
+    }
+}
+
+fn calls_of<'a>(file: &'a Records, function: &str) -> impl Iterator<Item = &'a Record> {
+    file.records.iter().filter(move |record| &*record.function == function)
+}
+
+/// Whether a transaction has a step such as `[:append :x 1]`.
+fn has_append_step(record: &Record) -> bool {
+    let mut steps = record.value.as_seq().into_iter().flatten().filter_map(Value::as_seq);
+    steps.any(|step| step.first().and_then(Value::as_name) == Some("append"))
+}
+
+fn returns_map(record: &Record) -> bool {
+    matches!(answer(record), Some(Value::Map(_)))
 }
 
 /// Whether an operation belongs to a store with versions.
@@ -85,9 +110,7 @@ fn has_version(record: &Record) -> bool {
         Outcome::Named { name, .. } => return name.starts_with("Err"),
         Outcome::Failed { .. } | Outcome::Unknown => &Value::Nil,
     };
-    [&record.value, answer]
-        .into_iter()
-        .any(|value| without_key(value, true).get("version").is_some())
+    [&record.value, answer].into_iter().any(|value| strip_key(value).get("version").is_some())
 }
 
 /// The answer of an operation that happened.
@@ -98,10 +121,14 @@ fn answer(record: &Record) -> Option<&Value> {
     }
 }
 
-/// Returns the second element of a `[key value]` pair if `inside` is set, and otherwise the whole
-/// value.
-pub(crate) fn without_key(value: &Value, inside: bool) -> &Value {
-    value.as_pair().filter(|_| inside).map_or(value, |(_, value)| value)
+/// Returns a value without its key, if the file has its keys inside the values.
+pub(crate) fn without_key(value: &Value, keys_inside: bool) -> &Value {
+    if keys_inside { strip_key(value) } else { value }
+}
+
+/// Returns the second element of a `[key value]` pair, and any other value whole.
+fn strip_key(value: &Value) -> &Value {
+    value.as_pair().map_or(value, |(_, value)| value)
 }
 
 /// Whether a value may name an owner or a token.
@@ -111,28 +138,22 @@ fn is_name(value: &Value) -> bool {
 
 /// Detects the kind of lock. It has owners if the calls name them, is a lease if releases name the
 /// tokens that acquires returned, and is otherwise a plain mutex.
-fn kind_of_lock(records: &Records) -> ModelName {
-    let inside = keys_are_inside::<Mutex>(records);
-    let names = |record: &Record| is_name(without_key(&record.value, inside));
-    let of = |function| records.records.iter().filter(move |record| &*record.function == function);
-    let answers = of("acquire").filter_map(answer);
-    let token = answers.filter_map(|answer| without_key(answer, inside).as_int()).max();
-    // Without any releases, answers of 0 and 1 might just mean no and yes.
-    let has_tokens = token.is_some() && of("release").any(names)
-        || token > Some(1) && of("release").next().is_none();
-    // If a release names nobody, the argument of an acquire may be anything, such as a duration.
-    if of("acquire").any(names) && of("release").all(names) {
-        ModelName::Lock
-    } else if has_tokens {
-        ModelName::Lease
-    } else {
-        ModelName::Mutex
-    }
-}
+fn kind_of_lock(file: &Records) -> ModelName {
+    let keys_inside = keys_are_inside::<Mutex>(file);
+    let has_name = |record: &Record| is_name(without_key(&record.value, keys_inside));
 
-/// Whether a store is given a value that is not a string.
-fn has_other_values(records: &Records) -> bool {
-    let inside = keys_are_inside::<AppendKv>(records);
-    let mut puts = records.records.iter().filter(|record| &*record.function == "put");
-    puts.any(|put| !matches!(without_key(&put.value, inside), Value::Text(_) | Value::Nil))
+    // If a release names nobody, the argument of an acquire may be anything, such as a duration.
+    if calls_of(file, "acquire").any(has_name) && calls_of(file, "release").all(has_name) {
+        return ModelName::Lock;
+    }
+
+    let answers = calls_of(file, "acquire").filter_map(answer);
+    let max_token = answers.filter_map(|answer| without_key(answer, keys_inside).as_int()).max();
+    let has_tokens = match max_token {
+        None => false,
+        // Without any releases, answers of 0 and 1 might just mean no and yes.
+        Some(token) if calls_of(file, "release").next().is_none() => token > 1,
+        Some(_) => calls_of(file, "release").any(has_name),
+    };
+    if has_tokens { ModelName::Lease } else { ModelName::Mutex }
 }

@@ -1,15 +1,19 @@
 //! `porcupine check` and `porcupine show` read histories from files.
+//!
+//! Each file passes through the same stages: [`source`] opens it, [`models`] parses it as the
+//! history of a model, and [`check`] finds and reports the verdict. Meanwhile, the [`watchdog`]
+//! enforces the limits on time and memory. The exit status is that of the worst file.
 
 mod arguments;
-mod as_read;
 mod check;
 mod detect;
 mod exit;
+mod file_model;
 mod initial;
 mod models;
 mod output;
 mod source;
-mod watch;
+mod watchdog;
 mod weaker;
 
 use std::path::{Path, PathBuf};
@@ -21,62 +25,72 @@ use clap::Parser;
 use porcupine::formats::annotations;
 use porcupine::{Annotation, one_line};
 
-use crate::arguments::{Command, Wanted, What};
+use crate::arguments::{Action, CheckArgs, Command};
 use crate::check::Check;
 use crate::exit::Exit;
-use crate::models::with_history;
+use crate::models::read_and_check;
 use crate::source::{Progress, history_file, open};
-use crate::watch::{INTERRUPTED, Watch};
+use crate::watchdog::{INTERRUPTED, Watchdog};
+
+/// If the first argument is none of these, the subcommand defaults to `check`.
+const FIRST_ARGUMENTS: [&str; 7] = ["check", "show", "help", "-h", "--help", "-V", "--version"];
 
 fn main() -> ExitCode {
-    let mut words: Vec<_> = std::env::args_os().collect();
-    let known = ["check", "show", "help", "-h", "--help", "-V", "--version"];
-    // Without a subcommand, default to `check`.
-    if words.get(1).is_some_and(|word| known.iter().all(|known| word != known)) {
-        words.insert(1, "check".into());
-    }
-    let command = match Command::try_parse_from(words) {
-        Ok(command) => command,
+    let exit = match parse_arguments() {
+        Ok(args) => {
+            handle_interrupts();
+            run(&args)
+        }
         Err(error) => {
-            let asked = !error.use_stderr(); // --help, --version
             // If standard output is closed, there is no way to report it.
             let _ = error.print();
-            return ExitCode::from(if asked { Exit::Passed } else { Exit::CannotRun }.code());
+            // Clap also returns --help and --version as errors, but prints them to standard output.
+            if error.use_stderr() { Exit::CannotRun } else { Exit::Passed }
         }
     };
-    // Without a handler, the signal simply ends the program.
+    ExitCode::from(exit.code())
+}
+
+/// Makes the first interrupt stop the check, and the second one end the program.
+fn handle_interrupts() {
+    // If no handler can be installed, the signal simply ends the program.
     let _ = ctrlc::set_handler(|| {
         if INTERRUPTED.swap(true, Ordering::Relaxed) {
             std::process::exit(i32::from(Exit::Interrupted.code()));
         }
     });
-    let wanted = match command.what {
-        What::Check(wanted) => wanted,
-        What::Show { file, how, html, annotations } => Wanted {
+}
+
+/// Parses the command line. `show` is treated as a check whose only purpose is its page.
+fn parse_arguments() -> Result<CheckArgs, clap::Error> {
+    let mut words: Vec<_> = std::env::args_os().collect();
+    if words.get(1).is_some_and(|word| FIRST_ARGUMENTS.iter().all(|known| word != known)) {
+        words.insert(1, "check".into());
+    }
+
+    Ok(match Command::try_parse_from(words)?.action {
+        Action::Check(args) => args,
+        Action::Show { file, settings, html, annotations } => CheckArgs {
             files: vec![file],
-            how,
+            settings,
             explain: false,
             json: false,
             html: Some(html),
             annotations,
             show: true,
         },
-    };
-    ExitCode::from(run(&wanted).code())
+    })
 }
 
-fn run(wanted: &Wanted) -> Exit {
-    let Wanted { files, html, annotations, .. } = wanted;
-    let would_overwrite = |html: &PathBuf| {
-        let mut inputs = files.iter().chain(annotations);
-        let is_it = |input: PathBuf| same_file::is_same_file(input, html).unwrap_or(false);
-        inputs.find(|input| history_file(input).is_ok_and(is_it))
-    };
-    if let Some(input) = html.as_ref().and_then(would_overwrite) {
+/// Checks all files. An error in one of them does not keep the others from being checked.
+fn run(args: &CheckArgs) -> Exit {
+    let CheckArgs { files, html, annotations, .. } = args;
+    if let Some(input) = input_overwritten_by_page(args) {
         eprintln!("--html: would overwrite the input {}", input.display());
         return Exit::CannotRun;
     }
-    let watch = Watch::start(wanted);
+
+    let watchdog = Watchdog::start(args);
     let annotations = match annotations.as_deref().map_or(Ok(Vec::new()), read_annotations) {
         Ok(annotations) => annotations,
         Err(error) => {
@@ -84,22 +98,31 @@ fn run(wanted: &Wanted) -> Exit {
             return Exit::CannotRun;
         }
     };
-    for (number, file) in files.iter().enumerate() {
-        let html = html.as_deref().filter(|_| number == 0);
-        match check_file(file, wanted, html, &annotations, &watch) {
-            Ok(exit) => watch.end_file(exit, ""),
+
+    for (index, file) in files.iter().enumerate() {
+        let html = if index == 0 { html.as_deref() } else { None };
+        match check_file(file, args, html, &annotations, &watchdog) {
+            Ok(exit) => watchdog.end_file(exit, ""),
             Err(error) => {
                 let error = format!("{error:#}");
                 eprintln!("{}", one_line(&format!("{}: {error}", file.display())));
-                let json = if wanted.json { output::error(file, &error) } else { String::new() };
-                watch.end_file(Exit::CannotRun, &json);
+                let json = if args.json { output::error(file, &error) } else { String::new() };
+                watchdog.end_file(Exit::CannotRun, &json);
             }
         }
         if INTERRUPTED.load(Ordering::Relaxed) {
             return Exit::Interrupted;
         }
     }
-    watch.worst()
+    watchdog.worst()
+}
+
+/// The input that is the same file as `--html`, under whatever name, if there is one.
+fn input_overwritten_by_page(args: &CheckArgs) -> Option<&PathBuf> {
+    let html = args.html.as_ref()?;
+    args.files.iter().chain(&args.annotations).find(|input| {
+        history_file(input).is_ok_and(|path| same_file::is_same_file(path, html).unwrap_or(false))
+    })
 }
 
 fn read_annotations(file: &Path) -> Result<Vec<Annotation>> {
@@ -109,15 +132,15 @@ fn read_annotations(file: &Path) -> Result<Vec<Annotation>> {
 
 fn check_file(
     file: &Path,
-    wanted: &Wanted,
+    args: &CheckArgs,
     html: Option<&Path>,
     annotations: &[Annotation],
-    watch: &Watch,
+    watchdog: &Watchdog,
 ) -> Result<Exit> {
     let path = history_file(file)?;
     let progress = Progress::new(&path);
-    watch.show(progress.bar());
+    watchdog.set_progress_bar(progress.bar());
     let from = open(&path, &progress)?;
-    let check = Check { file, wanted, html, annotations, progress, watch, legend: Vec::new() };
-    with_history(from, &wanted.how, check)
+    let check = Check { file, args, html, annotations, progress, watchdog, legend: Vec::new() };
+    read_and_check(from, &args.settings, check)
 }

@@ -1,7 +1,12 @@
 //! Reads a file as the history of a model.
+//!
+//! The file is first parsed into untyped [`Records`]. The model is known only at run time, from
+//! `--model` or from those records, so [`ParsedFile::check`] has one arm for each. It converts the
+//! records to that model's operations, and hands them to the generic [`Check`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, Read as _};
+use std::mem::discriminant;
 
 use anyhow::{Context, Result, anyhow, bail};
 use porcupine::formats::{
@@ -16,60 +21,81 @@ use porcupine::models::{
 use porcupine::workloads::{Direct, KeyValue, LeaseWithGaps};
 use porcupine::{Model, Operation, Verdict, unused_clients};
 
-use crate::arguments::{FailedCas, FormatName, How, Keys, ModelName};
+use crate::arguments::{FailedCas, FormatName, Keys, ModelName, Settings};
 use crate::check::Check;
-use crate::detect::{looks_like, without_key};
+use crate::detect::{detect_model, without_key};
 use crate::exit::Exit;
 
 /// The format is detected from this many bytes at the start of the file, if they are enough.
-const BEGINNING: usize = 1 << 16;
+const DETECTION_BYTES: usize = 1 << 16;
 /// The legend in the output lists the names of at most this many lock owners.
-const MOST_OWNERS: usize = 16;
+const MAX_LISTED_OWNERS: usize = 16;
+
+/// If the format cannot be detected, the error quotes this many characters.
+const QUOTED_CHARS: usize = 40;
+/// The models that accept `--init`.
+const MODELS_WITH_INIT: [ModelName; 4] =
+    [ModelName::Register, ModelName::MultiRegister, ModelName::Counter, ModelName::Bank];
 
 /// Reads a history, and checks it with its model.
-pub(crate) fn with_history(
-    mut from: Box<dyn BufRead>,
-    how: &How,
+pub(crate) fn read_and_check(
+    from: Box<dyn BufRead>,
+    settings: &Settings,
     check: Check<'_>,
 ) -> Result<Exit> {
+    let mut notes = Notes::default();
+    let records = read_records(from, settings, &mut notes)?;
+    if records.records.is_empty() && !settings.allow_empty {
+        let ignored = notes.to_string();
+        let remark = if ignored.is_empty() { ignored } else { format!(", only {ignored}") };
+        bail!("nothing to check: the file has no operations{remark}; --allow-empty accepts that");
+    }
+
+    let name = match settings.model {
+        Some(model) => model,
+        None => detect_model(&records)?,
+    };
+    if settings.init.is_some() && !MODELS_WITH_INIT.contains(&name) {
+        bail!("--init: this model always starts empty");
+    }
+    ParsedFile { name, records, settings, notes, check }.check()
+}
+
+/// Parses a file, in the format that the user has named or else in the one that it appears to have.
+fn read_records(
+    mut from: Box<dyn BufRead>,
+    settings: &Settings,
+    notes: &mut Notes,
+) -> Result<Records> {
     let mut beginning = Vec::new();
-    from.by_ref().take(BEGINNING as u64).read_to_end(&mut beginning).context("cannot read it")?;
-    if how.format.is_none() && Format::detect(&beginning).is_none() {
+    from.by_ref()
+        .take(DETECTION_BYTES as u64)
+        .read_to_end(&mut beginning)
+        .context("cannot read it")?;
+    if settings.format.is_none() && Format::detect(&beginning).is_none() {
         // A log may begin with any number of unrelated lines, so detect the format from the whole
         // file instead.
         from.read_to_end(&mut beginning).context("cannot read it")?;
     }
-    let format = match how.format {
+
+    let format = match settings.format {
         Some(FormatName::Jsonl) => Format::JsonLines,
         Some(FormatName::Edn) => Format::Edn,
         Some(FormatName::Txt) => Format::Txt,
         Some(FormatName::Log) => Format::Log,
         None if beginning.trim_ascii().is_empty() => Format::JsonLines,
         None => Format::detect(&beginning).with_context(|| {
-            let begin = String::from_utf8_lossy(&beginning);
-            let begin: String = begin.trim().chars().take(40).collect();
-            format!("line 1: cannot detect the format from {begin:?}; specify it with --format")
+            let excerpt = String::from_utf8_lossy(&beginning);
+            let excerpt: String = excerpt.trim().chars().take(QUOTED_CHARS).collect();
+            format!("line 1: cannot detect the format from {excerpt:?}; specify it with --format")
         })?,
     };
-    let mut notes = Notes::default();
-    let from = beginning.chain(from);
+
     let mut renames = Renames::default();
-    how.rename.iter().for_each(|(old, new)| renames.add(old, new));
-    let records = Records::read_renamed(from, format, &renames, &mut notes)?;
-    if records.records.is_empty() && !how.allow_empty {
-        let seen = notes.to_string();
-        let seen = if seen.is_empty() { seen } else { format!(", only {seen}") };
-        bail!("nothing to check: the file has no operations{seen}; --allow-empty accepts that");
+    for (old, new) in &settings.rename {
+        renames.add(old, new);
     }
-    let name = match how.model {
-        Some(model) => model,
-        None => looks_like(&records)?,
-    };
-    let has_init = [ModelName::Register, ModelName::MultiRegister, ModelName::Counter];
-    if how.init.is_some() && name != ModelName::Bank && !has_init.contains(&name) {
-        bail!("--init: this model always starts empty");
-    }
-    Input { name, records, how, notes, check }.check()
+    Ok(Records::read_renamed(beginning.chain(from), format, &renames, notes)?)
 }
 
 /// The operations that the file records as having failed without any effect, such as a write that
@@ -77,23 +103,25 @@ pub(crate) fn with_history(
 type Failed<M> = Vec<Operation<keyed::Input<<M as Model>::Input>, <M as Model>::Output>>;
 
 /// The parsed input, and the options for checking it.
-struct Input<'a> {
+struct ParsedFile<'a> {
     name: ModelName,
     records: Records,
-    how: &'a How,
+    settings: &'a Settings,
     notes: Notes,
     check: Check<'a>,
 }
 
-impl Input<'_> {
+impl ParsedFile<'_> {
+    /// Builds the model, with the initial value from `--init`, and checks the records against it.
     fn check(mut self) -> Result<Exit> {
-        let (records, init) = (&self.records, self.how.init.as_ref());
+        let records = &self.records;
+        let init = self.settings.init.as_ref();
         match self.name {
-            ModelName::VersionedKv => self.store(VersionedKv),
-            ModelName::AppendKv => self.store(AppendKv::new()),
-            ModelName::Kv => self.keyed(KeyValue::new()),
+            ModelName::VersionedKv => self.check_store(VersionedKv),
+            ModelName::AppendKv => self.check_store(AppendKv::new()),
+            ModelName::Kv => self.check_keyed(KeyValue::new()),
             ModelName::Register => {
-                self.keyed(Register::starting_at(init.cloned().unwrap_or(Value::Nil)))
+                self.check_keyed(Register::starting_at(init.cloned().unwrap_or(Value::Nil)))
             }
             ModelName::MultiRegister => {
                 let initial = match init {
@@ -102,7 +130,7 @@ impl Input<'_> {
                     Some(other) => bail!("--init {other}: expected a map, such as {{:x 0 :y 0}}"),
                 };
                 check_spelling(&initial, records)?;
-                self.direct(MultiRegister::starting_at(initial))
+                self.check_direct(MultiRegister::starting_at(initial))
             }
             ModelName::Counter => {
                 let initial = match init {
@@ -110,45 +138,47 @@ impl Input<'_> {
                     Some(Value::Int(number)) => *number,
                     Some(other) => bail!("--init {other}: expected a whole number"),
                 };
-                self.direct(Counter::starting_at(initial))
+                self.check_direct(Counter::starting_at(initial))
             }
             ModelName::Bank => {
                 let Some(init) = init else {
                     bail!("--init: a bank needs its balances, such as {{0 50, 1 50}}");
                 };
                 let initial = balances(init).map_err(|problem| anyhow!("--init: {problem}"))?;
-                self.keyed(Bank::new(initial))
+                self.check_keyed(Bank::new(initial))
             }
             ModelName::Set => {
-                let asks_for_all = |function: &str| matches!(function, "read" | "members");
-                let all = records.records.iter().any(|record| asks_for_all(&record.function));
-                self.keyed(if all { Set::new() } else { Set::without_members() })
+                let mut functions = records.records.iter().map(|record| &*record.function);
+                let reads_whole_set = functions.any(|name| matches!(name, "read" | "members"));
+                self.check_keyed(if reads_whole_set { Set::new() } else { Set::without_members() })
             }
-            ModelName::Queue => self.keyed(Queue::new()),
-            ModelName::PriorityQueue => self.keyed(PriorityQueue::new()),
+            ModelName::Queue => self.check_keyed(Queue::new()),
+            ModelName::PriorityQueue => self.check_keyed(PriorityQueue::new()),
             ModelName::ListAppend if one_list_each(records) => {
-                self.direct(ListAppend::one_list_each())
+                self.check_direct(ListAppend::one_list_each())
             }
-            ModelName::ListAppend => self.direct(ListAppend::new()),
-            ModelName::Mutex => self.keyed(Mutex::new()),
-            ModelName::Lock => self.number_owners()?.keyed(Lock),
-            ModelName::ReentrantLock => self.number_owners()?.keyed(ReentrantLock::new()),
-            ModelName::Lease => self.lease(),
-            ModelName::LeaseWithGaps => self.keyed(LeaseWithGaps::new()),
+            ModelName::ListAppend => self.check_direct(ListAppend::new()),
+            ModelName::Mutex => self.check_keyed(Mutex::new()),
+            ModelName::Lock => self.number_owners()?.check_keyed(Lock),
+            ModelName::ReentrantLock => self.number_owners()?.check_keyed(ReentrantLock::new()),
+            ModelName::Lease => self.check_lease(),
+            ModelName::LeaseWithGaps => self.check_keyed(LeaseWithGaps::new()),
         }
     }
 
+    /// Decides how the records are interpreted for the model `M`.
     fn rules<M: Readable>(&self) -> Result<Rules> {
         let records = &self.records.records;
-        let keys_inside = match self.how.keys {
+        let keys_inside = match self.settings.keys {
             Keys::Auto => keys_are_inside::<M>(&self.records),
             Keys::Inside => true,
             Keys::Field => false,
         };
+
         // A JSON line may give a read's answer in `value`. If every value is a pair, `[1 2]` could
         // then be either the value that was read, or the key 1 with the value 2. The file does not
         // show which, so the user must say.
-        if self.how.keys == Keys::Auto
+        if self.settings.keys == Keys::Auto
             && !keys_inside
             && records.iter().any(|record| M::READS.contains(&&*record.function))
             && records.iter().all(|record| record.value.as_pair().is_some())
@@ -157,24 +187,27 @@ impl Input<'_> {
                 "all values are pairs: pass --keys inside if they are [key value], or --keys field"
             );
         }
-        Ok(Rules { failed_cas_differs: self.how.failed_cas == FailedCas::Differs, keys_inside })
+        Ok(Rules {
+            failed_cas_differs: self.settings.failed_cas == FailedCas::Differs,
+            keys_inside,
+        })
     }
 
     /// A client that continues after a timeout got a new number while the file was read. This
     /// restores the original numbers, and frees the records, which the check does not need.
-    fn finish<I, O>(&mut self, mut read: History<I, O>) -> History<I, O> {
+    fn finish_reading<I, O>(&mut self, mut history: History<I, O>) -> History<I, O> {
         self.records.records = Vec::new();
-        for operation in &mut read.operations {
+        for operation in &mut history.operations {
             operation.client = self.notes.client_of(operation.client);
         }
-        read
+        history
     }
 
     /// Returns the operations that failed without any effect. Only an explanation uses them, so the
     /// result is empty unless one was requested.
-    fn failed<M: Readable>(&self, model: &M) -> Result<Failed<M>> {
+    fn read_failed<M: Readable>(&self, model: &M) -> Result<Failed<M>> {
         let has_failed = |record: &Record| matches!(record.outcome, Outcome::Failed { .. });
-        if !self.check.explains() || !self.records.records.iter().any(has_failed) {
+        if !self.check.wants_explanation() || !self.records.records.iter().any(has_failed) {
             return Ok(Vec::new());
         }
         Ok(failed_calls(model, &self.records, &self.rules::<M>()?)?.operations)
@@ -182,111 +215,122 @@ impl Input<'_> {
 
     fn read_keyed<M: Readable>(&mut self, model: &M) -> Result<KeyedHistory<M::Input, M::Output>> {
         let rules = self.rules::<M>()?;
-        let read = keyed_history_with_notes(model, &self.records, &rules, &mut self.notes)?;
-        Ok(self.finish(read))
+        let history = keyed_history_with_notes(model, &self.records, &rules, &mut self.notes)?;
+        Ok(self.finish_reading(history))
     }
 
     /// Checks the history of a key/value store. Its model handles keys itself, so it is not wrapped
     /// in [`Keyed`].
-    fn store<M: Readable<Input: Clone, Output: Clone> + Clone>(
+    fn check_store<M: Readable<Input: Clone, Output: Clone> + Clone>(
         &mut self,
         model: M,
     ) -> Result<Exit> {
         let rules = self.rules::<M>()?;
-        let read = history_with_notes(&model, &self.records, &rules, &mut self.notes)?;
-        let failed = self.failed(&model)?.into_iter();
-        let failed = failed.map(|it| Operation::pending(it.client, it.call, it.input.input));
-        let (failed, read) = (Vec::from_iter(failed), self.finish(read));
-        self.check.run(model, self.name, &read, &failed, &self.notes)
+        let history = history_with_notes(&model, &self.records, &rules, &mut self.notes)?;
+        let failed: Vec<_> = self
+            .read_failed(&model)?
+            .into_iter()
+            .map(|keyed| Operation::pending(keyed.client, keyed.call, keyed.input.input))
+            .collect();
+        let history = self.finish_reading(history);
+        self.check.run(model, self.name, &history, &failed, &self.notes)
     }
 
     /// Checks a history of one or more independent objects, each of which behaves like `model` and
     /// is identified by its key.
-    fn keyed<M: Readable<Input: Clone, Output: Clone> + Clone>(
+    fn check_keyed<M: Readable<Input: Clone, Output: Clone> + Clone>(
         &mut self,
         model: M,
     ) -> Result<Exit> {
-        let (failed, read) = (self.failed(&model)?, self.read_keyed(&model)?);
-        self.check.run(Keyed(model), self.name, &read, &failed, &self.notes)
+        let failed = self.read_failed(&model)?;
+        let history = self.read_keyed(&model)?;
+        self.check.run(Keyed(model), self.name, &history, &failed, &self.notes)
     }
 
-    /// Like [`Input::keyed`], but wraps the model in [`Direct`], whose specialised algorithm can
-    /// often decide a history without a search.
-    fn direct<M: Readable<Input: Clone, Output: Clone> + Clone>(&mut self, model: M) -> Result<Exit>
+    /// Like [`ParsedFile::check_keyed`], but wraps the model in [`Direct`], whose specialised
+    /// algorithm can often decide a history without a search.
+    fn check_direct<M: Readable<Input: Clone, Output: Clone> + Clone>(
+        &mut self,
+        model: M,
+    ) -> Result<Exit>
     where
         Direct<M>: Model<Input = M::Input, Output = M::Output>,
     {
-        let (failed, read) = (self.failed(&model)?, self.read_keyed(&model)?);
-        self.check.run(Keyed(Direct(model)), self.name, &read, &failed, &self.notes)
+        let failed = self.read_failed(&model)?;
+        let history = self.read_keyed(&model)?;
+        self.check.run(Keyed(Direct(model)), self.name, &history, &failed, &self.notes)
     }
 
     /// Checks the history of a lease. The model `lease` expects the tokens 1, 2, 3, while
     /// `lease-with-gaps` allows numbers to be skipped. Without `--model`, we fall back to the
     /// second if the history does not pass the first. With `--model lease`, a history whose only
     /// fault is a gap is reported as the wrong choice of model, not as a violation.
-    fn lease(&mut self) -> Result<Exit> {
-        let read = self.read_keyed(&Lease)?;
+    fn check_lease(&mut self) -> Result<Exit> {
+        let history = self.read_keyed(&Lease)?;
         let with_gaps = Keyed(LeaseWithGaps::new());
-        match self.check.verdict(Keyed(Lease), &read)? {
-            Verdict::Ok => {}
-            _ if self.how.model.is_none() => {
-                return self.check.run(
-                    with_gaps,
-                    ModelName::LeaseWithGaps,
-                    &read,
-                    &[],
-                    &self.notes,
-                );
-            }
-            Verdict::Illegal if self.check.verdict(with_gaps, &read)? == Verdict::Ok => bail!(
+        let verdict = self.check.verdict(Keyed(Lease), &history)?;
+
+        if verdict != Verdict::Ok && self.settings.model.is_none() {
+            return self.check.run(with_gaps, ModelName::LeaseWithGaps, &history, &[], &self.notes);
+        }
+        if verdict == Verdict::Illegal && self.check.verdict(with_gaps, &history)? == Verdict::Ok {
+            bail!(
                 "the tokens have gaps, and those of --model lease are 1, 2, 3; \
                  with --model lease-with-gaps, the history is linearizable"
-            ),
-            _ => {}
+            );
         }
-        self.check.run(Keyed(Lease), self.name, &read, &[], &self.notes)
+        self.check.run(Keyed(Lease), self.name, &history, &[], &self.notes)
     }
 
     /// The lock models identify owners by number, so this replaces each name, such as `"alice"`,
     /// with a number that no client or other owner uses. The legend records the replacements.
     fn number_owners(&mut self) -> Result<&mut Self> {
-        let inside = self.rules::<Lock>()?.keys_inside;
+        let keys_inside = self.rules::<Lock>()?.keys_inside;
         let records = &mut self.records.records;
         let numbers =
-            records.iter().filter_map(|record| without_key(&record.value, inside).as_int());
+            records.iter().filter_map(|record| without_key(&record.value, keys_inside).as_int());
         let used: BTreeSet<i64> =
             numbers.chain(records.iter().map(|record| record.process)).collect();
-        let (mut free, mut known) = (unused_clients(&used), BTreeMap::new());
+        let mut free = unused_clients(&used);
+
+        let mut number_of = BTreeMap::new();
         for record in records {
-            let owner = without_key(&record.value, inside).clone();
+            let owner = without_key(&record.value, keys_inside).clone();
             if owner.as_name().is_none_or(str::is_empty) {
                 continue;
             }
-            let number = *known.entry(owner.clone()).or_insert_with(|| free.next().unwrap_or(0));
-            let replace = |value: &mut Value| match value.as_pair() {
-                Some((key, own)) if inside && *own == owner => {
-                    *value = Value::seq([key.clone(), Value::Int(number)])
-                }
-                _ if *value == owner => *value = Value::Int(number),
-                _ => {}
-            };
-            replace(&mut record.value);
-            if let Outcome::Ok { value, line, .. } = &mut record.outcome {
-                replace(value);
-                let other = without_key(value, inside);
-                if *line != record.line
-                    && std::mem::discriminant(other) == std::mem::discriminant(&owner)
-                    && other.as_name() != Some("")
-                {
-                    let line = record.line.max(*line);
-                    bail!("line {line}: the owner of this answer is {other}; its call has {owner}");
-                }
-            }
+            let number =
+                *number_of.entry(owner.clone()).or_insert_with(|| free.next().unwrap_or(0));
+            replace_owner(record, &owner, number, keys_inside)?;
         }
-        let lines = known.iter().map(|(owner, number)| format!("owner {number} is {owner}"));
-        self.check.legend = lines.take(MOST_OWNERS).collect();
+
+        let lines = number_of.iter().map(|(owner, number)| format!("owner {number} is {owner}"));
+        self.check.legend = lines.take(MAX_LISTED_OWNERS).collect();
         Ok(self)
     }
+}
+
+/// Replaces the name `owner` with `number` in a call and in its answer. Fails if the answer is a
+/// separate event that names somebody else.
+fn replace_owner(record: &mut Record, owner: &Value, number: i64, keys_inside: bool) -> Result<()> {
+    let replace = |value: &mut Value| match value.as_pair() {
+        Some((key, name)) if keys_inside && name == owner => {
+            *value = Value::seq([key.clone(), Value::Int(number)]);
+        }
+        _ if value == owner => *value = Value::Int(number),
+        _ => {}
+    };
+    replace(&mut record.value);
+    let Outcome::Ok { value, line, .. } = &mut record.outcome else { return Ok(()) };
+    replace(value);
+
+    let answer = without_key(value, keys_inside);
+    let is_other_name = discriminant(answer) == discriminant(owner) && answer.as_name() != Some("");
+    if is_other_name && *line != record.line {
+        let line = record.line.max(*line);
+        bail!("line {line}: the owner of this answer is {answer}; its call has {owner}");
+    }
+    Ok(())
 }
 
 /// Rejects a register that `--init` and the file name with different types, such as `:x` and `"x"`.
@@ -295,9 +339,13 @@ fn check_spelling(initial: &BTreeMap<Value, Value>, records: &Records) -> Result
     let spelling = |key: &Value| key.as_name().map_or_else(|| key.to_string(), str::to_owned);
     let steps = records.records.iter().filter_map(|record| record.value.as_seq()).flatten();
     let keys: BTreeSet<&Value> = steps.filter_map(|step| step.as_seq()?.get(1)).collect();
-    let spelled: BTreeMap<String, &Value> = keys.iter().map(|key| (spelling(key), *key)).collect();
+    let by_spelling: BTreeMap<String, &Value> =
+        keys.iter().map(|key| (spelling(key), *key)).collect();
+
     for unused in initial.keys().filter(|key| !keys.contains(key)) {
-        if let Some(key) = spelled.get(&spelling(unused)).filter(|key| !initial.contains_key(key)) {
+        if let Some(key) =
+            by_spelling.get(&spelling(unused)).filter(|key| !initial.contains_key(key))
+        {
             bail!("--init has the register {unused}, and the file has {key}");
         }
     }

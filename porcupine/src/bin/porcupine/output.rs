@@ -1,4 +1,8 @@
 //! Formats the results for a history, as text and as JSON.
+//!
+//! The checker identifies an operation by its index in the history, whereas the user needs its line
+//! in the file. Text from the file passes through [`one_line`] or [`short_line`], which escape
+//! control characters, so that it cannot forge a line of the output.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -18,10 +22,11 @@ use crate::weaker::Weaker;
 pub(crate) struct Summary<'a, I, O> {
     pub(crate) file: &'a Path,
     pub(crate) model: ModelName,
-    pub(crate) read: &'a History<I, O>,
+    pub(crate) history: &'a History<I, O>,
     pub(crate) report: &'a Report,
-    pub(crate) took: Duration,
+    pub(crate) elapsed: Duration,
     pub(crate) explanation: Option<&'a Explanation>,
+    /// The verdicts on weaker guarantees, once they are known for an illegal history.
     pub(crate) weaker: Option<Weaker>,
     pub(crate) notes: &'a Notes,
     /// Lines that map numbers in the output back to names, apart from the numbers of clients.
@@ -45,29 +50,32 @@ pub(crate) fn print(text: &str) -> std::io::Result<()> {
 /// Formats the verdict, the point at which the history fails, and anything in the file that the
 /// check ignored.
 pub(crate) fn verdict<M: Model>(model: &M, summary: &Summary<'_, M::Input, M::Output>) -> String {
-    let Summary { file, read, report, took, .. } = summary;
+    let Summary { file, history, report, elapsed, .. } = summary;
     let file = file.display().to_string();
     let file = one_line(&file);
     let size = format!(
         "{} operations of {}, {:.1} ms",
-        read.operations.len(),
+        history.operations.len(),
         model_name(summary.model),
-        took.as_secs_f64() * 1e3
+        elapsed.as_secs_f64() * 1e3
     );
-    let why = report.limit().map_or(String::new(), |limit| limit.to_string());
+    let reason = report.limit().map_or(String::new(), |limit| limit.to_string());
     let verdict = match report.verdict() {
         Verdict::Ok => "linearizable",
-        Verdict::Unknown => &format!("unknown: {why}"),
+        Verdict::Unknown => &format!("unknown: {reason}"),
         Verdict::Illegal => "NOT linearizable",
     };
     let mut out = format!("{file}: {verdict} ({size})\n");
-    for part in report.partitions() {
-        if let Some(stuck) = part.stuck {
-            let name = short_line(&part.name);
+
+    for partition in report.partitions() {
+        if let Some(stuck) = partition.stuck {
+            let name = short_line(&partition.name);
             let name = if name.is_empty() { String::new() } else { format!("{name}: ") };
-            let _ = writeln!(out, "  {name}no order up to {}", event(model, read, stuck));
+            let _ =
+                writeln!(out, "  {name}no order up to {}", describe_stuck(model, history, stuck));
         }
     }
+
     for (client, name) in summary.notes.clients() {
         let _ = writeln!(out, "  client {client} is {}", short_line(name));
     }
@@ -86,27 +94,35 @@ pub(crate) fn indented(text: &str) -> String {
 }
 
 /// Formats the result for a file whose check was prevented or cut short by a limit.
-pub(crate) fn unknown(file: &Path, limit: Limit, json: bool) -> String {
-    let (file, limit) = (file.display().to_string(), limit.to_string());
-    if json {
-        format!(
-            "{}\n",
-            json!({ "file": file, "verdict": "unknown", "limit": limit, "partitions": [] })
-        )
-    } else {
-        format!("{}: unknown: {limit}\n", one_line(&file))
-    }
+pub(crate) fn unknown_text(file: &Path, limit: Limit) -> String {
+    format!("{}: unknown: {limit}\n", one_line(&file.display().to_string()))
 }
 
-fn event<M: Model>(model: &M, read: &History<M::Input, M::Output>, stuck: Stuck) -> String {
-    let operation = &read.operations[stuck.operation];
+/// Like [`unknown_text`], as one line of JSON.
+pub(crate) fn unknown_json(file: &Path, limit: Limit) -> String {
+    let json = json!({
+        "file": file.display().to_string(),
+        "verdict": "unknown",
+        "limit": limit.to_string(),
+        "partitions": [],
+    });
+    format!("{json}\n")
+}
+
+/// Describes the call or return at which the history stops being linearizable.
+fn describe_stuck<M: Model>(
+    model: &M,
+    history: &History<M::Input, M::Output>,
+    stuck: Stuck,
+) -> String {
+    let operation = &history.operations[stuck.operation];
     format!(
         "the {} at {} of client {}'s {} (line {})",
         if stuck.at_return { "return" } else { "call" },
         stuck.time,
         operation.client,
         short_line(&model.describe_operation(&operation.input, operation.output())),
-        read.lines[stuck.operation],
+        history.lines[stuck.operation],
     )
 }
 
@@ -118,7 +134,7 @@ fn verdict_name(verdict: Verdict) -> &'static str {
     }
 }
 
-fn holds(verdict: Verdict) -> &'static str {
+fn guarantee_status(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Ok => "holds",
         Verdict::Illegal => "violated",
@@ -128,73 +144,87 @@ fn holds(verdict: Verdict) -> &'static str {
 
 /// The results about a history, as one line of JSON.
 pub(crate) fn json<M: Model>(model: &M, summary: &Summary<'_, M::Input, M::Output>) -> String {
-    let Summary { file, read, report, took, .. } = summary;
-    let partition = |part: &PartitionReport| {
-        let stuck = part.stuck.map(|stuck| {
-            let operation = &read.operations[stuck.operation];
-            let text = model.describe_operation(&operation.input, operation.output());
-            json!({
-                "line": read.lines[stuck.operation],
-                "client": operation.client,
-                "time": stuck.time,
-                "at_return": stuck.at_return,
-                "operation": short_line(&text),
-            })
-        });
-        let limit = part.limit.map(|limit| limit.to_string().into());
-        let mut json = json!({
-            "name": part.name,
-            "verdict": verdict_name(part.verdict),
-            "operations": part.operations.len(),
-            "steps": part.steps,
-        });
-        add(&mut json, [("limit", limit), ("stuck", stuck)]);
-        json
-    };
-    let weaker = summary.weaker.map(|weaker| {
-        json!({
-            "sequential": holds(weaker.sequential),
-            "read_your_writes": holds(weaker.read_your_writes),
-            "monotonic_reads": holds(weaker.monotonic_reads),
-        })
-    });
-    let explanation = summary.explanation.map(|found| {
-        json!({
-            "partition": found.partition,
-            "lines": found.operations.iter().map(|at| read.lines[*at]).collect::<Vec<_>>(),
-            "writers": found.writers.iter().map(|at| read.lines[*at]).collect::<Vec<_>>(),
-            "smallest": found.smallest,
-            "text": found.text,
-        })
-    });
-    let kinds = summary.notes.kinds();
-    let not_used: Vec<Value> = kinds
-        .map(|(what, count, line)| json!({ "what": what, "count": count, "line": line }))
+    let Summary { file, history, report, elapsed, .. } = summary;
+    let partitions: Vec<Value> = report
+        .partitions()
+        .iter()
+        .map(|partition| partition_json(model, history, partition))
         .collect();
-    let not_used = (!not_used.is_empty()).then_some(Value::Array(not_used));
+    let time_unit = match history.unit {
+        Unit::Nanoseconds => "ns",
+        Unit::Positions => "positions",
+    };
     let mut json = json!({
         "file": file.display().to_string(),
         "verdict": verdict_name(report.verdict()),
         "model": model_name(summary.model),
-        "operations": read.operations.len(),
-        "milliseconds": took.as_secs_f64() * 1e3,
-        // The unit of the times.
-        "unit": match read.unit {
-            Unit::Nanoseconds => "ns",
-            Unit::Positions => "positions",
-        },
-        "partitions": report.partitions().iter().map(partition).collect::<Vec<_>>(),
+        "operations": history.operations.len(),
+        "milliseconds": elapsed.as_secs_f64() * 1e3,
+        "unit": time_unit,
+        "partitions": partitions,
     });
-    add(&mut json, [("weaker", weaker), ("explanation", explanation), ("not_used", not_used)]);
+
+    if let Some(weaker) = summary.weaker {
+        json["weaker"] = json!({
+            "sequential": guarantee_status(weaker.sequential),
+            "read_your_writes": guarantee_status(weaker.read_your_writes),
+            "monotonic_reads": guarantee_status(weaker.monotonic_reads),
+        });
+    }
+    if let Some(explanation) = summary.explanation {
+        json["explanation"] = explanation_json(explanation, &history.lines);
+    }
+
+    let not_used: Vec<Value> = summary
+        .notes
+        .kinds()
+        .map(|(what, count, line)| json!({ "what": what, "count": count, "line": line }))
+        .collect();
+    if !not_used.is_empty() {
+        json["not_used"] = not_used.into();
+    }
     format!("{json}\n")
 }
 
-fn add<const N: usize>(json: &mut Value, fields: [(&str, Option<Value>); N]) {
-    for (name, value) in fields {
-        if let Some(value) = value {
-            json[name] = value;
-        }
+fn partition_json<M: Model>(
+    model: &M,
+    history: &History<M::Input, M::Output>,
+    partition: &PartitionReport,
+) -> Value {
+    let mut json = json!({
+        "name": partition.name,
+        "verdict": verdict_name(partition.verdict),
+        "operations": partition.operations.len(),
+        "steps": partition.steps,
+    });
+
+    if let Some(limit) = partition.limit {
+        json["limit"] = limit.to_string().into();
     }
+    if let Some(stuck) = partition.stuck {
+        let operation = &history.operations[stuck.operation];
+        let text = model.describe_operation(&operation.input, operation.output());
+        json["stuck"] = json!({
+            "line": history.lines[stuck.operation],
+            "client": operation.client,
+            "time": stuck.time,
+            "at_return": stuck.at_return,
+            "operation": short_line(&text),
+        });
+    }
+    json
+}
+
+fn explanation_json(explanation: &Explanation, lines: &[u32]) -> Value {
+    let lines_of =
+        |entries: &[usize]| entries.iter().map(|entry| lines[*entry]).collect::<Vec<_>>();
+    json!({
+        "partition": explanation.partition,
+        "lines": lines_of(&explanation.operations),
+        "writers": lines_of(&explanation.writers),
+        "smallest": explanation.smallest,
+        "text": explanation.text,
+    })
 }
 
 /// The error for a file that cannot be checked, as one line of JSON.

@@ -11,41 +11,49 @@ use anyhow::{Context, Result, bail};
 use indicatif::{HumanDuration, ProgressBar, ProgressState, ProgressStyle};
 use porcupine::formats::unpack;
 
+/// How often the progress of a check is redrawn.
+const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
+const READ_BUFFER_BYTES: usize = 1 << 16;
+
 /// A progress line on the terminal, if there is one. It appears only if the work takes long enough.
-pub(crate) struct Progress(ProgressBar);
+pub(crate) struct Progress {
+    bar: ProgressBar,
+}
 
 impl Progress {
+    /// Starts a line that shows how much of `file` has been read.
     pub(crate) fn new(file: &Path) -> Progress {
         let size = std::fs::metadata(file).map_or(0, |data| data.len());
         let bar = ProgressBar::new(size).with_message(format!("reading {}", file.display()));
         if let Ok(style) = ProgressStyle::with_template("{msg} {bytes}/{total_bytes} {wide_bar}") {
             bar.set_style(style);
         }
-        Progress(bar)
+        Progress { bar }
     }
 
     /// Shows the progress of a check of `operations` operations.
-    pub(crate) fn checking(&self, operations: usize, check: &Arc<porcupine::Progress>) {
+    pub(crate) fn begin_check(&self, operations: usize, check: &Arc<porcupine::Progress>) {
         let check = check.clone();
         let show = move |state: &ProgressState, out: &mut dyn Write| {
             // If the terminal is gone, there is no way to report it.
             let _ = out.write_str(&describe_progress(&check, state.elapsed()));
         };
-        if let Ok(style) = ProgressStyle::with_template("{spinner} {msg}, {far}") {
-            self.0.set_style(style.with_key("far", show));
+        if let Ok(style) = ProgressStyle::with_template("{spinner} {msg}, {estimate}") {
+            self.bar.set_style(style.with_key("estimate", show));
         }
-        self.0.reset_elapsed();
-        self.0.set_message(format!("checking {operations} operations"));
-        self.0.enable_steady_tick(Duration::from_millis(200));
+
+        self.bar.reset_elapsed();
+        self.bar.set_message(format!("checking {operations} operations"));
+        self.bar.enable_steady_tick(REDRAW_INTERVAL);
     }
 
     /// Returns another handle to the progress line, with which it can be cleared.
     pub(crate) fn bar(&self) -> ProgressBar {
-        self.0.clone()
+        self.bar.clone()
     }
 
-    pub(crate) fn done(&self) {
-        self.0.finish_and_clear();
+    pub(crate) fn clear(&self) {
+        self.bar.finish_and_clear();
     }
 }
 
@@ -60,7 +68,7 @@ fn describe_progress(check: &porcupine::Progress, elapsed: Duration) -> String {
 
 impl Drop for Progress {
     fn drop(&mut self) {
-        self.done();
+        self.clear();
     }
 }
 
@@ -71,12 +79,12 @@ pub(crate) fn open(file: &Path, progress: &Progress) -> Result<Box<dyn BufRead>>
     } else {
         Box::new(File::open(file).context("cannot open it")?)
     };
-    let bytes = BufReader::with_capacity(1 << 16, progress.0.wrap_read(bytes));
+    let bytes = BufReader::with_capacity(READ_BUFFER_BYTES, progress.bar.wrap_read(bytes));
     unpack(bytes).context("cannot read it")
 }
 
 /// The files that may contain the history in a test's directory. The first one that exists is read.
-const IN_FOLDER: [&str; 5] =
+const HISTORY_FILE_NAMES: [&str; 5] =
     ["history.edn", "history.edn.gz", "history.txt", "history.txt.gz", "jepsen.log"];
 
 /// The file to read. For a run directory of Jepsen or Maelstrom, this is the history file inside
@@ -85,8 +93,8 @@ pub(crate) fn history_file(file: &Path) -> Result<PathBuf> {
     if !file.is_dir() {
         return Ok(file.to_owned());
     }
-    match IN_FOLDER.iter().map(|name| file.join(name)).find(|path| path.is_file()) {
+    match HISTORY_FILE_NAMES.iter().map(|name| file.join(name)).find(|path| path.is_file()) {
         Some(path) => Ok(path),
-        None => bail!("the folder has none of {}", IN_FOLDER.join(", ")),
+        None => bail!("the folder has none of {}", HISTORY_FILE_NAMES.join(", ")),
     }
 }

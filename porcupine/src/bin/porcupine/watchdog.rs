@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use indicatif::ProgressBar;
 use porcupine::Limit;
 
-use crate::arguments::Wanted;
+use crate::arguments::CheckArgs;
 use crate::exit::Exit;
 use crate::output;
 
@@ -32,16 +32,20 @@ const TIME_TO_STOP: Duration = Duration::from_secs(1);
 
 /// The limits of the command, and its results so far.
 #[derive(Clone)]
-pub(crate) struct Watch {
+pub(crate) struct Watchdog {
     deadline: Option<Instant>,
     state: Arc<Mutex<State>>,
 }
 
+/// What the watchdog needs in order to end the program. Results are printed under its lock, so the
+/// program never exits in the middle of one.
 struct State {
     /// The files without a final result, with the current one last.
-    left: Vec<PathBuf>,
+    unfinished: Vec<PathBuf>,
     phase: Phase,
+    /// The most severe exit status among the finished files.
     worst: Exit,
+    /// Whether results are printed as JSON.
     json: bool,
     bar: Option<ProgressBar>,
 }
@@ -58,30 +62,32 @@ enum Phase {
     },
 }
 
-impl Watch {
+impl Watchdog {
     /// Starts the clock, and also the watchdog thread if there is a limit.
-    pub(crate) fn start(wanted: &Wanted) -> Watch {
-        let deadline = wanted.how.timeout.and_then(|timeout| Instant::now().checked_add(timeout));
-        let left = wanted.files.iter().rev().cloned().collect();
+    pub(crate) fn start(args: &CheckArgs) -> Watchdog {
+        let deadline =
+            args.settings.timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+        let unfinished = args.files.iter().rev().cloned().collect();
         let state = State {
-            left,
+            unfinished,
             phase: Phase::Reading,
             worst: Exit::Passed,
-            json: wanted.json,
+            json: args.json,
             bar: None,
         };
-        let watch = Watch { deadline, state: Arc::new(Mutex::new(state)) };
+        let watchdog = Watchdog { deadline, state: Arc::new(Mutex::new(state)) };
+
         // The memory that the program uses at startup does not count towards the limit.
-        let most = wanted.how.memory.map(|memory| memory.saturating_add(memory_in_use()));
-        if deadline.is_some() || most.is_some() {
-            let watch = watch.clone();
-            std::thread::spawn(move || watch.enforce(most));
+        let max_memory = args.settings.memory.map(|memory| memory.saturating_add(memory_in_use()));
+        if deadline.is_some() || max_memory.is_some() {
+            let watchdog = watchdog.clone();
+            std::thread::spawn(move || watchdog.enforce(max_memory));
         }
-        watch
+        watchdog
     }
 
     /// Whether a check must stop.
-    pub(crate) fn is_over(&self) -> bool {
+    pub(crate) fn should_stop(&self) -> bool {
         INTERRUPTED.load(Ordering::Relaxed) || self.is_late_by(Duration::ZERO)
     }
 
@@ -94,7 +100,7 @@ impl Watch {
     }
 
     /// Remembers the progress line, which must be cleared before the program exits.
-    pub(crate) fn show(&self, bar: ProgressBar) {
+    pub(crate) fn set_progress_bar(&self, bar: ProgressBar) {
         self.state().bar = Some(bar);
     }
 
@@ -117,8 +123,9 @@ impl Watch {
         // A failure to print can be ignored: the text only repeats an error that already sets the
         // exit status.
         let _ = output::print(text);
-        state.left.pop();
-        (state.phase, state.worst) = (Phase::Reading, state.worst.max(exit));
+        state.unfinished.pop();
+        state.phase = Phase::Reading;
+        state.worst = state.worst.max(exit);
     }
 
     /// The exit status for the files that are finished.
@@ -126,16 +133,21 @@ impl Watch {
         self.state().worst
     }
 
-    fn enforce(&self, most_memory: Option<usize>) {
+    /// The body of the watchdog thread, which polls until all files are finished.
+    fn enforce(&self, max_memory: Option<usize>) {
         loop {
             std::thread::sleep(POLL_INTERVAL);
-            let is_too_large = most_memory.is_some_and(|most| memory_in_use() > most);
+            let is_too_large = max_memory.is_some_and(|max_memory| memory_in_use() > max_memory);
             let mut state = self.state();
-            let time_to_stop =
-                if let Phase::Reading = state.phase { Duration::ZERO } else { TIME_TO_STOP };
-            if state.left.is_empty() {
+            if state.unfinished.is_empty() {
                 return;
-            } else if is_too_large {
+            }
+
+            let time_to_stop = match state.phase {
+                Phase::Reading => Duration::ZERO,
+                Phase::Checking | Phase::Known { .. } => TIME_TO_STOP,
+            };
+            if is_too_large {
                 state.end_program(Limit::Memory);
             } else if self.is_late_by(time_to_stop) {
                 state.end_program(Limit::Stopped);
@@ -147,17 +159,24 @@ impl Watch {
 impl State {
     /// Exits the program, and reports every file without a verdict as unknown.
     fn end_program(&mut self, limit: Limit) -> ! {
-        self.bar.iter().for_each(ProgressBar::finish_and_clear);
+        if let Some(bar) = &self.bar {
+            bar.finish_and_clear();
+        }
+
         let mut text = String::new();
         if let Phase::Known { exit, unprinted } = &self.phase {
-            let file = self.left.pop().unwrap_or_default().display().to_string();
+            let file = self.unfinished.pop().unwrap_or_default().display().to_string();
             eprintln!("{}: only the verdict is complete: {limit}", porcupine::one_line(&file));
-            (text, self.worst) = (unprinted.clone(), self.worst.max(*exit));
+            text += unprinted;
+            self.worst = self.worst.max(*exit);
         }
-        for file in self.left.iter().rev() {
-            text += &output::unknown(file, limit, self.json);
+
+        let format_unknown = if self.json { output::unknown_json } else { output::unknown_text };
+        for file in self.unfinished.iter().rev() {
+            text += &format_unknown(file, limit);
             self.worst = self.worst.max(Exit::Inconclusive);
         }
+
         // If printing fails, only the exit status is left to report the result.
         let _ = output::print(&text);
         std::process::exit(self.worst.code().into())

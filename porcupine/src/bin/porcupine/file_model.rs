@@ -10,24 +10,24 @@ use porcupine::{Model, Outlook, Partition, Step, Written};
 ///
 /// It can also measure the bytes that it copies. Each step copies a state, so the number of steps
 /// alone does not reflect the work.
-pub(crate) struct AsRead<'a, M> {
+pub(crate) struct FileModel<'a, M> {
     model: M,
     /// The total size of the states that steps have created, in bytes, if it is being measured.
-    copied: Option<&'a AtomicUsize>,
+    copied_bytes: Option<&'a AtomicUsize>,
 }
 
-impl<M: Model + Clone> AsRead<'_, M> {
+impl<M: Model + Clone> FileModel<'_, M> {
     pub(crate) fn new(model: M) -> Self {
-        AsRead { model, copied: None }
+        FileModel { model, copied_bytes: None }
     }
 
-    /// The same model, which adds the size of each new state to `copied`.
-    pub(crate) fn counting<'a>(&self, copied: &'a AtomicUsize) -> AsRead<'a, M> {
-        AsRead { model: self.model.clone(), copied: Some(copied) }
+    /// The same model, which adds the size of each new state to `copied_bytes`.
+    pub(crate) fn counting<'a>(&self, copied_bytes: &'a AtomicUsize) -> FileModel<'a, M> {
+        FileModel { model: self.model.clone(), copied_bytes: Some(copied_bytes) }
     }
 }
 
-impl<M: Model> Model for AsRead<'_, M> {
+impl<M: Model> Model for FileModel<'_, M> {
     type State = M::State;
     type Input = M::Input;
     type Output = M::Output;
@@ -43,15 +43,19 @@ impl<M: Model> Model for AsRead<'_, M> {
         output: Option<&M::Output>,
     ) -> Step<M::State> {
         let step = self.model.step(state, input, output);
-        if let (Some(copied), Step::To(after)) = (self.copied, &step) {
-            copied.fetch_add(self.model.state_bytes(after), Ordering::Relaxed);
+        if let (Some(copied_bytes), Step::To(after)) = (self.copied_bytes, &step) {
+            copied_bytes.fetch_add(self.model.state_bytes(after), Ordering::Relaxed);
         }
         step
     }
 
     fn informed(&self, history: &[porcupine::Operation<M::Input, M::Output>]) -> Option<Self> {
-        self.model.informed(history).map(|model| AsRead { model, copied: self.copied })
+        self.model
+            .informed(history)
+            .map(|model| FileModel { model, copied_bytes: self.copied_bytes })
     }
+
+    // The remaining methods only forward to the wrapped model.
 
     fn init(&self) -> M::State {
         self.model.init()
