@@ -1,32 +1,40 @@
 //! Histories of many families must get the right verdict within few steps.
+//!
+//! The generators in `families` simulate a correct object. If the [`Shape`] says `violated`, they
+//! then falsify an answer, or return `None` if they find no suitable one.
 
 use porcupine::models::{AppendKv, Queue, Register, Set};
 use porcupine::{Budget, Model, Operation, Options, Verdict, check_operations};
 
 use crate::families::{Sets, Shape, Writes, append, queue, register, set};
 
+const OPERATIONS: usize = 2000;
+const STEPS_PER_OPERATION: u64 = 2000;
+
 /// The number of histories, and of those without a verdict.
 #[derive(Default)]
-struct Count {
-    all: usize,
+struct Tally {
+    total: usize,
     unknown: usize,
 }
 
-/// The verdict must be right if it comes within two thousand steps for each operation.
-fn answered<M: Model>(
-    count: &mut Count,
+/// Checks and counts a history. If there is a verdict within the budget, it must be right.
+fn check_and_count<M: Model>(
+    tally: &mut Tally,
     model: &M,
     shape: &Shape,
     history: Option<Vec<Operation<M::Input, M::Output>>>,
 ) {
     let Some(history) = history else { return };
-    let budget = Budget { steps: Some(4_000_000), ..Budget::default() };
+    let steps = STEPS_PER_OPERATION * OPERATIONS as u64;
+    let budget = Budget { steps: Some(steps), ..Budget::default() };
     let options = Options { budget, ..Options::default() };
     let verdict = check_operations(model, &history, &options).unwrap().verdict();
+
     let expected = if shape.violated { Verdict::Illegal } else { Verdict::Ok };
-    count.all += 1;
+    tally.total += 1;
     if verdict == Verdict::Unknown {
-        count.unknown += 1;
+        tally.unknown += 1;
     } else {
         assert_eq!(verdict, expected, "{shape:?}");
     }
@@ -35,31 +43,37 @@ fn answered<M: Model>(
 #[test]
 #[ignore = "endurance"]
 fn nineteen_of_twenty_are_answered_in_few_steps() {
-    let mut count = Count::default();
+    let mut tally = Tally::default();
     for (clients, crashed) in [(5, 0.0), (5, 0.2), (20, 0.05), (100, 0.0), (100, 0.2)] {
         for (violated, seed) in [(false, 1), (false, 2), (true, 1), (true, 2)] {
-            let shape = Shape { clients, operations: 2000, crashed, violated, seed };
-            answered(&mut count, &Queue::new(), &shape, queue(&shape));
+            let shape = Shape { clients, operations: OPERATIONS, crashed, violated, seed };
+            check_and_count(&mut tally, &Queue::new(), &shape, queue(&shape));
             for sets in [Sets::Values, Sets::Growing, Sets::Changing] {
-                answered(&mut count, &Set::new(), &shape, set(&shape, sets));
+                check_and_count(&mut tally, &Set::new(), &shape, set(&shape, sets));
             }
             for writes in [Writes::Distinct, Writes::Chained] {
-                answered(&mut count, &Register::new(), &shape, register(&shape, writes));
+                check_and_count(&mut tally, &Register::new(), &shape, register(&shape, writes));
             }
-            answered(&mut count, &AppendKv::new(), &shape, append(&shape, true));
-            answered(&mut count, &AppendKv::new(), &shape, append(&shape, false));
+            for has_many_gets in [true, false] {
+                check_and_count(
+                    &mut tally,
+                    &AppendKv::new(),
+                    &shape,
+                    append(&shape, has_many_gets),
+                );
+            }
         }
     }
-    assert!(count.unknown * 20 <= count.all, "{} of {} unknown", count.unknown, count.all);
+    assert!(tally.unknown * 20 <= tally.total, "{} of {} unknown", tally.unknown, tally.total);
 }
 
 /// Few values are written again and again, so only a search can decide.
 #[test]
 fn a_register_with_few_values_is_answered() {
-    let mut count = Count::default();
+    let mut tally = Tally::default();
     for (clients, seed) in [(5, 1), (5, 2), (20, 1)] {
-        let shape = Shape { clients, operations: 2000, crashed: 0.0, violated: false, seed };
-        answered(&mut count, &Register::new(), &shape, register(&shape, Writes::Few));
+        let shape = Shape { clients, operations: OPERATIONS, crashed: 0.0, violated: false, seed };
+        check_and_count(&mut tally, &Register::new(), &shape, register(&shape, Writes::Few));
     }
-    assert_eq!(count.unknown, 0, "of {}", count.all);
+    assert_eq!(tally.unknown, 0, "of {}", tally.total);
 }

@@ -10,6 +10,7 @@ mod malformed;
 mod many_open;
 mod more_models;
 mod nondeterministic;
+mod objects;
 mod online;
 mod progress;
 mod properties;

@@ -1,86 +1,73 @@
 //! The online check, event by event, must reach the same verdict as the check of the whole history.
+//!
+//! The methods of [`Online`] take a client, the id of a call, and then its input or output.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::fmt::Debug;
+use std::ops::Range;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use porcupine::models::queue::{self, Queue};
 use porcupine::models::register::{self, Register};
 use porcupine::models::versioned_kv::{self, VersionedKv};
 use porcupine::{
-    Event, EventKind, HistoryError, Model, Online, Operation, Options, Recorder, Step, Verdict,
-    check_operations, operations_from_events,
+    Client, Event, EventKind, Heard, HistoryError, Model, Online, Operation, Options, Recorder,
+    Step, Verdict, check_operations, operations_from_events,
 };
 use rand::RngExt;
 
-use crate::random::{History, Rng, history, rng};
-use crate::reference::cases;
+use crate::objects::{queue_answer, register_answer};
+use crate::random::{Generator, History, Rng, cases, rng};
 
 /// The calls and returns of a history, in order. At equal times, calls come first, but never before
 /// the last return of the same client.
-fn events<I: Clone, O: Clone>(history: &[Operation<I, O>]) -> Vec<Event<I, O>> {
-    let mut order: Vec<usize> = (0..history.len()).collect();
-    order.sort_by_key(|at| (history[*at].call, history[*at].return_time().unwrap_or(u64::MAX)));
+fn to_events<I: Clone, O: Clone>(history: &[Operation<I, O>]) -> Vec<Event<I, O>> {
+    let end = |entry: &usize| history[*entry].return_time().unwrap_or(u64::MAX);
+    let return_event = |entry: usize| {
+        let kind = EventKind::Return(history[entry].output()?.clone());
+        Some(Event { client: history[entry].client, id: entry as u64, kind })
+    };
+    let mut by_call: Vec<usize> = (0..history.len()).collect();
+    by_call.sort_by_key(|entry| (history[*entry].call, end(entry)));
+
     let mut open: Vec<usize> = Vec::new();
     let mut events = Vec::new();
-    let end = |at: usize| history[at].return_time().unwrap_or(u64::MAX);
-    let give_back = |events: &mut Vec<Event<I, O>>, at: usize| {
-        if let Some(output) = history[at].output() {
-            let kind = EventKind::Return(output.clone());
-            events.push(Event { client: history[at].client, id: at as u64, kind });
-        }
-    };
-    for at in order {
-        let (client, call) = (history[at].client, history[at].call);
-        open.sort_by_key(|at| end(*at));
-        let (done, rest): (Vec<usize>, Vec<usize>) =
-            open.into_iter().partition(|at| end(*at) < call || (history[*at].client == client));
-        for at in done {
-            give_back(&mut events, at);
-        }
-        open = rest;
-        let kind = EventKind::Call(history[at].input.clone());
-        events.push(Event { client, id: at as u64, kind });
-        open.push(at);
+    for entry in by_call {
+        let Operation { client, call, ref input, .. } = history[entry];
+        let ended =
+            open.extract_if(.., |other| end(other) < call || history[*other].client == client);
+        events.extend(ended.filter_map(return_event));
+
+        events.push(Event { client, id: entry as u64, kind: EventKind::Call(input.clone()) });
+        open.push(entry);
+        open.sort_by_key(end);
     }
-    open.sort_by_key(|at| end(*at));
-    for at in open {
-        give_back(&mut events, at);
-    }
+    events.extend(open.into_iter().filter_map(return_event));
     events
 }
 
-fn compare<M: Model + Clone>(model: &M, mut make: impl FnMut(&mut Rng, usize) -> History<M>)
+/// The length of the histories that are compared as they are.
+const SHORT_HISTORY: usize = 8;
+/// The length of those in which calls fail, so that enough answers remain.
+const LONG_HISTORY: usize = 14;
+
+/// Compares the two checkers on many histories. `generate` gets the maximum number of operations.
+fn compare_with_offline<M>(model: &M, mut generate: impl FnMut(&mut Rng, usize) -> History<M>)
 where
-    M::Input: Clone,
-    M::Output: Clone,
+    M: Model<Input: Clone, Output: Clone> + Clone,
 {
     let mut illegal = 0;
     for seed in 0..cases() / 4 {
-        let longer = events(&make(&mut rng(seed), 14));
-        compare_with_failed_calls(model.clone(), &longer, seed);
-        compare_with_failed_calls(Ported(model.clone()), &longer, seed);
+        let events = to_events(&generate(&mut rng(seed), LONG_HISTORY));
+        compare_with_failed_calls(model.clone(), &events, seed);
+        compare_with_failed_calls(Ported(model.clone()), &events, seed);
 
-        let events = events(&make(&mut rng(seed), 8));
-        let whole = operations_from_events(events.clone()).unwrap();
-        let expected = check_operations(model, &whole, &Options::default()).unwrap().verdict();
-        let mut online = Online::new(model.clone());
-        let mut last = Verdict::Ok;
-        for (at, event) in events.iter().enumerate() {
-            last = online.event(event.clone()).unwrap();
-            if last == Verdict::Illegal {
-                // The verdict is already certain, whatever follows these events.
-                let so_far = operations_from_events(events[..=at].to_vec()).unwrap();
-                let report = check_operations(model, &so_far, &Options::default()).unwrap();
-                assert_eq!(report.verdict(), Verdict::Illegal, "seed {seed}: {so_far:#?}");
-                break;
-            }
-        }
-        let verdict = if last == Verdict::Illegal { last } else { online.finish() };
-        assert_eq!(verdict, expected, "seed {seed}: {events:#?}");
-        illegal += u64::from(verdict == Verdict::Illegal);
+        let events = to_events(&generate(&mut rng(seed), SHORT_HISTORY));
+        let expected = offline_verdict(model, &events);
+        assert_eq!(online_verdict(model, &events, seed), expected, "seed {seed}: {events:#?}");
+        illegal += u64::from(expected == Verdict::Illegal);
 
-        // With a small window, there may be no false violations.
+        // A small window may hide a violation, but must not cause a false one.
         let mut narrow = Online::new(model.clone()).with_window(2);
         for event in events.clone() {
             narrow.event(event).unwrap();
@@ -89,7 +76,37 @@ where
             assert_eq!(expected, Verdict::Illegal, "seed {seed}, narrow: {events:#?}");
         }
     }
+
+    // The comparison proves little unless a tenth of the histories are illegal.
     assert!(illegal > cases() / 40, "{illegal} illegal");
+}
+
+fn offline_verdict<M: Model<Input: Clone, Output: Clone>>(
+    model: &M,
+    events: &[Event<M::Input, M::Output>],
+) -> Verdict {
+    let history = operations_from_events(events.to_vec()).unwrap();
+    check_operations(model, &history, &Options::default()).unwrap().verdict()
+}
+
+/// Runs the online check. If it reports a violation early, the events up to there must prove it.
+fn online_verdict<M>(model: &M, events: &[Event<M::Input, M::Output>], seed: u64) -> Verdict
+where
+    M: Model<Input: Clone, Output: Clone> + Clone,
+{
+    let mut online = Online::new(model.clone());
+    for (position, event) in events.iter().enumerate() {
+        if online.event(event.clone()).unwrap() == Verdict::Illegal {
+            let prefix = &events[..=position];
+            assert_eq!(
+                offline_verdict(model, prefix),
+                Verdict::Illegal,
+                "seed {seed}: {prefix:#?}"
+            );
+            return Verdict::Illegal;
+        }
+    }
+    online.finish()
 }
 
 /// Compares the two checkers after turning some returns into timeouts, and a few into calls that
@@ -104,6 +121,7 @@ fn compare_with_failed_calls<M: Model + Clone>(
 {
     let mut rng = rng(!seed);
     let mut online = Online::new(model.clone());
+
     // For the main checker, each operation has a client of its own, which may stay pending.
     let mut operations = BTreeMap::new();
     for (time, Event { client, id, kind }) in (0..).zip(events.iter().cloned()) {
@@ -172,23 +190,19 @@ impl<M: Model> Model for Ported<M> {
 fn registers_agree() {
     use register::{Input, Output};
     let model = Register::new();
-    compare(&model, |rng, length| {
-        history(
-            &model,
-            rng,
-            length,
-            &mut |rng| match rng.random_range(0..3) {
+    compare_with_offline(&model, |rng, length| {
+        Generator {
+            model: &model,
+            max_operations: length,
+            input: &mut |rng| match rng.random_range(0..3) {
                 0 => Input::Read,
                 1 => Input::Cas(rng.random_range(0..3), rng.random_range(0..3)),
                 _ => Input::Write(rng.random_range(0..3)),
             },
-            &mut |state, input, _| match input {
-                Input::Read => Output::Value(*state),
-                Input::Cas(old, _) if state.as_ref() != Some(old) => Output::Differs,
-                Input::Write(_) | Input::Cas(..) => Output::Done,
-            },
-            &mut |_, rng| Output::Value(Some(rng.random_range(0..3))),
-        )
+            answer: &mut |state, input, _| register_answer(state, input),
+            corrupt_answer: &mut |_, rng| Output::Value(Some(rng.random_range(0..3))),
+        }
+        .generate(rng)
     });
 }
 
@@ -196,37 +210,32 @@ fn registers_agree() {
 fn queues_agree() {
     use queue::{Input, Output};
     let model = Queue::new();
-    compare(&model, |rng, length| {
-        history(
-            &model,
-            rng,
-            length,
-            &mut |rng| match rng.random_range(0..2) {
+    compare_with_offline(&model, |rng, length| {
+        Generator {
+            model: &model,
+            max_operations: length,
+            input: &mut |rng| match rng.random_range(0..2) {
                 0 => Input::Enqueue(rng.random_range(0..3)),
                 _ => Input::Dequeue,
             },
-            &mut |state, input, _| match (input, state.front()) {
-                (Input::Enqueue(_), _) => Output::Done,
-                (Input::Dequeue, Some(value)) => Output::Value(*value),
-                (Input::Dequeue, None) => Output::Empty,
-            },
-            &mut |input, rng| match input {
+            answer: &mut |state, input, _| queue_answer(state, input),
+            corrupt_answer: &mut |input, rng| match input {
                 Input::Dequeue => Output::Value(rng.random_range(0..3)),
                 Input::Enqueue(_) => Output::Done,
             },
-        )
+        }
+        .generate(rng)
     });
 }
 
 #[test]
 fn stores_agree() {
     use versioned_kv::{Input, Output};
-    compare(&VersionedKv, |rng, length| {
-        history(
-            &VersionedKv,
-            rng,
-            length,
-            &mut |rng| {
+    compare_with_offline(&VersionedKv, |rng, length| {
+        Generator {
+            model: &VersionedKv,
+            max_operations: length,
+            input: &mut |rng| {
                 let key = ["a", "b"][rng.random_range(0..2)];
                 match rng.random_range(0..3) {
                     0 => Input::get(key),
@@ -235,23 +244,20 @@ fn stores_agree() {
                     }
                 }
             },
-            &mut |state, input, rng| match input {
+            answer: &mut |state, input, rng| match input {
                 Input::Get { .. } if state.version == 0 => Output::NoKey,
                 Input::Get { .. } => Output::value(&state.value, state.version),
                 Input::Put { .. } if rng.random_bool(0.2) => Output::Maybe,
                 Input::Put { version, .. } if *version == state.version => Output::Done,
                 Input::Put { .. } => Output::Version,
             },
-            &mut |input, rng| match input {
+            corrupt_answer: &mut |input, rng| match input {
                 Input::Get { .. } => Output::value("x", rng.random_range(0..4)),
                 Input::Put { .. } => Output::Version,
             },
-        )
+        }
+        .generate(rng)
     });
-}
-
-fn fail<T: Debug>(result: Result<T, HistoryError>) -> HistoryError {
-    result.expect_err("it does not fit")
 }
 
 #[test]
@@ -259,13 +265,13 @@ fn events_that_do_not_fit_are_named() {
     use register::{Input, Output};
     let mut online = Online::new(Register::new());
     online.call(1, 7, Input::Write(1)).unwrap();
-    let error = fail(online.call(2, 7, Input::Read));
+    let error = online.call(2, 7, Input::Read).unwrap_err();
     assert_eq!(error, HistoryError::DuplicateId { entry: 1, id: 7 });
-    let error = fail(online.call(1, 8, Input::Read));
+    let error = online.call(1, 8, Input::Read).unwrap_err();
     assert_eq!(error, HistoryError::Overlap { entry: 2, earlier: 0, client: 1 });
-    let error = fail(online.returned(1, 9, Output::Done));
+    let error = online.returned(1, 9, Output::Done).unwrap_err();
     assert_eq!(error, HistoryError::UnmatchedReturn { entry: 3, id: 9 });
-    let error = fail(online.returned(2, 7, Output::Done));
+    let error = online.returned(2, 7, Output::Done).unwrap_err();
     assert_eq!(error, HistoryError::OtherClient { entry: 4, client: 2, caller: 1 });
     assert_eq!(online.returned(1, 7, Output::Done).unwrap(), Verdict::Ok);
 }
@@ -368,7 +374,7 @@ fn an_event_does_not_cost_more_with_many_keys() {
     assert!((0..3).any(|_| time_with(PUTS) < 8 * time_with(10)));
 }
 
-/// A million operations. The check keeps only the open ones in memory.
+/// Of 300,000 operations, the check keeps only the three open ones in memory.
 #[test]
 fn memory_does_not_grow_with_the_history() {
     use register::{Input, Output};
@@ -413,12 +419,51 @@ fn a_window_bounds_what_waits() {
         online.returned(2, id, Output::Done).unwrap();
         assert!(online.size() < 200, "{}", online.size());
     }
+
     // The operation has counted as pending since then, so its return adds no information.
     online.returned(1, 0, Output::Done).unwrap();
     assert_eq!(online.finish(), Verdict::Ok);
 }
 
-/// Threads, a recorder, and the check beside it: a register that forgets is found while it runs.
+/// Passes what a recorder has heard to an online check.
+fn forward(online: &mut Online<Register>, heard: Heard<'_, register::Input, register::Output>) {
+    let result = match heard {
+        Heard::Event(Event { client, id, kind }) => match kind {
+            EventKind::Call(input) => online.call(client, id, input.clone()),
+            EventKind::Return(output) => online.returned(client, id, output.clone()),
+        },
+        Heard::Unknown { client, id } => online.unknown(client, id),
+        Heard::DidNotHappen { client, id } => online.did_not_happen(client, id),
+    };
+    result.unwrap();
+}
+
+/// Uses a correct register with every kind of outcome. Each value adds two operations to the
+/// history.
+fn run_client(
+    mut client: Client<register::Input, register::Output>,
+    object: &AtomicI64,
+    values: Range<i64>,
+) {
+    use register::{Input, Output};
+    for value in values {
+        let write = client.call(Input::Write(value));
+        object.store(value, Ordering::SeqCst);
+        let times_out = value % 10 == 8;
+        if times_out {
+            write.unknown();
+        } else {
+            write.returned(Output::Done);
+        }
+
+        let read = client.call(Input::Read);
+        read.returned(Output::Value(Some(object.load(Ordering::SeqCst))));
+
+        client.call(Input::Write(-1)).did_not_happen();
+    }
+}
+
+/// A check that listens to a recorder finds a violation while the test is still running.
 #[test]
 #[expect(
     clippy::disallowed_types,
@@ -426,63 +471,41 @@ fn a_window_bounds_what_waits() {
     reason = "a recorder is for real threads"
 )]
 fn a_recorder_feeds_the_check() {
-    use porcupine::Heard;
     use register::{Input, Output};
     use std::sync::{Arc, Mutex};
+    const THREADS: i64 = 4;
+    const ROUNDS: i64 = 200;
 
-    for forgets in [false, true] {
-        let recorder: Recorder<Input, Output> = Recorder::new();
-        let online = Arc::new(Mutex::new(Online::new(Register::starting_at(0))));
-        let check = online.clone();
-        recorder.listen(move |heard| {
-            let mut online = check.lock().unwrap();
-            let fits = match heard {
-                Heard::Event(Event { client, id, kind: EventKind::Call(input) }) => {
-                    online.call(client, id, input.clone())
-                }
-                Heard::Event(Event { client, id, kind: EventKind::Return(output) }) => {
-                    online.returned(client, id, output.clone())
-                }
-                Heard::Unknown { client, id } => online.unknown(client, id),
-                Heard::DidNotHappen { client, id } => online.did_not_happen(client, id),
-            };
-            fits.unwrap();
-        });
-        let object = Arc::new(Mutex::new(0i64));
-        let threads: Vec<_> = (1..=4)
-            .map(|number| {
-                let (mut client, object) = (recorder.client(), object.clone());
-                std::thread::spawn(move || {
-                    for round in 0..200 {
-                        let value = number * 1_000 + round;
-                        let call = client.call(Input::Write(value));
-                        *object.lock().unwrap() = value;
-                        match round % 10 {
-                            8 => call.unknown(),
-                            _ => call.returned(Output::Done),
-                        }
-                        let call = client.call(Input::Read);
-                        let seen = *object.lock().unwrap();
-                        call.returned(Output::Value(Some(seen)));
-                        let call = client.call(Input::Write(-1));
-                        call.did_not_happen();
-                    }
-                })
-            })
-            .collect();
-        for thread in threads {
-            thread.join().unwrap();
-        }
-        if forgets {
-            let mut client = recorder.client();
-            client.call(Input::Write(5)).returned(Output::Done);
-            client.call(Input::Read).returned(Output::Value(Some(6)));
-        }
-        let expected = if forgets { Verdict::Illegal } else { Verdict::Ok };
+    let model = Register::starting_at(0);
+    let online = Arc::new(Mutex::new(Online::new(model)));
+    let recorder = Recorder::new();
+    recorder.listen({
+        let online = Arc::clone(&online);
+        move |heard| forward(&mut online.lock().unwrap(), heard)
+    });
+    let assert_both_checks_say = |expected| {
         assert_eq!(online.lock().unwrap().verdict(), expected);
-        let history = recorder.history();
-        assert_eq!(history.len(), 4 * 400 + if forgets { 2 } else { 0 });
-        let report = check_operations(&Register::starting_at(0), &history, &Options::default());
+        let report = check_operations(&model, &recorder.history(), &Options::default());
         assert_eq!(report.unwrap().verdict(), expected);
-    }
+    };
+
+    // Each thread writes values of its own.
+    let object = &AtomicI64::new(0);
+    std::thread::scope(|scope| {
+        for thread in 1..=THREADS {
+            let client = recorder.client();
+            let first_value = thread * 1_000;
+            scope.spawn(move || run_client(client, object, first_value..first_value + ROUNDS));
+        }
+    });
+    let recorded = (2 * THREADS * ROUNDS) as usize;
+    assert_eq!(recorder.history().len(), recorded);
+    assert_both_checks_say(Verdict::Ok);
+
+    // Another client reads a value that nobody has written.
+    let mut client = recorder.client();
+    client.call(Input::Write(5)).returned(Output::Done);
+    client.call(Input::Read).returned(Output::Value(Some(6)));
+    assert_eq!(recorder.history().len(), recorded + 2);
+    assert_both_checks_say(Verdict::Illegal);
 }

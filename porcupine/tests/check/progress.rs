@@ -8,35 +8,51 @@ use std::time::Duration;
 use porcupine::models::register::{Input, Output, Register};
 use porcupine::{Budget, Operation, Options, Progress, Verdict, check_operations};
 
-/// Two clients write and read, two after two.
+/// Two overlapping writes in each round. The values repeat, so that the check has to search.
 fn history(rounds: u64) -> Vec<Operation<Input, Output>> {
     (0..rounds)
         .flat_map(|round| {
-            let at = 10 * round;
+            let start = 10 * round;
             [
-                Operation::new(1, at, Input::Write(round as i64 % 3), at + 5, Output::Done),
-                Operation::new(2, at + 1, Input::Write(round as i64 % 2), at + 6, Output::Done),
+                Operation::new(1, start, Input::Write(round as i64 % 3), start + 5, Output::Done),
+                Operation::new(
+                    2,
+                    start + 1,
+                    Input::Write(round as i64 % 2),
+                    start + 6,
+                    Output::Done,
+                ),
             ]
         })
         .collect()
 }
 
+/// Asserts that there is an estimate from 1 % on, and that it assumes a constant speed.
+fn assert_extrapolates(progress: &Progress) {
+    let elapsed = Duration::from_secs(60);
+    let done = progress.fraction();
+    let remaining = progress.remaining(elapsed);
+    assert_eq!(remaining.is_some(), done >= 0.01);
+
+    if let Some(remaining) = remaining {
+        let expected = elapsed.as_secs_f64() * (1.0 - done) / done;
+        assert!((remaining.as_secs_f64() - expected).abs() < 1e-6);
+    }
+}
+
 #[test]
-fn it_grows_from_nothing_to_all() {
+fn progress_grows_steadily_from_nothing_to_all() {
     let history = history(20_000);
     for threads in [1, 3] {
         let progress = Progress::new();
         assert_eq!(progress.fraction(), 0.0);
-        let seen = Mutex::new(Vec::new());
+
+        // The check polls `stop` regularly, which is a chance to take samples.
+        let samples = Mutex::new(Vec::new());
         let stop = || {
-            let done = progress.fraction();
-            seen.lock().unwrap().push(done);
+            samples.lock().unwrap().push(progress.fraction());
             if threads == 1 {
-                // The rest is taken to be like the beginning.
-                let left = progress.remaining(Duration::from_secs(60));
-                assert_eq!(left.is_some(), done >= 0.01);
-                let expected = 60.0 * (1.0 - done) / done;
-                assert!(left.is_none_or(|left| (left.as_secs_f64() - expected).abs() < 1e-6));
+                assert_extrapolates(&progress);
             }
             false
         };
@@ -49,11 +65,12 @@ fn it_grows_from_nothing_to_all() {
         let report = check_operations(&Register::new(), &history, &options).unwrap();
         assert_eq!(report.verdict(), Verdict::Ok);
         assert_eq!(progress.fraction(), 1.0);
-        let seen = seen.into_inner().unwrap();
-        assert!(seen.is_sorted());
-        for part in [0.25, 0.5, 0.75] {
-            let near = |fraction: &f64| (fraction - part).abs() < 0.05;
-            assert!(seen.iter().any(near), "nothing near {part}");
+
+        let samples = samples.into_inner().unwrap();
+        assert!(samples.is_sorted());
+        for milestone in [0.25, 0.5, 0.75] {
+            let near = |fraction: &f64| (fraction - milestone).abs() < 0.05;
+            assert!(samples.iter().any(near), "nothing near {milestone}");
         }
     }
 }

@@ -1,38 +1,55 @@
 //! Changes of a history that must not change its verdict.
 
 use porcupine::models::versioned_kv::{Input, Output, VersionedKv};
-use porcupine::{Operation, Options, Report, Returned, check_operations, check_operations_verbose};
+use porcupine::{
+    Operation, Options, Report, Returned, Verdict, check_operations, check_operations_verbose,
+};
 use proptest::prelude::*;
+use proptest::sample::select;
+
+use crate::random::cases;
 
 type History = Vec<Operation<Input, Output>>;
 
-/// Histories with a few keys that are often linearizable: the versions in puts and gets are close
-/// to each other.
+const CLIENTS: usize = 4;
+const KEYS: &[&str] = &["a", "b", "c"];
+const VALUES: &[&str] = &["x", "y", "z"];
+/// Every history has fewer operations than this.
+const LENGTH_LIMIT: usize = 14;
+
+/// A request with an answer. There are only four versions, so the answer is often legal.
+fn any_exchange() -> impl Strategy<Value = (Input, Output)> {
+    let parts = (select(KEYS), select(VALUES), 0..4u64, 0..6u8);
+    parts.prop_map(|(key, value, version, kind)| match kind {
+        0 => (Input::get(key), Output::NoKey),
+        1 | 2 => (Input::get(key), Output::value(value, version)),
+        3 => (Input::put(key, value, version), Output::Done),
+        4 => (Input::put(key, value, version), Output::Version),
+        _ => (Input::put(key, value, version), Output::Maybe),
+    })
+}
+
+/// A valid history, in which one call in twelve never returns.
 fn any_history() -> impl Strategy<Value = History> {
-    let operation = (0..4i64, 0..6u64, 0..20u64, 0..3usize, 0..6u8, 0..4u64, 0..3usize, 0..12u8);
-    prop::collection::vec(operation, 0..14).prop_map(|drawn| {
-        let mut free = [0u64; 4];
+    let pause = 0..6u64;
+    let duration = prop::option::weighted(11.0 / 12.0, 0..20u64);
+    let operation = (0..CLIENTS, pause, duration, any_exchange());
+
+    prop::collection::vec(operation, 0..LENGTH_LIMIT).prop_map(|drawn| {
+        // When each client can make its next call, or `None` if its last one never returns.
+        let mut idle_from = [Some(0); CLIENTS];
         let mut history = Vec::new();
-        for (client, pause, length, key, kind, version, value, pending) in drawn {
-            if free[client as usize] == u64::MAX {
-                continue;
-            }
-            let (key, value) = (["a", "b", "c"][key], ["x", "y", "z"][value]);
-            let (input, output) = match kind {
-                0 => (Input::get(key), Output::NoKey),
-                1 | 2 => (Input::get(key), Output::value(value, version)),
-                3 => (Input::put(key, value, version), Output::Done),
-                4 => (Input::put(key, value, version), Output::Version),
-                _ => (Input::put(key, value, version), Output::Maybe),
+        for (client, pause, duration, (input, output)) in drawn {
+            let Some(earliest_call) = idle_from[client] else { continue };
+            let call = earliest_call + pause;
+            let operation = match duration {
+                Some(duration) => {
+                    Operation::new(client as i64, call, input, call + duration, output)
+                }
+                None => Operation::pending(client as i64, call, input),
             };
-            let call = free[client as usize] + pause;
-            if pending == 0 {
-                free[client as usize] = u64::MAX;
-                history.push(Operation::pending(client, call, input));
-            } else {
-                free[client as usize] = call + length;
-                history.push(Operation::new(client, call, input, call + length, output));
-            }
+            idle_from[client] = operation.return_time();
+            history.push(operation);
         }
         history
     })
@@ -42,13 +59,24 @@ fn check(history: &History) -> Report {
     check_operations(&VersionedKv, history, &Options::default()).unwrap()
 }
 
-/// The number of histories for each property. `make test-endurance` sets `PORCUPINE_CASES`.
-fn cases() -> u32 {
-    std::env::var("PORCUPINE_CASES").ok().and_then(|n| n.parse().ok()).unwrap_or(500)
+/// Whether a client has two operations without duration at the same instant. Only their order in
+/// the history says which came first.
+fn has_tied_operations(history: &History) -> bool {
+    let mut instants: Vec<_> = history
+        .iter()
+        .filter(|operation| operation.return_time() == Some(operation.call))
+        .map(|operation| (operation.client, operation.call))
+        .collect();
+    instants.sort_unstable();
+    instants.windows(2).any(|pair| pair[0] == pair[1])
+}
+
+fn config() -> ProptestConfig {
+    ProptestConfig { failure_persistence: None, cases: cases() as u32, ..Default::default() }
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, cases: cases(), ..Default::default() })]
+    #![proptest_config(config())]
 
     #[test]
     fn names_of_clients_do_not_matter(history in any_history(), factor in -1000..1000i64) {
@@ -80,39 +108,27 @@ proptest! {
             (Just(history.clone()), Just(history).prop_shuffle())
         })
     ) {
-        // Only the history gives the order of two operations of one client at the same instant.
-        let points = |client: i64| {
-            let mut all: Vec<u64> = history
-                .iter()
-                .filter(|op| op.client == client && op.return_time() == Some(op.call))
-                .map(|op| op.call)
-                .collect();
-            all.sort_unstable();
-            all.windows(2).any(|pair| pair[0] == pair[1])
-        };
-        prop_assume!(!(0..4).any(points));
+        prop_assume!(!has_tied_operations(&history));
         prop_assert_eq!(check(&history).verdict(), check(&shuffled).verdict());
     }
 
     /// Checking each key alone gives the same verdict as checking the whole history.
     #[test]
     fn a_history_is_as_good_as_its_partitions(history in any_history()) {
-        let legal = ["a", "b", "c"].iter().all(|key| {
-            let of_key = |operation: &&Operation<_, _>| -> bool {
-                let input: &Input = &operation.input;
-                input.key() == *key
-            };
-            let part: History = history.iter().filter(of_key).cloned().collect();
-            check(&part).verdict() == porcupine::Verdict::Ok
+        let legal = KEYS.iter().all(|key| {
+            let mut partition = history.clone();
+            partition.retain(|operation| operation.input.key() == *key);
+            check(&partition).verdict() == Verdict::Ok
         });
-        prop_assert_eq!(check(&history).verdict() == porcupine::Verdict::Ok, legal);
+        prop_assert_eq!(check(&history).verdict() == Verdict::Ok, legal);
     }
 
     #[test]
     fn the_number_of_threads_does_not_matter(history in any_history()) {
         for threads in [2, 3, 8] {
             let options = Options { threads, ..Options::default() };
-            prop_assert_eq!(&check(&history), &check_operations(&VersionedKv, &history, &options).unwrap());
+            let parallel = check_operations(&VersionedKv, &history, &options).unwrap();
+            prop_assert_eq!(check(&history), parallel);
             prop_assert_eq!(
                 check_operations_verbose(&VersionedKv, &history, &Options::default()).unwrap(),
                 check_operations_verbose(&VersionedKv, &history, &options).unwrap()
@@ -122,15 +138,18 @@ proptest! {
 
     /// With less information, more orders are possible, never fewer.
     #[test]
-    fn forgetting_an_answer_never_makes_a_history_illegal(history in any_history(), at in 0..14usize) {
-        if !history.is_empty() && check(&history).verdict() == porcupine::Verdict::Ok {
-            let mut less = history;
-            for (client, operation) in less.iter_mut().enumerate() {
+    fn forgetting_an_answer_never_makes_a_history_illegal(
+        history in any_history(), entry in 0..LENGTH_LIMIT,
+    ) {
+        if !history.is_empty() && check(&history).verdict() == Verdict::Ok {
+            // A client cannot continue after a pending call, so give each operation its own.
+            let mut loosened = history;
+            for (client, operation) in loosened.iter_mut().enumerate() {
                 operation.client = client as i64;
             }
-            let at = at % less.len();
-            less[at].returned = None;
-            prop_assert_eq!(check(&less).verdict(), porcupine::Verdict::Ok);
+            let entry = entry % loosened.len();
+            loosened[entry].returned = None;
+            prop_assert_eq!(check(&loosened).verdict(), Verdict::Ok);
         }
     }
 }

@@ -1,5 +1,11 @@
-//! Small random histories: overlapping intervals with few time stamps, and mostly plausible
-//! answers.
+//! Generates histories that are small enough for brute force.
+//!
+//! Their intervals are random and mostly long, with few distinct timestamps, so that they often
+//! overlap and touch. Each operation takes effect at a random instant of its interval, which
+//! determines its answer. Some answers are then replaced, which may make the history illegal.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 
 use porcupine::{Model, Operation, Step};
 use rand::{RngExt, SeedableRng};
@@ -10,72 +16,136 @@ pub(crate) type Rng = Xoshiro256PlusPlus;
 /// The operations of a model's clients.
 pub(crate) type History<M> = Vec<Operation<<M as Model>::Input, <M as Model>::Output>>;
 
+const MAX_CLIENTS: usize = 5;
+const MAX_DURATION: u64 = 12;
+/// One in this many calls never returns.
+const PENDING_ONE_IN: i32 = 12;
+
 pub(crate) fn rng(seed: u64) -> Rng {
     Rng::seed_from_u64(seed)
 }
 
-/// A history of up to `most` operations by a few clients.
-///
-/// The intervals are random and mostly long. Each operation takes effect at a random instant in its
-/// interval, which determines its answer. So without corruption the history is linearizable.
-/// `answer` returns the object's answer in a state, and `corrupt` returns a different one.
+/// The number of histories for each test. `make test-endurance` raises it with `PORCUPINE_CASES`.
+pub(crate) fn cases() -> u64 {
+    std::env::var("PORCUPINE_CASES").ok().and_then(|text| text.parse().ok()).unwrap_or(500)
+}
+
+/// The recipe for a random history.
 #[expect(clippy::type_complexity, reason = "three closures over one model's types")]
-pub(crate) fn history<M: Model>(
+pub(crate) struct Generator<'a, M: Model> {
+    pub(crate) model: &'a M,
+    pub(crate) max_operations: usize,
+    /// Draws a request.
+    pub(crate) input: &'a mut dyn FnMut(&mut Rng) -> M::Input,
+    /// Returns what a correct object answers in a state.
+    pub(crate) answer: &'a mut dyn FnMut(&M::State, &M::Input, &mut Rng) -> M::Output,
+    /// Draws an answer regardless of the state. It may happen to be right.
+    pub(crate) corrupt_answer: &'a mut dyn FnMut(&M::Input, &mut Rng) -> M::Output,
+}
+
+impl<M: Model> Generator<'_, M> {
+    pub(crate) fn generate(self, rng: &mut Rng) -> History<M> {
+        let model = self.model;
+        let schedule = draw_schedule(rng, self.max_operations);
+        let corrupt_eighths = rng.random_range(0..4u32);
+
+        let mut states: BTreeMap<String, M::State> = BTreeMap::new();
+        let mut history = Vec::new();
+        for Timing { client, call, returned, is_pending, .. } in schedule {
+            let input = (self.input)(rng);
+            let partition = model.partition(&input).into_owned();
+            let state = states.entry(partition).or_insert_with(|| model.init());
+
+            if is_pending {
+                let takes_effect = rng.random_bool(0.5);
+                if takes_effect && let Step::To(next_state) = model.step(state, &input, None) {
+                    *state = next_state;
+                }
+                history.push(Operation::pending(client, call, input));
+                continue;
+            }
+
+            let mut output = (self.answer)(state, &input, rng);
+            match model.step(state, &input, Some(&output)) {
+                Step::Illegal => panic!("{input:?} -> {output:?} in {state:?} should be legal"),
+                Step::To(next_state) => *state = next_state,
+                Step::Unchanged | Step::Interrupted => {}
+            }
+            if corrupt_eighths > 0 && rng.random_range(0..8) < corrupt_eighths {
+                output = (self.corrupt_answer)(&input, rng);
+            }
+            history.push(Operation::new(client, call, input, returned, output));
+        }
+
+        // Shuffle the entries, because their order need not be the order in time.
+        for index in (1..history.len()).rev() {
+            history.swap(index, rng.random_range(0..=index));
+        }
+        history
+    }
+}
+
+/// A history whose corrupt answers are those of earlier states, so that they are plausible.
+pub(crate) fn with_stale_answers<M: Model>(
     model: &M,
     rng: &mut Rng,
-    most: usize,
     input: &mut dyn FnMut(&mut Rng) -> M::Input,
-    answer: &mut dyn FnMut(&M::State, &M::Input, &mut Rng) -> M::Output,
-    corrupt: &mut dyn FnMut(&M::Input, &mut Rng) -> M::Output,
+    answer: impl Fn(&M::State, &M::Input) -> M::Output,
 ) -> History<M> {
-    let clients = rng.random_range(1..=5);
-    let count = rng.random_range(1..=most);
-    let stretch = rng.random_range(1..=12u64);
-    let mut free = vec![0u64; clients];
-    let mut planned = Vec::new();
+    let past_states = RefCell::new(vec![model.init()]);
+    Generator {
+        model,
+        max_operations: 8,
+        input,
+        answer: &mut |state, input, _| {
+            past_states.borrow_mut().push(state.clone());
+            answer(state, input)
+        },
+        corrupt_answer: &mut |input, rng| {
+            let past_states = past_states.borrow();
+            answer(&past_states[rng.random_range(0..past_states.len())], input)
+        },
+    }
+    .generate(rng)
+}
+
+/// Who runs an operation, and when. Timings sort by the instant of the effect.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Timing {
+    effect: u64,
+    tie_breaker: u32,
+    client: i64,
+    call: u64,
+    returned: u64,
+    is_pending: bool,
+}
+
+/// Draws the timings of a history, in the order in which the operations take effect.
+fn draw_schedule(rng: &mut Rng, max_operations: usize) -> Vec<Timing> {
+    let clients = rng.random_range(1..=MAX_CLIENTS);
+    let count = rng.random_range(1..=max_operations);
+    let max_duration = rng.random_range(1..=MAX_DURATION);
+
+    // When each client can make its next call, or `None` if its last one never returns.
+    let mut idle_from = vec![Some(0u64); clients];
+    let mut schedule = Vec::new();
     for _ in 0..count {
         let client = rng.random_range(0..clients);
-        if free[client] == u64::MAX {
-            continue; // its last call never returned
-        }
-        let call = free[client] + rng.random_range(0..3);
-        let returned = call + rng.random_range(0..=stretch);
-        let pending = rng.random_range(0..12) == 0;
-        free[client] = if pending { u64::MAX } else { returned };
-        let effect = rng.random_range(call..=returned);
-        planned.push((effect, rng.random::<u32>(), client as i64, call, returned, pending));
+        let Some(earliest_call) = idle_from[client] else { continue };
+        let call = earliest_call + rng.random_range(0..3);
+        let returned = call + rng.random_range(0..=max_duration);
+        let is_pending = rng.random_range(0..PENDING_ONE_IN) == 0;
+        idle_from[client] = if is_pending { None } else { Some(returned) };
+
+        schedule.push(Timing {
+            effect: rng.random_range(call..=returned),
+            tie_breaker: rng.random(),
+            client: client as i64,
+            call,
+            returned,
+            is_pending,
+        });
     }
-    planned.sort();
-    let corruption = rng.random_range(0..4u32); // none, or a share of the answers
-    let mut states: std::collections::BTreeMap<String, M::State> = Default::default();
-    let mut history = Vec::new();
-    for (_, _, client, call, returned, pending) in planned {
-        let input = input(rng);
-        let state =
-            states.entry(model.partition(&input).into_owned()).or_insert_with(|| model.init());
-        if pending {
-            if rng.random_bool(0.5)
-                && let Step::To(after) = model.step(state, &input, None)
-            {
-                *state = after;
-            }
-            history.push(Operation::pending(client, call, input));
-            continue;
-        }
-        let mut output = answer(state, &input, rng);
-        match model.step(state, &input, Some(&output)) {
-            Step::Illegal => panic!("{input:?} -> {output:?} in {state:?} should be legal"),
-            Step::To(after) => *state = after,
-            Step::Unchanged | Step::Interrupted => {}
-        }
-        if corruption > 0 && rng.random_range(0..8) < corruption {
-            output = corrupt(&input, rng);
-        }
-        history.push(Operation::new(client, call, input, returned, output));
-    }
-    // Shuffle the entries, because their order need not be the order in time.
-    for at in (1..history.len()).rev() {
-        history.swap(at, rng.random_range(0..=at));
-    }
-    history
+    schedule.sort();
+    schedule
 }

@@ -1,144 +1,185 @@
 //! The weaker guarantees for operations that both read and write, compared with brute force.
 //!
+//! If such an operation cannot be explained, either half may be at fault. So the reference decides
+//! each guarantee in a strict and a lenient [`Reading`]. Where they differ, the verdict is unknown.
+//!
 //! The reference uses no search hints, and each test tells it which operations return data.
 
 use porcupine::models::list_append::Access::{Append, Read};
 use porcupine::models::{Counter, ListAppend, MultiRegister, Queue, counter, list_append, queue};
 use porcupine::workloads::Direct;
 use porcupine::{
-    Model, Operation, Options, Step, Verdict, check_monotonic_reads, check_read_your_writes,
+    Model, Operation, Options, Verdict, check_monotonic_reads, check_read_your_writes,
     check_sequential,
 };
 use rand::RngExt;
 
-use crate::random::{History, Rng, rng};
-use crate::reference::cases;
-use crate::sequential::{clients, sequential};
-use crate::workloads::{add_to, append_to, appends, steps, with_stale_answers, write_to, writes};
+use crate::brute::{
+    SessionGuarantees, entries_by_client, expected_verdict, is_sequentially_consistent,
+    state_after, without,
+};
+use crate::objects::{Transactions, counter_answer, lists_answer, queue_answer, registers_answer};
+use crate::random::{History, Rng, cases, rng, with_stale_answers};
 
-/// An operation that has to happen: whether its answer counts, and whether its effect does.
-#[derive(Clone, Copy)]
-struct Needed {
-    at: usize,
-    answer: bool,
-    effect: bool,
+/// How a guarantee treats an operation that both reads and writes.
+#[derive(Clone, Copy, PartialEq)]
+enum Reading {
+    /// The operation is taken whole.
+    Strict,
+    /// Only the effects of earlier writes and the answers of reads count.
+    Lenient,
 }
 
-/// Whether `needed` can happen in this order, with any of `others` in between. A needed operation
-/// whose effect does not count joins the others afterwards.
-fn possible<M: Model>(
+/// An operation that has to happen.
+#[derive(Clone, Copy)]
+struct Required {
+    /// Its index in the history.
+    entry: usize,
+    answer_counts: bool,
+    effect_counts: bool,
+}
+
+/// Whether `required` can happen in this order, with any of the `optional` entries in between. A
+/// required operation whose effect does not count becomes optional afterwards.
+fn can_happen<M: Model>(
     model: &M,
     history: &History<M>,
-    needed: &[Needed],
-    others: &[usize],
+    required: &[Required],
+    optional: &[usize],
     state: &M::State,
 ) -> bool {
-    let Some((first, rest)) = needed.split_first() else { return true };
-    let after = |at: usize, answer: bool| match model.step(
-        state,
-        &history[at].input,
-        history[at].output().filter(|_| answer),
-    ) {
-        Step::To(after) => Some(after),
-        Step::Unchanged => Some(state.clone()),
-        _ => None,
-    };
-    let goes_first = after(first.at, first.answer).is_some_and(|after| {
-        if first.effect {
-            possible(model, history, rest, others, &after)
+    let Some((first, later)) = required.split_first() else { return true };
+
+    let operation = &history[first.entry];
+    let output = if first.answer_counts { operation.output() } else { None };
+    if let Some(next_state) = state_after(model, state, &operation.input, output) {
+        let succeeds = if first.effect_counts {
+            can_happen(model, history, later, optional, &next_state)
         } else {
-            possible(model, history, rest, &[others, &[first.at]].concat(), state)
+            can_happen(model, history, later, &[optional, &[first.entry]].concat(), state)
+        };
+        if succeeds {
+            return true;
         }
-    });
-    goes_first
-        || others.iter().any(|other| {
-            let left: Vec<usize> = others.iter().copied().filter(|at| at != other).collect();
-            let after = after(*other, false).filter(|after| after != state);
-            after.is_some_and(|after| possible(model, history, needed, &left, &after))
-        })
+    }
+
+    optional.iter().any(|&entry| match state_after(model, state, &history[entry].input, None) {
+        Some(next_state) if next_state != *state => {
+            can_happen(model, history, required, &without(optional, entry), &next_state)
+        }
+        _ => false,
+    })
 }
 
-/// Whether read-your-writes and monotonic reads hold. If `is_strict`, operations are taken whole;
-/// otherwise only the effects of earlier writes and the answers of reads count.
+/// Decides the session guarantees by their definitions.
 fn guarantees<M: Model>(
     model: &M,
     history: &History<M>,
-    reads: fn(&M::Input) -> bool,
-    is_strict: bool,
-) -> [bool; 2] {
-    let is_write = |at: usize| !model.read_only(&history[at].input, history[at].output());
-    let holds = |needed: &[Needed]| {
-        let others =
-            (0..history.len()).filter(|at| is_write(*at) && needed.iter().all(|it| it.at != *at));
-        possible(model, history, needed, &Vec::from_iter(others), &model.init())
+    returns_data: fn(&M::Input) -> bool,
+    reading: Reading,
+) -> SessionGuarantees {
+    let is_strict = reading == Reading::Strict;
+    let mut all_writes: Vec<usize> = (0..history.len()).collect();
+    all_writes.retain(|&entry| !model.read_only(&history[entry].input, history[entry].output()));
+    let is_explained = |required: &[Required]| {
+        let mut other_writes = all_writes.clone();
+        other_writes.retain(|entry| required.iter().all(|own| own.entry != *entry));
+        can_happen(model, history, required, &other_writes, &model.init())
     };
-    let read = |at: usize| Needed { at, answer: true, effect: is_strict || !is_write(at) };
-    let write = |at: &usize| Needed { at: *at, answer: is_strict, effect: true };
-    let mut found = [true; 2];
-    for mut own in clients(history) {
-        own.retain(|at| history[*at].returned.is_some());
-        let mut all = Vec::new();
-        for (place, at) in own.iter().enumerate().filter(|(_, at)| reads(&history[**at].input)) {
-            let earlier = own[..place].iter().filter(|at| is_write(**at)).map(write);
-            found[0] &= holds(&Vec::from_iter(earlier.chain([read(*at)])));
-            all.push(read(*at));
+
+    let mut guarantees = SessionGuarantees { read_your_writes: true, monotonic_reads: true };
+    for session in entries_by_client(history) {
+        let mut writes = Vec::new();
+        let mut own_reads = Vec::new();
+        for entry in session.into_iter().filter(|entry| history[*entry].returned.is_some()) {
+            let is_write = all_writes.contains(&entry);
+            if returns_data(&history[entry].input) {
+                let read =
+                    Required { entry, answer_counts: true, effect_counts: is_strict || !is_write };
+                guarantees.read_your_writes &= is_explained(&[&writes[..], &[read]].concat());
+                own_reads.push(read);
+            }
+            if is_write {
+                writes.push(Required { entry, answer_counts: is_strict, effect_counts: true });
+            }
         }
-        found[1] &= holds(&all);
+        guarantees.monotonic_reads &= is_explained(&own_reads);
     }
-    found
+    guarantees
 }
 
-fn verdicts<M: Model<Input: Clone, Output: Clone>>(
-    model: &M,
-    history: &History<M>,
-) -> [Verdict; 2] {
-    let options = Options::default();
-    [
-        check_read_your_writes(model, history, &options).unwrap(),
-        check_monotonic_reads(model, history, &options).unwrap(),
-    ]
+/// The verdicts on the two guarantees.
+#[derive(Debug, PartialEq)]
+struct Verdicts {
+    read_your_writes: Verdict,
+    monotonic_reads: Verdict,
 }
 
-fn compare<M: Model<Input: Clone, Output: Clone>>(
+impl Verdicts {
+    fn of_checker<M: Model<Input: Clone, Output: Clone>>(model: &M, history: &History<M>) -> Self {
+        let options = Options::default();
+        Verdicts {
+            read_your_writes: check_read_your_writes(model, history, &options).unwrap(),
+            monotonic_reads: check_monotonic_reads(model, history, &options).unwrap(),
+        }
+    }
+
+    fn of_reference<M: Model>(
+        model: &M,
+        history: &History<M>,
+        returns_data: fn(&M::Input) -> bool,
+    ) -> Self {
+        let strict = guarantees(model, history, returns_data, Reading::Strict);
+        let lenient = guarantees(model, history, returns_data, Reading::Lenient);
+        let verdict = |holds_strictly, holds_leniently| match (holds_strictly, holds_leniently) {
+            (true, _) => Verdict::Ok,
+            (false, true) => Verdict::Unknown,
+            (false, false) => Verdict::Illegal,
+        };
+        Verdicts {
+            read_your_writes: verdict(strict.read_your_writes, lenient.read_your_writes),
+            monotonic_reads: verdict(strict.monotonic_reads, lenient.monotonic_reads),
+        }
+    }
+}
+
+/// Compares the checks of sequential consistency and of both guarantees on many histories.
+fn compare_with_brute_force<M: Model<Input: Clone, Output: Clone>>(
     model: &M,
-    reads: fn(&M::Input) -> bool,
-    mut make: impl FnMut(&mut Rng) -> History<M>,
+    returns_data: fn(&M::Input) -> bool,
+    mut generate: impl FnMut(&mut Rng) -> History<M>,
 ) {
-    let (all, mut violated, mut undecided) = (cases() / 4, 0, 0);
-    for seed in 0..all {
-        let history = make(&mut rng(seed));
-        let clients = clients(&history);
-        let next = &mut vec![0; clients.len()];
-        let holds = sequential(model, &history, &clients, next, &Default::default());
-        let found = check_sequential(model, &history, &Options::default()).unwrap();
-        assert_eq!(found, if holds { Verdict::Ok } else { Verdict::Illegal }, "seed {seed}");
+    let total = cases() / 4;
+    let mut violated = 0;
+    let mut undecided = 0;
+    for seed in 0..total {
+        let history = generate(&mut rng(seed));
+        let expected = expected_verdict(is_sequentially_consistent(model, &history));
+        let sequential = check_sequential(model, &history, &Options::default()).unwrap();
+        assert_eq!(sequential, expected, "seed {seed}");
 
-        let [strict, lenient] = [true, false].map(|it| guarantees(model, &history, reads, it));
-        for (at, found) in verdicts(model, &history).into_iter().enumerate() {
-            let expected = match (strict[at], lenient[at]) {
-                (true, _) => Verdict::Ok,
-                (false, true) => Verdict::Unknown,
-                (false, false) => Verdict::Illegal,
-            };
-            assert_eq!(found, expected, "seed {seed}, guarantee {at}: {history:#?}");
-            violated += u64::from(found == Verdict::Illegal);
-            undecided += u64::from(found == Verdict::Unknown);
+        let expected = Verdicts::of_reference(model, &history, returns_data);
+        assert_eq!(Verdicts::of_checker(model, &history), expected, "seed {seed}: {history:#?}");
+        for verdict in [expected.read_your_writes, expected.monotonic_reads] {
+            violated += u64::from(verdict == Verdict::Illegal);
+            undecided += u64::from(verdict == Verdict::Unknown);
         }
     }
-    assert!(violated > all / 100 && undecided < all / 2, "{violated} and {undecided} of {all}");
+
+    // The comparison proves little without violations, or if most verdicts are unknown.
+    assert!(violated > total / 100, "{violated} of {total} violated");
+    assert!(undecided < total / 2, "{undecided} of {total} undecided");
 }
 
 #[test]
 fn transactions_on_lists_agree() {
     let model = ListAppend::new();
-    let reads = |input: &list_append::Input| input.iter().any(|step| matches!(step, Read(_)));
-    compare(&Direct(model), reads, |rng| {
-        let mut last = 0;
-        let mut input =
-            |rng: &mut Rng| appends(steps(rng, 3, |rng| rng.random_range(0..2), &mut last));
-        with_stale_answers(&model, rng, &mut input, |state, input| {
-            append_to(&mut state.iter().map(|(key, list)| (*key, list.to_vec())).collect(), input)
-        })
+    let returns_data =
+        |input: &list_append::Input| input.iter().any(|step| matches!(step, Read(_)));
+    compare_with_brute_force(&Direct(model), returns_data, |rng| {
+        let mut transactions = Transactions::with_max_steps(3);
+        let mut input = |rng: &mut Rng| transactions.on_lists(rng, 0..2);
+        with_stale_answers(&model, rng, &mut input, lists_answer)
     });
 }
 
@@ -146,14 +187,11 @@ fn transactions_on_lists_agree() {
 fn transactions_on_registers_agree() {
     use porcupine::models::multi_register::{Access, Input};
     let model = MultiRegister::new();
-    let reads = |input: &Input| input.iter().any(|step| matches!(step, Access::Read(_)));
-    compare(&Direct(model.clone()), reads, |rng| {
-        let mut last = 0;
-        let mut input =
-            |rng: &mut Rng| writes(steps(rng, 3, |rng| rng.random_range(0..2), &mut last));
-        with_stale_answers(&model, rng, &mut input, |state, input| {
-            write_to(&mut state.clone(), input)
-        })
+    let returns_data = |input: &Input| input.iter().any(|step| matches!(step, Access::Read(_)));
+    compare_with_brute_force(&Direct(model.clone()), returns_data, |rng| {
+        let mut transactions = Transactions::with_max_steps(3);
+        let mut input = |rng: &mut Rng| transactions.on_registers(rng, 0..2);
+        with_stale_answers(&model, rng, &mut input, registers_answer)
     });
 }
 
@@ -161,7 +199,7 @@ fn transactions_on_registers_agree() {
 fn counters_agree() {
     use counter::Input;
     let model = Counter::new();
-    compare(
+    compare_with_brute_force(
         &Direct(model),
         |input| !matches!(input, Input::Add(_)),
         |rng| {
@@ -169,30 +207,25 @@ fn counters_agree() {
                 let amount = rng.random_range(1..4);
                 [Input::Add(amount), Input::AddAndGet(amount), Input::Read][rng.random_range(0..3)]
             };
-            with_stale_answers(&model, rng, &mut input, |sum, input| add_to(&mut { *sum }, input))
+            with_stale_answers(&model, rng, &mut input, counter_answer)
         },
     );
 }
 
 #[test]
 fn queues_agree() {
-    use queue::{Input, Output};
+    use queue::Input;
     let model = Queue::<i64>::new();
-    compare(
+    compare_with_brute_force(
         &model,
         |input| *input == Input::Dequeue,
         |rng| {
-            let mut last = 0;
+            let mut last_value = 0;
             let mut input = |rng: &mut Rng| {
-                last += 1;
-                if rng.random_bool(0.5) { Input::Enqueue(last) } else { Input::Dequeue }
+                last_value += 1;
+                if rng.random_bool(0.5) { Input::Enqueue(last_value) } else { Input::Dequeue }
             };
-            with_stale_answers(&model, rng, &mut input, |state, input| match input {
-                Input::Enqueue(_) => Output::Done,
-                Input::Dequeue => {
-                    state.front().map_or(Output::Empty, |first| Output::Value(*first))
-                }
-            })
+            with_stale_answers(&model, rng, &mut input, queue_answer)
         },
     );
 }
@@ -204,8 +237,16 @@ fn a_read_inside_a_transaction_is_a_read() {
         Operation::new(client, call, vec![Read(0), Append(1, call as i64)], call + 5, vec![list])
     };
     let append = Operation::new(1, 0, vec![Append(0, 7)], 5, vec![]);
-    let own = vec![append.clone(), read(1, 10, vec![])];
-    assert_eq!(verdicts(&model, &own), [Verdict::Illegal, Verdict::Ok]);
-    let shrinks = vec![append, read(2, 10, vec![7]), read(2, 20, vec![])];
-    assert_eq!(verdicts(&model, &shrinks), [Verdict::Unknown, Verdict::Illegal]);
+
+    let misses_own_append = vec![append.clone(), read(1, 10, vec![])];
+    assert_eq!(
+        Verdicts::of_checker(&model, &misses_own_append),
+        Verdicts { read_your_writes: Verdict::Illegal, monotonic_reads: Verdict::Ok }
+    );
+
+    let list_shrinks = vec![append, read(2, 10, vec![7]), read(2, 20, vec![])];
+    assert_eq!(
+        Verdicts::of_checker(&model, &list_shrinks),
+        Verdicts { read_your_writes: Verdict::Unknown, monotonic_reads: Verdict::Illegal }
+    );
 }

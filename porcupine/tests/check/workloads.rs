@@ -1,153 +1,62 @@
 //! The models and procedures of `porcupine::workloads`: compared with brute force on small
 //! histories, and within few steps on long ones.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
-use porcupine::models::{
-    Counter, ListAppend, MultiRegister, counter, lease, list_append, multi_register,
-};
+use porcupine::models::{Counter, ListAppend, MultiRegister, counter, lease};
 use porcupine::workloads::{Direct, KeyValue, LeaseWithGaps, key_value};
 use porcupine::{
-    Budget, Model, NondeterministicModel, Options, PowerSet, Step, Verdict, check_operations,
+    Budget, Model, NondeterministicModel, Operation, Options, PowerSet, Step, Verdict,
+    check_operations,
 };
 use rand::RngExt;
 
-use crate::brute::linearizable;
+use crate::brute::{expected_verdict, is_linearizable};
 use crate::families::{Shape, simulate};
-use crate::random::{History, Rng, history, rng};
-use crate::reference::cases;
+use crate::objects::{
+    Transactions, counter_answer, execute_on_counter, execute_on_lists, execute_on_registers,
+    lists_answer, registers_answer,
+};
+use crate::random::{Generator, History, Rng, cases, rng, with_stale_answers};
 
 /// Compares `model` with brute force for `reference`.
-fn compare<M: Model, R: Model<Input = M::Input, Output = M::Output>>(
+fn compare_with_brute_force<M: Model, R: Model<Input = M::Input, Output = M::Output>>(
     model: &M,
     reference: &R,
-    mut make: impl FnMut(&mut Rng) -> History<M>,
+    mut generate: impl FnMut(&mut Rng) -> History<M>,
 ) {
-    let (all, mut illegal) = (cases() / 4, 0);
-    for seed in 0..all {
-        let history = make(&mut rng(seed));
-        let expected =
-            if linearizable(reference, &history) { Verdict::Ok } else { Verdict::Illegal };
+    let total = cases() / 4;
+    let mut illegal = 0;
+    for seed in 0..total {
+        let history = generate(&mut rng(seed));
+        let expected = expected_verdict(is_linearizable(reference, &history));
         let report = check_operations(model, &history, &Options::default()).unwrap();
         assert_eq!(report.verdict(), expected, "seed {seed}: {history:#?}");
         illegal += u64::from(expected == Verdict::Illegal);
     }
-    assert!(illegal > all / 20 && illegal < all * 9 / 10, "{illegal} of {all} illegal");
-}
 
-/// One to `most` steps. `None` is a read; no value is written twice.
-pub(crate) fn steps(
-    rng: &mut Rng,
-    most: usize,
-    mut key: impl FnMut(&mut Rng) -> i64,
-    last: &mut i64,
-) -> Vec<(i64, Option<i64>)> {
-    let count = rng.random_range(1..=most);
-    let step = |_| {
-        *last += 1;
-        (key(rng), rng.random_bool(0.5).then_some(*last))
-    };
-    (0..count).map(step).collect()
-}
-
-pub(crate) fn appends(steps: Vec<(i64, Option<i64>)>) -> list_append::Input {
-    use list_append::Access::{Append, Read};
-    steps.into_iter().map(|(key, value)| value.map_or(Read(key), |it| Append(key, it))).collect()
-}
-
-pub(crate) fn writes(steps: Vec<(i64, Option<i64>)>) -> multi_register::Input {
-    use multi_register::Access::{Read, Write};
-    steps.into_iter().map(|(key, value)| value.map_or(Read(key), |it| Write(key, it))).collect()
-}
-
-pub(crate) fn append_to(
-    lists: &mut BTreeMap<i64, Vec<i64>>,
-    input: &list_append::Input,
-) -> list_append::Output {
-    let mut found = Vec::new();
-    for access in input {
-        let list = lists.entry(*access.key()).or_default();
-        match access {
-            list_append::Access::Read(_) => found.push(list.clone()),
-            list_append::Access::Append(_, value) => list.push(*value),
-        }
-    }
-    found
-}
-
-pub(crate) fn write_to(
-    registers: &mut BTreeMap<i64, i64>,
-    input: &multi_register::Input,
-) -> multi_register::Output {
-    let mut found = Vec::new();
-    for access in input {
-        match access {
-            multi_register::Access::Read(key) => found.push(registers.get(key).copied()),
-            multi_register::Access::Write(key, value) => _ = registers.insert(*key, *value),
-        }
-    }
-    found
-}
-
-pub(crate) fn add_to(sum: &mut i64, input: &counter::Input) -> counter::Output {
-    if let counter::Input::Add(amount) | counter::Input::AddAndGet(amount) = input {
-        *sum += amount;
-    }
-    if let counter::Input::Add(_) = input {
-        counter::Output::Done
-    } else {
-        counter::Output::Value(*sum)
-    }
-}
-
-/// A history whose wrong answers are those of earlier states, so that they are plausible.
-pub(crate) fn with_stale_answers<M: Model>(
-    model: &M,
-    rng: &mut Rng,
-    input: &mut dyn FnMut(&mut Rng) -> M::Input,
-    answer: impl Fn(&M::State, &M::Input) -> M::Output,
-) -> History<M> {
-    let states = RefCell::new(vec![model.init()]);
-    history(
-        model,
-        rng,
-        8,
-        input,
-        &mut |state, input, _| {
-            states.borrow_mut().push(state.clone());
-            answer(state, input)
-        },
-        &mut |input, rng| {
-            let states = states.borrow();
-            answer(&states[rng.random_range(0..states.len())], input)
-        },
-    )
+    // The comparison proves little unless both verdicts are common.
+    assert!(illegal > total / 20 && illegal < total * 9 / 10, "{illegal} of {total} illegal");
 }
 
 #[test]
 fn appends_agree() {
     let model = ListAppend::new();
-    compare(&Direct(model), &model, |rng| {
-        let mut last = 0;
-        let mut input =
-            |rng: &mut Rng| appends(steps(rng, 4, |rng| rng.random_range(0..2), &mut last));
-        with_stale_answers(&model, rng, &mut input, |state, input| {
-            append_to(&mut state.iter().map(|(key, list)| (*key, list.to_vec())).collect(), input)
-        })
+    compare_with_brute_force(&Direct(model), &model, |rng| {
+        let mut transactions = Transactions::with_max_steps(4);
+        let mut input = |rng: &mut Rng| transactions.on_lists(rng, 0..2);
+        with_stale_answers(&model, rng, &mut input, lists_answer)
     });
 }
 
 #[test]
 fn registers_agree() {
     let model = MultiRegister::starting_at(BTreeMap::from([(0, 2)]));
-    compare(&Direct(model.clone()), &model, |rng| {
-        let mut last = 0;
-        let mut input =
-            |rng: &mut Rng| writes(steps(rng, 4, |rng| rng.random_range(0..2), &mut last));
-        with_stale_answers(&model, rng, &mut input, |state, input| {
-            write_to(&mut state.clone(), input)
-        })
+    compare_with_brute_force(&Direct(model.clone()), &model, |rng| {
+        let mut transactions = Transactions::with_max_steps(4);
+        let mut input = |rng: &mut Rng| transactions.on_registers(rng, 0..2);
+        with_stale_answers(&model, rng, &mut input, registers_answer)
     });
 }
 
@@ -155,14 +64,14 @@ fn registers_agree() {
 fn sums_agree() {
     use counter::Input;
     let model = Counter::starting_at(3);
-    compare(&Direct(model), &model, |rng| {
-        let least = rng.random_range(-2..=1);
+    compare_with_brute_force(&Direct(model), &model, |rng| {
+        let min_amount = rng.random_range(-2..=1);
         let mut input = |rng: &mut Rng| match rng.random_range(0..5) {
-            0 | 1 => Input::Add(rng.random_range(least..4)),
-            2 => Input::AddAndGet(rng.random_range(least..4)),
+            0 | 1 => Input::Add(rng.random_range(min_amount..4)),
+            2 => Input::AddAndGet(rng.random_range(min_amount..4)),
             _ => Input::Read,
         };
-        with_stale_answers(&model, rng, &mut input, |sum, input| add_to(&mut { *sum }, input))
+        with_stale_answers(&model, rng, &mut input, counter_answer)
     });
 }
 
@@ -171,18 +80,29 @@ fn sums_agree() {
 #[test]
 fn a_lost_add_is_found_among_many_timeouts() {
     use counter::{Input, Output};
-    use porcupine::Operation;
-    let (mut history, mut sum) = (Vec::new(), 0);
-    for at in 0..120_u64 {
-        let (client, call) = (at as i64, 10 * at);
-        history.push(match at % 3 {
-            0 => Operation::pending(client, call, Input::Add(1 + client / 3 % 5)),
-            1 => Operation::new(client, call, Input::Add(2), call + 5, Output::Done),
-            _ => Operation::new(client, call, Input::Read, call + 5, Output::Value(sum)),
-        });
-        sum +=
-            [5 * i64::from(at > 30 && at % 6 == 0), 2 * i64::from(at != 118), 0][at as usize % 3];
+    const ROUNDS: i64 = 40;
+
+    // Each round has an add of 1 to 5 that times out, an acknowledged add of 2, and a read.
+    let mut history = Vec::new();
+    let mut sum = 0;
+    for round in 0..ROUNDS {
+        let client = 3 * round;
+        let time = 30 * round as u64;
+        history.push(Operation::pending(client, time, Input::Add(1 + round % 5)));
+        history.push(Operation::new(client + 1, time + 10, Input::Add(2), time + 15, Output::Done));
+
+        // Once enough adds have timed out, some of them take effect in every other round.
+        if round > 10 && round % 2 == 0 {
+            sum += 5;
+        }
+        let is_add_lost = round == ROUNDS - 1;
+        if !is_add_lost {
+            sum += 2;
+        }
+        let seen = Output::Value(sum);
+        history.push(Operation::new(client + 2, time + 20, Input::Read, time + 25, seen));
     }
+
     // The exact search gives up after some 110,000 of these steps.
     let options = Options {
         budget: Budget { steps: Some(150_000), ..Budget::default() },
@@ -196,14 +116,19 @@ fn a_lost_add_is_found_among_many_timeouts() {
 fn key_value_agrees() {
     use key_value::{Input, Output};
     let model = KeyValue::new();
-    compare(&model, &model, |rng| {
-        let (mut last, kinds) = (0, rng.random_range(4..=5));
+    compare_with_brute_force(&model, &model, |rng| {
+        // With four kinds of requests there are no deletes, so the decision procedure applies.
+        let kinds = rng.random_range(4..=5);
+        let mut last_value = 0;
         let mut input = |rng: &mut Rng| {
-            last += 1;
+            last_value += 1;
             match rng.random_range(0..kinds) {
                 0 | 1 => Input::Get,
-                2 => Input::Put(last),
-                3 => Input::Cas((last > 2).then(|| last - rng.random_range(1..3)), Some(last)),
+                2 => Input::Put(last_value),
+                3 => Input::Cas(
+                    (last_value > 2).then(|| last_value - rng.random_range(1..3)),
+                    Some(last_value),
+                ),
                 _ => Input::Delete,
             }
         };
@@ -219,14 +144,43 @@ fn key_value_agrees() {
 /// A lease by its definition: it may expire at any time, and grant any higher token.
 struct AnyToken;
 
+/// More tokens than a small history can use.
+const TOKENS: Range<u64> = 0..20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct LeaseState {
+    last_token: Option<u64>,
+    is_valid: bool,
+}
+
+impl LeaseState {
+    /// Every answer that the lease may give without expiring first, each with the state after it.
+    fn outcomes(self, input: lease::Input) -> Vec<(lease::Output, LeaseState)> {
+        use lease::{Input, Output};
+        let held_with = |token| LeaseState { last_token: Some(token), is_valid: true };
+        match input {
+            Input::Acquire if !self.is_valid => TOKENS
+                .filter(|token| Some(*token) > self.last_token)
+                .map(|token| (Output::Granted(token), held_with(token)))
+                .collect(),
+            Input::Renew(token) if self == held_with(token) => vec![(Output::Done, self)],
+            Input::Release(token) if self == held_with(token) => vec![(Output::Done, self.ended())],
+            _ => vec![(Output::Refused, self)],
+        }
+    }
+
+    fn ended(self) -> LeaseState {
+        LeaseState { is_valid: false, ..self }
+    }
+}
+
 impl NondeterministicModel for AnyToken {
-    /// The last token, and whether it is valid.
-    type State = (Option<u64>, bool);
+    type State = LeaseState;
     type Input = lease::Input;
     type Output = lease::Output;
 
     fn init(&self) -> Vec<Self::State> {
-        vec![(None, false)]
+        vec![LeaseState { last_token: None, is_valid: false }]
     }
 
     fn step(
@@ -235,22 +189,12 @@ impl NondeterministicModel for AnyToken {
         input: &lease::Input,
         output: Option<&lease::Output>,
     ) -> Vec<Self::State> {
-        use lease::{Input, Output};
-        let mut all = Vec::new();
-        for (last, runs) in [*state, (state.0, false)] {
-            match *input {
-                Input::Acquire if !runs => {
-                    let higher = (0..20).filter(|token| Some(*token) > last);
-                    all.extend(higher.map(|token| ((Some(token), true), Output::Granted(token))));
-                }
-                Input::Renew(token) | Input::Release(token) if runs && last == Some(token) => {
-                    all.push(((last, *input == Input::Renew(token)), Output::Done));
-                }
-                _ => all.push(((last, runs), Output::Refused)),
-            }
-        }
-        all.retain(|(_, answer)| output.is_none_or(|output| output == answer));
-        all.into_iter().map(|(after, _)| after).collect()
+        [*state, state.ended()]
+            .into_iter()
+            .flat_map(|state| state.outcomes(*input))
+            .filter(|(answer, _)| output.is_none_or(|output| output == answer))
+            .map(|(_, next_state)| next_state)
+            .collect()
     }
 }
 
@@ -263,31 +207,29 @@ fn lease_with_gaps_agrees() {
         (Input::Acquire, _) => Output::Granted(rng.random_range(0..5)),
         _ => Output::Done,
     };
-    compare(&model, &PowerSet(AnyToken), |rng| {
-        let mut history = history(
-            &model,
-            rng,
-            6,
-            &mut |rng| {
-                [
-                    Input::Acquire,
-                    Input::Acquire,
-                    Input::Renew(rng.random_range(0..3)),
-                    Input::Release(1),
-                ][rng.random_range(0..4)]
+    compare_with_brute_force(&model, &PowerSet(AnyToken), |rng| {
+        let mut history = Generator {
+            model: &model,
+            max_operations: 6,
+            input: &mut |rng| {
+                let renew = Input::Renew(rng.random_range(0..3));
+                [Input::Acquire, Input::Acquire, renew, Input::Release(1)][rng.random_range(0..4)]
             },
-            &mut |state, input, rng| {
-                let all = [answer(input, rng), Output::Refused]
+            answer: &mut |state, input, rng| {
+                // Prefer a random answer if it is legal.
+                [answer(input, rng), Output::Refused]
                     .into_iter()
-                    .chain((0..).map(Output::Granted));
-                all.into_iter()
-                    .find(|it| model.step(state, input, Some(it)) != Step::Illegal)
+                    .chain((0..).map(Output::Granted))
+                    .find(|output| model.step(state, input, Some(output)) != Step::Illegal)
                     .unwrap()
             },
-            &mut |input, rng| answer(input, rng),
-        );
+            corrupt_answer: &mut |input, rng| answer(input, rng),
+        }
+        .generate(rng);
+
+        // An acquire that never returns is the hard case, because nobody sees its token.
         if rng.random_bool(0.5) {
-            history.push(porcupine::Operation::pending(9, rng.random_range(0..5), Input::Acquire));
+            history.push(Operation::pending(9, rng.random_range(0..5), Input::Acquire));
         }
         history
     });
@@ -297,60 +239,86 @@ fn lease_with_gaps_agrees() {
 const LONG: Shape =
     Shape { clients: 10, operations: 3_000, crashed: 0.02, violated: false, seed: 1 };
 
-/// Checks a long history: as it is, with times so coarse that they touch, and with the answer that
-/// `spoil` changes first in its second half. Each check has 200 steps for each operation.
-fn decides<M: Model>(model: &M, mut history: History<M>, spoil: impl Fn(&mut M::Output) -> bool) {
-    let budget = Budget { steps: Some(200 * history.len() as u64), ..Budget::default() };
+const STEPS_PER_OPERATION: u64 = 200;
+/// A clock with this resolution often gives a return and the client's next call the same time.
+const COARSE_TICK: u64 = 100_000;
+/// How many operations away from a falsified one the check may get stuck.
+const MAX_STUCK_DISTANCE: usize = 50;
+
+/// Asserts that a long history is decided within few steps, both as it is and with one wrong
+/// answer. `falsify` returns the wrong form of an answer, if that answer is suitable.
+fn assert_decided<M: Model>(
+    model: &M,
+    mut history: History<M>,
+    falsify: impl Fn(&M::Output) -> Option<M::Output>,
+) {
+    let steps = STEPS_PER_OPERATION * history.len() as u64;
+    let budget = Budget { steps: Some(steps), ..Budget::default() };
     let check = |history: &History<M>| {
         check_operations(model, history, &Options { budget, ..Options::default() }).unwrap()
     };
     assert_eq!(check(&history).verdict(), Verdict::Ok);
+
+    // Make the times so coarse that operations touch.
     for operation in &mut history {
-        operation.call /= 100_000;
-        operation.returned.iter_mut().for_each(|returned| returned.time /= 100_000);
+        operation.call /= COARSE_TICK;
+        if let Some(returned) = &mut operation.returned {
+            returned.time /= COARSE_TICK;
+        }
     }
     assert_eq!(check(&history).verdict(), Verdict::Ok);
-    let half = history.len() / 2;
-    let spoilt = history[half..]
-        .iter_mut()
-        .position(|it| it.returned.as_mut().is_some_and(|it| spoil(&mut it.output)));
+
+    // Falsify the first suitable answer in the second half.
+    let (entry, wrong_answer) = (history.len() / 2..history.len())
+        .find_map(|entry| Some((entry, falsify(history[entry].output()?)?)))
+        .unwrap();
+    history[entry].returned.as_mut().unwrap().output = wrong_answer;
+
     let report = check(&history);
     assert_eq!(report.verdict(), Verdict::Illegal);
     let stuck = report.first_illegal().unwrap().stuck.unwrap().operation;
-    assert!(stuck.abs_diff(half + spoilt.unwrap()) < 50, "stuck at {stuck}");
+    assert!(stuck.abs_diff(entry) < MAX_STUCK_DISTANCE, "stuck at {stuck}");
 }
 
-/// The steps of a transaction on eight keys, which are replaced one by one.
-fn moving_steps(rng: &mut Rng, at: usize, last: &mut i64) -> Vec<(i64, Option<i64>)> {
-    steps(rng, 4, |rng| at as i64 / 20 + rng.random_range(0..8), last)
+/// The eight keys that are in use at this entry. One is replaced after every twenty operations.
+fn active_keys(entry: usize) -> Range<i64> {
+    let first = entry as i64 / 20;
+    first..first + 8
 }
 
 #[test]
 fn long_histories_of_appends_are_decided() {
-    let (mut lists, mut last) = (BTreeMap::new(), 0);
+    let mut transactions = Transactions::with_max_steps(4);
+    let mut lists = BTreeMap::new();
     let history = simulate(
         &LONG,
-        |rng, at| appends(moving_steps(rng, at, &mut last)),
-        |input| append_to(&mut lists, input),
+        |rng, entry| transactions.on_lists(rng, active_keys(entry)),
+        |input| execute_on_lists(&mut lists, input),
     );
-    let stale = |found: &mut Vec<Vec<i64>>| {
-        found.iter_mut().find(|list| list.len() > 12).map(|list| list.truncate(1)).is_some()
-    };
-    decides(&Direct(ListAppend::new()), history, stale);
+
+    // One read of a long list is so stale that it shows only the first value.
+    assert_decided(&Direct(ListAppend::new()), history, |answers| {
+        let mut answers = answers.clone();
+        answers.iter_mut().find(|list| list.len() > 12)?.truncate(1);
+        Some(answers)
+    });
 }
 
 #[test]
 fn long_histories_of_registers_are_decided() {
-    let (mut registers, mut last) = (BTreeMap::new(), 0);
+    let mut transactions = Transactions::with_max_steps(4);
+    let mut registers = BTreeMap::new();
     let history = simulate(
         &LONG,
-        |rng, at| writes(moving_steps(rng, at, &mut last)),
-        |input| write_to(&mut registers, input),
+        |rng, entry| transactions.on_registers(rng, active_keys(entry)),
+        |input| execute_on_registers(&mut registers, input),
     );
-    let lost = |found: &mut Vec<Option<i64>>| {
-        found.len() > 2 && found.iter_mut().filter_map(Option::take).count() > 0
-    };
-    decides(&Direct(MultiRegister::new()), history, lost);
+
+    // One transaction with several reads finds all its registers empty.
+    assert_decided(&Direct(MultiRegister::new()), history, |answers| {
+        let is_suitable = answers.len() > 2 && answers.iter().any(Option::is_some);
+        is_suitable.then(|| vec![None; answers.len()])
+    });
 }
 
 #[test]
@@ -364,13 +332,12 @@ fn long_histories_of_counters_are_decided() {
                 counter::Input::Read
             }
         };
-        let history = simulate(&LONG, call, |input| add_to(&mut sum, input));
-        decides(&Direct(Counter::new()), history, |output| match output {
-            counter::Output::Value(sum) => {
-                *sum -= 100 * amounts.end();
-                true
-            }
-            counter::Output::Done => false,
+        let history = simulate(&LONG, call, |input| execute_on_counter(&mut sum, input));
+
+        // One read misses a hundred adds, which is more than can be open at a time.
+        assert_decided(&Direct(Counter::new()), history, |output| match output {
+            counter::Output::Value(sum) => Some(counter::Output::Value(sum - 100 * amounts.end())),
+            counter::Output::Done => None,
         });
     }
 }

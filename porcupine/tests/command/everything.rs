@@ -2,8 +2,10 @@
 //!
 //! The fuzz targets in `.fuzz/` include this file.
 
+use std::io::Read;
+
 use porcupine::formats::{
-    Format, Readable, Records, Rules, Value, annotations, append_kv, history, keyed_history,
+    Error, Format, Readable, Records, Rules, Value, annotations, append_kv, history, keyed_history,
     keys_are_inside, one_list_each, unpack, versioned_kv,
 };
 use porcupine::models::{
@@ -12,63 +14,74 @@ use porcupine::models::{
 };
 use porcupine::workloads::{KeyValue, LeaseWithGaps};
 
+/// The maximum number of decompressed bytes that are read.
+const MAX_UNPACKED_BYTES: u64 = 1 << 20;
+
 /// Reads bytes and discards the result.
 pub(crate) type Reader = fn(&[u8]);
 
 /// The readers, by name.
 pub(crate) const READERS: [(&str, Reader); 9] = [
-    ("versioned", |bytes| drop(versioned_kv(bytes).map_err(|error| error.to_string()))),
-    ("append", |bytes| drop(append_kv(bytes).map_err(|error| error.to_string()))),
-    ("jsonl", |bytes| of_format(bytes, Format::JsonLines)),
-    ("edn", |bytes| of_format(bytes, Format::Edn)),
-    ("txt", |bytes| of_format(bytes, Format::Txt)),
-    ("log", |bytes| of_format(bytes, Format::Log)),
-    ("annotations", |bytes| drop(annotations(bytes).map_err(|error| error.to_string()))),
-    ("value", |bytes| {
-        if let Ok(value) = Value::from_edn(&String::from_utf8_lossy(bytes)) {
-            // If the value contains no unknown elements, its printed form is read as the same
-            // value.
-            let printed = value.to_string();
-            drop(Value::from_edn(&printed));
-        }
-    }),
-    ("unpack", |bytes| {
-        use std::io::Read;
-        let limit = 1 << 20;
-        if let Ok(unpacked) = unpack(bytes) {
-            let _ = unpacked.take(limit).read_to_end(&mut Vec::new());
-        }
-    }),
+    ("versioned", |bytes| discard(versioned_kv(bytes))),
+    ("append", |bytes| discard(append_kv(bytes))),
+    ("jsonl", |bytes| read_history(bytes, Format::JsonLines)),
+    ("edn", |bytes| read_history(bytes, Format::Edn)),
+    ("txt", |bytes| read_history(bytes, Format::Txt)),
+    ("log", |bytes| read_history(bytes, Format::Log)),
+    ("annotations", |bytes| discard(annotations(bytes))),
+    ("value", read_edn_value),
+    ("unpack", read_compressed),
 ];
 
-fn of_format(bytes: &[u8], format: Format) {
+/// Discards a result. An error is formatted first, because that must not panic either.
+fn discard<T>(result: Result<T, Error>) {
+    if let Err(error) = result {
+        drop(error.to_string());
+    }
+}
+
+/// Parses a value, and then its printed form.
+fn read_edn_value(bytes: &[u8]) {
+    if let Ok(value) = Value::from_edn(&String::from_utf8_lossy(bytes)) {
+        drop(Value::from_edn(&value.to_string()));
+    }
+}
+
+fn read_compressed(bytes: &[u8]) {
+    if let Ok(unpacked) = unpack(bytes) {
+        let _ = unpacked.take(MAX_UNPACKED_BYTES).read_to_end(&mut Vec::new());
+    }
+}
+
+fn read_history(bytes: &[u8], format: Format) {
     let _ = Format::detect(bytes);
     match Records::read(bytes, format) {
-        Ok(records) => every_model(&records),
+        Ok(records) => decode_for_every_model(&records),
         Err(error) => drop(error.to_string()),
     }
 }
 
-fn every_model(records: &Records) {
-    model(&Register::starting_at(Value::Nil), records);
-    model(&MultiRegister::new(), records);
-    model(&Counter::new(), records);
-    model(&Set::new(), records);
-    model(&Queue::new(), records);
-    model(&PriorityQueue::new(), records);
-    model(&ListAppend::new(), records);
-    model(&Bank::new(Default::default()), records);
-    model(&Mutex::new(), records);
-    model(&Lock, records);
-    model(&ReentrantLock::new(), records);
-    model(&Lease, records);
-    model(&LeaseWithGaps::new(), records);
-    model(&KeyValue::new(), records);
-    model(&AppendKv::new(), records);
+fn decode_for_every_model(records: &Records) {
+    decode(&Register::starting_at(Value::Nil), records);
+    decode(&MultiRegister::new(), records);
+    decode(&Counter::new(), records);
+    decode(&Set::new(), records);
+    decode(&Queue::new(), records);
+    decode(&PriorityQueue::new(), records);
+    decode(&ListAppend::new(), records);
+    decode(&Bank::new(Default::default()), records);
+    decode(&Mutex::new(), records);
+    decode(&Lock, records);
+    decode(&ReentrantLock::new(), records);
+    decode(&Lease, records);
+    decode(&LeaseWithGaps::new(), records);
+    decode(&KeyValue::new(), records);
+    decode(&AppendKv::new(), records);
     let _ = one_list_each(records);
 }
 
-fn model<M: Readable>(model: &M, records: &Records) {
+/// Converts the records to a model's operations, with and without keys. Both ways must agree.
+fn decode<M: Readable>(model: &M, records: &Records) {
     for keys_inside in [false, true, keys_are_inside::<M>(records)] {
         let rules = Rules { failed_cas_differs: keys_inside, keys_inside };
         let plain = history(model, records, &rules);

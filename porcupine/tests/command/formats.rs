@@ -1,23 +1,15 @@
-//! Small files in every format and for every model, written by these tests.
+//! The command reads every file format, and names the line of whatever is malformed.
+//!
+//! [`check`] runs the command on a text, and the methods that follow it are assertions. Most tests
+//! start from a valid file, and then damage it in one place at a time.
 
-use std::io::{Read, Write};
+use std::io::Read;
 
 use porcupine::formats::{Value, unpack};
 
-use crate::{file, porcupine};
+use crate::support::{check, check_with, gzipped, porcupine, write_file, zstd_compressed};
 
-/// Checks a file called `name`, with additional arguments.
-fn check(name: &str, content: &str, arguments: &[&str]) -> (i32, String) {
-    porcupine(&[&["check", &file(name, content)], arguments].concat())
-}
-
-#[track_caller]
-pub(crate) fn expect(name: &str, content: &str, arguments: &[&str], status: i32, says: &str) {
-    let (found, text) = check(name, content, arguments);
-    assert!(text.contains(says), "{name}: {text}");
-    assert_eq!(found, status, "{name}: {text}");
-}
-
+/// A write of 3 times out, but a later compare-and-set shows that it took effect.
 const OLD_LOG: &str = "INFO  jepsen.core - Worker 1 starting\n\
     INFO  jepsen.util - 0\t:invoke\t:read\tnil\n\
     INFO  jepsen.util - 1   :invoke :write  3\n\
@@ -29,17 +21,24 @@ const OLD_LOG: &str = "INFO  jepsen.core - Worker 1 starting\n\
 
 #[test]
 fn old_jepsen_logs_are_read() {
-    expect("jepsen.log", OLD_LOG, &[], 0, "linearizable (3 operations of register");
-    expect("jepsen2.log", &OLD_LOG.replace("write  3", "write  5"), &[], 1, "NOT linearizable");
+    check(OLD_LOG).passes().prints("linearizable (3 operations of register");
+    check(&OLD_LOG.replace("write  3", "write  5")).finds_violation().prints("NOT linearizable");
+}
+
+#[test]
+fn events_that_do_not_pair_up_are_errors() {
     let stray = OLD_LOG.replace("0\t:ok", "7\t:ok");
-    expect("jepsen3.log", &stray, &[], 2, "line 5: process 7 did not invoke anything");
+    check(&stray).rejects("line 5: process 7 did not invoke anything");
+
     let twice = OLD_LOG.replace("1   :invoke", "0   :invoke");
-    let says = "line 3: process 0 invokes while its operation of line 2 is open";
-    expect("jepsen4.log", &twice, &[], 2, says);
+    let message = "line 3: process 0 invokes while its operation of line 2 is open";
+    check(&twice).rejects(message);
+
     let other = OLD_LOG.replace(":ok\t:read", ":ok\t:write");
-    expect("jepsen5.log", &other, &[], 2, "line 5: process 0 invoked \"read\", not \"write\"");
+    check(&other).rejects("line 5: process 0 invoked \"read\", not \"write\"");
+
     let misspelt = OLD_LOG.replace(":ok\t:read", ":okk\t:read");
-    expect("jepsen6.log", &misspelt, &[], 2, "line 5: type \"okk\", did you mean \"ok\"?");
+    check(&misspelt).rejects("line 5: type \"okk\", did you mean \"ok\"?");
 }
 
 #[test]
@@ -56,25 +55,20 @@ fn new_jepsen_logs_are_read() {
         line(6, "jepsen.util: 1\t:ok\t:read\t1"),
     ]
     .concat();
-    expect("new.log", &log, &[], 0, "linearizable (2 operations of register");
-    expect("new2.log", &log.replace(":read\t1", ":read\t2"), &[], 1, "(line 5)");
+    check(&log).passes().prints("linearizable (2 operations of register");
+    check(&log.replace(":read\t1", ":read\t2")).finds_violation().prints("(line 5)");
 }
 
 #[test]
 fn history_txt_is_read() {
     let txt = "0\t:invoke\t:write\t\"a b\"\n0\t:ok\t:write\t\"a b\"\n\
                1\t:invoke\t:read\tnil\n:nemesis\t:info\t:stop\tnil\n1\t:ok\t:read\t\"a b\"\n";
-    expect("history.txt", txt, &[], 0, "linearizable (2 operations of register");
-    expect("history2.txt", &txt.replace(":ok\t:read\t\"a b\"", ":ok\t:read\t\"a\""), &[], 1, "");
-    expect(
-        "history3.txt",
-        &txt.replace("1\t:ok", "1\tok"),
-        &[],
-        2,
-        "line 5: not a type of an event",
-    );
+    check(txt).passes().prints("linearizable (2 operations of register");
+    check(&txt.replace(":ok\t:read\t\"a b\"", ":ok\t:read\t\"a\"")).finds_violation();
+    check(&txt.replace("1\t:ok", "1\tok")).rejects("line 5: not a type of an event");
 }
 
+/// A write with a concurrent read, and then a compare-and-set.
 const EDN: &str = "; a comment
 [{:process 0, :type :invoke, :f :write, :value 1, :time 10, :index 0}
  #jepsen.history.Op{:process 1, :type :invoke, :f :read, :value nil, :time 20}
@@ -87,23 +81,26 @@ const EDN: &str = "; a comment
 
 #[test]
 fn history_edn_is_read_in_all_its_shapes() {
-    expect("all.edn", EDN, &[], 0, "linearizable (3 operations of register");
+    check(EDN).passes().prints("linearizable (3 operations of register");
+
     let list = EDN.replace('[', "(").replace(']', ")").replace("(1 2)", "[1 2]");
-    expect("list.edn", &list, &[], 0, "linearizable (3 operations");
+    check(&list).passes().prints("linearizable (3 operations");
+
     let lines = EDN.replace("[{", "{").replace("}]", "}");
-    expect("lines.edn", &lines, &[], 0, "linearizable (3 operations");
+    check(&lines).passes().prints("linearizable (3 operations");
+}
+
+#[test]
+fn a_violation_is_reported_with_the_times_of_the_file() {
     let stale = EDN.replace(":value nil, :time 40", ":value 3, :time 40");
-    // The output contains the times from the file.
-    expect("stale.edn", &stale, &[], 1, "the return at 40 of client 1's read: 3 (line 3)");
-    expect(
-        "cut.edn",
-        &EDN.replace("}]", "}"),
-        &[],
-        2,
-        "line 9: the file ends without the closing ']'",
-    );
-    expect("more.edn", &format!("{EDN}\n{{}}"), &[], 2, "line 10: not a history, which has ended");
-    expect("broken.edn", &EDN.replace("[1 2], :time 60}", "[1 2"), &[], 2, "line 8: ");
+    check(&stale).finds_violation().prints("the return at 40 of client 1's read: 3 (line 3)");
+}
+
+#[test]
+fn edn_that_ends_too_early_or_too_late_is_an_error() {
+    check(&EDN.replace("}]", "}")).rejects("line 9: the file ends without the closing ']'");
+    check(&format!("{EDN}\n{{}}")).rejects("line 10: not a history, which has ended");
+    check(&EDN.replace("[1 2], :time 60}", "[1 2")).rejects("line 8: ");
 }
 
 #[test]
@@ -136,56 +133,68 @@ fn what_is_misspelt_in_edn_is_an_error() {
             "line 8: process 1 invoked \"caz\", not \"cas\"",
         ),
     ];
-    for (right, wrong, says) in fields {
-        expect("misspelt.edn", &EDN.replace(right, wrong), &[], 2, says);
+    for (right, wrong, message) in fields {
+        check(&EDN.replace(right, wrong)).rejects(message);
     }
+
     let caz = EDN.replace(":cas", ":caz");
-    let says = "line 7: op \"caz\", did you mean \"cas\"?";
-    expect("caz.edn", &caz, &["--model", "register"], 2, says);
+    let message = "line 7: op \"caz\", did you mean \"cas\"?";
+    check_with(&caz, &["--model", "register"]).rejects(message);
+
     let pair = EDN.replace("[1 2]", "[1 2 3]");
-    expect("pair.edn", &pair, &[], 2, "line 7: the argument of cas is [1 2 3]; expected [old new]");
+    check(&pair).rejects("line 7: the argument of cas is [1 2 3]; expected [old new]");
+}
+
+/// An old `jepsen.log` with these events.
+fn log_of(events: &[&str]) -> String {
+    events.iter().map(|event| format!("INFO  jepsen.util - {event}\n")).collect()
 }
 
 #[test]
-fn what_failed_did_not_happen_and_what_is_unknown_may_have() {
-    let entry = |kind: &str, rest: &str| format!("INFO  jepsen.util - {kind} {rest}\n");
-    let log = |entries: &[(&str, &str)]| -> String {
-        entries.iter().map(|(kind, rest)| entry(kind, rest)).collect()
-    };
-    // A write that failed is never read.
-    let write =
-        log(&[("0 :invoke", ":write 1"), ("0 :fail", ":write 1"), ("1 :invoke", ":read nil")]);
-    expect("fail.log", &(write.clone() + &entry("1 :ok", ":read nil")), &[], 0, "(1 operations");
-    expect("fail2.log", &(write + &entry("1 :ok", ":read 1")), &[], 1, "");
-    // A failed compare-and-set gives no information about the value, except in old logs of etcd.
-    let cas = log(&[
-        ("0 :invoke", ":write 1"),
-        ("0 :ok", ":write 1"),
-        ("1 :invoke", ":cas [1 2]"),
-        ("1 :fail", ":cas [1 2]"),
-        ("2 :invoke", ":read nil"),
-        ("2 :ok", ":read 1"),
+fn a_write_that_failed_is_never_read() {
+    let ending_with =
+        |answer| log_of(&["0 :invoke :write 1", "0 :fail :write 1", "1 :invoke :read nil", answer]);
+    check(&ending_with("1 :ok :read nil")).passes().prints("(1 operations");
+    check(&ending_with("1 :ok :read 1")).finds_violation();
+}
+
+/// In old logs of etcd, `:fail` means that a compare-and-set found a different value.
+#[test]
+fn a_failed_cas_says_nothing_about_the_value_by_default() {
+    let log = log_of(&[
+        "0 :invoke :write 1",
+        "0 :ok :write 1",
+        "1 :invoke :cas [1 2]",
+        "1 :fail :cas [1 2]",
+        "2 :invoke :read nil",
+        "2 :ok :read 1",
     ]);
-    expect("cas.log", &cas, &[], 0, "(2 operations");
-    expect("cas2.log", &cas, &["--failed-cas", "differs"], 1, "(3 operations");
-    // An operation with an unknown result may take effect at any later time. Its process continues
-    // under another number.
-    let late = log(&[
-        ("0 :invoke", ":write 1"),
-        ("0 :info", ":write :timed-out"),
-        ("0 :invoke", ":read nil"),
-        ("0 :ok", ":read nil"),
-        ("0 :invoke", ":read nil"),
-        ("0 :ok", ":read 1"),
+    check(&log).passes().prints("(2 operations");
+    check_with(&log, &["--failed-cas", "differs"]).finds_violation().prints("(3 operations");
+}
+
+#[test]
+fn a_write_that_timed_out_may_take_effect_after_later_calls_of_its_process() {
+    let log = log_of(&[
+        "0 :invoke :write 1",
+        "0 :info :write :timed-out",
+        "0 :invoke :read nil",
+        "0 :ok :read nil",
+        "0 :invoke :read nil",
+        "0 :ok :read 1",
     ]);
-    expect("info.log", &late, &[], 0, "(3 operations");
-    // nil is a value like others.
-    let nil = log(&[("0 :invoke", ":cas [nil 1]"), ("0 :ok", ":cas [nil 1]")]);
-    expect("nil.log", &nil, &[], 0, "");
-    expect("nil2.log", &nil, &["--init", "0"], 1, "");
-    let zero = log(&[("0 :invoke", ":read nil"), ("0 :ok", ":read 0")]);
-    expect("init.log", &zero, &[], 1, "");
-    expect("init2.log", &zero, &["--init", "0"], 0, "");
+    check(&log).passes().prints("(3 operations");
+}
+
+#[test]
+fn a_register_starts_as_nil_unless_init_says_otherwise() {
+    let finds_nil = log_of(&["0 :invoke :cas [nil 1]", "0 :ok :cas [nil 1]"]);
+    check(&finds_nil).passes();
+    check_with(&finds_nil, &["--init", "0"]).finds_violation();
+
+    let finds_zero = log_of(&["0 :invoke :read nil", "0 :ok :read 0"]);
+    check(&finds_zero).finds_violation();
+    check_with(&finds_zero, &["--init", "0"]).passes();
 }
 
 #[test]
@@ -198,14 +207,17 @@ fn keys_inside_values_are_independent() {
         {:process 1 :type :invoke :f :cas :value [:y [2 3]]}
         {:process 0 :type :ok :f :read :value [:x 1]}
         {:process 1 :type :ok :f :cas :value [:y [2 3]]}";
-    expect("keys.edn", edn, &[], 0, "linearizable (4 operations of register");
+    check(edn).passes().prints("linearizable (4 operations of register");
+
     let bad = edn.replace(":ok :f :read :value [:x 1]", ":ok :f :read :value [:x 2]");
-    expect("keys2.edn", &bad, &[], 1, ":x: no order up to");
+    check(&bad).finds_violation().prints(":x: no order up to");
+
     // If the values contain no keys, they are plain pairs, and there is no compare-and-set for such
     // values here.
-    expect("keys3.edn", edn, &["--keys", "field"], 1, "");
+    check_with(edn, &["--keys", "field"]).finds_violation();
+
     let one = edn.replace(":value [:x nil]", ":value nil");
-    expect("keys4.edn", &one, &["--keys", "inside"], 2, "line 5: the value nil has no key");
+    check_with(&one, &["--keys", "inside"]).rejects("line 5: the value nil has no key");
 }
 
 /// The key-value logs of the original Porcupine.
@@ -218,8 +230,8 @@ fn key_value_logs_are_read() {
 {:process 2, :type :invoke, :f :get, :key \"1\", :value nil}
 {:process 2, :type :ok, :f :get, :key \"1\", :value \"\"}
 ";
-    expect("kv.txt", log, &[], 0, "linearizable (3 operations of append-kv");
-    expect("kv2.txt", &log.replace(":value \"\"", ":value \"b\""), &[], 1, "(line 5)");
+    check(log).passes().prints("linearizable (3 operations of append-kv");
+    check(&log.replace(":value \"\"", ":value \"b\"")).finds_violation().prints("(line 5)");
 }
 
 /// Both stores have the same gets and puts. Only an append shows which store it is.
@@ -229,8 +241,8 @@ fn a_store_with_appends_is_recognised() {
 {"client":1,"op":"append","key":"k","value":"b","call":20,"return":30}
 {"client":2,"op":"get","key":"k","out_value":"ab","call":40,"return":50}
 "#;
-    expect("store.jsonl", lines, &[], 0, "linearizable (3 operations of append-kv");
-    expect("store2.jsonl", &lines.replace("\"ab\"", "\"ba\""), &[], 1, "NOT linearizable");
+    check(lines).passes().prints("linearizable (3 operations of append-kv");
+    check(&lines.replace("\"ab\"", "\"ba\"")).finds_violation().prints("NOT linearizable");
 }
 
 /// The files that a run of Jepsen or Maelstrom creates.
@@ -240,18 +252,12 @@ fn folders_and_results() {
     std::fs::create_dir_all(&folder).unwrap();
     let folder = folder.display().to_string();
     let results = "{:perf {:valid? true}, :workload {:valid? true}, :valid? true}";
-    file("store/latest/results.edn", results);
+    write_file("store/latest/results.edn", results);
     let _ = std::fs::remove_file(format!("{folder}/history.edn"));
-    let (status, text) = porcupine(&["check", &folder]);
-    assert!(text.contains("the folder has none of history.edn"), "{text}");
-    assert_eq!(status, 2);
-    file("store/latest/history.edn", EDN);
-    let (status, text) = porcupine(&["check", &folder]);
-    assert!(text.contains("linearizable (3 operations"), "{text}");
-    assert_eq!(status, 0);
-    let (status, text) = porcupine(&["check", &format!("{folder}/results.edn")]);
-    assert!(text.contains("line 1: these are results"), "{text}");
-    assert_eq!(status, 2);
+    porcupine(&["check", &folder]).rejects("the folder has none of history.edn");
+    write_file("store/latest/history.edn", EDN);
+    porcupine(&["check", &folder]).passes().prints("linearizable (3 operations");
+    porcupine(&["check", &format!("{folder}/results.edn")]).rejects("line 1: these are results");
 }
 
 /// Old Mac programs end lines with a carriage return. If these line ends were ignored, all events
@@ -260,9 +266,9 @@ fn folders_and_results() {
 fn carriage_returns_end_lines() {
     let text = "0 :invoke :write 1\n0 :ok :write 1\n1 :invoke :read nil\n1 :ok :read 2\n";
     let log = text.lines().map(|line| format!("INFO  jepsen.util - {line}\n")).collect::<String>();
-    for (name, text) in [("returns.txt", text), ("returns.log", &log)] {
+    for text in [text, &log] {
         for end in ["\r", "\r\n"] {
-            expect(name, &text.replace('\n', end), &[], 1, "(2 operations of register");
+            check(&text.replace('\n', end)).finds_violation().prints("(2 operations of register");
         }
     }
 }
@@ -270,182 +276,17 @@ fn carriage_returns_end_lines() {
 #[test]
 fn lines_with_more_or_less_than_a_value_are_errors() {
     let text = "0 :invoke :write 1 2\n0 :ok :write 1\n";
-    expect("more.txt", text, &[], 2, "line 1: unexpected \"2\" after the value");
-    expect(
-        "less.txt",
-        "0 :invoke :read nil\n0 :ok :read\n",
-        &[],
-        2,
-        "line 2: missing field `value`",
-    );
+    check(text).rejects("line 1: unexpected \"2\" after the value");
+    check("0 :invoke :read nil\n0 :ok :read\n").rejects("line 2: missing field `value`");
 }
 
 #[test]
 fn what_is_no_history_is_an_error() {
-    expect("prose.txt", "Dear all,\n", &[], 2, "line 1: cannot detect the format");
-    // A file of a different kind must not count as an empty history.
-    expect(
-        "other.log",
-        "INFO  other - 1 :invoke :read nil\n",
-        &["--format", "log"],
-        2,
-        "nothing to check",
-    );
-}
+    check("Dear all,\n").rejects("line 1: cannot detect the format");
 
-/// One valid and one invalid history for each model, as JSON lines.
-#[test]
-fn json_lines_are_read_for_every_model() {
-    // Operation, argument, answer, and name of the answer. Each operation has its own client, and
-    // they follow one another.
-    type Line<'a> = (&'a str, &'a str, &'a str, &'a str);
-    let write = |lines: &[Line<'_>]| -> String {
-        let line = |(at, (op, value, out, err)): (usize, &Line<'_>)| {
-            let (call, end) = (10 * at, 10 * at + 5);
-            format!(
-                "{{\"client\":1,\"op\":\"{op}\",\"value\":{value},\"out_value\":{out},\
-                 \"err\":\"{err}\",\"call\":{call},\"return\":{end}}}\n"
-            )
-        };
-        lines.iter().enumerate().map(line).collect()
-    };
-    let cases: &[(&str, &[&str], &[Line<'_>], Line<'_>)] = &[
-        (
-            "register",
-            &[],
-            &[
-                ("write", "\"a\"", "null", ""),
-                ("cas", "[\"b\",\"c\"]", "null", "Differs"),
-                ("cas", "[\"a\",\"c\"]", "null", "OK"),
-                ("write", "\"d\"", "null", "Fail"),
-                ("read", "null", "\"c\"", "OK"),
-            ],
-            ("read", "null", "\"a\"", "OK"),
-        ),
-        (
-            "counter",
-            &["--model", "counter", "--init", "2"],
-            &[("add", "3", "null", ""), ("read", "null", "5", ""), ("add-and-get", "-5", "0", "")],
-            ("read", "null", "1", ""),
-        ),
-        (
-            "set",
-            &["--model", "set"],
-            &[("add", "1", "null", ""), ("add", "2", "true", ""), ("read", "null", "[2,1]", "")],
-            ("contains", "1", "false", ""),
-        ),
-        (
-            "queue",
-            &[],
-            &[
-                ("enqueue", "2", "null", ""),
-                ("enqueue", "1", "null", ""),
-                ("dequeue", "null", "2", ""),
-                ("dequeue", "null", "1", ""),
-            ],
-            ("dequeue", "null", "3", ""),
-        ),
-        (
-            "priority-queue",
-            &[],
-            &[
-                ("insert", "2", "null", ""),
-                ("insert", "1", "null", ""),
-                ("min", "null", "1", ""),
-                ("remove-min", "null", "1", ""),
-                ("remove-min", "null", "2", ""),
-                ("remove-min", "null", "null", "Empty"),
-            ],
-            ("remove-min", "null", "1", ""),
-        ),
-        (
-            "multi-register",
-            &["--init", "{\"x\" 0}"],
-            &[
-                (
-                    "txn",
-                    "[[\"r\",\"x\",null],[\"w\",\"y\",1]]",
-                    "[[\"r\",\"x\",0],[\"w\",\"y\",1]]",
-                    "",
-                ),
-                ("txn", "[[\"r\",\"y\",null]]", "[[\"r\",\"y\",1]]", ""),
-            ],
-            ("txn", "[[\"r\",\"y\",null]]", "[[\"r\",\"y\",null]]", ""),
-        ),
-        (
-            "list-append",
-            &[],
-            &[
-                (
-                    "txn",
-                    "[[\"append\",1,10],[\"r\",1,null]]",
-                    "[[\"append\",1,10],[\"r\",1,[10]]]",
-                    "",
-                ),
-                (
-                    "txn",
-                    "[[\"append\",1,20],[\"append\",2,5]]",
-                    "[[\"append\",1,20],[\"append\",2,5]]",
-                    "",
-                ),
-                ("txn", "[[\"r\",1,null]]", "[[\"r\",1,[10,20]]]", ""),
-            ],
-            ("txn", "[[\"r\",1,null]]", "[[\"r\",1,[20,10]]]", ""),
-        ),
-        (
-            "bank",
-            &["--init", "{0 10, 1 0}"],
-            &[
-                ("transfer", "{\"from\":0,\"to\":1,\"amount\":4}", "null", ""),
-                ("transfer", "{\"from\":0,\"to\":1,\"amount\":7}", "null", "Refused"),
-                ("read", "null", "{\"0\":6,\"1\":4}", ""),
-            ],
-            ("read", "null", "[10,0]", ""),
-        ),
-        (
-            "mutex",
-            &[],
-            &[("acquire", "null", "null", ""), ("release", "null", "null", "")],
-            ("release", "null", "null", ""),
-        ),
-        (
-            "lock",
-            &["--model", "lock"],
-            &[("acquire", "null", "null", ""), ("acquire", "7", "null", "Refused")],
-            ("release", "7", "null", ""),
-        ),
-        (
-            "reentrant-lock",
-            &["--model", "reentrant-lock"],
-            &[
-                ("acquire", "null", "null", ""),
-                ("acquire", "null", "null", ""),
-                ("release", "null", "null", ""),
-                ("acquire", "9", "null", "Refused"),
-            ],
-            ("acquire", "9", "null", ""),
-        ),
-        (
-            "lease",
-            &[],
-            &[
-                ("acquire", "null", "1", ""),
-                ("renew", "1", "null", ""),
-                ("acquire", "null", "2", ""),
-                ("release", "1", "null", "Refused"),
-            ],
-            ("renew", "1", "null", ""),
-        ),
-    ];
-    for (name, arguments, sound, unsound) in cases {
-        let says = format!("of {name}");
-        expect(&format!("{name}.jsonl"), &write(sound), arguments, 0, &says);
-        let unsound = write(&[*sound, &[*unsound]].concat());
-        expect(&format!("{name}-bad.jsonl"), &unsound, arguments, 1, &says);
-        let unknown = write(sound).replace("\"err\":\"\"", "\"err\":\"Off\"");
-        let (status, text) = check(&format!("{name}-err.jsonl"), &unknown, arguments);
-        assert!(status == 2 && text.contains("err \"Off\""), "{name}: {text}");
-    }
+    // A file of a different kind must not count as an empty history.
+    check_with("INFO  other - 1 :invoke :read nil\n", &["--format", "log"])
+        .rejects("nothing to check");
 }
 
 /// Objects with keys, and an unknown result.
@@ -456,12 +297,14 @@ fn json_lines_have_keys_and_unknown_outcomes() {
 {"client":1,"op":"dequeue","key":"b","out_value":2,"call":5,"return":6}
 {"client":1,"op":"dequeue","key":"a","out_value":1,"call":7,"return":8}
 "#;
-    expect("queues.jsonl", lines, &[], 0, "linearizable (4 operations of queue");
+    check(lines).passes().prints("linearizable (4 operations of queue");
+
     let bad = lines.replace("\"key\":\"a\",\"out_value\":1", "\"key\":\"a\",\"out_value\":2");
-    expect("queues2.jsonl", &bad, &[], 1, "a: no order up to");
+    check(&bad).finds_violation().prints("a: no order up to");
+
     let wrong = lines.replace("out_value", "out_valeu");
-    let says = "line 3: unknown field `out_valeu`, did you mean \"out_value\"?";
-    expect("queues3.jsonl", &wrong, &[], 2, says);
+    let message = "line 3: unknown field `out_valeu`, did you mean \"out_value\"?";
+    check(&wrong).rejects(message);
 }
 
 fn unpacked(bytes: &[u8]) -> std::io::Result<String> {
@@ -472,13 +315,8 @@ fn unpacked(bytes: &[u8]) -> std::io::Result<String> {
 #[test]
 fn all_ways_to_pack_are_unpacked() {
     let text = "a history\n".repeat(10_000);
-    let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-    gzip.write_all(text.as_bytes()).unwrap();
-    let gzip = gzip.finish().unwrap();
-    let zstd = ruzstd::encoding::compress_to_vec(
-        text.as_bytes(),
-        ruzstd::encoding::CompressionLevel::Fastest,
-    );
+    let gzip = gzipped(&text);
+    let zstd = zstd_compressed(&text);
     let padded = [&gzip[..], &[0; 700]].concat();
     let wide: Vec<u8> =
         "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(u16::to_be_bytes).collect();
@@ -486,10 +324,13 @@ fn all_ways_to_pack_are_unpacked() {
     for bytes in [text.clone().into_bytes(), gzip.clone(), zstd.clone(), padded, wide, marked] {
         assert!(unpacked(&bytes).unwrap() == text);
     }
-    // Compressed in pieces, as if several programs had written to one file.
+
+    // Compressed in pieces, as if several programs had written to one file. A skippable frame of
+    // zstd has a magic number and a length of four bytes each, and then its content.
     let skippable = [0x5a, 0x2a, 0x4d, 0x18, 2, 0, 0, 0, 9, 9];
     let pieces = [&skippable[..], &zstd, &skippable, &zstd, &gzip].concat();
     assert!(unpacked(&pieces).unwrap() == text.repeat(3));
+
     // Cut off, or followed by something else.
     assert!(unpacked(&zstd[..zstd.len() / 2]).is_err());
     assert!(unpacked(&gzip[..gzip.len() / 2]).is_err());
@@ -509,6 +350,7 @@ fn edn_is_read_and_printed_alike() {
 
 #[test]
 fn what_is_nested_too_deeply_is_an_error() {
+    // The limit is 64 levels. Without it, the last value would overflow the stack.
     let nested = |depth: usize| "[".repeat(depth) + &"]".repeat(depth);
     assert!(Value::from_edn(&nested(60)).is_ok());
     assert!(Value::from_edn(&nested(70)).unwrap_err().contains("nested deeper"));

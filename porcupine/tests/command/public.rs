@@ -3,10 +3,10 @@
 
 use std::path::PathBuf;
 
-use crate::porcupine;
+use crate::support::{Exit, porcupine};
 
-/// The folder with some of the histories; `None` if it does not exist.
-fn folder(name: &str) -> Option<PathBuf> {
+/// The folder with some of the histories; `None` if they are not installed, which skips the test.
+fn data_folder(name: &str) -> Option<PathBuf> {
     let Some(data) = std::env::var_os("PORCUPINE_DATA") else {
         println!("SKIPPED: the public histories are not installed (PORCUPINE_DATA)");
         return None;
@@ -15,7 +15,7 @@ fn folder(name: &str) -> Option<PathBuf> {
 }
 
 /// All files in a folder, sorted.
-fn files(folder: PathBuf) -> Vec<String> {
+fn history_files(folder: PathBuf) -> Vec<String> {
     let entries = std::fs::read_dir(&folder).unwrap_or_else(|error| panic!("{folder:?}: {error}"));
     let mut files: Vec<String> =
         entries.map(|entry| entry.expect("an entry").path().display().to_string()).collect();
@@ -29,25 +29,24 @@ fn files(folder: PathBuf) -> Vec<String> {
 /// found a different value.
 #[test]
 fn etcd_logs_have_their_known_verdicts() {
-    let Some(folder) = folder("jepsen") else { return };
+    let Some(folder) = data_folder("jepsen") else { return };
     let linearizable = [2, 18, 38, 48, 56, 76, 80, 92, 98, 100, 102];
     for number in (0..=102).step_by(2) {
         let path = folder.join(format!("etcd_{number:03}.log")).display().to_string();
-        let (status, text) = porcupine(&["check", "--failed-cas", "differs", &path]);
-        let expected = if linearizable.contains(&number) { 0 } else { 1 };
-        assert_eq!(status, expected, "{text}");
+        let expected =
+            if linearizable.contains(&number) { Exit::Passed } else { Exit::NotLinearizable };
+        porcupine(&["check", "--failed-cas", "differs", &path]).exits(expected);
     }
 }
 
 /// The unchanged histories of knossos. One of them has no operations.
 #[test]
 fn knossos_histories_have_their_known_verdicts() {
-    let Some(folder) = folder("knossos") else { return };
-    for (name, expected) in [("good", 0), ("bad", 1)] {
-        for path in files(folder.join(name)) {
+    let Some(folder) = data_folder("knossos") else { return };
+    for (name, expected) in [("good", Exit::Passed), ("bad", Exit::NotLinearizable)] {
+        for path in history_files(folder.join(name)) {
             let init = if path.contains("multi-register") { "{:x 0 :y 0}" } else { "nil" };
-            let (status, text) = porcupine(&["check", "--allow-empty", "--init", init, &path]);
-            assert_eq!(status, expected, "{text}");
+            porcupine(&["check", "--allow-empty", "--init", init, &path]).exits(expected);
         }
     }
 }
@@ -55,10 +54,9 @@ fn knossos_histories_have_their_known_verdicts() {
 /// Key-value logs of the original Porcupine.
 #[test]
 fn key_value_logs_have_their_known_verdicts() {
-    let Some(folder) = folder("porcupine-kv") else { return };
-    for path in files(folder) {
-        let expected = i32::from(path.contains("-bad"));
-        let (status, text) = porcupine(&["check", "--timeout", "60s", &path]);
-        assert_eq!(status, expected, "{text}");
+    let Some(folder) = data_folder("porcupine-kv") else { return };
+    for path in history_files(folder) {
+        let expected = if path.contains("-bad") { Exit::NotLinearizable } else { Exit::Passed };
+        porcupine(&["check", "--timeout", "60s", &path]).exits(expected);
     }
 }
