@@ -47,6 +47,7 @@ fn single_server_options() -> Options {
 
 /// Checks that a server runs while only `part` of it is held, and stops once that is dropped.
 /// `raft` must be an unowned handle, which observes the server without keeping it alive.
+/// The run also fails if one of the server's tasks remains.
 fn check_runs_while_held<T>(raft: raft::Raft, part: T) {
     labrt::sleep(Duration::from_secs(1));
     assert!(!raft.state().is_stopped(), "a part of the server is still held");
