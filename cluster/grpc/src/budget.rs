@@ -17,12 +17,21 @@ const SMALL_BYTES: usize = 256 << 10;
 
 /// A number of bytes for requests and answers. Clones are handles to the same budget.
 #[derive(Clone, Debug)]
-pub struct Budget(Arc<[Part; 2]>);
+pub struct Budget {
+    parts: Arc<Parts>,
+}
+
+#[derive(Debug)]
+struct Parts {
+    small: Part,
+    large: Part,
+}
 
 /// The part of a budget for small shares, or for large ones.
 #[derive(Debug)]
 struct Part {
     limit: usize,
+    /// The sum of the shares in this part, in bytes.
     used: AtomicUsize,
 }
 
@@ -30,26 +39,30 @@ impl Budget {
     /// A budget of this many bytes.
     pub fn new(bytes: usize) -> Budget {
         let part = |limit| Part { limit, used: AtomicUsize::new(0) };
-        Budget(Arc::new([part(bytes / 4), part(bytes - bytes / 4)]))
+        Budget { parts: Arc::new(Parts { small: part(bytes / 4), large: part(bytes - bytes / 4) }) }
     }
 
     /// A new share of 0 bytes.
     pub fn share(&self) -> Share {
-        Share(Arc::new(Taken { budget: self.clone(), bytes: AtomicUsize::new(0) }))
+        Share { charge: Arc::new(Charge { budget: self.clone(), bytes: AtomicUsize::new(0) }) }
     }
 
-    fn part(&self, bytes: usize) -> &Part {
-        &self.0[usize::from(bytes > SMALL_BYTES)]
+    /// The part to which a share of this size is charged.
+    fn part_for(&self, bytes: usize) -> &Part {
+        if bytes > SMALL_BYTES { &self.parts.large } else { &self.parts.small }
     }
 }
 
 /// Bytes of a [`Budget`]. Clones are handles to the same share, which is returned when the last one
 /// is dropped. Only one handle at a time may change the size.
 #[derive(Clone, Debug)]
-pub struct Share(Arc<Taken>);
+pub struct Share {
+    charge: Arc<Charge>,
+}
 
+/// What all handles of a share have in common.
 #[derive(Debug)]
-struct Taken {
+struct Charge {
     budget: Budget,
     bytes: AtomicUsize,
 }
@@ -57,7 +70,7 @@ struct Taken {
 impl Share {
     /// The current size, in bytes.
     pub fn bytes(&self) -> usize {
-        self.0.bytes.load(Relaxed)
+        self.charge.bytes.load(Relaxed)
     }
 
     /// Enlarges the share to at least `bytes`. Returns `false`, and changes nothing, if the budget
@@ -68,12 +81,17 @@ impl Share {
         if bytes <= before {
             return true;
         }
-        let (from, to) = (self.0.budget.part(before), self.0.budget.part(bytes));
-        let own = if std::ptr::eq(from, to) { before } else { 0 };
-        let add = |used: usize| (used.saturating_sub(own) <= to.limit).then_some(used + bytes);
-        let fits = to.used.fetch_update(Relaxed, Relaxed, add).is_ok();
+
+        // The share may move from the small part to the large one, where it has nothing yet.
+        let old_part = self.charge.budget.part_for(before);
+        let part = self.charge.budget.part_for(bytes);
+        let own_bytes = if std::ptr::eq(old_part, part) { before } else { 0 };
+
+        let add_if_others_fit =
+            |used: usize| (used.saturating_sub(own_bytes) <= part.limit).then_some(used + bytes);
+        let fits = part.used.fetch_update(Relaxed, Relaxed, add_if_others_fit).is_ok();
         if fits {
-            self.0.replace(bytes);
+            self.charge.replace(bytes);
         }
         fits
     }
@@ -82,22 +100,22 @@ impl Share {
     /// allocated.
     pub fn set(&self, bytes: usize) {
         if bytes != self.bytes() {
-            self.0.budget.part(bytes).used.fetch_add(bytes, Relaxed);
-            self.0.replace(bytes);
+            self.charge.budget.part_for(bytes).used.fetch_add(bytes, Relaxed);
+            self.charge.replace(bytes);
         }
     }
 }
 
-impl Taken {
+impl Charge {
     /// Records the new size, and returns the previous one to the budget. The caller has already
     /// charged the new size to it.
     fn replace(&self, bytes: usize) {
         let before = self.bytes.swap(bytes, Relaxed);
-        self.budget.part(before).used.fetch_sub(before, Relaxed);
+        self.budget.part_for(before).used.fetch_sub(before, Relaxed);
     }
 }
 
-impl Drop for Taken {
+impl Drop for Charge {
     fn drop(&mut self) {
         self.replace(0);
     }
@@ -111,22 +129,28 @@ mod tests {
     fn one_share_may_exceed_the_budget() {
         let budget = Budget::new(4 << 20);
         let [first, last, late, small] = [(); 4].map(|()| budget.share());
+
+        // The part for large shares has 3 MiB, and `last` takes it beyond that.
         assert!(first.grow_to(2 << 20) && last.grow_to(10 << 20));
         assert!(!late.grow_to(1 << 20) && !first.grow_to(3 << 20));
         assert_eq!((late.bytes(), first.bytes()), (0, 2 << 20));
         assert!(last.grow_to(20 << 20), "the share that grew last can always grow");
         assert!(small.grow_to(SMALL_BYTES), "small shares have their own part");
+
         let clone = last.clone();
         drop(last);
         assert!(!late.grow_to(1 << 20), "a clone still holds the share");
         clone.set(1000);
         assert!(late.grow_to(1 << 20));
+
         drop((first, clone, late, small));
-        assert_eq!(budget.0.each_ref().map(|part| part.used.load(Relaxed)), [0, 0]);
+        assert_eq!(budget.parts.small.used.load(Relaxed), 0);
+        assert_eq!(budget.parts.large.used.load(Relaxed), 0);
     }
 
     #[test]
     fn small_shares_are_limited_too() {
+        // Ten shares fill the small part of 1,000 bytes, and one more may exceed it.
         let budget = Budget::new(4000);
         let shares: Vec<Share> = (0..20).map(|_| budget.share()).collect();
         assert_eq!(shares.iter().filter(|share| share.grow_to(100)).count(), 11);

@@ -3,6 +3,9 @@
 //! Bytes are written in base64, and can also be read without padding or in the URL-safe alphabet.
 //! 64-bit numbers are written as strings, and can also be read as numbers. A field with its default
 //! value is left out. Names can be read in snake case and in camel case.
+//!
+//! The macros at the end declare a message once for both protobuf and JSON. They implement [`Json`]
+//! for it by calling [`Field`] for each of its fields.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD as BASE64, STANDARD_NO_PAD, URL_SAFE_NO_PAD};
@@ -11,6 +14,8 @@ use tonic::Status;
 
 /// A type that is converted to and from a single JSON value.
 pub trait Json: Sized {
+    /// Converts a parsed value.
+    ///
     /// # Errors
     /// A text that names the field.
     fn from_json(value: Value) -> Result<Self, String>;
@@ -24,9 +29,12 @@ pub trait Json: Sized {
     }
 }
 
+/// A type that can be a field of a message. Unlike a [`Json`] value, it may be absent.
 pub(crate) trait Field: Sized {
+    /// Removes the field from an object and converts it. A missing field has its default value.
     fn take(name: &str, from: &mut Fields) -> Result<Self, String>;
 
+    /// Adds the field to an object, unless it has its default value.
     fn put(&self, name: &str, to: &mut Map<String, Value>);
 
     /// Appends the field to the text of an unfinished object.
@@ -48,25 +56,27 @@ pub(crate) fn begin_field(name: &str, to: &mut Vec<u8>) {
     }
 }
 
-/// The fields of an object that were not read yet.
+/// The fields of an object that were not read yet, by their names in snake case.
 pub(crate) struct Fields(Map<String, Value>);
 
 impl Fields {
+    /// Fails unless `value` is an object. A field that is `null` counts as missing.
     pub(crate) fn new(value: Value) -> Result<Fields, String> {
         let Value::Object(mut object) = value else { return Err("must be an object".to_owned()) };
         object.retain(|_, value| !value.is_null());
-        if !object.keys().all(|name| is_snake(name)) {
-            object = object.into_iter().map(|(name, value)| (snake(&name), value)).collect();
+        if !object.keys().all(|name| is_snake_case(name)) {
+            object =
+                object.into_iter().map(|(name, value)| (to_snake_case(&name), value)).collect();
         }
         Ok(Fields(object))
     }
 
     fn remove(&mut self, name: &str) -> Option<Value> {
-        if is_snake(name) { self.0.remove(name) } else { self.0.remove(&snake(name)) }
+        if is_snake_case(name) { self.0.remove(name) } else { self.0.remove(&to_snake_case(name)) }
     }
 
     /// Rejects unknown fields, unless they have a default value.
-    pub(crate) fn end(self) -> Result<(), String> {
+    pub(crate) fn reject_unknown(self) -> Result<(), String> {
         let is_default = |value: &Value| {
             *value == Value::Bool(false)
                 || value.as_u64() == Some(0)
@@ -79,11 +89,13 @@ impl Fields {
     }
 }
 
-fn is_snake(name: &str) -> bool {
+fn is_snake_case(name: &str) -> bool {
     !name.bytes().any(|letter| letter.is_ascii_uppercase())
 }
 
-fn snake(name: &str) -> String {
+/// Converts `modRevision` to `mod_revision`.
+fn to_snake_case(name: &str) -> String {
+    // Leave room for a few underscores.
     let mut text = String::with_capacity(name.len() + 4);
     for letter in name.chars() {
         if letter.is_ascii_uppercase() {
@@ -133,6 +145,7 @@ impl Json for bool {
     }
 }
 
+/// Implements [`Json`] for integers, each with the method of [`Value`] that reads it.
 macro_rules! numbers {
     ($($number:ty: $read:ident,)*) => {$(
         impl Json for $number {
@@ -150,6 +163,7 @@ macro_rules! numbers {
 
 numbers! { i64: as_i64, u64: as_u64, }
 
+/// A scalar.
 impl<T: Json + Default + PartialEq> Field for T {
     fn take(name: &str, from: &mut Fields) -> Result<T, String> {
         let value = from.remove(name).map(T::from_json).transpose();
@@ -170,6 +184,7 @@ impl<T: Json + Default + PartialEq> Field for T {
     }
 }
 
+/// A nested message or an alternative, which is written even if it has its default value.
 impl<T: Json> Field for Option<T> {
     fn take(name: &str, from: &mut Fields) -> Result<Option<T>, String> {
         let value = from.remove(name).map(T::from_json).transpose();
@@ -190,6 +205,7 @@ impl<T: Json> Field for Option<T> {
     }
 }
 
+/// A repeated field.
 impl<T: Json> Field for Vec<T> {
     fn take(name: &str, from: &mut Fields) -> Result<Vec<T>, String> {
         let values = match from.remove(name) {
@@ -209,8 +225,8 @@ impl<T: Json> Field for Vec<T> {
     fn write(&self, name: &str, to: &mut Vec<u8>) {
         if !self.is_empty() {
             begin_field(name, to);
-            for (at, element) in self.iter().enumerate() {
-                to.push(if at == 0 { b'[' } else { b',' });
+            for (index, element) in self.iter().enumerate() {
+                to.push(if index == 0 { b'[' } else { b',' });
                 element.write_json(to);
             }
             to.push(b']');
@@ -218,7 +234,7 @@ impl<T: Json> Field for Vec<T> {
     }
 }
 
-/// The names of an enumeration, in the order of their numbers.
+/// The names of the enumeration in the field with this name, in the order of their numbers.
 fn choices(field: &str) -> &'static [&'static str] {
     match field {
         "sort_order" => &["NONE", "ASCEND", "DESCEND"],
@@ -226,6 +242,7 @@ fn choices(field: &str) -> &'static [&'static str] {
         "result" => &["EQUAL", "GREATER", "LESS", "NOT_EQUAL"],
         "target" => &["VERSION", "CREATE", "MOD", "VALUE", "LEASE"],
         "action" => &["GET", "ACTIVATE", "DEACTIVATE"],
+        // The only other enumeration is `alarm`.
         _ => &["NONE", "NOSPACE", "CORRUPT"],
     }
 }
@@ -239,13 +256,16 @@ impl Field for i32 {
             Some(Value::String(text)) => choices.iter().position(|choice| *choice == text),
             Some(value) => value.as_u64().map(|number| number as usize),
         };
-        let number = number.filter(|number| *number < choices.len());
-        let number = number.map(|number| number as i32);
-        number.ok_or_else(|| format!("{name}: must be one of {}", choices.join(", ")))
+        match number {
+            Some(number) if number < choices.len() => Ok(number as i32),
+            _ => Err(format!("{name}: must be one of {}", choices.join(", "))),
+        }
     }
 
     fn put(&self, name: &str, to: &mut Map<String, Value>) {
-        if let (1.., Some(choice)) = (*self, choices(name).get(*self as usize)) {
+        if *self > 0
+            && let Some(choice) = choices(name).get(*self as usize)
+        {
             to.insert(name.to_owned(), (*choice).into());
         }
     }
@@ -278,7 +298,7 @@ macro_rules! messages {
                     $($field: $crate::json::Field::take(
                         $crate::json::name!($field $($name)?), &mut fields)?,)*
                 };
-                fields.end()?;
+                fields.reject_unknown()?;
                 Ok(message)
             }
 
@@ -307,6 +327,7 @@ macro_rules! alike {
     };
 }
 
+/// The name of a field in JSON: the explicit one, or else its name in Rust.
 macro_rules! name {
     ($field:ident) => {
         stringify!($field)

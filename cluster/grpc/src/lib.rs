@@ -18,6 +18,7 @@ mod call;
 mod json;
 mod limits;
 pub mod messages;
+mod progress;
 mod server;
 mod size;
 
@@ -47,14 +48,27 @@ const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 const TXN: &str = "/etcdserverpb.KV/Txn";
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
-/// Declares the calls that a backend executes, and further calls whose response contains only the
-/// header of another call's response.
+/// The value of [`AlarmRequest::action`] that raises an alarm.
+const ACTIVATE: i32 = 1;
+
+/// The initial size of the buffer for an answer in JSON, which is enough for a small one.
+const JSON_BUFFER_BYTES: usize = 256;
+
+/// Generates [`Request`], [`Response`], their conversions and both routers from a table of calls.
+///
+/// ```text
+///   Variant(gRPC path, JSON path): request => response,       the backend executes this call
+///   ;
+///   Variant as (gRPC path, JSON path): request => response,   a stub
+/// ```
+/// For a stub, the backend executes `Variant` instead, and only the header of its answer is kept.
 macro_rules! calls {
     (
         $($(#[$about:meta])* $call:ident($path:literal, $json:literal):
             $request:ident => $response:ident,)*
         ;
-        $($of:ident as ($other:literal, $other_json:literal): $from:ident => $to:ident,)*
+        $($executed:ident as ($stub_path:literal, $stub_json:literal):
+            $stub_request:ident => $stub_response:ident,)*
     ) => {
         /// A call with its arguments.
         #[derive(Clone, PartialEq, Debug)]
@@ -85,19 +99,21 @@ macro_rules! calls {
             }
         })*
 
-        $(impl From<$from> for Request {
-            fn from(_: $from) -> Request {
-                Request::$of(Default::default())
+        $(impl From<$stub_request> for Request {
+            fn from(_: $stub_request) -> Request {
+                Request::$executed(Default::default())
             }
         }
 
-        impl TryFrom<Response> for $to {
+        impl TryFrom<Response> for $stub_response {
             type Error = Status;
 
             #[allow(clippy::needless_update, reason = "some answers have more than a header")]
-            fn try_from(response: Response) -> Result<$to, Status> {
+            fn try_from(response: Response) -> Result<$stub_response, Status> {
                 match response {
-                    Response::$of(other) => Ok($to { header: other.header, ..$to::default() }),
+                    Response::$executed(other) => {
+                        Ok($stub_response { header: other.header, ..$stub_response::default() })
+                    }
                     other => Err(Status::internal(format!("unexpected response: {other:?}"))),
                 }
             }
@@ -107,18 +123,19 @@ macro_rules! calls {
         fn read_json(path: &str, body: &[u8]) -> Result<(Request, WriteJson), Status> {
             match path {
                 $($json => read_json_of::<$request, $response>(body),)*
-                $($other_json => read_json_of::<$from, $to>(body),)*
+                $($stub_json => read_json_of::<$stub_request, $stub_response>(body),)*
                 path => Err(unsupported(path)),
             }
         }
 
+/// Serves one gRPC call, according to its path.
         async fn route<B: Backend>(
             caller: &Caller<B>,
             request: http::Request<Incoming>,
         ) -> http::Response<Body> {
             match request.uri().path() {
                 $($path => caller.unary::<$request, $response>(request).await,)*
-                $($other => caller.unary::<$from, $to>(request).await,)*
+                $($stub_path => caller.unary::<$stub_request, $stub_response>(request).await,)*
                 SNAPSHOT => caller.back_up(request).await,
                 WATCH => caller.refuse_watch(request).await,
                 path => unsupported(path.trim_start_matches('/')).into_http(),
@@ -156,6 +173,7 @@ calls! {
         DefragmentRequest => DefragmentResponse,
 }
 
+/// The error for a call or an option that etcd has, but kvd lacks.
 fn unsupported(name: &str) -> Status {
     Status::unimplemented(format!("kvd does not support {name}"))
 }
@@ -167,9 +185,11 @@ pub fn no_room() -> Status {
 }
 
 /// Converts a message into a call. Refuses to raise an alarm, because no server would keep it.
-fn request_of(message: impl Into<Request> + 'static) -> Result<Request, Status> {
+fn into_request(message: impl Into<Request> + 'static) -> Result<Request, Status> {
     match (&message as &dyn std::any::Any).downcast_ref() {
-        Some(AlarmRequest { action: 1, .. }) => Err(unsupported("the action ACTIVATE of alarm")),
+        Some(AlarmRequest { action: ACTIVATE, .. }) => {
+            Err(unsupported("the action ACTIVATE of alarm"))
+        }
         _ => Ok(message.into()),
     }
 }
@@ -177,18 +197,19 @@ fn request_of(message: impl Into<Request> + 'static) -> Result<Request, Status> 
 /// Writes the answer to a call as JSON.
 type WriteJson = fn(Response) -> Result<Vec<u8>, Status>;
 
-fn read_json_of<Q, A>(body: &[u8]) -> Result<(Request, WriteJson), Status>
+/// Reads the arguments of one type of call. Returns them with the function that writes its answer.
+fn read_json_of<Args, Answer>(body: &[u8]) -> Result<(Request, WriteJson), Status>
 where
-    Q: Json + Into<Request> + 'static,
-    A: Json + TryFrom<Response, Error = Status>,
+    Args: Json + Into<Request> + 'static,
+    Answer: Json + TryFrom<Response, Error = Status>,
 {
     size::check_json(body)?;
     let write: WriteJson = |answer| {
-        let mut text = Vec::with_capacity(256);
-        A::try_from(answer)?.write_json(&mut text);
+        let mut text = Vec::with_capacity(JSON_BUFFER_BYTES);
+        Answer::try_from(answer)?.write_json(&mut text);
         Ok(text)
     };
-    Ok((request_of(json::read::<Q>(body)?)?, write))
+    Ok((into_request(json::read::<Args>(body)?)?, write))
 }
 
 /// Executes the call with this path of etcd's JSON gateway, such as `/v3/kv/range`. The caller has
@@ -219,16 +240,22 @@ pub fn call_json_within(
         Ok(call) => call,
         Err(problem) => return then(Err(problem)),
     };
+
     let is_learner = path == "/v3/maintenance/status" && backend.is_learner();
-    let finish = move |mut text: Vec<u8>| {
-        if is_learner {
-            text.pop(); // the closing brace
-            text.extend_from_slice(br#","isLearner":true}"#);
+    let on_answer = move |answer: Result<Response, Status>| {
+        let mut text = answer.and_then(write);
+        if is_learner && let Ok(status) = &mut text {
+            append_is_learner(status);
         }
-        text
+        then(text);
     };
-    let then = move |answer: Result<Response, Status>| then(answer.and_then(write).map(finish));
-    backend.call_within(request, share, Box::new(then));
+    backend.call_within(request, share, Box::new(on_answer));
+}
+
+/// Adds the field that [`StatusResponse`] lacks to its JSON text.
+fn append_is_learner(text: &mut Vec<u8>) {
+    text.pop(); // the closing brace
+    text.extend_from_slice(br#","isLearner":true}"#);
 }
 
 /// Receives the outcome of a call. It can be called on any thread.

@@ -1,4 +1,4 @@
-//! The limits of a server.
+//! The limits that keep clients from exhausting a gRPC server's connections or its memory.
 
 use std::time::Duration;
 
@@ -22,7 +22,11 @@ pub struct Limits {
 impl Limits {
     /// The default limits for this number of connections.
     pub fn new(connections: usize) -> Limits {
-        let (budget, timeout) = (Budget::new(128 << 20), Duration::from_secs(30));
-        Limits { connections, budget, request_bytes: 16 << 20, timeout }
+        Limits {
+            connections,
+            budget: Budget::new(128 << 20),
+            request_bytes: 16 << 20,
+            timeout: Duration::from_secs(30),
+        }
     }
 }

@@ -9,6 +9,7 @@ use prost::Enumeration;
 use crate::json::{alike, messages, oneofs};
 
 messages! {
+    /// Says which server has answered, and at which revision of the store.
     pub struct ResponseHeader {
         pub cluster_id: u64 = (uint64, tag = 1),
         pub member_id: u64 = (uint64, tag = 2),
@@ -16,6 +17,7 @@ messages! {
         pub raft_term: u64 = (uint64, tag = 4),
     }
 
+    /// A key with its value. `version` counts its writes since it was created.
     pub struct KeyValue {
         pub key: Vec<u8> = (bytes = "vec", tag = 1),
         pub create_revision: i64 = (int64, tag = 2),
@@ -25,6 +27,7 @@ messages! {
         pub lease: i64 = (int64, tag = 6),
     }
 
+    /// Reads `key`, or all keys from `key` up to but excluding `range_end`.
     pub struct RangeRequest {
         pub key: Vec<u8> = (bytes = "vec", tag = 1),
         pub range_end: Vec<u8> = (bytes = "vec", tag = 2),
@@ -74,6 +77,7 @@ messages! {
         pub prev_kvs: Vec<KeyValue> = (message, repeated, tag = 3),
     }
 
+    /// One operation of a transaction.
     pub struct RequestOp {
         pub request: Option<RequestKind> = (oneof = "RequestKind", tags = "1, 2, 3, 4"),
     }
@@ -82,6 +86,7 @@ messages! {
         pub response: Option<ResponseKind> = (oneof = "ResponseKind", tags = "1, 2, 3"),
     }
 
+    /// One condition of a transaction.
     pub struct Compare {
         pub result: i32 = (enumeration = "CompareResult", tag = 1),
         pub target: i32 = (int32, tag = 2),
@@ -90,6 +95,7 @@ messages! {
         pub range_end: Vec<u8> = (bytes = "vec", tag = 64),
     }
 
+    /// Executes `success` if all conditions hold, and `failure` otherwise, in one atomic step.
     pub struct TxnRequest {
         pub compare: Vec<Compare> = (message, repeated, tag = 1),
         pub success: Vec<RequestOp> = (message, repeated, tag = 2),
@@ -212,7 +218,8 @@ oneofs! {
     }
 }
 
-/// A further field of [`StatusResponse`], which the server appends to it.
+/// A further field of [`StatusResponse`], which the server appends to it. It is separate because a
+/// new field in that struct would break the backends that construct it.
 #[derive(prost::Message)]
 pub(crate) struct Learner {
     #[prost(bool, tag = 10)]
@@ -236,11 +243,17 @@ pub(crate) struct WatchRefusal {
 
 impl WatchRefusal {
     pub(crate) fn new(reason: &str) -> WatchRefusal {
-        let (header, cancel_reason) = (Some(ResponseHeader::default()), reason.to_owned());
-        WatchRefusal { header, watch_id: -1, created: true, canceled: true, cancel_reason }
+        WatchRefusal {
+            header: Some(ResponseHeader::default()),
+            watch_id: -1, // no watch exists
+            created: true,
+            canceled: true,
+            cancel_reason: reason.to_owned(),
+        }
     }
 }
 
+/// The operator of a [`Compare`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Enumeration)]
 #[repr(i32)]
 pub enum CompareResult {
@@ -264,6 +277,7 @@ mod tests {
         assert_eq!(put.encode_to_vec(), b"\x0a\x03foo\x12\x03bar");
         assert_eq!(PutRequest::decode(&b"\x0a\x03foo\x12\x03bar"[..]), Ok(put));
     }
+
     /// The names and forms of protobuf's JSON, in both directions.
     #[test]
     fn messages_have_etcds_json() {
@@ -275,6 +289,7 @@ mod tests {
         let put = PutRequest { key: b"foo".into(), value: b"bar".into(), ..Default::default() };
         assert_eq!(txn.success[0].request, Some(RequestKind::Put(put)));
         assert_eq!(read::<TxnRequest>(txn.to_json().to_string().as_bytes()).unwrap(), txn);
+
         let header = Some(ResponseHeader { revision: 5, ..Default::default() });
         let deleted = DeleteRangeResponse { header, deleted: 1, prev_kvs: Vec::new() };
         let response = Some(ResponseKind::DeleteRange(deleted));
@@ -282,12 +297,18 @@ mod tests {
         let deleted = serde_json::json!({ "header": { "revision": "5" }, "deleted": "1" });
         let responses = serde_json::json!([{ "response_delete_range": deleted }]);
         assert_eq!(answer.to_json(), serde_json::json!({ "responses": responses }));
-        // The text is the same JSON.
-        let (mut request, mut response) = (Vec::new(), Vec::new());
+
+        // `write_json` produces the same JSON as `to_json`.
+        let mut request = Vec::new();
+        let mut response = Vec::new();
         txn.write_json(&mut request);
         answer.write_json(&mut response);
         let parse = |text| serde_json::from_slice::<serde_json::Value>(text).unwrap();
         assert_eq!((parse(&request), parse(&response)), (txn.to_json(), answer.to_json()));
+    }
+
+    #[test]
+    fn base64_may_use_either_alphabet_and_omit_its_padding() {
         for key in ["+/8=", "+/8", "-_8=", "-_8"] {
             let put: PutRequest = read(format!(r#"{{"key": "{key}"}}"#).as_bytes()).unwrap();
             assert_eq!(put.key, [0xfb, 0xff], "{key}");

@@ -1,4 +1,7 @@
 //! Accepts connections, serves them with TLS and HTTP/2, and shuts them down.
+//!
+//! All connections share one thread with a tokio runtime. The methods of [`Server`] are called from
+//! ordinary threads, and never block.
 
 use std::convert::Infallible;
 use std::future::{Future as _, poll_fn};
@@ -19,8 +22,9 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio_rustls::TlsAcceptor;
 
-use crate::call::{Caller, Progress};
+use crate::call::Caller;
 use crate::limits::Limits;
+use crate::progress::Progress;
 use crate::{Backend, route};
 
 /// A TLS handshake may take this long.
@@ -45,7 +49,9 @@ pub struct Server<B> {
     _stop: oneshot::Sender<Infallible>,
     /// Each open connection has a receiver. Sending a value asks them all to shut down.
     shutdown: watch::Sender<()>,
+    /// The number of open calls on all connections.
     calls: Arc<AtomicUsize>,
+    /// Has one permit for each of the [`MAX_BACKUPS`].
     backups: Arc<Semaphore>,
     limits: Limits,
 }
@@ -70,12 +76,12 @@ impl<B: Backend> Server<B> {
         // Dropping the runtime closes all connections.
         let run = move || drop(runtime.block_on(stopped));
         std::thread::Builder::new().name("grpc".to_owned()).spawn(run)?;
-        let (backend, shutdown) = (Arc::new(backend), watch::Sender::new(()));
+
         Ok(Server {
-            backend,
+            backend: Arc::new(backend),
             runtime: handle,
             _stop: stop,
-            shutdown,
+            shutdown: watch::Sender::new(()),
             calls: Arc::default(),
             backups: Arc::new(Semaphore::new(MAX_BACKUPS)),
             limits,
@@ -92,16 +98,17 @@ impl<B: Backend> Server<B> {
             return Err(io::Error::other("too many connections over gRPC"));
         }
         stream.set_nonblocking(true)?;
+
         let caller = Caller {
             backend: Arc::clone(&self.backend),
             limits: self.limits.clone(),
-            is_trusted: true,
+            is_trusted: true, // with TLS, the handshake decides
             progress: Arc::new(Progress::new(&self.calls)),
             backups: Arc::clone(&self.backups),
         };
         let shutdown = self.shutdown.subscribe();
         self.runtime.spawn(async move {
-            if let Err(problem) = greet(stream, tls, caller, shutdown).await {
+            if let Err(problem) = serve_connection(stream, tls, caller, shutdown).await {
                 log::info!(target: "grpc", "a connection was closed: {problem}");
             }
         });
@@ -125,21 +132,25 @@ impl<B: Backend> Server<B> {
     }
 }
 
-async fn greet<B: Backend>(
+/// Completes the TLS handshake, if there is to be one, and then serves the connection.
+async fn serve_connection<B: Backend>(
     stream: TcpStream,
     tls: Option<Arc<ServerConfig>>,
     caller: Caller<B>,
     shutdown: watch::Receiver<()>,
 ) -> Result<(), Error> {
     let stream = tokio::net::TcpStream::from_std(stream)?;
-    let Some(tls) = tls else { return serve(stream, caller, shutdown).await };
-    let stream = TlsAcceptor::from(tls).accept(stream);
-    let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, stream).await??;
-    let is_trusted = stream.get_ref().1.peer_certificates().is_some();
-    serve(stream, Caller { is_trusted, ..caller }, shutdown).await
+    let Some(tls) = tls else { return serve_http2(stream, caller, shutdown).await };
+
+    let handshake = TlsAcceptor::from(tls).accept(stream);
+    let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await??;
+    let (_, session) = stream.get_ref();
+    let is_trusted = session.peer_certificates().is_some();
+    serve_http2(stream, Caller { is_trusted, ..caller }, shutdown).await
 }
 
-async fn serve<B: Backend>(
+/// Serves calls until the connection closes, or its client stops reading the answers.
+async fn serve_http2<B: Backend>(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     caller: Caller<B>,
     mut shutdown: watch::Receiver<()>,
@@ -149,21 +160,24 @@ async fn serve<B: Backend>(
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_INTERVAL)
         .max_concurrent_streams(MAX_CALLS);
+
     let caller = Arc::new(caller);
     let answer = service_fn(|request| {
         let caller = Arc::clone(&caller);
         async move { Ok::<_, Infallible>(route(&caller, request).await) }
     });
     let mut connection = pin!(http.serve_connection(TokioIo::new(stream), answer));
-    let mut is_stuck = pin!(caller.progress.until_stuck(caller.limits.timeout));
-    let mut is_shutting_down = pin!(shutdown.changed());
-    let mut is_ending = false;
+
+    // Poll the connection together with the two events that can end it early.
+    let mut client_stuck = pin!(caller.progress.until_stuck(caller.limits.timeout));
+    let mut shutdown_requested = pin!(shutdown.changed());
+    let mut is_shutting_down = false;
     poll_fn(|task| {
-        if !is_ending && is_shutting_down.as_mut().poll(task).is_ready() {
-            is_ending = true;
+        if !is_shutting_down && shutdown_requested.as_mut().poll(task).is_ready() {
+            is_shutting_down = true;
             connection.as_mut().graceful_shutdown();
         }
-        if is_stuck.as_mut().poll(task).is_ready() {
+        if client_stuck.as_mut().poll(task).is_ready() {
             return Poll::Ready(Err("the client does not read its answers".into()));
         }
         connection.as_mut().poll(task).map_err(Error::from)

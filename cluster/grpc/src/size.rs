@@ -15,18 +15,26 @@ const MAX_FIELDS: usize = 1024;
 const MAX_VALUES: usize = 16 << 10;
 
 /// The maximum size of a request that contains no keys, in bytes.
-pub(crate) const OTHER_BYTES: usize = 256 << 10;
+pub(crate) const MAX_KEYLESS_BYTES: usize = 256 << 10;
+
+/// The protobuf tags of a transaction's two lists of operations, `success` and `failure`.
+const BRANCH_TAGS: [u32; 2] = [2, 3];
+
+/// The protobuf tag with which an operation holds a nested transaction.
+const NESTED_TXN_TAG: u32 = 4;
 
 /// The maximum size of a request with this gRPC path, in bytes, unless the server has a lower
 /// limit.
 pub(crate) fn max_bytes(path: &str) -> usize {
-    if path.starts_with("/etcdserverpb.KV/") { usize::MAX } else { OTHER_BYTES }
+    if path.starts_with("/etcdserverpb.KV/") { usize::MAX } else { MAX_KEYLESS_BYTES }
 }
 
+/// The error for a request with too many bytes.
 pub(crate) fn too_long(max_bytes: usize) -> Status {
     Status::resource_exhausted(format!("kvd: the request has more than {max_bytes} bytes"))
 }
 
+/// The error for a request with too many parts, in etcd's own words.
 fn too_many() -> Status {
     Status::invalid_argument("etcdserver: too many operations in txn request")
 }
@@ -34,8 +42,12 @@ fn too_many() -> Status {
 /// Estimates the number of values in a JSON request from its punctuation, and checks it. Keys and
 /// values cannot distort the count, because they are in base64.
 pub(crate) fn check_json(text: &[u8]) -> Result<(), Status> {
-    let values = || text.iter().filter(|sign| matches!(sign, b',' | b'[' | b'{')).count();
-    if text.len() > MAX_VALUES && values() > MAX_VALUES { Err(too_many()) } else { Ok(()) }
+    // Each value takes at least one byte, so a short request needs no counting.
+    if text.len() <= MAX_VALUES {
+        return Ok(());
+    }
+    let values = text.iter().filter(|byte| matches!(byte, b',' | b'[' | b'{')).count();
+    if values > MAX_VALUES { Err(too_many()) } else { Ok(()) }
 }
 
 /// Checks the message of a call with this path. A malformed message is left for the decoder to
@@ -44,20 +56,30 @@ pub(crate) fn check_protobuf(path: &str, message: &[u8]) -> Result<(), Status> {
     if path != crate::TXN || message.len() <= MAX_FIELDS {
         return Ok(());
     }
-    let (mut txns, mut count) = (vec![message], 0);
-    while let Some(txn) = txns.pop() {
-        for (tag, operation) in fields(txn) {
-            // Fields 2 and 3 are operations. Field 4 of an operation is a transaction.
-            let inner = fields(operation).filter(|(inner, _)| matches!(tag, 2 | 3) && *inner == 4);
-            let before = txns.len();
-            txns.extend(inner.take(MAX_FIELDS).map(|(_, txn)| txn));
-            count += 1 + txns.len() - before;
+
+    // A stack instead of recursion, because the client chooses the depth of the nesting.
+    let mut unvisited = vec![message];
+    let mut count = 0;
+    while let Some(txn) = unvisited.pop() {
+        for (tag, content) in fields(txn) {
+            count += 1;
+            if BRANCH_TAGS.contains(&tag) {
+                for nested in nested_txns(content).take(MAX_FIELDS) {
+                    unvisited.push(nested);
+                    count += 1;
+                }
+            }
             if count > MAX_FIELDS {
                 return Err(too_many());
             }
         }
     }
     Ok(())
+}
+
+/// The transactions in an encoded operation. Protobuf allows the field to be repeated.
+fn nested_txns(operation: &[u8]) -> impl Iterator<Item = &[u8]> {
+    fields(operation).filter(|(tag, _)| *tag == NESTED_TXN_TAG).map(|(_, txn)| txn)
 }
 
 /// The tag of each field, with its content if it is length-delimited. Stops at the first malformed
@@ -82,6 +104,7 @@ mod tests {
     use crate::json::Json as _;
     use crate::messages::{Compare, RangeRequest, RequestKind, RequestOp, TxnRequest};
 
+    /// A transaction with `count` comparisons, and `count` such requests in each branch.
     fn txn(count: usize, request: RequestKind) -> TxnRequest {
         let branch = vec![RequestOp { request: Some(request) }; count];
         let compare = vec![Compare::default(); count];
