@@ -1,4 +1,7 @@
 //! Three server processes with data get a new build, one after the other, while clients write.
+//!
+//! Each process is this test program, started again so that it runs only [`server_process`]. The
+//! modules [`old`] and [`new`] stand for the two builds of the service.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,6 +14,16 @@ use rsm::StateMachine;
 use rsm::exactly_once::{CallError, Clerk, Server, Service};
 use serde::{Deserialize, Serialize};
 
+/// Longer than a start or an election.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The time that a restarted server gets to catch up, before the next one is stopped.
+const CATCH_UP_TIME: Duration = Duration::from_secs(1);
+
+/// Enough requests for the old build to have taken snapshots before the upgrade.
+const INITIAL_PIECES: u64 = 1000;
+
+/// The older build can only add pieces to the stock.
 mod old {
     use super::*;
 
@@ -102,31 +115,37 @@ fn server_process() {
     }
 }
 
+/// Runs a server that is assembled by hand, as in programs of earlier releases, until it is killed.
 fn serve<M: Service>(settings: Settings, machine: M) {
     daemon::logs::start(daemon::logs::Form::Text);
     let config = settings.complete(M::NAME).expect("the options are valid");
     let ground = daemon::open(&config, wal::AfterSync::default(), BTreeMap::new()).unwrap();
     let server = Server::start(ground.options, machine).unwrap_or_else(|error| panic!("{error}"));
+
     let services = server.services().into_iter();
     ground.endpoint.serve(services.fold(labrpc::Server::new(), labrpc::Server::add));
     println!("server {} listens at {}", config.id, ground.listener.local_addr().unwrap());
     ground.endpoint.listen(ground.listener).unwrap();
+
     while !server.rsm().raft().state().is_stopped() {
         labrt::sleep(Duration::from_millis(50));
     }
     panic!("the server has stopped");
 }
 
+/// Starts server `id` with the build `"old"` or `"new"`.
 fn start(servers: &Servers, id: usize, build: &str) {
     let options = format!("{build} {id} {} {}", servers.members(1..=3), servers.data(id).display());
     servers.spawn(id, rig::this_test("upgrade::server_process").env(SERVER, options));
 }
 
+/// Kills a server, which must not have exited by itself.
 fn stop(servers: &Servers, id: usize) {
     assert!(servers.is_running(id), "server {id} has stopped");
     servers.kill(id);
 }
 
+/// A clerk of the build `M`, with connections of its own.
 fn clerk<M: Service>(servers: &Servers) -> Clerk<M> {
     let members = (1..=3).map(|id| (id, servers.addresses[id as usize].to_string())).collect();
     let endpoint =
@@ -136,9 +155,8 @@ fn clerk<M: Service>(servers: &Servers) -> Clerk<M> {
     clerk
 }
 
-/// Calls with a deadline that is longer than an election.
 fn call<M: Service>(clerk: &Clerk<M>, request: M::Request) -> Result<M::Reply, CallError> {
-    clerk.call_until(labrt::now() + Duration::from_secs(10), request)
+    clerk.call_until(labrt::now() + TIMEOUT, request)
 }
 
 /// Repeats a request until the end of the test. Returns the number of calls, which must not fail.
@@ -160,19 +178,25 @@ fn add_pieces<M: Service>(
 
 #[test]
 fn three_servers_are_upgraded_while_clients_write() {
-    let launch = |servers: &Servers| (1..=3).for_each(|id| start(servers, id, "old"));
-    let servers = Servers::start("upgrade", Duration::from_secs(10), launch);
+    let servers = Servers::start("upgrade", TIMEOUT, |servers| {
+        for id in 1..=3 {
+            start(servers, id, "old");
+        }
+    });
     let first = clerk::<old::Stock>(&servers);
-    let before = (0..1000).map(|_| call(&first, old::Request::Add(1)).unwrap()).last();
-    assert_eq!(before, Some(1000));
+    for pieces in 1..=INITIAL_PIECES {
+        assert_eq!(call(&first, old::Request::Add(1)), Ok(pieces));
+    }
 
     // Two clients of the old build and one of the new build add pieces, one by one.
     let is_over = Arc::new(AtomicBool::new(false));
-    let mut clients = vec![
+    let clients = [
         add_pieces(clerk::<old::Stock>(&servers), || old::Request::Add(1), &is_over),
         add_pieces(clerk::<old::Stock>(&servers), || old::Request::Add(1), &is_over),
+        add_pieces(clerk::<new::Stock>(&servers), || new::Request::Add(1), &is_over),
     ];
-    clients.push(add_pieces(clerk::<new::Stock>(&servers), || new::Request::Add(1), &is_over));
+
+    // Upgrade one server after the other.
     let newest = clerk::<new::Stock>(&servers);
     for id in 1..=3 {
         // The request is rejected while any member runs the old build.
@@ -180,22 +204,26 @@ fn three_servers_are_upgraded_while_clients_write() {
         assert!(rejected.contains("older") || rejected.contains("version 0"), "{rejected}");
         stop(&servers, id);
         start(&servers, id, "new");
-        labrt::sleep(Duration::from_secs(1));
+        labrt::sleep(CATCH_UP_TIME);
     }
-    // A server that was just started may not answer yet.
+
+    // New requests work now, although the server that was just started may not answer yet.
     let ask = || call(&newest, new::Request::Additions);
-    let additions = rig::wait_for_ok("a new request", Duration::from_secs(10), ask);
+    let additions = rig::wait_for_ok("a new request", TIMEOUT, ask);
+
+    // No write was lost or repeated.
     is_over.store(true, Ordering::Relaxed);
     let added: u64 = clients.into_iter().map(|client| client.join().unwrap()).sum();
     let total = call(&newest, new::Request::Take(0)).unwrap();
-    assert_eq!(total, 1000 + added, "pieces");
+    assert_eq!(total, INITIAL_PIECES + added, "pieces");
+
     // All servers began to count the new field at the same entry, so each gives the same answer.
     let counted = call(&newest, new::Request::Additions).unwrap();
     for id in 1..=3 {
         stop(&servers, id);
         assert_eq!(call(&newest, new::Request::Additions), Ok(counted), "without server {id}");
         start(&servers, id, "new");
-        labrt::sleep(Duration::from_secs(1));
+        labrt::sleep(CATCH_UP_TIME);
     }
     assert!(additions <= counted && counted <= added);
 }

@@ -1,33 +1,47 @@
 //! A new build passes another initial state. The cluster must keep the one with which it began.
+//!
+//! The service keeps a sum: `cluster.add(ids, n)` adds to it through these servers and returns it.
+//! `cluster.start` waits until its servers are ready, whereas `cluster.serve` does not wait.
+//! In most tests the sum of the first build begins at 300, and that of the next one at 100.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
 
+use daemon::{App, Exit, Process};
 use labrt::files::CallFault;
+use labrt::sim;
+use labrt::sim::Stalls;
+use rsm::exactly_once::Service;
+use rsm::timed::LogTime;
+use rsm::{StateMachine, exactly_once};
+use serde::{Deserialize, Serialize};
 
-use super::*;
+use super::fixture::{
+    ALL, Cluster, Program, Sum, TINY_LOG, arguments, member_list, simulate, wait_until_ready,
+};
 
 /// A sum that begins at `START`.
 fn plain<const START: u64>(line: &str, process: &Process) -> Exit {
-    App::plain(Sum::<false>(START, LogTime::ZERO)).run(words(line), process)
+    App::plain(Sum::<false>(START, LogTime::ZERO)).run(arguments(line), process)
 }
 
 fn timed<const START: u64>(line: &str, process: &Process) -> Exit {
-    App::timed(Sum::<true>(START, LogTime::ZERO)).run(words(line), process)
+    App::timed(Sum::<true>(START, LogTime::ZERO)).run(arguments(line), process)
 }
-
-pub(super) const ALL: &[u8] = &[1, 2, 3];
 
 /// Restarts a server with the cluster's present program.
 pub(super) fn restart(cluster: &mut Cluster, id: u8, members: &[u8]) {
     cluster.kill(id);
-    cluster.serve(id, &format!("--cluster {}", list(members)));
-    wait_for_page(id, "/readyz", "200 OK");
+    cluster.serve(id, &format!("--cluster {}", member_list(members)));
+    wait_until_ready(id);
 }
 
-/// The sum of each server, as a new cluster finds it in a backup of that server.
+/// Checks the sum of each server separately. It kills them all, and restores each one's directory
+/// as a new cluster on machine 9.
 pub(super) fn assert_sums(cluster: &mut Cluster, ids: &[u8], expected: u64) {
     labrt::sleep(Duration::from_secs(2));
-    ids.iter().for_each(|id| cluster.kill(*id));
+    cluster.kill_all(ids);
     for id in ids {
         cluster.backup = cluster.directories[id].after_power_cut();
         assert_eq!(cluster.restore(9, &[9]).code, 0);
@@ -43,8 +57,11 @@ fn a_rolling_restart_keeps_the_initial_state() {
         cluster.start(ids, "");
         assert_eq!(cluster.add(ids, 1), 301);
         labrt::sleep(Duration::from_secs(1));
+
         cluster.program = new;
-        ids.iter().for_each(|id| restart(cluster, *id, ids));
+        for &id in ids {
+            restart(cluster, id, ids);
+        }
         assert_eq!(cluster.add(ids, 1), 302);
         assert_sums(cluster, ids, 302);
     }
@@ -57,17 +74,22 @@ fn a_rolling_restart_keeps_the_initial_state() {
 #[test]
 fn empty_servers_get_the_initial_state_from_the_leader() {
     simulate(plain::<300>, |cluster| {
-        let options = format!("--cluster {}", list(ALL));
-        (1..=2).for_each(|id| cluster.serve(id, &options));
+        let options = format!("--cluster {}", member_list(ALL));
+        for id in 1..=2 {
+            cluster.serve(id, &options);
+        }
         assert_eq!(cluster.add(&[1, 2], 1), 301);
         labrt::sleep(Duration::from_secs(1));
+
         cluster.program = plain::<100>;
         cluster.serve(3, &options);
-        wait_for_page(3, "/readyz", "200 OK");
+        wait_until_ready(3);
+
         cluster.kill(2);
         cluster.directories.remove(&2);
         cluster.serve(2, &options);
-        wait_for_page(2, "/readyz", "200 OK");
+        wait_until_ready(2);
+
         cluster.replace(1, 4, &[2, 3]);
         assert_sums(cluster, &[2, 3, 4], 301);
     });
@@ -77,17 +99,24 @@ fn empty_servers_get_the_initial_state_from_the_leader() {
 /// leaves only a log, as earlier releases did. A wrong build must then do no lasting harm.
 #[test]
 fn a_log_without_a_snapshot_survives_a_wrong_build() {
+    /// Run N fails at the Nth call. This many calls reach beyond the snapshot.
+    const DISK_CALLS: u64 = 24;
+    // These are static, because `simulate` takes no closure that captures anything.
     static RUNS: AtomicU64 = AtomicU64::new(0);
     static WAS_EARLY: AtomicBool = AtomicBool::new(false);
-    while RUNS.load(Relaxed) < 24 {
+
+    while RUNS.load(Relaxed) < DISK_CALLS {
         simulate(plain::<300>, |cluster| {
             cluster.start(&[1], "");
+            // Delay the snapshot, so that the reply can come first.
             sim::set_stalls(Some(Stalls::new("own_snapshots", 1, Duration::from_millis(40))));
             cluster.directories[&1].plan(RUNS.fetch_add(1, Relaxed) + 1, CallFault::CrashBefore);
             let is_acknowledged = cluster.try_run("call", &[1], r#"--seconds 1 [1,""]"#).code == 0;
             labrt::sleep(Duration::from_secs(1));
             cluster.kill(1);
             cluster.directories.insert(1, cluster.directories[&1].after_power_cut());
+
+            // Without a snapshot, the wrong build replays the log on its own initial state.
             if is_acknowledged {
                 cluster.program = plain::<100>;
                 cluster.start(&[1], "");
@@ -95,11 +124,14 @@ fn a_log_without_a_snapshot_survives_a_wrong_build() {
                 labrt::sleep(Duration::from_secs(1));
                 cluster.kill(1);
             }
+
+            // The right build still gets the right sum, and a snapshot makes that permanent.
             cluster.program = plain::<300>;
             cluster.start(&[1], "");
             cluster.run("snapshot", &[1], "");
             let sum = cluster.add(&[1], 0);
-            assert!(sum == 301 || sum == 300 && !is_acknowledged, "the sum is {sum}");
+            assert!(sum == 301 || (sum == 300 && !is_acknowledged), "the sum is {sum}");
+
             cluster.program = plain::<100>;
             assert_sums(cluster, &[1], sum);
         });
@@ -119,6 +151,7 @@ enum Shape {
     Unreadable,
 }
 
+/// The fields are the sum, the step, the padding, and whether the state can be read back.
 const STEPPER: Stepper = Stepper(0, 5, String::new(), Shape::Readable);
 
 /// The same without serde. It has never needed a snapshot.
@@ -139,15 +172,18 @@ impl StateMachine for Stepper {
     type Reply = u64;
 
     fn do_op(&mut self, (bytes, _): (u64, String)) -> u64 {
+        let Stepper(sum, step, padding, shape) = self;
         if bytes > 0 {
-            (self.2, self.3) = ("x".repeat(bytes as usize), Shape::Unreadable);
+            *padding = "x".repeat(bytes as usize);
+            *shape = Shape::Unreadable;
         }
-        self.0 += self.1;
-        self.0
+        *sum += *step;
+        *sum
     }
 
     fn discard(&mut self) {
-        self.1 = 0;
+        let Stepper(_, step, ..) = self;
+        *step = 0;
     }
 }
 
@@ -172,8 +208,8 @@ impl Service for Unfinished {
 #[test]
 fn a_state_that_no_snapshot_restores_is_still_rebuilt_from_the_log() {
     let programs: [Program; 2] = [
-        |line, process| App::plain(STEPPER).run(words(line), process),
-        |line, process| App::plain(Unfinished(STEPPER)).run(words(line), process),
+        |line, process| App::plain(STEPPER).run(arguments(line), process),
+        |line, process| App::plain(Unfinished(STEPPER)).run(arguments(line), process),
     ];
     for program in programs {
         simulate(program, |cluster| {
@@ -191,12 +227,15 @@ fn a_state_that_no_snapshot_restores_is_still_rebuilt_from_the_log() {
 /// Only the first snapshot is read back at this size, and that of the initial state must not count.
 #[test]
 fn a_large_unreadable_state_does_not_replace_the_log() {
-    let program: Program = |line, process| App::plain(STEPPER).run(words(line), process);
+    let program: Program = |line, process| App::plain(STEPPER).run(arguments(line), process);
     simulate(program, |cluster| {
         exactly_once::allow_skipped_snapshots();
-        cluster.start(&[1], "--log-bytes 10000");
+        cluster.start(&[1], TINY_LOG);
         cluster.add(&[1], 17 << 20);
-        (0..5).for_each(|_| _ = cluster.add(&[1], 0));
-        assert_sums(cluster, &[1], 35);
+        for _ in 0..5 {
+            cluster.add(&[1], 0);
+        }
+        // Each request adds the step of 5, including the one that reads the sum.
+        assert_sums(cluster, &[1], 7 * 5);
     });
 }

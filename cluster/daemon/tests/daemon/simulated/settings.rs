@@ -12,9 +12,15 @@
 
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
+use std::time::Duration;
 
-use super::initial_state::{ALL, assert_sums, restart};
-use super::*;
+use daemon::{App, Exit, Process};
+use rsm::exactly_once::Service;
+use rsm::{Snapshot as _, StateMachine};
+use serde::{Deserialize, Serialize};
+
+use super::fixture::{ALL, Cluster, Program, arguments, member_list, simulate, wait_until_ready};
+use super::initial_state::{assert_sums, restart};
 
 /// Defines one build of a machine that sells seats. All builds must give it the same name.
 macro_rules! build {
@@ -102,7 +108,7 @@ fn seats(capacity: u64) -> first::Seats {
 
 /// `after_restore` makes the command `restore` replay the log, which must keep the settings too.
 fn run(machine: impl Service, line: &str, process: &Process) -> Exit {
-    App::plain(machine).after_restore(|_| ()).run(words(line), process)
+    App::plain(machine).after_restore(|_| ()).run(arguments(line), process)
 }
 
 const THREE_SEATS: Program = |line, process| run(seats(3), line, process);
@@ -115,6 +121,7 @@ thread_local! {
     static WARNINGS: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
+/// Collects the warnings about the initial state in [`WARNINGS`].
 struct Logger;
 
 impl log::Log for Logger {
@@ -140,15 +147,16 @@ fn bootstrap_and_sell(cluster: &mut Cluster, programs: [Program; 3]) {
 
     for (id, program) in (1..).zip(programs) {
         cluster.program = program;
-        cluster.serve(id, &format!("--cluster {}", list(ALL)));
+        cluster.serve(id, &format!("--cluster {}", member_list(ALL)));
     }
     for &id in ALL {
-        wait_for_page(id, "/readyz", "200 OK");
+        wait_until_ready(id);
     }
     cluster.add(ALL, 3);
     labrt::sleep(Duration::from_secs(1));
 }
 
+/// Does a rolling restart into `program`.
 fn restart_all(cluster: &mut Cluster, program: Program) {
     cluster.program = program;
     for &id in ALL {
@@ -156,12 +164,13 @@ fn restart_all(cluster: &mut Cluster, program: Program) {
     }
 }
 
+/// Restarts a server with an empty directory and with `program`, and lets it recover.
 fn replace_disk(cluster: &mut Cluster, id: u8, program: Program) {
     cluster.kill(id);
     cluster.directories.remove(&id);
     cluster.program = program;
-    cluster.serve(id, &format!("--cluster {}", list(ALL)));
-    wait_for_page(id, "/readyz", "200 OK");
+    cluster.serve(id, &format!("--cluster {}", member_list(ALL)));
+    wait_until_ready(id);
     labrt::sleep(Duration::from_secs(2));
 }
 
@@ -266,7 +275,7 @@ fn a_founder_that_has_saved_a_wrong_setting_names_a_remedy_that_works() {
             server.rsm().save_initial_state();
             Vec::new()
         });
-        app.run(words(line), process)
+        app.run(arguments(line), process)
     };
     simulate(THREE_SEATS, |cluster| {
         bootstrap_and_sell(cluster, [THREE_SEATS, THREE_SEATS, SAVES_ONE_SEAT]);

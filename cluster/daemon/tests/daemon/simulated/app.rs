@@ -1,0 +1,147 @@
+//! [`App`] refuses to bootstrap a cluster with a flawed machine, but keeps an existing cluster
+//! running. It also lets a service add tasks of its own.
+//!
+//! The service keeps a sum: `cluster.add(ids, n)` adds to it through these servers and returns it.
+//! `cluster.start` waits until its servers are ready, whereas `cluster.serve` does not wait.
+
+use std::time::Duration;
+
+use daemon::{App, Exit, Process};
+use rsm::exactly_once::Service;
+use rsm::{StateMachine, exactly_once};
+use serde::{Deserialize, Serialize};
+
+use super::fixture::{
+    ALL, PLAIN, PlainSum, Program, TIMED_AS_PLAIN, TINY_LOG, TimedSum, arguments, member_list,
+    metric, simulate, wait_until_ready,
+};
+
+#[test]
+fn a_timed_machine_started_as_plain_refuses_to_bootstrap() {
+    simulate(TIMED_AS_PLAIN, |cluster| {
+        cluster.serve(1, &format!("--cluster {}", member_list(&[1])));
+        let Exit { code, text, .. } = cluster.wait_for_exit(1);
+        assert!(code == 2 && text.contains("App::timed"), "{code}: {text}");
+
+        // An earlier release did allow a timed machine to be started as a plain one. Data that was
+        // written that way must stay accessible, so only a bootstrap is refused.
+        cluster.program = PLAIN;
+        cluster.start(&[1], "");
+        cluster.add(&[1], 5);
+        cluster.stop(1);
+
+        cluster.program = TIMED_AS_PLAIN;
+        cluster.start(&[1], "");
+        assert_eq!(cluster.add(&[1], 1), 6);
+    });
+}
+
+/// With `SKIPS`, this sum cannot be stored while it is 0, because serde then leaves the field out.
+/// It has the same fingerprint with and without `SKIPS`.
+#[derive(Default, Serialize, Deserialize)]
+struct Flawed<const SKIPS: bool>(#[serde(skip_serializing_if = "skips::<SKIPS>")] u64, u8);
+
+/// Whether serde leaves out the sum of a [`Flawed`] machine.
+fn skips<const SKIPS: bool>(number: &u64) -> bool {
+    SKIPS && *number == 0
+}
+
+impl<const SKIPS: bool> StateMachine for Flawed<SKIPS> {
+    type Request = (u64, String);
+    type Reply = u64;
+
+    fn do_op(&mut self, (more, _): (u64, String)) -> u64 {
+        self.0 += more;
+        self.0
+    }
+}
+
+impl<const SKIPS: bool> Service for Flawed<SKIPS> {
+    const NAME: &'static str = "Sum";
+}
+
+#[test]
+fn a_flawed_type_prevents_a_bootstrap_but_not_a_disk_replacement() {
+    fn program<const SKIPS: bool>(line: &str, process: &Process) -> Exit {
+        App::plain(Flawed::<SKIPS>::default()).run(arguments(line), process)
+    }
+    simulate(program::<true>, |cluster| {
+        let options = format!("--cluster {}", member_list(ALL));
+        cluster.serve(1, &options);
+        let Exit { code, text, .. } = cluster.wait_for_exit(1);
+        assert!(code == 2 && text.contains("cannot be stored"), "{code}: {text}");
+
+        // An earlier release did bootstrap such a cluster.
+        cluster.program = program::<false>;
+        cluster.start(ALL, "");
+        cluster.add(ALL, 5);
+
+        cluster.kill(3);
+        cluster.directories.remove(&3);
+        cluster.program = program::<true>;
+        cluster.serve(3, &options);
+        wait_until_ready(3);
+    });
+}
+
+/// Such programs could bootstrap a cluster before `App` and its checks existed.
+#[test]
+fn the_old_entry_points_bootstrap_a_cluster_despite_a_flaw() {
+    let flawed: Program =
+        |line, process| daemon::run(arguments(line), Flawed::<true>(0, 0), process);
+    let timed: Program = |line, process| daemon::run(arguments(line), TimedSum::default(), process);
+    for program in [flawed, timed] {
+        simulate(program, |cluster| {
+            cluster.start(&[1], TINY_LOG);
+            cluster.increment(&[1], 12);
+            cluster.stop(1);
+            cluster.start(&[1], "");
+            assert_eq!(cluster.add(&[1], 1), 13);
+        });
+    }
+}
+
+#[test]
+fn a_metric_counts_skipped_snapshots() {
+    let flawed: Program =
+        |line, process| daemon::run(arguments(line), Flawed::<true>(0, 0), process);
+    simulate(flawed, |cluster| {
+        rsm::exactly_once::allow_skipped_snapshots();
+        cluster.start(&[1], TINY_LOG);
+        assert_eq!(metric(1, "sum_snapshots_skipped_total"), 0);
+
+        // Fill the log while the sum stays 0, at which it cannot be stored.
+        for _ in 0..12 {
+            cluster.add(&[1], 0);
+        }
+        assert!(metric(1, "sum_snapshots_skipped_total") > 0);
+    });
+}
+
+/// The task that docs/services/extend.md shows.
+#[test]
+fn a_task_of_the_service_submits_requests_on_the_leader() {
+    fn add_every_minute(server: &exactly_once::Server<PlainSum>) -> Vec<labrpc::Service> {
+        let rsm = server.rsm().clone();
+        let mut session = rsm::sessions::Client::new();
+        labrt::spawn(move || {
+            while !rsm.raft().state().is_stopped() {
+                labrt::sleep(Duration::from_secs(60));
+                session.open(rsm.with_machine(|state| state.sessions().now()));
+                let request = (1, String::new());
+                let numbered = rsm::exactly_once::Numbered { id: session.next_request(), request };
+                // On a follower, this fails immediately with `WrongLeader`.
+                let _ = rsm.submit_within(Duration::from_secs(5), numbered);
+            }
+        });
+        Vec::new()
+    }
+    let program: Program = |line, process| {
+        App::plain(PlainSum::default()).extend(add_every_minute).run(arguments(line), process)
+    };
+    simulate(program, |cluster| {
+        cluster.start(ALL, "");
+        labrt::sleep(Duration::from_secs(70));
+        assert_eq!(cluster.add(ALL, 0), 1);
+    });
+}

@@ -1,0 +1,137 @@
+//! Servers with empty directories must end up in one cluster, and never hide one that has data.
+//!
+//! The service keeps a sum: `cluster.add(ids, n)` adds to it through these servers and returns it.
+//! `cluster.start` waits until its servers are ready, whereas `cluster.serve` does not wait.
+
+use std::time::Duration;
+
+use daemon::{App, Exit};
+
+use super::fixture::{
+    ALL, Cluster, PLAIN, PlainSum, arguments, ip, member_list, simulate, wait_until_ready,
+};
+
+/// Whether the directory of a server records a cluster.
+fn has_cluster(cluster: &Cluster, id: &u8) -> bool {
+    let file = cluster.directories[id].read("identity.json").unwrap_or_default();
+    String::from_utf8_lossy(&file).contains("founders")
+}
+
+/// How often a server of this run has begun to recover from a leader.
+fn recoveries() -> u64 {
+    labrt::mark::counts()["raft: server with an empty disk finds a group with a history"]
+}
+
+/// The servers in `stalled` accept the offer of the server before them to bootstrap a cluster, and
+/// then stall. That server forgets the offer, and bootstraps a cluster with the remaining ones.
+/// `meanwhile` runs before they all meet again.
+fn bootstrap_twice(cluster: &mut Cluster, all: &[u8], stalled: &[u8], meanwhile: fn(&mut Cluster)) {
+    let options = format!("--cluster {}", member_list(all));
+    let author = stalled[0] - 1;
+    let others = &all[..author.into()];
+
+    // The first bootstrap: the author loses its disk as soon as its offer has been accepted.
+    cluster.serve(author, &options);
+    for &id in stalled {
+        cluster.serve(id, &options);
+    }
+    while !stalled.iter().all(|id| has_cluster(cluster, id)) {
+        labrt::sleep(Duration::from_millis(1));
+    }
+    cluster.kill(author);
+    cluster.directories.remove(&author);
+
+    // The second bootstrap, out of reach of the stalled servers.
+    for one in stalled {
+        for &other in others {
+            cluster.net.cut(ip(*one), ip(other));
+        }
+    }
+    for &id in others {
+        cluster.serve(id, &options);
+    }
+    assert_eq!(cluster.add(others, 1), 1);
+
+    // Force another election, because a group's first leader names no entry in its heartbeats to a
+    // server that has never answered.
+    cluster.kill_all(others);
+    for &id in others {
+        cluster.serve(id, &options);
+    }
+    assert_eq!(cluster.add(others, 0), 1);
+
+    let before = recoveries();
+    meanwhile(cluster);
+    cluster.net.heal_all();
+    for &id in all {
+        wait_until_ready(id);
+    }
+    // The stalled servers cannot be sure that they are new to this cluster, so they may not vote
+    // before they have its log.
+    assert_eq!(recoveries() - before, stalled.len() as u64);
+
+    // The majority now depends on the servers that were left out.
+    cluster.kill_all(&all[..stalled.len()]);
+    assert_eq!(cluster.add(all, 1), 2);
+}
+
+#[test]
+fn servers_whose_bootstrap_has_failed_join_the_others_without_a_restart() {
+    simulate(PLAIN, |cluster| bootstrap_twice(cluster, ALL, &[3], |_| ()));
+    simulate(PLAIN, |cluster| bootstrap_twice(cluster, &[1, 2, 3, 4, 5], &[4, 5], |_| ()));
+}
+
+/// Server 5 learns of the failure before its service has started.
+#[test]
+fn a_server_that_is_still_starting_also_joins_the_others_without_a_restart() {
+    const FIVE: &[u8] = &[1, 2, 3, 4, 5];
+    fn restart_slowly(cluster: &mut Cluster) {
+        cluster.kill(5);
+        cluster.program = |line, process| {
+            let pause = |_: &_| {
+                labrt::sleep(Duration::from_secs(6));
+                Vec::new()
+            };
+            App::plain(PlainSum::default()).extend(pause).run(arguments(line), process)
+        };
+        cluster.serve(5, &format!("--cluster {}", member_list(FIVE)));
+        labrt::sleep(Duration::from_secs(1));
+    }
+    simulate(PLAIN, |cluster| bootstrap_twice(cluster, FIVE, &[4, 5], restart_slowly));
+}
+
+/// Images of servers 1 and 2 are made while they wait for server 3, and are later booted again.
+#[test]
+fn machines_that_are_reset_to_before_the_bootstrap_serve_no_empty_store() {
+    simulate(PLAIN, |cluster| {
+        let options = format!("--cluster {} --wait-for-all", member_list(ALL));
+        for id in 1..=2 {
+            cluster.serve(id, &options);
+        }
+        labrt::sleep(Duration::from_secs(1));
+        let images = [1, 2].map(|id| cluster.directories[&id].after_power_cut());
+
+        cluster.serve(3, &options);
+        cluster.add(ALL, 7);
+        wait_until_ready(3);
+
+        // The two images are a majority, but must not serve.
+        cluster.kill_all(ALL);
+        let current_directory = cluster.directories[&2].clone();
+        cluster.directories.extend((1..).zip(images));
+        for id in 1..=2 {
+            cluster.serve(id, &options);
+        }
+        labrt::sleep(Duration::from_secs(2));
+        cluster.serve(3, &options);
+        let Exit { code, text, .. } = cluster.try_run("call", &[1, 2], r#"[0,""]"#);
+        assert_eq!(code, 1, "the sum is {text}");
+
+        // One image alone does no more harm than an empty disk.
+        cluster.kill(2);
+        cluster.directories.insert(2, current_directory);
+        cluster.serve(2, &options);
+        wait_until_ready(1);
+        assert_eq!(cluster.add(&[1], 0), 7);
+    });
+}

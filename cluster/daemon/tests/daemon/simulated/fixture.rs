@@ -1,0 +1,313 @@
+//! A small service, and a cluster of simulated machines on which tests type its commands.
+//!
+//! Server N runs on the machine 10.0.0.N, with its directory at `/data`. The test itself runs on
+//! another machine, as the operator and as a client.
+
+use std::collections::BTreeMap;
+use std::io::{Read as _, Write as _};
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use daemon::{App, Client, Exit, Process};
+use labrt::channel::Receiver;
+use labrt::files::SimFolder;
+use labrt::net::{SimNet, Stream};
+use labrt::{Node, channel, sim};
+use rsm::StateMachine;
+use rsm::exactly_once::{CallError, Clerk, Service};
+use rsm::queries::Queries;
+use rsm::timed::{LogTime, Timed};
+use serde::{Deserialize, Serialize};
+
+/// The members of most clusters.
+pub const ALL: &[u8] = &[1, 2, 3];
+
+/// The machine on which the test runs.
+pub const TEST_HOST: u8 = 200;
+
+const METRICS_PORT: u16 = 9479;
+
+/// The padding in each request of [`Cluster::add`], so that a few requests fill a log.
+pub const REQUEST_BYTES: usize = 2000;
+
+/// What [`PLAIN`] and [`TIMED`] add to the sum in a restore.
+pub const RESTORE_BONUS: u64 = 1000;
+
+/// The smallest log, which five requests fill.
+pub const TINY_LOG: &str = "--log-bytes 10000";
+
+/// A log with files of 64 KiB, so that about 30 requests begin a second file but cause no snapshot.
+pub const SMALL_LOG_FILES: &str = "--log-bytes 262144";
+
+/// A sum. Its state has a `LogTime` whether it is timed or not.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Sum<const IS_TIMED: bool>(pub u64, pub LogTime);
+
+pub type PlainSum = Sum<false>;
+pub type TimedSum = Sum<true>;
+
+impl<const IS_TIMED: bool> StateMachine for Sum<IS_TIMED> {
+    /// The amount to add, and padding that makes the log grow.
+    type Request = (u64, String);
+    type Reply = u64;
+
+    fn do_op(&mut self, (more, _): (u64, String)) -> u64 {
+        self.0 += more;
+        self.0
+    }
+}
+
+impl<const IS_TIMED: bool> Service for Sum<IS_TIMED> {
+    const NAME: &'static str = "Sum";
+}
+
+impl Queries for TimedSum {
+    type Query = ();
+    type Answer = ();
+
+    fn query(&self, (): &()) -> Option<()> {
+        None
+    }
+}
+
+impl Timed for TimedSum {
+    fn advance(&mut self, now: LogTime) {
+        self.1 = now;
+    }
+
+    fn next_deadline(&self) -> Option<LogTime> {
+        None
+    }
+}
+
+/// One build of a service: executes a command line, given without the program's name.
+pub type Program = fn(&str, &Process) -> Exit;
+
+/// Splits a command line into the arguments for [`App::run`].
+pub fn arguments(line: &str) -> impl Iterator<Item = std::ffi::OsString> {
+    ["sum"].into_iter().chain(line.split_whitespace()).map(Into::into)
+}
+
+pub const PLAIN: Program = |line, process| {
+    let app =
+        App::plain(PlainSum::default()).after_restore(|Sum(total, _)| *total += RESTORE_BONUS);
+    app.run(arguments(line), process)
+};
+
+pub const TIMED: Program = |line, process| {
+    let app =
+        App::timed(TimedSum::default()).after_restore(|Sum(total, _)| *total += RESTORE_BONUS);
+    app.run(arguments(line), process)
+};
+
+/// A timed machine that is wrongly started without time. A restore leaves its sum unchanged.
+pub const TIMED_AS_PLAIN: Program =
+    |line, process| App::plain(TimedSum::default()).run(arguments(line), process);
+
+pub fn ip(id: u8) -> IpAddr {
+    [10, 0, 0, id].into()
+}
+
+/// These servers as the value of `--cluster` or `--join`.
+pub fn member_list(ids: &[u8]) -> String {
+    ids.iter().map(|id| format!("{id}={}:7001", ip(*id))).collect::<Vec<_>>().join(",")
+}
+
+/// A command that is running on one of the machines.
+pub struct Server {
+    pub node: Node,
+    process: Process,
+    exit: Receiver<Exit>,
+}
+
+/// The machines of one simulated run. Tests change the public fields to swap builds and disks.
+pub struct Cluster {
+    pub net: SimNet,
+    /// The build that the next command runs.
+    pub program: Program,
+    /// The data directory of each machine. A machine without one gets an empty one.
+    pub directories: BTreeMap<u8, SimFolder>,
+    /// Mounted at `/backup` on every machine.
+    pub backup: SimFolder,
+    pub servers: BTreeMap<u8, Server>,
+}
+
+/// Runs `test` under three seeds, each time with machines on which nothing runs yet.
+pub fn simulate(program: Program, test: fn(&mut Cluster)) {
+    for seed in 1..=3 {
+        let run = sim::run(sim::Config::new(seed), move || {
+            let mut cluster = Cluster {
+                net: SimNet::new(),
+                program,
+                directories: BTreeMap::new(),
+                backup: SimFolder::new(),
+                servers: BTreeMap::new(),
+            };
+            cluster.net.attach(&Node::current(), ip(TEST_HOST));
+            test(&mut cluster);
+        });
+        run.result.unwrap_or_else(|failure| panic!("seed {seed}: {failure}"));
+    }
+}
+
+impl Cluster {
+    /// Starts a command with the options of server `id`, on its machine.
+    pub fn launch(&mut self, id: u8, command: &str, options: &str) {
+        let node = Node::new(format!("server-{id}").as_str());
+        let process = Process::default();
+        self.net.attach(&node, ip(id));
+        self.directories.entry(id).or_default().mount(&node, "/data");
+        self.backup.mount(&node, "/backup");
+
+        let line = format!("{command} --id {id} --data /data --insecure {options}");
+        let (done, exit) = channel::bounded(1);
+        let program = self.program;
+        node.spawn_detached("main", {
+            let process = process.clone();
+            move || _ = done.try_send(program(&line, &process))
+        });
+        self.servers.insert(id, Server { node, process, exit });
+    }
+
+    /// Starts one server, without waiting for it.
+    pub fn serve(&mut self, id: u8, options: &str) {
+        self.launch(id, "serve", &format!("--metrics {}:{METRICS_PORT} {options}", ip(id)));
+    }
+
+    /// Starts these servers as the members of one cluster, and waits until all are ready.
+    pub fn start(&mut self, ids: &[u8], options: &str) {
+        for &id in ids {
+            self.serve(id, &format!("--cluster {} {options}", member_list(ids)));
+        }
+        for &id in ids {
+            wait_until_ready(id);
+        }
+    }
+
+    /// Waits until the command on machine `id` exits.
+    pub fn wait_for_exit(&mut self, id: u8) -> Exit {
+        let exit = self.servers[&id]
+            .exit
+            .recv_timeout(Duration::from_secs(60))
+            .expect("the command must exit");
+        self.kill(id);
+        exit
+    }
+
+    /// Ends a server as SIGKILL does. Its directory keeps even the writes that were not synced.
+    pub fn kill(&mut self, id: u8) {
+        let Server { node, .. } = self.servers.remove(&id).unwrap();
+        self.net.close(&node);
+        node.crash().unwrap();
+        self.directories.insert(id, self.directories[&id].after_kill());
+    }
+
+    pub fn kill_all(&mut self, ids: &[u8]) {
+        for &id in ids {
+            self.kill(id);
+        }
+    }
+
+    /// Stops a server as SIGTERM does, and checks that it exits cleanly.
+    pub fn stop(&mut self, id: u8) {
+        assert!(self.servers[&id].process.stop());
+        assert_eq!(self.wait_for_exit(id).code, 0);
+    }
+
+    /// Runs a client's command with the addresses of the servers `ids`.
+    pub fn try_run(&self, command: &str, ids: &[u8], rest: &str) -> Exit {
+        (self.program)(
+            &format!("{command} --cluster {} {rest}", member_list(ids)),
+            &Process::default(),
+        )
+    }
+
+    /// Runs a client's command, which must succeed. Returns its output.
+    pub fn run(&self, command: &str, ids: &[u8], rest: &str) -> String {
+        let Exit { code, text, .. } = self.try_run(command, ids, rest);
+        assert_eq!(code, 0, "{command} {rest}: {text}");
+        text
+    }
+
+    /// Adds `amount` through the servers `ids`, and returns the new sum. Adding 0 reads the sum.
+    pub fn add(&self, ids: &[u8], amount: u64) -> u64 {
+        let request = format!("[{amount},{:?}]", "x".repeat(REQUEST_BYTES));
+        self.run("call", ids, &request).trim().parse().unwrap()
+    }
+
+    /// Adds 1 to the sum in each of `count` requests.
+    pub fn increment(&self, ids: &[u8], count: u64) {
+        for _ in 0..count {
+            self.add(ids, 1);
+        }
+    }
+
+    /// Replaces a running member through the `others`, and checks that it exits as removed.
+    pub fn replace(&mut self, old: u8, new: u8, others: &[u8]) {
+        self.serve(new, &format!("--join {}", member_list(others)));
+        self.run("member", others, &format!("replace {old} {}", member_list(&[new])));
+        assert_eq!(self.wait_for_exit(old).code, 3);
+        wait_until_ready(new);
+    }
+
+    /// Waits until a server leads, and returns its id.
+    pub fn leader(&self) -> u8 {
+        let leads = |id: &u8| http_get(*id, "/metrics").contains("\nsum_is_leader 1\n");
+        wait_for("a leader", || self.servers.keys().copied().find(leads))
+    }
+
+    /// Restores `backup` into an empty directory of server `id`, for a cluster of `ids`.
+    pub fn restore(&mut self, id: u8, ids: &[u8]) -> Exit {
+        self.directories.remove(&id);
+        self.launch(id, "restore /backup", &format!("--cluster {}", member_list(ids)));
+        self.wait_for_exit(id)
+    }
+}
+
+/// A client that is given the addresses of these servers.
+pub fn connect(ids: &[u8]) -> Client<PlainSum> {
+    Client::connect_to("Sum", &member_list(ids), None).unwrap()
+}
+
+/// Adds `amount` through a clerk or a client. It tries for 10 s, which is enough for an election.
+pub fn try_add(clerk: &Clerk<PlainSum>, amount: u64) -> Result<u64, CallError> {
+    clerk.call_until(labrt::now() + Duration::from_secs(10), (amount, String::new()))
+}
+
+/// The HTTP response of a server's monitoring port. Empty if nobody listens there.
+pub fn http_get(id: u8, path: &str) -> String {
+    let address = SocketAddr::new(ip(id), METRICS_PORT);
+    let mut page = String::new();
+    if let Ok(mut stream) = Stream::connect_timeout(&address, Duration::from_secs(1)) {
+        write!(stream, "GET {path} HTTP/1.1\r\n\r\n").unwrap();
+        stream.read_to_string(&mut page).unwrap();
+    }
+    page
+}
+
+/// The current value of one of a server's metrics.
+pub fn metric(id: u8, name: &str) -> u64 {
+    let page = http_get(id, "/metrics");
+    let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+    value.unwrap().parse().unwrap()
+}
+
+/// Polls `find` until it returns something, for at most 30 simulated seconds.
+pub fn wait_for<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
+    for _ in 0..300 {
+        match find() {
+            Some(found) => return found,
+            None => labrt::sleep(Duration::from_millis(100)),
+        }
+    }
+    panic!("timed out waiting for {what}");
+}
+
+/// Waits until a page of a server's monitoring port contains `text`.
+pub fn wait_for_page(id: u8, path: &str, text: &str) {
+    wait_for(&format!("{text:?} in {path} of server {id}"), || http_get(id, path).find(text));
+}
+
+pub fn wait_until_ready(server: u8) {
+    wait_for_page(server, "/readyz", "200 OK");
+}

@@ -1,0 +1,134 @@
+//! The command `member` survives an operator's mistakes, and a server of another cluster (a
+//! *foreign* one) gets neither a vote nor the requests of this cluster's clients.
+//!
+//! The service keeps a sum: `cluster.add(ids, n)` adds to it through these servers and returns it.
+//! `cluster.start` waits until its servers are ready, whereas `cluster.serve` does not wait.
+
+use std::time::Duration;
+
+use daemon::{Client, Exit};
+
+use super::fixture::{ALL, Cluster, PLAIN, connect, ip, member_list, simulate, try_add};
+
+/// Server 4 was started with `--cluster` instead of `--join`.
+#[test]
+fn a_server_of_another_cluster_is_not_added() {
+    simulate(PLAIN, |cluster| {
+        cluster.start(ALL, "");
+        cluster.start(&[4], "");
+
+        for command in ["add", "replace 3"] {
+            let Exit { code, text, .. } =
+                cluster.try_run("member", &[1], &format!("{command} {}", member_list(&[4])));
+            assert!(code == 1 && text.contains("belongs to another cluster"), "{command}: {text}");
+        }
+        assert_eq!(cluster.run("member", &[1], "list").lines().count(), 3);
+    });
+}
+
+/// A mistyped address leads to a server that refuses the call, because it has another id.
+#[test]
+fn a_server_with_another_id_is_not_added() {
+    simulate(PLAIN, |cluster| {
+        cluster.start(ALL, "");
+        cluster.start(&[9], "");
+        for (command, host, reason) in [
+            ("add 4", 9, "is not server 4 of this cluster"),
+            ("move 3", 9, "is not server 3 of this cluster"),
+            ("add 4", 2, "is the address of server 2"),
+        ] {
+            let exit = cluster.try_run("member", &[1], &format!("{command}={}:7001", ip(host)));
+            assert!(exit.code == 1 && exit.text.contains(reason), "{command}: {}", exit.text);
+        }
+    });
+}
+
+/// A round trip takes 500 ms, and a command needs several of them to connect and to ask.
+#[test]
+fn commands_work_over_the_longest_and_slowest_links() {
+    simulate(PLAIN, |cluster| {
+        cluster.net.set_delay(Duration::from_millis(250)..Duration::from_millis(251));
+        cluster.net.set_bandwidth(Some(1_000_000));
+        cluster.start(ALL, "");
+        assert_eq!(cluster.add(ALL, 1), 1);
+        cluster.run("snapshot", &[1], "");
+        cluster.replace(3, 4, &[1, 2]);
+    });
+}
+
+/// Adds server 4 while it is down, and then starts it with the directory of a cluster of its own,
+/// whose sum is 1000.
+fn add_foreign_server(cluster: &mut Cluster, ids: &[u8]) {
+    cluster.start(&[4], "");
+    cluster.add(&[4], 1000);
+    cluster.stop(4);
+
+    cluster.start(ids, "");
+    cluster.run("member", ids, &format!("add {}", member_list(&[4])));
+    // Without contact, server 4 does not even notice the mistake.
+    for &id in ids {
+        cluster.net.cut(ip(id), ip(4));
+    }
+    cluster.start(&[4], "");
+}
+
+#[test]
+fn a_foreign_member_is_not_promoted_and_can_be_removed() {
+    simulate(PLAIN, |cluster| {
+        add_foreign_server(cluster, &[1]);
+        assert!(cluster.try_run("member", &[1], "promote 4").text.contains("another cluster"));
+        // `kv member` starts with the addresses of all members.
+        assert_eq!(cluster.run("member", &[1, 4], "remove 4").trim(), member_list(&[1]));
+    });
+}
+
+#[test]
+fn clients_stay_with_the_cluster_that_they_have_reached_first() {
+    simulate(PLAIN, |cluster| {
+        add_foreign_server(cluster, ALL);
+        let assert_refused = |client: &Client<_>| {
+            let error = try_add(client, 1).expect_err("the client has changed its cluster");
+            let text = client.explain(error).to_string();
+            assert!(text.contains("belongs to another cluster"), "{text}");
+        };
+
+        // One client will learn of server 4 from the members, one lists it, and one never calls.
+        let learns = connect(ALL);
+        let lists = connect(&[1, 2, 3, 4]);
+        let idle = connect(&[3, 2]);
+        assert_eq!(try_add(&learns, 1), Ok(1));
+        assert_eq!(try_add(&lists, 1), Ok(2));
+
+        // The clients have time to ask server 3 for the members. Then only server 4 is left.
+        for id in [1, 2] {
+            cluster.kill(id);
+        }
+        labrt::sleep(Duration::from_secs(3));
+        cluster.kill(3);
+        for client in [&learns, &lists, &idle] {
+            assert_refused(client);
+        }
+
+        // An empty cluster takes over the addresses, at which the client has admitted servers.
+        cluster.kill(4);
+        cluster.directories.clear();
+        cluster.start(ALL, "");
+        assert_refused(&learns);
+    });
+}
+
+#[test]
+fn a_mistyped_address_of_the_leader_is_corrected_through_a_follower() {
+    simulate(PLAIN, |cluster| {
+        cluster.start(ALL, "");
+        cluster.add(ALL, 1);
+        let leader = cluster.leader();
+        let follower = [leader % 3 + 1];
+
+        cluster.run("member", ALL, &format!("move {leader}=10.0.0.99:7001"));
+        labrt::sleep(Duration::from_secs(3));
+        cluster.run("member", &follower, &format!("move {}", member_list(&[leader])));
+        assert_eq!(cluster.leader(), leader);
+        assert!(cluster.run("member", &[leader], "list").contains(&member_list(&[leader])));
+    });
+}
