@@ -1,7 +1,8 @@
 //! What an operator should do about a server that cannot serve.
 //!
-//! The rules return an [`Advice`], from which the messages are derived, so tests can follow it
-//! literally. No advice deletes anything: directories are moved aside.
+//! Code that finds a problem returns an [`Advice`], from which the message is derived. So tests can
+//! [`observe`] the advice and follow it literally. No advice deletes anything: directories are
+//! moved aside.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -46,14 +47,16 @@ type Observer = Arc<dyn Fn(&Advice) + Send + Sync>;
 
 /// The observer of a simulated run.
 #[derive(Default)]
-struct Observed(OnceLock<Observer>);
+struct ObserverSlot {
+    observer: OnceLock<Observer>,
+}
 
 /// Calls `observer` whenever a server of this simulation gives advice, on the task that gives it.
 /// The observer must not block. Only the first call in a run counts, and outside a simulation this
 /// has no effect.
 pub fn observe(observer: impl Fn(&Advice) + Send + Sync + 'static) {
-    if let Some(observed) = labrt::sim::local::<Observed>() {
-        observed.0.get_or_init(|| Arc::new(observer));
+    if let Some(slot) = labrt::sim::local::<ObserverSlot>() {
+        slot.observer.get_or_init(|| Arc::new(observer));
     }
 }
 
@@ -61,7 +64,9 @@ impl Advice {
     /// The message for the log or for an error. This also notifies the [observer](observe), so call
     /// it outside the macros of `log`, which may not evaluate their arguments.
     pub(crate) fn give(&self) -> String {
-        if let Some(observer) = labrt::sim::local::<Observed>().and_then(|it| it.0.get().cloned()) {
+        if let Some(slot) = labrt::sim::local::<ObserverSlot>()
+            && let Some(observer) = slot.observer.get()
+        {
             observer(self);
         }
         self.to_string()
@@ -69,12 +74,9 @@ impl Advice {
 }
 
 /// Ids as `1, 2, 3`.
-pub(crate) fn list(ids: &[u32]) -> String {
+pub(crate) fn format_ids(ids: &[u32]) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
-
-const RESTORE: &str = "stop all servers, and restore the data directory of a surviving one on all \
-                       of them (the command `restore`)";
 
 /// Added to [`Advice::Start`] if the cluster is known to have had data. It is separate because a
 /// new cluster also waits for missing servers, and must not suggest a restore.
@@ -84,7 +86,10 @@ pub(crate) const IF_LOST: &str = "If most servers have lost their data permanent
 impl fmt::Display for History {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "server {}", self.server)?;
-        self.last.map_or(Ok(()), |last| write!(f, " (up to entry {last})"))
+        if let Some(last) = self.last {
+            write!(f, " (up to entry {last})")?;
+        }
+        Ok(())
     }
 }
 
@@ -97,7 +102,7 @@ impl fmt::Display for Advice {
                 "Start server {}. If the cluster had data, check that the volumes are mounted. If \
                  those servers are no longer members, start this one with --join and the address \
                  of a running member",
-                list(ids)
+                format_ids(ids)
             ),
             Advice::Restart(id) => write!(f, "Restart server {id} without changing anything"),
             Advice::EditOptions => f.write_str(
@@ -111,11 +116,14 @@ impl fmt::Display for Advice {
                 "Move the data directory of server {id} aside and start it with an empty one, so \
                  that it recovers from the leader. A machine that was replaced must stay off"
             ),
-            Advice::Restore => write!(f, "Recover the lost data directories, or {RESTORE}"),
+            Advice::Restore => f.write_str(
+                "Recover the lost data directories, or stop all servers, and restore the data \
+                 directory of a surviving one on all of them (the command `restore`)",
+            ),
             Advice::Retire => f.write_str(
                 "To use the machine again, move its data directory aside and join with a new id",
             ),
-            Advice::MakeRoom(ids) => write!(f, "Free disk space on server {}", list(ids)),
+            Advice::MakeRoom(ids) => write!(f, "Free disk space on server {}", format_ids(ids)),
             Advice::Choose(own, other) => write!(
                 f,
                 "Delete neither data directory: each may have the only copy of some writes. To \

@@ -16,12 +16,19 @@ use rcgen::{
 
 use wire::tls::{Tls, TlsError};
 
-use crate::members::{Members, for_clients, for_servers};
+use crate::config::{Members, for_clients, for_servers};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The number of days by which the authority outlives the certificates that are created with it.
 const AUTHORITY_DAYS: u32 = 9 * 365;
+
+/// The name of the file with the authority's private key.
+const AUTHORITY_KEY: &str = "ca.key";
+
+/// Everybody may read a certificate, but only its owner may read a key.
+const CERTIFICATE_MODE: u32 = 0o644;
+const KEY_MODE: u32 = 0o600;
 
 /// The path of the authority's certificate in a directory.
 pub fn authority(dir: &Path) -> PathBuf {
@@ -41,8 +48,6 @@ pub fn load(dir: &Path, name: &str) -> Result<Tls, TlsError> {
     let (certificate, key) = identity(dir, name);
     Tls::load(&authority(dir), &certificate, &key)
 }
-
-const AUTHORITY_KEY: &str = "ca.key";
 
 /// The arguments of the command `certs`.
 #[derive(Debug, clap::Args)]
@@ -78,71 +83,109 @@ impl Command {
 /// If the directory has certificates but no `ca.key`, or if a file cannot be written.
 pub fn create(dir: &Path, members: &Members, days: u32) -> anyhow::Result<()> {
     std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
-    let now = today();
-    let valid = |mut params: CertificateParams| {
-        let epoch = date_time_ymd(1970, 1, 1);
-        params.not_before = epoch + now.saturating_sub(DAY);
-        params.not_after = epoch + now + DAY * days;
-        params
-    };
-    let key_file = dir.join(AUTHORITY_KEY);
-    let is_new = !key_file.exists();
-    ensure!(
-        !is_new || !authority(dir).exists(),
-        "{} has no {AUTHORITY_KEY}: run this command on the directory in which the authority was \
-         created",
-        dir.display()
-    );
-    let key = if is_new {
-        KeyPair::generate()?
-    } else {
-        let read = || anyhow::Ok(KeyPair::from_pem(&wire::text::read_pem(&key_file)?)?);
-        read().with_context(|| format!("cannot read {}", key_file.display()))?
-    };
-    let mut params = valid(CertificateParams::new(Vec::new())?);
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    // Each authority needs its own name, because servers trust two of them while one replaces the
-    // other.
-    let number: String = params.key_identifier(&key).iter().map(|b| format!("{b:02x}")).collect();
-    params.distinguished_name.push(DnType::CommonName, format!("cluster authority {number}"));
-    // The authority itself must outlive the certificates that it signs later.
-    params.not_after += DAY * AUTHORITY_DAYS;
-    let key_text = key.serialize_pem();
-    let issuer = CertifiedIssuer::self_signed(params, key)?;
-    if is_new {
-        write(&key_file, key_text.as_bytes(), 0o600)?;
+    let authority = Authority::open_or_create(dir, Validity { now: today(), days })?;
+
+    for (id, address) in &members.0 {
+        let [peer_host, client_host] = hosts(address);
+        let other_names = ["localhost", "127.0.0.1", peer_host, client_host];
+        authority.certify(&wire::tls::server_name(*id), &other_names)?;
     }
-    if !authority(dir).exists() {
-        write(&authority(dir), issuer.pem().as_bytes(), 0o644)?;
+    authority.certify("client", &[])
+}
+
+/// The period in which new certificates are valid.
+#[derive(Clone, Copy)]
+struct Validity {
+    /// The time since 1970.
+    now: Duration,
+    days: u32,
+}
+
+impl Validity {
+    /// The parameters of a certificate for these names. It begins a day early, in case the clock of
+    /// another machine is behind.
+    fn params(self, names: Vec<String>) -> anyhow::Result<CertificateParams> {
+        let epoch = date_time_ymd(1970, 1, 1);
+        let mut params = CertificateParams::new(names)?;
+        params.not_before = epoch + self.now.saturating_sub(DAY);
+        params.not_after = epoch + self.now + DAY * self.days;
+        Ok(params)
+    }
+}
+
+/// The certificate authority of a directory.
+struct Authority<'a> {
+    dir: &'a Path,
+    issuer: CertifiedIssuer<'static, KeyPair>,
+    validity: Validity,
+    /// Whether its key has just been generated, so that it has signed no certificate in `dir`.
+    is_new: bool,
+}
+
+impl Authority<'_> {
+    /// Reads or generates the authority's key, and writes those of its files that are missing.
+    fn open_or_create(dir: &Path, validity: Validity) -> anyhow::Result<Authority<'_>> {
+        let key_file = dir.join(AUTHORITY_KEY);
+        let is_new = !key_file.exists();
+        ensure!(
+            !is_new || !authority(dir).exists(),
+            "{} has no {AUTHORITY_KEY}: run this command on the directory in which the authority \
+             was created",
+            dir.display()
+        );
+        let key = if is_new {
+            KeyPair::generate()?
+        } else {
+            let read = || anyhow::Ok(KeyPair::from_pem(&wire::text::read_pem(&key_file)?)?);
+            read().with_context(|| format!("cannot read {}", key_file.display()))?
+        };
+
+        let mut params = validity.params(Vec::new())?;
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        // Each authority needs its own name, because servers trust two of them while one replaces
+        // the other.
+        let key_id: String =
+            params.key_identifier(&key).iter().map(|byte| format!("{byte:02x}")).collect();
+        params.distinguished_name.push(DnType::CommonName, format!("cluster authority {key_id}"));
+        // The authority itself must outlive the certificates that it signs later.
+        params.not_after += DAY * AUTHORITY_DAYS;
+
+        let key_text = key.serialize_pem();
+        let issuer = CertifiedIssuer::self_signed(params, key)?;
+        if is_new {
+            write_atomically(&key_file, key_text.as_bytes(), KEY_MODE)?;
+        }
+        if !authority(dir).exists() {
+            write_atomically(&authority(dir), issuer.pem().as_bytes(), CERTIFICATE_MODE)?;
+        }
+        Ok(Authority { dir, issuer, validity, is_new })
     }
 
-    let certify = |name: &str, further: &[&str]| {
-        let (certificate_file, key_file) = identity(dir, name);
+    /// Writes a certificate and a key for `name`, unless the directory has a usable pair.
+    fn certify(&self, name: &str, other_names: &[&str]) -> anyhow::Result<()> {
+        let (certificate_file, key_file) = identity(self.dir, name);
         // An interrupted call may have replaced only one of the two files.
-        let is_mismatched = || matches!(load(dir, name), Err(TlsError::Unusable(_)));
-        if !is_new && certificate_file.exists() && key_file.exists() && !is_mismatched() {
+        let is_mismatched = || matches!(load(self.dir, name), Err(TlsError::Unusable(_)));
+        if !self.is_new && certificate_file.exists() && key_file.exists() && !is_mismatched() {
             return Ok(());
         }
+
         let mut names = vec![name.to_owned()];
-        names.extend(further.iter().map(|name| (*name).to_owned()));
+        names.extend(other_names.iter().map(|name| (*name).to_owned()));
         names.dedup();
-        let mut params = valid(CertificateParams::new(names)?);
+        let mut params = self.validity.params(names)?;
         params.distinguished_name.push(DnType::CommonName, name);
         // RFC 5280, 4.2.1.1. Python 3.13 and later require it.
         params.use_authority_key_identifier_extension = true;
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+
         let key = KeyPair::generate()?;
-        let certificate = params.signed_by(&key, &issuer)?;
-        write(&certificate_file, certificate.pem().as_bytes(), 0o644)?;
-        write(&key_file, key.serialize_pem().as_bytes(), 0o600)
-    };
-    for (id, address) in &members.0 {
-        let hosts = hosts(address);
-        certify(&wire::tls::server_name(*id), &["localhost", "127.0.0.1", hosts[0], hosts[1]])?;
+        let certificate = params.signed_by(&key, &self.issuer)?;
+        write_atomically(&certificate_file, certificate.pem().as_bytes(), CERTIFICATE_MODE)?;
+        write_atomically(&key_file, key.serialize_pem().as_bytes(), KEY_MODE)
     }
-    certify("client", &[])
 }
 
 /// A server's two host names: the one for other servers and the one for clients. Clients check that
@@ -154,6 +197,7 @@ fn hosts(address: &str) -> [&str; 2] {
     })
 }
 
+/// A host name in a server's `address` that its certificate lacks.
 pub(crate) fn missing_name<'a>(tls: &Tls, address: &'a str) -> Option<&'a str> {
     hosts(address).into_iter().find(|host| !tls.has_name(host))
 }
@@ -174,16 +218,18 @@ pub(crate) fn problem(tls: &Tls) -> Option<String> {
     tls.problem(today())
 }
 
+/// The time since 1970 on this machine's real clock.
 pub(crate) fn today() -> Duration {
     #[expect(clippy::disallowed_methods, reason = "certificates are valid from a date on")]
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     now.unwrap_or_default()
 }
 
-/// Creates or replaces a file atomically.
-fn write(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<()> {
+/// Creates or replaces a file with the permissions `mode`. Nobody sees it half written.
+fn write_atomically(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<()> {
     let partial = path.with_added_extension("part");
     let _ = std::fs::remove_file(&partial); // left by an interrupted call
+
     let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&partial);
     let written = file
         .and_then(|mut file| file.write_all(bytes))
@@ -217,11 +263,14 @@ mod tests {
         let create = || create(dir, &"1=a:1,2=b:1,3=c:1,4=d:1".parse().unwrap(), 1).unwrap();
         create();
         let kept = std::fs::read(dir.join("server-4.pem")).unwrap();
+
+        // Servers 1 and 2 each lose a file, server 3 gets a wrong key, and server 4 is untouched.
         for name in ["server-1.pem", "server-2.key", "ca.pem"] {
             std::fs::remove_file(dir.join(name)).unwrap();
         }
         std::fs::copy(dir.join("client.key"), dir.join("server-3.key")).unwrap();
         create();
+
         for id in 1..=4 {
             assert_eq!(problem(&load(dir, &format!("server-{id}")).unwrap()), None, "{id}");
         }
@@ -233,12 +282,15 @@ mod tests {
         let temporary = tempfile::tempdir().unwrap();
         let dir = temporary.path();
         create(dir, &"1=a:1".parse().unwrap(), 1).unwrap();
+
+        // Convert the files to UTF-16 with a byte order mark, CRLF and indentation.
         for name in ["ca.pem", AUTHORITY_KEY, "server-1.pem", "server-1.key"] {
             let text = std::fs::read_to_string(dir.join(name)).unwrap().replace('\n', " \r\n  ");
             let text = format!("\u{feff}{text}");
             let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
             std::fs::write(dir.join(name), bytes).unwrap();
         }
+
         create(dir, &"1=a:1,2=b:1".parse().unwrap(), 1).unwrap();
         for name in ["server-1", "server-2"] {
             assert_eq!(problem(&load(dir, name).unwrap()), None, "{name}");
@@ -252,10 +304,11 @@ mod tests {
             create(dir.path(), &"1=localhost:1".parse().unwrap(), 1).unwrap();
             dir
         });
-        let (own, other) = (dirs[0].path(), dirs[1].path());
+        let [own, other] = dirs.each_ref().map(|dir| dir.path());
         let tls = load(own, "server-1").unwrap();
         std::fs::copy(authority(other), authority(own)).unwrap();
         let foreign = load(own, "server-1").unwrap();
+
         assert_eq!(problem(&tls), None);
         assert!(tls.problem(today() - 10 * DAY).unwrap().contains("not valid yet"));
         assert!(tls.problem(today() + 10 * DAY).unwrap().contains("expired"));

@@ -1,23 +1,35 @@
 //! Options of a server, from the command line and from a TOML file. The command line takes
 //! precedence.
+//!
+//! [`Settings`] holds them as they were given, and [`Settings::complete`] checks them and turns
+//! them into a [`Config`]. The doc comments on their fields are the text of `--help`.
 
 mod file;
 mod home;
+mod members;
+pub(crate) mod warnings;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
 use serde::Deserialize;
 use wire::tls::{Tls, server_name};
 
-pub use crate::members::{Members, for_clients, for_servers};
-use crate::{certs, logs};
+use crate::certs;
+use crate::monitoring::logs;
 pub use file::read;
 #[doc(hidden)] // for kvd
 pub use home::expand_home;
+pub(crate) use members::addresses_for_servers;
+pub use members::{Members, for_clients, for_servers};
 
+/// The default of `--log-bytes`, and its lowest value.
+const DEFAULT_LOG_BYTES: usize = 64 << 20;
+const MIN_LOG_BYTES: usize = 10_000;
+
+/// The error for a server that has no list of members.
 pub(crate) const CLUSTER_REQUIRED: &str =
     "--cluster is required, such as 1=host:port,2=host:port,3=host:port";
 
@@ -114,15 +126,27 @@ impl ServerOptions {
 #[derive(Clone, Debug)]
 pub struct Config {
     pub id: u32,
+    /// The addresses of all servers, including this one, by id.
     pub members: BTreeMap<u32, String>,
+    /// The name of the cluster.
     pub name: String,
     /// The data directory, or `None` if the server keeps everything in memory.
     pub data: Option<PathBuf>,
+    /// The server listens at the first of these addresses that is free.
     pub listen: Vec<SocketAddr>,
+    /// The size of the log at which a snapshot replaces it.
     pub log_bytes: usize,
     /// The certificates, or `None` if nothing is encrypted or authenticated.
     pub tls: Option<Tls>,
+    /// The directory for a recording of the server's events.
     pub record: Option<PathBuf>,
+}
+
+impl Config {
+    /// Whether `address` resolves to exactly the addresses at which this server listens.
+    pub(crate) fn listens_at(&self, address: &str) -> bool {
+        labrt::net::resolve(address).is_ok_and(|resolved| resolved == self.listen)
+    }
 }
 
 /// Which servers with empty data directories may bootstrap a cluster. They cannot tell a first
@@ -189,6 +213,7 @@ impl Settings {
         let Some(own) = members.get(&id) else {
             bail!("--id {id} is not in --cluster {}", Members(members));
         };
+
         let listen = settings.listen.as_deref().unwrap_or(for_servers(own));
         let listen = resolve(listen, "--listen")?;
         if let Some(open) = listen.iter().find(|address| !address.ip().is_loopback())
@@ -201,26 +226,38 @@ impl Settings {
                  network that you trust"
             );
         }
+
         ensure!(
             settings.tls.is_none() || !settings.insecure,
             "--tls and --insecure cannot be used together"
         );
-        let tls = settings.tls.map(|dir| certs::load(&dir, &server_name(id)));
-        let (tls, name) = (tls.transpose()?, server_name(id));
-        ensure!(
-            tls.as_ref().is_none_or(|tls| tls.has_name(&name)),
-            "the certificate in {name}.pem belongs to another server: it lacks the name {name}"
-        );
+        let tls = settings.tls.map(|dir| load_own_certificate(&dir, id)).transpose()?;
+
         let data = match (settings.data, settings.unsafe_memory) {
             (Some(_), true) => bail!("--unsafe-memory and --data cannot be used together"),
             (None, false) => bail!("--data is required: the data directory of this server"),
             (data, _) => data,
         };
-        let log_bytes = settings.log_bytes.unwrap_or(64 << 20);
-        ensure!(log_bytes >= 10_000, "--log-bytes {log_bytes} is too small: the minimum is 10000");
+        let log_bytes = settings.log_bytes.unwrap_or(DEFAULT_LOG_BYTES);
+        ensure!(
+            log_bytes >= MIN_LOG_BYTES,
+            "--log-bytes {log_bytes} is too small: the minimum is {MIN_LOG_BYTES}"
+        );
+
         let name = settings.name.unwrap_or_else(|| service.to_owned());
         Ok(Config { id, members, name, data, listen, log_bytes, tls, record: settings.record })
     }
+}
+
+/// Reads the certificate of server `id`, and checks that it was issued for that server.
+fn load_own_certificate(dir: &Path, id: u32) -> anyhow::Result<Tls> {
+    let name = server_name(id);
+    let tls = certs::load(dir, &name)?;
+    ensure!(
+        tls.has_name(&name),
+        "the certificate in {name}.pem belongs to another server: it lacks the name {name}"
+    );
+    Ok(tls)
 }
 
 /// A host name cannot be resolved yet. That may change, for example once the network is up.
@@ -271,7 +308,8 @@ mod tests {
         assert!(error("0=a:1").contains("start at 1"));
         assert!(error("1=a:1,1=b:1").contains("twice"));
         assert!(error("1=a").contains("expected host:port"));
-        assert!(error("1=a:1;2=b:1").contains("host:port") && error("1=a:70000").contains("65535"));
+        assert!(error("1=a:1;2=b:1").contains("host:port"));
+        assert!(error("1=a:70000").contains("65535"));
         assert!(error("1=a:1,2=a:1").contains("two servers have the address a:1"));
         let missing = Settings { id: Some(3), ..settings("127.0.0.1:1") }.complete("kv");
         assert!(missing.unwrap_err().to_string().contains("--id 3 is not in --cluster 1="));

@@ -24,8 +24,8 @@ use log::{info, warn};
 use rsm::{Rsm, Snapshot, StateMachine};
 use serde::{Deserialize, Serialize};
 
-use crate::group::{Group, present};
-use crate::report::ANSWER_TIMEOUT;
+use crate::membership::group::{Group, present};
+use crate::membership::report::ANSWER_TIMEOUT;
 
 /// How often the members are asked if none answers. A majority has just committed an entry, but
 /// this server's own connections to them may not be open yet.
@@ -156,6 +156,7 @@ fn ask_once(group: &Group, members: &[u32]) -> Answers {
     answers
 }
 
+/// Whether a snapshot of the machine's current state could be restored, whatever its size.
 fn can_read_back(machine: &impl Snapshot) -> bool {
     machine.stored_values().iter().all(|value| value.check_value(usize::MAX).is_ok())
 }

@@ -1,4 +1,7 @@
 //! The two kinds of server that can run a service, plain and timed, behind one trait.
+//!
+//! Both have the same methods in `rsm`, but no common trait. Each implementation below calls the
+//! inherent method of the same name, which takes precedence over that of the trait.
 
 use std::iter::FusedIterator;
 use std::marker::PhantomData;
@@ -17,13 +20,16 @@ pub trait Kind: Sized + 'static {
     /// The replicated state: the user's machine, the sessions, and possibly the time.
     type Machine: StateMachine;
 
+    /// Starts a server whose cluster can change its members.
     fn start(options: Options, directory: Directory, machine: Self::Service)
     -> Result<Self, Error>;
 
     fn rsm(&self) -> &Rsm<Self::Machine>;
 
+    /// Checks that this build can read `disk`, and hands the machine back.
     fn check(disk: &Persister, machine: Self::Service) -> Result<Self::Service, Error>;
 
+    /// Executes the log on `disk`, applies `change`, and returns a snapshot of the result.
     fn replay(
         disk: Persister,
         machine: Self::Service,
@@ -92,18 +98,24 @@ impl<M: Timed> Kind for timed::Server<M> {
 /// Should the standard library drop that rule, the result is `false` and no service is refused.
 fn is_timed<M>() -> bool {
     /// Returns `None` once, and items from then on.
-    struct Resuming<M>(bool, PhantomData<M>);
+    struct Resuming<M> {
+        has_ended_once: bool,
+        machine: PhantomData<M>,
+    }
 
     impl<M> Iterator for Resuming<M> {
         type Item = ();
 
         fn next(&mut self) -> Option<()> {
-            std::mem::replace(&mut self.0, true).then_some(())
+            let item = self.has_ended_once.then_some(());
+            self.has_ended_once = true;
+            item
         }
     }
 
     impl<M: Timed> FusedIterator for Resuming<M> {}
 
-    let mut fused = Resuming::<M>(false, PhantomData).fuse();
-    fused.next().or_else(|| fused.next()).is_some()
+    let mut fused = Resuming::<M> { has_ended_once: false, machine: PhantomData }.fuse();
+    fused.next(); // a real fuse would now keep the iterator from resuming
+    fused.next().is_some()
 }

@@ -19,43 +19,61 @@ type Value<'a> = Spanned<DeValue<'a>>;
 /// # Errors
 /// If the file is unusable. The message names the file and quotes the invalid line.
 pub fn read<S: DeserializeOwned>(path: &Path) -> anyhow::Result<S> {
-    let at = path.display();
-    let text = wire::text::read(path).with_context(|| format!("cannot read {at}"))?;
-    parse(&text).map_err(|(offset, problem)| {
+    let file = path.display();
+    let text = wire::text::read(path).with_context(|| format!("cannot read {file}"))?;
+    parse(&text).map_err(|Problem { offset, message }| {
         let Some(before) = offset.and_then(|offset| text.get(..offset)) else {
-            return anyhow!("{at}: {problem}");
+            return anyhow!("{file}: {message}");
         };
-        let number = before.matches('\n').count();
-        let line = text.lines().nth(number).unwrap_or_default().trim();
-        anyhow!("{at}, line {}: `{line}`: {problem}", number + 1)
+        let line_index = before.matches('\n').count();
+        let line = text.lines().nth(line_index).unwrap_or_default().trim();
+        anyhow!("{file}, line {}: `{line}`: {message}", line_index + 1)
     })
 }
 
-/// The offset of a problem in the text, if it has one, and its description.
-type Problem = (Option<usize>, String);
-
-fn parse<S: DeserializeOwned>(text: &str) -> Result<S, Problem> {
-    let options = DeTable::parse(text).map_err(|error| {
-        let offset = error.span().map(|span| span.start);
-        // Such characters come from web pages and word processors, and look like the right ones.
-        let rest = offset.and_then(|offset| text.get(offset..)?.lines().next());
-        let odd = rest.and_then(|rest| rest.chars().take_while(|c| *c != '#').find(is_lookalike));
-        let hint = odd.map(|c| format!(". Replace U+{:04X} by a plain quote or space", c as u32));
-        (offset, format!("{}{}", error.message(), hint.unwrap_or_default()))
-    })?;
-    // Another encoding does no harm in a comment, but it would change a path.
-    let is_garbled = |value: &&Value<'_>| {
-        value.get_ref().as_str().is_some_and(|it| it.contains(char::REPLACEMENT_CHARACTER))
-    };
-    if let Some(value) = options.get_ref().values().find(is_garbled) {
-        return Err((Some(value.span().start), "save this file as UTF-8".to_owned()));
-    }
-    S::deserialize(Deserializer::from(options.clone()))
-        .map_err(|error| blame(options.get_ref(), error.message(), error_of::<S>))
+/// What is wrong with a file.
+struct Problem {
+    /// The position in the text, in bytes. `None` if no single line is to blame.
+    offset: Option<usize>,
+    message: String,
 }
 
-fn is_lookalike(c: &char) -> bool {
-    "“”„‘’\u{200b}\u{feff}".contains(*c) || c.is_whitespace() && !c.is_ascii()
+impl Problem {
+    fn at<T>(item: &Spanned<T>, message: String) -> Problem {
+        Problem { offset: Some(item.span().start), message }
+    }
+}
+
+fn parse<S: DeserializeOwned>(text: &str) -> Result<S, Problem> {
+    let options = DeTable::parse(text).map_err(|error| explain_syntax_error(text, &error))?;
+
+    // Another encoding does no harm in a comment, but it would change a path.
+    for value in options.get_ref().values() {
+        if value.get_ref().as_str().is_some_and(|text| text.contains(char::REPLACEMENT_CHARACTER)) {
+            return Err(Problem::at(value, "save this file as UTF-8".to_owned()));
+        }
+    }
+
+    S::deserialize(Deserializer::from(options.clone()))
+        .map_err(|error| blame::<S>(options.get_ref(), error.message()))
+}
+
+/// Adds a hint if the rest of the invalid line, before any comment, has a misleading character.
+fn explain_syntax_error(text: &str, error: &toml::de::Error) -> Problem {
+    let offset = error.span().map(|span| span.start);
+    let rest = offset.and_then(|offset| text.get(offset..)?.lines().next());
+    let mut before_comment = rest.unwrap_or_default().chars().take_while(|letter| *letter != '#');
+
+    let mut message = error.message().to_owned();
+    if let Some(lookalike) = before_comment.find(|letter| is_lookalike(*letter)) {
+        message += &format!(". Replace U+{:04X} by a plain quote or space", u32::from(lookalike));
+    }
+    Problem { offset, message }
+}
+
+/// Whether this is one of the quotes or spaces that web pages and word processors substitute.
+fn is_lookalike(letter: char) -> bool {
+    "“”„‘’\u{200b}\u{feff}".contains(letter) || (letter.is_whitespace() && !letter.is_ascii())
 }
 
 /// The error for a file that has only this option.
@@ -68,43 +86,66 @@ fn table_of<'a>(key: &Key<'a>, value: &Value<'a>) -> DeTable<'a> {
     [(key.clone(), value.clone())].into_iter().collect()
 }
 
+/// Whether a file with only this option fails with `error`.
+fn causes<S: DeserializeOwned>(key: &Key<'_>, value: &Value<'_>, error: &str) -> bool {
+    error_of::<S>(key, value).as_deref() == Some(error)
+}
+
 /// Finds the option that causes `error`, and adds advice for the usual mistakes.
-fn blame(
-    options: &DeTable<'_>,
-    error: &str,
-    error_of: fn(&Key<'_>, &Value<'_>) -> Option<String>,
-) -> Problem {
-    let is_cause =
-        |key: &Key<'_>, value: &Value<'_>| error_of(key, value).as_deref() == Some(error);
-    let found = options.iter().find(|(key, value)| is_cause(key, value));
-    // Any one option lacks a required one.
-    let Some((key, value)) = found.filter(|_| !error.starts_with("missing field")) else {
-        return (None, error.to_owned());
+fn blame<S: DeserializeOwned>(options: &DeTable<'_>, error: &str) -> Problem {
+    let culprit = options.iter().find(|(key, value)| causes::<S>(key, value, error));
+    // If a required option is missing, every other one gives that error, but none is to blame.
+    let Some((key, value)) = culprit.filter(|_| !error.starts_with("missing field")) else {
+        return Problem { offset: None, message: error.to_owned() };
     };
+    if !error.starts_with("unknown field")
+        && let Some(problem) = blame_table_entry::<S>(key, value, error)
+    {
+        return problem;
+    }
+
+    // Try the usual spelling: `log-bytes` for `log_bytes` or `--log-bytes`.
     let name = key.get_ref();
-    for (inner, its_value) in value.get_ref().as_table().into_iter().flatten() {
-        let alone = Spanned::new(value.span(), DeValue::Table(table_of(inner, its_value)));
-        if !error.starts_with("unknown field") && is_cause(key, &alone) {
-            let problem = match error_of(inner, its_value) {
+    let usual = name.trim_start_matches('-').to_lowercase().replace('_', "-");
+    let respelled_key = Spanned::new(key.span(), usual.as_str().into());
+    let message = match error_of::<S>(&respelled_key, value) {
+        None => format!("this option is spelled {usual}"),
+        Some(_) => reword_for_operator(error, name),
+    };
+    Problem::at(key, message)
+}
+
+/// Finds the entry of a table that causes `error`. That is often a valid option which was appended
+/// to the file, and has thus ended up in `[cluster]`.
+fn blame_table_entry<S: DeserializeOwned>(
+    key: &Key<'_>,
+    table: &Value<'_>,
+    error: &str,
+) -> Option<Problem> {
+    let name = key.get_ref();
+    for (entry_key, entry_value) in table.get_ref().as_table()? {
+        let alone = Spanned::new(table.span(), DeValue::Table(table_of(entry_key, entry_value)));
+        if causes::<S>(key, &alone, error) {
+            let message = match error_of::<S>(entry_key, entry_value) {
                 None => format!("this option is part of [{name}] here: move it above that line"),
                 Some(_) => error.to_owned(),
             };
-            return (Some(inner.span().start), problem);
+            return Some(Problem::at(entry_key, message));
         }
     }
-    let usual = name.trim_start_matches('-').to_lowercase().replace('_', "-");
-    let problem = if error_of(&Spanned::new(key.span(), usual.as_str().into()), value).is_none() {
-        format!("this option is spelled {usual}")
-    } else {
-        let number = "expected a whole number, without quotes or a unit";
-        let table = format!("expected a line [{name}], with one line for each entry below it");
-        (error.replace("unknown field", "unknown option"))
-            .replace("expected usize", number)
-            .replace("expected u32", number)
-            .replace("expected a boolean", "expected true or false, without quotes")
-            .replace("expected a map", &table)
-    };
-    (Some(key.span().start), problem)
+    None
+}
+
+/// Replaces Rust's terms in serde's error about the option `name`.
+fn reword_for_operator(error: &str, name: &str) -> String {
+    let number = "expected a whole number, without quotes or a unit";
+    let table = format!("expected a line [{name}], with one line for each entry below it");
+    error
+        .replace("unknown field", "unknown option")
+        .replace("expected usize", number)
+        .replace("expected u32", number)
+        .replace("expected a boolean", "expected true or false, without quotes")
+        .replace("expected a map", &table)
 }
 
 #[cfg(test)]
@@ -120,6 +161,7 @@ mod tests {
 
     #[test]
     fn an_error_quotes_its_line_and_says_what_to_write() {
+        // Each case fills one empty line of a valid file: 3 is above `[cluster]`, and 6 is below.
         for (number, line, advice) in [
             (3, "log-bytes = \"64MiB\"", "without quotes or a unit"),
             (3, "log-bytes = -1", "a whole number"),
@@ -139,6 +181,7 @@ mod tests {
             let place = format!("line {number}: `{line}`: ");
             assert!(error.contains(&place) && error.contains(advice), "{error}");
         }
+
         let error = read_bytes("id = 1\ncluster = \"1=a:1\"").unwrap_err();
         assert!(error.contains("line 2") && error.contains("a line [cluster]"), "{error}");
     }

@@ -23,26 +23,29 @@ pub fn expand_home(path: &mut Option<PathBuf>, option: &str) -> anyhow::Result<(
     Ok(())
 }
 
+/// The path to use instead of `path`. Tests pass their own function for the `home` directory.
 fn expanded(path: &Path, home: fn() -> Option<PathBuf>) -> anyhow::Result<PathBuf> {
     let mut parts = path.iter();
     let first = parts.next().unwrap_or_default().to_string_lossy();
     if !first.starts_with(['~', '$']) {
         return Ok(path.to_owned());
     }
+
     let literal = Path::new(".").join(path);
     if may_exist(&literal) {
-        let at = std::path::absolute(&literal).unwrap_or_else(|_| literal.clone());
-        let at = at.display();
+        let full_path = std::path::absolute(&literal).unwrap_or_else(|_| literal.clone());
         log::warn!(
             target: "server",
-            "using {at}, because it exists: this {first} is a real directory. Write that full path \
+            "using {}, because it exists: this {first} is a real directory. Write that full path \
              in the options. To move the files, stop the server first, and always spell the \
-             directory as './{first}', with the quotes"
+             directory as './{first}', with the quotes",
+            full_path.display()
         );
         return Ok(literal);
     }
+
     ensure!(
-        ["~", "$HOME", "${HOME}"].contains(&&*first),
+        matches!(&*first, "~" | "$HOME" | "${HOME}"),
         "only ~ and $HOME are expanded: write the full path, or ./{first} for a directory that \
          really has this name"
     );
@@ -51,7 +54,8 @@ fn expanded(path: &Path, home: fn() -> Option<PathBuf>) -> anyhow::Result<PathBu
     Ok(home)
 }
 
-/// Only a clear "not found" counts, because a server must never leave its data behind.
+/// Whether there could be data at `path`. Only a clear "not found" rules that out, because a server
+/// must never leave its data behind.
 fn may_exist(path: &Path) -> bool {
     let error = labrt::files::open(path).err();
     // A link may lead to a volume that is not mounted yet.
@@ -83,6 +87,7 @@ mod tests {
                 assert_eq!(once.to_str(), Some(expected));
                 assert_eq!(expand(&once).unwrap(), once);
             }
+
             for path in ["~bob/data", "$DATA"] {
                 assert!(expand(path.as_ref()).unwrap_err().to_string().contains("full path"));
             }

@@ -26,7 +26,9 @@ const FILE_BYTES: RangeInclusive<usize> = 64 << 10..=64 << 20;
 
 /// A data directory, held by its handle.
 pub(crate) struct DataDir {
+    /// Where the directory was when it was opened.
     pub(super) path: PathBuf,
+    /// The handle, through which all files are accessed.
     pub(super) files: Arc<dyn Folder>,
     /// The files that a restart would need. Empty until the log is opened.
     needed: wal::NeededFiles,
@@ -68,7 +70,8 @@ impl DataDir {
         Ok(DataDir::new(path, files))
     }
 
-    /// See [`open_data`].
+    /// Opens or creates a directory, and locks and reads its log. `log_bytes` is the size of the
+    /// log at which the server takes a snapshot.
     pub(super) fn with_log(
         path: &Path,
         log_bytes: usize,
@@ -77,6 +80,7 @@ impl DataDir {
         check_restored(path)?;
         check_location(path)?;
         let directory = DataDir::create(path)?;
+
         let file_bytes = (log_bytes / 4).clamp(*FILE_BYTES.start(), *FILE_BYTES.end()) as u64;
         let options =
             wal::Options { after_sync, file_bytes, waits_for_room: true, ..Default::default() };
@@ -85,6 +89,7 @@ impl DataDir {
         Ok((directory, persister))
     }
 
+    /// Locks and reads the log, which from then on records the files that it needs.
     pub(super) fn open_log(&self, options: wal::Options) -> anyhow::Result<Persister> {
         let log = wal::open_watched(Arc::clone(&self.files), options, self.needed.clone());
         log.with_context(|| self.path.display().to_string())
@@ -118,10 +123,20 @@ impl DataDir {
     /// after each write, but an idle server does not write.
     pub(super) fn check(&self) -> Result<(), String> {
         self.files.check_path().map_err(|problem| problem.to_string())?;
-        let lacks_log = || self.files.list().is_ok_and(|names| !names.iter().any(|it| is_log(it)));
+
         // List twice, because a listing is not atomic: while the log moves to a new file, a single
         // one can miss both the old file and the new one.
-        if (0..2).all(|_| lacks_log()) { Err("its log was deleted".to_owned()) } else { Ok(()) }
+        for _ in 0..2 {
+            if !self.lacks_log() {
+                return Ok(());
+            }
+        }
+        Err("its log was deleted".to_owned())
+    }
+
+    /// Whether the directory can be listed, and shows no log file.
+    fn lacks_log(&self) -> bool {
+        self.files.list().is_ok_and(|names| !names.iter().any(|name| is_log(name)))
     }
 
     /// The error with which a server exits after [`check`](DataDir::check) has found `problem`.

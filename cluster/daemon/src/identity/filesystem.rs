@@ -1,7 +1,7 @@
 //! Checks on a data directory's place in the file system: its files, the directories next to it,
 //! its owner and its permissions. For a simulated directory, only the files are checked.
 
-use std::fs::Permissions;
+use std::fs::{Metadata, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 
@@ -10,7 +10,8 @@ use labrt::files;
 
 use super::Unfit;
 
-pub(super) const FILE: &str = "identity.json";
+/// The file that records to which server and cluster the directory belongs.
+pub(super) const IDENTITY_FILE: &str = "identity.json";
 
 /// A marker file that exists while `restore` is filling the data directory.
 pub(super) const RESTORING: &str = "restoring";
@@ -18,11 +19,19 @@ pub(super) const RESTORING: &str = "restoring";
 /// The log's lock. It stays when the server exits.
 const LOCK: &str = "lock";
 
+/// The names of log files and snapshots end in a number with this many digits.
+const NUMBER_DIGITS: usize = 16;
+
+fn is_simulated(dir: &Path) -> bool {
+    files::mounted(dir).is_some()
+}
+
 /// The names of the files in a directory, and of the links to files.
-pub(super) fn names(dir: &Path) -> std::io::Result<Vec<String>> {
-    if files::mounted(dir).is_some() {
+pub(super) fn file_names(dir: &Path) -> std::io::Result<Vec<String>> {
+    if is_simulated(dir) {
         return files::open(dir)?.list();
     }
+
     let mut names = Vec::new();
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
@@ -47,32 +56,36 @@ pub(super) fn is_log(name: &str) -> bool {
 }
 
 fn is_numbered(name: &str, prefix: &str) -> bool {
-    let is_number = |text: &str| text.len() == 16 && text.bytes().all(|it| it.is_ascii_digit());
-    name.strip_prefix(prefix).is_some_and(is_number)
+    let Some(number) = name.strip_prefix(prefix) else { return false };
+    number.len() == NUMBER_DIGITS && number.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// Whether a file of this name holds data of a server. All other files are ignored and left alone.
 pub(super) fn is_data(name: &str) -> bool {
-    is_log(name) || is_numbered(name, "snapshot-") || [FILE, RESTORING].contains(&name)
+    is_log(name) || is_numbered(name, "snapshot-") || [IDENTITY_FILE, RESTORING].contains(&name)
 }
 
+/// Whether `dir` can be listed, and has a log file.
 pub(super) fn has_log(dir: &Path) -> bool {
-    names(dir).is_ok_and(|names| names.iter().any(|name| is_log(name)))
+    file_names(dir).is_ok_and(|names| names.iter().any(|name| is_log(name)))
 }
 
 /// Refuses an empty directory that lies directly above or below a server's data, because `--data`
 /// is then probably wrong. If all servers made that mistake, they would bootstrap an empty cluster.
 pub(super) fn check_location(dir: &Path) -> Result<(), Unfit> {
-    if files::mounted(dir).is_some() {
+    if is_simulated(dir) {
         return Ok(());
     }
     let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
     if has_log(&dir) {
         return Ok(());
     }
-    let inside = std::fs::read_dir(&dir).into_iter().flatten().flatten();
-    let mut near = inside.map(|entry| entry.path()).chain(dir.parent().map(Path::to_owned));
-    match near.find(|other| other.join(FILE).exists()) {
+
+    // Whatever cannot be read is skipped.
+    let children = std::fs::read_dir(&dir).into_iter().flatten().filter_map(Result::ok);
+    let parent = dir.parent().map(Path::to_owned);
+    let mut neighbours = children.map(|entry| entry.path()).chain(parent);
+    match neighbours.find(|other| other.join(IDENTITY_FILE).exists()) {
         None => Ok(()),
         Some(other) => Err(Unfit(format!(
             "{} is empty, and {} has the data of a server: correct --data. If the server should \
@@ -83,27 +96,44 @@ pub(super) fn check_location(dir: &Path) -> Result<(), Unfit> {
     }
 }
 
+/// Refuses a directory in which `restore` was interrupted, because it has only part of the backup.
+pub(super) fn check_restored(dir: &Path) -> Result<(), Unfit> {
+    if has_file(dir, RESTORING) {
+        let dir = dir.display();
+        Err(Unfit(format!("{dir}: the command `restore` was interrupted: repeat it")))
+    } else {
+        Ok(())
+    }
+}
+
 /// Gives a data directory and the server's files in it to the owner of `other`, if this command
 /// runs as root. The server usually runs as another user, and could not read files that root owns.
 pub(super) fn give_to_owner_of(other: &Path, dir: &Path) -> anyhow::Result<()> {
-    if files::mounted(dir).is_some() || !rustix::process::geteuid().is_root() {
+    if is_simulated(dir) || !rustix::process::geteuid().is_root() {
         return Ok(());
     }
-    let metadata = |path: &Path| std::fs::metadata(path).with_context(|| cannot("inspect", path));
-    let owner = metadata(other)?;
-    let give = |path: &Path| {
-        let own = metadata(path)?;
-        if (own.uid(), own.gid()) == (owner.uid(), owner.gid()) {
-            return Ok(());
-        }
-        std::os::unix::fs::chown(path, Some(owner.uid()), Some(owner.gid()))
-            .with_context(|| cannot("change the owner of", path))
-    };
+
+    let owner = read_metadata(other)?;
     let names = files::open(dir).and_then(|opened| opened.list());
     let names = names.with_context(|| cannot("list", dir))?;
-    let mut own = names.iter().filter(|name| is_data(name) || *name == LOCK);
-    own.try_for_each(|name| give(&dir.join(name)))?;
-    give(dir)
+    for name in names.iter().filter(|name| is_data(name) || *name == LOCK) {
+        change_owner(&dir.join(name), &owner)?;
+    }
+    change_owner(dir, &owner)
+}
+
+/// Gives `path` the user and the group in `owner`, unless it has them already.
+fn change_owner(path: &Path, owner: &Metadata) -> anyhow::Result<()> {
+    let current = read_metadata(path)?;
+    if (current.uid(), current.gid()) == (owner.uid(), owner.gid()) {
+        return Ok(());
+    }
+    std::os::unix::fs::chown(path, Some(owner.uid()), Some(owner.gid()))
+        .with_context(|| cannot("change the owner of", path))
+}
+
+fn read_metadata(path: &Path) -> anyhow::Result<Metadata> {
+    std::fs::metadata(path).with_context(|| cannot("inspect", path))
 }
 
 /// Removes other users' access to a data directory, because older builds made it readable by all. A
@@ -111,29 +141,20 @@ pub(super) fn give_to_owner_of(other: &Path, dir: &Path) -> anyhow::Result<()> {
 /// mode. New files are private in any case.
 pub(super) fn make_private(dir: &Path) {
     const OTHERS: u32 = 0o007;
-    if files::mounted(dir).is_some() {
+    if is_simulated(dir) {
         return;
     }
+
     let mode = std::fs::metadata(dir).map_or(0, |metadata| metadata.permissions().mode());
     if mode & OTHERS != 0
         && let Err(error) = std::fs::set_permissions(dir, Permissions::from_mode(mode & !OTHERS))
     {
-        let at = dir.display();
-        log::info!(target: "server", "other users can list {at}, because chmod failed: {error}");
+        let dir = dir.display();
+        log::info!(target: "server", "other users can list {dir}, because chmod failed: {error}");
     }
 }
 
 /// The context for the error of a file operation.
 pub(super) fn cannot(action: &str, path: &Path) -> String {
     format!("cannot {action} {}", path.display())
-}
-
-/// Refuses a directory in which `restore` was interrupted.
-pub(super) fn check_restored(dir: &Path) -> Result<(), Unfit> {
-    let at = dir.display();
-    if has_file(dir, RESTORING) {
-        Err(Unfit(format!("{at}: the command `restore` was interrupted: repeat it")))
-    } else {
-        Ok(())
-    }
 }

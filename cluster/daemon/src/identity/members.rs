@@ -1,26 +1,25 @@
 //! Reads and changes the members in a stopped server's data directory, for the command `members`
 //! and for a server that is about to start.
+//!
+//! The members are in `identity.json` ([`Stored`]). Once a running cluster has changed them, they
+//! come from Raft's log, and the file has a copy (the *roster*). From then on, the command can only
+//! override their addresses.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
+use labrt::Persister;
 
 use super::directory::DataDir;
 use super::filesystem::{give_to_owner_of, is_log};
+use super::rules::majority;
+use super::startup::check_owner;
 use super::stored::{Roster, Stored};
-use super::{Removed, check_owner, is_empty, list, majority};
+use super::{Removed, is_empty};
+use crate::advice::format_ids;
 use crate::config::Config;
-use crate::peer::{Peer, Role, present};
-
-/// Whether a stopped cluster can safely make this change in one step. New servers do not vote until
-/// they have recovered the log, so the remaining ones must be a majority of the new cluster. Also,
-/// each majority of the new cluster must share an old server with each majority of the old one.
-pub(super) fn is_one_step(old: &[u32], new: &[u32]) -> bool {
-    let kept = new.iter().filter(|id| old.contains(id)).count();
-    let needed = majority(new.len());
-    needed + majority(old.len()) > old.len() && kept >= needed
-}
+use crate::membership::peer::{Peer, Role, present};
 
 /// Records the servers in `config` as the members, in the data directory of this stopped server.
 /// Returns a sentence for the operator.
@@ -39,6 +38,7 @@ pub fn change_members(config: &Config) -> anyhow::Result<String> {
             config.id
         ));
     }
+
     let (directory, persister) =
         DataDir::with_log(dir, config.log_bytes, wal::AfterSync::default())?;
     let stored = Stored::read_in(&directory)?.with_context(|| {
@@ -49,14 +49,7 @@ pub fn change_members(config: &Config) -> anyhow::Result<String> {
         Stored { addresses: config.members.clone(), ..stored }.write(&directory)?;
         give_to_owner_of(dir, dir)
     };
-    // Record an entry for every member, even if its address seems unchanged. The log may hold an
-    // address change that `identity.json` does not show yet, and the operator's list must override
-    // that change too.
-    let moves_from = |known: &BTreeMap<u32, String>| {
-        let pair =
-            |(id, new): (&u32, &String)| (*id, (known.get(id).unwrap_or(new).clone(), new.clone()));
-        config.members.iter().map(pair).collect()
-    };
+
     if let Some(roster) = &stored.roster {
         let known = present(&roster.peers);
         // The roster may lack the last removal, so --cluster may list fewer members than it does.
@@ -65,39 +58,77 @@ pub fn change_members(config: &Config) -> anyhow::Result<String> {
             "this cluster's membership has been changed online, so use the command `member` to \
              add or remove servers. The command `members` can only change the addresses of the \
              members {}",
-            list(&stored.members)
+            format_ids(&stored.members)
         );
-        save(Stored { moved: moves_from(&known), ..stored })?;
+        save(Stored { moved: address_overrides(&known, config), ..stored })?;
         return Ok("the addresses of the members have been updated".to_owned());
     }
-    let (old, new) = (&stored.members, config.members.keys().copied().collect::<Vec<_>>());
+
+    let old = &stored.members;
+    let new: Vec<u32> = config.members.keys().copied().collect();
     if *old == new {
-        save(Stored { moved: moves_from(&stored.addresses), ..stored })?;
-        return Ok(format!("the members are {} already", list(&new)));
+        save(Stored { moved: address_overrides(&stored.addresses, config), ..stored })?;
+        return Ok(format!("the members are {} already", format_ids(&new)));
     }
+
+    check_change_is_safe(&stored, &new, &persister)?;
+    let text = format!("the members were {}, and are {} now", format_ids(old), format_ids(&new));
+    save(Stored { members: new, is_changed: true, ..stored })?;
+    Ok(text)
+}
+
+/// The value for [`Stored::moved`]: each member's `known` address, and its new one in `config`.
+///
+/// Every member gets an entry, even if its address seems unchanged. The log may hold a change of
+/// address that `identity.json` does not show yet, and the operator's list must override that too.
+fn address_overrides(
+    known: &BTreeMap<u32, String>,
+    config: &Config,
+) -> BTreeMap<u32, (String, String)> {
+    let mut overrides = BTreeMap::new();
+    for (id, new) in &config.members {
+        let old = known.get(id).unwrap_or(new);
+        overrides.insert(*id, (old.clone(), new.clone()));
+    }
+    overrides
+}
+
+/// Checks that the `new` members can elect a leader that has all acknowledged writes.
+fn check_change_is_safe(stored: &Stored, new: &[u32], persister: &Persister) -> anyhow::Result<()> {
+    let old = &stored.members;
     ensure!(
         old.len() > 1 || new.len() == 1,
         "a single server cannot be elected together with new ones: bootstrap a new cluster from \
          its data. Use the command `restore` with a copy of its data directory on all servers"
     );
     ensure!(
-        is_one_step(old, &new),
+        is_one_step(old, new),
         "going from {} to {} is too large a change for one step: acknowledged writes could be \
          lost. Take several steps, and let the cluster serve in between. A step removes one \
          server, or adds fewer than half of the new members",
-        list(old),
-        list(&new)
+        format_ids(old),
+        format_ids(new)
     );
+
+    // Two steps without a log entry between them would amount to one large step.
     ensure!(
-        !stored.is_changed && raft::offline::is_settled(&persister)?,
+        !stored.is_changed && raft::offline::is_settled(persister)?,
         "this server has stored no log entry since the members became {}: first start all servers \
          with these members, and wait until /readyz answers 200. If the other servers have \
          changed their members again since, start this one with an empty data directory",
-        list(old)
+        format_ids(old)
     );
-    let text = format!("the members were {}, and are {} now", list(old), list(&new));
-    save(Stored { members: new, is_changed: true, ..stored })?;
-    Ok(text)
+    Ok(())
+}
+
+/// Whether a stopped cluster can safely make this change in one step. New servers do not vote until
+/// they have recovered the log, so the remaining ones must be a majority of the new cluster. Also,
+/// each majority of the new cluster must share an old server with each majority of the old one.
+pub(super) fn is_one_step(old: &[u32], new: &[u32]) -> bool {
+    let kept = new.iter().filter(|id| old.contains(id)).count();
+    let needed = majority(new.len());
+    let majorities_overlap = needed + majority(old.len()) > old.len();
+    majorities_overlap && kept >= needed
 }
 
 /// The members in a data directory, if its running cluster has ever changed its membership.
@@ -109,7 +140,7 @@ pub fn members(dir: &Path) -> anyhow::Result<Option<Vec<Peer>>> {
     if stored.has_removed(stored.id) {
         return Err(Removed(stored.id).into());
     }
-    Ok(stored.located().map(|roster| roster.peers))
+    Ok(stored.roster_with_moves().map(|roster| roster.peers))
 }
 
 /// The members' addresses with which the server of this data directory last started. They are for
@@ -133,6 +164,7 @@ pub(crate) enum DirectoryState {
     InCluster { cluster_id: Option<u64>, members: Option<Vec<u32>>, index: u64 },
 }
 
+/// Classifies a data directory, without opening its log.
 pub(crate) fn directory_state(dir: &Path) -> anyhow::Result<DirectoryState> {
     Ok(match Stored::read(dir)? {
         None if is_empty(dir) => DirectoryState::Empty,
@@ -180,10 +212,11 @@ pub fn join(dir: &Path, cluster: &str, id: u32, mut peers: Vec<Peer>) -> anyhow:
     }
     let new = Stored::new(cluster, id, present(&peers).keys(), None);
     let stored = Stored { roster: Some(Roster { first: 0, peers, index: 0 }), ..new };
+
     // A volume may have been mounted since the caller found the directory empty, so check again.
     let directory = DataDir::create(dir)?;
     let is_unused = match Stored::read_in(&directory)? {
-        Some(present) => present.is_new && present.origin().is_none(),
+        Some(existing) => existing.is_new && existing.origin().is_none(),
         None => !directory.own_files()?.iter().any(|name| is_log(name)),
     };
     ensure!(is_unused, "{} is no longer empty: restart the server", dir.display());

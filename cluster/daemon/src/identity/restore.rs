@@ -1,4 +1,8 @@
 //! Backups and data directories, for the command `restore`.
+//!
+//! A restore fills an empty directory from a backup, and leaves it without a cluster. It records a
+//! digest of the backup, the *origin*, and only directories with the same origin then bootstrap a
+//! cluster together. A marker file keeps servers from starting until the directory is complete.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -10,28 +14,31 @@ use raft::SavedHeader;
 use raft::consensus::Member;
 
 use super::directory::DataDir;
+use super::disk::DiskSummary;
 use super::filesystem::{
-    FILE, RESTORING, cannot, check_restored, give_to_owner_of, has_file, is_data, names,
+    IDENTITY_FILE, RESTORING, cannot, check_restored, file_names, give_to_owner_of, has_file,
+    is_data,
 };
-use super::stored::{Disk, Roster, Stored};
-use super::{Unfit, has_data, list, summary};
+use super::stored::{Roster, Stored};
+use super::{Unfit, has_data};
+use crate::advice::format_ids;
 use crate::config::Config;
-use crate::peer::{Peer, Role};
+use crate::membership::peer::{Peer, Role};
 
 /// Whether a data directory is missing or has no files of a server. Other files, such as `.keep`,
 /// do not count. False if the directory cannot be read.
 pub fn is_empty(dir: &Path) -> bool {
-    names(dir).map_or_else(
-        |error| error.kind() == ErrorKind::NotFound,
-        |names| !names.iter().any(|name| is_data(name)),
-    )
+    match file_names(dir) {
+        Ok(names) => !names.iter().any(|name| is_data(name)),
+        Err(error) => error.kind() == ErrorKind::NotFound,
+    }
 }
 
 /// Reads the log and the snapshot of a directory from a build without `identity.json`. Only its
 /// content shows which service it belongs to, so check that before [`open`](crate::open) creates
 /// the file.
 pub fn of_older_build(config: &Config) -> Option<Persister> {
-    let dir = config.data.as_ref().filter(|dir| !has_file(dir, FILE))?;
+    let dir = config.data.as_ref().filter(|dir| !has_file(dir, IDENTITY_FILE))?;
     wal::read(dir).ok() // if it is in use or damaged, opening it later reports that
 }
 
@@ -44,7 +51,10 @@ pub fn of_older_build(config: &Config) -> Option<Persister> {
 pub fn check_end(dir: &Path, disk: &Persister) -> anyhow::Result<()> {
     let stored = Stored::read(dir)?;
     check_leftovers(dir, stored.as_ref().map_or(0, |stored| stored.end))?;
-    Ok(stored.map_or(Ok(()), |stored| stored.check_end(dir, disk))?)
+    if let Some(stored) = stored {
+        stored.check_end(dir, disk)?;
+    }
+    Ok(())
 }
 
 /// Refuses a directory into which two copies were made, unless the log that was read is certainly
@@ -54,13 +64,8 @@ pub fn check_end(dir: &Path, disk: &Persister) -> anyhow::Result<()> {
 /// that is recorded there. If an ignored log file reaches that entry too, we cannot tell which of
 /// the two belongs to the later copy.
 fn check_leftovers(dir: &Path, end: u64) -> anyhow::Result<()> {
-    let last_entry = |(header, records): &(Vec<u8>, u64)| {
-        Some(SavedHeader::read(header).ok()?.base.index.get() + records)
-    };
-    let may_be_later =
-        |file: &&wal::Leftover| file.end.as_ref().and_then(last_entry).is_none_or(|it| it >= end);
     let leftovers = wal::leftovers(dir)?;
-    let Some(file) = leftovers.iter().rfind(may_be_later) else { return Ok(()) };
+    let Some(file) = leftovers.iter().rfind(|file| may_reach(file, end)) else { return Ok(()) };
     Err(anyhow::Error::new(Unfit(format!(
         "{} holds a mixture of two copies: {} and the log files after it do not belong together. \
          Copy the data directory again, into a new, empty directory. If that is no longer \
@@ -68,6 +73,13 @@ fn check_leftovers(dir: &Path, end: u64) -> anyhow::Result<()> {
         dir.display(),
         file.name
     ))))
+}
+
+/// Whether an ignored log file reaches the entry `index`, or is too damaged to tell.
+fn may_reach(file: &wal::Leftover, index: u64) -> bool {
+    let Some((header, records)) = &file.end else { return true };
+    let Ok(header) = SavedHeader::read(header) else { return true };
+    header.base.index.get() + records >= index
 }
 
 /// The owner of a data directory, such as `server 3 of the cluster "kvd" (1, 2, 3): `. Empty if the
@@ -79,13 +91,15 @@ pub fn describe(dir: &Path) -> anyhow::Result<String> {
     check_restored(dir)?;
     let stored = Stored::read(dir)?;
     Ok(stored.map_or_else(String::new, |Stored { cluster, id, members, .. }| {
-        format!("server {id} of the cluster {cluster:?} ({}): ", list(&members))
+        format!("server {id} of the cluster {cluster:?} ({}): ", format_ids(&members))
     }))
 }
 
 /// The content of a backup.
 pub enum Backup<'a> {
+    /// A copy of a server's data directory.
     Folder(&'a Path),
+    /// A snapshot of the service.
     State(Vec<u8>),
 }
 
@@ -117,7 +131,7 @@ pub fn restore_with(
 ) -> anyhow::Result<()> {
     let (disk, roster) = read_backup(from)?;
     let in_memory = Persister::new();
-    copy(&disk, &in_memory)?;
+    copy_disk(&disk, &in_memory)?;
     drop(disk);
     initialize(config, Content::State(convert(in_memory)?), roster)
 }
@@ -133,21 +147,19 @@ pub(crate) fn restore_changed(
     let in_memory = Persister::new();
     // Invert the digest, so that it differs from that of a build which restores the same backup
     // without changing the state.
-    let origin = !copy(&disk, &in_memory)?;
+    let origin = !copy_disk(&disk, &in_memory)?;
     drop(disk);
     initialize(config, Content::Changed { state: convert(in_memory)?, origin }, roster)
 }
 
 /// What a new cluster begins with.
 enum Content {
+    /// The log and the snapshot of a server of the old cluster.
     Disk(Persister),
     /// A snapshot of the service.
     State(Vec<u8>),
     /// A snapshot, and the digest that identifies it.
-    Changed {
-        state: Vec<u8>,
-        origin: u64,
-    },
+    Changed { state: Vec<u8>, origin: u64 },
 }
 
 impl Content {
@@ -155,7 +167,7 @@ impl Content {
     fn write_to(self, disk: &Persister) -> anyhow::Result<u64> {
         let (origin, state) = match self {
             Content::Disk(from) => {
-                let origin = copy(&from, disk)?;
+                let origin = copy_disk(&from, disk)?;
                 raft::offline::begin_group(disk)?;
                 return Ok(origin);
             }
@@ -167,6 +179,8 @@ impl Content {
     }
 }
 
+/// Reads a copy of a data directory, and checks that it is complete. Returns its disk, and its
+/// members if they have ever changed.
 fn read_backup(from: &Path) -> anyhow::Result<(Persister, Option<Roster>)> {
     let disk = wal::read(from).with_context(|| from.display().to_string());
     let disk = disk.map_err(|error| unreadable_backup(from, error))?;
@@ -195,10 +209,12 @@ pub fn unreadable_backup(from: &Path, error: anyhow::Error) -> anyhow::Error {
 }
 
 /// Copies a disk to an empty one. Returns a digest of the content.
-fn copy(from: &Persister, to: &Persister) -> anyhow::Result<u64> {
-    let (header, snapshot) = (from.header(), from.stored_snapshot());
+fn copy_disk(from: &Persister, to: &Persister) -> anyhow::Result<u64> {
+    let header = from.header();
+    let snapshot = from.stored_snapshot();
     let data = snapshot.as_ref().map_or(&[][..], |snapshot| &snapshot.data);
     let origin = digest(&from.read_raft_state()) ^ digest(data).rotate_left(1);
+
     let append = from.take_records().unwrap_or_default().into();
     to.write(Write { header: Some(header), append, snapshot, ..Write::default() })?;
     Ok(origin)
@@ -209,21 +225,21 @@ fn copy(from: &Persister, to: &Persister) -> anyhow::Result<u64> {
 fn initialize(config: &Config, content: Content, roster: Option<Roster>) -> anyhow::Result<()> {
     let dir =
         config.data.as_deref().context("--data is required: the data directory of this server")?;
-    let existing = dir.ancestors().find(|path| path.exists()).unwrap_or(dir).to_owned();
+    let nearest_existing = dir.ancestors().find(|path| path.exists()).unwrap_or(dir).to_owned();
     ensure!(
         is_empty(dir) || has_file(dir, RESTORING),
         "{} has data: stop all servers, and move the data directory aside on each of them",
         dir.display()
     );
 
+    // The marker must be on the disk before any data is. It also serves as this command's lock.
     let marker = dir.join(RESTORING);
     let directory = DataDir::create(dir)?;
     let opened = &directory.files;
-    match opened.create(RESTORING) {
-        Err(error) if error.kind() != ErrorKind::AlreadyExists => {
-            Err(error).context(cannot("create", &marker))?
-        }
-        _ => {}
+    if let Err(error) = opened.create(RESTORING)
+        && error.kind() != ErrorKind::AlreadyExists
+    {
+        return Err(error).context(cannot("create", &marker));
     }
     let _lock = opened.lock(RESTORING).map_err(|error| match error.kind() {
         ErrorKind::WouldBlock => anyhow!("{}: another `restore` is running", dir.display()),
@@ -241,7 +257,7 @@ fn initialize(config: &Config, content: Content, roster: Option<Roster>) -> anyh
         return Err(error);
     }
 
-    give_to_owner_of(&existing, dir)?;
+    give_to_owner_of(&nearest_existing, dir)?;
     opened.remove(RESTORING).with_context(|| cannot("remove", &marker))?;
     sync()?;
     opened.check_path().with_context(|| cannot("restore into", dir))
@@ -274,7 +290,7 @@ fn write_data(
     // `config`.
     if let Some(Roster { peers, index, .. }) = &mut roster {
         *index = 0; // the log may begin anew
-        replace(peers, &config.members);
+        replace_voters(peers, &config.members);
         let list: Vec<_> = peers.iter().map(Peer::to_member).collect();
         drop(disk);
         disk = directory.open_log(wal::Options::default())?; // to read its records
@@ -283,19 +299,24 @@ fn write_data(
     }
 
     let new = Stored::new(&config.name, config.id, config.members.keys(), Some(origin));
-    let Disk { term, last, .. } = summary(&disk);
+    let DiskSummary { term, last, .. } = DiskSummary::of(&disk);
     let addresses = config.members.clone();
     Stored { roster, addresses, restored: Some((term, last)), ..new }.write(directory)?;
     Ok(())
 }
 
 /// Makes `members` the voters, and marks all other peers as removed.
-fn replace(peers: &mut Vec<Peer>, members: &BTreeMap<u32, String>) {
-    peers.iter_mut().for_each(|peer| peer.role = Role::Removed);
+fn replace_voters(peers: &mut Vec<Peer>, members: &BTreeMap<u32, String>) {
+    for peer in peers.iter_mut() {
+        peer.role = Role::Removed;
+    }
+
+    // A server of the old cluster keeps its number in Raft, and any other gets the next one.
     for (id, address) in members {
-        let at = peers.iter().position(|peer| peer.id == *id).unwrap_or(peers.len());
-        let new = Peer { number: at as u32, id: *id, address: address.clone(), role: Role::Voter };
-        match peers.get_mut(at) {
+        let number = peers.iter().position(|peer| peer.id == *id).unwrap_or(peers.len());
+        let new =
+            Peer { number: number as u32, id: *id, address: address.clone(), role: Role::Voter };
+        match peers.get_mut(number) {
             Some(peer) => *peer = new,
             None => peers.push(new),
         }
@@ -304,6 +325,7 @@ fn replace(peers: &mut Vec<Peer>, members: &BTreeMap<u32, String>) {
 
 /// The 64-bit FNV-1a hash of `bytes`.
 pub fn digest(bytes: &[u8]) -> u64 {
-    let add = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, add)
+    const OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
+    const PRIME: u64 = 0x0100_0000_01b3;
+    bytes.iter().fold(OFFSET_BASIS, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(PRIME))
 }

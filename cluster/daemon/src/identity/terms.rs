@@ -15,8 +15,9 @@ use raft::consensus::Node;
 use serde::{Deserialize, Serialize};
 
 /// A server remembers this many terms. Terms in which nothing was committed do not count.
-const REMEMBERED: usize = 32;
+const MAX_TERMS: usize = 32;
 
+/// What a server remembers of its latest terms. It is part of `identity.json`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Terms {
     /// Maps each term to the first and the last index that this server has seen committed in it.
@@ -28,8 +29,9 @@ pub(super) struct Terms {
     leaders: BTreeMap<u64, u64>,
 }
 
+/// Keeps only the latest [`MAX_TERMS`] terms.
 fn forget_oldest<T>(terms: &mut BTreeMap<u64, T>) {
-    while terms.len() > REMEMBERED {
+    while terms.len() > MAX_TERMS {
         terms.pop_first();
     }
 }
@@ -40,14 +42,15 @@ impl Terms {
     }
 
     /// The last index that is recorded, or 0.
-    pub(super) fn end(&self) -> u64 {
+    pub(super) fn last_index(&self) -> u64 {
         self.committed.last_key_value().map_or(0, |(_, (_, last))| *last)
     }
 
     /// The terms of the entries after index `after` that `node` knows to be committed.
     pub(super) fn committed(node: &Node, after: u64) -> Terms {
         let mut terms = Terms::default();
-        for index in node.base().index.get().max(after + 1)..=node.commit().get() {
+        let first = node.base().index.get().max(after + 1);
+        for index in first..=node.commit().get() {
             if let Some(term) = node.term_at(Index::new(index)) {
                 terms.add(term.get(), index, index);
             }
@@ -55,14 +58,18 @@ impl Terms {
         terms
     }
 
+    /// Adds the committed entries of `later`, but not its leaders.
     pub(super) fn extend(&mut self, later: Terms) {
-        later.committed.into_iter().for_each(|(term, (first, last))| self.add(term, first, last));
+        for (term, (first, last)) in later.committed {
+            self.add(term, first, last);
+        }
     }
 
     /// Records that the entries from `first` to `last` are committed and have this term.
     pub(super) fn add(&mut self, term: u64, first: u64, last: u64) {
-        let range = self.committed.entry(term).or_insert((first, last));
-        *range = (range.0.min(first), range.1.max(last));
+        let (known_first, known_last) = self.committed.entry(term).or_insert((first, last));
+        *known_first = first.min(*known_first);
+        *known_last = last.max(*known_last);
         forget_oldest(&mut self.committed);
     }
 
@@ -81,8 +88,10 @@ impl Terms {
 
     /// A term for which `other` knows a different leader.
     pub(super) fn led_twice(&self, other: &Terms) -> Option<u64> {
-        let differs = |term: &u64, own: &u64| other.leaders.get(term).is_some_and(|it| it != own);
-        self.leaders.iter().find(|(term, own)| differs(term, own)).map(|(term, _)| *term)
+        let (term, _) = self.leaders.iter().find(|&(term, our_leader)| {
+            other.leaders.get(term).is_some_and(|their_leader| their_leader != our_leader)
+        })?;
+        Some(*term)
     }
 
     /// The first index that is committed here, but that `other` has committed in a later term.
@@ -91,10 +100,16 @@ impl Terms {
     /// So there is such an index only if disks have lost data. Of the two servers, this is the one
     /// whose entry Raft would overwrite.
     pub(super) fn overwritten_by(&self, other: &Terms) -> Option<u64> {
-        self.committed.iter().find_map(|(term, (first, last))| {
-            let (_, (later, _)) = other.committed.iter().find(|(theirs, _)| *theirs > term)?;
-            (later <= last).then_some(*later.max(first))
+        self.committed.iter().find_map(|(&term, &(first, last))| {
+            let later_start = other.first_index_after(term)?;
+            (later_start <= last).then_some(later_start.max(first))
         })
+    }
+
+    /// The first index that is recorded with a later term than `term`.
+    fn first_index_after(&self, term: u64) -> Option<u64> {
+        let (_, (first, _)) = self.committed.iter().find(|(later, _)| **later > term)?;
+        Some(*first)
     }
 }
 
@@ -102,9 +117,12 @@ impl Terms {
 mod tests {
     use super::*;
 
+    /// Each range is a term, with its first and its last committed index.
     fn terms(ranges: &[(u64, u64, u64)]) -> Terms {
         let mut terms = Terms::default();
-        ranges.iter().for_each(|&(term, first, last)| terms.add(term, first, last));
+        for &(term, first, last) in ranges {
+            terms.add(term, first, last);
+        }
         terms
     }
 
@@ -127,12 +145,23 @@ mod tests {
     #[test]
     fn only_the_latest_terms_are_kept() {
         let all: Vec<_> = (1..=40).map(|term| (term, term, term)).collect();
-        assert_eq!(terms(&all), terms(&all[40 - REMEMBERED..]));
-        assert_eq!(terms(&all).committed.len(), REMEMBERED);
-        let (mut own, mut other) = (Terms::default(), Terms::default());
-        (1..=40).for_each(|term| _ = own.add_leader(term, 7));
-        (41..=50).for_each(|term| _ = other.add_leader(term, 7));
-        assert_eq!(own.leaders.len(), REMEMBERED);
+        assert_eq!(terms(&all), terms(&all[40 - MAX_TERMS..]));
+        assert_eq!(terms(&all).committed.len(), MAX_TERMS);
+    }
+
+    #[test]
+    fn only_the_latest_leaders_are_kept() {
+        const PROCESS: u64 = 7;
+        let mut own = Terms::default();
+        for term in 1..=40 {
+            own.add_leader(term, PROCESS);
+        }
+        assert_eq!(own.leaders.len(), MAX_TERMS);
+
+        let mut other = Terms::default();
+        for term in 41..=50 {
+            other.add_leader(term, PROCESS);
+        }
         own.learn_leaders(&other);
         assert!(own.leaders.into_keys().eq(19..=50));
     }

@@ -4,17 +4,16 @@
 //! writes an empty entry. The command repeats its request until each snapshot covers the entries
 //! that existed when it began.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use labrpc::{CallError, Method};
 
-use crate::changes::RETRY_INTERVAL;
-use crate::group::present;
-use crate::member_command::with_all_members;
-use crate::running::Running;
+use crate::membership::changes::RETRY_INTERVAL;
+use crate::membership::group::present;
+use crate::membership::member_command::with_all_members;
+use crate::server::running::Running;
 
 /// The command fails if a server does not answer for this long.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -25,6 +24,9 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// The pause between two requests doubles up to this value, because each request adds an entry to
 /// the log.
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+
+/// The argument of [`TakeSnapshot`] that requests nothing.
+const ONLY_ASK: u64 = 0;
 
 /// The RPC `Cluster.Snapshot`. The argument is the index that the snapshot should cover, or 0 to
 /// only ask. The reply is the last index of the log, and the last index that was discarded.
@@ -46,7 +48,7 @@ pub(crate) fn serve(cluster: labrpc::Service, running: Arc<impl Running>) -> lab
         if base < wanted && !raft.saves_snapshot() {
             running.rsm().take_snapshot();
         }
-        if wanted > 0 && raft.state().is_leader() {
+        if wanted != ONLY_ASK && raft.state().is_leader() {
             running.write_empty_entry();
         }
         (last, base)
@@ -60,9 +62,10 @@ pub(crate) fn take_own(running: &impl Running) {
         return;
     }
     running.rsm().take_snapshot();
+
     let leader = raft.inspect(|node| node.leader());
     match raft.other_members().into_iter().find(|(id, _)| Some(*id) == leader) {
-        // The leader writes an empty entry for any index but 0.
+        // The leader writes an empty entry for any index but `ONLY_ASK`.
         Some((_, end)) => end.call_then::<TakeSnapshot>(&1, |_| ()),
         None => running.write_empty_entry(),
     }
@@ -75,27 +78,16 @@ pub(crate) fn take_own(running: &impl Running) {
 /// If a member does not answer for 10 s, runs a build without this command, or takes too long.
 pub fn run(options: wire::Options) -> anyhow::Result<String> {
     let (options, peers) = with_all_members(options)?;
-    let (endpoint, began) = (wire::Endpoint::for_operator(options)?, labrt::now());
-    let ask = |id: u32, wanted: u64| {
-        let until = labrt::now() + SILENCE_TIMEOUT;
-        loop {
-            match endpoint.end(id).call::<TakeSnapshot>(&wanted) {
-                Ok(indexes) => return Ok((id, indexes)),
-                Err(CallError::NoReply) if labrt::now() < until => labrt::sleep(RETRY_INTERVAL),
-                Err(CallError::NoReply) => {
-                    bail!("server {id} does not answer: start it, and repeat this command")
-                }
-                Err(_) => bail!("server {id} runs a build without this command: upgrade it first"),
-            }
-        }
+    let endpoint = wire::Endpoint::for_operator(options)?;
+    let began = labrt::now();
+    let ask_all = |wanted| -> anyhow::Result<Vec<LogExtent>> {
+        present(&peers).into_keys().map(|id| request_snapshot(&endpoint, id, wanted)).collect()
     };
-    let ask_all = |wanted| -> anyhow::Result<BTreeMap<u32, (u64, u64)>> {
-        present(&peers).into_keys().map(|id| ask(id, wanted)).collect()
-    };
-    let mut found = ask_all(0)?;
-    let wanted = found.values().map(|(last, _)| *last).max().unwrap_or(0);
+
+    let mut logs = ask_all(ONLY_ASK)?;
+    let wanted = logs.iter().map(|log| log.last).max().unwrap_or(0);
     let mut pause = RETRY_INTERVAL;
-    while let Some((id, _)) = found.iter().find(|(_, (_, base))| *base < wanted) {
+    while let Some(LogExtent { id, .. }) = logs.iter().find(|log| log.base < wanted) {
         ensure!(
             began.elapsed() < TIMEOUT,
             "server {id} has not saved a snapshot in time: see its /readyz and its log"
@@ -103,8 +95,34 @@ pub fn run(options: wire::Options) -> anyhow::Result<String> {
         ask_all(wanted)?;
         labrt::sleep(pause);
         pause = (2 * pause).min(LONGEST_PAUSE);
-        found = ask_all(0)?;
+        logs = ask_all(ONLY_ASK)?;
     }
-    let line = |(id, (_, base))| format!("server {id} has a snapshot up to entry {base}\n");
-    Ok(found.into_iter().map(line).collect())
+
+    let lines = logs
+        .iter()
+        .map(|log| format!("server {} has a snapshot up to entry {}\n", log.id, log.base));
+    Ok(lines.collect())
+}
+
+/// Where the log of server `id` begins and ends.
+struct LogExtent {
+    id: u32,
+    /// The last index that its snapshot covers.
+    base: u64,
+    last: u64,
+}
+
+/// Calls [`TakeSnapshot`] on server `id` until it answers, for at most [`SILENCE_TIMEOUT`].
+fn request_snapshot(endpoint: &wire::Endpoint, id: u32, wanted: u64) -> anyhow::Result<LogExtent> {
+    let deadline = labrt::now() + SILENCE_TIMEOUT;
+    loop {
+        match endpoint.end(id).call::<TakeSnapshot>(&wanted) {
+            Ok((last, base)) => return Ok(LogExtent { id, base, last }),
+            Err(CallError::NoReply) if labrt::now() < deadline => labrt::sleep(RETRY_INTERVAL),
+            Err(CallError::NoReply) => {
+                bail!("server {id} does not answer: start it, and repeat this command")
+            }
+            Err(_) => bail!("server {id} runs a build without this command: upgrade it first"),
+        }
+    }
 }

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use rustix::process::{Resource, getrlimit, getuid};
 
+/// One thread reads from a client's connection, and one writes to it.
 const THREADS_PER_CLIENT: usize = 2;
 
 /// The threads of Raft, of the connections to a few peers, and of the monitoring port.
@@ -15,24 +16,41 @@ const OWN_THREADS: usize = 32;
 
 /// The lowest limit for the threads of this process. `None` if there is none, or it is unknown.
 pub(crate) fn limit() -> Option<usize> {
-    // The limit for a user does not apply to root.
-    let of_user = getrlimit(Resource::Nproc).current.filter(|_| !getuid().is_root());
     let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let of_groups = limit_of_groups(&groups, Path::new("/sys/fs/cgroup"));
-    of_user.and_then(|limit| usize::try_from(limit).ok()).into_iter().chain(of_groups).min()
+    let group_limit = limit_of_groups(&groups, Path::new("/sys/fs/cgroup"));
+    [limit_of_user(), group_limit].into_iter().flatten().min()
+}
+
+/// The value of `ulimit -u`, which does not apply to root.
+fn limit_of_user() -> Option<usize> {
+    if getuid().is_root() {
+        return None;
+    }
+    usize::try_from(getrlimit(Resource::Nproc).current?).ok()
 }
 
 /// The lowest `pids.max` of the process's control group and its parents. `groups` is the text of
 /// `/proc/self/cgroup`, and `root` is where the groups are mounted.
 fn limit_of_groups(groups: &str, root: &Path) -> Option<usize> {
-    let limit_of = |line: &str| {
-        let (controller, group) = line.split_once(':')?.1.split_once(":/")?;
-        // Version 2 has a single hierarchy, whose controller has no name.
-        let root = root.join(Some(controller).filter(|it| ["", "pids"].contains(it))?);
-        let read = |group: &Path| std::fs::read_to_string(root.join(group).join("pids.max")).ok();
-        Path::new(group).ancestors().filter_map(|group| read(group)?.trim().parse().ok()).min()
-    };
-    groups.lines().filter_map(limit_of).min()
+    groups.lines().filter_map(|line| limit_in_hierarchy(line, root)).min()
+}
+
+/// [`limit_of_groups`] for one line, such as `2:pids:/docker/1`.
+fn limit_in_hierarchy(line: &str, root: &Path) -> Option<usize> {
+    let (_hierarchy_id, rest) = line.split_once(':')?;
+    let (controller, group) = rest.split_once(":/")?;
+    // Version 2 has a single hierarchy, whose controller has no name.
+    if !matches!(controller, "" | "pids") {
+        return None;
+    }
+
+    let hierarchy = root.join(controller);
+    Path::new(group).ancestors().filter_map(|group| read_limit(&hierarchy.join(group))).min()
+}
+
+/// The limit of the group in `dir`. `None` if its file is missing or says `max`.
+fn read_limit(dir: &Path) -> Option<usize> {
+    std::fs::read_to_string(dir.join("pids.max")).ok()?.trim().parse().ok()
 }
 
 /// The number of clients that `threads` allow, at least 1. A quarter of the threads is kept for
@@ -57,6 +75,11 @@ mod tests {
         assert_eq!(limit_of_groups("0::/a/b/c\n", &root), Some(4915));
         assert_eq!(limit_of_groups("3:cpu:/a\n2:pids:/docker/1\n", &root), Some(70));
         assert_eq!(limit_of_groups("0::/\n", &root), None);
+    }
+
+    /// 4915 is a common default of systemd's `TasksMax`.
+    #[test]
+    fn threads_are_reserved_but_one_client_always_fits() {
         assert_eq!([4915, 100, 0].map(clients_within), [1827, 21, 1]);
     }
 }

@@ -1,4 +1,7 @@
 //! The members of a cluster with the ids that operators use, and their form in Raft's log.
+//!
+//! A server has two names. The operator chooses its *id*, and Raft gives it a *number*, which is
+//! its position in the list of members. Removed servers stay in that list, so numbers never shift.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -32,33 +35,37 @@ pub enum Role {
 impl Peer {
     /// Converts Raft's list of members, whose addresses have the form `id=address`.
     pub fn all(list: &[Member]) -> Vec<Peer> {
-        let peer = |member: &Member| {
-            let (id, address) = member.address.split_once('=').unwrap_or(("0", &member.address));
-            Peer {
-                number: member.id.get() as u32,
-                id: id.parse().unwrap_or(0),
-                address: address.to_owned(),
-                role: match member.kind {
-                    MemberKind::Voter => Role::Voter,
-                    MemberKind::Learner => Role::Learner,
-                    MemberKind::Removed => Role::Removed,
-                },
-            }
-        };
-        list.iter().map(peer).collect()
+        list.iter().map(Peer::from_member).collect()
+    }
+
+    fn from_member(member: &Member) -> Peer {
+        let (id, address) = member.address.split_once('=').unwrap_or(("0", &member.address));
+        Peer {
+            number: member.id.get() as u32,
+            id: id.parse().unwrap_or(0),
+            address: address.to_owned(),
+            role: match member.kind {
+                MemberKind::Voter => Role::Voter,
+                MemberKind::Learner => Role::Learner,
+                MemberKind::Removed => Role::Removed,
+            },
+        }
     }
 
     /// The initial members of a cluster.
     pub fn first(members: &BTreeMap<u32, String>) -> Vec<Peer> {
-        let peer = |(number, (id, address)): (u32, (&u32, &String))| Peer {
-            number,
-            id: *id,
-            address: address.clone(),
-            role: Role::Voter,
-        };
-        (0..).zip(members).map(peer).collect()
+        (0..)
+            .zip(members)
+            .map(|(number, (&id, address))| Peer {
+                number,
+                id,
+                address: address.clone(),
+                role: Role::Voter,
+            })
+            .collect()
     }
 
+    /// Whether the server is a voter or a learner.
     pub fn is_member(&self) -> bool {
         self.role != Role::Removed
     }
@@ -90,5 +97,11 @@ pub fn present(peers: &[Peer]) -> BTreeMap<u32, String> {
 /// The number of changes that have led to these members, not counting changes of address. Of two
 /// lists, the one with more changes is newer.
 pub fn changes(peers: &[Peer]) -> usize {
-    peers.iter().map(|peer| 1 + peer.role as usize).sum()
+    // A server is added, promoted and removed. Steps that it has skipped count too.
+    let steps = peers.iter().map(|peer| match peer.role {
+        Role::Learner => 1,
+        Role::Voter => 2,
+        Role::Removed => 3,
+    });
+    steps.sum()
 }

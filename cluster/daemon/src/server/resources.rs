@@ -1,4 +1,7 @@
 //! Opens the resources of a server: its data directory, its connections and its port.
+//!
+//! [`open_resources`] does the work. The other `open` functions are the variants that earlier
+//! releases have offered to programs which start their server by hand.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
@@ -9,16 +12,20 @@ use anyhow::Context as _;
 use labrt::net::Listener;
 
 use crate::advice::Advice;
-use crate::config::{Config, Founding, for_servers};
-use crate::group::{Group, present};
+use crate::config::{Config, Founding, addresses_for_servers, for_servers, warnings};
 use crate::identity::{self, Identity, Roster};
-use crate::{recording, warnings};
+use crate::membership::group::{Group, present};
+use crate::monitoring::recording;
 
 /// The longest time for a snapshot to arrive and to be saved.
 const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(120);
 
-/// The longest time for entries to be saved. They may wait for two syncs and for a snapshot's.
+/// The longest time for entries to be saved. They may wait for two syncs of the log, and for one of
+/// a snapshot.
 const ENTRIES_DEADLINE: Duration = Duration::from_secs(4);
+
+/// The interval at which a new server checks whether it belongs to a cluster yet.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The resources of a server: its connections, its disk and its port.
 #[derive(Debug)]
@@ -94,19 +101,19 @@ pub fn open_site(
     after_sync: wal::AfterSync,
     deadlines: BTreeMap<String, Duration>,
 ) -> anyhow::Result<Site> {
-    open_site_for(config, founding, after_sync, deadlines, None)
+    open_resources(config, founding, after_sync, deadlines, None)
 }
 
-/// `host` has the limits of a server that [`host`](crate::host) runs. Such a server is certain to
-/// call [`Group::look`], so it can start a failed bootstrap over from its first handshake on.
-pub(crate) fn open_site_for(
+/// Implements [`open`]. `host_limits` is present if [`host`](crate::host) runs the server. Such a
+/// server is certain to call [`Group::look`], so it can start a failed bootstrap over from its
+/// first handshake on.
+pub(crate) fn open_resources(
     config: &Config,
     founding: Founding,
     after_sync: wal::AfterSync,
-    mut deadlines: BTreeMap<String, Duration>,
-    host: Option<wire::Limits>,
+    deadlines: BTreeMap<String, Duration>,
+    host_limits: Option<wire::Limits>,
 ) -> anyhow::Result<Site> {
-    let limits = host.unwrap_or_default();
     // Lock the data directory before binding the port, so that starting the same server twice
     // reports that the directory is in use.
     let (directory, persister) = identity::open_data(config, after_sync)?;
@@ -118,34 +125,32 @@ pub(crate) fn open_site_for(
     for warning in [warnings::certificate(config), warnings::loopback(config)].iter().flatten() {
         log::warn!(target: "server", "{warning}");
     }
-    for method in ["Raft.InstallSnapshot", "Raft.InstallSnapshotAndMembers"] {
-        deadlines.insert(method.to_owned(), SNAPSHOT_DEADLINE);
-    }
-    deadlines.entry("Raft.AppendEntries".to_owned()).or_insert(ENTRIES_DEADLINE);
-    let wire = |members: &BTreeMap<u32, String>| {
-        let address = |(id, address): (&u32, &String)| (*id, for_servers(address).to_owned());
-        let members = members.iter().map(address).collect();
-        let wire = wire::Options::new(config.name.clone(), config.id, members);
-        wire::Options { deadlines: deadlines.clone(), tls: config.tls.clone(), limits, ..wire }
+
+    let mut wire_options = wire_options(config, deadlines, host_limits.unwrap_or_default());
+    let identity = match directory {
+        Some(directory) => Some(Arc::new(Identity::open(config, founding, directory, &persister)?)),
+        None => None,
     };
-    let open = |directory| Identity::open(config, founding, directory, &persister).map(Arc::new);
-    let identity = directory.map(open).transpose()?;
-    let mut members = config.members.clone();
-    if let Some(identity) = identity.as_ref().filter(|identity| identity.is_new_and_alone()) {
-        listen_for_a_cluster(identity, wire(&members), &listener)?;
+    if let Some(identity) = &identity {
+        if identity.is_new_and_alone() {
+            listen_for_a_cluster(identity, wire_options.clone(), &listener)?;
+        }
+        if host_limits.is_some() {
+            identity.allow_starting_over();
+        }
     }
-    if let Some(identity) = identity.as_ref().filter(|_| host.is_some()) {
-        identity.allow_starting_over();
-    }
-    let roster = identity.as_ref().and_then(|identity| identity.run());
-    let Roster { first, peers, .. } = roster.unwrap_or_else(|| Roster::first(&config.members));
+
+    // The directory may know members that the options lack.
+    let roster = identity.as_ref().and_then(|identity| identity.note_raft_start());
+    let Roster { first, peers, .. } = roster.unwrap_or_else(|| Roster::initial(&config.members));
     for (id, address) in present(&peers) {
-        members.entry(id).or_insert(address);
+        wire_options.members.entry(id).or_insert_with(|| for_servers(&address).to_owned());
     }
     let endpoint = match &identity {
-        Some(identity) => wire::Endpoint::introduced(wire(&members), Arc::clone(identity) as _)?,
-        None => wire::Endpoint::start(wire(&members))?,
+        Some(identity) => wire::Endpoint::introduced(wire_options, Arc::clone(identity) as _)?,
+        None => wire::Endpoint::start(wire_options)?,
     };
+
     let me = peers.iter().position(|peer| peer.id == config.id);
     let options = rsm::Options {
         peers: peers.iter().map(|peer| endpoint.end(peer.id)).collect(),
@@ -158,8 +163,22 @@ pub(crate) fn open_site_for(
     Ok(Site { endpoint, options, listener, group })
 }
 
-/// The interval at which a new server checks whether it belongs to a cluster yet.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The options for the connections to the servers in `config`. Adds Raft's slow RPCs to the
+/// program's `deadlines`.
+fn wire_options(
+    config: &Config,
+    mut deadlines: BTreeMap<String, Duration>,
+    limits: wire::Limits,
+) -> wire::Options {
+    for method in ["Raft.InstallSnapshot", "Raft.InstallSnapshotAndMembers"] {
+        deadlines.insert(method.to_owned(), SNAPSHOT_DEADLINE);
+    }
+    deadlines.entry("Raft.AppendEntries".to_owned()).or_insert(ENTRIES_DEADLINE);
+
+    let members = addresses_for_servers(&config.members);
+    let defaults = wire::Options::new(config.name.clone(), config.id, members);
+    wire::Options { deadlines, tls: config.tls.clone(), limits, ..defaults }
+}
 
 /// Waits until a new server that lists only itself has bootstrapped a cluster, or has found its old
 /// one. Its Raft must not run until then, because it would elect itself.
@@ -171,22 +190,26 @@ fn listen_for_a_cluster(
     if identity.waits_for().is_none() {
         return Ok(());
     }
+
     log::info!(target: "server", "the data directory is empty: listening for servers with data");
     let endpoint = wire::Endpoint::introduced(options.clone(), Arc::clone(identity) as _)?;
-    endpoint.set_members(&options.members); // so that servers may call that it does not list
+    // Setting the members, even to the same ones, also lets unlisted servers call.
+    endpoint.set_members(&options.members);
     endpoint.listen_on(listener.try_clone()?)?;
-    let mut told = Advice::Wait;
+
+    let mut last_advice = Advice::Wait;
     while let Some(objection) = identity.waits_for() {
         if let Some(problem) = identity.reason_to_exit() {
             return Err(problem);
         }
-        if objection.advice != told && objection.advice != Advice::Wait {
+        if objection.advice != last_advice && objection.advice != Advice::Wait {
             let text = objection.give();
             log::warn!(target: "server", "{text}");
-            told = objection.advice;
+            last_advice = objection.advice;
         }
         labrt::sleep(POLL_INTERVAL);
     }
+
     endpoint.stop();
     labrt::sleep(POLL_INTERVAL); // until the endpoint accepts no more connections
     Ok(())
@@ -197,14 +220,17 @@ fn listen_for_a_cluster(
 /// # Errors
 /// If none is free. The message lists the addresses.
 pub fn listen(addresses: &[SocketAddr]) -> anyhow::Result<TcpListener> {
-    let listener = TcpListener::bind(addresses).inspect(lengthen_queue);
-    listener.with_context(|| cannot_listen(addresses))
+    let listener = TcpListener::bind(addresses).with_context(|| cannot_listen(addresses))?;
+    lengthen_queue(&listener);
+    Ok(listener)
 }
 
 /// [`listen`] that also works in a simulation.
 pub(crate) fn bind(addresses: &[SocketAddr]) -> anyhow::Result<Listener> {
     let listener = Listener::bind(addresses).with_context(|| cannot_listen(addresses))?;
-    listener.try_clone().ok().and_then(Listener::into_std).inspect(lengthen_queue);
+    if let Some(real_listener) = listener.try_clone().ok().and_then(Listener::into_std) {
+        lengthen_queue(&real_listener);
+    }
     Ok(listener)
 }
 

@@ -5,6 +5,15 @@ use std::process::ExitCode;
 use crate::config::Unresolved;
 use crate::identity::{Removed, Unfit};
 
+/// The exit code of a command that may succeed if it is repeated.
+pub(crate) const FAILED: u8 = 1;
+
+/// The exit code for options that are invalid, or that do not match the data directory.
+pub(crate) const MISCONFIGURED: u8 = 2;
+
+/// The exit code of a server that is no longer a member.
+const REMOVED: u8 = 3;
+
 /// The result of a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
@@ -33,7 +42,8 @@ impl From<clap::Error> for Exit {
     }
 }
 
-/// Formats an error with its causes. Many errors already contain the message of their cause.
+/// Formats an error with its causes, as `error: cause: root cause`. Many errors already contain the
+/// message of their cause, or the other way round, and such a text appears only once.
 pub fn text_of(problem: &anyhow::Error) -> String {
     let mut text = String::new();
     for cause in problem.chain().map(ToString::to_string) {
@@ -46,20 +56,23 @@ pub fn text_of(problem: &anyhow::Error) -> String {
     text
 }
 
-/// The exit code after a problem. With 2 and 3, repeating the same command does not help, and
-/// systemd does not start the server again.
+/// The exit code after a problem, or `otherwise` if its type does not determine one. With 2 and 3,
+/// repeating the same command does not help, and systemd does not start the server again.
 pub fn exit_code(problem: &anyhow::Error, otherwise: u8) -> ExitCode {
     ExitCode::from(code_of(problem, otherwise))
 }
 
 fn code_of(problem: &anyhow::Error, otherwise: u8) -> u8 {
-    match otherwise {
-        _ if problem.is::<Unfit>() => 2,
-        _ if problem.is::<Removed>() => 3,
+    if problem.is::<Unfit>() {
+        MISCONFIGURED
+    } else if problem.is::<Removed>() {
+        REMOVED
+    } else if problem.is::<Unresolved>() {
         // On a machine that has just booted, the network may not be up yet, so let systemd try
         // again.
-        _ if problem.is::<Unresolved>() => 1,
-        otherwise => otherwise,
+        FAILED
+    } else {
+        otherwise
     }
 }
 

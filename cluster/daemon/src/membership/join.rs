@@ -27,13 +27,17 @@ use wire::tls::server_name;
 
 use crate::advice::Advice;
 use crate::certs;
-use crate::config::{CLUSTER_REQUIRED, Members, Settings, for_servers};
+use crate::client::affinity::ClusterDigest;
+use crate::config::{CLUSTER_REQUIRED, Members, Settings, addresses_for_servers, for_servers};
 use crate::identity::{self, DirectoryState, Removed};
-use crate::peer::{Peer, changes, present};
-use crate::report::{self, Report};
+use crate::membership::peer::{Peer, changes, present};
+use crate::membership::report::{self, Report};
 
 /// The pause before the other servers are asked again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The addresses of servers, by id.
+type Addresses = BTreeMap<u32, String>;
 
 /// Returns the servers at `--join`, by id. It is called again after an error.
 pub type Join<'a> = &'a dyn Fn() -> anyhow::Result<BTreeMap<u32, String>>;
@@ -73,75 +77,64 @@ pub(crate) fn find_cluster(
     let options = wire::Options::new(name, wire::CLIENT, BTreeMap::new());
     let options = wire::Options { tls: tls.transpose()?, ..options };
     let search = Search { id, dir: &dir, options, join, is_running: Cell::new(false) };
-    let written = settings.cluster.clone().map(|Members(members)| members);
-    let mut told = String::new();
-    // Each attempt reads the data directory again, because its volume may be mounted meanwhile.
-    let mut members = loop {
-        match search.attempt(written.as_ref())? {
-            Ok(members) => break members,
-            Err(obstacle) if obstacle == told => {}
-            Err(obstacle) => {
-                warn!(target: "server", "waiting: {obstacle}");
-                told = obstacle;
-            }
-        }
-        labrt::sleep(RETRY_INTERVAL);
-    };
-    let is_unrelated = |written: &Addresses| {
-        !written.values().any(|at| members.values().any(|it| for_servers(it) == for_servers(at)))
-    };
-    if written.as_ref().is_some_and(is_unrelated) {
-        warn!(
-            target: "server",
-            "--cluster is ignored, and this server calls the members {}. If its data directory is \
-             a copy, stop it, and open the copy with `restore`",
-            Members(members.clone())
-        );
-    } else if written.as_ref().is_some_and(|written| *written != members) {
-        info!(target: "server", "the members have changed since --cluster was written");
+
+    let configured = settings.cluster.clone().map(|Members(members)| members);
+    let mut members = search.wait_for_members(configured.as_ref())?;
+    if let Some(configured) = &configured {
+        search.warn_about_outdated_options(configured, &members);
     }
-    if join.is_none() && members.len() > 1 && written.as_ref().is_some_and(|it| it.len() == 1) {
-        warn!(target: "server", "{}", replace_cluster_by_join(id));
-    }
-    // The address in the log may be mistyped, and it can only be corrected while the cluster runs.
-    // So the server's own address in `--cluster` serves as a fallback.
-    let written = written.and_then(|mut written| written.remove(&id));
-    let is_from_log = |own: &&mut String| Some(&**own) != written.as_ref();
-    if let Some(own) =
-        members.get_mut(&id).filter(is_from_log).filter(|_| settings.listen.is_none())
+
+    let configured_address = configured.and_then(|mut configured| configured.remove(&id));
+    if let Some(own) = members.get_mut(&id)
+        && configured_address.as_ref() != Some(own)
+        && settings.listen.is_none()
         && !can_listen_at(own)
     {
-        let earlier = [identity::last_address(&dir)?, written];
-        let mut others =
-            earlier.into_iter().flatten().filter(|old| for_servers(old) != for_servers(own));
-        if let Some(old) = others.find(|old| can_listen_at(old)) {
-            warn!(
-                target: "server",
-                "this server cannot listen at its address {own}, and uses {old}"
-            );
-            *own = old;
-        } else {
-            warn!(
-                target: "server",
-                "the list of members gives this server the address {own}, where it cannot listen: \
-                 check that {} is its own data directory, and that the address is right and free",
-                dir.display()
-            );
-        }
+        fall_back_to_earlier_address(own, configured_address, &dir)?;
     }
+
     settings.cluster = Some(Members(members));
     Ok(Discovery { is_running: search.is_running.get() })
+}
+
+/// Replaces `own`, where this server cannot listen, by the address of its last start or the one in
+/// `--cluster`. An address in the log may be mistyped, and only a running cluster can correct it.
+fn fall_back_to_earlier_address(
+    own: &mut String,
+    configured: Option<String>,
+    dir: &Path,
+) -> anyhow::Result<()> {
+    let mut earlier = [identity::last_address(dir)?, configured].into_iter().flatten();
+    let usable = earlier.find(|old| for_servers(old) != for_servers(own) && can_listen_at(old));
+    if let Some(old) = usable {
+        warn!(target: "server", "this server cannot listen at its address {own}, and uses {old}");
+        *own = old;
+    } else {
+        warn!(
+            target: "server",
+            "the list of members gives this server the address {own}, where it cannot listen: \
+             check that {} is its own data directory, and that the address is right and free",
+            dir.display()
+        );
+    }
+    Ok(())
 }
 
 fn can_listen_at(address: &str) -> bool {
     resolve(for_servers(address)).and_then(|found| Listener::bind(&found)).is_ok()
 }
 
-type Addresses = BTreeMap<u32, String>;
+/// The outcome of one attempt to find the members.
+enum Attempt {
+    Found(Addresses),
+    /// The server must try again, for this reason.
+    Wait(String),
+}
 
-/// The members, or what the server has to wait for.
-type Attempt = Result<Addresses, String>;
+/// The servers to ask, or why the lookup of `--join` has failed, as a suffix for a message.
+type Contacts = Result<Addresses, String>;
 
+/// The search of server `id`, whose data directory is `dir`, for its members.
 struct Search<'a> {
     id: u32,
     dir: &'a Path,
@@ -153,62 +146,102 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
+    /// Repeats [`attempt`](Self::attempt) until it succeeds, and logs each new reason for waiting.
+    fn wait_for_members(&self, configured: Option<&Addresses>) -> anyhow::Result<Addresses> {
+        let mut last_reason = String::new();
+        loop {
+            match self.attempt(configured)? {
+                Attempt::Found(members) => return Ok(members),
+                Attempt::Wait(reason) if reason == last_reason => {}
+                Attempt::Wait(reason) => {
+                    warn!(target: "server", "waiting: {reason}");
+                    last_reason = reason;
+                }
+            }
+            labrt::sleep(RETRY_INTERVAL);
+        }
+    }
+
+    /// Tells the operator if the actual `members` differ from those in `--cluster`.
+    fn warn_about_outdated_options(&self, configured: &Addresses, members: &Addresses) {
+        let has_common_address = configured.values().any(|address| {
+            members.values().any(|member| for_servers(member) == for_servers(address))
+        });
+        if !has_common_address {
+            warn!(
+                target: "server",
+                "--cluster is ignored, and this server calls the members {}. If its data directory \
+                 is a copy, stop it, and open the copy with `restore`",
+                Members(members.clone())
+            );
+        } else if configured != members {
+            info!(target: "server", "the members have changed since --cluster was written");
+        }
+
+        if self.join.is_none() && members.len() > 1 && configured.len() == 1 {
+            warn!(target: "server", "{}", use_join_message(self.id));
+        }
+    }
+
     /// Asks the other servers, and returns the report with the newest committed members. Only the
     /// cluster `cluster_id` counts or, without it, the cluster to which most of the servers belong.
     fn ask(
         &self,
         servers: &Addresses,
-        cluster_id: Option<Option<u64>>,
+        cluster_id: Option<ClusterDigest>,
     ) -> anyhow::Result<Option<Report>> {
-        let others = servers.iter().filter(|(id, _)| **id != self.id);
-        let members = others.map(|(id, address)| (*id, for_servers(address).to_owned())).collect();
+        let mut members = addresses_for_servers(servers);
+        members.remove(&self.id);
         let endpoint =
             wire::Endpoint::for_operator(wire::Options { members, ..self.options.clone() })?;
-        let mut reports = report::insist(&endpoint.ends());
+        let mut reports = report::ask_all_with_retry(&endpoint.ends());
         report::keep_cluster(&mut reports, cluster_id);
+
         let reports = reports.into_iter().map(|(_, report)| report);
-        Ok(reports
-            .max_by_key(|it| (it.has_changed, changes(&it.committed), it.committed_at, it.commit)))
+        Ok(reports.max_by_key(|report| {
+            (report.has_changed, changes(&report.committed), report.committed_at, report.commit)
+        }))
     }
 
-    /// Makes one attempt to find the members. `written` holds those in `--cluster`.
-    fn attempt(&self, written: Option<&Addresses>) -> anyhow::Result<Attempt> {
+    /// Makes one attempt to find the members. `configured` holds those in `--cluster`. Each attempt
+    /// reads the data directory again, because its volume may have been mounted meanwhile.
+    fn attempt(&self, configured: Option<&Addresses>) -> anyhow::Result<Attempt> {
         let saved = identity::members(self.dir)?;
-        let known = saved.as_deref().map(present).or_else(|| written.cloned());
+        let known = saved.as_deref().map(present).or_else(|| configured.cloned());
         match (identity::directory_state(self.dir)?, known) {
-            (DirectoryState::Empty, known) => self.for_empty_directory(known, saved.is_some()),
-            (DirectoryState::Restored(_), Some(known)) => Ok(Ok(known)),
+            (DirectoryState::Empty, known) => self.find_for_empty_directory(known, saved.is_some()),
+            (DirectoryState::Restored(_), Some(known)) => Ok(Attempt::Found(known)),
             // Do not ask the servers at `--join`, because they may still run the cluster from
             // before the restore.
             (DirectoryState::Restored(ids), None) => match identity::addresses(self.dir)? {
-                Some(last) => Ok(Ok(last)),
-                None => self.addresses_of(Some(&ids), None),
+                Some(last) => Ok(Attempt::Found(last)),
+                None => self.find_addresses(Some(&ids), None),
             },
             (DirectoryState::InCluster { cluster_id, members, index }, known) => {
                 let known = match known {
                     Some(known) => known,
-                    None => match self.addresses_of(members.as_deref(), Some(cluster_id))? {
-                        Ok(found) => found,
-                        obstacle => return Ok(obstacle),
+                    None => match self.find_addresses(members.as_deref(), Some(cluster_id))? {
+                        Attempt::Found(found) => found,
+                        wait @ Attempt::Wait(_) => return Ok(wait),
                     },
                 };
                 let saved = saved.as_deref().map(|peers| (peers, index));
-                self.newer_addresses(known, cluster_id, saved).map(Ok)
+                self.update_addresses(known, cluster_id, saved).map(Attempt::Found)
             }
         }
     }
 
-    /// The servers at `--join`, or else the `known` ones. The inner error explains why there are
-    /// none.
-    fn servers_to_ask(&self, known: Option<&Addresses>) -> anyhow::Result<Attempt> {
+    /// The servers at `--join`, or else the `known` ones.
+    fn servers_to_ask(&self, known: Option<&Addresses>) -> anyhow::Result<Contacts> {
         Ok(match self.join {
             Some(join) => join().map_err(|problem| format!(" ({problem:#})")),
             None => Ok(known.context(CLUSTER_REQUIRED)?.clone()),
         })
     }
 
+    /// Takes the members from a running cluster, if there is one that lists this server.
     /// `has_list` is true if an earlier start has saved the `known` members in the directory.
-    fn for_empty_directory(
+    fn find_for_empty_directory(
         &self,
         known: Option<Addresses>,
         has_list: bool,
@@ -218,82 +251,103 @@ impl Search<'_> {
         let servers = self.servers_to_ask(known.as_ref())?;
         let report = servers.as_ref().map_or(Ok(None), |servers| self.ask(servers, None))?;
         if !matches!(identity::directory_state(self.dir)?, DirectoryState::Empty) {
-            return Ok(Err("the data directory is no longer empty, and is read again".to_owned()));
+            let reason = "the data directory is no longer empty, and is read again";
+            return Ok(Attempt::Wait(reason.to_owned()));
         }
+
         self.is_running.set(report.as_ref().is_some_and(|report| !report.is_new));
         let Some(Report { committed, has_changed, .. }) = report else {
-            return Ok(
-                fallback.ok_or_else(|| no_answer_message(id) + &servers.err().unwrap_or_default())
-            );
+            return Ok(match fallback {
+                Some(known) => Attempt::Found(known),
+                None => Attempt::Wait(no_answer_message(id) + &servers.err().unwrap_or_default()),
+            });
         };
+
         let members = present(&committed);
         if committed.iter().any(|peer| peer.id == id && !peer.is_member()) {
             return Err(Removed(id).into());
         }
-        Ok(match (members.contains_key(&id), has_changed) {
-            (true, true) => {
-                identity::join(self.dir, &self.options.cluster, id, committed)?;
-                Ok(members)
-            }
-            // The options may have better addresses for the same servers.
-            (true, false) => Ok(known.filter(|it| it.keys().eq(members.keys())).unwrap_or(members)),
-            // The members may have been changed while all servers were stopped.
-            (false, false) => fallback.ok_or_else(|| not_a_member_message(id)),
-            (false, true) => Err(not_a_member_message(id)),
-        })
+        if !members.contains_key(&id) {
+            return Ok(match fallback {
+                // The members may have been changed while all servers were stopped.
+                Some(known) if !has_changed => Attempt::Found(known),
+                _ => Attempt::Wait(not_a_member_message(id)),
+            });
+        }
+        if has_changed {
+            identity::join(self.dir, &self.options.cluster, id, committed)?;
+            return Ok(Attempt::Found(members));
+        }
+
+        // The options may have better addresses for the same servers.
+        let same_servers = known.filter(|known| known.keys().eq(members.keys()));
+        Ok(Attempt::Found(same_servers.unwrap_or(members)))
     }
 
     /// Finds the addresses for a directory that has data, if the options list no members. `ids` are
     /// the members that the directory records, if any. A running server has the most recent
     /// addresses, but after a power cut no server may be running.
-    fn addresses_of(
+    fn find_addresses(
         &self,
         ids: Option<&[u32]>,
-        cluster_id: Option<Option<u64>>,
+        cluster_id: Option<ClusterDigest>,
     ) -> anyhow::Result<Attempt> {
         let last = identity::addresses(self.dir)?;
         let servers = self.servers_to_ask(last.as_ref())?;
         // A server without saved addresses must accept an answer from any cluster.
         let cluster_id = cluster_id.filter(|_| last.is_some());
         let report = servers.as_ref().map_or(Ok(None), |servers| self.ask(servers, cluster_id))?;
+
         if let Some(Report { committed, .. }) = report {
             let is_wanted =
                 |peer: &Peer| ids.map_or(peer.is_member(), |ids| ids.contains(&peer.id));
             let mut found = last.unwrap_or_default();
-            found.extend(committed.into_iter().filter(is_wanted).map(|it| (it.id, it.address)));
-            return Ok(Ok(found));
+            found.extend(
+                committed.into_iter().filter(is_wanted).map(|peer| (peer.id, peer.address)),
+            );
+            return Ok(Attempt::Found(found));
         }
+
         // An earlier release has saved only its own address, but `--join` may list all the others.
-        let mut pieced = servers.clone().unwrap_or_default();
-        pieced.extend(identity::last_address(self.dir)?.map(|own| (self.id, own)));
-        let is_whole = ids.is_some_and(|ids| pieced.keys().eq(ids));
-        Ok(last.or(is_whole.then_some(pieced)).ok_or_else(|| {
-            let (obstacle, cause) = (no_answer_message(self.id), servers.err().unwrap_or_default());
-            format!("{obstacle}{cause}. If no member runs, list them all in --cluster instead")
-        }))
+        let mut combined = servers.clone().unwrap_or_default();
+        if let Some(own) = identity::last_address(self.dir)? {
+            combined.insert(self.id, own);
+        }
+        let is_complete = ids.is_some_and(|ids| combined.keys().eq(ids));
+        if let Some(addresses) = last.or(is_complete.then_some(combined)) {
+            return Ok(Attempt::Found(addresses));
+        }
+
+        Ok(Attempt::Wait(format!(
+            "{}{}. If no member runs, list them all in --cluster instead",
+            no_answer_message(self.id),
+            servers.err().unwrap_or_default()
+        )))
     }
 
     /// Replaces addresses that have changed while this server was down. The server cannot wait to
     /// learn them from the log, because its own old address may no longer exist. `saved` is the
     /// list of members in its directory, with the log index of that list.
-    fn newer_addresses(
+    fn update_addresses(
         &self,
         mut known: Addresses,
-        cluster_id: Option<u64>,
+        cluster_id: ClusterDigest,
         saved: Option<(&[Peer], u64)>,
     ) -> anyhow::Result<Addresses> {
         let is_newer = |report: &Report| match saved {
+            // The sender does not know the index of its list.
             Some((saved, _)) if report.committed_at == 0 => {
                 changes(&report.committed) >= changes(saved)
             }
-            Some((saved, at)) => {
-                (changes(&report.committed), report.committed_at) >= (changes(saved), at)
+            Some((saved, index)) => {
+                (changes(&report.committed), report.committed_at) >= (changes(saved), index)
             }
             None => report.has_changed,
         };
         // Older builds never set `has_changed`, but they occur only in a cluster without an id.
         let is_from_log = |report: &Report| report.has_changed || cluster_id.is_none();
         let report = self.ask(&known, Some(cluster_id))?.filter(is_newer).filter(is_from_log);
+
         let mut newer = report.map_or_else(Vec::new, |report| report.committed);
         identity::locate(self.dir, &mut newer)?;
         for (id, address) in present(&newer) {
@@ -307,7 +361,7 @@ impl Search<'_> {
 }
 
 /// The advice for the first server of a cluster that has grown.
-pub(crate) fn replace_cluster_by_join(id: u32) -> String {
+pub(crate) fn use_join_message(id: u32) -> String {
     format!(
         "if --cluster of server {id} lists only itself, replace it by --join. With an empty data \
          directory, it would bootstrap a second cluster unless another server reaches it within 3 s"

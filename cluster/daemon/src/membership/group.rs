@@ -19,13 +19,13 @@ use raft::consensus::{Member, MemberKind};
 use raft::{Change, Command, Directory, Index, Raft, ServerId};
 
 use crate::advice::{Advice, IF_LOST};
-use crate::affinity::ClusterId;
-use crate::changes::{Wish, refuse_foreign};
-use crate::config::{Config, for_servers};
+use crate::certs;
+use crate::client::affinity::ClusterId;
+use crate::config::{Config, addresses_for_servers, for_servers, warnings};
 use crate::identity::{Identity, Unfit, has_data};
-pub use crate::peer::{Peer, Role, changes, present};
-use crate::report::{self, Report};
-use crate::{certs, warnings};
+use crate::membership::changes::{Wish, refuse_foreign};
+pub use crate::membership::peer::{Peer, Role, changes, present};
+use crate::membership::report::{self, Report};
 
 /// The longest wait for a new address to be committed.
 const MOVE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -39,15 +39,17 @@ const NO_LEADER_WARNING: Duration = Duration::from_secs(10);
 
 /// The members of a cluster, as a server knows them.
 pub struct Group {
+    /// The id of this server.
     pub(crate) id: u32,
     pub(crate) endpoint: wire::Endpoint,
     /// The options with which this server calls one that is not a member.
-    as_client: wire::Options,
+    client_options: wire::Options,
+    /// The file `identity.json`. `None` if the server keeps everything in memory.
     identity: Option<Arc<Identity>>,
     /// The members at the beginning of the log. Empty on a server that has joined later.
-    first: Vec<Member>,
+    initial_members: Vec<Member>,
     /// The latest list in Raft's log. Locked before the identity and `peers`.
-    written: Mutex<Vec<Member>>,
+    members_in_log: Mutex<Vec<Member>>,
     /// The current and former members. The last change may not be committed yet.
     peers: Mutex<Arc<Vec<Peer>>>,
     /// The last committed change that was handled.
@@ -69,23 +71,23 @@ impl fmt::Debug for Group {
 }
 
 impl Group {
-    /// `first` is the number of members at the beginning of the log.
+    /// The first `initial_count` of the `peers` were the members at the beginning of the log.
     pub(crate) fn new(
         config: &Config,
         endpoint: wire::Endpoint,
         identity: Option<Arc<Identity>>,
         peers: Vec<Peer>,
-        first: usize,
+        initial_count: usize,
     ) -> Arc<Group> {
-        let member = |peer: &Peer| Member { kind: MemberKind::Voter, ..peer.to_member() };
-        let as_client = wire::Options::new(config.name.clone(), wire::CLIENT, BTreeMap::new());
+        let as_voter = |peer: &Peer| Member { kind: MemberKind::Voter, ..peer.to_member() };
+        let client_options = wire::Options::new(config.name.clone(), wire::CLIENT, BTreeMap::new());
         Arc::new(Group {
             id: config.id,
             endpoint,
-            as_client: wire::Options { tls: config.tls.clone(), ..as_client },
+            client_options: wire::Options { tls: config.tls.clone(), ..client_options },
             identity,
-            first: peers.iter().take(first).map(member).collect(),
-            written: Mutex::default(),
+            initial_members: peers.iter().take(initial_count).map(as_voter).collect(),
+            members_in_log: Mutex::default(),
             peers: Mutex::new(Arc::new(peers)),
             committed: Mutex::default(),
             disk: OnceLock::new(),
@@ -100,20 +102,22 @@ impl Group {
     pub fn directory(self: &Arc<Group>, ends: Vec<ClientEnd>) -> Directory {
         let group = Arc::downgrade(self);
         let connect = move |list: &[Member]| {
+            let Some(group) = group.upgrade() else { return Vec::new() };
             // The list is empty on a new server that is still waiting for the log.
-            let Some(group) = group.upgrade().filter(|_| !list.is_empty()) else {
+            if list.is_empty() {
                 return Vec::new();
-            };
-            let mut written = group.written.lock();
-            *written = list.to_vec();
+            }
+
+            let mut members_in_log = group.members_in_log.lock();
+            *members_in_log = list.to_vec();
             let peers = group.connect(list);
-            if list == group.first {
+            if list == group.initial_members {
                 ends.clone()
             } else {
                 peers.iter().map(|peer| group.endpoint.end(peer.id)).collect()
             }
         };
-        Directory { first: self.first.clone(), connect: Arc::new(connect) }
+        Directory { first: self.initial_members.clone(), connect: Arc::new(connect) }
     }
 
     /// Connects to the members in `list`, and returns them with their current addresses.
@@ -121,11 +125,13 @@ impl Group {
         let mut peers = Peer::all(list);
         // The initial members come from the options, not from the log, so their addresses are
         // current.
-        if let Some(identity) = self.identity.as_ref().filter(|_| list != self.first) {
-            identity.stored.lock().locate(&mut peers);
+        if let Some(identity) = &self.identity
+            && list != self.initial_members
+        {
+            identity.stored.lock().apply_moves(&mut peers);
         }
-        let address = |(id, address): (u32, String)| (id, for_servers(&address).to_owned());
-        self.endpoint.set_members(&present(&peers).into_iter().map(address).collect());
+
+        self.endpoint.set_members(&addresses_for_servers(&present(&peers)));
         let peers = Arc::new(peers);
         *self.peers.lock() = Arc::clone(&peers);
         peers
@@ -157,8 +163,10 @@ impl Group {
     /// The cluster of this server. `None` while it has none yet.
     #[doc(hidden)] // for kvd
     pub fn cluster_id(&self) -> Option<ClusterId> {
-        let of = |identity: &Arc<Identity>| identity.stored.lock().for_clients();
-        self.identity.as_ref().map_or(Some(ClusterId::default()), of)
+        match &self.identity {
+            Some(identity) => identity.stored.lock().for_clients(),
+            None => Some(ClusterId::default()),
+        }
     }
 
     /// Checks that a change does not give a member the address of another cluster's server.
@@ -168,7 +176,7 @@ impl Group {
     #[doc(hidden)] // for kvd
     pub fn check_address(&self, wish: &Wish) -> anyhow::Result<()> {
         let Some(own) = self.cluster_id() else { return Ok(()) };
-        refuse_foreign(wish, for_servers, &self.as_client, own.id, &self.peers())
+        refuse_foreign(wish, for_servers, &self.client_options, own.id, &self.peers())
     }
 
     /// The members and former members, by number. The last change may not be committed.
@@ -176,24 +184,33 @@ impl Group {
         Arc::clone(&self.peers.lock())
     }
 
-    /// Saves changes that were committed since the last call, informs removed servers, and warns if
-    /// no server leads. Call it several times a second. It blocks on disk writes.
+    /// Does the periodic work: saves changes that were committed since the last call, informs
+    /// removed servers, and warns if no server leads. Call it several times a second. It blocks on
+    /// disk writes.
     pub fn look(&self, raft: &Raft) {
         if let Some(identity) = &self.identity {
             identity.poll(raft);
             identity.start_over_if_due(raft, &self.endpoint);
+            if identity.has_moves() {
+                self.finish_moves(identity, raft);
+            }
         }
-        if let Some(identity) = self.identity.as_ref().filter(|it| it.has_moves()) {
-            self.finish_moves(identity, raft);
-        }
-        self.follow(raft);
+        self.save_committed_members(raft);
+        self.warn_if_leaderless(raft);
+    }
+
+    /// Warns once in each period of more than [`NO_LEADER_WARNING`] without a leader.
+    fn warn_if_leaderless(&self, raft: &Raft) {
         let mut leader_seen_at = self.leader_seen_at.lock();
         if raft.inspect(|node| node.leader().is_some()) {
             *leader_seen_at = Some(labrt::now());
-        } else if leader_seen_at.take_if(|time| time.elapsed() > NO_LEADER_WARNING).is_some() {
+        } else if leader_seen_at.is_some_and(|time| time.elapsed() > NO_LEADER_WARNING) {
+            *leader_seen_at = None;
             let reason = self.why_no_leader(raft);
             log::warn!(target: "server", "no server leads: {reason}");
-            self.loopback_warning.iter().for_each(|it| log::warn!(target: "server", "{it}"));
+            if let Some(warning) = &self.loopback_warning {
+                log::warn!(target: "server", "{warning}");
+            }
         }
     }
 
@@ -219,18 +236,16 @@ impl Group {
         if let Some(objection) = self.identity.as_ref().and_then(|identity| identity.waits_for()) {
             return objection.give();
         }
+
         let absent = self.endpoint.peers().into_iter().filter(|peer| !peer.connected);
         let absent: Vec<u32> = absent.map(|peer| peer.peer).collect();
         if !absent.is_empty() {
             return format!("too few servers answer. {}. {IF_LOST}", Advice::Start(absent).give());
         }
-        let others: Vec<_> = raft.other_members().into_iter().map(|(_, end)| end).collect();
-        let reports = report::ask_all(&others).into_iter();
-        let own = self.disk.get().map(|disk| (self.id, self.report(raft, disk)));
-        let with_id = |(end, report): (ClientEnd, Report)| Some((end.server_id()?, report));
-        let reports: BTreeMap<u32, Report> = reports.filter_map(with_id).chain(own).collect();
+
+        let reports = self.collect_reports(raft);
         let full: Vec<u32> =
-            reports.iter().filter(|(_, it)| it.is_full).map(|(id, _)| *id).collect();
+            reports.iter().filter(|(_, report)| report.is_full).map(|(id, _)| *id).collect();
         // If no server has data, the cluster is still waiting for its first leader.
         let empty = reports.values().filter(|report| report.lacks_data).count();
         if !full.is_empty() {
@@ -242,6 +257,19 @@ impl Group {
         }
     }
 
+    /// The reports of this server and of all members that answer, by id.
+    fn collect_reports(&self, raft: &Raft) -> BTreeMap<u32, Report> {
+        let others: Vec<_> = raft.other_members().into_iter().map(|(_, end)| end).collect();
+        let mut reports: BTreeMap<u32, Report> = report::ask_all(&others)
+            .into_iter()
+            .filter_map(|(end, report)| Some((end.server_id()?, report)))
+            .collect();
+        if let Some(disk) = self.disk.get() {
+            reports.insert(self.id, self.report(raft, disk));
+        }
+        reports
+    }
+
     /// Prepares `raft` for contact with the other servers, so that it stops if a leader contradicts
     /// a committed entry. Returns the service from which new servers and operators get the members.
     /// Call this before [`wire::Endpoint::serve`].
@@ -250,29 +278,35 @@ impl Group {
         self.disk.get_or_init(|| disk.clone());
         raft.stop_at_contradictions(Index::new(committed));
         raft.tolerate_slow_disks();
-        let (group, raft, disk) = (Arc::downgrade(self), raft.clone(), disk.clone());
+
+        let group = Arc::downgrade(self);
+        let raft = raft.clone();
+        let disk = disk.clone();
         report::service(move || Some(group.upgrade()?.report(&raft, &disk)))
     }
 
+    /// This server's answer to the RPC `Cluster.Report`.
     pub(crate) fn report(&self, raft: &Raft, disk: &Persister) -> Report {
-        let followed = raft.inspect(|node| node.commit().get());
-        self.follow(raft);
+        // Read the index first, so that the members saved next are at least that recent.
+        let saved_up_to = raft.inspect(|node| node.commit().get());
+        self.save_committed_members(raft);
         let latest = Peer::all(&raft.members());
         let (leads, commit) =
             raft.inspect(|node| (node.is_leader().then(|| node.term().get()), node.commit().get()));
+
         let stored = self.identity.as_ref().map(|identity| identity.stored.lock().clone());
-        let roster = stored.as_ref().and_then(|stored| stored.located());
+        let roster = stored.as_ref().and_then(|stored| stored.roster_with_moves());
+        let cluster = stored.as_ref().and_then(|stored| stored.for_clients());
         let has_room = report::has_room(raft, disk);
+
         Report {
             cluster_id: stored.as_ref().and_then(|stored| stored.cluster_id()),
-            began_empty: stored
-                .as_ref()
-                .and_then(|it| it.for_clients())
-                .is_some_and(|it| it.began_empty),
+            began_empty: cluster.is_some_and(|cluster| cluster.began_empty),
             is_new: stored.as_ref().is_some_and(|stored| stored.is_new),
             has_changed: roster.is_some(),
-            committed_at: roster.as_ref().map_or(0, |roster| roster.index.max(followed)),
-            committed: roster.map_or_else(|| Peer::all(&self.first), |roster| roster.peers),
+            committed_at: roster.as_ref().map_or(0, |roster| roster.index.max(saved_up_to)),
+            committed: roster
+                .map_or_else(|| Peer::all(&self.initial_members), |roster| roster.peers),
             latest,
             leads: leads.filter(|_| !raft.state().is_stopped()),
             commit,
@@ -284,28 +318,31 @@ impl Group {
     }
 
     /// Saves the committed members, if they have changed.
-    fn follow(&self, raft: &Raft) {
+    fn save_committed_members(&self, raft: &Raft) {
         let mut last = self.committed.lock();
         let (entry, commit) =
             raft.inspect(|node| (node.members_entry(node.commit()).cloned(), node.commit().get()));
         if entry == *last {
             return;
         }
+
         let list = entry.as_ref().and_then(|entry| Member::decode(entry)).unwrap_or_default();
         *last = entry;
         let peers = Peer::all(&list);
         if let Some(identity) = &self.identity
-            && identity.follow(&peers, commit)
+            && identity.save_roster(&peers, commit)
         {
             let members: Vec<String> =
                 peers.iter().filter(|peer| peer.is_member()).map(ToString::to_string).collect();
             log::info!(target: "server", "the members are {}", members.join(","));
         }
+
         // The removed servers will reconnect, and learn of their removal from the handshake.
         let endpoint = self.endpoint.clone();
         labrt::later(REMOVAL_GRACE, move || {
-            let former = peers.iter().filter(|peer| !peer.is_member());
-            former.for_each(|peer| endpoint.disconnect(peer.id));
+            for former in peers.iter().filter(|peer| !peer.is_member()) {
+                endpoint.disconnect(former.id);
+            }
         });
     }
 
@@ -321,20 +358,23 @@ impl Group {
     /// Completes a change of all addresses at the same time. The leader writes the new addresses
     /// into the log, and once they are committed, each server uses the addresses in the log again.
     fn finish_moves(&self, identity: &Identity, raft: &Raft) {
-        let is_current = raft.inspect(|node| {
+        let has_leader_committed = raft.inspect(|node| {
             node.leader().is_some() && node.term_at(node.commit()) == Some(node.term())
         });
-        self.follow(raft);
-        if is_current && identity.settle_moves() {
-            let written = self.written.lock();
-            if !written.is_empty() {
-                self.connect(&written);
+        self.save_committed_members(raft);
+        if has_leader_committed && identity.settle_moves() {
+            let members_in_log = self.members_in_log.lock();
+            if !members_in_log.is_empty() {
+                self.connect(&members_in_log);
             }
         }
-        let (written, peers) = (Peer::all(&raft.members()), self.peers());
-        let mut pairs = written.iter().zip(&*peers);
+
+        // Raft makes one change at a time, so each call writes at most one address.
+        let in_log = Peer::all(&raft.members());
+        let in_use = self.peers();
+        let outdated = in_log.iter().zip(&*in_use).find(|(old, new)| old.address != new.address);
         if raft.state().is_leader()
-            && let Some((_, peer)) = pairs.find(|(old, peer)| old.address != peer.address)
+            && let Some((_, peer)) = outdated
         {
             let change = Change::Move { id: ServerId::new(peer.number), address: peer.to_string() };
             let _ = raft.change_members(&change, MOVE_TIMEOUT); // the next call tries again

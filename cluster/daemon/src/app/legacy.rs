@@ -11,7 +11,8 @@ use rsm::exactly_once::{Server, Service};
 use rsm::queries::Queries;
 use rsm::timed::Timed;
 
-use crate::{App, Exit, Process, command};
+use super::command;
+use crate::{App, Exit, Process};
 
 /// `App::plain(machine).main()`.
 pub fn main<M: Service>(machine: M) -> ExitCode {

@@ -1,4 +1,8 @@
-//! Whether a server is ready, and the metrics that every program has.
+//! Whether a server is ready (`/readyz`), and the metrics that every program has (`/metrics`).
+//!
+//! A rolling restart waits for one server to be ready before it stops the next. So "ready" means
+//! more than "running": see [`Group::await_ready`]. The check never blocks, and repeats itself on a
+//! timer instead.
 
 use std::fmt::Write as _;
 use std::sync::{Arc, OnceLock};
@@ -9,18 +13,20 @@ use raft::Raft;
 use raft::consensus::Past;
 
 use crate::certs;
-use crate::group::{Group, Role};
 use crate::identity::has_data;
-use crate::report::{self, has_room};
+use crate::membership::group::{Group, Role};
+use crate::membership::report::{self, has_room};
 
 /// A server is not ready if it needs longer than this to catch up with the leader.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The pause between two checks of whether the server has caught up.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The pause before the leader is asked again which servers it can reach.
 const PEERS_INTERVAL: Duration = Duration::from_millis(200);
 
+// The reasons for which a server is not ready, although it still serves clients.
 const FULL: &str = "the disk is full";
 const FILES_MISSING: &str = "files were deleted or damaged in the data directory: see the log";
 const PEER_UNREACHABLE: &str = "this server cannot reach a voter that the leader can reach, so no \
@@ -36,7 +42,8 @@ pub fn still_serves(reason: &str) -> bool {
 /// called on any thread and must not block.
 pub type Readiness = Box<dyn FnOnce(Result<(), &'static str>) + Send>;
 
-type PeerNumber = fn(&wire::PeerStats) -> u64;
+/// Reads the value of one metric from the statistics of a connection.
+type PeerMetric = fn(&wire::PeerStats) -> u64;
 
 impl Group {
     /// The id of the leader, as far as this server knows.
@@ -59,6 +66,7 @@ impl Group {
         self.peers().len() > 1 && !is_member()
     }
 
+    /// Whether this server lacks the disk space for more entries.
     pub(crate) fn is_full(&self, raft: &Raft) -> bool {
         self.disk.get().is_some_and(|disk| !has_room(raft, disk))
     }
@@ -79,42 +87,60 @@ impl Group {
         has_caught_up: impl Fn() -> bool + Send + 'static,
         then: Readiness,
     ) {
-        let until = labrt::now() + CATCH_UP_TIMEOUT;
+        let deadline = labrt::now() + CATCH_UP_TIMEOUT;
+
         // A follower applies entries before it has saved them, and would lose them if it stopped.
-        let (own, needed) = (raft.clone(), OnceLock::new());
-        let has_saved = move || {
-            has_caught_up()
-                && own.inspect(|node| node.durable_last() >= *needed.get_or_init(|| node.commit()))
+        // The goal is the commit index at the time that it has first caught up.
+        let goal = OnceLock::new();
+        let has_saved = {
+            let raft = raft.clone();
+            move || {
+                has_caught_up()
+                    && raft
+                        .inspect(|node| node.durable_last() >= *goal.get_or_init(|| node.commit()))
+            }
         };
-        Arc::clone(self).poll_ready(raft.clone(), Box::new(has_saved), until, then);
+        Arc::clone(self).poll_ready(raft.clone(), Box::new(has_saved), deadline, then);
     }
 
+    /// Repeats the check of [`await_ready`](Group::await_ready) until it has a result.
     fn poll_ready(
         self: Arc<Group>,
         raft: Raft,
         has_caught_up: Box<dyn Fn() -> bool + Send>,
-        until: Instant,
+        deadline: Instant,
         then: Readiness,
     ) {
-        let votes = self.peers().iter().any(|peer| peer.id == self.id && peer.role == Role::Voter);
-        if self.is_refilling(&raft) {
-            then(Err("this server started with an empty disk and is recovering from the leader"));
-        } else if !votes {
-            then(Err("this server has no vote: a learner needs `member promote`"));
-        } else if self.is_full(&raft) {
-            then(Err(FULL));
-        } else if self.certificate_left() == Some(Duration::ZERO) {
-            then(Err("the certificate of this server has expired"));
+        if let Err(reason) = self.check_can_vote(&raft) {
+            then(Err(reason));
         } else if has_caught_up() {
             if self.missing_files().is_empty() {
                 self.check_peers(raft, labrt::now() + CATCH_UP_TIMEOUT, then)
             } else {
                 then(Err(FILES_MISSING))
             }
-        } else if labrt::now() >= until {
+        } else if labrt::now() >= deadline {
             then(Err("this server is behind the leader"));
         } else {
-            labrt::later(POLL_INTERVAL, move || self.poll_ready(raft, has_caught_up, until, then));
+            labrt::later(POLL_INTERVAL, move || {
+                self.poll_ready(raft, has_caught_up, deadline, then)
+            });
+        }
+    }
+
+    /// Checks the conditions for which a short wait would not help.
+    fn check_can_vote(&self, raft: &Raft) -> Result<(), &'static str> {
+        let votes = self.peers().iter().any(|peer| peer.id == self.id && peer.role == Role::Voter);
+        if self.is_refilling(raft) {
+            Err("this server started with an empty disk and is recovering from the leader")
+        } else if !votes {
+            Err("this server has no vote: a learner needs `member promote`")
+        } else if self.is_full(raft) {
+            Err(FULL)
+        } else if self.certificate_left() == Some(Duration::ZERO) {
+            Err("the certificate of this server has expired")
+        } else {
+            Ok(())
         }
     }
 
@@ -123,12 +149,14 @@ impl Group {
     /// The check must not fail merely because a voter is down, or the remaining servers would get
     /// no clients. It therefore fails only if the leader can reach a voter that this follower
     /// cannot. The two may notice a crash or a restart at different times, so the check is repeated
-    /// until the deadline `until`.
-    fn check_peers(self: Arc<Group>, raft: Raft, until: Instant, then: Readiness) {
+    /// until the `deadline`.
+    fn check_peers(self: Arc<Group>, raft: Raft, deadline: Instant, then: Readiness) {
         let Some(leader) = self.leader(&raft).filter(|leader| *leader != self.id) else {
             return then(Ok(()));
         };
-        let (peers, connected) = (self.peers(), self.connected());
+
+        let peers = self.peers();
+        let connected = self.connected();
         let voters = || peers.iter().filter(|peer| peer.role == Role::Voter).map(|peer| peer.id);
         let (reached, unreached): (Vec<u32>, Vec<u32>) = voters()
             .filter(|id| *id != leader)
@@ -136,13 +164,16 @@ impl Group {
         if unreached.is_empty() || reached.len() > voters().count() / 2 {
             return then(Ok(()));
         }
+
         report::ask_then(&self.endpoint.end(leader), move |report| {
-            if !report.is_some_and(|it| unreached.iter().any(|id| it.connected.contains(id))) {
+            let leader_reaches_more = report
+                .is_some_and(|report| unreached.iter().any(|id| report.connected.contains(id)));
+            if !leader_reaches_more {
                 then(Ok(()));
-            } else if labrt::now() >= until {
+            } else if labrt::now() >= deadline {
                 then(Err(PEER_UNREACHABLE));
             } else {
-                labrt::later(PEERS_INTERVAL, move || self.check_peers(raft, until, then));
+                labrt::later(PEERS_INTERVAL, move || self.check_peers(raft, deadline, then));
             }
         });
     }
@@ -151,9 +182,20 @@ impl Group {
     /// the value of `disk_full`, because programs differ in how much space they need.
     pub fn metrics(&self, raft: &Raft, program: &str, version: &str, is_full: bool) -> Page {
         let prefix = prefix(program);
-        let (full, mut page) = (|name: &str| format!("{prefix}_{name}"), Page::default());
-        page.head(&full("build_info"), "gauge", "Always 1. The label names the version.");
+        let mut page = Page::default();
+        page.head(
+            &format!("{prefix}_build_info"),
+            "gauge",
+            "Always 1. The label names the version.",
+        );
         page.line(&format!("{prefix}_build_info{{version={version:?}}}"), 1.0);
+        self.add_server_metrics(&mut page, &prefix, raft, is_full);
+        self.add_peer_metrics(&mut page, &prefix);
+        page
+    }
+
+    /// Adds the gauges for this server's role, log, disk and certificate.
+    fn add_server_metrics(&self, page: &mut Page, prefix: &str, raft: &Raft, is_full: bool) {
         let (term, commit, applied, entries) = raft.inspect(|node| {
             let entries = node.last().index.get() - node.base().index.get();
             (node.term().get(), node.commit().get(), node.applied().get(), entries)
@@ -176,10 +218,14 @@ impl Group {
             ("certificate_seconds", "Time until the server's certificate expires.", left.as_secs())
         });
         for (name, help, value) in gauges.into_iter().chain(certificate) {
-            page.number(&full(name), "gauge", help, value as f64);
+            page.number(&format!("{prefix}_{name}"), "gauge", help, value as f64);
         }
+    }
+
+    /// Adds the metrics that have a sample for each connection to another server.
+    fn add_peer_metrics(&self, page: &mut Page, prefix: &str) {
         let peers = self.endpoint.peers();
-        let by_peer: [(&str, &str, &str, PeerNumber); 6] = [
+        let by_peer: [(&str, &str, &str, PeerMetric); 6] = [
             ("peer_connected", "gauge", "1 if connected.", |peer| peer.connected.into()),
             ("peer_connects_total", "counter", "Connections made.", |peer| peer.connects),
             ("peer_queue_bytes", "gauge", "Bytes to be sent.", |peer| peer.queue_bytes as u64),
@@ -189,16 +235,14 @@ impl Group {
         ];
         for (name, kind, help, value) in by_peer {
             let values = peers.iter().map(|peer| (peer.peer, value(peer) as f64));
-            page.by_peer(&full(name), kind, help, values);
+            page.by_peer(&format!("{prefix}_{name}"), kind, help, values);
         }
-        page
     }
 }
 
 /// The prefix of the names of a program's metrics.
 pub(crate) fn prefix(program: &str) -> String {
-    let plain = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '_' };
-    program.chars().map(plain).collect()
+    program.to_ascii_lowercase().replace(|letter: char| !letter.is_ascii_alphanumeric(), "_")
 }
 
 /// A page of metrics in the text format of Prometheus.

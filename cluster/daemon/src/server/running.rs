@@ -9,17 +9,19 @@ use labrt::net::Listener;
 use rsm::{Rsm, StateMachine};
 
 #[cfg(doc)]
-use crate::group::Group;
-use crate::health::Readiness;
+use crate::membership::group::Group;
+use crate::monitoring::health::Readiness;
 
 /// A [`Program`](crate::host::Program) that has started.
 pub trait Running: Send + Sync + 'static {
+    /// The state that the servers replicate.
     type Machine: StateMachine;
 
     /// How long a new cluster keeps its log empty unless a client writes. A server that starts
     /// while the log is still empty votes immediately, without recovering from the leader first.
     const LATE_STARTS: Duration = Duration::ZERO;
 
+    /// This server's replica, through which the framework also reaches Raft.
     fn rsm(&self) -> &Rsm<Self::Machine>;
 
     /// Proposes a log entry that changes nothing, if this server leads. Must not block.

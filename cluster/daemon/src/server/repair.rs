@@ -9,31 +9,34 @@ use std::time::Duration;
 use labrt::Instant;
 use log::{info, warn};
 
-use crate::group::Group;
-use crate::running::Running;
-use crate::snapshot;
+use crate::membership::group::Group;
+use crate::server::running::Running;
+use crate::server::snapshot;
 
 /// The pause between two attempts. One fails if the cluster has no leader, or if the disk is full.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
+/// The state of the repair between two polls.
 #[derive(Default)]
 pub(crate) struct Repair {
     /// The time of the last attempt. `None` while all files are intact.
-    attempted: Option<Instant>,
+    last_attempt: Option<Instant>,
 }
 
 impl Repair {
-    /// Call this several times a second.
+    /// Checks some of the files, and requests a snapshot if any is unusable. Call this several
+    /// times a second.
     pub(crate) fn poll(&mut self, running: &impl Running, group: &Group) {
         group.verify_files();
         let missing = group.missing_files();
         if missing.is_empty() {
-            if self.attempted.take().is_some() {
+            if self.last_attempt.take().is_some() {
                 info!(target: "server", "a new snapshot has replaced the affected files");
             }
             return;
         }
-        if self.attempted.is_none() {
+
+        if self.last_attempt.is_none() {
             warn!(
                 target: "server",
                 "somebody has deleted or damaged {} in the data directory. Do not stop this server \
@@ -41,9 +44,10 @@ impl Repair {
                 missing.join(", ")
             );
         }
-        let is_due = self.attempted.is_none_or(|at| at.elapsed() >= RETRY_INTERVAL);
+
+        let is_due = self.last_attempt.is_none_or(|time| time.elapsed() >= RETRY_INTERVAL);
         if is_due {
-            self.attempted = Some(labrt::now());
+            self.last_attempt = Some(labrt::now());
             snapshot::take_own(running);
         }
     }

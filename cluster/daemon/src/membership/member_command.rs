@@ -1,15 +1,18 @@
 //! The command `member`, of `kv` and of any service.
+//!
+//! Each subcommand asks the leader for one change ([`Wish`]), except for `replace`, which needs
+//! three. The doc comments on the subcommands are the text of `--help`.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use clap::Subcommand;
 
-use crate::changes::{Cluster, Problem, RETRY_INTERVAL, Wish};
 use crate::config::{Members, for_clients, for_servers};
-use crate::join::replace_cluster_by_join;
-use crate::peer::{Peer, Role, present};
-use crate::report::ANSWER_TIMEOUT;
+use crate::membership::changes::{Cluster, Problem, RETRY_INTERVAL, Wish};
+use crate::membership::join::use_join_message;
+use crate::membership::peer::{Peer, Role, present};
+use crate::membership::report::ANSWER_TIMEOUT;
 
 /// The longest wait for a new server to start and to receive the log.
 const START_TIMEOUT: Duration = Duration::from_secs(15 * 60);
@@ -58,43 +61,50 @@ pub enum Command {
 /// # Errors
 /// If the command fails. The message says what to do.
 pub fn run(command: &Command, options: wire::Options, tell: Tell<'_>) -> anyhow::Result<String> {
-    let (cluster, options, present) = connect_to_all(options)?;
-    let only_voter = match present[..] {
-        [Peer { id, role: Role::Voter, .. }, ref later @ ..] => {
-            Some(id).filter(|_| later.iter().all(|peer| peer.role != Role::Voter))
-        }
-        _ => None,
-    };
+    let Connection { cluster, options, peers: before } = connect_to_all(options)?;
     let change = |wish| {
-        cluster.check_address(&wish, &options, &present)?;
-        change(&cluster, &wish, tell)
+        cluster.check_address(&wish, &options, &before)?;
+        change_with_retry(&cluster, &wish, tell)
     };
     let peers = match command {
-        Command::List => present.clone(),
+        Command::List => before.clone(),
         Command::Add { server } => {
-            let (id, address) = parse(server)?;
+            let (id, address) = parse_server(server)?;
             change(Wish::Add { id: Some(id), address })?
         }
         Command::Promote { id } => change(Wish::Promote(*id))?,
         Command::Remove { id } => change(Wish::Remove(*id))?,
         Command::Move { server } => {
-            let (id, address) = parse(server)?;
+            let (id, address) = parse_server(server)?;
             change(Wish::Move { id, address })?
         }
-        Command::Replace { old, new } => replace(&cluster, options, *old, parse(new)?, tell)?,
+        Command::Replace { old, new } => {
+            replace(&cluster, options, *old, parse_server(new)?, tell)?
+        }
     };
-    let voters = |peers: &[Peer]| peers.iter().filter(|peer| peer.role == Role::Voter).count();
-    if let Some(first) = only_voter.filter(|_| voters(&peers) > 1) {
-        tell(&replace_cluster_by_join(first));
+
+    if let Some(first) = sole_original_voter(&before)
+        && peers.iter().filter(|peer| peer.role == Role::Voter).count() > 1
+    {
+        tell(&use_join_message(first));
     }
-    let line = |peer: &Peer| {
-        let role = match peer.role {
-            Role::Learner => " (receives the log, does not count yet)",
-            _ => "",
-        };
-        format!("{peer}{role}\n")
+    Ok(peers.iter().filter(|peer| peer.is_member()).map(format_member).collect())
+}
+
+/// The cluster's first server, if it is the only voter. Its options probably list only itself.
+fn sole_original_voter(peers: &[Peer]) -> Option<u32> {
+    let (first, later) = peers.split_first()?;
+    let is_sole = first.role == Role::Voter && later.iter().all(|peer| peer.role != Role::Voter);
+    is_sole.then_some(first.id)
+}
+
+/// One line of the command's output.
+fn format_member(peer: &Peer) -> String {
+    let role = match peer.role {
+        Role::Learner => " (receives the log, does not count yet)",
+        _ => "",
     };
-    Ok(peers.iter().filter(|peer| peer.is_member()).map(line).collect())
+    format!("{peer}{role}\n")
 }
 
 /// Asks the servers in `options` for the members. Returns options that reach all of them, too,
@@ -104,19 +114,29 @@ pub fn run(command: &Command, options: wire::Options, tell: Tell<'_>) -> anyhow:
 /// If none of the servers answers.
 #[doc(hidden)]
 pub fn with_all_members(options: wire::Options) -> anyhow::Result<(wire::Options, Vec<Peer>)> {
-    let (cluster, mut options, peers) = connect_to_all(options)?;
-    cluster.foreign_servers().iter().for_each(|id| _ = options.members.remove(id));
+    let Connection { cluster, mut options, peers } = connect_to_all(options)?;
+    for id in cluster.foreign_servers() {
+        options.members.remove(&id);
+    }
     Ok((options, peers))
 }
 
-fn connect_to_all(
-    mut options: wire::Options,
-) -> anyhow::Result<(Cluster, wire::Options, Vec<Peer>)> {
+/// A client's connections to all members of a cluster.
+struct Connection {
+    cluster: Cluster,
+    /// The user's options, with the members that they lacked.
+    options: wire::Options,
+    /// The current and former members at the time of connecting.
+    peers: Vec<Peer>,
+}
+
+/// Asks the servers in `options` for the members, and connects to those too.
+fn connect_to_all(mut options: wire::Options) -> anyhow::Result<Connection> {
     let asked = Cluster::at(options.clone())?;
     let peers = asked.list();
     ensure!(!peers.is_empty(), "no server lists its members: {}", asked.problem());
     add_members(&mut options, &peers);
-    Ok((asked.with(options.clone())?, options, peers))
+    Ok(Connection { cluster: asked.reconnect(options.clone())?, options, peers })
 }
 
 /// Adds the members that the options lack: any of them may lead.
@@ -127,7 +147,7 @@ fn add_members(options: &mut wire::Options, peers: &[Peer]) {
 }
 
 /// The id and the address in `4=host:port`.
-fn parse(server: &str) -> anyhow::Result<(u32, String)> {
+fn parse_server(server: &str) -> anyhow::Result<(u32, String)> {
     let Members(members) = server.parse().with_context(|| format!("{server:?}"))?;
     ensure!(members.len() == 1, "{server:?}: expected exactly one server, such as 4=host:port");
     members.into_iter().next().context("a server is required, such as 4=host:port")
@@ -135,24 +155,31 @@ fn parse(server: &str) -> anyhow::Result<(u32, String)> {
 
 /// Makes a change. Waits until a server that is to be promoted has caught up, and until enough
 /// servers are running.
-fn change(cluster: &Cluster, wish: &Wish, tell: Tell<'_>) -> anyhow::Result<Vec<Peer>> {
-    let (until, mut told) = (labrt::now() + START_TIMEOUT, None);
+fn change_with_retry(cluster: &Cluster, wish: &Wish, tell: Tell<'_>) -> anyhow::Result<Vec<Peer>> {
+    let deadline = labrt::now() + START_TIMEOUT;
+    let mut last_kind = None;
     loop {
         let problem = match cluster.change(wish) {
             Ok(peers) => return Ok(peers),
             // An earlier attempt has taken effect in the meantime.
-            Err(_) if told.is_some() && wish.is_true(&cluster.list()) => return Ok(cluster.list()),
+            Err(_) if last_kind.is_some() && wish.is_true(&cluster.list()) => {
+                return Ok(cluster.list());
+            }
             Err(problem) => problem,
         };
-        let passes = matches!(
+
+        let is_temporary = matches!(
             problem,
             Problem::Unreachable(_) | Problem::Behind { .. } | Problem::NoMajority
         );
-        if !passes || labrt::now() >= until {
+        if !is_temporary || labrt::now() >= deadline {
             return Err(problem.into());
         }
+
+        // Compare only the kind, because the lag of a learner changes with every attempt.
         let kind = std::mem::discriminant(&problem);
-        if told.replace(kind) != Some(kind) {
+        if last_kind != Some(kind) {
+            last_kind = Some(kind);
             tell(&format!("waiting: {problem}"));
         }
         labrt::sleep(2 * RETRY_INTERVAL);
@@ -172,53 +199,68 @@ fn replace(
     let mut peers = cluster.list();
     let former = peers.iter().find(|peer| peer.id == old).cloned();
     let former = former.with_context(|| format!("server {old} is not a member"))?;
-    let counts = Wish::Promote(id).is_true(&peers);
+    let is_promoted = Wish::Promote(id).is_true(&peers);
     // If the new server is already a voter, the command would only remove the old one and shrink
     // the cluster, so refuse it.
     ensure!(
-        id != old && !(counts && former.is_member()),
+        id != old && !(is_promoted && former.is_member()),
         "server {id} is a member already, and a new server needs a new id. If only the disk of \
          server {old} was replaced, start server {old} with an empty data directory"
     );
+
     options.members.entry(id).or_insert_with(|| for_clients(&address).to_owned());
     let add = Wish::Add { id: Some(id), address };
     cluster.check_address(&add, &options, &peers)?;
     if !add.is_true(&peers) {
         ensure!(former.is_member(), Problem::NoMember(old));
-        peers = change(cluster, &add, tell)?;
+        peers = change_with_retry(cluster, &add, tell)?;
     }
+
     // From now on the new server may become the leader, so connect to it as well.
     add_members(&mut options, &peers);
-    let cluster = cluster.with(options.clone())?;
-    if !counts {
-        wait_for(id, &peers, &cluster, tell)?;
-        // It may have been started only now.
+    let cluster = cluster.reconnect(options.clone())?;
+    if !is_promoted {
+        wait_until_joined(id, &peers, &cluster, tell)?;
+        // Check again, because the new server may not have been running the first time.
         cluster.check_address(&add, &options, &peers)?;
     }
+
     if former.is_member() {
         // This removal can fail, for example if a concurrent command has already replaced the old
         // server. The new server is then left as a learner, so the error says what to do with it.
-        change(&cluster, &Wish::Remove(old), tell)
+        change_with_retry(&cluster, &Wish::Remove(old), tell)
             .with_context(|| format!("server {id} is still a learner: promote or remove it"))?;
     }
-    if counts { Ok(cluster.list()) } else { change(&cluster, &Wish::Promote(id), tell) }
+
+    if is_promoted {
+        Ok(cluster.list())
+    } else {
+        change_with_retry(&cluster, &Wish::Promote(id), tell)
+    }
 }
 
 /// Waits until a new server knows that it is a member, which means that it has the log up to the
 /// entry that added it.
-fn wait_for(id: u32, peers: &[Peer], cluster: &Cluster, tell: Tell<'_>) -> anyhow::Result<()> {
-    let (began, mut is_told) = (labrt::now(), false);
+fn wait_until_joined(
+    id: u32,
+    peers: &[Peer],
+    cluster: &Cluster,
+    tell: Tell<'_>,
+) -> anyhow::Result<()> {
+    let began = labrt::now();
+    let mut has_told_user = false;
     while !cluster.list_of(id).is_some_and(|list| list.iter().any(|peer| peer.id == id)) {
         ensure!(
             began.elapsed() < START_TIMEOUT,
             "server {id} has not started: start it, and repeat this command"
         );
-        if !is_told && began.elapsed() > ANSWER_TIMEOUT {
-            is_told = true;
-            let other = peers.iter().find(|peer| peer.role == Role::Voter);
-            let at = other.map(|other| format!("{}={}", other.id, for_servers(&other.address)));
-            let at = at.as_deref().unwrap_or("ID=HOST:PORT");
-            tell(&format!("waiting for server {id}: start it with --id {id} --join {at}"));
+        if !has_told_user && began.elapsed() > ANSWER_TIMEOUT {
+            has_told_user = true;
+            let contact = match peers.iter().find(|peer| peer.role == Role::Voter) {
+                Some(voter) => format!("{}={}", voter.id, for_servers(&voter.address)),
+                None => "ID=HOST:PORT".to_owned(),
+            };
+            tell(&format!("waiting for server {id}: start it with --id {id} --join {contact}"));
         }
         labrt::sleep(RETRY_INTERVAL);
     }

@@ -1,4 +1,6 @@
-//! The command line of a service.
+//! Parses and executes the command line of a service ([`App`]).
+//!
+//! The doc comments on the arguments are the text of `--help`.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -11,13 +13,17 @@ use labrt::Instant;
 use rsm::exactly_once::{CallError, Service};
 use rsm::queries::Queries;
 
-use crate::app::{App, Hosted, Kind};
+use super::hosted::Hosted;
+use super::{App, Kind};
 use crate::client::{self, Client};
 use crate::config::{Config, Members, ServerOptions, Settings};
-use crate::exit::Exit;
 use crate::identity::change_members;
+use crate::membership::member_command;
+use crate::monitoring::logs;
 use crate::process::Process;
-use crate::{certs, host, logs, member_command, snapshot};
+use crate::process::exit::{Exit, FAILED, MISCONFIGURED};
+use crate::server::snapshot;
+use crate::{certs, host};
 
 #[derive(Parser)]
 #[command(about = "A replicated service: its servers, a client, and the operator's commands")]
@@ -93,17 +99,19 @@ struct Servers {
 }
 
 impl Servers {
+    /// The options for the connections. `service` is the default name of the cluster.
     fn options(&self, service: &str) -> anyhow::Result<wire::Options> {
         client::options(self.name.as_deref().unwrap_or(service), &self.cluster, self.tls.as_deref())
     }
 }
 
 /// Sends a request or a query until a deadline. Returns the reply as JSON.
-type Ask<M> = Box<dyn FnOnce(&Client<M>, Instant) -> anyhow::Result<String>>;
+type PreparedCall<M> = Box<dyn FnOnce(&Client<M>, Instant) -> anyhow::Result<String>>;
 
 /// Parses a query from JSON. The flag is the value of `--wait`.
-pub(crate) type ReadQuery<M> = fn(&str, bool) -> anyhow::Result<Ask<M>>;
+pub(crate) type ParseQuery<M> = fn(&str, bool) -> anyhow::Result<PreparedCall<M>>;
 
+/// Executes a command line in this process, and prints the result. See [`App::main`].
 pub(crate) fn main<S: Kind>(
     app: App<'_, S>,
     arguments: impl IntoIterator<Item = OsString>,
@@ -118,56 +126,69 @@ pub(crate) fn main<S: Kind>(
     Process::main(S::Service::NAME, log, |process| execute(app, command, process))
 }
 
+/// Executes a command line, and returns the result. See [`App::run`].
 pub(crate) fn run<S: Kind>(
     app: App<'_, S>,
     arguments: impl IntoIterator<Item = OsString>,
     process: &Process,
 ) -> Exit {
-    Arguments::try_parse_from(arguments)
-        .map_or_else(Exit::from, |it| execute(app, it.command, process))
+    match Arguments::try_parse_from(arguments) {
+        Ok(Arguments { command }) => execute(app, command, process),
+        Err(problem) => problem.into(),
+    }
 }
 
 fn execute<S: Kind>(app: App<'_, S>, command: Command, process: &Process) -> Exit {
     let name = S::Service::NAME;
-    let (silent, line) = (|()| String::new(), |text: String| text + "\n");
     let outcome = match command {
         Command::Serve { options, .. } => match options.with_file() {
-            Ok(options) => return host::serve(Hosted(app), options, process),
-            Err(problem) => return Exit::of(Err(problem), 2),
+            Ok(options) => return host::serve(Hosted { app }, options, process),
+            Err(problem) => return Exit::of(Err(problem), MISCONFIGURED),
         },
         Command::Member { servers, command } => {
             let tell = |line: &str| process.tell(name, line);
             servers.options(name).and_then(|options| member_command::run(&command, options, &tell))
         }
-        Command::Members(settings) => {
-            complete(settings, name).and_then(|config| change_members(&config)).map(line)
-        }
+        Command::Members(settings) => load_config(settings, name)
+            .and_then(|config| change_members(&config))
+            .map(|text| text + "\n"),
         Command::Snapshot(servers) => servers.options(name).and_then(snapshot::run),
-        Command::Restore { backup, settings } => complete(settings, name)
+        Command::Restore { backup, settings } => load_config(settings, name)
             .and_then(|config| app.restore(&config, &backup, process))
-            .map(silent),
-        Command::Certs(command) => command.run().map(silent),
-        Command::Call(call) => match read_call(&call, app.read_query) {
-            Ok(ask) => call.servers.options(name).and_then(Client::start).and_then(|client| {
-                let reply = ask(&client, labrt::now() + Duration::from_secs(call.seconds));
-                // If this fails, the servers merely keep the reply for longer.
-                let _ = client.release_replies(labrpc::servers::TRY_TIME);
-                reply.map(line)
-            }),
-            Err(problem) => return Exit::of(Err(problem), 2),
+            .map(|()| String::new()),
+        Command::Certs(command) => command.run().map(|()| String::new()),
+        Command::Call(call) => match parse_call(&call, app.parse_query) {
+            Ok(prepared) => send_call(&call, prepared),
+            Err(problem) => return Exit::of(Err(problem), MISCONFIGURED),
         },
     };
-    Exit::of(outcome, 1)
+    Exit::of(outcome, FAILED)
 }
 
-fn complete(settings: Settings, name: &str) -> anyhow::Result<Config> {
+/// Adds the options from `--config`, which may be the server's own file, and checks them all.
+fn load_config(settings: Settings, name: &str) -> anyhow::Result<Config> {
     ServerOptions { settings, ..ServerOptions::default() }.with_file()?.settings.complete(name)
 }
 
-fn read_call<M: Service>(call: &Call, read_query: Option<ReadQuery<M>>) -> anyhow::Result<Ask<M>> {
+/// The command `call`: connects, sends the request, and returns the reply as a line of JSON.
+fn send_call<M: Service>(call: &Call, prepared: PreparedCall<M>) -> anyhow::Result<String> {
+    let client = Client::start(call.servers.options(M::NAME)?)?;
+    let reply = prepared(&client, labrt::now() + Duration::from_secs(call.seconds));
+    // If this fails, the servers merely keep the reply for longer.
+    let _ = client.release_replies(labrpc::servers::TRY_TIME);
+    Ok(reply? + "\n")
+}
+
+/// Parses the JSON of `call`. This is a step of its own, since invalid JSON has another exit code.
+fn parse_call<M: Service>(
+    call: &Call,
+    parse_query: Option<ParseQuery<M>>,
+) -> anyhow::Result<PreparedCall<M>> {
     if call.query || call.wait {
-        return read_query.context("this service has no queries")?(&call.request, call.wait);
+        let parse_query = parse_query.context("this service has no queries")?;
+        return parse_query(&call.request, call.wait);
     }
+
     let request = serde_json::from_str(&call.request);
     let request = request.context("the JSON is not a valid request for this service")?;
     Ok(Box::new(|client, deadline| {
@@ -176,8 +197,8 @@ fn read_call<M: Service>(call: &Call, read_query: Option<ReadQuery<M>>) -> anyho
     }))
 }
 
-/// A [`ReadQuery`]. The answer is `null` if the query has none.
-pub(crate) fn read_query<M: Queries>(json: &str, waits: bool) -> anyhow::Result<Ask<M>> {
+/// A [`ParseQuery`]. The answer is `null` if the query has none.
+pub(crate) fn parse_query<M: Queries>(json: &str, waits: bool) -> anyhow::Result<PreparedCall<M>> {
     let query =
         serde_json::from_str(json).context("the JSON is not a valid query for this service")?;
     Ok(Box::new(move |client: &Client<M>, deadline: Instant| {

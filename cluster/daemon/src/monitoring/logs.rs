@@ -28,14 +28,22 @@ impl Form {
     /// file is reported later, when the server reads its other options.
     #[doc(hidden)]
     pub fn chosen(option: Option<Form>, file: Option<&Path>) -> Form {
+        option.or_else(|| Form::read_from(file?)).unwrap_or_default()
+    }
+
+    /// The option `log` in a configuration file.
+    fn read_from(path: &Path) -> Option<Form> {
         #[derive(Deserialize)]
         struct File {
             log: Form,
         }
+
         // A pipe, as in `--config <(…)`, can be read only once.
-        let file = file.filter(|path| path.is_file());
-        let in_file = || crate::config::read::<File>(file?).ok();
-        option.or_else(|| Some(in_file()?.log)).unwrap_or_default()
+        if !path.is_file() {
+            return None;
+        }
+        let file: File = crate::config::read(path).ok()?;
+        Some(file.log)
     }
 }
 
@@ -47,28 +55,31 @@ pub fn start(form: Form) {
     let mut builder = env_logger::Builder::new();
     builder.filter_level(LevelFilter::Info).parse_default_env();
     builder.target(Target::Pipe(Box::new(queue::Writer))).format(move |out, record| {
-        out.write_all(line(form, record.level(), record.target(), record.args()).as_bytes())
+        out.write_all(format_line(form, record.level(), record.target(), record.args()).as_bytes())
     });
+
     if builder.try_init().is_ok() {
         queue::start(move |dropped| {
             let text = format!("{dropped} lines were dropped, because nobody read the log");
-            line(form, Level::Warn, "server", &text)
+            format_line(form, Level::Warn, "server", &text)
         });
     }
 }
 
 /// Logs why the process exits, whatever `RUST_LOG` selects.
 pub(crate) fn fatal(form: Form, program: &str, reason: &str) {
-    write(line(form, Level::Error, program, &reason).as_bytes());
+    write(format_line(form, Level::Error, program, &reason).as_bytes());
 }
 
-fn line(form: Form, level: Level, target: &str, message: &dyn Display) -> String {
+/// One line of the log, with the current time and a final newline.
+fn format_line(form: Form, level: Level, target: &str, message: &dyn Display) -> String {
     #[expect(clippy::disallowed_methods, reason = "the time of day, for people who read logs")]
-    let time = utc(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
+    let time = format_utc(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
     match form {
         Form::Text => format!("{time} {level:5} {target}: {message}\n"),
         Form::Json => {
-            let (level, message) = (level.as_str().to_lowercase(), message.to_string());
+            let level = level.as_str().to_lowercase();
+            let message = message.to_string();
             let line =
                 json!({ "time": time, "level": level, "target": target, "message": message });
             format!("{line}\n")
@@ -77,7 +88,7 @@ fn line(form: Form, level: Level, target: &str, message: &dyn Display) -> String
 }
 
 /// A time since 1970 as ISO 8601.
-fn utc(since_1970: Duration) -> String {
+fn format_utc(since_1970: Duration) -> String {
     let now = rcgen::date_time_ymd(1970, 1, 1) + since_1970;
     let (hour, minute, second, millisecond) = now.time().as_hms_milli();
     format!("{}T{hour:02}:{minute:02}:{second:02}.{millisecond:03}Z", now.date())
@@ -89,7 +100,7 @@ mod tests {
 
     #[test]
     fn timestamps_are_formatted_as_utc() {
-        let at = |seconds| utc(Duration::from_secs(seconds));
+        let at = |seconds| format_utc(Duration::from_secs(seconds));
         assert_eq!(at(0), "1970-01-01T00:00:00.000Z");
         assert_eq!(at(951_782_399), "2000-02-28T23:59:59.000Z");
         assert_eq!(at(951_782_400), "2000-02-29T00:00:00.000Z");

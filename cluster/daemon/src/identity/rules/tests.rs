@@ -1,0 +1,112 @@
+//! Single decisions, for the rules that the longer scenarios reach rarely or never.
+//!
+//! In each test, server 1 has the file `ours`, and is called by server 2 with the file `theirs`.
+//! Both have data.
+
+use super::{Caller, Decision, Handshake, Situation, decide};
+use crate::advice::Advice;
+use crate::config::{Founding, Members};
+use crate::identity::disk::DiskSummary;
+use crate::identity::stored::{Founders, Roster, Stored};
+use crate::membership::peer::Role;
+
+const DISK: DiskSummary = DiskSummary { has_data: true, is_blank: false, term: 1, last: 1 };
+
+/// The file of a directory that has just been restored from the backup with this digest.
+fn restored(id: u32, backup: u64) -> Stored {
+    Stored::new("test", id, &[1, 2, 3], Some(backup))
+}
+
+/// The file of a member. All such files have the same founders.
+fn member(id: u32) -> Stored {
+    let mut stored = Stored::new("test", id, &[1, 2, 3], None);
+    stored.assign_to_cluster(&[(1, 11), (2, 12), (3, 13)].into());
+    stored
+}
+
+/// The roster of a cluster that has removed the server with this number in Raft.
+fn roster_without(number: usize) -> Option<Roster> {
+    let Members(members) = "1=a:1,2=b:1,3=c:1".parse().unwrap();
+    let mut roster = Roster::initial(&members);
+    roster.peers[number].role = Role::Removed;
+    Some(roster)
+}
+
+fn decide_on_call(ours: &Stored, theirs: &Stored) -> Decision {
+    let founding = Founding::Majority;
+    let situation = Situation {
+        stored: ours,
+        disk: DISK,
+        founding,
+        pending: &[(2, Handshake::new(theirs, DISK, founding, &Founders::new()))].into(),
+        has_waited: true,
+        is_created_here: false,
+        raft_runs: true,
+        can_start_over: true,
+    };
+    decide(situation, Some(Caller { id: 2, is_connected: false, is_reached: false }))
+}
+
+/// Checks that server 1 refuses the caller, saves nothing and keeps running. Returns its advice.
+#[track_caller]
+fn expect_refusal(ours: &Stored, theirs: &Stored) -> Advice {
+    let decision = decide_on_call(ours, theirs);
+    let objection = decision.ruling.unwrap_err();
+    assert!(!objection.must_exit, "{objection}");
+    assert_eq!(decision.stored, *ours);
+    objection.advice
+}
+
+#[test]
+fn a_member_is_admitted_and_its_epoch_is_remembered() {
+    let theirs = member(2);
+    let decision = decide_on_call(&member(1), &theirs);
+    decision.ruling.unwrap();
+    assert_eq!(decision.stored.known[&2], theirs.epoch);
+}
+
+#[test]
+fn a_caller_with_the_directory_of_another_server_is_refused() {
+    assert_eq!(expect_refusal(&member(1), &member(3)), Advice::EditOptions);
+}
+
+#[test]
+fn a_caller_with_other_members_is_refused() {
+    let theirs = Stored { members: vec![1, 2], ..member(2) };
+    assert_eq!(expect_refusal(&member(1), &theirs), Advice::EditOptions);
+}
+
+#[test]
+fn a_removed_caller_is_refused() {
+    let ours = Stored { roster: roster_without(1), ..member(1) };
+    assert_eq!(expect_refusal(&ours, &member(2)), Advice::Retire);
+}
+
+#[test]
+fn a_server_saves_its_own_removal_and_exits() {
+    let theirs = Stored { roster: roster_without(0), ..member(2) };
+    let decision = decide_on_call(&member(1), &theirs);
+    assert!(decision.ruling.unwrap_err().must_exit);
+    assert!(decision.stored.has_removed(1));
+}
+
+/// The server without a roster lists the same ids in another order, so its numbers are wrong.
+#[test]
+fn only_the_server_with_the_older_members_exits_over_different_numbers() {
+    let outdated = |id| Stored { members: vec![2, 1, 3], ..member(id) };
+    let current = |id| Stored { roster: roster_without(2), ..member(id) };
+    assert_eq!(expect_refusal(&current(1), &outdated(2)), Advice::Refill(2));
+
+    let objection = decide_on_call(&outdated(1), &current(2)).ruling.unwrap_err();
+    assert!(objection.must_exit);
+    assert_eq!(objection.advice, Advice::Refill(1));
+}
+
+#[test]
+fn only_directories_from_the_same_backup_bootstrap_together() {
+    const BACKUP: u64 = 7;
+    const OTHER_BACKUP: u64 = 8;
+    let ours = restored(1, BACKUP);
+    assert_eq!(decide_on_call(&ours, &restored(2, BACKUP)).offer.len(), 2);
+    assert!(matches!(expect_refusal(&ours, &restored(2, OTHER_BACKUP)), Advice::Choose(..)));
+}

@@ -1,0 +1,424 @@
+//! Membership changes while the cluster is running (§6), for the command `member`.
+//!
+//! A change is a request to Raft's leader. Users name servers by their ids, and Raft by numbers
+//! ([`Peer`]). Every change can be repeated, so an interrupted sequence of changes can be resumed.
+
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use anyhow::{bail, ensure};
+use labrpc::{CallError, ClientEnd};
+use raft::consensus::ChangeRejected;
+use raft::{Change, ChangeError, ChangeMembers, Raft, ServerId};
+
+use crate::client::affinity::ClusterDigest;
+use crate::config::{for_clients, for_servers};
+use crate::membership::peer::{Peer, Role, changes};
+use crate::membership::report::{
+    Report, ask_all_with_retry, connect_and_ask, fetch_members, keep_cluster,
+};
+
+/// The longest wait for a change to be committed on this server.
+const CHANGE_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// The longest search for a leader that accepts a change.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The pause before the servers are asked again.
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A membership change that a user has requested.
+#[derive(Clone, Debug)]
+pub enum Wish {
+    /// Adds a new server as a learner. Without an id, it gets the next one.
+    Add { id: Option<u32>, address: String },
+    /// Turns a learner that has caught up into a voter.
+    Promote(u32),
+    /// Removes a member, whose id can never be used again.
+    Remove(u32),
+    /// Gives a member another address.
+    Move { id: u32, address: String },
+}
+
+/// Why the members were not changed.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Problem {
+    #[error("server {0} is not a member")]
+    NoMember(u32),
+    #[error("server {0} is a member already")]
+    Exists(u32),
+    #[error("server {0} is a former member, and ids are never reused: choose a new id")]
+    Former(u32),
+    #[error(
+        "{1} is the address of server {0}. If a new machine has taken it over, start that one as \
+         server {0} with an empty data directory, or remove server {0} first"
+    )]
+    Address(u32, String),
+    #[error("server {0} is the only voter: promote another one first")]
+    Last(u32),
+    #[error("server {0} is a voter already")]
+    Voter(u32),
+    #[error("server {0} does not answer the leader: start it, and check its address")]
+    Unreachable(u32),
+    #[error("server {id} does not have the whole log yet{}", describe_lag(*entries))]
+    Behind { id: u32, entries: usize },
+    #[error("server {0} runs an older build, which cannot change members: upgrade it first")]
+    OlderBuild(u32),
+    #[error("too few of the remaining servers can store entries: start them, or free disk space")]
+    NoMajority,
+    #[error("{0}")]
+    Rejected(ChangeRejected),
+    /// The change may take effect later.
+    #[error("no leader has confirmed the change: check `member list` before you repeat it")]
+    Unknown,
+}
+
+/// The end of the message for [`Problem::Behind`].
+fn describe_lag(entries: usize) -> String {
+    if entries == 0 { String::new() } else { format!(": it is {entries} entries behind") }
+}
+
+impl Wish {
+    /// Whether the members already reflect this change.
+    pub fn is_true(&self, peers: &[Peer]) -> bool {
+        peers.iter().any(|peer| match self {
+            Wish::Add { id, address } => {
+                peer.is_member() && id.is_none_or(|id| id == peer.id) && peer.address == *address
+            }
+            Wish::Promote(id) => peer.id == *id && peer.role == Role::Voter,
+            Wish::Remove(id) => peer.id == *id && !peer.is_member(),
+            Wish::Move { id, address } => peer.id == *id && peer.address == *address,
+        })
+    }
+
+    /// Checks this wish against the current members, and translates it into Raft's terms.
+    fn to_change(&self, peers: &[Peer]) -> Result<Change, Problem> {
+        Ok(match self {
+            Wish::Add { id, address } => {
+                let id = id.unwrap_or_else(|| next_id(peers));
+                match peers.iter().find(|peer| peer.id == id) {
+                    Some(peer) if peer.is_member() => return Err(Problem::Exists(id)),
+                    Some(_) => return Err(Problem::Former(id)),
+                    None => {}
+                }
+                let number = ServerId::new(peers.len() as u32);
+                Change::Add { id: number, address: address_for_log(peers, id, address)? }
+            }
+            Wish::Promote(id) => match find_member(peers, *id)? {
+                peer if peer.role == Role::Voter => return Err(Problem::Voter(*id)),
+                peer => Change::Promote(ServerId::new(peer.number)),
+            },
+            Wish::Remove(id) => {
+                let number = find_member(peers, *id)?.number;
+                if !peers.iter().any(|peer| peer.role == Role::Voter && peer.id != *id) {
+                    return Err(Problem::Last(*id));
+                }
+                Change::Remove(ServerId::new(number))
+            }
+            Wish::Move { id, address } => {
+                let number = ServerId::new(find_member(peers, *id)?.number);
+                Change::Move { id: number, address: address_for_log(peers, *id, address)? }
+            }
+        })
+    }
+}
+
+fn find_member(peers: &[Peer], id: u32) -> Result<&Peer, Problem> {
+    let peer = peers.iter().find(|peer| peer.id == id);
+    peer.filter(|peer| peer.is_member()).ok_or(Problem::NoMember(id))
+}
+
+/// Checks that no other member has `address`, and returns it as `id=address` for Raft's log.
+fn address_for_log(peers: &[Peer], id: u32, address: &str) -> Result<String, Problem> {
+    let mut others = peers.iter().filter(|peer| peer.is_member() && peer.id != id);
+    match others.find(|peer| for_servers(&peer.address) == for_servers(address)) {
+        Some(other) => Err(Problem::Address(other.id, address.to_owned())),
+        None => Ok(format!("{id}={address}")),
+    }
+}
+
+/// An id that no current or former member has.
+fn next_id(peers: &[Peer]) -> u32 {
+    peers.iter().map(|peer| peer.id).max().unwrap_or(0) + 1
+}
+
+/// Fails if a server of another cluster answers at the address that `wish` gives to a member of
+/// `our_cluster`. A new server does not answer yet, so silence is no obstacle.
+///
+/// `reachable_part` is [`for_servers`] or [`for_clients`], whichever works from here.
+pub(crate) fn refuse_foreign(
+    wish: &Wish,
+    reachable_part: fn(&str) -> &str,
+    options: &wire::Options,
+    our_cluster: ClusterDigest,
+    peers: &[Peer],
+) -> anyhow::Result<()> {
+    let (id, address) = match wish {
+        Wish::Add { id, address } => (id.unwrap_or_else(|| next_id(peers)), address),
+        Wish::Move { id, address } => (*id, address),
+        Wish::Promote(id) => match peers.iter().find(|peer| peer.id == *id && peer.is_member()) {
+            Some(peer) => (*id, &peer.address),
+            None => return Ok(()),
+        },
+        Wish::Remove(_) => return Ok(()),
+    };
+    let address = reachable_part(address);
+
+    let members = [(id, address.to_owned())].into();
+    // The id 0 is the only error, and the change itself reports that.
+    let Ok(endpoint) = wire::Endpoint::for_operator(wire::Options { members, ..options.clone() })
+    else {
+        return Ok(());
+    };
+    let report = connect_and_ask(&endpoint.end(id));
+
+    // The change itself reports the address of another member, and has better advice.
+    let is_taken = peers
+        .iter()
+        .any(|peer| peer.is_member() && peer.id != id && reachable_part(&peer.address) == address);
+    let wrong_server = endpoint.peers().into_iter().find(wire::PeerStats::is_another_server);
+    if let Some(refusal) = wrong_server.and_then(|stats| stats.problem)
+        && !is_taken
+    {
+        bail!("the server at {address} is not server {id} of this cluster: {refusal}");
+    }
+
+    ensure!(
+        !report.is_some_and(|report| report.is_foreign(id, our_cluster, peers)),
+        "the server at {address} belongs to another cluster, probably because it was started with \
+         --cluster instead of --join. To use it as server {id}, stop it, move its data directory \
+         aside, and start it with --join"
+    );
+    Ok(())
+}
+
+/// Connections to the members of a cluster, from one of the members or from a client.
+pub struct Cluster {
+    /// This server's Raft. `None` in a client.
+    local: Option<Raft>,
+    others: Vec<ClientEnd>,
+    /// Keeps the connections of a client open. `None` on a server, which has its own.
+    endpoint: Option<wire::Endpoint>,
+    /// The id of the cluster that has answered first. Servers of any other one are ignored.
+    id: OnceLock<ClusterDigest>,
+}
+
+/// The servers that have answered a request for their reports.
+struct Answers {
+    own_cluster: Vec<(ClientEnd, Report)>,
+    /// The ids of those that belong to another cluster.
+    foreign_ids: Vec<u32>,
+}
+
+/// What is needed to request a change.
+struct Survey {
+    /// See [`Cluster::list`].
+    peers: Vec<Peer>,
+    /// The other servers that may be the leader.
+    possible_leaders: Vec<ClientEnd>,
+}
+
+impl Cluster {
+    /// For use on one of the servers.
+    pub fn of(raft: &Raft) -> Cluster {
+        let others = raft.other_members().into_iter().map(|(_, end)| end).collect();
+        Cluster { local: Some(raft.clone()), others, endpoint: None, id: OnceLock::new() }
+    }
+
+    /// For use in a client.
+    ///
+    /// # Errors
+    /// Those of [`wire::Endpoint::start`].
+    pub fn at(options: wire::Options) -> Result<Cluster, wire::Error> {
+        let endpoint = wire::Endpoint::for_operator(options)?;
+        let others = endpoint.ends();
+        Ok(Cluster { local: None, others, endpoint: Some(endpoint), id: OnceLock::new() })
+    }
+
+    /// Connections to other servers of the same cluster.
+    pub(crate) fn reconnect(&self, options: wire::Options) -> Result<Cluster, wire::Error> {
+        Ok(Cluster { id: self.id.clone(), ..Cluster::at(options)? })
+    }
+
+    /// [`refuse_foreign`] for a client with these options, which has got `peers` from this cluster.
+    pub(crate) fn check_address(
+        &self,
+        wish: &Wish,
+        options: &wire::Options,
+        peers: &[Peer],
+    ) -> anyhow::Result<()> {
+        refuse_foreign(wish, for_clients, options, self.id.get().copied().flatten(), peers)
+    }
+
+    /// The ids of the servers that answer for another cluster.
+    pub(crate) fn foreign_servers(&self) -> Vec<u32> {
+        self.collect_reports().foreign_ids
+    }
+
+    /// Asks all other servers. The first answers determine which cluster is this one.
+    fn collect_reports(&self) -> Answers {
+        let all = ask_all_with_retry(&self.others);
+        let mut own = all.clone();
+        keep_cluster(&mut own, self.id.get().copied());
+        if let Some((_, report)) = own.first() {
+            self.id.get_or_init(|| report.cluster_id);
+        }
+
+        // A server without an id may merely run an earlier release.
+        let is_foreign = |id: Option<u64>| id.is_some() && self.id.get() != Some(&id);
+        let foreign = all.iter().filter(|(_, report)| is_foreign(report.cluster_id));
+        let foreign_ids = foreign.filter_map(|(end, _)| end.server_id()).collect();
+        Answers { own_cluster: own, foreign_ids }
+    }
+
+    /// The members and former members, as the leader knows them. Without a leader, the newest list
+    /// of those that the servers know. Empty if no server answers.
+    pub fn list(&self) -> Vec<Peer> {
+        self.survey().peers
+    }
+
+    /// Like [`list`](Cluster::list), but retries until a server answers, at most until `deadline`.
+    fn list_until(&self, deadline: labrt::Instant) -> Vec<Peer> {
+        loop {
+            let peers = self.list();
+            if !peers.is_empty() || labrt::now() >= deadline {
+                return peers;
+            }
+            labrt::sleep(RETRY_INTERVAL);
+        }
+    }
+
+    /// Finds the members and the leader. The leader's list is preferred, because a follower may
+    /// have a longer one, with a change that is about to be overwritten.
+    fn survey(&self) -> Survey {
+        let own = self.local.as_ref().map(|raft| Peer::all(&raft.members()));
+        if self.local.as_ref().is_some_and(|raft| raft.state().is_leader()) {
+            return Survey {
+                peers: own.unwrap_or_default(),
+                possible_leaders: self.others.clone(),
+            };
+        }
+
+        let Answers { own_cluster: reports, foreign_ids } = self.collect_reports();
+        let leaders = reports.iter().filter(|(_, report)| report.leads.is_some());
+        if let Some((end, report)) = leaders.max_by_key(|(_, report)| report.leads) {
+            return Survey { peers: report.latest.clone(), possible_leaders: vec![end.clone()] };
+        }
+
+        let lists = own.into_iter().chain(reports.into_iter().map(|(_, report)| report.latest));
+        let peers = lists.max_by_key(|peers| changes(peers)).unwrap_or_default();
+        let mut possible_leaders = self.others.clone();
+        possible_leaders.retain(|end| end.server_id().is_none_or(|id| !foreign_ids.contains(&id)));
+        Survey { peers, possible_leaders }
+    }
+
+    /// The list of one server. `None` if it does not answer.
+    pub fn list_of(&self, id: u32) -> Option<Vec<Peer>> {
+        fetch_members(self.others.iter().find(|end| end.server_id() == Some(id))?)
+    }
+
+    /// What a client that got no list has observed of each server.
+    pub fn problem(&self) -> String {
+        let observed = |wire::PeerStats { peer, connected, problem, .. }| {
+            let state = if connected { "connected, but no list" } else { "still connecting" };
+            format!("server {peer}: {}", problem.as_deref().unwrap_or(state))
+        };
+        let peers = self.endpoint.iter().flat_map(wire::Endpoint::peers);
+        peers.map(observed).collect::<Vec<_>>().join("; ")
+    }
+
+    /// Asks the leader for a change, and waits until it is committed. Returns the new list.
+    ///
+    /// # Errors
+    /// [`Problem`].
+    pub fn change(&self, wish: &Wish) -> Result<Vec<Peer>, Problem> {
+        let deadline = labrt::now() + SEARCH_TIMEOUT;
+        let mut last_attempt = None;
+        while labrt::now() < deadline {
+            let Survey { peers, possible_leaders } = self.survey();
+            if !peers.is_empty() {
+                // The last attempt may be in the log without being committed, so repeat it to
+                // confirm it.
+                let change = match last_attempt.take() {
+                    Some(change) if wish.is_true(&peers) => change,
+                    _ => wish.to_change(&peers)?,
+                };
+                if self.submit(&change, &peers, &possible_leaders)? {
+                    return Ok(self.list_until(deadline));
+                }
+                last_attempt = Some(change);
+            }
+            labrt::sleep(RETRY_INTERVAL);
+        }
+        Err(Problem::Unknown)
+    }
+
+    /// Sends the change to this server, and then to one of `others` after the other. Returns
+    /// whether it is committed.
+    fn submit(
+        &self,
+        change: &Change,
+        peers: &[Peer],
+        others: &[ClientEnd],
+    ) -> Result<bool, Problem> {
+        // Both iterators are lazy, so no server is asked after the one that decides.
+        let local = self.local.iter().map(|raft| raft.change_members(change, CHANGE_TIMEOUT));
+        let remote = others.iter().filter_map(|end| send_change(end, change, peers));
+        for outcome in local.chain(remote) {
+            match outcome {
+                Ok(()) => return Ok(true),
+                Err(ChangeError::Rejected(rejection)) => {
+                    if let Some(problem) = explain_rejection(rejection, peers) {
+                        return Err(problem);
+                    }
+                }
+                Err(ChangeError::OlderBuild(number)) => {
+                    return Err(Problem::OlderBuild(id_of(peers, number)));
+                }
+                // A follower of an older build judges by its own list, which may lag.
+                Err(ChangeError::NoMember(_) | ChangeError::Exists(_)) => {}
+                Err(_) => return Ok(false),
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// Requests a change from one server. `None` if it does not answer.
+fn send_change(
+    end: &ClientEnd,
+    change: &Change,
+    peers: &[Peer],
+) -> Option<Result<(), ChangeError>> {
+    match end.call::<ChangeMembers>(change) {
+        Ok(outcome) => Some(outcome),
+        Err(CallError::NoReply) => None,
+        // The server does not know this RPC.
+        Err(_) => {
+            let peer = peers.iter().find(|peer| Some(peer.id) == end.server_id());
+            let number = ServerId::new(peer.map_or(0, |peer| peer.number));
+            Some(Err(ChangeError::OlderBuild(number)))
+        }
+    }
+}
+
+/// The problem to show to the user. `None` if another server, or a later attempt, may succeed.
+fn explain_rejection(rejection: ChangeRejected, peers: &[Peer]) -> Option<Problem> {
+    match rejection {
+        ChangeRejected::NotLeader
+        | ChangeRejected::NothingCommitted
+        | ChangeRejected::InProgress
+        | ChangeRejected::Busy(_) => None,
+        ChangeRejected::Unreachable(number) => Some(Problem::Unreachable(id_of(peers, number))),
+        ChangeRejected::Behind { id: number, entries } => {
+            Some(Problem::Behind { id: id_of(peers, number), entries })
+        }
+        ChangeRejected::NoMajority => Some(Problem::NoMajority),
+        other => Some(Problem::Rejected(other)),
+    }
+}
+
+/// The id of the server with this number in Raft, or 0 if there is none.
+fn id_of(peers: &[Peer], number: ServerId) -> u32 {
+    peers.iter().find(|peer| peer.number as usize == number.get()).map_or(0, |peer| peer.id)
+}

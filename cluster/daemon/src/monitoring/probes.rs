@@ -1,0 +1,172 @@
+//! A small HTTP server for `/livez`, `/readyz` and `/metrics`. It starts before the server itself,
+//! because a server may wait a long time to be added to its cluster, and is alive meanwhile.
+
+use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
+use std::io::{self, Read as _, Write as _};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use labrt::net::{Acceptor, Listener, Stream};
+use labrt::{channel, oneshot};
+
+use crate::server::running::Running;
+
+/// The number of HTTP requests that are answered at the same time. Further ones wait.
+const WORKERS: usize = 4;
+
+/// The timeout for receiving a request, and for sending its response.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The largest request, in bytes.
+const MAX_REQUEST_BYTES: usize = 16 << 10;
+
+const MAX_HEADERS: usize = 64;
+
+const OK: &str = "200 OK";
+const NOT_FOUND: &str = "404 Not Found";
+const UNAVAILABLE: &str = "503 Service Unavailable";
+
+/// Answers requests until it is dropped.
+pub(crate) struct Probes {
+    listener: Listener,
+    acceptor: Arc<Acceptor>,
+    server: Arc<ServerSlot>,
+}
+
+/// The source of the server's readiness and metrics. Empty until the server has started.
+type ServerSlot = OnceLock<Box<dyn Monitored>>;
+
+/// The part of [`Running`] that the pages need, as a trait object.
+trait Monitored: Send + Sync {
+    /// Waits for the result of a readiness check.
+    fn readiness(&self) -> Result<(), &'static str>;
+    fn metrics(&self) -> String;
+}
+
+impl<R: Running> Monitored for Arc<R> {
+    fn readiness(&self) -> Result<(), &'static str> {
+        let (sender, receiver) = oneshot::channel();
+        self.check_ready(Box::new(move |outcome| _ = sender.send(outcome)));
+        receiver.recv().unwrap_or(Err("this server is stopping"))
+    }
+
+    fn metrics(&self) -> String {
+        R::metrics(self)
+    }
+}
+
+impl Probes {
+    /// Starts one task that accepts connections, and [`WORKERS`] that answer them.
+    pub(crate) fn start(listener: Listener) -> io::Result<Probes> {
+        let acceptor = Arc::new(Acceptor::new(listener.try_clone()?)?);
+        let probes = Probes { listener, acceptor: Arc::clone(&acceptor), server: Arc::default() };
+
+        let (accepted, streams) = channel::bounded(WORKERS);
+        labrt::spawn_named("probes", move || {
+            while let Some(stream) = acceptor.accept() {
+                if accepted.send(stream).is_err() {
+                    break;
+                }
+            }
+        });
+        for _ in 0..WORKERS {
+            let streams = streams.clone();
+            let server = Arc::clone(&probes.server);
+            labrt::spawn_named("probe", move || run_worker(&streams, &server));
+        }
+        Ok(probes)
+    }
+
+    pub(crate) fn listener(&self) -> &Listener {
+        &self.listener
+    }
+
+    /// Reports on `server` from now on.
+    pub(crate) fn report_on(&self, server: Arc<impl Running>) {
+        self.server.get_or_init(|| Box::new(server));
+    }
+}
+
+impl Drop for Probes {
+    fn drop(&mut self) {
+        self.acceptor.stop();
+    }
+}
+
+/// Answers one connection after the other, until no more are accepted.
+fn run_worker(streams: &channel::Receiver<Stream>, server: &ServerSlot) {
+    while let Ok(stream) = streams.recv() {
+        // Some health checks only connect, and leave again.
+        if let Err(problem) = answer(stream, server)
+            && !matches!(problem.kind(), UnexpectedEof | ConnectionReset)
+        {
+            log::info!(target: "server", "closed a monitoring connection: {problem}");
+        }
+    }
+}
+
+/// Answers one request, and closes the connection.
+fn answer(mut stream: Stream, server: &ServerSlot) -> io::Result<()> {
+    stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
+    stream.set_write_timeout(Some(REQUEST_TIMEOUT))?;
+    let request = read_request(&mut stream)?;
+
+    let path = request.target.split('?').next().unwrap_or_default();
+    let (status, body) = render_page(path, server);
+    let length = body.len();
+    let body = if request.is_head { "" } else { &body };
+    let answer = format!(
+        "HTTP/1.1 {status}\r\nContent-Type: text/plain\r\nContent-Length: {length}\r\n\
+         Connection: close\r\n\r\n{body}"
+    );
+    stream.write_all(answer.as_bytes())
+}
+
+/// What matters of an HTTP request. Every method but HEAD is treated as GET.
+struct Request {
+    is_head: bool,
+    /// The path, and possibly a query.
+    target: String,
+}
+
+/// Reads up to the end of a request's headers.
+fn read_request(stream: &mut Stream) -> io::Result<Request> {
+    let began = labrt::now();
+    let mut input = Vec::new();
+    let mut buffer = [0; 1024];
+    loop {
+        let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
+        let mut request = httparse::Request::new(&mut headers);
+        if request.parse(&input).map_err(io::Error::other)?.is_complete() {
+            let target = request.path.unwrap_or_default().to_owned();
+            return Ok(Request { is_head: request.method == Some("HEAD"), target });
+        }
+
+        let bytes = stream.read(&mut buffer)?;
+        if bytes == 0 {
+            return Err(UnexpectedEof.into());
+        }
+        if input.len() > MAX_REQUEST_BYTES || began.elapsed() > REQUEST_TIMEOUT {
+            return Err(io::Error::other("the request is too long, or arrives too slowly"));
+        }
+        input.extend_from_slice(&buffer[..bytes]);
+    }
+}
+
+/// The status and the body of the page at `path`.
+fn render_page(path: &str, server: &ServerSlot) -> (&'static str, String) {
+    match (path, server.get()) {
+        ("/livez", _) => (OK, "ok\n".to_owned()),
+        ("/readyz", Some(server)) => match server.readiness() {
+            Ok(()) => (OK, "ok\n".to_owned()),
+            Err(reason) => (UNAVAILABLE, format!("{reason}\n")),
+        },
+        ("/metrics", Some(server)) => (OK, server.metrics()),
+        // kvd serves `/health` itself once it has started.
+        ("/readyz" | "/health" | "/metrics", None) => {
+            let reason = "this server is starting, or is waiting to join its cluster\n";
+            (UNAVAILABLE, reason.to_owned())
+        }
+        _ => (NOT_FOUND, "not found: try /livez, /readyz or /metrics\n".to_owned()),
+    }
+}
