@@ -1,0 +1,268 @@
+//! The command `member`, of `kv` and of any service.
+//!
+//! Each subcommand asks the leader for one change ([`Wish`]), except for `replace`, which needs
+//! three. The doc comments on the subcommands are the text of `--help`.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use clap::Subcommand;
+
+use crate::config::{Members, for_clients, for_servers};
+use crate::membership::changes::{Cluster, Problem, RETRY_INTERVAL, Wish};
+use crate::membership::join::use_join_message;
+use crate::membership::peer::{Peer, Role, present};
+use crate::membership::report::ANSWER_TIMEOUT;
+
+/// The longest wait for a new server to start and to receive the log.
+const START_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+
+/// Shows a line to the user of a command.
+pub type Tell<'a> = &'a dyn Fn(&str);
+
+/// The subcommands of `member`.
+#[derive(Subcommand)]
+pub enum Command {
+    /// Prints the members
+    List,
+    /// Adds a new server as a learner, which receives the log but does not vote
+    Add {
+        /// An id that was never used, and the address: 4=host:port
+        server: String,
+    },
+    /// Makes a learner a voter as soon as it has caught up
+    Promote {
+        /// The learner's id
+        id: u32,
+    },
+    /// Removes a server, which then exits
+    Remove {
+        /// The server's id
+        id: u32,
+    },
+    /// Changes the address of a server
+    Move {
+        /// The server's id and its new address: 3=host:port
+        server: String,
+    },
+    /// Adds a new server in place of another one, which may be dead. Repeat this if it was
+    /// interrupted
+    Replace {
+        /// The id of the old server
+        old: u32,
+        /// The new server: 4=host:port
+        new: String,
+    },
+}
+
+/// Executes the command on the servers in `options`. Returns the resulting members, one per line.
+/// Whenever it has to wait, it passes the reason to `tell`.
+///
+/// # Errors
+/// If the command fails. The message says what to do.
+pub fn run(command: &Command, options: wire::Options, tell: Tell<'_>) -> anyhow::Result<String> {
+    let Connection { cluster, options, peers: before } = connect_to_all(options)?;
+    let change = |wish| {
+        cluster.check_address(&wish, &options, &before)?;
+        change_with_retry(&cluster, &wish, tell)
+    };
+    let peers = match command {
+        Command::List => before.clone(),
+        Command::Add { server } => {
+            let (id, address) = parse_server(server)?;
+            change(Wish::Add { id: Some(id), address })?
+        }
+        Command::Promote { id } => change(Wish::Promote(*id))?,
+        Command::Remove { id } => change(Wish::Remove(*id))?,
+        Command::Move { server } => {
+            let (id, address) = parse_server(server)?;
+            change(Wish::Move { id, address })?
+        }
+        Command::Replace { old, new } => {
+            replace(&cluster, options, *old, parse_server(new)?, tell)?
+        }
+    };
+
+    if let Some(first) = sole_original_voter(&before)
+        && peers.iter().filter(|peer| peer.role == Role::Voter).count() > 1
+    {
+        tell(&use_join_message(first));
+    }
+    Ok(peers.iter().filter(|peer| peer.is_member()).map(format_member).collect())
+}
+
+/// The cluster's first server, if it is the only voter. Its options probably list only itself.
+fn sole_original_voter(peers: &[Peer]) -> Option<u32> {
+    let (first, later) = peers.split_first()?;
+    let is_sole = first.role == Role::Voter && later.iter().all(|peer| peer.role != Role::Voter);
+    is_sole.then_some(first.id)
+}
+
+/// One line of the command's output.
+fn format_member(peer: &Peer) -> String {
+    let role = match peer.role {
+        Role::Learner => " (receives the log, does not count yet)",
+        _ => "",
+    };
+    format!("{peer}{role}\n")
+}
+
+/// Asks the servers in `options` for the members. Returns options that reach all of them, too,
+/// apart from those that answer for another cluster.
+///
+/// # Errors
+/// If none of the servers answers.
+#[doc(hidden)]
+pub fn with_all_members(options: wire::Options) -> anyhow::Result<(wire::Options, Vec<Peer>)> {
+    let Connection { cluster, mut options, peers } = connect_to_all(options)?;
+    for id in cluster.foreign_servers() {
+        options.members.remove(&id);
+    }
+    Ok((options, peers))
+}
+
+/// A client's connections to all members of a cluster.
+struct Connection {
+    cluster: Cluster,
+    /// The user's options, with the members that they lacked.
+    options: wire::Options,
+    /// The current and former members at the time of connecting.
+    peers: Vec<Peer>,
+}
+
+/// Asks the servers in `options` for the members, and connects to those too.
+fn connect_to_all(mut options: wire::Options) -> anyhow::Result<Connection> {
+    let asked = Cluster::at(options.clone())?;
+    let peers = asked.list();
+    ensure!(!peers.is_empty(), "no server lists its members: {}", asked.problem());
+    add_members(&mut options, &peers);
+    Ok(Connection { cluster: asked.reconnect(options.clone())?, options, peers })
+}
+
+/// Adds the members that the options lack: any of them may lead.
+fn add_members(options: &mut wire::Options, peers: &[Peer]) {
+    for (id, address) in present(peers) {
+        options.members.entry(id).or_insert_with(|| for_clients(&address).to_owned());
+    }
+}
+
+/// The id and the address in `4=host:port`.
+fn parse_server(server: &str) -> anyhow::Result<(u32, String)> {
+    let Members(members) = server.parse().with_context(|| format!("{server:?}"))?;
+    ensure!(members.len() == 1, "{server:?}: expected exactly one server, such as 4=host:port");
+    members.into_iter().next().context("a server is required, such as 4=host:port")
+}
+
+/// Makes a change. Waits until a server that is to be promoted has caught up, and until enough
+/// servers are running.
+fn change_with_retry(cluster: &Cluster, wish: &Wish, tell: Tell<'_>) -> anyhow::Result<Vec<Peer>> {
+    let deadline = labrt::now() + START_TIMEOUT;
+    let mut last_kind = None;
+    loop {
+        let problem = match cluster.change(wish) {
+            Ok(peers) => return Ok(peers),
+            // An earlier attempt has taken effect in the meantime.
+            Err(_) if last_kind.is_some() && wish.is_true(&cluster.list()) => {
+                return Ok(cluster.list());
+            }
+            Err(problem) => problem,
+        };
+
+        let is_temporary = matches!(
+            problem,
+            Problem::Unreachable(_) | Problem::Behind { .. } | Problem::NoMajority
+        );
+        if !is_temporary || labrt::now() >= deadline {
+            return Err(problem.into());
+        }
+
+        // Compare only the kind, because the lag of a learner changes with every attempt.
+        let kind = std::mem::discriminant(&problem);
+        if last_kind != Some(kind) {
+            last_kind = Some(kind);
+            tell(&format!("waiting: {problem}"));
+        }
+        labrt::sleep(2 * RETRY_INTERVAL);
+    }
+}
+
+/// Replaces server `old` by a new one: adds the new one, waits until it has started, removes the
+/// old one, and promotes the new one. Skips steps that an earlier attempt has completed. No step
+/// needs more running servers than the cluster needed before.
+fn replace(
+    cluster: &Cluster,
+    mut options: wire::Options,
+    old: u32,
+    (id, address): (u32, String),
+    tell: Tell<'_>,
+) -> anyhow::Result<Vec<Peer>> {
+    let mut peers = cluster.list();
+    let former = peers.iter().find(|peer| peer.id == old).cloned();
+    let former = former.with_context(|| format!("server {old} is not a member"))?;
+    let is_promoted = Wish::Promote(id).is_true(&peers);
+    // If the new server is already a voter, the command would only remove the old one and shrink
+    // the cluster, so refuse it.
+    ensure!(
+        id != old && !(is_promoted && former.is_member()),
+        "server {id} is a member already, and a new server needs a new id. If only the disk of \
+         server {old} was replaced, start server {old} with an empty data directory"
+    );
+
+    options.members.entry(id).or_insert_with(|| for_clients(&address).to_owned());
+    let add = Wish::Add { id: Some(id), address };
+    cluster.check_address(&add, &options, &peers)?;
+    if !add.is_true(&peers) {
+        ensure!(former.is_member(), Problem::NoMember(old));
+        peers = change_with_retry(cluster, &add, tell)?;
+    }
+
+    // From now on the new server may become the leader, so connect to it as well.
+    add_members(&mut options, &peers);
+    let cluster = cluster.reconnect(options.clone())?;
+    if !is_promoted {
+        wait_until_joined(id, &peers, &cluster, tell)?;
+        // Check again, because the new server may not have been running the first time.
+        cluster.check_address(&add, &options, &peers)?;
+    }
+
+    if former.is_member() {
+        // This removal can fail, for example if a concurrent command has already replaced the old
+        // server. The new server is then left as a learner, so the error says what to do with it.
+        change_with_retry(&cluster, &Wish::Remove(old), tell)
+            .with_context(|| format!("server {id} is still a learner: promote or remove it"))?;
+    }
+
+    if is_promoted {
+        Ok(cluster.list())
+    } else {
+        change_with_retry(&cluster, &Wish::Promote(id), tell)
+    }
+}
+
+/// Waits until a new server knows that it is a member, which means that it has the log up to the
+/// entry that added it.
+fn wait_until_joined(
+    id: u32,
+    peers: &[Peer],
+    cluster: &Cluster,
+    tell: Tell<'_>,
+) -> anyhow::Result<()> {
+    let began = labrt::now();
+    let mut has_told_user = false;
+    while !cluster.list_of(id).is_some_and(|list| list.iter().any(|peer| peer.id == id)) {
+        ensure!(
+            began.elapsed() < START_TIMEOUT,
+            "server {id} has not started: start it, and repeat this command"
+        );
+        if !has_told_user && began.elapsed() > ANSWER_TIMEOUT {
+            has_told_user = true;
+            let contact = match peers.iter().find(|peer| peer.role == Role::Voter) {
+                Some(voter) => format!("{}={}", voter.id, for_servers(&voter.address)),
+                None => "ID=HOST:PORT".to_owned(),
+            };
+            tell(&format!("waiting for server {id}: start it with --id {id} --join {contact}"));
+        }
+        labrt::sleep(RETRY_INTERVAL);
+    }
+    Ok(())
+}
