@@ -154,7 +154,7 @@ fn invert_byte(bytes: &mut [u8], offset: usize) {
     }
 }
 
-/// Gives a sector of a file the `device_bytes` bytes, followed by zeros. The file keeps its length.
+/// Gives a sector of a file its `device_bytes`, followed by zeros. The file keeps its length.
 fn revert(file: &mut [u8], sector: usize, device_bytes: &[u8]) {
     let Some(bytes) = file.chunks_mut(SECTOR).nth(sector) else { return };
     let count = device_bytes.len().min(bytes.len());
