@@ -39,7 +39,7 @@ pub struct GradeArgs {
     #[arg(long, value_name = "NAME")]
     pub(super) column: Option<String>,
     /// Scale the points in gradebook.csv to this maximum, which must be that of the platform
-    #[arg(long, value_name = "POINTS", value_parser = maximum)]
+    #[arg(long, value_name = "POINTS", value_parser = parse_maximum)]
     pub(super) out_of: Option<f64>,
     /// Clone the repositories of the roster into this folder, and grade them
     #[arg(long, value_name = "FOLDER", conflicts_with = "part")]
@@ -55,8 +55,8 @@ pub struct GradeArgs {
     #[arg(long)]
     pub(super) new: bool,
     /// Grade only a share of the submissions; other commands may grade the rest into the same --out
-    #[arg(long, value_name = "I/N", value_parser = part)]
-    pub(super) part: Option<(usize, usize)>,
+    #[arg(long, value_name = "I/N", value_parser = parse_share)]
+    pub(super) part: Option<Share>,
     /// Grade nothing, but rewrite the tables after a change to the term file, the roster or
     /// by-hand.csv
     #[arg(long, conflicts_with_all = ["submission", "collect", "gallery", "prepare"])]
@@ -92,14 +92,29 @@ pub struct GradeArgs {
     pub(super) binary: Option<PathBuf>,
 }
 
-fn maximum(text: &str) -> Result<f64, &'static str> {
+/// The submissions that `--part` selects: every `count`th one, beginning with the `number`th.
+#[derive(Clone, Copy)]
+pub(super) struct Share {
+    /// From 1 to `count`.
+    pub number: usize,
+    pub count: usize,
+}
+
+impl Share {
+    pub const ALL: Share = Share { number: 1, count: 1 };
+}
+
+fn parse_maximum(text: &str) -> Result<f64, &'static str> {
     super::sheet::number(text).filter(|points| *points > 0.0).ok_or("must be a number above 0")
 }
 
 /// Reads `2/8`.
-fn part(text: &str) -> Result<(usize, usize), &'static str> {
-    let numbers = text.split_once('/').and_then(|(at, all)| at.parse().ok().zip(all.parse().ok()));
-    numbers
-        .filter(|(at, all)| (1..=*all).contains(at))
-        .ok_or("must be like 2/8: the second of eight")
+fn parse_share(text: &str) -> Result<Share, &'static str> {
+    if let Some((number, count)) = text.split_once('/')
+        && let (Ok(number), Ok(count)) = (number.parse(), count.parse())
+        && (1..=count).contains(&number)
+    {
+        return Ok(Share { number, count });
+    }
+    Err("must be like 2/8: the second of eight")
 }

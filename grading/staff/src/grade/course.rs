@@ -9,13 +9,14 @@ use anyhow::{Context as _, Result, bail};
 use serde::{Deserialize, Serialize};
 
 use super::args::GradeArgs;
-use super::lateness::arrival::{self, Listed};
+use super::lateness::arrival::{self, Arrival};
 use super::lateness::penalty;
-use super::lateness::term::{Other, Teams, Term};
+use super::lateness::term::{EarlierResults, OtherAssignment, Teams, Term};
 use super::output::gradebook::GradebookTarget;
 use super::output::report::{Report, Status, write_atomically};
 use super::output::results::Results;
 use super::students::class::Class;
+use super::students::names::Origin;
 use super::students::roster::Roster;
 
 const SETTINGS: &str = "settings.json";
@@ -49,46 +50,29 @@ impl Course {
             }
             Err(_) => Settings::default(),
         };
+
         let has_term = args.term.is_some() || before.term.is_some();
-        let grades = args.again.is_none() && !args.table && !args.prepare;
-        if grades && !has_term && !args.no_term {
-            // Earlier releases wrote no `settings.json`, so infer from their reports whether they
-            // used a term file. They did if a report mentions lateness, or if it names a commit
-            // without a branch, a form that they wrote only with a term file.
-            let had_term = |report: &&Report| {
-                let Report { late, state, .. } = report;
-                !late.is_empty() || state.starts_with("commit ") && !state.contains(',')
-            };
-            if let Some(report) = results.counted.values().map(|it| &it.report).find(had_term) {
+        let grades_submissions = args.again.is_none() && !args.table && !args.prepare;
+        if grades_submissions && !has_term && !args.no_term {
+            let mut reports = results.counted.values().map(|counted| &counted.report);
+            if let Some(report) = reports.find(|report| was_graded_with_term(report)) {
                 bail!("{} was graded with a term file. Give --term, or --no-term", report.name);
             }
         }
-        let choose = |option: &str, given: &Option<PathBuf>, before: Option<PathBuf>| match (
-            given, before,
-        ) {
-            (Some(given), _) => Ok(Some(std::path::absolute(given)?)),
-            (None, Some(before)) if !before.exists() => bail!(
-                "these results were graded with --{option} {}, which no longer exists. Give \
-                 --{option}, or remove it from {}",
-                before.display(),
-                path.display()
-            ),
-            (None, before) => {
-                before.iter().for_each(|it| println!("as before: --{option} {}", it.display()));
-                Ok(before)
-            }
-        };
+
+        let remembered_term = if args.no_term { None } else { before.term };
         let settings = Settings {
-            term: choose("term", &args.term, before.term.filter(|_| !args.no_term))?,
-            roster: choose("roster", &args.roster, before.roster)?,
+            term: choose_path("term", args.term.as_deref(), remembered_term, &path)?,
+            roster: choose_path("roster", args.roster.as_deref(), before.roster, &path)?,
             target: GradebookTarget {
                 column: args.column.clone().or(before.target.column),
                 out_of: args.out_of.or(before.target.out_of),
             },
         };
+
         let term = settings.term.as_deref().map(Term::read).transpose()?;
-        let of_term = term.as_ref().and_then(|term| term.roster.clone());
-        let roster_path = settings.roster.clone().or(of_term);
+        let term_roster = term.as_ref().and_then(|term| term.roster.clone());
+        let roster_path = settings.roster.clone().or(term_roster);
         let roster = roster_path.as_deref().map(Roster::read).transpose()?;
         Ok(Course { term, roster, roster_path, settings })
     }
@@ -99,27 +83,41 @@ impl Course {
             return Ok(());
         };
         term.select(title).with_context(|| path.display().to_string())?;
+
+        // Each assignment depends on the late days that those before it have used.
         let mut others = std::mem::take(&mut term.others);
-        for at in 0..others.iter().filter(|other| other.is_earlier).count() {
-            let earlier = others[..at].iter().map(|it| (&*it.title, Vec::from_iter(&it.results)));
-            others[at] = self.derive(&others[at], earlier.collect());
+        for index in 0..others.iter().filter(|other| other.is_earlier).count() {
+            let earlier = others[..index].iter().map(OtherAssignment::as_earlier).collect();
+            others[index] = self.with_current_penalties(&others[index], earlier);
         }
-        self.term.iter_mut().for_each(|term| term.others = std::mem::take(&mut others));
+        if let Some(term) = &mut self.term {
+            term.others = others;
+        }
         Ok(())
     }
 
     /// The results of another assignment with the penalties that the term file gives them now.
     /// `earlier` has the titles and the results of the assignments before it.
-    pub fn derive(&self, other: &Other, earlier: Vec<(&str, Vec<&Report>)>) -> Other {
+    pub fn with_current_penalties(
+        &self,
+        other: &OtherAssignment,
+        earlier: Vec<EarlierResults>,
+    ) -> OtherAssignment {
         let mut derived = other.clone();
-        let term = self.term.as_ref().filter(|term| term.has_deadline(&other.title));
-        let Some(term) = term.filter(|_| !other.results.is_empty()) else { return derived };
-        let mut class = self.class_of(other.results.iter().map(|it| (&it.name, it)));
+        let Some(term) = &self.term else { return derived };
+        if !term.has_deadline(&other.title) || other.results.is_empty() {
+            return derived;
+        }
+
+        let mut class = self.class_of(other.results.iter().map(|report| (&report.name, report)));
         complete(&mut class, Some(term.teams_of(&other.title)));
         let resolved = term.resolve_for(&other.title, earlier.into_iter(), &class);
-        for report in derived.results.iter_mut().filter(|it| it.status != Status::Unreadable) {
+
+        for report in
+            derived.results.iter_mut().filter(|report| report.status != Status::Unreadable)
+        {
             let before = (report.points, report.late_days, report.late_cost);
-            penalty::apply(report, &resolved.due(&report.name), Listed::default());
+            penalty::apply(report, &resolved.due(&report.name), Arrival::default());
             if before != (report.points, report.late_days, report.late_cost) {
                 derived.outdated.push(report.name.clone());
             }
@@ -133,10 +131,11 @@ impl Course {
         let mut class = self.graded(results);
         self.complete(&mut class);
         let term = term.resolve(&class);
+
         for name in Vec::from_iter(results.counted.keys().cloned()) {
             let due = term.due(&name);
-            let listed = arrival::of(self, &results.counted[&name].report, &due);
-            results.settle(&name, &due, listed)?;
+            let arrival = arrival::of(self, &results.counted[&name].report, &due);
+            results.settle(&name, &due, arrival)?;
         }
         Ok(())
     }
@@ -161,10 +160,11 @@ impl Course {
 
     /// The teams under whose names new submissions are graded.
     pub fn teams(&self, results: &Results) -> Class<'_> {
-        let (mut class, apart) = (Class::new(self.roster.as_ref()), self.graded_apart(results));
+        let apart = self.graded_apart(results);
+        let mut class = Class::new(self.roster.as_ref());
         for (team, members) in self.term.iter().flat_map(Term::teams) {
             if !apart.contains(&team) {
-                class.add(team, members, false);
+                class.add(team, members, Origin::Other);
             }
         }
         class
@@ -173,20 +173,24 @@ impl Course {
     /// The teams of the whole term whose members have individual results in this assignment, as in
     /// a lab before the teams were formed. Grading one of them again must not make it team work.
     fn graded_apart(&self, results: &Results) -> Vec<&String> {
-        let Some(term) = self.term.as_ref().filter(|it| !it.has_own_teams()) else {
+        let Some(term) = self.term.as_ref().filter(|term| !term.has_own_teams()) else {
             return Vec::new();
         };
         let graded = self.graded(results);
-        let own_status = |name: &String| {
-            let report = &results.counted.get(&graded.lookup(name, false).one()?.graded_as)?.report;
-            (report.authors().len() == 1).then_some(report.status)
-        };
-        let is_apart = |(team, members): &(&String, &Vec<String>)| {
-            let own = Vec::from_iter(members.iter().filter_map(own_status));
+
+        let mut apart = Vec::new();
+        for (team, members) in term.teams() {
+            let statuses: Vec<Status> = members
+                .iter()
+                .filter_map(|member| individual_status(member, &graded, results))
+                .collect();
             // A single result without a grade may come from a trial before the team was entered.
-            !results.counted.contains_key(*team) && (own.len() > 1 || own == [Status::Graded])
-        };
-        term.teams().iter().filter(is_apart).map(|(team, _)| team).collect()
+            let worked_alone = statuses.len() > 1 || statuses == [Status::Graded];
+            if worked_alone && !results.counted.contains_key(team) {
+                apart.push(team);
+            }
+        }
+        apart
     }
 
     /// A remark for the staff if teams of the term file do not apply to this assignment.
@@ -210,7 +214,7 @@ impl Course {
     fn class_of<'a>(&self, reports: impl Iterator<Item = (&'a String, &'a Report)>) -> Class<'_> {
         let mut class = Class::new(self.roster.as_ref());
         for (name, report) in reports {
-            class.add(name, &report.members, report.is_from_moodle());
+            class.add(name, &report.members, report.origin());
         }
         class
     }
@@ -221,11 +225,50 @@ impl Course {
     }
 }
 
+/// Infers from a report whether a term file was used, because earlier releases wrote no
+/// `settings.json`. Only with a term file did they mention lateness, or name a commit without
+/// adding `, branch main`.
+fn was_graded_with_term(report: &Report) -> bool {
+    let names_only_a_commit = report.state.starts_with("commit ") && !report.state.contains(',');
+    !report.late.is_empty() || names_only_a_commit
+}
+
+/// The path that was given for `--option`, or else the one that `settings_file` remembers.
+fn choose_path(
+    option: &str,
+    given: Option<&Path>,
+    remembered: Option<PathBuf>,
+    settings_file: &Path,
+) -> Result<Option<PathBuf>> {
+    if let Some(given) = given {
+        return Ok(Some(std::path::absolute(given)?));
+    }
+
+    let Some(path) = remembered else { return Ok(None) };
+    if !path.exists() {
+        bail!(
+            "these results were graded with --{option} {}, which no longer exists. Give \
+             --{option}, or remove it from {}",
+            path.display(),
+            settings_file.display()
+        );
+    }
+    println!("as before: --{option} {}", path.display());
+    Ok(Some(path))
+}
+
+/// The status of a student's result, if there is one and she is its only author.
+fn individual_status(student: &str, graded: &Class, results: &Results) -> Option<Status> {
+    let member = graded.lookup(student).one()?;
+    let report = &results.counted.get(&member.graded_as)?.report;
+    (report.authors().len() == 1).then_some(report.status)
+}
+
 /// Adds the teams of which no member is in `class`, and then the missing students of its roster.
 fn complete(class: &mut Class, teams: Option<&Teams>) {
     for (team, members) in teams.into_iter().flatten() {
-        if members.iter().all(|member| class.lookup(member, false).members.is_empty()) {
-            class.add(team, members, false);
+        if members.iter().all(|member| class.lookup(member).members.is_empty()) {
+            class.add(team, members, Origin::Other);
         }
     }
     class.add_roster();

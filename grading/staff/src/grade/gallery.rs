@@ -15,6 +15,8 @@ use lab::binaries::{Test, workspace};
 use lab::parts::PARTS;
 
 use super::Grader;
+use super::output::report::Report;
+use super::scoring::points::Points;
 use crate::gallery::{Bug, Kind, Planted, Raft, VARIABLE, all_bugs, black_box, planted_in};
 
 impl Grader {
@@ -24,63 +26,85 @@ impl Grader {
     /// Returns whether each one loses points, and does so where `[bugs]` says.
     pub(super) fn grade_bugs(&mut self, name: &str) -> Result<bool> {
         let root = workspace()?;
-        let (listed, all) = (self.points.bugs.clone(), all_bugs(&root)?);
-        if let Some(unknown) = listed.keys().find(|id| !all.iter().any(|bug| bug.id == **id)) {
-            bail!("grade.toml: maintenance/gallery/ has no bug {unknown}");
+        let gallery = all_bugs(&root)?;
+        for id in self.points.bugs.keys() {
+            if !gallery.iter().any(|bug| bug.id == *id) {
+                bail!("grade.toml: maintenance/gallery/ has no bug {id}");
+            }
         }
-        let items: Vec<String> = self.points.item.iter().map(|item| item.tests.clone()).collect();
-        let is_graded = |package: &String| {
-            let mut parts = PARTS.iter().filter(|part| part.packages.contains(&package.as_str()));
-            parts.any(|part| items.iter().any(|tests| tests == part.name))
-        };
-        let wanted = |bug: &Bug| {
-            let fits = bug.kind == Kind::Bug && bug.id.contains(name);
-            fits && (listed.contains_key(&bug.id)
-                || listed.is_empty() && bug.tests.iter().any(is_graded))
-        };
-        let (mut right, mut count) = (0, 0);
+
+        let mut graded = 0;
+        let mut as_expected = 0;
         for raft in [Raft::Own, Raft::Course] {
+            let wanted = |bug: &Bug| bug.id.contains(name) && is_graded(bug, &self.points);
             let Some(planted) = planted_in(&root, raft, &wanted)? else { continue };
             let Planted { bugs, chosen, mut tests } = planted;
             for test in &mut tests {
                 let part = PARTS.iter().find(|part| test.name().contains(part.filter));
                 test.part = part.map_or("-", |part| part.name).to_owned();
             }
-            count += chosen.len();
+
             for number in chosen {
-                let bug = &bugs[number];
+                // All bugs are compiled into the tests, and a variable switches some of them on.
                 let mut switches = number.to_string();
                 if self.points.track == Track::Course && raft == Raft::Own {
                     switches += &format!(",{}", black_box(&bugs)?);
                 }
                 self.sandbox.variables = vec![(VARIABLE, switches)];
-                let mut report = self.report(&bug.id);
-                let is_mine = |test: &&Test| bug.tests.contains(&test.package);
-                let mine: Vec<Test> = tests.iter().filter(is_mine).cloned().collect();
-                self.run_tests(&mine, &mut report, &self.results.begin(&bug.id)?)?;
-                self.results.end(&bug.id)?;
-                let lost = report.tests.iter().filter(|test| test.points < test.max_points);
-                let parts: BTreeSet<&str> = lost.map(|test| test.part.as_str()).collect();
-                let expected = listed.get(&bug.id).map(String::as_str);
-                let is_right = expected.map_or(!parts.is_empty(), |part| parts.contains(part));
-                right += usize::from(is_right);
-                let mut verdict = "loses nothing".to_owned();
-                if !parts.is_empty() {
-                    verdict = format!("loses in {}", Vec::from_iter(parts).join(", "));
-                    if let Some(part) = expected.filter(|_| !is_right) {
-                        verdict += &format!(", not in {part}");
-                    }
+
+                let bug = &bugs[number];
+                let report = self.grade_bug(bug, &tests)?;
+                graded += 1;
+                if check_losses(&report, self.points.bugs.get(&bug.id).map(String::as_str)) {
+                    as_expected += 1;
                 }
-                println!(
-                    "{:36} {:6.2} of {:.2}: {verdict}",
-                    bug.id, report.points, report.max_points
-                );
             }
         }
-        if count == 0 {
+
+        if graded == 0 {
             bail!("maintenance/gallery/ has no such bug in the graded parts");
         }
-        println!("{right} of {count} bugs lose points where they should");
-        Ok(right == count)
+        println!("{as_expected} of {graded} bugs lose points where they should");
+        Ok(as_expected == graded)
     }
+
+    /// Runs the tests of the packages that a bug affects, and saves the result under its name.
+    fn grade_bug(&mut self, bug: &Bug, tests: &[Test]) -> Result<Report> {
+        let affected: Vec<Test> =
+            tests.iter().filter(|test| bug.tests.contains(&test.package)).cloned().collect();
+        let mut report = self.new_report(&bug.id);
+        self.run_tests(&affected, &mut report, &self.results.begin(&bug.id)?)?;
+        self.results.end(&bug.id)?;
+        Ok(report)
+    }
+}
+
+/// Whether the grade file lists a bug or, if it lists none, grades a part that the bug breaks.
+fn is_graded(bug: &Bug, points: &Points) -> bool {
+    if bug.kind != Kind::Bug {
+        return false;
+    }
+    if !points.bugs.is_empty() {
+        return points.bugs.contains_key(&bug.id);
+    }
+    PARTS
+        .iter()
+        .filter(|part| points.item.iter().any(|item| item.tests == part.name))
+        .any(|part| bug.tests.iter().any(|package| part.packages.contains(&package.as_str())))
+}
+
+/// Prints where a bug has lost points. Returns whether it has lost some, and in the expected part.
+fn check_losses(report: &Report, expected_part: Option<&str>) -> bool {
+    let lost = report.tests.iter().filter(|test| test.points < test.max_points);
+    let parts: BTreeSet<&str> = lost.map(|test| test.part.as_str()).collect();
+    let missed_part = expected_part.filter(|part| !parts.contains(part));
+
+    let list = Vec::from_iter(parts.iter().copied()).join(", ");
+    let verdict = match missed_part {
+        _ if parts.is_empty() => "loses nothing".to_owned(),
+        Some(part) => format!("loses in {list}, not in {part}"),
+        None => format!("loses in {list}"),
+    };
+    println!("{:36} {:6.2} of {:.2}: {verdict}", report.name, report.points, report.max_points);
+    !parts.is_empty() && missed_part.is_none()
 }

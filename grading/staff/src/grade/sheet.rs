@@ -1,4 +1,8 @@
 //! CSV files, as learning platforms and spreadsheets save and open them.
+//!
+//! Reading is tolerant: the encoding, the separator and the position of the header are detected.
+//! Writing is defensive, because students choose some of the text, and a spreadsheet would evaluate
+//! a cell that looks like a formula.
 
 use std::path::Path;
 
@@ -7,6 +11,10 @@ use encoding_rs::{Encoding, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
 /// How many rows are searched for the header, which may be preceded by titles.
 const MAX_TITLE_ROWS: usize = 50;
+
+/// The first bytes of Excel's workbooks, in the current and the old format.
+const XLSX_MAGIC: &[u8] = b"PK\x03\x04";
+const XLS_MAGIC: &[u8] = b"\xd0\xcf\x11\xe0";
 
 /// A table below its header.
 #[derive(Debug)]
@@ -26,19 +34,25 @@ pub struct Row {
 /// Reads a text file in UTF-8, UTF-16 or, if it is neither, the Windows encoding of Western Europe.
 pub fn read_text(path: &Path) -> Result<String> {
     let bytes = std::fs::read(path).context("cannot be read")?;
-    if bytes.starts_with(b"PK\x03\x04") || bytes.starts_with(b"\xd0\xcf\x11\xe0") {
+    if bytes.starts_with(XLSX_MAGIC) || bytes.starts_with(XLS_MAGIC) {
         bail!("is a workbook. Save it as CSV");
     }
-    let encoding = match (Encoding::for_bom(&bytes), &bytes[..]) {
+
+    let (text, ..) = detect_encoding(&bytes).decode(&bytes);
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    // Concatenated files have further byte-order marks, and old programs end a file with Ctrl-Z.
+    Ok(text.replace(['\u{feff}', '\u{200b}', '\u{1a}', '\0'], ""))
+}
+
+/// Without a byte-order mark, UTF-16 shows by the zero byte of its first letter, as in `N\0a\0`.
+fn detect_encoding(bytes: &[u8]) -> &'static Encoding {
+    match (Encoding::for_bom(bytes), bytes) {
         (Some((encoding, _)), _) => encoding,
         (None, [_, 0, ..]) => UTF_16LE,
         (None, [0, ..]) => UTF_16BE,
         (None, bytes) if str::from_utf8(bytes).is_ok() => encoding_rs::UTF_8,
         (None, _) => WINDOWS_1252,
-    };
-    let text = encoding.decode(&bytes).0.replace("\r\n", "\n").replace('\r', "\n");
-    // Concatenated files have further byte-order marks, and old programs end a file with Ctrl-Z.
-    Ok(text.replace(['\u{feff}', '\u{200b}', '\u{1a}', '\0'], ""))
+    }
 }
 
 impl Sheet {
@@ -48,28 +62,14 @@ impl Sheet {
     /// # Errors
     /// If a row does not match the header. The error gives its line number.
     pub fn parse(text: &str, is_column: impl Fn(&str) -> bool) -> Result<Option<Sheet>> {
-        let mut best = None;
-        for separator in [b',', b';', b'\t', b'|'] {
-            for (at, row) in rows(text, separator)?.iter().enumerate().take(MAX_TITLE_ROWS) {
-                let known = row.cells.iter().filter(|cell| is_column(cell)).count();
-                let width = row.cells.iter().filter(|cell| !cell.is_empty()).count();
-                let score = (known, width);
-                let is_better = |(most, with, _): (_, u8, _)| {
-                    if with == separator { score > most && known > most.0 } else { score > most }
-                };
-                if known > 0 && best.is_none_or(is_better) {
-                    best = Some((score, separator, at));
-                }
-            }
-        }
-        let Some((_, separator, at)) = best else { return Ok(None) };
-        let mut rows = rows(text, separator)?.split_off(at);
-        let header = rows.remove(0).cells;
-        let is_comment = |cells: &[String]| {
-            cells[0].starts_with("# ")
-                || cells[0].starts_with('#') && cells[1..].concat().is_empty()
+        let Some(Header { separator, position, .. }) = find_header(text, is_column)? else {
+            return Ok(None);
         };
+        let mut rows = read_rows(text, separator)?.split_off(position);
+        let header = rows.remove(0).cells;
+        // Concatenated exports repeat their header.
         rows.retain(|row| row.cells != header && !is_comment(&row.cells));
+
         let has_open_quote = text.matches('"').count() % 2 == 1;
         for Row { line, cells } in &mut rows {
             if has_open_quote && cells.iter().any(|cell| cell.contains('\n')) {
@@ -88,18 +88,66 @@ impl Sheet {
     }
 }
 
-fn rows(text: &str, separator: u8) -> Result<Vec<Row>> {
+/// A row that may be the header, if the text is split at `separator`.
+struct Header {
+    separator: u8,
+    /// Its position among the rows that are not empty.
+    position: usize,
+    /// How many of its cells name a known column.
+    known_cells: usize,
+    filled_cells: usize,
+}
+
+impl Header {
+    /// More known columns win, so `Name,Email` beats the title `Course,Name` above it. Between two
+    /// separators, a tie goes to the one that yields more cells.
+    fn is_better_than(&self, other: &Header) -> bool {
+        if self.known_cells != other.known_cells {
+            return self.known_cells > other.known_cells;
+        }
+        self.separator != other.separator && self.filled_cells > other.filled_cells
+    }
+}
+
+/// Tries each separator on the first rows, and returns the most likely header.
+fn find_header(text: &str, is_column: impl Fn(&str) -> bool) -> Result<Option<Header>> {
+    let mut best = None;
+    for separator in [b',', b';', b'\t', b'|'] {
+        for (position, row) in read_rows(text, separator)?.iter().enumerate().take(MAX_TITLE_ROWS) {
+            let known_cells = row.cells.iter().filter(|cell| is_column(cell)).count();
+            let filled_cells = row.cells.iter().filter(|cell| !cell.is_empty()).count();
+            let header = Header { separator, position, known_cells, filled_cells };
+            if known_cells > 0 && best.as_ref().is_none_or(|best| header.is_better_than(best)) {
+                best = Some(header);
+            }
+        }
+    }
+    Ok(best)
+}
+
+/// Whether a row is a comment, such as `# by section` or `#dropped,,`. `#1,Al Ng` is a student.
+fn is_comment(cells: &[String]) -> bool {
+    let has_one_cell = cells[1..].iter().all(String::is_empty);
+    cells[0].starts_with(if has_one_cell { "#" } else { "# " })
+}
+
+/// Splits a text into rows, and leaves out the empty ones.
+fn read_rows(text: &str, separator: u8) -> Result<Vec<Row>> {
     let mut builder = csv::ReaderBuilder::new();
     builder.delimiter(separator).has_headers(false).flexible(true);
-    let (mut rows, mut line, mut counted) = (Vec::new(), 1, 0);
+
+    let mut rows = Vec::new();
+    let mut line = 1;
+    let mut previous_start = 0;
     for record in builder.from_reader(text.as_bytes()).records() {
         let record = record?;
         // The position of a record is before the empty lines above it.
         let start = usize::try_from(record.position().map_or(0, csv::Position::byte))?;
         let start = text.len() - text[start..].trim_start_matches('\n').len();
-        line += text[counted..start].matches('\n').count();
-        counted = start;
-        let cells: Vec<String> = record.iter().map(plain).collect();
+        line += text[previous_start..start].matches('\n').count();
+        previous_start = start;
+
+        let cells: Vec<String> = record.iter().map(without_text_marks).collect();
         if cells.iter().any(|cell| !cell.is_empty()) {
             rows.push(Row { line, cells });
         }
@@ -108,20 +156,27 @@ fn rows(text: &str, separator: u8) -> Result<Vec<Row>> {
 }
 
 /// A cell without the marks that keep it text in a spreadsheet: `="007"`, `'007`.
-fn plain(cell: &str) -> String {
+fn without_text_marks(cell: &str) -> String {
     let cell = cell.trim();
     let quoted = cell.strip_prefix("=\"").or(cell.strip_prefix('"'));
-    let quoted = quoted.and_then(|rest| rest.strip_suffix('"')).filter(|it| !it.contains('"'));
-    let is_marked = |rest: &&str| rest.starts_with(|c: char| c.is_ascii_digit() || is_formula(c));
+    let quoted = quoted.and_then(|rest| rest.strip_suffix('"')).filter(|text| !text.contains('"'));
+    let is_marked =
+        |rest: &&str| rest.starts_with(|c: char| c.is_ascii_digit() || begins_formula(c));
     quoted.or(cell.strip_prefix('\'').filter(is_marked)).unwrap_or(cell).trim().to_owned()
 }
 
 /// The number in a cell, with a decimal point or comma.
 pub fn number(cell: &str) -> Option<f64> {
-    cell.replace(',', ".").replace('−', "-").parse().ok().filter(|it: &f64| it.is_finite())
+    cell.replace(',', ".").replace('−', "-").parse().ok().filter(|value: &f64| value.is_finite())
 }
 
-fn is_formula(first: char) -> bool {
+/// The cell for some points, with two decimals; empty without a grade.
+pub fn decimal(points: Option<f64>) -> String {
+    // An empty sum is -0.0, and adding 0.0 removes the sign.
+    points.map_or(String::new(), |points| format!("{:.2}", 0.0 + points))
+}
+
+fn begins_formula(first: char) -> bool {
     "=+-@＝＋－＠".contains(first)
 }
 
@@ -132,12 +187,15 @@ pub fn guard(text: &str) -> String {
     if text == "-" || text.parse::<f64>().is_ok_and(f64::is_finite) {
         return text.to_owned();
     }
-    let (mut guarded, mut at_start) = (String::new(), true);
+
+    let mut guarded = String::new();
+    let mut at_start = true;
     for c in text.chars() {
-        if at_start && is_formula(c) {
+        if at_start && begins_formula(c) {
             guarded.push('\'');
         }
-        at_start = ";\t\r\n".contains(c) || at_start && (c.is_whitespace() || c == '"');
+        let is_padding = c.is_whitespace() || c == '"';
+        at_start = ";\t\r\n".contains(c) || (at_start && is_padding);
         guarded.push(if c.is_control() && c != '\n' { ' ' } else { c });
     }
     guarded

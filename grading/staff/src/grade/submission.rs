@@ -1,4 +1,8 @@
 //! Grades one submission: reads it, finds out how late it is, builds it and runs its tests.
+//!
+//! An archive has one version of the student's files. A repository may have several that compete,
+//! one for each late day, and the best result after its penalty counts. A version is a
+//! [`Candidate`] while we hold its files, and is recorded in the report as a [`Version`].
 
 use std::path::Path;
 
@@ -12,9 +16,9 @@ use super::lateness::penalty::{self, SENT, Version};
 use super::lateness::term::Due;
 use super::output::report::{Report, Status};
 use super::output::results;
-use super::scoring::tree::Tree;
-use super::students::inbox::{Entry, Sent};
-use super::work::attempts;
+use super::scoring::tree::{Build, Tree};
+use super::students::inbox::{Entry, Upload};
+use super::work::attempts::{self, Attempt};
 use super::work::choice::{Assignment, Candidate};
 use super::work::intake::{self, Submission};
 
@@ -29,85 +33,126 @@ pub struct Task<'a> {
     pub args: &'a GradeArgs,
 }
 
+/// What has become of a submission.
+pub struct Outcome {
+    pub report: Report,
+    /// Whether the report was saved as a new grading. Otherwise the results are unchanged.
+    pub is_new: bool,
+}
+
 impl Grader {
-    /// Grades a submission as far as possible. Returns its report, and whether that was written as
-    /// a new grading.
-    pub(super) fn submission(&self, task: &Task) -> Result<(Report, bool)> {
+    /// Grades a submission as far as possible.
+    pub(super) fn grade_submission(&self, task: &Task) -> Result<Outcome> {
         let Task { name, tree, args, .. } = *task;
-        let mut report = Report { members: task.entry.members.clone(), ..self.report(name) };
-        let known = self.results.counted.get(name);
-        let read = match known.filter(|_| args.again.is_some()) {
-            Some(known) => {
-                self.repeat(&known.report, &mut report)?;
-                let (state, time) = (report.state.clone(), report.sent.clone());
-                intake::read(&args.out.join(name).join("submission"), &tree.plan)
-                    .map(|submission| vec![Candidate { submission, state, time, is_work: true }])
+        let previous = self.results.counted.get(name);
+
+        // Read the files, and the facts that all versions have in common.
+        let mut common = Report { members: task.entry.members.clone(), ..self.new_report(name) };
+        let candidates = match previous {
+            Some(previous) if args.again.is_some() => {
+                self.restore_facts(&previous.report, &mut common)?;
+                let saved = intake::read(&args.out.join(name).join("submission"), &tree.plan);
+                let state = common.state.clone();
+                let time = common.sent.clone();
+                saved.map(|submission| vec![Candidate { submission, state, time, is_work: true }])
             }
-            None => self.read(task, &mut report),
+            _ => self.read_candidates(task, &mut common),
         };
-        let candidates = match read {
+        let candidates = match candidates {
             Ok(candidates) => candidates,
             Err(problem) => {
-                report.problem = format!("the submission {problem:#}.");
-                report.write(&self.results.begin(name)?)?;
-                return Ok((report, true));
+                common.problem = format!("the submission {problem:#}.");
+                common.write(&self.results.begin(name)?)?;
+                return Ok(Outcome { report: common, is_new: true });
             }
         };
-        let mut reports = Vec::from_iter(candidates.iter().map(|it| self.search(&report, it)));
-        if candidates.len() > 1 {
-            let versions = candidates.iter().zip(&reports).map(|(candidate, report)| Version {
-                state: report.state.clone(),
-                digest: report.digest.clone(),
-                sent: report.sent.clone().unwrap_or_default(),
-                is_work: candidate.is_work,
-                status: report.status,
-                ..Version::default()
-            });
-            let versions = versions.collect();
-            report = self.counting(task, &reports, versions);
-        } else {
-            report = reports.remove(0);
-            task.settle(&mut report);
-        }
-        if let Some(known) = known {
-            let newest = known.later.as_ref().unwrap_or(&known.report);
+
+        // Decide, without building anything, whether the previous grading can stay.
+        let reports: Vec<Report> =
+            candidates.iter().map(|candidate| self.screen(&common, candidate)).collect();
+        let mut report = self.preliminary_report(task, &candidates, &reports);
+        if let Some(previous) = previous {
+            let newest = previous.later.as_ref().unwrap_or(&previous.report);
             if args.new
                 && newest.status != Status::Unfinished
-                && self.is_same(task, newest, &report)
+                && self.is_unchanged(task, newest, &report)
             {
-                return Ok((newest.clone(), false));
+                return Ok(Outcome { report: newest.clone(), is_new: false });
             }
-            report.regraded = self.changes(&known.report, &report);
+            report.regraded = self.describe_changes(&previous.report, &report);
             // If `--read-only` finds no forbidden names, the existing grade stays as it is.
             let is_rejected = report.status == Status::Rejected;
-            if args.read_only && !is_rejected && known.report.status == Status::Graded {
-                return Ok((report, false));
+            if args.read_only && !is_rejected && previous.report.status == Status::Graded {
+                return Ok(Outcome { report, is_new: false });
             }
         }
+
         let folder = self.results.begin(name)?;
-        if let (Some(due), [_, _, ..]) = (&task.due, &candidates[..]) {
-            return Ok((self.compare(task, due, &candidates, reports, report, &folder)?, true));
+        let report = match &task.due {
+            Some(due) if candidates.len() > 1 => {
+                self.grade_versions(task, due, &candidates, reports, report, &folder)?
+            }
+            _ => self.grade_only_version(task, &candidates[0].submission, report, &folder)?,
+        };
+        Ok(Outcome { report, is_new: true })
+    }
+
+    /// The report of a submission before any test has run. `reports` has one for each candidate.
+    fn preliminary_report(
+        &self,
+        task: &Task,
+        candidates: &[Candidate],
+        reports: &[Report],
+    ) -> Report {
+        if let [only] = reports {
+            let mut report = only.clone();
+            task.settle(&mut report);
+            return report;
         }
+
+        let versions = candidates.iter().zip(reports).map(|(candidate, report)| Version {
+            state: report.state.clone(),
+            digest: report.digest.clone(),
+            sent: report.sent.clone().unwrap_or_default(),
+            is_work: candidate.is_work,
+            status: report.status,
+            ..Version::default()
+        });
+        self.best_report(task, reports, versions.collect())
+    }
+
+    /// Grades a version that competes with no other, directly in `folder`.
+    fn grade_only_version(
+        &self,
+        task: &Task,
+        submission: &Submission,
+        mut report: Report,
+        folder: &Path,
+    ) -> Result<Report> {
         // `--again` repeats only the version that counts, so the other versions stay in the earlier
         // grading.
         let versions = std::mem::take(&mut report.versions);
         report.add_up();
-        self.keep(&candidates[0].submission, &report, &folder)?;
-        self.test(task, &candidates[0].submission, &mut report, &folder)?;
+        self.save_files(submission, &report, folder)?;
+        self.build_and_test(task, submission, &mut report, folder)?;
+
         if !versions.is_empty() && report.status == Status::Graded {
             report.versions = versions;
-            let (digest, earned) = (report.digest.clone(), report.earned());
-            for version in report.versions.iter_mut().filter(|it| it.digest == digest) {
-                (version.earned, version.folder) = (earned, task.relative(&folder));
+            let earned = report.earned();
+            for version in
+                report.versions.iter_mut().filter(|version| version.digest == report.digest)
+            {
+                version.earned = earned;
+                version.folder = task.relative(folder);
             }
-            report.write(&folder)?;
+            report.write(folder)?;
         }
-        Ok((report, true))
+        Ok(report)
     }
 
     /// The report of a version after the search for forbidden names. `common` has the fields that
     /// all versions share.
-    fn search(&self, common: &Report, candidate: &Candidate) -> Report {
+    fn screen(&self, common: &Report, candidate: &Candidate) -> Report {
         let Submission { findings, ignored, .. } = &candidate.submission;
         let is_rejected = findings.iter().any(|finding| self.points.rejects(finding));
         Report {
@@ -124,13 +169,13 @@ impl Grader {
 
     /// Saves the graded files and a first report, so that an interrupted grading shows as
     /// unfinished.
-    fn keep(&self, submission: &Submission, report: &Report, folder: &Path) -> Result<()> {
-        results::keep(folder, &submission.files, &self.points.text)?;
+    fn save_files(&self, submission: &Submission, report: &Report, folder: &Path) -> Result<()> {
+        results::save_inputs(folder, &submission.files, &self.points.text)?;
         report.write(folder)
     }
 
     /// Builds a version and runs its tests, unless it is rejected or only to be read.
-    fn test(
+    fn build_and_test(
         &self,
         task: &Task,
         submission: &Submission,
@@ -140,23 +185,28 @@ impl Grader {
         if report.status == Status::Rejected || task.args.read_only {
             return Ok(());
         }
+
         let begin = labrt::now();
         let built = task.tree.build(submission)?;
         report.build_s = begin.elapsed().as_secs_f64();
+
         match built {
-            Ok(tests) => {
+            Build::Succeeded(tests) => {
                 self.check_items(&tests)?;
                 let stage = self.run_tests(&tests, report, folder)?;
                 self.draw_timelines(&stage, report, folder)?;
             }
-            Err(problem) => (report.status, report.problem) = (Status::Unbuilt, problem),
+            Build::Failed { output } => {
+                report.status = Status::Unbuilt;
+                report.problem = output;
+            }
         }
         report.write(folder)
     }
 
     /// Grades the versions of a repository that can win, each in a folder of its own, and copies
     /// the best one to `folder`. `first` is the report before any test has run.
-    fn compare(
+    fn grade_versions(
         &self,
         task: &Task,
         due: &Due,
@@ -165,31 +215,37 @@ impl Grader {
         first: Report,
         folder: &Path,
     ) -> Result<Report> {
-        let folder_of = |at: usize| folder.join(format!("versions/{}", at + 1));
+        let folder_of = |index: usize| folder.join(format!("versions/{}", index + 1));
         let mut versions = first.versions.clone();
         // An interruption must not leave a grade that ignores some of the versions.
         Report { status: Status::Unfinished, versions: Vec::new(), ..first.clone() }
             .write(folder)?;
-        for at in penalty::by_preference(&versions, due) {
-            let (submission, report) = (&candidates[at].submission, &mut reports[at]);
+
+        for index in penalty::by_preference(&versions, due) {
+            let submission = &candidates[index].submission;
+            let report = &mut reports[index];
             task.settle(report);
-            self.keep(submission, report, &folder_of(at))?;
-            if penalty::may_win(&versions, at, report.max_points, due) {
-                self.test(task, submission, report, &folder_of(at))?;
+            self.save_files(submission, report, &folder_of(index))?;
+            if penalty::may_win(&versions, index, report.max_points, due) {
+                self.build_and_test(task, submission, report, &folder_of(index))?;
             }
-            let version = &mut versions[at];
-            (version.status, version.earned) = (report.status, report.earned());
-            version.folder = task.relative(&folder_of(at));
+
+            let version = &mut versions[index];
+            version.status = report.status;
+            version.earned = report.earned();
+            version.folder = task.relative(&folder_of(index));
         }
+
         let best = folder_of(penalty::best(&versions, due));
-        let report = Report { regraded: first.regraded, ..self.counting(task, &reports, versions) };
+        let report =
+            Report { regraded: first.regraded, ..self.best_report(task, &reports, versions) };
         report.write(&best)?;
         results::copy(&best, folder)?;
         Ok(report)
     }
 
     /// The report of the version that counts, with the list of all versions.
-    fn counting(&self, task: &Task, reports: &[Report], versions: Vec<Version>) -> Report {
+    fn best_report(&self, task: &Task, reports: &[Report], versions: Vec<Version>) -> Report {
         let best = task.due.as_ref().map_or(0, |due| penalty::best(&versions, due));
         let mut report = Report { versions, ..reports[best].clone() };
         task.settle(&mut report);
@@ -197,31 +253,21 @@ impl Grader {
     }
 
     /// Whether `--new` may skip a submission, because grading it again would repeat `before`.
-    fn is_same(&self, task: &Task, before: &Report, report: &Report) -> bool {
-        let work = |report: &Report| match &report.versions[..] {
-            [] => vec![(report.digest.clone(), report.late.clone())],
-            versions => {
-                versions.iter().map(|it| (it.digest.clone(), it.sent.text.clone())).collect()
-            }
-        };
-        let notes = |report: &Report| {
-            let own = report.notes.iter().filter(|note| !report.deadline_notes.contains(note));
-            own.cloned().collect::<Vec<_>>()
-        };
+    fn is_unchanged(&self, task: &Task, before: &Report, report: &Report) -> bool {
         let seconds = |report: &Report| report.sent.as_ref().map(|time| time.seconds);
         let has_new_time = report.versions.is_empty()
             && report.sent.is_some()
             && seconds(report) != seconds(before);
-        work(before) == work(report)
+        work_and_lateness(before) == work_and_lateness(report)
             && !has_new_time
-            && notes(before) == notes(report)
+            && notes_on_files(before) == notes_on_files(report)
             && before.release.ends_with(&self.points.digest)
             && !task.due.as_ref().is_some_and(|due| penalty::needs_grading(before, due))
     }
 
     /// For `--again`: copies the facts that the saved files do not contain, such as the time of
     /// submission, from the earlier report.
-    fn repeat(&self, before: &Report, report: &mut Report) -> Result<()> {
+    fn restore_facts(&self, before: &Report, report: &mut Report) -> Result<()> {
         if self.key.as_ref().is_some_and(|key| before.has_other_key(key)) {
             bail!(
                 "--again: {} was graded with another key, so this one cannot repeat it. To change \
@@ -229,6 +275,7 @@ impl Grader {
                 before.name
             );
         }
+
         let before = before.clone();
         *report = Report {
             state: before.state,
@@ -250,7 +297,7 @@ impl Grader {
     }
 
     /// One sentence for each setting that differs from the previous grading.
-    fn changes(&self, before: &Report, report: &Report) -> Vec<String> {
+    fn describe_changes(&self, before: &Report, report: &Report) -> Vec<String> {
         let mut changes = Vec::new();
         if self.key.as_ref().is_some_and(|key| before.has_other_key(key)) {
             changes.push("used another key".to_owned());
@@ -258,43 +305,52 @@ impl Grader {
         if before.title != report.title {
             changes.push(format!("was for the assignment {}", before.title));
         }
+
         let lateness = |report: &Report| (report.late_days, report.late_cost);
         if before.digest == report.digest && lateness(before) != lateness(report) {
             let late = if before.late.is_empty() { "on time" } else { &before.late };
             changes.push(format!("counted the same files as {late}"));
         }
+
         // New files with an unchanged time suggest that the roster or the term file is out of date.
-        let sent = |it: &Report| it.state.rsplit_once(SENT).map(|(_, time)| time.to_owned());
+        let sent =
+            |report: &Report| report.state.rsplit_once(SENT).map(|(_, time)| time.to_owned());
         if before.digest != report.digest && sent(report).is_some() && sent(before) == sent(report)
         {
             changes.push("had other files with the same time of arrival".to_owned());
         }
+
         let sentence = |change| format!("The previous grading ({}) {change}.", before.grade());
         changes.into_iter().map(sentence).collect()
     }
 
     /// Reads the versions that compete, and writes into the report what they have in common.
-    fn read(&self, task: &Task, report: &mut Report) -> Result<Vec<Candidate>> {
+    fn read_candidates(&self, task: &Task, report: &mut Report) -> Result<Vec<Candidate>> {
         let Task { entry, due, tree, .. } = task;
-        report.state = entry.sent.iter().map(Sent::name).collect::<Vec<_>>().join(", ");
+        report.state = entry.uploads.iter().map(Upload::name).collect::<Vec<_>>().join(", ");
         report.notes.clone_from(&entry.notes);
+
         let tags = &self.points.tags();
         let assignment = Assignment { handout: &tree.plan, own: &tree.own, tags };
         // If the term file gives a time under `arrived`, commit dates do not matter, so the
         // repository is graded like an archive.
         let has_arrived = due.as_ref().is_some_and(|due| due.arrived.is_some());
         let by_commits = due.as_ref().filter(|_| !has_arrived);
-        let (mut chosen, sent) = attempts::read(&entry.sent, &assignment, by_commits)?;
-        (report.upload, report.platform_late_s) = (sent.name(), sent.late_s);
+        let Attempt { mut chosen, upload } =
+            attempts::read(&entry.uploads, &assignment, by_commits)?;
+
+        report.upload = upload.name();
+        report.platform_late_s = upload.late_s;
         report.notes.extend(chosen.notes);
-        if has_arrived || sent.time.is_some() {
-            chosen.versions[0].time.clone_from(&sent.time);
+        if has_arrived || upload.time.is_some() {
+            chosen.versions[0].time.clone_from(&upload.time);
         } else {
             report.commit_times = chosen.commit_times;
             report.deadline = due.as_ref().map(|due| due.deadline);
         }
-        if due.is_none() && sent.label.is_late {
-            let platform = if sent.label.is_from_canvas { "Canvas" } else { "Gradescope" };
+
+        if due.is_none() && upload.label.is_late {
+            let platform = if upload.label.is_from_canvas { "Canvas" } else { "Gradescope" };
             let note =
                 format!("{platform} marks it as late. Without a term file, that costs nothing.");
             report.notes.push(note.clone());
@@ -302,6 +358,19 @@ impl Grader {
         }
         Ok(chosen.versions)
     }
+}
+
+/// For comparing two gradings: the hash of each version's files, and a text on how late it is.
+fn work_and_lateness(report: &Report) -> Vec<(&String, &String)> {
+    match &report.versions[..] {
+        [] => vec![(&report.digest, &report.late)],
+        versions => versions.iter().map(|version| (&version.digest, &version.sent.text)).collect(),
+    }
+}
+
+/// The notes that do not depend on the term file.
+fn notes_on_files(report: &Report) -> Vec<&String> {
+    report.notes.iter().filter(|note| !report.deadline_notes.contains(note)).collect()
 }
 
 impl Task<'_> {

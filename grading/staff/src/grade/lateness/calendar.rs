@@ -1,7 +1,10 @@
 //! Points in time, as term files and learning platforms write them.
+//!
+//! A wrong time can cost a student points, so a text that could be read in two ways is not read at
+//! all. Time zones are fixed offsets, in minutes east of UTC.
 
 use serde::{Deserialize, Serialize};
-use time::{Date, Month, OffsetDateTime, Weekday};
+use time::{Date, Month, OffsetDateTime, Time, Weekday};
 use toml::value::{Datetime, Offset};
 
 use crate::grade::students::names::fold;
@@ -22,8 +25,9 @@ const MONTHS: [&str; 12] = [
     "december dezember decembre diciembre dicembre dezembro",
 ];
 
-/// The lengths of an hour and a day, in seconds. A late day always has 24 hours.
-pub const HOUR: u64 = 60 * 60;
+// Lengths of time, in seconds. A late day always has 24 hours.
+pub const MINUTE: u64 = 60;
+pub const HOUR: u64 = 60 * MINUTE;
 pub const DAY: u64 = 24 * HOUR;
 
 /// A point in time.
@@ -38,9 +42,11 @@ pub struct Moment {
 impl Moment {
     /// Converts a TOML time. Returns `None` unless it has a date, a time of day and a time zone.
     pub fn of_toml(value: &Datetime) -> Option<Moment> {
-        let (date, time) = (value.date?, value.time?);
-        let clock = [time.hour, time.minute, time.second];
-        let seconds = seconds(date.year.into(), date.month, date.day, clock, zone_of(value)?)?;
+        let date = value.date?;
+        let date = calendar_date(date.year.into(), date.month.into(), date.day.into())?;
+        let time = value.time?;
+        let time = time_of_day(time.hour, time.minute, time.second)?;
+        let seconds = unix_seconds(date, time, zone_of(value)?)?;
         Some(Moment { seconds, text: value.to_string() })
     }
 
@@ -52,43 +58,85 @@ impl Moment {
     /// Reads a date with a time: `2026-10-09 23:59:00 -0400`, `09.10.2026 23:59`, or Moodle's
     /// `Friday, 9 October 2026, 11:59 PM`. Without a time zone, it is in `zone`, which is in
     /// minutes east of UTC. `None` for other forms, such as the ambiguous `9/10/2026`.
-    pub fn parse(text: &str, mut zone: i64) -> Option<Moment> {
+    pub fn parse(text: &str, zone: i64) -> Option<Moment> {
         let lower = text.to_lowercase();
         // The hour precedes the first colon.
-        let hour = lower[..lower.find(':')?].trim_end_matches(|c: char| c.is_ascii_digit()).len();
-        let (date, rest) = lower.split_at(hour);
-        let end = rest.find(|c: char| !c.is_ascii_digit() && !":.".contains(c));
-        let (clock, rest) = rest.split_at(end.unwrap_or(rest.len()));
-        let mut clock = clock.split([':', '.']).map(|part| part.parse::<u8>().ok());
-        let mut clock = [clock.next()??, clock.next()??, clock.next().unwrap_or(Some(0))?];
-        let mut rest = rest.trim().trim_end_matches("uhr");
-        for (half, hours) in [("am", 0), ("pm", 12)] {
-            if let Some(after) = rest.strip_prefix(half) {
-                (clock[0], rest) = (clock[0] % 12 + hours, after.trim());
-            }
-        }
-        if ["z", "utc", "gmt"].contains(&rest) {
-            zone = 0;
-        } else if !rest.is_empty() {
-            let offset = rest.replace(':', "");
-            let offset = offset.parse::<i64>().ok().filter(|_| offset.len() == 5)?;
-            zone = offset / 100 * 60 + offset % 100;
-        }
-        let numbers = date.split(|c: char| !c.is_ascii_digit()).filter_map(|it| it.parse().ok());
-        let numbers: Vec<i32> = numbers.collect();
-        let mut words = date.split(|c: char| !c.is_alphabetic()).rev();
-        let named = words.find_map(month);
-        let (year, month, day) = match (&numbers[..], named) {
-            (&[day, year @ 1970..=9999], Some(month)) => {
-                (year, i32::try_from(month).ok()? + 1, day)
-            }
-            (&[year @ 1970..=9999, month, day], None) => (year, month, day),
-            (&[day, month, year @ 1970..=9999], None) if date.contains('.') => (year, month, day),
-            _ => return None,
-        };
-        let seconds = seconds(year, month.try_into().ok()?, day.try_into().ok()?, clock, zone)?;
+        let before_colon = &lower[..lower.find(':')?];
+        let date = before_colon.trim_end_matches(|c: char| c.is_ascii_digit());
+        let (time, rest) = parse_time(&lower[date.len()..])?;
+        let zone = if rest.is_empty() { zone } else { parse_zone(rest)? };
+
+        let seconds = unix_seconds(parse_date(date)?, time, zone)?;
         Some(Moment { seconds, text: text.to_owned() })
     }
+}
+
+/// Reads `friday, 9 october 2026`, `2026-10-09` or `09.10.2026`.
+fn parse_date(text: &str) -> Option<Date> {
+    let numbers: Vec<i32> = text
+        .split(|c: char| !c.is_ascii_digit())
+        .filter_map(|digits| digits.parse().ok())
+        .collect();
+    let named_month = text.rsplit(|c: char| !c.is_alphabetic()).find_map(parse_month);
+
+    match (&numbers[..], named_month) {
+        (&[day, year @ 1970..=9999], Some(month)) | (&[year @ 1970..=9999, month, day], None) => {
+            calendar_date(year, month, day)
+        }
+        (&[day, month, year @ 1970..=9999], None) if text.contains('.') => {
+            calendar_date(year, month, day)
+        }
+        _ => None,
+    }
+}
+
+/// The month, from 1, that a word names or abbreviates. A word that merely begins like a month does
+/// not count: `mardi` means Tuesday.
+fn parse_month(word: &str) -> Option<i32> {
+    const SHORTEST_ABBREVIATION: usize = 3;
+    let word = fold(word);
+    if word.len() < SHORTEST_ABBREVIATION {
+        return None;
+    }
+
+    let mut matches =
+        (1..).zip(MONTHS).filter(|(_, names)| names.split(' ').any(|name| name.starts_with(&word)));
+    match (matches.next(), matches.next()) {
+        (Some((month, _)), None) => Some(month),
+        _ => None,
+    }
+}
+
+/// Reads `23:59:00.365`, `11:59 pm` or `23:59 uhr`. Also returns the text that follows it.
+fn parse_time(text: &str) -> Option<(Time, &str)> {
+    let end = text.find(|c: char| !c.is_ascii_digit() && !":.".contains(c));
+    let (clock, rest) = text.split_at(end.unwrap_or(text.len()));
+    let mut fields = clock.split([':', '.']);
+    let mut hour: u8 = fields.next()?.parse().ok()?;
+    let minute = fields.next()?.parse().ok()?;
+    let second = fields.next().unwrap_or("0").parse().ok()?;
+
+    let mut rest = rest.trim().trim_end_matches("uhr");
+    for (half, hours) in [("am", 0), ("pm", 12)] {
+        if let Some(after) = rest.strip_prefix(half) {
+            hour = hour % 12 + hours;
+            rest = after.trim();
+        }
+    }
+    Some((time_of_day(hour, minute, second)?, rest))
+}
+
+/// Reads `utc`, `-0400` or `+05:30`. Abbreviations such as `pst` are ambiguous.
+fn parse_zone(text: &str) -> Option<i64> {
+    if ["z", "utc", "gmt"].contains(&text) {
+        return Some(0);
+    }
+    let offset = text.replace(':', "");
+    if offset.len() != "+hhmm".len() {
+        return None;
+    }
+    let hhmm: i64 = offset.parse().ok()?;
+    Some(hhmm / 100 * 60 + hhmm % 100)
 }
 
 /// Whether daylight saving time ends somewhere between two times, in seconds since 1970. It does on
@@ -102,17 +150,10 @@ pub fn clocks_may_go_back(from: u64, to: u64) -> bool {
         time.weekday() == Weekday::Sunday
             && matches!(date, (Month::October, 25..) | (Month::November | Month::April, ..=7))
     };
-    // The days here are UTC days. Sunday morning in New Zealand is still Saturday in UTC, so extend
-    // the range by half a day to include that Sunday.
-    (from / DAY..=to.saturating_add(DAY / 2) / DAY).take(366).any(is_such_a_sunday)
-}
 
-/// The month, from 0, that a word names or abbreviates. A word that merely begins like a month does
-/// not count: `mardi` means Tuesday.
-fn month(word: &str) -> Option<usize> {
-    let word = Some(fold(word)).filter(|word| word.len() >= 3)?;
-    let mut found = (0..12).filter(|at| MONTHS[*at].split(' ').any(|it| it.starts_with(&word)));
-    found.next().filter(|_| found.next().is_none())
+    // The days here are UTC days. Sunday morning in New Zealand is still Saturday in UTC, so extend
+    // the range by half a day to include that Sunday. There is no need to search more than a year.
+    (from / DAY..=to.saturating_add(DAY / 2) / DAY).take(366).any(is_such_a_sunday)
 }
 
 /// The time zone of a value, in minutes east of UTC.
@@ -123,11 +164,19 @@ pub fn zone_of(value: &Datetime) -> Option<i64> {
     })
 }
 
-/// The seconds since 1970. `clock` has hour, minute and second; `zone` is in minutes east of UTC.
-fn seconds(year: i32, month: u8, day: u8, clock: [u8; 3], zone: i64) -> Option<u64> {
-    let date = Date::from_calendar_date(year, Month::try_from(month).ok()?, day).ok()?;
-    let local = date.with_hms(clock[0], clock[1], clock[2].min(59)).ok()?;
-    u64::try_from(local.assume_utc().unix_timestamp() - 60 * zone).ok()
+fn calendar_date(year: i32, month: i32, day: i32) -> Option<Date> {
+    let month = Month::try_from(u8::try_from(month).ok()?).ok()?;
+    Date::from_calendar_date(year, month, day.try_into().ok()?).ok()
+}
+
+/// A leap second counts as the second before it.
+fn time_of_day(hour: u8, minute: u8, second: u8) -> Option<Time> {
+    Time::from_hms(hour, minute, second.min(59)).ok()
+}
+
+/// The seconds since 1970 of a local time in `zone`.
+fn unix_seconds(date: Date, time: Time, zone: i64) -> Option<u64> {
+    u64::try_from(date.with_time(time).assume_utc().unix_timestamp() - 60 * zone).ok()
 }
 
 #[cfg(test)]
@@ -151,6 +200,7 @@ mod tests {
         ] {
             assert_eq!(seconds(text), Some(1_791_604_740), "{text}");
         }
+
         assert_eq!(seconds("mardi 7 avril 2026, 9:00"), seconds("2026-04-07 9:00"));
         assert_eq!(seconds("tiistai, 3. marraskuuta 2026, 9:00"), None, "November in Finnish");
         assert_eq!(seconds("10 Oct 2026 12:00 AM"), Some(1_791_604_800));

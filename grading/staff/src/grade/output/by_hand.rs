@@ -1,6 +1,12 @@
 //! `by-hand.csv`: the staff's manual adjustments to points, each with a reason.
 //!
 //! The grader writes the header once, and then only reads the file. Grading can therefore never
+//!
+//! ```text
+//!   name,add,set,reason
+//!   ada,-5,,copied a helper without credit
+//!   eve,,80,oral exam
+//! ```
 //! overwrite a line.
 
 use std::path::Path;
@@ -43,38 +49,57 @@ fn parse(text: &str) -> Result<Vec<Change>> {
     const COLUMNS: [&str; 4] = ["name", "add", "set", "reason"];
     let Some(Sheet { header, rows }) = Sheet::parse(text, |cell| COLUMNS.contains(&&*fold(cell)))?
     else {
-        return if text.trim().is_empty() {
-            Ok(Vec::new())
-        } else {
-            bail!("needs the header {HEADER}")
-        };
+        if text.trim().is_empty() {
+            return Ok(Vec::new());
+        }
+        bail!("needs the header {HEADER}");
     };
+    let positions = COLUMNS.map(|column| header.iter().position(|cell| fold(cell) == column));
+
     let mut changes = Vec::new();
     for sheet::Row { line, cells } in rows {
-        let [name, add, set, reason] = COLUMNS.map(|column| {
-            header.iter().position(|it| fold(it) == column).map_or("", |at| cells[at].as_str())
-        });
-        let number = |text: &str| -> Result<Option<f64>> {
-            match sheet::number(text) {
-                None if !text.is_empty() => bail!("line {line}: {text} is not a number"),
-                number => Ok(number),
-            }
-        };
-        let (add, set) = (number(add)?, number(set)?);
+        let [name, add, set, reason] =
+            positions.map(|position| position.map_or("", |position| cells[position].as_str()));
+        let add = parse_points(add, line)?;
+        let set = parse_points(set, line)?;
         if name.is_empty() || reason.is_empty() || add.or(set).is_none() {
             bail!("line {line}: needs a name, points under `add` or `set`, and a reason");
         }
-        let (name, reason) = (name.to_owned(), reason.replace('\n', " "));
-        changes.push(Change { line, name, set, add: add.unwrap_or(0.0), reason });
+
+        changes.push(Change {
+            line,
+            name: name.to_owned(),
+            set,
+            add: add.unwrap_or(0.0),
+            reason: reason.replace('\n', " "),
+        });
     }
     Ok(changes)
 }
 
-/// The points after the changes, and the sentences that explain them. `points` is `None` without a
+/// The number in a cell, or `None` if the cell is empty.
+fn parse_points(text: &str, line: usize) -> Result<Option<f64>> {
+    match sheet::number(text) {
+        None if !text.is_empty() => bail!("line {line}: {text} is not a number"),
+        number => Ok(number),
+    }
+}
+
+/// A student's points after the manual adjustments.
+#[derive(Clone)]
+pub struct Adjusted {
+    /// `None` without a grade.
+    pub points: Option<f64>,
+    /// A sentence for each change; empty if there is none.
+    pub explanation: String,
+}
+
+/// Applies a student's changes: the last `set`, and then every `add`. `points` is `None` without a
 /// grade; only `set` gives one then.
-pub fn apply(changes: &[&Change], points: Option<f64>) -> (Option<f64>, String) {
+pub fn apply(changes: &[&Change], points: Option<f64>) -> Adjusted {
     let base = changes.iter().rev().find_map(|change| change.set).or(points);
     let added: f64 = changes.iter().map(|change| change.add).sum();
+
     let sentences = changes.iter().map(|Change { set, add, reason, .. }| match set {
         Some(set) => format!("Set to {} points by hand: {reason}", set + add),
         None if base.is_none() => {
@@ -82,5 +107,38 @@ pub fn apply(changes: &[&Change], points: Option<f64>) -> (Option<f64>, String) 
         }
         None => format!("{add:+} points by hand: {reason}"),
     });
-    (base.map(|base| (base + added).max(0.0)), sentences.collect::<Vec<_>>().join(". "))
+    Adjusted {
+        points: base.map(|base| (base + added).max(0.0)),
+        explanation: sentences.collect::<Vec<_>>().join(". "),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn adjust(points: Option<f64>, lines: &str) -> Adjusted {
+        let changes = parse(&format!("{HEADER}{lines}")).unwrap();
+        apply(&Vec::from_iter(&changes), points)
+    }
+
+    #[test]
+    fn the_last_set_counts_and_every_add_does() {
+        let lines = "ada,2,,bonus\nada,,50,exam\nada,1,60,appeal\n";
+        assert_eq!(adjust(Some(10.0), lines).points, Some(63.0));
+    }
+
+    #[test]
+    fn a_deduction_stops_at_zero() {
+        assert_eq!(adjust(Some(3.0), "ada,-5,,style\n").points, Some(0.0));
+    }
+
+    #[test]
+    fn only_set_gives_points_without_a_grade() {
+        let waiting = adjust(None, "ada,2,,bonus\n");
+        assert_eq!(waiting.points, None);
+        assert_eq!(waiting.explanation, "+2 points by hand, once there is a grade: bonus");
+
+        assert_eq!(adjust(None, "ada,,50,exam\n").points, Some(50.0));
+    }
 }

@@ -16,10 +16,12 @@ pub fn with_advice(note: &str, advice: &str) -> String {
     format!("{note}{ADVICE}{advice}.")
 }
 
+/// A note without its advice for the staff.
 pub fn for_student(note: &str) -> &str {
     note.split_once(ADVICE).map_or(note, |(note, _)| note)
 }
 
+/// Whether a note may call for an action of the staff.
 pub fn needs_review(note: &str) -> bool {
     ![BEST_VERSION, CHANGED_BY_TERM].iter().any(|start| note.starts_with(start))
 }

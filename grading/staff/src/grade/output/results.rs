@@ -22,9 +22,10 @@ use anyhow::{Context as _, Result};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
+use super::by_hand::Adjusted;
 use super::notes::CHANGED_BY_TERM;
 use super::report::{Report, Standing, Status};
-use crate::grade::lateness::arrival::Listed;
+use crate::grade::lateness::arrival::Arrival;
 use crate::grade::lateness::calendar::Moment;
 use crate::grade::lateness::penalty::{self, Version};
 use crate::grade::lateness::term::Due;
@@ -56,27 +57,113 @@ pub struct Counted {
     /// The folder with the files of `report`.
     source: PathBuf,
     /// [`Report::standing`] and [`Report::outcome`] when it was graded.
-    as_graded: (Standing, String),
+    original_standing: Standing,
+    original_outcome: String,
     /// Whether `report` differs from the file in `source`.
     is_derived: bool,
 }
 
-/// The number of each grading of a submission, with the size and time of its report.
-type Stamp = Vec<(u64, Option<(u64, Option<SystemTime>)>)>;
+impl Counted {
+    /// Reads the gradings of a submission, oldest first, and returns the one that counts.
+    fn among(gradings: Vec<Grading>) -> Result<Option<Counted>> {
+        let mut counted: Option<Counted> = None;
+        for Grading { number, folder, .. } in gradings {
+            let Some(report) = read::<Report>(&folder)? else { continue };
+            let is_complete = report.status == Status::Graded;
+            match &mut counted {
+                Some(before) if before.report.status == Status::Graded && !is_complete => {
+                    before.newest = number;
+                    if report.status != Status::Unfinished {
+                        before.later = Some(report);
+                    }
+                }
+                _ => {
+                    counted = Some(Counted {
+                        original_standing: report.standing(),
+                        original_outcome: report.outcome(),
+                        report,
+                        number,
+                        newest: number,
+                        later: None,
+                        source: folder,
+                        is_derived: false,
+                    });
+                }
+            }
+        }
+        Ok(counted)
+    }
+
+    /// The report to show to the student, or `None` if that is the file in `source` as it is.
+    fn revised_report(&self, adjusted: &Adjusted) -> Option<Report> {
+        let is_adjusted = !adjusted.explanation.is_empty();
+        if !self.is_derived && !is_adjusted {
+            return None;
+        }
+
+        let mut report = Report {
+            by_hand: adjusted.explanation.clone(),
+            points_before_hand: None,
+            ..self.report.clone()
+        };
+        if is_adjusted && let Some(points) = adjusted.points {
+            report.points_before_hand = Some(report.points);
+            report.points = points;
+        }
+        Some(report)
+    }
+}
+
+/// A grading on disk. The size and time of its report, if it has one, show when that has changed.
+#[derive(Clone, PartialEq)]
+struct Grading {
+    number: u64,
+    folder: PathBuf,
+    report_bytes: Option<u64>,
+    report_modified: Option<SystemTime>,
+}
+
+impl Grading {
+    /// The gradings in a student's folder. Earlier releases kept their only one at the top.
+    fn list(student: &Path) -> Vec<Grading> {
+        let numbers = grading_numbers(student);
+        if numbers.is_empty() {
+            return vec![Grading::new(1, student.to_owned())];
+        }
+        numbers
+            .into_iter()
+            .map(|number| Grading::new(number, run_folder(student, number)))
+            .collect()
+    }
+
+    fn new(number: u64, folder: PathBuf) -> Grading {
+        let metadata = fs::metadata(folder.join(REPORT)).ok();
+        let report_bytes = metadata.as_ref().map(fs::Metadata::len);
+        let report_modified = metadata.and_then(|metadata| metadata.modified().ok());
+        Grading { number, folder, report_bytes, report_modified }
+    }
+}
+
+/// A student's [`Report::outcome`] before and after a change to the term file.
+pub struct GradeChange {
+    pub old: String,
+    pub new: String,
+}
 
 /// All results in a folder.
+#[derive(Default)]
 pub struct Results {
     pub folder: PathBuf,
     pub counted: BTreeMap<String, Counted>,
     /// The state of each student's files when they were last read. A class has hundreds of large
     /// reports, so only changed ones are read again.
-    stamps: BTreeMap<String, Stamp>,
+    last_read: BTreeMap<String, Vec<Grading>>,
     /// The students whose top-level files are known to be current, each with the manual adjustments
     /// that these files show.
     shown: BTreeMap<String, String>,
     /// Maps each student whose grade the term file has changed during this command to the old and
     /// the new result.
-    pub changed: BTreeMap<String, (String, String)>,
+    pub changed: BTreeMap<String, GradeChange>,
 }
 
 impl Results {
@@ -85,8 +172,7 @@ impl Results {
     /// # Errors
     /// When a report is damaged: the text names its file.
     pub fn open(folder: &Path) -> Result<Results> {
-        let (counted, stamps, shown, changed) = Default::default();
-        let mut results = Results { folder: folder.to_path_buf(), counted, stamps, shown, changed };
+        let mut results = Results { folder: folder.to_path_buf(), ..Results::default() };
         results.refresh()?;
         Ok(results)
     }
@@ -95,7 +181,7 @@ impl Results {
     pub fn refresh(&mut self) -> Result<()> {
         let names = names(&self.folder)?;
         self.counted.retain(|name, _| names.contains(name));
-        self.stamps.retain(|name, _| names.contains(name));
+        self.last_read.retain(|name, _| names.contains(name));
         names.iter().try_for_each(|name| self.update(name))
     }
 
@@ -110,68 +196,41 @@ impl Results {
 
     /// The name under which a student was graded, which is the team's name for a team member.
     pub fn name_of<'a>(&'a self, student: &'a str) -> &'a str {
-        let is_member =
-            |(_, it): &(&String, &Counted)| it.report.members.iter().any(|it| it == student);
-        self.counted.iter().find(is_member).map_or(student, |(team, _)| team)
+        self.counted
+            .iter()
+            .find(|(_, counted)| counted.report.members.iter().any(|member| member == student))
+            .map_or(student, |(team, _)| team)
     }
 
     /// Reads the gradings of a submission again, if they have changed.
     fn update(&mut self, name: &str) -> Result<()> {
-        let student = self.folder.join(name);
-        let numbers = numbers(&student);
-        let folders = numbers.iter().map(|number| (*number, run_folder(&student, *number)));
-        let mut folders: Vec<(u64, PathBuf)> = folders.collect();
-        if folders.is_empty() {
-            folders.push((1, student));
-        }
-        let stamp = folders.iter().map(|(number, folder)| {
-            let data = fs::metadata(folder.join(REPORT)).ok();
-            (*number, data.map(|data| (data.len(), data.modified().ok())))
-        });
-        let stamp: Stamp = stamp.collect();
-        if self.stamps.get(name) == Some(&stamp) {
+        let gradings = Grading::list(&self.folder.join(name));
+        if self.last_read.get(name) == Some(&gradings) {
             return Ok(());
         }
-        self.stamps.insert(name.to_owned(), stamp);
+
+        self.last_read.insert(name.to_owned(), gradings.clone());
         self.shown.remove(name);
-        let mut counted: Option<Counted> = None;
-        for (number, folder) in folders {
-            let Some(report) = read::<Report>(&folder)? else { continue };
-            let is_complete = report.status == Status::Graded;
-            match &mut counted {
-                Some(before) if before.report.status == Status::Graded && !is_complete => {
-                    before.newest = number;
-                    if report.status != Status::Unfinished {
-                        before.later = Some(report);
-                    }
-                }
-                _ => {
-                    counted = Some(Counted {
-                        as_graded: (report.standing(), report.outcome()),
-                        report,
-                        number,
-                        newest: number,
-                        later: None,
-                        source: folder,
-                        is_derived: false,
-                    });
-                }
-            }
+        if let Some(counted) = Counted::among(gradings)? {
+            self.counted.insert(name.to_owned(), counted);
         }
-        self.counted.extend(counted.map(|counted| (name.to_owned(), counted)));
         Ok(())
     }
 
     /// Derives the penalty of a submission from the term file. See [`penalty::apply`].
-    pub fn settle(&mut self, name: &str, due: &Due, listed: Listed) -> Result<()> {
+    pub fn settle(&mut self, name: &str, due: &Due, arrival: Arrival) -> Result<()> {
         let Some(counted) = self.counted.get_mut(name) else { return Ok(()) };
         let report = &mut counted.report;
         if report.status == Status::Unreadable {
             return Ok(());
         }
-        let derived =
-            |it: &Report| (it.outcome(), it.state.clone(), it.notes.clone(), it.sent.clone());
-        let before = derived(report);
+
+        let derived_fields = |report: &Report| {
+            (report.outcome(), report.state.clone(), report.notes.clone(), report.sent.clone())
+        };
+        let before = derived_fields(report);
+
+        // If another version wins now, load the results of its tests.
         let best = report.versions.get(penalty::best(&report.versions, due));
         if let Some(best) = best.filter(|best| best.digest != report.digest) {
             counted.source = self.folder.join(name).join(&best.folder);
@@ -180,13 +239,15 @@ impl Results {
             let Report { versions, notes, deadline_notes, regraded, .. } = std::mem::take(report);
             *report = Report { versions, notes, deadline_notes, regraded, ..version };
         }
-        penalty::apply(report, due, listed);
-        if report.standing() != counted.as_graded.0 {
-            let note = format!("{CHANGED_BY_TERM} It was: {}.", counted.as_graded.1);
+
+        penalty::apply(report, due, arrival);
+        if report.standing() != counted.original_standing {
+            let note = format!("{CHANGED_BY_TERM} It was: {}.", counted.original_outcome);
             report.notes.push(note.clone());
             report.deadline_notes.push(note);
         }
-        if derived(report) != before {
+
+        if derived_fields(report) != before {
             counted.is_derived = true;
             self.shown.remove(name);
         }
@@ -198,7 +259,8 @@ impl Results {
         let _lock = self.lock()?;
         let student = self.folder.join(name);
         keep_first_grading(&student)?;
-        let folder = run_folder(&student, numbers(&student).last().copied().unwrap_or(0) + 1);
+        let folder =
+            run_folder(&student, grading_numbers(&student).last().copied().unwrap_or(0) + 1);
         fs::create_dir_all(&folder).with_context(|| folder.display().to_string())?;
         Ok(folder)
     }
@@ -208,54 +270,66 @@ impl Results {
         let _lock = self.lock()?;
         self.update(name)?;
         self.shown.remove(name);
+
         let student = self.folder.join(name);
-        let counted = self.counted.get(name).map(|it| run_folder(&student, it.number));
-        counted.filter(|it| it.exists()).map_or(Ok(()), |counted| copy(&counted, &student))
+        let Some(counted) = self.counted.get(name) else { return Ok(()) };
+        let folder = run_folder(&student, counted.number);
+        if folder.exists() {
+            copy(&folder, &student)?;
+        }
+        Ok(())
     }
 
-    /// Updates the top-level files of a student's folder. `points` includes the manual adjustments,
-    /// and `by_hand` explains them. The caller holds the lock.
-    pub fn show(&mut self, name: &str, points: Option<f64>, by_hand: &str) -> Result<()> {
+    /// Updates the top-level files of a student's folder. The caller holds the lock.
+    pub fn show(&mut self, name: &str, adjusted: &Adjusted) -> Result<()> {
         let Some(counted) = self.counted.get(name) else { return Ok(()) };
-        if self.shown.get(name).is_some_and(|shown| shown == by_hand) {
+        if self.shown.get(name) == Some(&adjusted.explanation) {
             return Ok(());
         }
-        let (report, student) = (&counted.report, self.folder.join(name));
-        let own = (counted.is_derived || !by_hand.is_empty()).then(|| Report {
-            points: points.filter(|_| !by_hand.is_empty()).unwrap_or(report.points),
-            points_before_hand: points.filter(|_| !by_hand.is_empty()).map(|_| report.points),
-            by_hand: by_hand.to_owned(),
-            ..report.clone()
-        });
+
+        let student = self.folder.join(name);
+        let revised = counted.revised_report(adjusted);
         let bytes = |folder: &Path| fs::read(folder.join(REPORT)).ok();
-        let wanted = match &own {
-            Some(own) => Some(own.json()?.into_bytes()),
+        let wanted = match &revised {
+            Some(revised) => Some(revised.json()?.into_bytes()),
             None => bytes(&counted.source),
         };
+
         // They also differ if a command was interrupted while it copied.
         if wanted != bytes(&student) {
             if let Ok(Some(old)) = summary(&student)
-                && (old.digest == report.digest || !old.versions.is_empty())
-                && (&old.versions, old.status) == (&report.versions, report.status)
-                && old.standing() != report.standing()
+                && is_changed_by_term(&old, &counted.report)
             {
-                self.changed.insert(name.to_owned(), (old.outcome(), report.outcome()));
+                let change = GradeChange { old: old.outcome(), new: counted.report.outcome() };
+                self.changed.insert(name.to_owned(), change);
             }
             keep_first_grading(&student)?;
             if counted.source != student {
                 copy(&counted.source, &student)?;
             }
-            own.map_or(Ok(()), |own| own.write(&student))?;
+            if let Some(revised) = revised {
+                revised.write(&student)?;
+            }
         }
-        self.shown.insert(name.to_owned(), by_hand.to_owned());
+
+        self.shown.insert(name.to_owned(), adjusted.explanation.clone());
         Ok(())
     }
+}
+
+/// Whether two reports give the same work a different standing, as after a new extension.
+fn is_changed_by_term(old: &Report, new: &Report) -> bool {
+    let has_same_files = old.digest == new.digest || !old.versions.is_empty();
+    has_same_files
+        && old.versions == new.versions
+        && old.status == new.status
+        && old.standing() != new.standing()
 }
 
 /// Earlier releases kept only one grading, directly in the student's directory. This makes it the
 /// first grading in `runs`.
 fn keep_first_grading(student: &Path) -> Result<()> {
-    if numbers(student).is_empty() && student.join(REPORT).exists() {
+    if grading_numbers(student).is_empty() && student.join(REPORT).exists() {
         let new = student.join("runs/new");
         copy(student, &new)?;
         fs::rename(new, run_folder(student, 1))?;
@@ -295,34 +369,34 @@ struct TestSummary {
 /// The report in a folder, without its details and without manual adjustments.
 fn summary(folder: &Path) -> Result<Option<Report>> {
     let test = |test: &TestSummary| Scored { points: test.points, ..Scored::default() };
-    Ok(read::<Summary>(folder)?.map(|it| Report {
-        title: it.title,
-        members: it.members,
-        state: it.state,
-        digest: it.digest,
-        status: it.status,
-        points: it.points_before_hand.unwrap_or(it.points),
-        max_points: it.max_points,
-        costs: it.costs,
-        points_before_late: it.points_before_late,
-        late_days: it.late_days,
-        late_cost: it.late_cost,
-        late: it.late,
-        upload: it.upload,
-        sent: it.sent,
-        versions: it.versions,
-        tests: it.tests.iter().map(test).collect(),
+    Ok(read::<Summary>(folder)?.map(|summary| Report {
+        title: summary.title,
+        members: summary.members,
+        state: summary.state,
+        digest: summary.digest,
+        status: summary.status,
+        points: summary.points_before_hand.unwrap_or(summary.points),
+        max_points: summary.max_points,
+        costs: summary.costs,
+        points_before_late: summary.points_before_late,
+        late_days: summary.late_days,
+        late_cost: summary.late_cost,
+        late: summary.late,
+        upload: summary.upload,
+        sent: summary.sent,
+        versions: summary.versions,
+        tests: summary.tests.iter().map(test).collect(),
         ..Report::default()
     }))
 }
 
 /// The gradings that count in the folder of another assignment, without their details.
 pub fn summaries(folder: &Path) -> Result<Vec<Report>> {
-    let mut all = Vec::new();
+    let mut reports = Vec::new();
     for name in names(folder)? {
-        all.extend(summary(&folder.join(&name))?.map(|it| Report { name, ..it }));
+        reports.extend(summary(&folder.join(&name))?.map(|report| Report { name, ..report }));
     }
-    Ok(all)
+    Ok(reports)
 }
 
 /// The names in a folder, which may not exist yet.
@@ -332,13 +406,17 @@ fn names(folder: &Path) -> Result<BTreeSet<String>> {
 }
 
 /// Saves the graded files and the grade file, so that `--again` can repeat the grading.
-pub fn keep(folder: &Path, files: &BTreeMap<String, String>, points: &str) -> Result<()> {
+pub fn save_inputs(
+    folder: &Path,
+    files: &BTreeMap<String, String>,
+    grade_file: &str,
+) -> Result<()> {
     for (name, text) in files {
         let path = folder.join("submission").join(name);
         fs::create_dir_all(path.parent().unwrap_or(folder))?;
         fs::write(&path, text).with_context(|| path.display().to_string())?;
     }
-    fs::write(folder.join("grade.toml"), points).context("cannot write the grade.toml")
+    fs::write(folder.join("grade.toml"), grade_file).context("cannot write the grade.toml")
 }
 
 fn run_folder(student: &Path, number: u64) -> PathBuf {
@@ -346,7 +424,7 @@ fn run_folder(student: &Path, number: u64) -> PathBuf {
 }
 
 /// The numbers of the gradings of a submission.
-fn numbers(student: &Path) -> Vec<u64> {
+fn grading_numbers(student: &Path) -> Vec<u64> {
     let entries = fs::read_dir(student.join("runs")).into_iter().flatten().flatten();
     let mut numbers: Vec<u64> =
         entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
@@ -371,6 +449,8 @@ fn read<T: DeserializeOwned>(folder: &Path) -> Result<Option<T>> {
 /// Replaces the grading in one folder by that in another one.
 pub fn copy(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to).with_context(|| to.display().to_string())?;
+
+    // Remove the report first, so that an interrupted copy does not look complete.
     for name in [REPORT].iter().chain(&FILES) {
         let old = to.join(name);
         let removed = if old.is_dir() { fs::remove_dir_all(&old) } else { fs::remove_file(&old) };
@@ -380,6 +460,7 @@ pub fn copy(from: &Path, to: &Path) -> Result<()> {
             return Err(error).context(old.display().to_string());
         }
     }
+
     for name in FILES {
         copy_tree(&from.join(name), &to.join(name)).context(from.display().to_string())?;
     }
@@ -406,7 +487,8 @@ mod tests {
     use crate::grade::course::Course;
 
     fn write_lists(results: &mut Results) {
-        let (course, table) = (&Course::default(), results.folder.join("class.csv"));
+        let course = &Course::default();
+        let table = results.folder.join("class.csv");
         Lists { course, title: "", max_points: 0.0, table }.write(results).unwrap();
     }
 
@@ -440,10 +522,12 @@ mod tests {
             let row = table.lines().find(|line| line.starts_with(&format!("\"{name}\",")));
             row.unwrap_or_else(|| panic!("{name} is missing in {table}")).to_owned()
         };
-        let top = |name: &str| read::<Report>(&out.join(name)).unwrap().unwrap().points;
+        let shown_points = |name: &str| read::<Report>(&out.join(name)).unwrap().unwrap().points;
+
         for number in 0..30 {
             grade(&format!("s{number}"), Status::Graded, f64::from(number));
         }
+
         // Grade a late submission, and regrade s1 with a better result. Then s2 and s3 get an
         // unfinished and a rejected grading, which must not replace their earlier points.
         grade("late", Status::Graded, 7.0);
@@ -451,10 +535,11 @@ mod tests {
         grade("s2", Status::Unfinished, 0.0);
         grade("s3", Status::Rejected, 0.0);
         grade("torn", Status::Unfinished, 3.0);
+
         assert_eq!(fs::read_to_string(out.join("class.csv")).unwrap().lines().count(), 33);
         for (name, points) in [("s1", 9.0), ("s2", 2.0), ("s3", 3.0), ("late", 7.0), ("torn", 3.0)]
         {
-            assert_eq!(top(name), points, "{name}");
+            assert_eq!(shown_points(name), points, "{name}");
             let printed = fs::read_to_string(out.join(name).join("output/a.txt")).unwrap();
             assert_eq!(printed, points.to_string(), "{name}");
         }
@@ -466,7 +551,8 @@ mod tests {
             row("s3")
         );
         assert_eq!(read::<Report>(&out.join("s1/runs/1")).unwrap().unwrap().points, 1.0);
-        let open = fs::read_to_string(out.join("needs-a-look.txt")).unwrap();
+
+        let to_review = fs::read_to_string(out.join("needs-a-look.txt")).unwrap();
         let expected = "\
 s3 (grading 2): rejected
     a reason
@@ -475,15 +561,17 @@ s3 (grading 2): rejected
 
 Grading did not finish for these, so grade them again: torn
 ";
-        assert_eq!(open, expected);
+        assert_eq!(to_review, expected);
+
         // A complete grading replaces the unfinished one.
         grade("torn", Status::Graded, 8.0);
         assert!(row("torn").contains("graded,8.00"));
+
         // The command was killed while it copied this one.
         fs::remove_file(out.join("s4/report.json")).unwrap();
         fs::remove_dir_all(out.join("s4/output")).unwrap();
         write_lists(&mut Results::open(&out).unwrap());
-        assert!(top("s4") == 4.0 && out.join("s4/output/a.txt").exists());
+        assert!(shown_points("s4") == 4.0 && out.join("s4/output/a.txt").exists());
         fs::remove_dir_all(out).unwrap();
     }
 
@@ -495,8 +583,10 @@ Grading did not finish for these, so grade them again: torn
         let old = include_str!("../../../tests/command/report-80358a1.json");
         fs::write(out.join("ada/report.json"), old).unwrap();
         fs::write(out.join("ada/output/x.txt"), "printed").unwrap();
+
         let mut results = Results::open(&out).unwrap();
         assert_eq!(results.counted["ada"].report.points, 10.0);
+
         let run = results.begin("ada").unwrap();
         report("ada", Status::Unbuilt, 0.0).write(&run).unwrap();
         results.end("ada").unwrap();

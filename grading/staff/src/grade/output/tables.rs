@@ -11,12 +11,17 @@ use anyhow::{Context as _, Result, bail};
 
 use super::report::write_atomically;
 use super::results::Results;
-use crate::grade::sheet::Sheet;
+use crate::grade::sheet::{Row, Sheet};
 use crate::grade::work::intake::digest;
 
 const WRITTEN: &str = ".written.json";
 /// Marks the file name of an edited table that was saved.
 const EDITED: &str = ".edited-";
+
+// The positions of columns in `class.csv`, which are the same in all releases.
+const NAME_COLUMN: usize = 0;
+const POINTS_COLUMN: usize = 2;
+const MAX_POINTS_COLUMN: usize = 3;
 
 /// The tables of a folder. The folder must be locked while this value exists.
 pub struct Tables {
@@ -43,6 +48,7 @@ impl Tables {
         path.strip_prefix(&self.folder).unwrap_or(path).display().to_string()
     }
 
+    /// Remembers that we have written a table with these bytes.
     fn record(&mut self, path: &Path, bytes: &[u8]) -> Result<()> {
         self.written.insert(self.key(path), hash(bytes));
         write_atomically(&self.folder.join(WRITTEN), &serde_json::to_string(&self.written)?)
@@ -58,10 +64,8 @@ impl Tables {
         if bytes.is_empty() || self.written.contains_key(&self.key(path)) {
             return Ok(());
         }
-        let is_column = |cell: &str| ["name", "status", "max_points"].contains(&cell);
-        let sheet = Sheet::parse(&String::from_utf8_lossy(&bytes), is_column).ok().flatten();
-        let Some(sheet) = sheet.filter(|it| it.header.get(3).is_some_and(|it| it == "max_points"))
-        else {
+
+        let Some(sheet) = parse_class_table(&bytes) else {
             if path == self.folder.join("class.csv") {
                 return Ok(());
             }
@@ -71,13 +75,11 @@ impl Tables {
                 path.display()
             );
         };
-        let agrees = sheet.rows.iter().all(|row| {
-            let counted = results.counted.get(results.name_of(&row.cells[0]));
-            counted.is_some_and(|it| {
-                ["", &format!("{:.2}", it.report.points)].contains(&&*row.cells[2])
-            })
-        });
-        if agrees { self.record(path, &bytes) } else { Ok(()) }
+
+        if sheet.rows.iter().all(|row| has_reported_points(row, results)) {
+            self.record(path, &bytes)?;
+        }
+        Ok(())
     }
 
     /// Replaces a table.
@@ -118,4 +120,22 @@ impl Tables {
         names.sort();
         names
     }
+}
+
+/// Reads a table whose header begins like ours: `name,status,points,max_points`.
+fn parse_class_table(bytes: &[u8]) -> Option<Sheet> {
+    let is_column = |cell: &str| ["name", "status", "max_points"].contains(&cell);
+    let sheet = Sheet::parse(&String::from_utf8_lossy(bytes), is_column).ok().flatten();
+    sheet.filter(|sheet| {
+        sheet.header.get(MAX_POINTS_COLUMN).is_some_and(|cell| cell == "max_points")
+    })
+}
+
+/// Whether a row belongs to a student with results, and has either her points or none.
+fn has_reported_points(row: &Row, results: &Results) -> bool {
+    let Some(counted) = results.counted.get(results.name_of(&row.cells[NAME_COLUMN])) else {
+        return false;
+    };
+    let points = &row.cells[POINTS_COLUMN];
+    points.is_empty() || *points == format!("{:.2}", counted.report.points)
 }

@@ -1,4 +1,10 @@
 //! The grade file: what is graded, under how many seeds, and what it is worth.
+//!
+//! The file consists of *items*, each of which spreads some points over a set of tests. A test runs
+//! under many seeds, and [`Item::share`] turns these runs into a share of the test's points.
+//! [`Points::award`] then applies the deductions for a safety violation.
+//!
+//! The names of the fields are the keys of the file, which docs/teaching/grading.md describes.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,9 +27,10 @@ use crate::grade::work::intake;
 pub struct Points {
     /// The name of the assignment.
     pub title: String,
-    /// The track and the parts of the handout that students were given.
+    /// The track of the handout that students were given.
     #[serde(default)]
     pub track: Track,
+    /// The parts of that handout, such as `2-4c`.
     #[serde(default = "all_labs")]
     pub labs: String,
     /// Parts that came with their solution.
@@ -63,10 +70,12 @@ pub struct Points {
     /// For `--gallery`: planted bugs, each with the part in which it must lose points.
     #[serde(default)]
     pub bugs: BTreeMap<String, String>,
+    /// The `[[item]]` sections. Later items are assumed to build on earlier ones.
     pub item: Vec<Item>,
-    /// The file, and its hash.
+    /// The text of the file, which is saved with each grading.
     #[serde(skip)]
     pub text: String,
+    /// The hash of `text`.
     #[serde(skip)]
     pub digest: String,
 }
@@ -136,41 +145,32 @@ impl Points {
 
     fn parse(text: &str) -> Result<Points> {
         let mut points: Points = toml::from_str(text)?;
-        (points.text, points.digest) = (text.to_owned(), intake::digest([("", text)]));
-        let is_share = |share: f64| (0.0..=1.0).contains(&share);
-        if points.public + points.secret == 0 {
+        points.text = text.to_owned();
+        points.digest = intake::digest([("", text)]);
+        points.validate()?;
+        Ok(points)
+    }
+
+    fn validate(&self) -> Result<()> {
+        if self.public + self.secret == 0 {
             bail!("public and secret: at least one run is needed");
         }
         for (name, share) in [
-            ("unrepeatable", points.unrepeatable),
-            ("broken_safety", points.broken_safety),
-            ("unsafe_most", points.unsafe_most),
+            ("unrepeatable", self.unrepeatable),
+            ("broken_safety", self.broken_safety),
+            ("unsafe_most", self.unsafe_most),
         ] {
             if !is_share(share) {
                 bail!("{name}: must be from 0 to 1");
             }
         }
-        if points.optimise.is_some_and(|level| level > 3) {
+        if self.optimise.is_some_and(|level| level > 3) {
             bail!("optimise: must be from 0 to 3");
         }
-        if points.item.is_empty() {
+        if self.item.is_empty() {
             bail!("there is no [[item]]");
         }
-        for Item { tests, points, rule, steps, .. } in &points.item {
-            if !points.is_finite() || *points < 0.0 {
-                bail!("{tests}: points must not be negative");
-            }
-            if (*rule == Scoring::Steps) == steps.is_empty() {
-                bail!(
-                    "{tests}: rule = \"steps\" and steps = [[share, points], …] must be used \
-                     together"
-                );
-            }
-            if steps.iter().any(|(share, worth)| !is_share(*share) || !is_share(*worth)) {
-                bail!("{tests}: shares in steps must be from 0 to 1");
-            }
-        }
-        Ok(points)
+        self.item.iter().try_for_each(Item::validate)
     }
 
     /// The number of the first item that names the test's lab part or a substring of its path. A
@@ -213,36 +213,41 @@ impl Points {
         !self.price.contains_key(&finding.rule) && !finding.rule.is_mild()
     }
 
-    /// Gives the tests their points. Returns how a broken safety rule has lowered them.
+    /// Gives the tests their points. If a safety violation has lowered them, returns the sentence
+    /// that explains how.
     ///
     /// Later parts build on earlier ones: with two leaders in a term, no log is safe. So a
     /// violation costs points in the item where it occurred and in all later ones.
-    pub fn weigh(&self, tests: &mut [Scored]) -> String {
-        let breach = |test: &Scored| test.runs.iter().find(|run| run.broke_safety).cloned();
-        let required = tests.iter().filter(|test| !self.item[test.item].beyond_course);
-        let broken = required.filter_map(|test| Some((test.item, &test.test, breach(test)?)));
-        let first = broken.min_by_key(|(item, ..)| *item);
-        let first = first.map(|(item, test, run)| (item, test.clone(), run));
+    pub fn award(&self, tests: &mut [Scored]) -> Option<String> {
         for test in &mut *tests {
-            let is_lowered = first.as_ref().is_some_and(|(item, ..)| test.item >= *item);
-            let kept = if is_lowered { self.broken_safety } else { 1.0 };
-            test.points = test.max_points * test.share * kept;
+            test.points = test.max_points * test.share;
         }
-        let Some((item, test, run)) = first else { return String::new() };
-        let sum = |points: fn(&Scored) -> f64| tests.iter().map(points).sum::<f64>();
-        let (all, most) = (sum(|test| test.points), self.unsafe_most * sum(|test| test.max_points));
-        let mut text = format!(
-            "{test} broke a safety rule: {}. So {} and what builds on it keep {:.0} % of their \
-             points",
-            run.shown(),
-            self.item[item].tests,
+
+        let violation = self.first_violation(tests)?;
+        for test in tests.iter_mut().filter(|test| test.item >= violation.item) {
+            test.points *= self.broken_safety;
+        }
+        let mut explanation = format!(
+            "{} broke a safety rule: {}. So {} and what builds on it keep {:.0} % of their points",
+            violation.test,
+            violation.message,
+            self.item[violation.item].tests,
             100.0 * self.broken_safety
         );
-        if all > most {
-            tests.iter_mut().for_each(|test| test.points *= most / all);
-            text += &format!(", and all together {:.0} %", 100.0 * self.unsafe_most);
+
+        if cap_total(tests, self.unsafe_most) {
+            explanation += &format!(", and all together {:.0} %", 100.0 * self.unsafe_most);
         }
-        text
+        Some(explanation)
+    }
+
+    /// The safety violation in the earliest item, among those that the course requires.
+    fn first_violation(&self, tests: &[Scored]) -> Option<Violation> {
+        tests
+            .iter()
+            .filter(|test| !self.item[test.item].beyond_course)
+            .filter_map(Violation::of)
+            .min_by_key(|violation| violation.item)
     }
 
     /// Points that the findings cost. Each rule costs once.
@@ -250,6 +255,38 @@ impl Points {
         let broken = |rule: &Rule| findings.iter().any(|finding| finding.rule == *rule);
         self.price.iter().filter(|(rule, _)| broken(rule)).map(|(_, price)| price).sum()
     }
+}
+
+/// A run that has broken a safety rule.
+struct Violation {
+    /// The index of its item in the grade file.
+    item: usize,
+    test: String,
+    message: String,
+}
+
+impl Violation {
+    fn of(test: &Scored) -> Option<Violation> {
+        let run = test.runs.iter().find(|run| run.broke_safety)?;
+        Some(Violation { item: test.item, test: test.test.clone(), message: run.shown() })
+    }
+}
+
+/// Scales all points down if their sum exceeds `max_share` of the maximum. Returns whether it did.
+fn cap_total(tests: &mut [Scored], max_share: f64) -> bool {
+    let total: f64 = tests.iter().map(|test| test.points).sum();
+    let cap = max_share * tests.iter().map(|test| test.max_points).sum::<f64>();
+    let exceeds_cap = total > cap;
+    if exceeds_cap {
+        for test in tests {
+            test.points *= cap / total;
+        }
+    }
+    exceeds_cap
+}
+
+fn is_share(value: f64) -> bool {
+    (0.0..=1.0).contains(&value)
 }
 
 /// A test with its runs and its points.
@@ -270,18 +307,36 @@ pub struct Scored {
 }
 
 impl Item {
+    fn validate(&self) -> Result<()> {
+        let Item { tests, points, rule, steps, .. } = self;
+        if !points.is_finite() || *points < 0.0 {
+            bail!("{tests}: points must not be negative");
+        }
+        if (*rule == Scoring::Steps) == steps.is_empty() {
+            bail!(
+                "{tests}: rule = \"steps\" and steps = [[share, points], …] must be used together"
+            );
+        }
+        if steps.iter().any(|(share, worth)| !is_share(*share) || !is_share(*worth)) {
+            bail!("{tests}: shares in steps must be from 0 to 1");
+        }
+        Ok(())
+    }
+
     /// The share of its points that a test gets. An inconclusive run counts as failed.
     pub fn share(&self, runs: &[Graded], unrepeatable: f64) -> f64 {
-        let passed = runs.iter().filter(|run| run.is_pass()).count();
         if runs.is_empty() {
             return 0.0;
         }
+
+        let passed = runs.iter().filter(|run| run.is_pass()).count();
         let rate = passed as f64 / runs.len() as f64;
         let share = match self.rule {
-            Scoring::All => f64::from(u8::from(passed == runs.len())),
+            Scoring::All if passed == runs.len() => 1.0,
+            Scoring::All => 0.0,
             Scoring::Rate => rate,
             Scoring::Steps => {
-                let reached = self.steps.iter().filter(|(least, _)| rate >= *least);
+                let reached = self.steps.iter().filter(|(min_rate, _)| rate >= *min_rate);
                 reached.map(|(_, worth)| *worth).fold(0.0, f64::max)
             }
         };
@@ -351,34 +406,53 @@ mod tests {
         assert_eq!(item("").share(&all, 0.0), 0.0);
     }
 
+    /// A grade file with these settings, and 10 points for each of 3A, 3B and 3C.
+    fn three_items(settings: &str) -> Points {
+        let items =
+            ["3a", "3b", "3c"].map(|part| format!("[[item]]\ntests = '{part}'\npoints = 10\n"));
+        Points::parse(&format!("title = 'x'\n{settings}\n{}", items.concat())).unwrap()
+    }
+
+    /// A test that earns 9 of 10 points before any deduction.
+    fn scored(item: usize, verdicts: &[&str]) -> Scored {
+        Scored { max_points: 10.0, item, share: 0.9, runs: runs(verdicts), ..Scored::default() }
+    }
+
     /// A violation may show in only one run of a hundred, yet it is worse than a hundred slow runs.
     #[test]
     fn a_broken_safety_rule_lowers_its_part_and_those_after_it() {
-        let item = |name: &str| format!("[[item]]\ntests = \"{name}\"\npoints = 10\n");
-        let text = format!("title = \"x\"\n{}{}{}", item("3a"), item("3b"), item("3c"));
-        let points = Points::parse(&text).unwrap();
-        let test = |item: usize, verdicts: &[&str]| Scored {
-            max_points: 10.0,
-            item,
-            share: 0.9,
-            runs: runs(verdicts),
-            ..Scored::default()
-        };
-        let weigh = |middle: &[&str]| {
-            let mut tests = [test(2, &["pass"]), test(1, middle), test(0, &["fail"])];
-            let text = points.weigh(&mut tests);
-            (tests.map(|test| test.points), text.contains("3b and what builds on it keep 40 %"))
-        };
-        assert_eq!(weigh(&["pass", "fail"]), ([9.0, 9.0, 9.0], false));
-        assert_eq!(weigh(&["pass", "unsafe"]), ([3.6, 3.6, 9.0], true));
-        let mut points = Points { unsafe_most: 0.27, ..points };
-        let mut tests = [test(1, &["unsafe"]), test(0, &["pass"])];
-        assert!(points.weigh(&mut tests).ends_with("40 % of their points, and all together 27 %"));
+        let points = three_items("");
+        let mut tests = [scored(2, &["pass"]), scored(1, &["pass", "fail"]), scored(0, &["fail"])];
+        assert_eq!(points.award(&mut tests), None);
+        assert_eq!(tests.each_ref().map(|test| test.points), [9.0, 9.0, 9.0]);
+
+        tests[1] = scored(1, &["pass", "unsafe"]);
+        assert!(points.award(&mut tests).unwrap().contains("3b and what builds on it keep 40 %"));
+        assert_eq!(tests.map(|test| test.points), [3.6, 3.6, 9.0]);
+    }
+
+    #[test]
+    fn a_broken_safety_rule_caps_the_total_unless_its_item_is_beyond_the_course() {
+        let mut points = three_items("unsafe_most = 0.27");
+        let mut tests = [scored(1, &["unsafe"]), scored(0, &["pass"])];
+        let explanation = points.award(&mut tests).unwrap();
+        assert!(explanation.ends_with("40 % of their points, and all together 27 %"));
         assert!((tests[0].points + tests[1].points - 5.4).abs() < 1e-9);
 
         points.item[1].beyond_course = true;
-        assert_eq!(points.weigh(&mut tests), "");
+        assert_eq!(points.award(&mut tests), None);
         assert_eq!(tests.map(|test| test.points), [9.0, 9.0]);
+    }
+
+    #[test]
+    fn a_rule_with_a_price_costs_it_once_instead_of_rejecting() {
+        let points = three_items("price = { clocks = 2 }");
+        let finding = |rule| Finding { file: "raft.rs".into(), line: 1, rule, name: "x".into() };
+
+        assert_eq!(points.costs(&[finding(Rule::Clocks), finding(Rule::Clocks)]), 2.0);
+        assert!(!points.rejects(&finding(Rule::Clocks)));
+        assert_eq!(points.costs(&[finding(Rule::Processes)]), 0.0);
+        assert!(points.rejects(&finding(Rule::Processes)));
     }
 
     #[test]

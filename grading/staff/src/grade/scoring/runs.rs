@@ -1,7 +1,11 @@
 //! Runs the tests of one submission on several workers, and turns the runs into points.
+//!
+//! The runs of each test are cut into batches, which the workers take from one queue. Batches
+//! finish in any order, and a test is scored as soon as all its runs are in.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs;
+use std::io::Write as _;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
@@ -11,6 +15,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use lab::binaries::Test;
 use labrt::Mutex;
+use labrt::channel::{self, Receiver};
 
 use super::points::Scored;
 use super::sandbox::Limits;
@@ -25,19 +30,43 @@ const RUNS_PER_BATCH: usize = 25;
 /// At most this many bytes of a test's output are saved.
 const MAX_OUTPUT_BYTES: usize = 256 << 10;
 
+/// A replay also records and draws a timeline, so it gets this many times the CPU time of a run.
+const REPLAY_CPU_FACTOR: u64 = 5;
+
+/// Consecutive runs of one test.
+struct Batch {
+    /// The index of the test among the graded ones.
+    test_index: usize,
+    /// The index of the first of `specs` among all runs of the test.
+    first_run: usize,
+    specs: Vec<RunSpec>,
+}
+
+/// What a worker sends back for a batch.
+struct BatchResult {
+    batch: Batch,
+    runs: Vec<Graded>,
+    printed: Vec<u8>,
+}
+
 impl Grader {
     /// The runs of a test: public seeds, then secret ones.
-    fn runs(&self, test: &Test) -> Vec<RunSpec> {
-        let public = (1..=self.points.public).map(|seed| (seed, true));
-        let secret = self.key.iter().flat_map(|key| {
-            (1..=self.points.secret)
-                .map(|number| (key.seed(&test.package, test.name(), number), false))
-        });
-        let wanted = |(at, (seed, public)): (usize, (u64, bool))| {
-            let twice = (at as u64) < self.points.twice;
-            RunSpec { seed, public, twice }
-        };
-        public.chain(secret).enumerate().map(wanted).collect()
+    fn plan_runs(&self, test: &Test) -> Vec<RunSpec> {
+        let mut specs = Vec::new();
+        for seed in 1..=self.points.public {
+            specs.push(RunSpec { seed, public: true, twice: false });
+        }
+        if let Some(key) = &self.key {
+            for number in 1..=self.points.secret {
+                let seed = key.seed(&test.package, test.name(), number);
+                specs.push(RunSpec { seed, public: false, twice: false });
+            }
+        }
+
+        for (index, spec) in (0..).zip(&mut specs) {
+            spec.twice = index < self.points.twice;
+        }
+        specs
     }
 
     /// Runs the tests that give points. The report is written after each of them.
@@ -48,28 +77,33 @@ impl Grader {
         graded.retain(|test| item_of(test).is_some());
         graded.sort_by_key(item_of);
         report.status = Status::Unfinished;
-        let all: Vec<Vec<RunSpec>> = graded.iter().map(|test| self.runs(test)).collect();
+        let planned: Vec<Vec<RunSpec>> = graded.iter().map(|test| self.plan_runs(test)).collect();
+
         // For each test, holds the results that have arrived so far, keyed by the number of the
         // run.
-        let mut open: Vec<BTreeMap<usize, Graded>> = vec![BTreeMap::new(); graded.len()];
-        let results = self.start(&graded, &all);
+        let mut received: Vec<BTreeMap<usize, Graded>> = vec![BTreeMap::new(); graded.len()];
+        let results = self.start_workers(&graded, &planned);
         for result in results.iter() {
-            let Done { test: number, first, runs, printed } = result?;
-            let (test, done) = (&graded[number], &mut open[number]);
+            let BatchResult { batch, runs, printed } = result?;
+            let test = &graded[batch.test_index];
             write_printed(folder, test, &printed)?;
-            done.extend((first..).zip(runs));
-            if done.len() < all[number].len() {
+
+            let done = &mut received[batch.test_index];
+            done.extend((batch.first_run..).zip(runs));
+            if done.len() < planned[batch.test_index].len() {
                 continue;
             }
+
             let runs = std::mem::take(done).into_values().collect();
             report.tests.push(self.score(test, runs, &graded));
             report
                 .tests
                 .sort_by_key(|scored| graded.iter().position(|test| test.name() == scored.test));
-            report.safety = self.points.weigh(&mut report.tests);
+            report.safety = self.points.award(&mut report.tests).unwrap_or_default();
             report.add_up();
             report.write(folder)?;
         }
+
         report.status = Status::Graded;
         report.write(folder)?;
         Ok(stage)
@@ -77,23 +111,24 @@ impl Grader {
 
     /// Each item must have a test, or nobody could get its points.
     pub fn check_items(&self, tests: &[Test]) -> Result<()> {
-        for (at, item) in self.points.item.iter().enumerate() {
-            if !tests.iter().any(|test| self.points.item_of(test) == Some(at)) {
+        for (index, item) in self.points.item.iter().enumerate() {
+            if !tests.iter().any(|test| self.points.item_of(test) == Some(index)) {
                 bail!("the grade file's item {:?} selects no test", item.tests);
             }
         }
         Ok(())
     }
 
-    fn score(&self, test: &Test, runs: Vec<Graded>, all: &[Test]) -> Scored {
+    /// Scores a test, which shares the points of its item with the item's other `graded` tests.
+    fn score(&self, test: &Test, runs: Vec<Graded>, graded: &[Test]) -> Scored {
         let number = self.points.item_of(test).expect("tests without points are not run");
         let item = &self.points.item[number];
-        let siblings = all.iter().filter(|other| self.points.item_of(other) == Some(number));
+        let siblings = graded.iter().filter(|other| self.points.item_of(other) == Some(number));
         Scored {
             package: test.package.clone(),
             part: test.part.clone(),
             test: test.name().to_owned(),
-            points: 0.0, // see `weigh`
+            points: 0.0, // `Points::award` fills this in.
             max_points: item.points / siblings.count() as f64,
             item: number,
             share: item.share(&runs, self.points.unrepeatable),
@@ -102,30 +137,32 @@ impl Grader {
         }
     }
 
-    /// Starts the workers. Each takes a few runs of a test at a time.
-    fn start(
+    /// Starts the workers on the `planned` runs of each test. The channel closes when all are done.
+    fn start_workers(
         &self,
         tests: &[Test],
-        all: &[Vec<RunSpec>],
-    ) -> labrt::channel::Receiver<Result<Done>> {
-        let (to, results) = labrt::channel::unbounded();
-        let chunks = all.iter().enumerate().flat_map(|(test, runs)| {
-            let chunks = runs.chunks(RUNS_PER_BATCH).enumerate();
-            chunks.map(move |(at, runs)| (test, at * RUNS_PER_BATCH, runs.to_vec()))
-        });
-        let left: Arc<Mutex<VecDeque<_>>> = Arc::new(Mutex::new(chunks.collect()));
+        planned: &[Vec<RunSpec>],
+    ) -> Receiver<Result<BatchResult>> {
+        let (sender, results) = channel::unbounded();
+        let queue = Arc::new(Mutex::new(batches(planned)));
         let killed: Arc<Vec<AtomicU32>> =
             Arc::new(tests.iter().map(|_| AtomicU32::new(0)).collect());
+
         for _ in 0..self.jobs {
-            let (left, to, tests) = (Arc::clone(&left), to.clone(), tests.to_vec());
+            let queue = Arc::clone(&queue);
+            let sender = sender.clone();
+            let tests = tests.to_vec();
             let killed = Arc::clone(&killed);
-            let (sandbox, limits) = (self.sandbox.clone(), self.points.limits.clone());
+            let sandbox = self.sandbox.clone();
+            let limits = self.points.limits.clone();
             labrt::spawn_named("grader", move || {
                 loop {
-                    let Some((test, first, runs)) = left.lock().pop_front() else { break };
-                    let done = session::run(&tests[test], &runs, &sandbox, &limits, &killed[test]);
-                    let done = done.map(|(runs, printed)| Done { test, first, runs, printed });
-                    if to.send(done).is_err() {
+                    let Some(batch) = queue.lock().pop_front() else { break };
+                    let test = &tests[batch.test_index];
+                    let killed = &killed[batch.test_index];
+                    let result = session::run(test, &batch.specs, &sandbox, &limits, killed)
+                        .map(|(runs, printed)| BatchResult { batch, runs, printed });
+                    if sender.send(result).is_err() {
                         break;
                     }
                 }
@@ -142,8 +179,12 @@ impl Grader {
             let run = failed().find(|run| run.wanted.public).or_else(|| failed().next());
             let test = stage.tests.iter().find(|test| test.name() == scored.test);
             let Some((run, test)) = run.zip(test) else { continue };
+
             let seed = run.wanted.seed.to_string();
             self.replay(test, &seed, &stage.written)?;
+
+            // The submission could have put a link in place of the page, so check that it is a
+            // file.
             let page = stage.written.join(format!("{}-{seed}", test.name())).join(view::PAGE_FILE);
             if fs::symlink_metadata(&page).is_ok_and(|data| data.is_file())
                 && let Ok(mut text) = fs::read_to_string(&page)
@@ -162,7 +203,10 @@ impl Grader {
 
     /// Repeats a run, which writes its page below `written`.
     fn replay(&self, test: &Test, seed: &str, written: &Path) -> Result<()> {
-        let limits = Limits { cpu_s: 5 * self.points.limits.cpu_s, ..self.points.limits.clone() };
+        let limits = Limits {
+            cpu_s: REPLAY_CPU_FACTOR * self.points.limits.cpu_s,
+            ..self.points.limits.clone()
+        };
         let mut command = self.sandbox.test(test, Some(written), &limits);
         command.env("LAB_SEED", seed).env("LAB_REPLAY", "1").env("LAB_SHRINK", "0");
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -172,22 +216,24 @@ impl Grader {
     }
 }
 
-struct Done {
-    /// Its number among the graded tests.
-    test: usize,
-    first: usize,
-    runs: Vec<Graded>,
-    printed: Vec<u8>,
+fn batches(planned: &[Vec<RunSpec>]) -> VecDeque<Batch> {
+    let mut batches = VecDeque::new();
+    for (test_index, specs) in planned.iter().enumerate() {
+        for (number, specs) in specs.chunks(RUNS_PER_BATCH).enumerate() {
+            let first_run = number * RUNS_PER_BATCH;
+            batches.push_back(Batch { test_index, first_run, specs: specs.to_vec() });
+        }
+    }
+    batches
 }
 
 /// Adds to the output of a test, up to its limit.
 fn write_printed(folder: &Path, test: &Test, printed: &[u8]) -> Result<()> {
-    use std::io::Write as _;
-
     let folder = folder.join("output");
     fs::create_dir_all(&folder)?;
     let path = folder.join(format!("{}.txt", test.name()));
     let mut file = fs::OpenOptions::new().create(true).append(true).open(&path)?;
+
     let space_left = MAX_OUTPUT_BYTES.saturating_sub(usize::try_from(file.metadata()?.len())?);
     file.write_all(&printed[..printed.len().min(space_left)])
         .with_context(|| path.display().to_string())

@@ -1,7 +1,11 @@
-//! Processes that run the code of a submission. docs/teaching/grading.md lists the tools and what
-//! they protect from. What is missing is listed by [`Sandbox::weaknesses`], and `lab grade` prints
-//! it.
+//! Starts the processes that run the code of a submission.
+//!
+//! A command has three layers, as in `bwrap … -- prlimit … -- test`. The first cuts off the network
+//! and makes all files read-only, and the second limits resources. A layer that does not work on
+//! this machine is left out, and [`Sandbox::weaknesses`] then says what is unprotected.
+//! docs/teaching/grading.md lists the tools and what they protect from.
 
+use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -12,6 +16,11 @@ use anyhow::{Result, bail};
 use clap::ValueEnum;
 use lab::binaries::Test;
 use serde::Deserialize;
+
+/// The exit code by which a probe shows that it has run. A failing wrapper is unlikely to use it.
+pub const PROBE_EXIT_CODE: i32 = 7;
+/// The maximum size of a file, for a process that may write at all.
+const MAX_WRITTEN_BYTES: u64 = 256 << 20;
 
 /// How test processes are isolated from the rest of the machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
@@ -50,6 +59,9 @@ impl Default for Limits {
 fn new_user() -> u32 {
     static LAST: AtomicU32 = AtomicU32::new(0);
     let number = LAST.fetch_add(1, Ordering::Relaxed);
+
+    // The id lies far above those of real users. It has 16 bits of our process id, which keep
+    // concurrent graders apart, and 12 bits of the counter.
     let number = 0x6000_0000 | (std::process::id() & 0xffff) << 12 | number & 0xfff;
     let maps = ["/proc/self/uid_map", "/proc/self/gid_map"];
     let maps = maps.map(|path| std::fs::read_to_string(path).unwrap_or_default());
@@ -59,30 +71,38 @@ fn new_user() -> u32 {
 /// Maps `number` to a user id that exists in this container; outside a container, that is `number`
 /// itself. Each line of `maps` has the first id inside, the first id outside, and a count.
 fn existing_user(number: u32, maps: &[&str]) -> u32 {
-    let largest = |map: &&str| {
-        let ranges = map.lines().filter_map(|line| {
-            let mut numbers = line.split_whitespace().map(|word| word.parse::<u64>().ok());
-            Some((numbers.next()??, numbers.nth(1)??))
-        });
-        ranges.max_by_key(|(_, count)| *count)
-    };
-    let (mut first, mut end) = (0, u64::from(u32::MAX));
-    for (start, count) in maps.iter().filter_map(largest) {
-        (first, end) = (first.max(start), end.min(start + count));
+    let mut first = 0;
+    let mut end = u64::from(u32::MAX);
+    for range in maps.iter().filter_map(|map| largest_id_range(map)) {
+        first = first.max(range.start);
+        end = end.min(range.end);
     }
     if end > u64::from(number) || end <= first {
         return number;
     }
+
     // Use the upper half of the range, because the lower half contains the system's users.
     let half = (end - first).div_ceil(2);
     u32::try_from(end - 1 - u64::from(number) % half).unwrap_or(number)
+}
+
+/// The ids inside the container on the line of a map that has the most: `1..65537` for the line
+/// `1 100000 65536`.
+fn largest_id_range(map: &str) -> Option<Range<u64>> {
+    let ranges = map.lines().filter_map(|line| {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let [inside, _outside, count, ..] = words[..] else { return None };
+        let start: u64 = inside.parse().ok()?;
+        Some(start..start + count.parse::<u64>().ok()?)
+    });
+    ranges.max_by_key(|range| range.end - range.start)
 }
 
 /// Runs `"$@"` with every mount read-only, except for the directory `$1`.
 ///
 /// The shell does not `exec` the test, because the first process of a PID namespace ignores signals
 /// such as an abort. It prints nothing of its own.
-const INSIDE: &str = r#"
+const READ_ONLY_SCRIPT: &str = r#"
 writable=$1 user=$2; shift 2
 exec 3>&2 2>/dev/null
 [ -z "$writable" ] || mount --bind "$writable" "$writable" || exit 126
@@ -103,7 +123,8 @@ exit $?
 #[derive(Clone, Debug)]
 pub struct Sandbox {
     kind: Kind,
-    is_root: bool,
+    /// Whether each process runs as a user of its own, which only root can arrange.
+    switches_user: bool,
     has_prlimit: bool,
     /// Variables that its processes get.
     pub variables: Vec<(&'static str, String)>,
@@ -112,12 +133,10 @@ pub struct Sandbox {
 impl Sandbox {
     /// The strongest one that works here, or the `wanted` one.
     pub fn find(wanted: Option<Kind>) -> Result<Sandbox> {
-        let answers = |program: &str| {
-            let run = Command::new(program).arg("--version").stdin(Stdio::null()).output();
-            run.is_ok_and(|output| output.status.success())
-        };
         let root = is_root();
-        let has_prlimit = answers("prlimit");
+        let version = Command::new("prlimit").arg("--version").stdin(Stdio::null()).output();
+        let has_prlimit = version.is_ok_and(|output| output.status.success());
+
         // Under bwrap, root would stay root, to whom the process limit does not apply.
         let order: &[Kind] = match (wanted, root) {
             (Some(kind), _) => &[kind],
@@ -125,14 +144,16 @@ impl Sandbox {
             (None, false) => &[Kind::Bwrap, Kind::Unshare, Kind::None],
         };
         // In some containers, root may not become another user.
-        let users = if root && new_user() > 0 { &[true, false][..] } else { &[false] };
-        for (kind, is_root) in order.iter().flat_map(|kind| users.iter().map(|user| (*kind, *user)))
-        {
-            let sandbox = Sandbox { kind, is_root, has_prlimit, variables: Vec::new() };
-            if sandbox.works() {
-                return Ok(sandbox);
+        let user_choices = if root && new_user() > 0 { &[true, false][..] } else { &[false] };
+        for &kind in order {
+            for &switches_user in user_choices {
+                let sandbox = Sandbox { kind, switches_user, has_prlimit, variables: Vec::new() };
+                if sandbox.works() {
+                    return Ok(sandbox);
+                }
             }
         }
+
         let memory = Limits::default().memory_mb;
         let ulimit = format!("check that `ulimit -v` allows {memory} MB");
         match wanted.and_then(|kind| kind.to_possible_value()) {
@@ -146,16 +167,22 @@ impl Sandbox {
 
     /// For a command that runs nothing, on a machine where no sandbox works.
     pub fn unused() -> Sandbox {
-        Sandbox { kind: Kind::None, is_root: false, has_prlimit: false, variables: Vec::new() }
+        Sandbox {
+            kind: Kind::None,
+            switches_user: false,
+            has_prlimit: false,
+            variables: Vec::new(),
+        }
     }
 
     /// Whether a process starts, can start another one, reports its end, and cannot write.
     fn works(&self) -> bool {
-        let script = match self.kind {
-            Kind::None => "(exit 7); exit $?",
-            _ => "[ ! -w /tmp ] || exit; (exit 7); exit $?",
-        };
-        self.exit_code(Path::new("/bin/sh"), &["-c", script], Path::new("/")) == Some(7)
+        let mut script = format!("(exit {PROBE_EXIT_CODE}); exit $?");
+        if self.kind != Kind::None {
+            script.insert_str(0, "[ ! -w /tmp ] || exit; ");
+        }
+        let code = self.exit_code(Path::new("/bin/sh"), &["-c", &script], Path::new("/"));
+        code == Some(PROBE_EXIT_CODE)
     }
 
     /// Runs `program` in `folder` under the default limits. `None` if it does not exit by itself.
@@ -173,7 +200,7 @@ impl Sandbox {
                 "neither bwrap nor unshare works here: submissions can reach the network, write \
                  where this user may, and leave processes behind",
             );
-            if !self.is_root {
+            if !self.switches_user {
                 weaknesses.push("submissions can start as many processes as this user may");
             }
         }
@@ -198,9 +225,31 @@ impl Sandbox {
         writable: Option<&Path>,
         limits: &Limits,
     ) -> Command {
+        let mut words = self.isolation_prefix(folder, writable);
+        if self.has_prlimit {
+            let max_file_bytes = if writable.is_some() { MAX_WRITTEN_BYTES } else { 0 };
+            words.extend(self.prlimit_prefix(limits, max_file_bytes));
+        }
+        words.push(program.display().to_string());
+
+        let mut command = Command::new(&words[0]);
+        command.args(&words[1..]).args(arguments).current_dir(folder).env_clear();
+        command.env("PATH", "/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin");
+        command.envs(self.variables.iter().map(|(name, value)| (*name, value)));
+        command.process_group(0);
+        if self.kind == Kind::None && self.switches_user {
+            let user = new_user();
+            command.uid(user).gid(user);
+        }
+        command
+    }
+
+    /// The words that run the rest of a command line in namespaces of its own.
+    fn isolation_prefix(&self, folder: &Path, writable: Option<&Path>) -> Vec<String> {
         let mut words: Vec<String> = Vec::new();
         let mut add = |more: &[&str]| words.extend(more.iter().map(|word| (*word).to_owned()));
         let writable_text = writable.map(|path| path.display().to_string()).unwrap_or_default();
+
         match self.kind {
             Kind::Bwrap => {
                 add(&["bwrap", "--die-with-parent", "--unshare-all", "--new-session"]);
@@ -213,40 +262,37 @@ impl Sandbox {
             Kind::Unshare => {
                 add(&["unshare", "--mount", "--net", "--ipc", "--uts", "--pid", "--fork"]);
                 add(&["--kill-child", "--mount-proc"]);
-                let user = if self.is_root {
+                let user = if self.switches_user {
                     let user = new_user();
                     format!("--reuid={user} --regid={user} --clear-groups")
                 } else {
                     add(&["--user", "--map-root-user"]);
                     String::new()
                 };
-                add(&["--", "/bin/sh", "-c", INSIDE, "sh", &writable_text, &user]);
+                add(&["--", "/bin/sh", "-c", READ_ONLY_SCRIPT, "sh", &writable_text, &user]);
             }
             Kind::None => {}
         }
-        if self.has_prlimit {
-            let (mb, file_mb) = (limits.memory_mb << 20, if writable.is_some() { 256 } else { 0 });
-            add(&["prlimit", "--core=0", "--nofile=256", &format!("--as={mb}")]);
-            add(&[&format!("--cpu={}", limits.cpu_s), &format!("--fsize={}", file_mb << 20)]);
-            // Without its own namespace or user, the process limit would count all of the user's
-            // processes.
-            if self.kind != Kind::None || self.is_root {
-                add(&[&format!("--nproc={}", limits.processes)]);
-            }
-            add(&["--"]);
+        words
+    }
+
+    /// The words that run the rest of a command line under resource limits.
+    fn prlimit_prefix(&self, limits: &Limits, max_file_bytes: u64) -> Vec<String> {
+        let mut words = vec![
+            "prlimit".to_owned(),
+            "--core=0".to_owned(),
+            "--nofile=256".to_owned(),
+            format!("--as={}", limits.memory_mb << 20),
+            format!("--cpu={}", limits.cpu_s),
+            format!("--fsize={max_file_bytes}"),
+        ];
+        // Without its own namespace or user, the process limit would count all of the user's
+        // processes.
+        if self.kind != Kind::None || self.switches_user {
+            words.push(format!("--nproc={}", limits.processes));
         }
-        add(&[&program.display().to_string()]);
-        add(arguments);
-        let mut command = Command::new(&words[0]);
-        command.args(&words[1..]).current_dir(folder).env_clear();
-        command.env("PATH", "/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin");
-        command.envs(self.variables.iter().map(|(name, value)| (*name, value)));
-        command.process_group(0);
-        if self.kind == Kind::None && self.is_root {
-            let user = new_user();
-            command.uid(user).gid(user);
-        }
-        command
+        words.push("--".to_owned());
+        words
     }
 }
 
@@ -264,11 +310,14 @@ mod tests {
         let host = "         0          0 4294967295\n";
         assert_eq!(existing_user(0x6000_0001, &[host, host]), 0x6000_0001);
         assert_eq!(existing_user(0x6000_0001, &["", ""]), 0x6000_0001);
+
         let podman = "0 1000 1\n1 100000 65536\n";
-        let users = (0..4096).map(|it| existing_user(0x6000_0000 | it, &[podman, podman]));
+        let users =
+            (0..4096).map(|counter| existing_user(0x6000_0000 | counter, &[podman, podman]));
         let users: std::collections::BTreeSet<u32> = users.collect();
         assert_eq!(users.len(), 4096);
         assert!(users.iter().all(|user| (32_768..65_537).contains(user)), "{users:?}");
+
         // Rootless without a list of users: there is only root, who cannot be another one.
         assert_eq!(existing_user(5, &["0 1000 1", "0 1000 1"]), 0);
     }

@@ -19,40 +19,52 @@ pub struct Scope {
     pub own: Vec<String>,
     /// The files that the grader copies from a submission: `own`, and those of the labs that this
     /// assignment builds on.
-    pub taken: Vec<String>,
+    pub graded: Vec<String>,
 }
 
 impl Scope {
     /// The scope of `items`, in a handout with these parts and editable files.
     pub fn new(labs: &[&'static Part], items: &[Item], editable: &[String]) -> Scope {
-        let may_have_tests_of = |part: &Part, Item { tests, .. }: &Item| {
-            let named = PARTS.iter().find(|it| it.name == tests).or(parts::of_test(tests));
-            named.is_none_or(|named| named == part || !labs.contains(&named))
-        };
         let mut parts = labs.to_vec();
-        parts.retain(|part| items.iter().any(|item| may_have_tests_of(part, item)));
-        let mut own: Vec<&str> = parts.iter().flat_map(|part| part.packages).copied().collect();
-        if own.contains(&"kvsrv") {
-            own.push("kvapi");
+        parts.retain(|part| items.iter().any(|item| may_select(item, part, labs)));
+
+        let mut folders: Vec<&str> = parts.iter().flat_map(|part| part.packages).copied().collect();
+        if folders.contains(&"kvsrv") {
+            folders.push("kvapi");
         }
-        // Labs that build on Raft also take every folder below them in `STACK`. Raft itself takes
-        // none, because it does not depend on lab 2.
-        let top = STACK.iter().rposition(|folder| *folder != "raft" && own.contains(folder));
-        let is_on_raft = top.is_some_and(|top| STACK[..top].contains(&"raft"));
-        let below = if is_on_raft { &STACK[..top.unwrap_or(0)] } else { &[] };
-        let files_in = |folders: &[&str]| -> Vec<String> {
-            let is_in = |path: &&String| folders.iter().any(|it| handout::lies_in(path, it));
-            editable.iter().filter(is_in).cloned().collect()
-        };
-        let (own, taken) = (files_in(&own), files_in(&[&own[..], below].concat()));
+        let own = files_in(&folders, editable);
         if own.is_empty() {
             // The graded parts were handed out solved, so their tests grade the labs that they
             // build on.
-            Scope { parts, own: editable.to_vec(), taken: editable.to_vec() }
-        } else {
-            Scope { parts, own, taken }
+            return Scope { parts, own: editable.to_vec(), graded: editable.to_vec() };
         }
+
+        folders.extend(folders_below(&folders));
+        Scope { parts, own, graded: files_in(&folders, editable) }
     }
+}
+
+/// Whether an item may select tests of `part`. `3c` and `figure8_3c` name their part, whereas
+/// `snapshot` may match tests of any of the `labs`.
+fn may_select(item: &Item, part: &Part, labs: &[&'static Part]) -> bool {
+    let named = PARTS.iter().find(|part| part.name == item.tests).or(parts::of_test(&item.tests));
+    named.is_none_or(|named| named == part || !labs.contains(&named))
+}
+
+/// The folders that `own` builds on. Labs above Raft need every folder below them in [`STACK`].
+/// Raft itself needs none, because it does not depend on lab 2.
+fn folders_below(own: &[&str]) -> &'static [&'static str] {
+    let top = STACK.iter().rposition(|folder| own.contains(folder)).unwrap_or(0);
+    let below = &STACK[..top];
+    if below.contains(&"raft") { below } else { &[] }
+}
+
+fn files_in(folders: &[&str], editable: &[String]) -> Vec<String> {
+    editable
+        .iter()
+        .filter(|path| folders.iter().any(|folder| handout::lies_in(path, folder)))
+        .cloned()
+        .collect()
 }
 
 #[cfg(test)]
@@ -66,7 +78,7 @@ mod tests {
             let item: Item = toml::from_str(&format!("tests = {tests:?}\npoints = 1")).unwrap();
             let labs = parts::parse("labs", labs).unwrap();
             let scope = Scope::new(&labs, &[item], &editable.map(str::to_owned));
-            [scope.own.concat(), scope.taken.concat()]
+            [scope.own.concat(), scope.graded.concat()]
         };
         assert_eq!(scope("1-5c", "1"), ["mapreduce/", "mapreduce/"]);
         assert_eq!(scope("2-5c", "2"), ["kvapi/kvsrv/", "kvapi/kvsrv/"]);

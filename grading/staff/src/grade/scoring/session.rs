@@ -42,6 +42,8 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_LINE_BYTES: usize = 1 << 20;
 /// How many bytes are kept from the beginning of the output, and how many from its end.
 const KEPT_BYTES: usize = 64 << 10;
+/// The cause of a failure in which the process has not followed the protocol.
+const FORGED: &str = "forged record";
 
 /// The parameters of a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -49,6 +51,7 @@ pub struct RunSpec {
     pub seed: u64,
     /// Whether students know the seed.
     pub public: bool,
+    /// Whether the run is repeated, to detect nondeterminism.
     pub twice: bool,
 }
 
@@ -135,45 +138,14 @@ pub fn run(
     while results.len() < runs.len() {
         if killed.load(Ordering::SeqCst) >= MAX_KILLED_RUNS {
             let what = format!("{MAX_KILLED_RUNS} other runs of this test had to be killed");
-            let skip = |wanted: &RunSpec| {
-                let cause = "not run".to_owned();
-                Graded::failed(*wanted, Failure { cause, what: what.clone() })
-            };
-            results.extend(runs[results.len()..].iter().map(skip));
+            for spec in &runs[results.len()..] {
+                results.push(Graded::failed(*spec, Failure::new("not run", &what)));
+            }
             break;
         }
-        let mut process = Process::start(test, sandbox, limits)?;
-        let mut used = 0.0;
-        let mut failure = None;
-        while let Some(wanted) = runs.get(results.len()) {
-            match process.execute(test, *wanted) {
-                Ok(graded) => {
-                    used += graded.cpu_s;
-                    // A run that was stopped may have left something behind.
-                    let is_last = !graded.is_pass() || used > PROCESS_CPU_S as f64;
-                    results.push(graded);
-                    if is_last {
-                        break;
-                    }
-                }
-                Err(problem) => {
-                    failure = Some((*wanted, problem));
-                    break;
-                }
-            }
-        }
-        let (wanted, problem) = failure.unzip();
-        let (end, output) = process.finish(problem);
-        match (wanted, end) {
-            (Some(wanted), Err(end)) => results.push(Graded::failed(wanted, end)),
-            // If a process does not exit cleanly, its last run fails.
-            (None, Err(end)) => {
-                if let Some(last) = results.last_mut().filter(|last| last.is_pass()) {
-                    *last = Graded::failed(last.wanted, end);
-                }
-            }
-            (_, Ok(())) => {}
-        }
+
+        let process = Process::start(test, sandbox, limits)?;
+        let output = run_in_process(process, test, &runs[results.len()..], &mut results);
         if results.last().is_some_and(Graded::was_killed) {
             killed.fetch_add(1, Ordering::SeqCst);
         }
@@ -184,48 +156,114 @@ pub fn run(
     Ok((results, printed))
 }
 
-/// Why a run has no valid record. The cause is empty if the process has exited, in which case its
-/// exit status explains the failure.
+/// Executes runs until one fails or the process has used its CPU time, and then ends the process.
+/// Adds at least one result to `results`, and returns the output.
+fn run_in_process(
+    mut process: Process,
+    test: &Test,
+    specs: &[RunSpec],
+    results: &mut Vec<Graded>,
+) -> Vec<u8> {
+    let mut cpu_s = 0.0;
+    for &spec in specs {
+        let graded = match process.execute(test, spec) {
+            Ok(graded) => graded,
+            Err(interruption) => {
+                let Exit { failure, printed } = process.finish(Err(interruption));
+                results.extend(failure.map(|failure| Graded::failed(spec, failure)));
+                return printed;
+            }
+        };
+
+        cpu_s += graded.cpu_s;
+        // A run that was stopped may have left something behind.
+        let is_last = !graded.is_pass() || cpu_s > PROCESS_CPU_S as f64;
+        results.push(graded);
+        if is_last {
+            break;
+        }
+    }
+
+    // If a process does not exit cleanly, its last run fails.
+    let shutdown = process.shut_down();
+    let Exit { failure, printed } = process.finish(shutdown);
+    if let Some(failure) = failure
+        && let Some(last) = results.last_mut()
+        && last.is_pass()
+    {
+        *last = Graded::failed(last.wanted, failure);
+    }
+    printed
+}
+
+/// Why a run has no valid record. The fields are those of [`Graded`].
 struct Failure {
     cause: String,
     what: String,
 }
 
-fn failure<T>(cause: &str, what: impl Into<String>) -> Result<T, Failure> {
-    Err(Failure { cause: cause.to_owned(), what: what.into() })
+impl Failure {
+    fn new(cause: &str, what: impl Into<String>) -> Failure {
+        Failure { cause: cause.to_owned(), what: what.into() }
+    }
 }
 
+/// Why the exchange with a process has ended early.
+enum Interruption {
+    /// The socket is closed, so the process is exiting, and its exit status will say why.
+    Disconnected,
+    /// The process has broken the protocol or a limit, and is probably still running.
+    Rejected(Failure),
+}
+
+fn reject<T>(cause: &str, what: impl Into<String>) -> Result<T, Interruption> {
+    Err(Interruption::Rejected(Failure::new(cause, what)))
+}
+
+/// How a process has ended.
+struct Exit {
+    /// `None` if it has followed the protocol and exited cleanly.
+    failure: Option<Failure>,
+    printed: Vec<u8>,
+}
+
+/// A running test process.
 struct Process {
     child: Child,
-    grader: UnixStream,
+    /// Our end of the socket, whose other end is the standard input of the process.
+    socket: UnixStream,
     /// Bytes that have arrived and are not a whole line yet.
     arrived: Vec<u8>,
     output: Arc<Output>,
     limits: Limits,
+    /// The coverage points that its runs have reported.
     reached: BTreeSet<String>,
+    /// The random text of the latest order, which every line must repeat.
     nonce: String,
 }
 
 impl Process {
     fn start(test: &Test, sandbox: &Sandbox, limits: &Limits) -> Result<Process> {
-        let (grader, theirs) = UnixStream::pair().context("cannot make a socket")?;
-        grader.set_read_timeout(Some(POLL_INTERVAL))?;
-        grader.set_write_timeout(Some(EXIT_TIMEOUT))?;
+        let (socket, child_socket) = UnixStream::pair().context("cannot make a socket")?;
+        socket.set_read_timeout(Some(POLL_INTERVAL))?;
+        socket.set_write_timeout(Some(EXIT_TIMEOUT))?;
+
         // Earlier runs may have used `PROCESS_CPU_S`, and the last one may be executed twice.
-        let all = Limits { cpu_s: 2 * limits.cpu_s + PROCESS_CPU_S, ..limits.clone() };
-        let mut command = sandbox.test(test, None, &all);
-        let (from, to) = std::io::pipe().context("cannot make a pipe")?;
-        command.env("LAB_WORKER", "graded").stdin(Stdio::from(OwnedFd::from(theirs)));
-        command.stdout(to.try_clone()?).stderr(to);
+        let process_limits = Limits { cpu_s: 2 * limits.cpu_s + PROCESS_CPU_S, ..limits.clone() };
+        let mut command = sandbox.test(test, None, &process_limits);
+        let (pipe_reader, pipe_writer) = std::io::pipe().context("cannot make a pipe")?;
+        command.env("LAB_WORKER", "graded").stdin(Stdio::from(OwnedFd::from(child_socket)));
+        command.stdout(pipe_writer.try_clone()?).stderr(pipe_writer);
         let child = command.spawn().context("cannot start a test")?;
         // The command holds copies of the socket and the pipe, which would keep them open.
         drop(command);
+
         let output = Arc::new(Output::default());
         let reader = Arc::clone(&output);
-        labrt::spawn_named("output", move || reader.read(from));
+        labrt::spawn_named("output", move || reader.read(pipe_reader));
         Ok(Process {
             child,
-            grader,
+            socket,
             arrived: Vec::new(),
             output,
             limits: limits.clone(),
@@ -235,46 +273,44 @@ impl Process {
     }
 
     /// Orders a run and waits for its record.
-    fn execute(&mut self, test: &Test, wanted: RunSpec) -> Result<Graded, Failure> {
+    fn execute(&mut self, test: &Test, wanted: RunSpec) -> Result<Graded, Interruption> {
         let RunSpec { seed, twice, .. } = wanted;
-        self.output.before.store(self.output.bytes.load(Ordering::SeqCst), Ordering::SeqCst);
+        self.output.begin_run();
         self.nonce = format!("{:016x}{:016x}", labrt::random_u64(), labrt::random_u64());
         let order = Order { nonce: self.nonce.clone(), seed, twice };
         let order = serde_json::to_string(&order).expect("an order is plain data") + "\n";
-        if self.grader.write_all(order.as_bytes()).is_err() {
-            return failure("", "");
+        if self.socket.write_all(order.as_bytes()).is_err() {
+            return Err(Interruption::Disconnected);
         }
+
         match self.line(self.limits.silent_s)? {
             Line::RunBegan(began) if began == seed => {}
             other => {
-                return failure(
-                    "forged record",
-                    format!("{other:?} instead of the start of the run"),
-                );
+                return reject(FORGED, format!("{other:?} instead of the start of the run"));
             }
         }
         let record = match self.line(self.limits.silent_s)? {
             Line::RunEnded(record) => record,
             other => {
-                return failure(
-                    "forged record",
-                    format!("{other:?} instead of the end of the run"),
-                );
+                return reject(FORGED, format!("{other:?} instead of the end of the run"));
             }
         };
-        let fits = record.test == test.name() && record.seed == Some(seed) && record.twice == twice;
-        if record.verdict == "pass" && (!fits || record.kind.is_some()) {
-            return failure("forged record", "the record belongs to another run");
+
+        let matches_order =
+            record.test == test.name() && record.seed == Some(seed) && record.twice == twice;
+        if record.verdict == "pass" && (!matches_order || record.kind.is_some()) {
+            return reject(FORGED, "the record belongs to another run");
         }
         if record.cpu_s.is_some_and(|used| used > self.limits.cpu_s as f64) {
-            return failure("CPU time", format!("the run took more than {} s", self.limits.cpu_s));
+            return reject("CPU time", format!("the run took more than {} s", self.limits.cpu_s));
         }
+
         self.reached.extend(record.marks.keys().cloned());
         Ok(Graded::new(wanted, *record))
     }
 
     /// The next line, which must bear the nonce of the last order.
-    fn line(&mut self, timeout_s: u64) -> Result<Line, Failure> {
+    fn line(&mut self, timeout_s: u64) -> Result<Line, Interruption> {
         let begin = labrt::now();
         loop {
             if let Some(end) = self.arrived.iter().position(|byte| *byte == b'\n') {
@@ -282,49 +318,44 @@ impl Process {
                 let text = String::from_utf8_lossy(&line);
                 return match Line::parse(&self.nonce, text.trim_end()) {
                     Some(line) => Ok(line),
-                    None => failure("forged record", "a line lacks the nonce of the run"),
+                    None => reject(FORGED, "a line lacks the nonce of the run"),
                 };
             }
+
             if self.arrived.len() > MAX_LINE_BYTES {
-                return failure("forged record", "a line is too long");
+                return reject(FORGED, "a line is too long");
             }
             if self.output.of_run() > self.limits.output_mb << 20 {
-                return failure(
+                return reject(
                     "output",
                     format!("more than {} MB were printed", self.limits.output_mb),
                 );
             }
+
             let mut buffer = [0; 4096];
-            match self.grader.read(&mut buffer) {
-                Ok(0) => return failure("", ""),
+            match self.socket.read(&mut buffer) {
+                Ok(0) => return Err(Interruption::Disconnected),
                 Ok(count) => self.arrived.extend(&buffer[..count]),
                 Err(error)
                     if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) =>
                 {
                     if begin.elapsed() > Duration::from_secs(timeout_s) {
-                        return failure(
+                        return reject(
                             "no answer",
                             format!("no message from the process for {timeout_s} s"),
                         );
                     }
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(_) => return failure("", ""),
+                Err(_) => return Err(Interruption::Disconnected),
             }
         }
     }
 
-    /// Shuts the process down, or kills it if there was a `problem`. Returns an error if there was
-    /// a problem or the process did not exit cleanly, and in any case its output.
-    fn finish(mut self, problem: Option<Failure>) -> (Result<(), Failure>, Vec<u8>) {
-        let end = match problem {
-            Some(problem) => Err(problem),
-            None => self.shut_down(),
-        };
-        // A process that has shut down or closed its socket is about to exit, so wait for its exit
-        // status. After any other failure, the process is probably still running, and is killed
-        // without waiting.
-        let is_ending = end.as_ref().err().is_none_or(|problem| problem.cause.is_empty());
+    /// Waits for the process to exit, unless the `exchange` with it was rejected, and then kills
+    /// whatever is left of it.
+    fn finish(mut self, exchange: Result<(), Interruption>) -> Exit {
+        let is_ending = !matches!(exchange, Err(Interruption::Rejected(_)));
         let begin = labrt::now();
         let status = loop {
             match self.child.try_wait() {
@@ -335,25 +366,27 @@ impl Process {
                 Err(_) => break None,
             }
         };
+
         // This also kills all processes that it has started.
         kill(&self.child);
         let status = status.or_else(|| self.child.wait().ok());
         let printed = self.output.end();
-        let end = match (end, status) {
-            (Ok(()), Some(status)) if status.success() => Ok(()),
-            (Err(problem), _) if !problem.cause.is_empty() => Err(problem),
-            (_, Some(status)) => Err(explain(status, &printed)),
-            (_, None) => failure("no end", "the process cannot be waited for"),
+
+        let failure = match (exchange, status) {
+            (Ok(()), Some(status)) if status.success() => None,
+            (Err(Interruption::Rejected(failure)), _) => Some(failure),
+            (_, Some(status)) => Some(explain(status, &printed)),
+            (_, None) => Some(Failure::new("no end", "the process cannot be waited for")),
         };
-        (end, printed)
+        Exit { failure, printed }
     }
 
     /// Tells the process that there are no more orders, and checks its last line.
-    fn shut_down(&mut self) -> Result<(), Failure> {
-        let _ = self.grader.shutdown(Shutdown::Write); // it may have ended
+    fn shut_down(&mut self) -> Result<(), Interruption> {
+        let _ = self.socket.shutdown(Shutdown::Write); // it may have ended
         match self.line(EXIT_TIMEOUT.as_secs())? {
             Line::Marks(all) if self.reached.iter().all(|mark| all.contains(mark)) => Ok(()),
-            _ => failure("forged record", "the coverage points differ from those of the runs"),
+            _ => reject(FORGED, "the coverage points differ from those of the runs"),
         }
     }
 }
@@ -378,19 +411,25 @@ pub fn wait(child: &mut Child, timeout: Duration) -> Result<Option<ExitStatus>> 
 
 /// Describes how a process exited. The shell of the sandbox reports signals as exit codes.
 fn explain(status: ExitStatus, printed: &[u8]) -> Failure {
+    const SIGNAL_EXIT_BASE: i32 = 128;
+    const SIGXCPU: i32 = 24;
+    const SIGXFSZ: i32 = 25;
+
     let status = match status.code() {
-        Some(code) if code > 128 => ExitStatus::from_raw(code - 128),
+        Some(code) if code > SIGNAL_EXIT_BASE => ExitStatus::from_raw(code - SIGNAL_EXIT_BASE),
         _ => status,
     };
+
     let text = String::from_utf8_lossy(printed);
     let lines: Vec<String> = text.lines().map(str::to_owned).collect();
     if let Some(line) = lines.iter().rfind(|line| line.contains("memory allocation of ")) {
         return Failure { cause: "memory".to_owned(), what: line.clone() };
     }
+
     let (cause, what) = describe_end(status, &lines);
     let cause = match status.signal() {
-        Some(24) => "CPU time".to_owned(),
-        Some(25) => "wrote a file".to_owned(),
+        Some(SIGXCPU) => "CPU time".to_owned(),
+        Some(SIGXFSZ) => "wrote a file".to_owned(),
         _ => cause,
     };
     Failure { cause, what }
@@ -404,23 +443,34 @@ struct Output {
     /// The number of bytes printed before the current run.
     before: AtomicU64,
     is_over: AtomicBool,
-    kept: Mutex<(Vec<u8>, Vec<u8>)>,
+    kept: Mutex<KeptOutput>,
+}
+
+/// The first and the last [`KEPT_BYTES`] of an output.
+#[derive(Default)]
+struct KeptOutput {
+    head: Vec<u8>,
+    tail: Vec<u8>,
 }
 
 impl Output {
-    fn read(&self, mut from: PipeReader) {
+    fn read(&self, mut pipe: PipeReader) {
         let mut buffer = vec![0; 64 << 10];
-        while let Ok(count @ 1..) = from.read(&mut buffer) {
+        while let Ok(count @ 1..) = pipe.read(&mut buffer) {
             self.bytes.fetch_add(count as u64, Ordering::SeqCst);
             let mut kept = self.kept.lock();
-            let (first, last) = &mut *kept;
-            let space_left = KEPT_BYTES.saturating_sub(first.len()).min(count);
-            first.extend(&buffer[..space_left]);
-            last.extend(&buffer[space_left..count]);
-            let surplus = last.len().saturating_sub(KEPT_BYTES);
-            last.drain(..surplus);
+            let KeptOutput { head, tail } = &mut *kept;
+            let space_left = KEPT_BYTES.saturating_sub(head.len()).min(count);
+            head.extend(&buffer[..space_left]);
+            tail.extend(&buffer[space_left..count]);
+            let surplus = tail.len().saturating_sub(KEPT_BYTES);
+            tail.drain(..surplus);
         }
         self.is_over.store(true, Ordering::SeqCst);
+    }
+
+    fn begin_run(&self) {
+        self.before.store(self.bytes.load(Ordering::SeqCst), Ordering::SeqCst);
     }
 
     /// The number of bytes that the current run has printed.
@@ -434,8 +484,8 @@ impl Output {
         while !self.is_over.load(Ordering::SeqCst) && begin.elapsed() < Duration::from_secs(1) {
             labrt::sleep(Duration::from_millis(1));
         }
-        let (mut first, last) = std::mem::take(&mut *self.kept.lock());
-        first.extend(last);
-        first
+        let KeptOutput { mut head, tail } = std::mem::take(&mut *self.kept.lock());
+        head.extend(tail);
+        head
     }
 }

@@ -1,4 +1,7 @@
 //! The files that the code of a submission may see while it runs.
+//!
+//! The sandbox may run a test as another user, who cannot enter the grader's build folder. So the
+//! test binaries are staged in a temporary folder first.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -8,7 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use lab::binaries::Test;
 use tempfile::TempDir;
 
-use super::sandbox::Sandbox;
+use super::sandbox::{PROBE_EXIT_CODE, Sandbox};
 
 /// A temporary folder with copies of the test binaries that every user may execute, and a subfolder
 /// that every user may write to. It is removed on drop.
@@ -16,6 +19,7 @@ pub struct Stage {
     folder: TempDir,
     /// Where replays leave their files.
     pub written: PathBuf,
+    /// The tests, with the paths of the copies.
     pub tests: Vec<Test>,
 }
 
@@ -34,10 +38,11 @@ impl Stage {
     pub fn check(sandbox: &Sandbox) -> Result<()> {
         let stage = Stage::new(&[])?;
         let probe = stage.folder.path().join("probe");
-        fs::write(&probe, "#!/bin/sh\nexit 7\n")?;
+        fs::write(&probe, format!("#!/bin/sh\nexit {PROBE_EXIT_CODE}\n"))?;
         fs::set_permissions(&probe, Permissions::from_mode(0o755))?;
+
         ensure!(
-            sandbox.exit_code(&probe, &[], stage.folder.path()) == Some(7),
+            sandbox.exit_code(&probe, &[], stage.folder.path()) == Some(PROBE_EXIT_CODE),
             "the sandbox cannot run programs in {}. Set TMPDIR to a folder that every user may \
              enter, on a file system without `noexec`",
             std::env::temp_dir().display()
@@ -45,12 +50,14 @@ impl Stage {
         Ok(())
     }
 
+    /// Copies the binaries into the folder, and opens it to all users.
     fn fill(&mut self) -> std::io::Result<()> {
         let set_mode = |path: &Path, mode| fs::set_permissions(path, Permissions::from_mode(mode));
         let folder = self.folder.path();
         fs::create_dir(&self.written)?;
         // The runner recognises cargo's target folder by this file.
         fs::write(folder.join("CACHEDIR.TAG"), "")?;
+
         for test in &mut self.tests {
             // Cargo gives each binary a name of its own.
             let copy = folder.join(test.binary.file_name().unwrap_or_default());
@@ -58,8 +65,10 @@ impl Stage {
                 fs::copy(&test.binary, &copy)?;
                 set_mode(&copy, 0o755)?;
             }
-            (test.binary, test.folder) = (copy, folder.to_owned());
+            test.binary = copy;
+            test.folder = folder.to_owned();
         }
+
         set_mode(folder, 0o755)?;
         set_mode(&self.written, 0o777)
     }

@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::names::{Label, MOODLE, fold, numbered, safe, without_assignment};
+use super::names::{Label, Origin, fold, safe_name, split_number, without_assignment};
 use super::roster::Roster;
 
 /// A student or a team.
@@ -22,46 +22,53 @@ pub struct Member {
     pub is_team: bool,
     /// The student's index in the roster, if the roster has this student.
     pub person: Option<usize>,
-    form: Form,
+    forms: NameForms,
 }
 
 /// A name, prepared for comparisons.
 #[derive(Debug)]
-struct Form {
+struct NameForms {
+    /// The name as [`safe_name`] writes it. Two names are the same if this is equal.
     safe: String,
+    /// The student's part of the name, without case, accents and punctuation.
     folded: String,
     /// `folded` without the platform's number, if there is one.
     unnumbered: Option<String>,
     is_from_moodle: bool,
 }
 
-impl Form {
-    fn new(name: &str, is_from_moodle: bool) -> Form {
+impl NameForms {
+    fn new(name: &str, origin: Origin) -> NameForms {
         // Earlier releases named a result after the whole uploaded file, so `name` may still
         // contain what the platform added. Reduce it to the student's name.
-        let is_from_moodle = is_from_moodle || name.contains(MOODLE);
-        let student = Label::of(name, true).student;
-        let core = without_assignment(&student);
-        let unnumbered = numbered(&student).map(|(name, _)| fold(name));
-        Form { safe: safe(name), folded: fold(&core), unnumbered, is_from_moodle }
+        let student = Label::of_folder(name).student;
+        NameForms {
+            safe: safe_name(name),
+            folded: fold(&without_assignment(&student)),
+            unnumbered: split_number(&student).map(|(name, _)| fold(name)),
+            is_from_moodle: origin == Origin::Moodle || Origin::of(name) == Origin::Moodle,
+        }
     }
 
-    /// Two forms that resemble each other have one of these keys in common.
+    /// Two names that resemble each other have one of these keys in common.
     fn keys(&self) -> impl Iterator<Item = Key> {
         [&self.folded].into_iter().chain(&self.unnumbered).cloned().map(Key::Folded)
     }
 
-    fn resembles(&self, other: &Form) -> bool {
-        self.folded == other.folded
-            || match (&self.unnumbered, &other.unnumbered) {
-                // Moodle's numbers change between assignments. Other numbers identify a student.
-                (Some(one), Some(two)) => {
-                    one == two && (self.is_from_moodle || other.is_from_moodle)
-                }
-                (Some(one), None) => *one == other.folded,
-                (None, Some(two)) => self.folded == *two,
-                (None, None) => false,
+    /// Whether both names may mean one student, as `Ada Byron` and `ada_byron_1234` do.
+    fn resembles(&self, other: &NameForms) -> bool {
+        if self.folded == other.folded {
+            return true;
+        }
+        match (&self.unnumbered, &other.unnumbered) {
+            // Moodle's numbers change between assignments. Other numbers identify a student.
+            (Some(name), Some(other_name)) => {
+                name == other_name && (self.is_from_moodle || other.is_from_moodle)
             }
+            (Some(name), None) => *name == other.folded,
+            (None, Some(other_name)) => self.folded == *other_name,
+            (None, None) => false,
+        }
     }
 }
 
@@ -69,6 +76,7 @@ impl Form {
 #[derive(Debug)]
 pub struct Matches<'a> {
     pub members: Vec<&'a Member>,
+    /// Whether the name only resembles those of the members (rule 3).
     pub is_guess: bool,
 }
 
@@ -100,9 +108,11 @@ pub struct Class<'a> {
 /// A key for looking up members.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Key {
+    /// [`NameForms::safe`].
     Safe(String),
+    /// [`Member::person`].
     Person(usize),
-    /// [`Form::folded`] or [`Form::unnumbered`].
+    /// [`NameForms::folded`] or [`NameForms::unnumbered`].
     Folded(String),
 }
 
@@ -112,7 +122,7 @@ impl<'a> Class<'a> {
     }
 
     fn push(&mut self, member: Member) {
-        let keys = member.form.keys().chain([Key::Safe(member.form.safe.clone())]);
+        let keys = member.forms.keys().chain([Key::Safe(member.forms.safe.clone())]);
         for key in keys.chain(member.person.map(Key::Person)) {
             self.index.entry(key).or_default().push(self.members.len());
         }
@@ -120,14 +130,14 @@ impl<'a> Class<'a> {
     }
 
     /// The members with one of these keys, in the order in which they were added.
-    fn with(&self, keys: impl IntoIterator<Item = Key>) -> Vec<&Member> {
+    fn members_with(&self, keys: impl IntoIterator<Item = Key>) -> Vec<&Member> {
         let found = keys.into_iter().filter_map(|key| self.index.get(&key)).flatten();
-        BTreeSet::from_iter(found).into_iter().map(|at| &self.members[*at]).collect()
+        BTreeSet::from_iter(found).into_iter().map(|position| &self.members[*position]).collect()
     }
 
     /// The members that are the student at this position in the roster.
     pub fn of_person(&self, person: usize) -> Vec<&Member> {
-        self.with([Key::Person(person)])
+        self.members_with([Key::Person(person)])
     }
 
     /// The position of a student in the roster, if it is clear.
@@ -137,52 +147,87 @@ impl<'a> Class<'a> {
     }
 
     /// Adds a student, or a team with its members, unless the name is known.
-    pub fn add(&mut self, name: &str, members: &[String], is_from_moodle: bool) {
-        // A team may have the name of a member.
-        let is_team = !members.is_empty() && !members.iter().any(|member| member == name);
-        let team = is_team.then_some((name, None));
-        let alone = members.is_empty().then_some(name);
-        let students = members.iter().map(String::as_str).chain(alone);
-        let students: Vec<_> = students.map(|student| (student, self.person(student))).collect();
-        for (member, person) in team.into_iter().chain(students) {
-            let namesakes = self.with([Key::Safe(safe(member))]);
-            if !namesakes.iter().any(|it| it.name == member && it.graded_as == name) {
-                let form = Form::new(member, is_from_moodle);
-                let is_team = is_team && member == name;
-                let (name, graded_as) = (member.to_owned(), name.to_owned());
-                self.push(Member { name, graded_as, is_team, person, form });
-            }
+    pub fn add(&mut self, name: &str, members: &[String], origin: Origin) {
+        if members.is_empty() {
+            self.add_student(name, name, origin);
+            return;
         }
+
+        // A team that is named after one of its members needs no entry of its own.
+        let is_named_after_member = members.iter().any(|member| member == name);
+        if !is_named_after_member && !self.contains(name, name) {
+            self.push(Member {
+                name: name.to_owned(),
+                graded_as: name.to_owned(),
+                is_team: true,
+                person: None,
+                forms: NameForms::new(name, origin),
+            });
+        }
+        for member in members {
+            self.add_student(member, name, origin);
+        }
+    }
+
+    fn add_student(&mut self, name: &str, graded_as: &str, origin: Origin) {
+        if !self.contains(name, graded_as) {
+            self.push(Member {
+                name: name.to_owned(),
+                graded_as: graded_as.to_owned(),
+                is_team: false,
+                person: self.person(name),
+                forms: NameForms::new(name, origin),
+            });
+        }
+    }
+
+    fn contains(&self, name: &str, graded_as: &str) -> bool {
+        let namesakes = self.members_with([Key::Safe(safe_name(name))]);
+        namesakes.iter().any(|member| member.name == name && member.graded_as == graded_as)
     }
 
     /// Adds the students of the roster who are not there yet.
     pub fn add_roster(&mut self) {
-        for (at, person) in self.roster.into_iter().flat_map(|roster| &roster.people).enumerate() {
-            if self.of_person(at).is_empty() {
-                let (name, graded_as) = (person.key.clone(), person.key.clone());
-                let form = Form::new(&name, false);
-                self.push(Member { name, graded_as, is_team: false, person: Some(at), form });
+        let Some(roster) = self.roster else { return };
+        for (position, person) in roster.people.iter().enumerate() {
+            if self.of_person(position).is_empty() {
+                self.push(Member {
+                    name: person.key.clone(),
+                    graded_as: person.key.clone(),
+                    is_team: false,
+                    person: Some(position),
+                    forms: NameForms::new(&person.key, Origin::Other),
+                });
             }
         }
     }
 
-    /// The members that a name matches.
-    pub fn lookup(&self, name: &str, is_from_moodle: bool) -> Matches<'_> {
-        let form = Form::new(name, is_from_moodle);
-        let mut members = self.with([Key::Safe(form.safe.clone())]);
-        let mut is_guess = false;
-        if members.is_empty() {
-            let people = self.roster.map(|roster| roster.find(name)).unwrap_or_default();
-            members = self.with(people.iter().copied().map(Key::Person));
-            if members.is_empty() {
-                // Two students in the roster are never merged, however similar their names are.
-                let may_be = |member: &Member| member.person.is_none() || people.is_empty();
-                members = self.with(form.keys());
-                members.retain(|member| may_be(member) && member.form.resembles(&form));
-                is_guess = true;
-            }
+    /// The members that match a name which the staff has typed.
+    pub fn lookup(&self, name: &str) -> Matches<'_> {
+        self.lookup_from(name, Origin::Other)
+    }
+
+    /// The members that a name matches, by the three rules at the top of this file.
+    pub fn lookup_from(&self, name: &str, origin: Origin) -> Matches<'_> {
+        let forms = NameForms::new(name, origin);
+        let same_name = self.members_with([Key::Safe(forms.safe.clone())]);
+        if !same_name.is_empty() {
+            return Matches { members: same_name, is_guess: false };
         }
-        Matches { members, is_guess }
+
+        let people = self.roster.map(|roster| roster.find(name)).unwrap_or_default();
+        let same_person = self.members_with(people.iter().copied().map(Key::Person));
+        if !same_person.is_empty() {
+            return Matches { members: same_person, is_guess: false };
+        }
+
+        let mut similar = self.members_with(forms.keys());
+        similar.retain(|member| member.forms.resembles(&forms));
+        if !people.is_empty() {
+            // Two students in the roster are never merged, however similar their names are.
+            similar.retain(|member| member.person.is_none());
+        }
+        Matches { members: similar, is_guess: true }
     }
 }
 
@@ -194,13 +239,16 @@ mod tests {
     fn a_name_is_guessed_only_if_nothing_fits_better() {
         let mut class = Class::new(None);
         for name in ["Eve", "eve", "Zoë", "lab3-bob", "liwei_11", "liwei_12"] {
-            class.add(name, &[], false);
+            class.add(name, &[], Origin::Other);
         }
-        class.add("Ada_Byron_1301", &[], true);
-        class.add("red", &["kim".to_owned()], false);
+        class.add("Ada_Byron_1301", &[], Origin::Moodle);
+        class.add("red", &["kim".to_owned()], Origin::Other);
+
+        // The names under which the matches are graded, with a question mark for a guess.
         let lookup = |name: &str| {
-            let matches = class.lookup(name, false);
-            let names: Vec<&str> = matches.members.iter().map(|it| &*it.graded_as).collect();
+            let matches = class.lookup(name);
+            let names: Vec<&str> =
+                matches.members.iter().map(|member| &*member.graded_as).collect();
             names.join(" ") + if matches.is_guess { "?" } else { "" }
         };
         for (name, expected) in [

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 
-use super::inbox::Sent;
+use super::inbox::Upload;
 use super::names::Label;
 use super::roster::Roster;
 use crate::grade::scoring::session;
@@ -21,31 +21,42 @@ const CLONE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Clones each repository to `folder/KEY.git`. A failed clone affects only that student, and leaves
 /// an older copy in place.
-pub fn collect(roster: &Roster, folder: &Path) -> Result<Vec<Sent>> {
+pub fn collect(roster: &Roster, folder: &Path) -> Result<Vec<Upload>> {
     fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
-    let mut all = Vec::new();
+    let mut uploads = Vec::new();
     for person in roster.people.iter().filter(|person| !person.repository.is_empty()) {
-        let (url, path) = (&person.repository, folder.join(format!("{}.git", person.key)));
-        let new = tempfile::Builder::new().prefix(".new-").tempdir_in(folder)?;
-        let problem = clone(url, new.path()).err().map(|problem| {
-            // The student will see this error, so hide any access token in the URL.
-            let secret = url.split_once("://").and_then(|(_, rest)| rest.rsplit_once('@'));
-            let text = format!("cannot be cloned: {problem:#}");
-            secret.map_or(text.clone(), |(secret, _)| text.replace(&format!("{secret}@"), ""))
-        });
+        let url = &person.repository;
+        let scratch = tempfile::Builder::new().prefix(".new-").tempdir_in(folder)?;
+        let problem = clone(url, scratch.path())
+            .err()
+            .map(|error| hide_credentials(format!("cannot be cloned: {error:#}"), url));
+
+        // The older copy moves into the scratch folder, and is deleted with it.
+        let path = folder.join(format!("{}.git", person.key));
         if problem.is_none() {
             if path.exists() {
-                fs::rename(&path, new.path().join("old"))?;
+                fs::rename(&path, scratch.path().join("old"))?;
             }
-            fs::rename(new.path().join("clone"), &path)?;
+            fs::rename(scratch.path().join("clone"), &path)?;
         }
+
         let label = Label { student: person.key.clone(), ..Label::default() };
-        all.push(Sent { path, label, problem, ..Sent::default() });
+        uploads.push(Upload { path, label, problem, ..Upload::default() });
     }
-    if all.is_empty() {
+
+    if uploads.is_empty() {
         bail!("--collect: the roster has no column `repository` with git URLs");
     }
-    Ok(all)
+    Ok(uploads)
+}
+
+/// Removes the token of a URL such as `https://TOKEN@host/ada.git` from a message, because the
+/// student will see it.
+fn hide_credentials(message: String, url: &str) -> String {
+    match url.split_once("://").and_then(|(_, rest)| rest.rsplit_once('@')) {
+        Some((credentials, _)) => message.replace(&format!("{credentials}@"), ""),
+        None => message,
+    }
 }
 
 /// Clones to `folder/clone`.
@@ -59,6 +70,7 @@ fn clone(url: &str, folder: &Path) -> Result<()> {
         .env("SSH_ASKPASS_REQUIRE", "force")
         .env("SSH_ASKPASS", "false");
     git.stdin(Stdio::null()).stdout(Stdio::null()).stderr(fs::File::create(&log)?);
+
     let mut child = git.process_group(0).spawn().context("cannot start git")?;
     match session::wait(&mut child, CLONE_TIMEOUT)? {
         Some(status) if status.success() => Ok(()),

@@ -7,7 +7,7 @@ use anyhow::Result;
 use serde_json::Value;
 use yaml_rust2::{Yaml, YamlLoader};
 
-use super::names::safe;
+use super::names::safe_name;
 use super::roster::Roster;
 use crate::grade::lateness::calendar::Moment;
 
@@ -16,74 +16,123 @@ pub const EXPORT: &str = "submission_metadata.yml";
 /// The file next to the folder `submission` in an autograder.
 pub const AUTOGRADER: &str = "submission_metadata.json";
 
+/// The time zone that is assumed if a time names none, in minutes east of UTC.
+const UTC: i64 = 0;
+
 /// What Gradescope knows about a submission.
-pub struct Upload {
-    /// The address, the student number and the name of each author. Some may be empty.
-    pub authors: Vec<[String; 3]>,
+pub struct Metadata {
+    pub authors: Vec<Author>,
     pub time: Option<Moment>,
     /// How many seconds it is past the authors' due date in Gradescope, if that is known.
     pub late_s: Option<u64>,
 }
 
-/// Reads [`EXPORT`], by the name of each folder.
-pub fn read_export(path: &Path) -> Result<BTreeMap<String, Upload>> {
+/// The identifiers of a student. Any of them may be empty.
+pub struct Author {
+    email: String,
+    student_id: String,
+    name: String,
+}
+
+/// Reads [`EXPORT`], and returns the metadata by the name of each folder.
+pub fn read_export(path: &Path) -> Result<BTreeMap<String, Metadata>> {
     let documents = YamlLoader::load_from_str(&String::from_utf8_lossy(&std::fs::read(path)?))?;
     let text = |value: &Yaml| match value {
         Yaml::Integer(number) => number.to_string(),
         other => other.as_str().unwrap_or_default().to_owned(),
     };
-    let mut all = BTreeMap::new();
-    for (folder, data) in documents.iter().filter_map(|it| it.as_hash()).flatten() {
-        let authors = data[":submitters"].as_vec().into_iter().flatten();
-        let authors = authors.map(|it| [":email", ":sid", ":name"].map(|key| text(&it[key])));
-        let authors = authors.filter(|names| !names.concat().is_empty()).collect();
-        let time = Moment::parse(&text(&data[":created_at"]), 0);
-        all.insert(text(folder), Upload { authors, time, late_s: None });
+
+    let mut by_folder = BTreeMap::new();
+    for (folder, data) in documents.iter().filter_map(Yaml::as_hash).flatten() {
+        let submitters = data[":submitters"].as_vec().into_iter().flatten();
+        let authors = submitters
+            .map(|user| Author {
+                email: text(&user[":email"]),
+                student_id: text(&user[":sid"]),
+                name: text(&user[":name"]),
+            })
+            .filter(|author| author.identifiers().next().is_some())
+            .collect();
+        let time = Moment::parse(&text(&data[":created_at"]), UTC);
+        by_folder.insert(text(folder), Metadata { authors, time, late_s: None });
     }
-    Ok(all)
+    Ok(by_folder)
 }
 
 /// Reads [`AUTOGRADER`].
-pub fn read_autograder(path: &Path) -> Result<Upload> {
+pub fn read_autograder(path: &Path) -> Result<Metadata> {
     let data: Value = serde_json::from_slice(&std::fs::read(path)?)?;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let moment = |value: &Value| Moment::parse(&text(value), 0);
-    let users = || data["users"].as_array().into_iter().flatten();
-    let authors =
-        users().map(|user| ["email", "sid", "name"].map(|key| text(&user[key]))).collect();
+    let users = data["users"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let authors = users
+        .iter()
+        .map(|user| Author {
+            email: text(&user["email"]),
+            student_id: text(&user["sid"]),
+            name: text(&user["name"]),
+        })
+        .collect();
+
     // A user's own due date includes an extension.
-    let due_date = |owner: &Value| Some(moment(&owner["assignment"]["due_date"])?.seconds);
-    let due = users().filter_map(due_date).max().or(due_date(&data));
-    let time = moment(&data["created_at"]);
+    let due = users.iter().filter_map(due_date).max().or(due_date(&data));
+    let time = Moment::parse(&text(&data["created_at"]), UTC);
     let late_s = time.as_ref().zip(due).map(|(time, due)| time.seconds.saturating_sub(due));
-    Ok(Upload { authors, time, late_s })
+    Ok(Metadata { authors, time, late_s })
 }
 
-impl Upload {
-    /// The names under which the authors are graded, sorted. If all of an author's identifiers that
-    /// the roster knows point to the same student, that student's key is used. Otherwise the first
-    /// identifier is.
+/// The due date of a user or of the whole submission, in seconds since 1970.
+fn due_date(owner: &Value) -> Option<u64> {
+    let text = owner["assignment"]["due_date"].as_str()?;
+    Some(Moment::parse(text, UTC)?.seconds)
+}
+
+impl Metadata {
+    /// The names under which the authors are graded, sorted. Guesses are added to `notes`.
     pub fn names(&self, roster: Option<&Roster>, notes: &mut Vec<String>) -> Vec<String> {
         let mut names = Vec::new();
-        for identifiers in &self.authors {
-            let Some(first) = identifiers.iter().find(|it| !it.is_empty()) else { continue };
-            let mut name = safe(first);
-            if let Some(roster) = roster.filter(|roster| roster.find(&name).len() != 1) {
-                let find = |it: &String| if it.is_empty() { Vec::new() } else { roster.find(it) };
-                let found = identifiers.each_ref().map(find);
-                let known = || found.iter().filter(|found| !found.is_empty());
-                let mut common = known().next().cloned().unwrap_or_default();
-                common.retain(|at| known().all(|found| found.contains(at)));
-                if let [at] = common[..] {
-                    name.clone_from(&roster.people[at].key);
-                    notes.extend((found[0].is_empty() && found[1].is_empty()).then(|| {
-                        format!("{first} is assumed to be {name} in the roster, by the name alone.")
-                    }));
-                }
-            }
-            names.push(name);
+        for author in &self.authors {
+            names.extend(author.graded_as(roster, notes));
         }
         names.sort();
         names
+    }
+}
+
+impl Author {
+    /// The identifiers that are not empty, the most reliable first.
+    fn identifiers(&self) -> impl Iterator<Item = &String> {
+        [&self.email, &self.student_id, &self.name].into_iter().filter(|text| !text.is_empty())
+    }
+
+    /// The author's first identifier, or the roster's key if it takes the other identifiers to find
+    /// the student. That happens if she has signed up with a private address, for example.
+    fn graded_as(&self, roster: Option<&Roster>, notes: &mut Vec<String>) -> Option<String> {
+        let first = self.identifiers().next()?;
+        let name = safe_name(first);
+        if let Some(roster) = roster
+            && roster.find(&name).len() != 1
+            && let [position] = self.common_matches(roster)[..]
+        {
+            let key = &roster.people[position].key;
+            let is_unknown = |text: &str| text.is_empty() || roster.find(text).is_empty();
+            if is_unknown(&self.email) && is_unknown(&self.student_id) {
+                notes.push(format!(
+                    "{first} is assumed to be {key} in the roster, by the name alone."
+                ));
+            }
+            return Some(key.clone());
+        }
+        Some(name)
+    }
+
+    /// The positions of the students who match every identifier that the roster knows.
+    fn common_matches(&self, roster: &Roster) -> Vec<usize> {
+        let mut matches =
+            self.identifiers().map(|text| roster.find(text)).filter(|found| !found.is_empty());
+        let mut common = matches.next().unwrap_or_default();
+        for found in matches {
+            common.retain(|position| found.contains(position));
+        }
+        common
     }
 }

@@ -1,4 +1,7 @@
 //! Sorts the files of a download by student or team.
+//!
+//! [`list`] finds out who sent each file, from its name and from the platform's metadata. [`sort`]
+//! then groups the files under the names by which they are graded.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -6,15 +9,16 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 
 use super::class::Class;
-use super::gradescope::{self, EXPORT};
-use super::names::{self, Label, MOODLE, safe};
+use super::gradescope::{self, EXPORT, Metadata};
+use super::names::{self, Label, Origin, safe_name};
 use super::roster::Roster;
 use crate::grade::lateness::calendar::Moment;
 
 /// A file or folder that a student has sent.
 #[derive(Clone, Debug, Default)]
-pub struct Sent {
+pub struct Upload {
     pub path: PathBuf,
+    /// What its name says about it.
     pub label: Label,
     /// When the platform received it.
     pub time: Option<Moment>,
@@ -28,17 +32,66 @@ pub struct Sent {
     pub problem: Option<String>,
 }
 
-impl Sent {
+impl Upload {
     /// The name of the file or folder.
     pub fn name(&self) -> String {
         self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+    }
+
+    fn origin(&self) -> Origin {
+        Origin::of(&self.name())
+    }
+
+    /// The student, or the members of the team.
+    fn authors(&self) -> &[String] {
+        if self.members.is_empty() {
+            std::slice::from_ref(&self.label.student)
+        } else {
+            &self.members
+        }
+    }
+
+    /// Takes the authors from an export of Gradescope, whose folders have anonymous names such as
+    /// `submission_123`. A team is named after its members: `ada+eve`.
+    fn apply_export(&mut self, metadata: &Metadata, roster: Option<&Roster>) {
+        if metadata.authors.is_empty() {
+            return;
+        }
+        let authors = metadata.names(roster, &mut self.notes);
+        self.label.student = authors.join("+");
+        self.time.clone_from(&metadata.time);
+        if authors.len() > 1 {
+            self.members = authors;
+        }
+    }
+
+    /// Takes the authors and the lateness of the folder `submission` in Gradescope's autograder.
+    /// The folder keeps its name, under which the autograder looks for the results.
+    fn apply_autograder(&mut self, metadata: Metadata, roster: Option<&Roster>) {
+        self.members = metadata.names(roster, &mut self.notes);
+        self.time = metadata.time;
+        self.late_s = metadata.late_s;
+        self.label.is_late = metadata.late_s.is_some_and(|seconds| seconds > 0);
+    }
+
+    /// Finds the members of a Moodle group such as `Red_17`. The number is dropped if it cannot
+    /// identify anybody, because it is that of a group or because the roster is from Canvas.
+    fn resolve_moodle_name(&mut self, roster: &Roster) {
+        let group = roster.group(&self.label.student);
+        self.members = group.iter().map(|&member| roster.people[member].key.clone()).collect();
+
+        let Some((name, _)) = names::split_number(&self.label.student) else { return };
+        let is_known_to_canvas = roster.is_canvas && roster.find(name).len() == 1;
+        if !group.is_empty() || is_known_to_canvas {
+            self.label.student = name.to_owned();
+        }
     }
 }
 
 /// All that one student or team has sent.
 #[derive(Debug, Default)]
 pub struct Entry {
-    pub sent: Vec<Sent>,
+    pub uploads: Vec<Upload>,
     /// The members of a team; empty for a student.
     pub members: Vec<String>,
     /// What was guessed about its author.
@@ -46,8 +99,10 @@ pub struct Entry {
 }
 
 impl Entry {
-    pub fn is_from_moodle(&self) -> bool {
-        self.sent.iter().any(|sent| sent.name().contains(MOODLE))
+    /// Moodle, if that has named any of the uploads.
+    pub fn origin(&self) -> Origin {
+        let is_from_moodle = self.uploads.iter().any(|upload| upload.origin() == Origin::Moodle);
+        if is_from_moodle { Origin::Moodle } else { Origin::Other }
     }
 }
 
@@ -55,102 +110,140 @@ impl Entry {
 ///
 /// # Errors
 /// If a path does not exist, or Gradescope's list of authors is damaged.
-pub fn list(paths: &[PathBuf], results: &Path, roster: Option<&Roster>) -> Result<Vec<Sent>> {
-    let (mut all, mut exports) = (Vec::new(), BTreeMap::new());
+pub fn list(paths: &[PathBuf], results: &Path, roster: Option<&Roster>) -> Result<Vec<Upload>> {
+    let mut uploads = Vec::new();
+    let mut exports = Exports::default();
     for path in paths.iter().filter(|path| !path.ends_with(EXPORT)) {
-        let full = match path.canonicalize() {
-            // A dangling link affects only that student, so it must not stop the grading.
-            Err(_) if path.is_symlink() => path.clone(),
-            full => full.with_context(|| format!("cannot read {}", path.display()))?,
-        };
+        let target = follow_links(path)?;
         // Prefer the name as given, which may be a link's. A path such as `..` has no name.
-        let named = std::path::absolute(path)?;
-        let name = named.file_name().or(full.file_name()).unwrap_or_default().to_string_lossy();
-        let label = Label::of(&name, full.is_dir());
-        let mut sent = Sent { path: path.clone(), label, ..Sent::default() };
-        let export = named.with_file_name(EXPORT);
-        if name.starts_with("submission_") && export.is_file() {
-            if !exports.contains_key(&export) {
-                let authors = gradescope::read_export(&export)
-                    .with_context(|| export.display().to_string())?;
-                exports.insert(export.clone(), authors);
-            }
-            if let Some(upload) = exports[&export].get(&*name).filter(|it| !it.authors.is_empty()) {
-                let authors = upload.names(roster, &mut sent.notes);
-                (sent.label.student, sent.time) = (authors.join("+"), upload.time.clone());
-                sent.members = if authors.len() > 1 { authors } else { Vec::new() };
-            }
+        let given = std::path::absolute(path)?;
+        let name = given.file_name().or(target.file_name()).unwrap_or_default().to_string_lossy();
+        let label = if target.is_dir() { Label::of_folder(&name) } else { Label::of_file(&name) };
+        let mut upload = Upload { path: path.clone(), label, ..Upload::default() };
+
+        if let Some(metadata) = exports.lookup(&given.with_file_name(EXPORT), &name)? {
+            upload.apply_export(metadata, roster);
         }
-        let metadata = named.with_file_name(gradescope::AUTOGRADER);
-        if name == "submission" && metadata.is_file() {
-            // The folder keeps its name, under which the autograder looks for the results.
-            let upload = gradescope::read_autograder(&metadata)
-                .with_context(|| metadata.display().to_string())?;
-            sent.members = upload.names(roster, &mut sent.notes);
-            (sent.time, sent.late_s) = (upload.time, upload.late_s);
-            sent.label.is_late = upload.late_s > Some(0);
+        let autograder = given.with_file_name(gradescope::AUTOGRADER);
+        if name == "submission" && autograder.is_file() {
+            let metadata = gradescope::read_autograder(&autograder)
+                .with_context(|| autograder.display().to_string())?;
+            upload.apply_autograder(metadata, roster);
         }
-        if let Some(roster) = roster.filter(|_| name.contains(MOODLE)) {
-            let group = roster.group(&sent.label.student);
-            sent.members = group.iter().map(|at| roster.people[*at].key.clone()).collect();
-            // Moodle's number is that of a group here, and means nothing to Canvas.
-            if let Some((name, _)) = names::numbered(&sent.label.student)
-                && (!group.is_empty() || roster.is_canvas && roster.find(name).len() == 1)
-            {
-                sent.label.student = name.to_owned();
-            }
+        if let Some(roster) = roster
+            && Origin::of(&name) == Origin::Moodle
+        {
+            upload.resolve_moodle_name(roster);
         }
+
         // Earlier releases named the results after the whole file name, so keep using such a
         // folder.
-        let whole = safe(if full.is_dir() { &name } else { names::stem(&name, false) });
-        if results.join(&whole).is_dir() {
-            sent.label.student = whole;
+        let legacy_name = safe_name(if target.is_dir() { &name } else { names::file_stem(&name) });
+        if results.join(&legacy_name).is_dir() {
+            upload.label.student = legacy_name;
         }
-        all.push(sent);
+        uploads.push(upload);
     }
-    Ok(all)
+    Ok(uploads)
+}
+
+/// Resolves a path. A dangling link affects only one student, so it is not an error here.
+fn follow_links(path: &Path) -> Result<PathBuf> {
+    match path.canonicalize() {
+        Err(_) if path.is_symlink() => Ok(path.to_owned()),
+        target => target.with_context(|| format!("cannot read {}", path.display())),
+    }
+}
+
+/// The metadata of Gradescope's exports. One file describes a whole class, so it is read only once.
+#[derive(Default)]
+struct Exports {
+    by_path: BTreeMap<PathBuf, BTreeMap<String, Metadata>>,
+}
+
+impl Exports {
+    /// What the file `export`, if there is one, says about a folder next to it.
+    fn lookup(&mut self, export: &Path, folder: &str) -> Result<Option<&Metadata>> {
+        if !folder.starts_with("submission_") || !export.is_file() {
+            return Ok(None);
+        }
+        if !self.by_path.contains_key(export) {
+            let folders =
+                gradescope::read_export(export).with_context(|| export.display().to_string())?;
+            self.by_path.insert(export.to_owned(), folders);
+        }
+        Ok(self.by_path[export].get(folder))
+    }
 }
 
 /// Sorts files by the name under which they are graded. That is the name of the team, the name of
 /// earlier results of the same student, the roster's key, or else the name in the file.
 ///
 /// `teams` has the teams of the term file, and `graded` the students who have results.
-pub fn sort(all: Vec<Sent>, teams: &Class, graded: &Class) -> BTreeMap<String, Entry> {
+pub fn sort(uploads: Vec<Upload>, teams: &Class, graded: &Class) -> BTreeMap<String, Entry> {
     let mut entries: BTreeMap<String, Entry> = BTreeMap::new();
-    for sent in all {
-        let (student, is_from_moodle) = (&sent.label.student, sent.name().contains(MOODLE));
-        let authors =
-            if sent.members.is_empty() { std::slice::from_ref(student) } else { &sent.members };
-        let matches = authors.iter().map(|author| teams.lookup(author, is_from_moodle));
-        let team = matches.filter_map(|matches| Some((matches.one()?, matches.is_guess))).next();
-        let (mut members, mut note) = (sent.members.clone(), None);
-        let name = if let Some((member, is_guess)) = team {
-            let name = &member.graded_as;
-            let others = teams.members.iter().filter(|it| it.graded_as == *name && !it.is_team);
-            members = others.map(|it| it.name.clone()).collect();
-            note = is_guess.then(|| {
-                format!(
-                    "{student} is assumed to be {} of the team {name} in the term file.",
-                    member.name
-                )
-            });
-            name.clone()
-        } else if let Some((at, roster)) = graded.person(student).zip(graded.roster) {
-            let known = graded.of_person(at).into_iter().find(|it| it.name == it.graded_as);
-            known.map_or(&roster.people[at].key, |it| &it.name).clone()
-        } else {
-            student.clone()
-        };
-        let entry = entries.entry(name).or_default();
-        for note in note.iter().chain(&sent.notes) {
+    for upload in uploads {
+        let owner = team_of(&upload, teams).unwrap_or_else(|| Owner {
+            name: results_name(&upload.label.student, graded),
+            members: upload.members.clone(),
+            guess: None,
+        });
+
+        let entry = entries.entry(owner.name).or_default();
+        for note in owner.guess.iter().chain(&upload.notes) {
             if !entry.notes.contains(note) {
                 entry.notes.push(note.clone());
             }
         }
-        entry.members = members;
-        entry.sent.push(sent);
+        entry.members = owner.members;
+        entry.uploads.push(upload);
     }
     entries
+}
+
+/// The student or team that an upload is graded for.
+struct Owner {
+    name: String,
+    members: Vec<String>,
+    /// A note for the report, if the team was found only by a similar name.
+    guess: Option<String>,
+}
+
+/// The team of the first author who is in one: `ada.zip` counts for `red = ["ada", "eve"]`.
+fn team_of(upload: &Upload, teams: &Class) -> Option<Owner> {
+    let matches = upload
+        .authors()
+        .iter()
+        .map(|author| teams.lookup_from(author, upload.origin()))
+        .find(|matches| matches.one().is_some())?;
+    let author = matches.one()?;
+    let team = &author.graded_as;
+
+    let members = teams
+        .members
+        .iter()
+        .filter(|member| member.graded_as == *team && !member.is_team)
+        .map(|member| member.name.clone())
+        .collect();
+    let guess = matches.is_guess.then(|| {
+        format!(
+            "{} is assumed to be {} of the team {team} in the term file.",
+            upload.label.student, author.name
+        )
+    });
+    Some(Owner { name: team.clone(), members, guess })
+}
+
+/// The name of a student's results. One who was graded as `Ada_Byron_1234` before there was a
+/// roster keeps that name, so that she does not end up with two results.
+fn results_name(student: &str, graded: &Class) -> String {
+    let (Some(position), Some(roster)) = (graded.person(student), graded.roster) else {
+        return student.to_owned();
+    };
+    match graded.of_person(position).into_iter().find(|member| member.name == member.graded_as) {
+        Some(member) => member.name.clone(),
+        None => roster.people[position].key.clone(),
+    }
 }
 
 #[cfg(test)]
@@ -162,11 +255,15 @@ mod tests {
         let folder = tempfile::TempDir::new().unwrap();
         let folder = folder.path();
         let paths = ["ada.zip", "ada.tar.gz", "eve.zip", "kim.zip"].map(|file| folder.join(file));
-        paths[..3].iter().for_each(|path| std::fs::write(path, "").unwrap());
+        for path in &paths[..3] {
+            std::fs::write(path, "").unwrap();
+        }
         std::os::unix::fs::symlink("nowhere", &paths[3]).unwrap();
         assert!(list(&[folder.join("missing.zip")], folder, None).is_err());
-        let all = sort(list(&paths, folder, None).unwrap(), &Class::new(None), &Class::new(None));
-        let counts = all.iter().map(|(name, entry)| (&**name, entry.sent.len()));
+
+        let entries =
+            sort(list(&paths, folder, None).unwrap(), &Class::new(None), &Class::new(None));
+        let counts = entries.iter().map(|(name, entry)| (&**name, entry.uploads.len()));
         // A dangling link does not keep the others from being graded.
         assert_eq!(counts.collect::<Vec<_>>(), [("ada", 2), ("eve", 1), ("kim", 1)]);
     }

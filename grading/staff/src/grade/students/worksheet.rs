@@ -11,7 +11,21 @@
 //! if marking is anonymous. A participant's number is valid for one assignment only.
 
 use super::names::{fold, is_number};
-use crate::grade::sheet::{self, Sheet};
+use crate::grade::sheet::{self, Row, Sheet};
+
+pub const IDENTIFIER_COLUMN: usize = 0;
+/// The position of the names, unless marking is anonymous.
+pub const NAME_COLUMN: usize = 1;
+/// At least the identifier, the status and the grade precede the maximum.
+const MIN_COLUMNS_BEFORE_MAXIMUM: usize = 3;
+
+// The known translations of the header, without case, accents and punctuation.
+const GRADE_NAMES: &[&str] = &["grade", "bewertung", "note"];
+const MAXIMUM_NAMES: &[&str] = &["maximumgrade", "bestwertung", "notemaximale"];
+const TIME_NAMES: &[&str] =
+    &["lastmodifiedsubmission", "zuletztgeandertabgabe", "dernieremodificationtravailremis"];
+const GROUP_NAMES: &[&str] = &["group", "gruppe", "groupe", "grupo", "gruppo", "groep"];
+const SCALE_NAMES: &[&str] = &["scale", "skala", "bareme"];
 
 /// The positions of a worksheet's columns; `None` for those that were not found.
 #[derive(Debug)]
@@ -27,50 +41,95 @@ pub struct Worksheet {
 }
 
 impl Worksheet {
-    /// `None` if the sheet is not a worksheet.
-    pub fn of(Sheet { header, rows }: &Sheet) -> Option<Worksheet> {
-        let participants = rows.iter().map(|row| &row.cells).filter(|cells| {
-            let word = cells[0].trim_end_matches(|c: char| c.is_ascii_digit());
-            !word.is_empty() && word.len() < cells[0].len()
-        });
-        let (count, rows) = (rows.len(), Vec::from_iter(participants));
-        let first = rows.first().filter(|_| 2 * rows.len() >= count)?;
-        let all = |at: usize, fits: &dyn Fn(&str) -> bool| rows.iter().all(|row| fits(&row[at]));
-        let named = |names: &[&str]| header.iter().position(|it| names.contains(&&*fold(it)));
+    /// Finds the columns, or returns `None` if the sheet is not a worksheet.
+    pub fn of(sheet: &Sheet) -> Option<Worksheet> {
+        let table = Participants::of(sheet)?;
+        let maximum = table.column_named(MAXIMUM_NAMES).or_else(|| table.guess_maximum_column());
+        let time = table.column_named(TIME_NAMES).or_else(|| table.guess_time_column(maximum?));
+        let grade = table.column_named(GRADE_NAMES).or_else(|| maximum?.checked_sub(1));
 
-        // The maximum is the same in every row. If all grades happen to be equal too, the maximum
-        // is the second such column.
-        let is_constant = |at: &usize| {
-            sheet::number(&first[*at]).is_some_and(|number| number > 0.0)
-                && !is_number(&first[*at])
-                && all(*at, &|cell| cell == first[*at])
-        };
-        let maximum = named(&["maximumgrade", "bestwertung", "notemaximale"])
-            .or_else(|| (3..header.len()).rfind(is_constant));
-        // The time of the submission comes first, and that of its grade second.
-        let is_time = |at: &usize| {
-            all(*at, &|cell| ["", "-"].contains(&cell) || cell.contains(':'))
-                && !all(*at, &str::is_empty)
-        };
-        let times = Vec::from_iter(
-            (maximum.map_or(header.len(), |at| at + 2)..header.len()).filter(is_time),
-        );
-        let time = named(&[
-            "lastmodifiedsubmission",
-            "zuletztgeandertabgabe",
-            "dernieremodificationtravailremis",
-        ])
-        .or(times.first().copied().filter(|_| times.len() > 1));
-        let grade = named(&["grade", "bewertung", "note"]).or_else(|| maximum?.checked_sub(1));
+        let has_moodle_header =
+            table.column_named(&["identifier"]) == Some(IDENTIFIER_COLUMN) && grade.is_some();
+        let has_moodle_layout = maximum.is_some() && time.is_some();
+        if !(table.has_known_identifiers() || has_moodle_header || has_moodle_layout) {
+            return None;
+        }
 
-        let is_named = ["Participant", "Teilnehmer"].iter().any(|it| first[0].starts_with(it))
-            || named(&["identifier"]) == Some(0) && grade.is_some();
-        (is_named || maximum.is_some() && time.is_some()).then(|| Worksheet {
-            grade,
-            maximum,
-            time,
-            group: named(&["group", "gruppe", "groupe", "grupo", "gruppo", "groep"]),
-            has_scale: named(&["scale", "skala", "bareme"]).is_some(),
+        let group = table.column_named(GROUP_NAMES);
+        let has_scale = table.column_named(SCALE_NAMES).is_some();
+        Some(Worksheet { grade, maximum, time, group, has_scale })
+    }
+}
+
+/// The part of a sheet that looks like Moodle's list of participants.
+struct Participants<'a> {
+    header: &'a [String],
+    /// The rows that begin with an identifier. There is at least one.
+    rows: Vec<&'a Row>,
+}
+
+impl Participants<'_> {
+    /// Selects the rows of participants. The staff may have added others, such as `Average`, but a
+    /// sheet in which those are the majority is no worksheet.
+    fn of(sheet: &Sheet) -> Option<Participants<'_>> {
+        let (rows, other_rows): (Vec<&Row>, Vec<&Row>) =
+            sheet.rows.iter().partition(|row| is_identifier(&row.cells[IDENTIFIER_COLUMN]));
+        if rows.is_empty() || rows.len() < other_rows.len() {
+            return None;
+        }
+        Some(Participants { header: &sheet.header, rows })
+    }
+
+    fn column_named(&self, names: &[&str]) -> Option<usize> {
+        self.header.iter().position(|cell| names.contains(&fold(cell).as_str()))
+    }
+
+    fn cells(&self, column: usize) -> impl Iterator<Item = &str> {
+        self.rows.iter().map(move |row| row.cells[column].as_str())
+    }
+
+    /// Whether the identifiers are in a known language, as `Teilnehmer/in501` is.
+    fn has_known_identifiers(&self) -> bool {
+        let identifier = &self.rows[0].cells[IDENTIFIER_COLUMN];
+        ["Participant", "Teilnehmer"].iter().any(|word| identifier.starts_with(word))
+    }
+
+    /// Finds the column that has the same points, such as `100,00`, in every row. The search runs
+    /// from the right, because all grades may happen to be equal too.
+    fn guess_maximum_column(&self) -> Option<usize> {
+        (MIN_COLUMNS_BEFORE_MAXIMUM..self.header.len()).rfind(|&column| {
+            let first = &self.rows[0].cells[column];
+            may_be_maximum(first) && self.cells(column).all(|cell| cell == first)
         })
     }
+
+    /// Finds the time of the submission, which precedes the time of its grade. A single column of
+    /// times could be either, and is not used.
+    fn guess_time_column(&self, maximum: usize) -> Option<usize> {
+        // The column after the maximum says whether the grade can be changed.
+        let candidates = (maximum + 1..self.header.len()).skip(1);
+        let times: Vec<usize> = candidates.filter(|&column| self.has_times(column)).collect();
+        match times[..] {
+            [submitted, _graded, ..] => Some(submitted),
+            _ => None,
+        }
+    }
+
+    /// Whether a column has times such as `9. lokakuuta 2026, 23:59`, or dashes in their place.
+    fn has_times(&self, column: usize) -> bool {
+        self.cells(column).all(|cell| ["", "-"].contains(&cell) || cell.contains(':'))
+            && !self.cells(column).all(str::is_empty)
+    }
+}
+
+/// Whether a cell is a word followed by a number, like `Participant 501`.
+fn is_identifier(cell: &str) -> bool {
+    cell.ends_with(|c: char| c.is_ascii_digit()) && !is_number(cell)
+}
+
+/// Whether a cell is like `100.00`. Moodle writes points with decimals, so a plain integer such as
+/// `2026` is something else.
+fn may_be_maximum(cell: &str) -> bool {
+    let is_plain_integer = is_number(cell);
+    !is_plain_integer && sheet::number(cell).is_some_and(|points| points > 0.0)
 }

@@ -1,110 +1,174 @@
 //! Chooses what to grade among one student's files, which may include a written report, several
 //! attempts, or single source files.
+//!
+//! A whole project is preferred to single sources, and a later attempt to an earlier one. The
+//! student's report names each upload that is passed over.
 
 use anyhow::{Result, anyhow, bail};
 
 use super::choice::{self, Assignment, Chosen};
 use super::intake;
 use crate::grade::lateness::term::Due;
-use crate::grade::students::inbox::Sent;
+use crate::grade::students::inbox::Upload;
 
-/// Reads the code among the files of a student. Also returns the file that has it.
+/// An upload that has code, and the versions of it that would be graded.
+pub struct Attempt<'a> {
+    pub chosen: Chosen,
+    pub upload: &'a Upload,
+}
+
+/// An upload in which no code was found.
+struct Unreadable<'a> {
+    problem: anyhow::Error,
+    upload: &'a Upload,
+}
+
+/// Reads the uploads of a student, and returns the attempt to grade.
 ///
 /// # Errors
 /// If no file has code, or if several differ and their order is unknown.
 pub fn read<'a>(
-    sent: &'a [Sent],
+    uploads: &'a [Upload],
     assignment: &Assignment,
     due: Option<&Due>,
-) -> Result<(Chosen, &'a Sent)> {
-    let mut sent: Vec<&Sent> = sent.iter().collect();
-    sent.sort_by_key(|it| it.label.attempt);
-    let is_source = |it: &&Sent| it.path.is_file() && intake::is_source(&it.label.file);
-    let (sources, others): (Vec<&Sent>, Vec<&Sent>) = sent.into_iter().partition(is_source);
-    let (mut readable, mut unreadable) = (Vec::new(), Vec::new());
-    for it in others {
-        let chosen = match &it.problem {
-            Some(problem) if !it.path.exists() => Err(anyhow!("{problem}")),
-            // If the platform has recorded the upload time, commit dates are ignored.
-            _ => choice::choose(&it.path, assignment, due.filter(|_| it.time.is_none())),
-        };
-        match chosen {
-            Ok(chosen) => readable.push((chosen, it)),
-            Err(problem) => unreadable.push((problem, it)),
+) -> Result<Attempt<'a>> {
+    let mut uploads: Vec<&Upload> = uploads.iter().collect();
+    uploads.sort_by_key(|upload| upload.label.attempt);
+
+    let mut sources = Vec::new();
+    let mut projects = Vec::new();
+    let mut unreadable = Vec::new();
+    for upload in uploads {
+        if upload.path.is_file() && intake::is_source(&upload.label.file) {
+            sources.push(upload);
+            continue;
+        }
+        match read_project(upload, assignment, due) {
+            Ok(chosen) => projects.push(Attempt { chosen, upload }),
+            Err(problem) => unreadable.push(Unreadable { problem, upload }),
         }
     }
-    let (mut chosen, newest) = match (readable.pop(), sources.last()) {
-        (Some((mut chosen, it)), _) => {
-            let passed_over = sources.iter().map(|source| {
-                format!("{} is not graded: {} has the project.", source.name(), it.name())
-            });
-            chosen.notes.extend(passed_over);
-            (chosen, it)
-        }
-        (None, Some(last)) => {
-            let files = sources.iter().map(|it| (it.label.file.as_str(), it.path.as_path()));
-            let submission = intake::read_sources(files, assignment.handout)?;
-            let state = sources.iter().map(|it| it.name()).collect::<Vec<_>>().join(", ");
-            (Chosen::one(submission, state, None), *last)
-        }
-        (None, None) => {
-            // The error for an archive is more useful than that for a written report.
-            let most_likely = unreadable.into_iter().max_by_key(|(_, it)| may_have_code(it));
-            return Err(most_likely.map_or(anyhow!("has no files"), |(problem, _)| problem));
-        }
+
+    let mut attempt = if let Some(mut newest) = projects.pop() {
+        newest.note_ignored_sources(&sources);
+        newest
+    } else if let Some(newest) = sources.last() {
+        Attempt { chosen: combine_sources(&sources, assignment)?, upload: newest }
+    } else {
+        return Err(most_useful_error(unreadable));
     };
-    note_earlier_attempts(readable, &mut chosen, newest)?;
-    for (problem, it) in unreadable {
-        if may_have_code(it) {
-            chosen.notes.push(format!("{} is not graded: it {problem:#}.", it.name()));
-        } else {
-            for version in &mut chosen.versions {
-                version.submission.ignored.push(format!("{}: has no code", it.name()));
+
+    attempt.note_earlier_attempts(&projects)?;
+    attempt.note_unreadable(&unreadable);
+    if let Some(problem) = &attempt.upload.problem {
+        attempt.chosen.notes.push(format!("An older copy is graded: the repository {problem}."));
+    }
+    attempt.note_guesses();
+    Ok(attempt)
+}
+
+/// Reads a folder, an archive or a repository.
+fn read_project(upload: &Upload, assignment: &Assignment, due: Option<&Due>) -> Result<Chosen> {
+    if let Some(problem) = &upload.problem
+        && !upload.path.exists()
+    {
+        bail!("{problem}");
+    }
+    // If the platform has recorded the upload time, commit dates are ignored.
+    let due = if upload.time.is_some() { None } else { due };
+    choice::choose(&upload.path, assignment, due)
+}
+
+/// Makes one submission of files that were uploaded separately, such as `client.rs` and
+/// `server.rs`.
+fn combine_sources(sources: &[&Upload], assignment: &Assignment) -> Result<Chosen> {
+    let files = sources.iter().map(|source| (source.label.file.as_str(), source.path.as_path()));
+    let submission = intake::read_sources(files, assignment.handout)?;
+    let names: Vec<String> = sources.iter().map(|source| source.name()).collect();
+    Ok(Chosen::one(submission, names.join(", "), None))
+}
+
+/// Prefers the error for `labs.rar` to that for `report.pdf`.
+fn most_useful_error(unreadable: Vec<Unreadable>) -> anyhow::Error {
+    match unreadable.into_iter().max_by_key(|file| may_have_code(file.upload)) {
+        Some(file) => file.problem,
+        None => anyhow!("has no files"),
+    }
+}
+
+/// Whether an upload was probably meant to have code. A document was not, and neither was Moodle's
+/// folder for a typed comment, `Ada_12_assignsubmission_onlinetext_`.
+fn may_have_code(upload: &Upload) -> bool {
+    let is_folder = upload.path.is_dir() && !upload.name().contains("_onlinetext");
+    is_folder || upload.problem.is_some() || intake::is_archive(&upload.name())
+}
+
+impl Attempt<'_> {
+    /// The hash of the files of its newest version.
+    fn digest(&self) -> Option<String> {
+        self.chosen.versions.last().map(|version| version.submission.digest())
+    }
+
+    /// Whether the platform's numbers show that this attempt is the earlier one, as for
+    /// `ada@x.org_1_labs.zip` and `ada@x.org_2_labs.zip`. Those of two teammates show nothing.
+    fn precedes(&self, other: &Attempt) -> bool {
+        let label = &self.upload.label;
+        label.student == other.upload.label.student
+            && label.attempt.is_some()
+            && label.attempt < other.upload.label.attempt
+    }
+
+    fn note_ignored_sources(&mut self, sources: &[&Upload]) {
+        let project = self.upload.name();
+        for source in sources {
+            let note = format!("{} is not graded: {project} has the project.", source.name());
+            self.chosen.notes.push(note);
+        }
+    }
+
+    /// Adds a note for each of `others` that has different code.
+    ///
+    /// # Errors
+    /// If such an attempt is not known to be earlier than this one.
+    fn note_earlier_attempts(&mut self, others: &[Attempt]) -> Result<()> {
+        for other in others {
+            if other.digest() == self.digest() {
+                continue;
+            }
+            if !other.precedes(self) {
+                bail!(
+                    "exists several times, with different code: {}, {}. Send or grade only one",
+                    other.upload.path.display(),
+                    self.upload.path.display()
+                );
+            }
+            let note = format!("The newest attempt is graded, and not {}.", other.upload.name());
+            self.chosen.notes.push(note);
+        }
+        Ok(())
+    }
+
+    /// Adds a note for each upload that may have code. The others are only listed as ignored.
+    fn note_unreadable(&mut self, unreadable: &[Unreadable]) {
+        for Unreadable { problem, upload } in unreadable {
+            let name = upload.name();
+            if may_have_code(upload) {
+                self.chosen.notes.push(format!("{name} is not graded: it {problem:#}."));
+            } else {
+                for version in &mut self.chosen.versions {
+                    version.submission.ignored.push(format!("{name}: has no code"));
+                }
             }
         }
     }
-    if let Some(problem) = &newest.problem {
-        chosen.notes.push(format!("An older copy is graded: the repository {problem}."));
-    }
-    for guess in chosen.versions.iter().flat_map(|version| &version.submission.guesses) {
-        if !chosen.notes.contains(guess) {
-            chosen.notes.push(guess.clone());
-        }
-    }
-    Ok((chosen, newest))
-}
 
-/// Adds a note about those `others` that are earlier attempts. `newest` is the file with the
-/// `chosen` code.
-///
-/// # Errors
-/// If one of them has different code and is not known to be earlier.
-fn note_earlier_attempts(
-    others: Vec<(Chosen, &Sent)>,
-    chosen: &mut Chosen,
-    newest: &Sent,
-) -> Result<()> {
-    let digest = |chosen: &Chosen| chosen.versions.last().map(|it| it.submission.digest());
-    for (other, it) in others {
-        let is_earlier = it.label.student == newest.label.student
-            && it.label.attempt.is_some()
-            && it.label.attempt < newest.label.attempt;
-        if digest(&other) == digest(chosen) {
-            continue;
+    /// Adds each guess about the paths of files once, even if several versions needed it.
+    fn note_guesses(&mut self) {
+        let chosen = &mut self.chosen;
+        for guess in chosen.versions.iter().flat_map(|version| &version.submission.guesses) {
+            if !chosen.notes.contains(guess) {
+                chosen.notes.push(guess.clone());
+            }
         }
-        if !is_earlier {
-            bail!(
-                "exists several times, with different code: {}, {}. Send or grade only one",
-                it.path.display(),
-                newest.path.display()
-            );
-        }
-        chosen.notes.push(format!("The newest attempt is graded, and not {}.", it.name()));
     }
-    Ok(())
-}
-
-fn may_have_code(sent: &Sent) -> bool {
-    let is_folder = sent.path.is_dir() && !sent.name().contains("_onlinetext");
-    is_folder || sent.problem.is_some() || intake::is_archive(&sent.name())
 }

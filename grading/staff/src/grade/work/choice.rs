@@ -77,10 +77,10 @@ impl Chosen {
     /// handout adds, are ignored: a new file is not compiled until an existing file is changed to
     /// use it.
     fn includes(&self, other: Result<Submission>) -> bool {
-        let is_in = |files: &BTreeMap<String, String>, other: &Submission| {
-            files.iter().all(|(path, text)| other.files.get(path) == Some(text))
-        };
-        other.is_ok_and(|other| self.versions.iter().any(|it| is_in(&it.submission.files, &other)))
+        let Ok(other) = other else { return false };
+        self.versions.iter().any(|version| {
+            version.submission.files.iter().all(|(path, text)| other.files.get(path) == Some(text))
+        })
     }
 }
 
@@ -96,9 +96,13 @@ pub struct Assignment<'a> {
     pub tags: &'a [String],
 }
 
-/// The history of a branch or tag, and its name.
-type Branch = (History, String);
+/// A branch or tag.
+struct Branch {
+    name: String,
+    history: History,
+}
 
+/// Chooses the versions of one repository, and collects the notes about that choice.
 struct Chooser<'a> {
     assignment: &'a Assignment<'a>,
     repository: &'a Repository,
@@ -119,19 +123,28 @@ pub fn choose(path: &Path, assignment: &Assignment, due: Option<&Due>) -> Result
     let repository = match Repository::of(path) {
         Ok(Some(repository)) => repository,
         Err(problem) if due.is_some() => return Err(problem),
-        Ok(None) | Err(_) => return as_it_is(path, assignment.handout),
+        Ok(None) | Err(_) => return read_without_history(path, assignment.handout),
     };
+
     let mut files = Vec::from_iter(&assignment.handout.files);
     files.retain(|(path, _)| assignment.handout.is_editable(path));
     let hashes = repository.hashes(files.iter().map(|(_, file)| &file.bytes[..]))?;
     let handed_out = files.iter().map(|(path, _)| path.display().to_string()).zip(hashes).collect();
-    let (repository, notes) = (&repository, Vec::new());
-    let mut chooser = Chooser { assignment, repository, folder: path, due, handed_out, notes };
+
+    let mut chooser = Chooser {
+        assignment,
+        repository: &repository,
+        folder: path,
+        due,
+        handed_out,
+        notes: Vec::new(),
+    };
     let chosen = chooser.choose()?;
     Ok(Chosen { notes: chooser.notes, ..chosen })
 }
 
-fn as_it_is(path: &Path, handout: &Plan) -> Result<Chosen> {
+/// Reads the files of a folder or archive as the only version, which has no date.
+fn read_without_history(path: &Path, handout: &Plan) -> Result<Chosen> {
     let state = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     Ok(Chosen::one(intake::read(path, handout)?, state, None))
 }
@@ -140,20 +153,23 @@ impl Chooser<'_> {
     fn choose(&mut self) -> Result<Chosen> {
         let tagged = self.tagged()?;
         if tagged.is_none() && self.due.is_none() && self.repository.has_work_tree {
-            return as_it_is(self.folder, self.assignment.handout);
+            return read_without_history(self.folder, self.assignment.handout);
         }
+
         let default = self.repository.default_branch();
         let mut branches = Vec::new();
         let beside = self.repository.branches_beside(default.as_deref())?;
         for reference in default.iter().cloned().chain(beside) {
-            branches.push((self.history(&reference)?, short(&reference).to_owned()));
+            let name = short_name(&reference).to_owned();
+            branches.push(Branch { name, history: self.history(&reference)? });
         }
+
         let has_changes = self.has_uncommitted_changes();
-        let chosen = if let Some((history, tag)) = &tagged {
-            self.tagged_version(history, &branches, &format!("tag {tag}"))?
-        } else if let Some(at) = branches.iter().position(|(history, _)| history.has_work()) {
-            let (history, name) = &branches[at];
-            if at > 0 {
+        let chosen = if let Some(tag) = &tagged {
+            self.tagged_version(&tag.history, &branches, &format!("tag {}", tag.name))?
+        } else if let Some(index) = branches.iter().position(|branch| branch.history.has_work()) {
+            let Branch { name, history } = &branches[index];
+            if index > 0 {
                 self.notes.push(format!(
                     "The default branch has no work on this assignment, so the branch {name} is \
                      graded."
@@ -166,10 +182,11 @@ impl Chooser<'_> {
                  Git has no date for them."
                     .to_owned(),
             );
-            return as_it_is(self.folder, self.assignment.handout);
+            return read_without_history(self.folder, self.assignment.handout);
         } else {
             self.without_work(default.as_deref(), branches.first())?
         };
+
         self.note_newer_work(&chosen, &branches);
         if has_changes && !chosen.includes(intake::read(self.folder, self.assignment.handout)) {
             self.notes
@@ -189,7 +206,7 @@ impl Chooser<'_> {
                 };
                 let history = self.history(&id)?;
                 if history.has_work() {
-                    return Ok(Some((history, tag.clone())));
+                    return Ok(Some(Branch { name: tag.clone(), history }));
                 }
                 self.notes.push(format!("The tag {tag} has no work on this assignment: ignored."));
             }
@@ -202,16 +219,17 @@ impl Chooser<'_> {
         self.due.map_or(0, |due| due.days_late(time))
     }
 
-    /// Chooses the competing versions from the branch `history`. `all` holds every branch, and
-    /// `place` names this branch in the report.
-    fn versions(&mut self, history: &History, all: &[Branch], place: &str) -> Result<Chosen> {
-        let mut ends = history.ends_of_days(|time| self.day(time));
-        if self.due.is_none() {
-            ends = Vec::from_iter(history.tip.map(|at| &history.steps[at]));
-        }
+    /// The steps of a branch that compete: the last of each day, or only the tip without a
+    /// deadline.
+    fn competing_steps<'h>(&mut self, history: &'h History) -> Vec<&'h Step> {
+        let mut ends = match self.due {
+            Some(due) => history.ends_of_days(|time| due.days_late(time)),
+            None => Vec::from_iter(history.tip_step()),
+        };
         if ends.is_empty() {
             ends.extend(history.steps.iter().rfind(|step| step.worked.is_some()));
         }
+
         if ends.len() > MAX_VERSIONS {
             let left_out: Vec<&Step> = ends.drain(MAX_VERSIONS - 1..ends.len() - 1).collect();
             if self.due.is_none_or(|due| due.cost(left_out[0].time.seconds) < 1.0) {
@@ -223,9 +241,20 @@ impl Chooser<'_> {
                 ));
             }
         }
-        let (mut versions, mut problems) = (Vec::<Candidate>::new(), Vec::new());
-        for step in ends {
-            let new = match self.version(step, history, all, place) {
+        ends
+    }
+
+    /// Reads the competing versions of `history`, which the report calls `reference_name`.
+    fn versions(
+        &mut self,
+        history: &History,
+        branches: &[Branch],
+        reference_name: &str,
+    ) -> Result<Chosen> {
+        let mut versions: Vec<Candidate> = Vec::new();
+        let mut problems = Vec::new();
+        for step in self.competing_steps(history) {
+            let new = match self.version(step, history, branches, reference_name) {
                 Ok(new) => new,
                 Err(problem) => {
                     problems.push((&step.id, problem));
@@ -235,11 +264,17 @@ impl Chooser<'_> {
             // An earlier version may have the same files, if this commit only moved them or
             // reverted later changes. Keep the earlier version, and treat the versions after it as
             // undone.
-            match versions.iter().position(|it| it.submission.files == new.submission.files) {
-                Some(same) => versions[same + 1..].iter_mut().for_each(|it| it.is_work = false),
+            match versions.iter().position(|old| old.submission.files == new.submission.files) {
+                Some(same) => {
+                    for undone in &mut versions[same + 1..] {
+                        undone.is_work = false;
+                    }
+                }
                 None => versions.push(new),
             }
         }
+
+        // An unreadable commit is an error only if no other one can be graded.
         if versions.is_empty()
             && let Some((_, problem)) = problems.pop()
         {
@@ -248,25 +283,34 @@ impl Chooser<'_> {
         for (id, problem) in problems {
             self.notes.push(format!("Commit {id:.12} is not graded: it {problem:#}."));
         }
+
         versions.sort_by_key(|version| version.time.as_ref().map(|time| time.seconds));
-        let with_work = history.steps.iter().filter(|it| it.worked.is_some() && !it.is_correction);
-        let mut commit_times: Vec<u64> = with_work.map(|step| step.time.seconds).collect();
-        commit_times.sort_unstable();
         self.note_doubts(history, &versions[0]);
-        Ok(Chosen { versions, commit_times, notes: Vec::new() })
+        Ok(Chosen { versions, commit_times: history.commit_times(), notes: Vec::new() })
     }
 
     /// Returns the tagged commit as the only version. If the same files were already there at the
     /// end of an earlier day, that earlier commit is used, because it is less late.
-    fn tagged_version(&mut self, history: &History, all: &[Branch], place: &str) -> Result<Chosen> {
+    fn tagged_version(
+        &mut self,
+        history: &History,
+        branches: &[Branch],
+        reference_name: &str,
+    ) -> Result<Chosen> {
         let tip = &history.steps[history.tip.unwrap_or(history.steps.len() - 1)];
-        let mut version = self.version(tip, history, all, place)?;
-        let ends = history.ends_of_days(|time| self.day(time)).into_iter().take(MAX_VERSIONS);
-        let earlier = ends.filter(|step| self.day(step.time.seconds) < self.day(tip.time.seconds));
-        let mut earlier = earlier.filter_map(|step| self.version(step, history, all, place).ok());
-        if let Some(same) = earlier.find(|it| it.submission.files == version.submission.files) {
+        let mut version = self.version(tip, history, branches, reference_name)?;
+
+        let earlier_copy = history
+            .ends_of_days(|time| self.day(time))
+            .into_iter()
+            .take(MAX_VERSIONS)
+            .filter(|step| self.day(step.time.seconds) < self.day(tip.time.seconds))
+            .filter_map(|step| self.version(step, history, branches, reference_name).ok())
+            .find(|earlier| earlier.submission.files == version.submission.files);
+        if let Some(same) = earlier_copy {
             version = same;
         }
+
         self.note_doubts(history, &version);
         Ok(Chosen::one(version.submission, version.state, version.time))
     }
@@ -277,16 +321,17 @@ impl Chooser<'_> {
         &self,
         step: &Step,
         own: &History,
-        all: &[Branch],
-        place: &str,
+        branches: &[Branch],
+        reference_name: &str,
     ) -> Result<Candidate> {
-        let steps = own.steps.iter().chain(all.iter().flat_map(|(history, _)| &history.steps));
+        let steps =
+            own.steps.iter().chain(branches.iter().flat_map(|branch| &branch.history.steps));
         let same = steps.filter(|other| other.content == step.content);
         let first = same.min_by_key(|other| other.time.seconds).unwrap_or(step);
         let Step { id, time, .. } = first;
         Ok(Candidate {
             submission: self.read(id)?,
-            state: format!("commit {id:.12} of {}, {place}", time.text),
+            state: format!("commit {id:.12} of {}, {reference_name}", time.text),
             time: Some(time.clone()),
             is_work: step.worked.is_some_and(|worked| self.day(worked) >= self.day(time.seconds)),
         })
@@ -298,42 +343,54 @@ impl Chooser<'_> {
         let Some(due) = self.due else { return };
         // A rebased or amended commit has two possible times. That is worth a note only if they
         // give different numbers of late days.
-        let doubts = history.steps.iter().filter_map(|step| Some((step, step.doubt.as_ref()?)));
-        let mut doubts = doubts
-            .filter(|(step, (_, other))| due.days_late(*other) != due.days_late(step.time.seconds));
-        self.notes.extend(doubts.next_back().map(|(_, (text, _))| text.clone()));
+        for step in history.steps.iter().rev() {
+            if let Some(doubt) = &step.doubt
+                && due.days_late(doubt.other_time) != due.days_late(step.time.seconds)
+            {
+                self.notes.push(doubt.note.clone());
+                break;
+            }
+        }
+
         if oldest.time.as_ref().is_none_or(|time| due.days_late(time.seconds) == 0) {
             return;
         }
-        // Even the oldest version is late. If the repository's first commit is on time and solves
-        // only part of the lab, it may have been mistaken for the handout, so tell the student.
-        let is_in_time = |time: u64| due.days_late(time) == 0;
-        let first = &history.steps[0];
-        if first.is_first
-            && is_in_time(first.time.seconds)
-            && !history.steps.iter().any(|step| step.worked.is_some_and(is_in_time))
-            && self.read(&first.id).is_ok_and(|first| !self.is_unchanged(&first))
-        {
+
+        // Even the oldest version is late, so look for work on time that we may have missed.
+        if let Some(first) = self.work_mistaken_for_handout(history, due) {
             self.notes.push(format!(
                 "The first commit, {:.12}, is on time, but looks like an unchanged handout. If it \
                  has work on this assignment, ask the staff to grade it.",
                 first.id
             ));
         }
+
         if self.repository.is_shallow() {
             let note = "The clone lacks older commits, which may be on time.";
             self.notes.push(notes::with_advice(note, "clone it again without --depth"));
         }
     }
 
+    /// The repository's first commit, if it may be the only work that is on time. A student who
+    /// solves part of the lab before `git init` leaves stubs in it, so it looks like a handout.
+    fn work_mistaken_for_handout<'h>(&self, history: &'h History, due: &Due) -> Option<&'h Step> {
+        let is_in_time = |time: u64| due.days_late(time) == 0;
+        let first = &history.steps[0];
+        let may_be_work = first.is_first
+            && is_in_time(first.time.seconds)
+            && !history.steps.iter().any(|step| step.worked.is_some_and(is_in_time))
+            && self.read(&first.id).is_ok_and(|first| !self.is_unchanged(&first));
+        may_be_work.then_some(first)
+    }
+
     /// Handles a repository in which no commit counts as work, by grading the newest commit of its
     /// default branch.
     fn without_work(&mut self, default: Option<&str>, branch: Option<&Branch>) -> Result<Chosen> {
-        let Some((id, (history, name))) =
-            default.and_then(|it| self.repository.resolve(it)).zip(branch)
-        else {
+        let tip = default.and_then(|reference| self.repository.resolve(reference));
+        let (Some(id), Some(Branch { name, history })) = (tip, branch) else {
             anyhow::bail!("has no commit of the graded files. Commit them, and send it again");
         };
+
         self.notes.push("No commit seems to have work on this assignment.".to_owned());
         let state = format!("commit {id:.12}, branch {name}");
         // If the files differ from the handout after all, the work must be in the first commit,
@@ -343,21 +400,24 @@ impl Chooser<'_> {
         Ok(Chosen::one(submission, state, first.map(|step| step.time.clone())))
     }
 
+    /// Adds a note for each branch whose newest files are not graded, such as an unmerged `fix-3b`.
     fn note_newer_work(&mut self, chosen: &Chosen, branches: &[Branch]) {
         let times = chosen.versions.iter().filter_map(|version| version.time.as_ref());
         let graded = times.map(|time| time.seconds).max().unwrap_or(0);
+
         let mut seen = Vec::new();
-        for (at, (history, name)) in branches.iter().enumerate() {
-            let Some(Step { id, time, .. }) = history.tip.map(|at| &history.steps[at]) else {
+        for (index, Branch { name, history }) in branches.iter().enumerate() {
+            let Some(Step { id, time, .. }) = history.tip_step() else {
                 continue;
             };
             // An equal time counts as newer only on the default branch (index 0). On other
             // branches, such a commit is probably the old copy that a rebase has left behind.
-            let is_newer = time.seconds > graded || at == 0 && time.seconds == graded;
+            let is_newer = if index == 0 { time.seconds >= graded } else { time.seconds > graded };
             if !is_newer || seen.contains(&id) || chosen.includes(self.read(id)) {
                 continue;
             }
             seen.push(id);
+
             let late = match self.day(time.seconds) {
                 0 => String::new(),
                 days => format!(", {} late", notes::count(days, "day")),
@@ -372,11 +432,12 @@ impl Chooser<'_> {
 
     fn history(&self, reference: &str) -> Result<History> {
         let Assignment { handout, own, .. } = self.assignment;
-        let files = Files { taken: &handout.editable, own, handed_out: &self.handed_out };
+        let files = Files { graded: &handout.editable, own, handed_out: &self.handed_out };
         let is_handout = |id: &str| self.read(id).is_ok_and(|first| self.is_handout(&first));
         Ok(History::new(&self.repository.history(reference)?, &files, is_handout))
     }
 
+    /// Whether the assignment's own files are still those of the handout.
     fn is_unchanged(&self, submission: &Submission) -> bool {
         let original = |path: &str| self.assignment.handout.files.get(Path::new(path));
         let mut own = submission.files_in(self.assignment.own);
@@ -395,14 +456,16 @@ impl Chooser<'_> {
         let original = |path: &str| self.assignment.handout.files.get(Path::new(path));
         stubs.retain(|(path, _)| original(path).is_some_and(|file| file.text().contains(STUB)));
         let is_unfinished = !stubs.is_empty() && stubs.iter().all(|(_, text)| text.contains(STUB));
-        self.is_unchanged(first) || is_unfinished && !first.ignored.is_empty()
+        let is_earlier_handout = is_unfinished && !first.ignored.is_empty();
+        self.is_unchanged(first) || is_earlier_handout
     }
 
     fn has_uncommitted_changes(&self) -> bool {
-        let files = |state: Result<Submission>| state.ok().map(|submission| submission.files);
-        self.repository.has_work_tree
-            && files(intake::read(self.folder, self.assignment.handout))
-                .is_some_and(|folder| Some(folder) != files(self.read("HEAD")))
+        if !self.repository.has_work_tree {
+            return false;
+        }
+        let Ok(folder) = intake::read(self.folder, self.assignment.handout) else { return false };
+        !self.read("HEAD").is_ok_and(|head| head.files == folder.files)
     }
 
     fn read(&self, commit: &str) -> Result<Submission> {
@@ -411,7 +474,7 @@ impl Chooser<'_> {
 }
 
 /// Shortens the name of a git reference: `refs/heads/main` becomes `main`.
-fn short(reference: &str) -> &str {
+fn short_name(reference: &str) -> &str {
     let prefixes = ["refs/heads/", "refs/remotes/"];
     prefixes.iter().find_map(|prefix| reference.strip_prefix(prefix)).unwrap_or(reference)
 }

@@ -39,9 +39,22 @@ pub struct Step {
     /// forks here, this is the latest such time: git cannot tell which fork was the branch at the
     /// deadline, so the step stays a candidate as long as any fork had its files.
     pub replaced: Option<u64>,
-    /// Present if `time` is a guess, as after a rebase. Holds a note that explains the guess, and
-    /// the other possible time.
-    pub doubt: Option<(String, u64)>,
+    /// Present if `time` is a guess, as after a rebase.
+    pub doubt: Option<Doubt>,
+}
+
+/// Why the time of a commit is uncertain.
+pub struct Doubt {
+    /// Explains the guess to the student.
+    pub note: String,
+    /// The other possible time, in seconds since 1970.
+    pub other_time: u64,
+}
+
+/// When a commit counts as submitted.
+struct Date {
+    time: Moment,
+    doubt: Option<Doubt>,
 }
 
 /// The steps of a branch, with ancestors before their descendants.
@@ -54,19 +67,20 @@ pub struct History {
 
 /// The files of an assignment, as entries of `editable.txt`.
 pub struct Files<'a> {
-    /// `taken` lists the graded files, which the grader copies from a submission. `own` lists those
-    /// among them that belong to this assignment rather than to another lab.
-    pub taken: &'a [String],
+    /// The files that the grader copies from a submission.
+    pub graded: &'a [String],
+    /// Those among them that belong to this assignment rather than to another lab.
     pub own: &'a [String],
     /// Maps the path of each graded file to git's hash of its content in the handout.
     pub handed_out: &'a BTreeMap<String, String>,
 }
 
-/// The fingerprints of a commit's files: `taken` covers all graded files, and `own` covers only
-/// this assignment's.
+/// What the files of a commit contain.
 #[derive(Clone, Copy, Default)]
 struct State {
-    taken: u128,
+    /// The fingerprint of all graded files, which is 0 if there are none.
+    graded: u128,
+    /// The fingerprint of this assignment's files.
     own: u128,
     /// The index of the step that gave the graded files this content.
     step: Option<usize>,
@@ -79,41 +93,39 @@ impl History {
     pub fn new(commits: &[Commit], files: &Files, is_handout: impl Fn(&str) -> bool) -> History {
         let mut history = History::default();
         let mut states: Vec<State> = Vec::new();
-        for (commit, (mut time, mut doubt)) in commits.iter().zip(dates(commits)) {
+        for (commit, date) in commits.iter().zip(dates(commits)) {
             let steps = &mut history.steps;
-            let parents: Vec<State> = commit.parents.iter().map(|at| states[*at]).collect();
+            let parents: Vec<State> = commit.parents.iter().map(|index| states[*index]).collect();
             let mut state = parents.first().copied().unwrap_or_default();
-            state.taken ^= difference(commit, files.taken);
-            state.own ^= difference(commit, files.own);
+            state.graded ^= fingerprint_change(commit, files.graded);
+            state.own ^= fingerprint_change(commit, files.own);
 
-            let bases = || parents.iter().filter_map(|parent| parent.step);
-            let newest = bases().map(|at| &steps[at].time).max_by_key(|time| time.seconds);
-            if let Some(before) = newest.filter(|before| before.seconds > time.seconds) {
-                let text = format!(
-                    "Commit {:.12} of {} builds on a commit of {}. The later time counts.",
-                    commit.id, time.text, before.text
-                );
-                (doubt, time) = (Some((text, time.seconds)), before.clone());
-            }
-            let same = parents.iter().filter(|parent| parent.taken == state.taken);
+            // The bases are the steps whose files this commit starts from.
+            let bases: Vec<usize> = parents.iter().filter_map(|parent| parent.step).collect();
+            let newest =
+                bases.iter().map(|&base| &steps[base].time).max_by_key(|time| time.seconds);
+            let Date { time, doubt } = not_before_base(commit, date, newest);
+
+            // Only a student's commit that differs from all its parents is a new step.
+            let same = parents.iter().filter(|parent| parent.graded == state.graded);
             if let Some(step) = same.map(|parent| parent.step).max() {
                 state.step = step;
-            } else if commit.is_staffs || state.taken == 0 {
-                state.step = bases().max();
+            } else if commit.is_staffs || state.graded == 0 {
+                state.step = bases.iter().copied().max();
             } else {
                 let is_first = parents.is_empty();
-                let is_correction =
-                    parents.len() > 1 && commit.parents.iter().any(|at| commits[*at].is_staffs);
+                let is_correction = parents.len() > 1
+                    && commit.parents.iter().any(|index| commits[*index].is_staffs);
                 let is_work = !is_correction
                     && parents.iter().all(|parent| parent.own != state.own)
                     && commit.changes.iter().any(|change| files.is_work(change))
                     && !(is_first && is_handout(&commit.id));
-                let inherited = bases().filter_map(|at| steps[at].worked).max();
+                let inherited = bases.iter().filter_map(|&base| steps[base].worked).max();
                 state.step = Some(steps.len());
                 steps.push(Step {
                     id: commit.id.clone(),
                     time: time.clone(),
-                    content: state.taken,
+                    content: state.graded,
                     worked: if is_work { Some(time.seconds) } else { inherited },
                     is_correction,
                     is_first,
@@ -121,7 +133,8 @@ impl History {
                     doubt,
                 });
             }
-            for base in bases().filter(|base| Some(*base) != state.step) {
+
+            for base in bases.into_iter().filter(|&base| Some(base) != state.step) {
                 let replaced = &mut steps[base].replaced;
                 *replaced = Some(replaced.unwrap_or(0).max(time.seconds));
             }
@@ -135,17 +148,34 @@ impl History {
         self.steps.iter().any(|step| step.worked.is_some())
     }
 
+    /// The step whose graded files the branch has now.
+    pub fn tip_step(&self) -> Option<&Step> {
+        self.tip.map(|index| &self.steps[index])
+    }
+
+    /// The times of the student's steps since she started on the assignment, in ascending order.
+    pub fn commit_times(&self) -> Vec<u64> {
+        let steps = self.steps.iter().filter(|step| step.worked.is_some() && !step.is_correction);
+        let mut times: Vec<u64> = steps.map(|step| step.time.seconds).collect();
+        times.sort_unstable();
+        times
+    }
+
     /// Returns the steps that the student could have submitted at the end of some day, oldest
     /// first. Such a step includes work on this assignment, and was not replaced on the same day.
     /// `day` maps a time to its number of days late, so all times before the deadline form one day.
     pub fn ends_of_days(&self, day: impl Fn(u64) -> u64) -> Vec<&Step> {
-        let is_end = |(at, step): &(usize, &Step)| {
-            let own = day(step.time.seconds);
-            let stays = Some(*at) == self.tip || step.replaced.is_none_or(|it| day(it) > own);
-            stays && step.worked.is_some_and(|worked| !step.is_correction || day(worked) == own)
-        };
-        let mut ends: Vec<&Step> =
-            self.steps.iter().enumerate().filter(is_end).map(|it| it.1).collect();
+        let mut ends = Vec::new();
+        for (index, step) in self.steps.iter().enumerate() {
+            let Some(worked) = step.worked else { continue };
+            let own_day = day(step.time.seconds);
+            let outlasts_day =
+                Some(index) == self.tip || step.replaced.is_none_or(|time| day(time) > own_day);
+            let is_mere_correction = step.is_correction && day(worked) != own_day;
+            if outlasts_day && !is_mere_correction {
+                ends.push(step);
+            }
+        }
         ends.sort_by_key(|step| step.time.seconds);
         ends
     }
@@ -163,58 +193,79 @@ impl Files<'_> {
 /// may keep the labs in a subfolder, so leading folders are dropped until the rest matches:
 /// `labs/raft/src/lib.rs` becomes `raft/src/lib.rs`.
 fn name_in<'a>(path: &'a str, files: &[String]) -> Option<&'a str> {
-    let starts = [0].into_iter().chain(path.match_indices('/').map(|(at, _)| at + 1));
-    let mut tails = starts.map(|start| &path[start..]).filter(|_| path.contains(".rs"));
+    if !path.contains(".rs") {
+        return None;
+    }
+    let starts = [0].into_iter().chain(path.match_indices('/').map(|(slash, _)| slash + 1));
+    let mut tails = starts.map(|start| &path[start..]);
     tails.find(|tail| files.iter().any(|file| lies_in(tail, file)))
 }
 
 /// Returns the value to XOR into the fingerprint of `files` for this commit. A fingerprint is the
 /// XOR of one hash per file, so a change removes the old hash and adds the new one, and no commit
 /// has to be unpacked.
-fn difference(commit: &Commit, files: &[String]) -> u128 {
-    let hash = |path: &str, blob: &str| {
-        if blob.bytes().all(|digit| digit == b'0') {
-            return 0; // git's name for a file that does not exist
+fn fingerprint_change(commit: &Commit, files: &[String]) -> u128 {
+    let mut difference = 0;
+    for Change { path, old, new } in &commit.changes {
+        if name_in(path, files).is_some() {
+            difference ^= file_hash(path, old) ^ file_hash(path, new);
         }
-        let hash = Sha256::new().chain_update(blob).chain_update(path).finalize();
-        hash.iter().take(16).fold(0, |all, byte| all << 8 | u128::from(*byte))
-    };
-    let changes = commit.changes.iter().filter(|it| name_in(&it.path, files).is_some());
-    changes.fold(0, |all, it| all ^ hash(&it.path, &it.old) ^ hash(&it.path, &it.new))
+    }
+    difference
 }
 
-/// Returns the submission time of each commit. If that time is a guess, it comes with a note and
-/// the other possible time.
+/// Combines a path with git's hash of its content, which is all zeros if the file does not exist.
+fn file_hash(path: &str, blob: &str) -> u128 {
+    if blob.bytes().all(|digit| digit == b'0') {
+        return 0;
+    }
+    let hash = Sha256::new().chain_update(blob).chain_update(path).finalize();
+    u128::from_be_bytes(*hash.first_chunk().expect("SHA-256 has 32 bytes"))
+}
+
+/// Returns the submission time of each commit.
 ///
 /// A commit has an author time and a commit time, which differ once it has been rewritten. A rebase
 /// gives old work a new commit time, so the author time should count. `--amend` adds new work under
 /// the old author time, so the commit time should count. Git does not record which of the two
 /// happened. We assume a rebase if the commit follows a correction of the handout. If a commit was
 /// authored before its parent was committed, we assume that both were rebased.
-fn dates(commits: &[Commit]) -> Vec<(Moment, Option<(String, u64)>)> {
+fn dates(commits: &[Commit]) -> Vec<Date> {
     let mut is_rebased = vec![false; commits.len()];
-    for (at, commit) in commits.iter().enumerate() {
+    for (index, commit) in commits.iter().enumerate() {
         let Some(&parent) = commit.parents.first() else { continue };
         let is_older = commit.authored.seconds < commits[parent].committed.seconds;
         let follows_correction = commits[parent].is_staffs && !commits[parent].parents.is_empty();
-        is_rebased[at] |= is_older || follows_correction;
+        is_rebased[index] |= is_older || follows_correction;
         is_rebased[parent] |= is_older;
     }
-    let date = |(Commit { id, authored, committed, .. }, is_rebased): (&Commit, bool)| {
+
+    let mut dates = Vec::new();
+    for (Commit { id, authored, committed, .. }, is_rebased) in commits.iter().zip(is_rebased) {
         if authored.seconds >= committed.seconds {
-            return (committed.clone(), None);
+            dates.push(Date { time: committed.clone(), doubt: None });
+            continue;
         }
-        let (how, which, time, other) = if is_rebased {
-            ("rebased", "first", authored, committed)
-        } else {
-            ("amended", "second", committed, authored)
-        };
-        let text = format!(
-            "Commit {id:.12} was made at {} and rewritten at {}. It looks {how}, so the {which} \
-             time counts.",
+
+        let (time, other) = if is_rebased { (authored, committed) } else { (committed, authored) };
+        let guess = if is_rebased { "rebased, so the first" } else { "amended, so the second" };
+        let note = format!(
+            "Commit {id:.12} was made at {} and rewritten at {}. It looks {guess} time counts.",
             authored.text, committed.text
         );
-        (time.clone(), Some((text, other.seconds)))
-    };
-    commits.iter().zip(is_rebased).map(date).collect()
+        let doubt = Some(Doubt { note, other_time: other.seconds });
+        dates.push(Date { time: time.clone(), doubt });
+    }
+    dates
+}
+
+/// Corrects a date that precedes that of the commit's newest base. If Monday's commit is rebased
+/// onto Wednesday's, it contains Wednesday's work, and so it counts as submitted on Wednesday.
+fn not_before_base(commit: &Commit, date: Date, base: Option<&Moment>) -> Date {
+    let Some(base) = base.filter(|base| base.seconds > date.time.seconds) else { return date };
+    let note = format!(
+        "Commit {:.12} of {} builds on a commit of {}. The later time counts.",
+        commit.id, date.time.text, base.text
+    );
+    Date { time: base.clone(), doubt: Some(Doubt { note, other_time: date.time.seconds }) }
 }

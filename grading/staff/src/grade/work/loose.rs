@@ -23,34 +23,54 @@ pub fn places(sources: &BTreeMap<String, String>, handout: &Plan) -> Vec<Place> 
     if folders.len() > 1 || sources.keys().any(has_place) {
         return Vec::new();
     }
-    let mut places = Vec::new();
-    for (from, text) in sources {
-        let mut candidates = Vec::from_iter(&handout.files);
-        candidates.retain(|(path, _)| {
-            path.file_name() == Path::new(from).file_name() && handout.is_editable(path)
-        });
-        let lines: BTreeSet<&str> = text.lines().map(str::trim).collect();
-        let shared = |original: &str| {
-            let original: BTreeSet<&str> = original.lines().map(str::trim).collect();
-            1000 * original.intersection(&lines).count() / original.len().max(1)
-        };
-        if let Some((to, _)) = candidates.iter().max_by_key(|(_, file)| shared(file.text())) {
-            let (from, to) = (from.clone(), to.display().to_string());
-            places.push(Place { from, to, is_guess: candidates.len() > 1 });
-        }
-    }
-    // A file of the student's own belongs to the file that declares it as a module.
-    let mut modules = Vec::new();
-    for from in sources.keys().filter(|from| places.iter().all(|place| place.from != **from)) {
-        let file = Path::new(from).file_name().unwrap_or_default().to_string_lossy();
-        let declaration = format!("mod {};", file.trim_end_matches(".rs"));
-        if let Some(parent) = places.iter().find(|it| sources[&it.from].contains(&declaration)) {
-            let folder =
-                ["/lib.rs", "/mod.rs", ".rs"].iter().find_map(|it| parent.to.strip_suffix(it));
-            let to = format!("{}/{file}", folder.unwrap_or_default());
-            modules.push(Place { from: from.clone(), to, is_guess: false });
-        }
-    }
+
+    let mut places: Vec<Place> =
+        sources.iter().filter_map(|(path, text)| place_by_name(path, text, handout)).collect();
+    let modules: Vec<Place> = sources
+        .keys()
+        .filter(|path| places.iter().all(|place| place.from != **path))
+        .filter_map(|path| place_as_module(path, &places, sources))
+        .collect();
     places.extend(modules);
     places
+}
+
+/// Finds the editable file with the same name. Of `kvsrv/src/server.rs` and `kvraft/src/server.rs`,
+/// the one whose text is more similar is chosen.
+fn place_by_name(from: &str, text: &str, handout: &Plan) -> Option<Place> {
+    let mut candidates = Vec::from_iter(&handout.files);
+    candidates.retain(|(path, _)| {
+        path.file_name() == Path::new(from).file_name() && handout.is_editable(path)
+    });
+
+    let (to, _) =
+        candidates.iter().max_by_key(|(_, file)| kept_lines_permille(file.text(), text))?;
+    Some(Place {
+        from: from.to_owned(),
+        to: to.display().to_string(),
+        is_guess: candidates.len() > 1,
+    })
+}
+
+/// The share of the lines of `original` that `edited` still has, from 0 to 1000.
+fn kept_lines_permille(original: &str, edited: &str) -> usize {
+    let original: BTreeSet<&str> = original.lines().map(str::trim).collect();
+    let edited: BTreeSet<&str> = edited.lines().map(str::trim).collect();
+    1000 * original.intersection(&edited).count() / original.len().max(1)
+}
+
+/// Puts a file of the student's own below the file that declares it. If `raft/src/raft.rs` has the
+/// line `mod log;`, then `log.rs` becomes `raft/src/raft/log.rs`.
+fn place_as_module(
+    from: &str,
+    placed: &[Place],
+    sources: &BTreeMap<String, String>,
+) -> Option<Place> {
+    let file = Path::new(from).file_name().unwrap_or_default().to_string_lossy();
+    let declaration = format!("mod {};", file.trim_end_matches(".rs"));
+    let parent = placed.iter().find(|place| sources[&place.from].contains(&declaration))?;
+
+    let folder = ["/lib.rs", "/mod.rs", ".rs"].iter().find_map(|end| parent.to.strip_suffix(end));
+    let to = format!("{}/{file}", folder.unwrap_or_default());
+    Some(Place { from: from.to_owned(), to, is_guess: false })
 }

@@ -17,12 +17,15 @@ use crate::grade::lateness::calendar::Moment;
 const MAX_COMMITS: usize = 20_000;
 /// How many of the newest branches are searched for work that the default branch lacks.
 const MAX_BRANCHES: usize = 20;
+/// A file that holds the name of a reference is shorter than this.
+const MAX_REFERENCE_BYTES: u64 = 999;
 
 /// The author addresses of the commits that `cargo handout` makes.
 const STAFF: [&str; 2] = ["labs@localhost", "merge@localhost"];
 
 /// A temporary bare clone, which is removed on drop.
 pub struct Repository {
+    /// Has the clone in `copy`, git's configuration in `config`, and scratch files.
     folder: TempDir,
     /// The default branch of the repository that the submission was cloned from.
     upstream_default: Option<String>,
@@ -61,11 +64,23 @@ fn is_bare(folder: &Path) -> bool {
 
 /// Fails if a submission is a repository and git is missing, which is not the student's fault.
 pub fn check_git<'a>(mut submissions: impl Iterator<Item = &'a Path>) -> Result<()> {
-    if let Some(path) = submissions.find(|it| it.join(".git").exists() || is_bare(it)) {
-        let needs = || format!("{} is a git repository, so install git", path.display());
-        Command::new("git").arg("--version").output().with_context(needs)?;
+    if let Some(path) = submissions.find(|path| path.join(".git").exists() || is_bare(path)) {
+        let advice = || format!("{} is a git repository, so install git", path.display());
+        Command::new("git").arg("--version").output().with_context(advice)?;
     }
     Ok(())
+}
+
+/// Reads `main` from `ref: refs/remotes/origin/main`. Cloning does not preserve the target of this
+/// reference, so it is read from the original, in which it could also be a link or a huge file.
+fn read_upstream_default(submission: &Path) -> Option<String> {
+    let path = submission.join(".git/refs/remotes/origin/HEAD");
+    let metadata = fs::symlink_metadata(&path).ok()?;
+    if !metadata.is_file() || metadata.len() >= MAX_REFERENCE_BYTES {
+        return None;
+    }
+    let text = fs::read_to_string(path).ok()?;
+    text.trim().strip_prefix("ref: refs/remotes/origin/").map(str::to_owned)
 }
 
 impl Repository {
@@ -75,19 +90,15 @@ impl Repository {
         if !has_work_tree && !is_bare(submission) {
             return Ok(None);
         }
+
         let folder = TempDir::new().context("cannot write to the temporary folder")?;
         // Submissions may belong to another user.
         fs::write(folder.path().join("config"), "[safe]\n\tdirectory = *\n")?;
-        // Cloning does not preserve the target of this reference, so read it from the original.
-        let upstream = submission.join(".git/refs/remotes/origin/HEAD");
-        let is_small =
-            fs::symlink_metadata(&upstream).is_ok_and(|it| it.is_file() && it.len() < 999);
-        let upstream = is_small.then(|| fs::read_to_string(upstream).ok()).flatten();
-        let upstream_default = upstream
-            .and_then(|text| Some(text.trim().strip_prefix("ref: refs/remotes/origin/")?.into()));
+        let upstream_default = read_upstream_default(submission);
         let repository = Repository { folder, upstream_default, has_work_tree };
         let from = std::path::absolute(submission)?.display().to_string();
         repository.run(&["clone", "--quiet", "--mirror", "--template=", &from, "copy"])?;
+
         // The student's `.gitattributes` must not change what `git archive` writes.
         let info = repository.folder.path().join("copy/info");
         fs::create_dir_all(&info)?;
@@ -99,22 +110,24 @@ impl Repository {
         self.run_with(arguments, Stdio::null())
     }
 
+    /// Runs git in the temporary folder, without this machine's configuration. Returns its output.
     fn run_with(&self, arguments: &[&str], input: Stdio) -> Result<String> {
         let mut command = Command::new("git");
         command.current_dir(&self.folder).args(arguments).stdin(input);
         command
             .env("GIT_CONFIG_GLOBAL", self.folder.path().join("config"))
             .env("GIT_CONFIG_NOSYSTEM", "1");
-        let done = command.output().context("cannot start git")?;
-        if !done.status.success() {
-            let problem = String::from_utf8_lossy(&done.stderr);
+
+        let output = command.output().context("cannot start git")?;
+        if !output.status.success() {
+            let problem = String::from_utf8_lossy(&output.stderr);
             bail!(
                 "has a repository that git cannot read. Commit the work, and send the whole folder \
                  with `.git`: {}",
                 problem.trim()
             );
         }
-        Ok(String::from_utf8_lossy(&done.stdout).into_owned())
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
     /// Runs git in the copy.
@@ -137,9 +150,11 @@ impl Repository {
         let head = self.git(&["symbolic-ref", "--quiet", "HEAD"]).unwrap_or("HEAD".to_owned());
         let head = head.trim().to_owned();
         let usual = ["refs/heads/main", "refs/heads/master"].map(str::to_owned);
+
         let mut candidates: Vec<String> = Vec::new();
         if let Some(name) = &self.upstream_default {
-            candidates.extend(["heads", "remotes/origin"].map(|it| format!("refs/{it}/{name}")));
+            candidates.push(format!("refs/heads/{name}"));
+            candidates.push(format!("refs/remotes/origin/{name}"));
         }
         if !self.has_work_tree || usual.contains(&head) {
             candidates.push(head.clone());
@@ -155,8 +170,9 @@ impl Repository {
         let mut arguments = vec!["for-each-ref", "--format=%(refname)", "--sort=-committerdate"];
         arguments.extend(beside.as_deref().into_iter().chain([&*count]));
         arguments.extend(["refs/heads", "refs/remotes"]);
+
         let listed = self.git(&arguments)?;
-        Ok(listed.lines().filter(|it| !it.ends_with("/HEAD")).map(str::to_owned).collect())
+        Ok(listed.lines().filter(|name| !name.ends_with("/HEAD")).map(str::to_owned).collect())
     }
 
     /// The names of the tags.
@@ -171,15 +187,24 @@ impl Repository {
 
     /// The commits of a branch, along all parents of its merges. Parents come before children.
     pub fn history(&self, reference: &str) -> Result<Vec<Commit>> {
-        let most = format!("--max-count={MAX_COMMITS}");
+        let mut commits = self.log(reference)?;
+        self.read_changes(&mut commits)?;
+        Ok(commits)
+    }
+
+    /// The commits of a branch, without their changes.
+    fn log(&self, reference: &str) -> Result<Vec<Commit>> {
+        let max_count = format!("--max-count={MAX_COMMITS}");
         let format = "--format=%H|%P|%at|%aI|%ct|%cI|%ce";
         let text =
-            self.git(&["log", "--date-order", "--reverse", &most, format, reference, "--"])?;
-        let (mut commits, mut positions) = (Vec::<Commit>::new(), BTreeMap::new());
-        let mut pairs = String::new();
+            self.git(&["log", "--date-order", "--reverse", &max_count, format, reference, "--"])?;
+
+        let mut commits = Vec::new();
+        let mut positions = BTreeMap::new();
         for line in text.lines() {
             let fields: Vec<&str> = line.splitn(7, '|').collect();
-            let [id, parents, authored, authored_text, committed, committed_text, by] = fields[..]
+            let [id, parents, authored, authored_text, committed, committed_text, email] =
+                fields[..]
             else {
                 continue;
             };
@@ -189,38 +214,51 @@ impl Repository {
             };
             let parents: Vec<usize> =
                 parents.split(' ').filter_map(|parent| positions.get(parent).copied()).collect();
-            pairs += &match parents.first() {
-                Some(first) => format!("{id} {}\n", commits[*first].id),
-                None => format!("{id}\n"),
-            };
+
             positions.insert(id, commits.len());
             commits.push(Commit {
                 id: id.to_owned(),
                 parents,
-                is_staffs: STAFF.contains(&by),
+                is_staffs: STAFF.contains(&email),
                 authored: moment(authored, authored_text),
                 committed: moment(committed, committed_text),
                 changes: Vec::new(),
             });
         }
-        // One process compares each commit with its first parent.
+        Ok(commits)
+    }
+
+    /// Compares each commit with its first parent, using one process for all of them.
+    fn read_changes(&self, commits: &mut [Commit]) -> Result<()> {
+        let mut pairs = String::new();
+        let mut positions = BTreeMap::new();
+        for (position, Commit { id, parents, .. }) in commits.iter().enumerate() {
+            pairs += &match parents.first() {
+                Some(first) => format!("{id} {}\n", commits[*first].id),
+                None => format!("{id}\n"),
+            };
+            positions.insert(id.clone(), position);
+        }
+
         let path = self.folder.path().join("pairs");
         fs::write(&path, pairs)?;
         let compare = ["-C", "copy", "diff-tree", "--stdin", "--root", "--no-renames", "-r", "-z"];
         let text = self.run_with(&compare, fs::File::open(path)?.into())?;
-        let (mut records, mut commit) = (text.split('\0'), None);
+
+        // Git prints a commit's hash, and for each change `:MODE MODE OLD NEW STATUS` and the path.
+        let mut records = text.split('\0');
+        let mut commit = None;
         while let Some(record) = records.next() {
-            // A commit's hash, and for each change `:MODE MODE OLD NEW STATUS` and the path.
             let [_, _, old, new, _] = record.split(' ').collect::<Vec<_>>()[..] else {
                 commit = positions.get(record.trim());
                 continue;
             };
-            if let Some((path, at)) = records.next().zip(commit) {
+            if let (Some(path), Some(&position)) = (records.next(), commit) {
                 let [path, old, new] = [path, old, new].map(str::to_owned);
-                commits[*at].changes.push(Change { path, old, new });
+                commits[position].changes.push(Change { path, old, new });
             }
         }
-        Ok(commits)
+        Ok(())
     }
 
     /// The hashes that git gives files with these contents.
@@ -230,6 +268,7 @@ impl Repository {
             fs::write(self.folder.path().join(format!("file-{number}")), bytes)?;
             paths.push(format!("../file-{number}"));
         }
+
         let mut arguments = vec!["hash-object", "--no-filters"];
         arguments.extend(paths.iter().map(String::as_str));
         Ok(self.git(&arguments)?.lines().map(str::to_owned).collect())

@@ -7,19 +7,18 @@ mod remarks;
 mod totals;
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
 
-use super::by_hand::{self, Change};
+use super::by_hand::{self, Adjusted, Change};
 use super::gradebook::{Evidence, Gradebook, Grades};
 use super::report::{Report, Status, printable, write_atomically};
-use super::results::{Counted, Results};
+use super::results::{Counted, GradeChange, Results};
 use super::tables::Tables;
 use crate::grade::course::Course;
 use crate::grade::lateness::arrival;
-use crate::grade::sheet;
+use crate::grade::sheet::{self, decimal};
 use crate::grade::students::class::{Class, Member};
 use crate::grade::students::roster::Roster;
 
@@ -47,19 +46,30 @@ pub struct ToReview {
 /// The result of one student.
 struct Row<'a> {
     member: &'a Member,
+    /// The grading that counts, or `None` without a submission.
     counted: Option<&'a Counted>,
-    /// Including manual adjustments; `None` without a grade.
-    points: Option<f64>,
-    by_hand: String,
+    adjusted: Adjusted,
+}
+
+impl<'a> Row<'a> {
+    fn new(member: &'a Member, results: &'a Results, changes: &Changes) -> Row<'a> {
+        let counted = results.counted.get(&member.graded_as);
+        let points = counted.and_then(|counted| final_points(&counted.report));
+        Row { member, counted, adjusted: apply_changes(changes, member, points) }
+    }
+
+    fn report(&self) -> Option<&'a Report> {
+        self.counted.map(|counted| &counted.report)
+    }
 }
 
 /// The lines of `by-hand.csv` whose names are clear, by the name of their student or team.
 type Changes<'a> = BTreeMap<&'a str, Vec<&'a Change>>;
 
-fn resolve<'a>(class: &'a Class, changes: &'a [Change]) -> Changes<'a> {
+fn resolve_changes<'a>(class: &'a Class, changes: &'a [Change]) -> Changes<'a> {
     let mut resolved = Changes::new();
     for change in changes {
-        if let Some(member) = class.lookup(&change.name, false).one() {
+        if let Some(member) = class.lookup(&change.name).one() {
             resolved.entry(&member.name).or_default().push(change);
         }
     }
@@ -67,7 +77,7 @@ fn resolve<'a>(class: &'a Class, changes: &'a [Change]) -> Changes<'a> {
 }
 
 /// Applies the lines for a member, and those for the member's team.
-fn with_changes(changes: &Changes, member: &Member, points: Option<f64>) -> (Option<f64>, String) {
+fn apply_changes(changes: &Changes, member: &Member, points: Option<f64>) -> Adjusted {
     let names = [&member.name, &member.graded_as];
     let mut own: Vec<&Change> =
         names.iter().filter_map(|name| changes.get(name.as_str())).flatten().copied().collect();
@@ -76,9 +86,9 @@ fn with_changes(changes: &Changes, member: &Member, points: Option<f64>) -> (Opt
     by_hand::apply(&own, points)
 }
 
-fn decimal(points: Option<f64>) -> String {
-    // An empty sum is -0.0, and adding 0.0 removes the sign.
-    points.map_or(String::new(), |points| format!("{:.2}", 0.0 + points))
+/// The points of a report, provided that all its tests have run.
+fn final_points(report: &Report) -> Option<f64> {
+    (report.status == Status::Graded).then_some(report.points)
 }
 
 impl Lists<'_> {
@@ -96,6 +106,7 @@ impl Lists<'_> {
                 );
             }
         }
+
         by_hand::read(&results.folder)?;
         Tables::open(&results.folder).adopt(&self.table, results)?;
         self.course.remember(&results.folder)
@@ -111,35 +122,60 @@ impl Lists<'_> {
         if !folder.join(by_hand::FILE).exists() {
             write_atomically(&folder.join(by_hand::FILE), by_hand::HEADER)?;
         }
+
         let mut class = self.course.graded(results);
         self.course.complete(&mut class);
         let changes = by_hand::read(&folder)?;
-        let resolved = resolve(&class, &changes);
-        let mut all = Vec::new();
-        for member in &class.members {
-            let counted = results.counted.get(&member.graded_as);
-            let report = counted.map(|it| &it.report).filter(|it| it.status == Status::Graded);
-            let (points, by_hand) = with_changes(&resolved, member, report.map(|it| it.points));
-            all.push(Row { member, counted, points, by_hand });
-        }
-        let pages: Vec<_> = all
+        let resolved = resolve_changes(&class, &changes);
+        let mut rows: Vec<Row> =
+            class.members.iter().map(|member| Row::new(member, results, &resolved)).collect();
+
+        // A team has one page, whereas the tables have a row for each of its members.
+        let pages: Vec<(String, Adjusted)> = rows
             .iter()
             .filter(|row| row.member.name == row.member.graded_as)
-            .map(|row| (row.member.name.clone(), row.points, row.by_hand.clone()))
+            .map(|row| (row.member.name.clone(), row.adjusted.clone()))
             .collect();
-        let rows: Vec<Row> = all.into_iter().filter(|row| !row.member.is_team).collect();
+        rows.retain(|row| !row.member.is_team);
 
-        let mut tables = Tables::open(&folder);
         let mut remarks = self.remarks(&class, &rows, &changes, &folder);
         remarks.extend(self.course.about_teams(results));
-        tables.write(&self.table, &self.class_table(&rows))?;
-        let (term, totals) = self.term_table(results, &rows, &mut remarks);
-        if self.course.term.is_some() {
-            tables.write(&folder.join(TERM), &sheet::write(&term)?)?;
+        self.write_tables(results, &rows, &mut remarks)?;
+        for (name, adjusted) in pages {
+            results.show(&name, &adjusted)?;
         }
+        remarks.extend(results.changed.iter().map(|(name, GradeChange { old, new })| {
+            format!("The term file changes the grade of {name}. Before: {old}. Now: {new}.")
+        }));
+
+        let submissions = remarks::submissions_to_review(results);
+        let mut text = submissions.concat();
+        for line in remarks::unfinished_gradings(results).iter().chain(&remarks) {
+            text += &format!("{line}\n");
+        }
+        write_atomically(&folder.join(NEEDS_A_LOOK), &printable(&text))?;
+        Ok(ToReview { remarks, submissions: submissions.len() })
+    }
+
+    /// Writes the CSV files, and adds what the staff should know about them to `remarks`.
+    fn write_tables(
+        &self,
+        results: &Results,
+        rows: &[Row],
+        remarks: &mut Vec<String>,
+    ) -> Result<()> {
+        let folder = &results.folder;
+        let mut tables = Tables::open(folder);
+        tables.write(&self.table, &self.class_table(rows))?;
+
+        let term = self.term_table(results, rows, remarks);
+        if self.course.term.is_some() {
+            tables.write(&folder.join(TERM), &sheet::write(&term.rows)?)?;
+        }
+
         if let Some(roster) = &self.course.roster {
             let path = folder.join(GRADEBOOK);
-            match self.gradebook(roster, &rows, &totals, &mut remarks) {
+            match self.gradebook(roster, rows, &term.totals, remarks) {
                 Ok(rows) => tables.write(&path, &sheet::write(&rows)?)?,
                 Err(doubt) => {
                     remarks.push(format!("{GRADEBOOK} is not written: {doubt}. Then run --table."));
@@ -147,6 +183,7 @@ impl Lists<'_> {
                 }
             }
         }
+
         remarks.extend(tables.edited().iter().map(|name| {
             format!(
                 "A table was edited, and is kept as {name}. Its changes do not count: write them \
@@ -154,16 +191,7 @@ impl Lists<'_> {
                 by_hand::FILE
             )
         }));
-        for (name, points, by_hand) in pages {
-            results.show(&name, points, &by_hand)?;
-        }
-        remarks.extend(results.changed.iter().map(|(name, (old, new))| {
-            format!("The term file changes the grade of {name}. Before: {old}. Now: {new}.")
-        }));
-        let (mut text, submissions) = remarks::review_list(results);
-        remarks.iter().for_each(|remark| _ = writeln!(text, "{remark}"));
-        write_atomically(&folder.join(NEEDS_A_LOOK), &printable(&text))?;
-        Ok(ToReview { remarks, submissions })
+        Ok(())
     }
 
     /// The rows of `gradebook.csv`, or why its target is in doubt. `totals` belongs to `rows`.
@@ -176,12 +204,15 @@ impl Lists<'_> {
     ) -> Result<Vec<Vec<String>>, String> {
         let mut by_person = vec![Vec::new(); roster.people.len()];
         for (row, total) in rows.iter().zip(totals) {
-            row.member.person.iter().for_each(|at| by_person[*at].push((row, *total)));
+            if let Some(person) = row.member.person {
+                by_person[person].push((row, *total));
+            }
         }
+
         let mut grades = Vec::new();
         for (person, own) in roster.people.iter().zip(by_person) {
             if let [(row, total)] = own[..] {
-                grades.push(Grades { points: row.points, total: decimal(Some(total)) });
+                grades.push(Grades { points: row.adjusted.points, total: decimal(Some(total)) });
                 continue;
             }
             grades.push(Grades::default());
@@ -189,71 +220,95 @@ impl Lists<'_> {
                 "{} has several results ({}), and so no points in {GRADEBOOK}. Move all folders \
                  but one away.",
                 person.key,
-                names(own.iter().map(|(row, _)| &row.member.graded_as))
+                join_names(own.iter().map(|(row, _)| &row.member.graded_as))
             ));
         }
-        let reports = rows.iter().filter_map(|row| row.counted).map(|counted| &counted.report);
-        let evidence = match reports.filter_map(|it| arrival::has_same_number(roster, it)).min() {
-            Some(true) => Evidence::SameNumbers,
-            Some(false) => Evidence::OtherNumbers,
-            None if self.course.has_own_roster() => Evidence::Given,
-            None => Evidence::Missing,
-        };
+
+        let evidence = self.evidence(roster, rows);
         let Lists { title, max_points, .. } = *self;
         let target = self.course.target();
         Gradebook { roster, title, max_points, target, evidence, grades: &grades }.rows(remarks)
     }
 
+    /// What shows that the roster was exported for this assignment. One wrong number disproves it.
+    fn evidence(&self, roster: &Roster, rows: &[Row]) -> Evidence {
+        let comparisons: Vec<bool> =
+            rows.iter().filter_map(|row| arrival::has_same_number(roster, row.report()?)).collect();
+        if comparisons.contains(&false) {
+            Evidence::OtherNumbers
+        } else if !comparisons.is_empty() {
+            Evidence::SameNumbers
+        } else if self.course.has_own_roster() {
+            Evidence::Given
+        } else {
+            Evidence::Missing
+        }
+    }
+
     /// `class.csv`: points in all and by part, and what explains them. Programs read it, so its
     /// columns keep their order and it has no byte-order mark.
     fn class_table(&self, rows: &[Row]) -> String {
-        let quote = |text: &str| format!("\"{}\"", sheet::guard(text).replace('"', "\"\""));
-        let tests = rows.iter().filter_map(|row| row.counted).flat_map(|it| &it.report.tests);
+        let tests = rows.iter().filter_map(Row::report).flat_map(|report| &report.tests);
         let mut parts: Vec<&str> = Vec::new();
         for test in tests {
             if !parts.contains(&test.part.as_str()) {
                 parts.push(&test.part);
             }
         }
+
         let head = ["name", "status", "points", "max_points"];
         let tail = ["cpu_s", "problem", "state", "grading", "later", "notes", "student"];
         let mut lines = vec![[&head[..], &parts, &tail].concat().join(",")];
-        let missing = Report { max_points: self.max_points, ..Report::default() };
-        for Row { member, counted, points, by_hand } in rows {
-            let report = counted.map_or(&missing, |counted| &counted.report);
-            let status = counted.map_or("missing", |_| report.status.word());
-            // An unreadable upload has no grade yet, rather than 0 points.
-            let so_far = (report.status != Status::Unreadable).then_some(report.points);
-            let mut cells = vec![quote(&member.name), status.to_owned()];
-            cells.extend([points.or(so_far), Some(report.max_points)].map(decimal));
-            for part in &parts {
-                let tests = report.tests.iter().filter(|test| test.part == *part);
-                cells.push(decimal(Some(tests.map(|test| test.points).sum())));
-            }
-            let later = counted.and_then(|counted| counted.later.as_ref());
-            let later = later.map(|it| format!("{}: {}", it.status.word(), it.reasons()));
-            let state = counted.map(|_| format!("{}, files {}", report.state, report.digest));
-            let notes = report.all_notes().chain([by_hand]).filter(|note| !note.is_empty());
-            cells.extend([
-                format!("{:.1}", 0.0 + report.cpu_s),
-                quote(&report.reasons()),
-                quote(&state.unwrap_or_default()),
-                counted.map_or(String::new(), |it| format!("{} of {}", it.number, it.newest)),
-                quote(&later.unwrap_or_default()),
-                quote(&notes.cloned().collect::<Vec<_>>().join(" ")),
-                quote(self.full_name(member)),
-            ]);
-            lines.push(cells.join(","));
-        }
+        lines.extend(rows.iter().map(|row| self.class_line(row, &parts)));
         lines.join("\n") + "\n"
     }
 
+    /// A student's line in `class.csv`, with a cell for each of the lab's `parts`.
+    fn class_line(&self, row: &Row, parts: &[&str]) -> String {
+        let Row { member, counted, adjusted: Adjusted { points, explanation: by_hand } } = row;
+        let missing = Report { max_points: self.max_points, ..Report::default() };
+        let report = row.report().unwrap_or(&missing);
+        let status = if counted.is_some() { report.status.word() } else { "missing" };
+
+        // An unreadable upload has no grade yet, rather than 0 points.
+        let so_far = (report.status != Status::Unreadable).then_some(report.points);
+        let mut cells = vec![quote(&member.name), status.to_owned()];
+        cells.extend([points.or(so_far), Some(report.max_points)].map(decimal));
+        for part in parts {
+            let tests = report.tests.iter().filter(|test| test.part == *part);
+            cells.push(decimal(Some(tests.map(|test| test.points).sum())));
+        }
+
+        let later = counted.and_then(|counted| counted.later.as_ref());
+        let later = later.map(|later| format!("{}: {}", later.status.word(), later.reasons()));
+        let state = counted.map(|_| format!("{}, files {}", report.state, report.digest));
+        let notes = report.all_notes().chain([by_hand]).filter(|note| !note.is_empty());
+        cells.extend([
+            format!("{:.1}", 0.0 + report.cpu_s),
+            quote(&report.reasons()),
+            quote(&state.unwrap_or_default()),
+            counted.map_or(String::new(), |counted| {
+                format!("{} of {}", counted.number, counted.newest)
+            }),
+            quote(&later.unwrap_or_default()),
+            quote(&notes.cloned().collect::<Vec<_>>().join(" ")),
+            quote(self.full_name(member)),
+        ]);
+        cells.join(",")
+    }
+
+    /// The name in the roster; empty if the student is not in it.
     fn full_name(&self, member: &Member) -> &str {
         let person = self.course.roster.as_ref().zip(member.person);
-        person.map_or("", |(roster, at)| &roster.people[at].name)
+        person.map_or("", |(roster, position)| &roster.people[position].name)
     }
 }
 
-fn names<'a>(names: impl Iterator<Item = &'a String>) -> String {
+/// A cell of text, which no spreadsheet evaluates as a formula.
+fn quote(text: &str) -> String {
+    format!("\"{}\"", sheet::guard(text).replace('"', "\"\""))
+}
+
+fn join_names<'a>(names: impl Iterator<Item = &'a String>) -> String {
     names.map(String::as_str).collect::<Vec<_>>().join(", ")
 }

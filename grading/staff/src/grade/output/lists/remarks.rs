@@ -1,16 +1,22 @@
 //! `needs-a-look.txt`: what the staff should read before it publishes grades.
+//!
+//! The file has a paragraph for each submission that needs attention, followed by *remarks*, which
+//! are single lines about the class as a whole. Each kind of remark has a function here.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::path::Path;
 
-use super::{GRADEBOOK, Lists, Row, names};
+use super::{GRADEBOOK, Lists, Row, join_names};
 use crate::grade::lateness::penalty;
+use crate::grade::lateness::term::Term;
 use crate::grade::output::by_hand::{self, Change};
 use crate::grade::output::report::{Report, Status};
 use crate::grade::output::results::{Counted, Results};
 use crate::grade::students::class::Class;
 use crate::grade::students::roster::Roster;
+
+/// How many lines of a submission's problems are quoted. A compiler may have printed hundreds.
+const MAX_PROBLEM_LINES: usize = 10;
 
 impl Lists<'_> {
     /// Names that do not match, students without a submission, and settings that contradict.
@@ -23,132 +29,166 @@ impl Lists<'_> {
     ) -> Vec<String> {
         let mut remarks = Vec::new();
         if let Some(roster) = &self.course.roster {
-            remarks.extend(about_roster(roster, class, rows));
+            remarks.extend(rows.iter().filter_map(|row| unmatched_name(roster, row)));
+            remarks.extend(shared_repositories(roster, class));
         }
-        let missing =
-            names(rows.iter().filter(|row| row.counted.is_none()).map(|it| &it.member.name));
-        if !missing.is_empty() {
-            remarks.push(format!("No submission was found for: {missing}"));
-        }
+        remarks.extend(missing_submissions(rows));
         if let Some(term) = &self.course.term {
             remarks.extend(term.resolve(class).unused());
-            let is_unmarked = |row: &&Row| {
-                row.counted.is_some_and(|it| penalty::is_on_time_only_by_canvas(&it.report))
-            };
-            let unmarked = names(rows.iter().filter(is_unmarked).map(|row| &row.member.name));
-            remarks.extend((!unmarked.is_empty()).then(|| {
-                format!(
-                    "Canvas gives no times. These submissions have no penalty because it has not \
-                     marked them as late, so check that its due date is the deadline of the term \
-                     file, or enter their times under `arrived`: {unmarked}"
-                )
-            }));
-            if term.results().canonicalize().ok() != folder.canonicalize().ok() {
-                remarks.push(format!(
-                    "The term file looks for these results in {}, so other assignments do not see \
-                     their late days.",
-                    term.results().display()
-                ));
-            }
+            remarks.extend(on_time_only_by_canvas(rows));
+            remarks.extend(misplaced_results(term, folder));
         }
-        for Change { line, name, .. } in changes {
-            let (matches, place) =
-                (class.lookup(name, false), format!("{}, line {line}", by_hand::FILE));
-            match matches.one() {
-                None => remarks.push(format!("{place}: {name} {}: not used.", matches.problem())),
-                Some(member) if matches.is_guess => {
-                    remarks.push(format!("{place}: {name} is assumed to be {}.", member.name));
-                }
-                Some(_) => {}
-            }
-        }
-        remarks.extend(
-            odd_ones_out(rows, |report| &report.key)
-                .map(|names| format!("Graded with another key than the others: {names}")),
-        );
-        remarks.extend(odd_ones_out(rows, Report::code_release).map(|names| {
-            format!(
-                "Graded by another release than the others, whose tests may differ: {names}. To \
-                 treat all alike, grade the class again without --new."
-            )
-        }));
+        remarks.extend(changes.iter().filter_map(|change| unclear_adjustment(change, class)));
+        remarks.extend(mixed_keys(rows));
+        remarks.extend(mixed_releases(rows));
         remarks
     }
 }
 
-/// Names that match no student or several, and repositories that belong to more than one team.
-fn about_roster(roster: &Roster, class: &Class, rows: &[Row]) -> Vec<String> {
-    let mut remarks = Vec::new();
-    for Row { member, .. } in rows.iter().filter(|row| row.member.person.is_none()) {
-        let keys = roster.find(&member.name).into_iter().map(|at| &roster.people[at].key);
-        let problem = match names(keys) {
-            keys if keys.is_empty() => "is not in the roster".to_owned(),
-            keys => format!("may be several students of the roster ({keys})"),
-        };
-        remarks.push(format!(
-            "{} {problem}, and has no points in {GRADEBOOK}. Put the name into a column \
-             `alias` of the roster.",
-            member.name
-        ));
+/// Reports a result whose name matches no student of the roster, or several.
+fn unmatched_name(roster: &Roster, row: &Row) -> Option<String> {
+    if row.member.person.is_some() {
+        return None;
     }
-    // Maps each repository to the first student who lists it, and the name under which that student
-    // is graded.
-    let mut owners = BTreeMap::new();
-    let people = roster.people.iter().enumerate();
-    for (at, person) in people.filter(|(_, person)| !person.repository.is_empty()) {
-        let graded_as = class.of_person(at).first().map(|member| &member.graded_as);
-        let (one, team) = *owners.entry(&person.repository).or_insert((&person.key, graded_as));
-        if team != graded_as {
-            let two = &person.key;
-            remarks.push(format!("{one} and {two} share a repository, but are not a team."));
+
+    let name = &row.member.name;
+    let keys = join_names(roster.find(name).into_iter().map(|person| &roster.people[person].key));
+    let problem = if keys.is_empty() {
+        "is not in the roster".to_owned()
+    } else {
+        format!("may be several students of the roster ({keys})")
+    };
+    Some(format!(
+        "{name} {problem}, and has no points in {GRADEBOOK}. Put the name into a column `alias` of \
+         the roster."
+    ))
+}
+
+/// Reports students who list the same repository, but are graded separately.
+fn shared_repositories(roster: &Roster, class: &Class) -> Vec<String> {
+    let graded_as = |position| class.of_person(position).first().map(|member| &member.graded_as);
+
+    let mut remarks = Vec::new();
+    let mut first_owners = BTreeMap::new();
+    for (position, person) in roster.people.iter().enumerate() {
+        if person.repository.is_empty() {
+            continue;
+        }
+        let first_owner = *first_owners.entry(&person.repository).or_insert(position);
+        if graded_as(first_owner) != graded_as(position) {
+            remarks.push(format!(
+                "{} and {} share a repository, but are not a team.",
+                roster.people[first_owner].key, person.key
+            ));
         }
     }
     remarks
+}
+
+fn missing_submissions(rows: &[Row]) -> Option<String> {
+    let names = names_where(rows, |row| row.counted.is_none())?;
+    Some(format!("No submission was found for: {names}"))
+}
+
+fn on_time_only_by_canvas(rows: &[Row]) -> Option<String> {
+    let names =
+        names_where(rows, |row| row.report().is_some_and(penalty::is_on_time_only_by_canvas))?;
+    Some(format!(
+        "Canvas gives no times. These submissions have no penalty because it has not marked them \
+         as late, so check that its due date is the deadline of the term file, or enter their \
+         times under `arrived`: {names}"
+    ))
+}
+
+/// Reports that the results are written to another `folder` than the term file names.
+fn misplaced_results(term: &Term, folder: &Path) -> Option<String> {
+    if term.results().canonicalize().ok() == folder.canonicalize().ok() {
+        return None;
+    }
+    Some(format!(
+        "The term file looks for these results in {}, so other assignments do not see their late \
+         days.",
+        term.results().display()
+    ))
+}
+
+/// Reports a line of `by-hand.csv` whose student is unknown, ambiguous or guessed.
+fn unclear_adjustment(change: &Change, class: &Class) -> Option<String> {
+    let matches = class.lookup(&change.name);
+    let problem = match matches.one() {
+        None => format!("{}: not used", matches.problem()),
+        Some(member) if matches.is_guess => format!("is assumed to be {}", member.name),
+        Some(_) => return None,
+    };
+    Some(format!("{}, line {}: {} {problem}.", by_hand::FILE, change.line, change.name))
+}
+
+/// Reports students whose secret seeds differ from those of the rest of the class.
+fn mixed_keys(rows: &[Row]) -> Option<String> {
+    let names = odd_ones_out(rows, |report| &report.key)?;
+    Some(format!("Graded with another key than the others: {names}"))
+}
+
+fn mixed_releases(rows: &[Row]) -> Option<String> {
+    let names = odd_ones_out(rows, Report::code_release)?;
+    Some(format!(
+        "Graded by another release than the others, whose tests may differ: {names}. To treat all \
+         alike, grade the class again without --new."
+    ))
+}
+
+pub(super) fn unfinished_gradings(results: &Results) -> Option<String> {
+    let unfinished =
+        results.counted.iter().filter(|(_, counted)| counted.report.status == Status::Unfinished);
+    let names = join_names(unfinished.map(|(name, _)| name));
+    if names.is_empty() {
+        return None;
+    }
+    Some(format!("Grading did not finish for these, so grade them again: {names}"))
+}
+
+/// Lists the students whose rows meet a condition, if there are any.
+fn names_where(rows: &[Row], condition: impl Fn(&Row) -> bool) -> Option<String> {
+    let names = join_names(rows.iter().filter(|row| condition(row)).map(|row| &row.member.name));
+    (!names.is_empty()).then_some(names)
 }
 
 /// If the reports have several values of a property, names those who have the rarest one.
 fn odd_ones_out(rows: &[Row], property: fn(&Report) -> &str) -> Option<String> {
     let mut by_value: BTreeMap<&str, Vec<&String>> = BTreeMap::new();
     for row in rows {
-        if let Some(value) = row.counted.map(|it| property(&it.report)).filter(|it| !it.is_empty())
+        if let Some(value) = row.report().map(property)
+            && !value.is_empty()
         {
             by_value.entry(value).or_default().push(&row.member.name);
         }
     }
     let fewest = by_value.values().min_by_key(|names| names.len())?;
-    (by_value.len() > 1).then(|| names(fewest.iter().copied()))
+    (by_value.len() > 1).then(|| join_names(fewest.iter().copied()))
 }
 
-/// The submissions without a grade or with a note, and their number.
-pub(super) fn review_list(results: &Results) -> (String, usize) {
-    let (mut text, mut count) = (String::new(), 0);
-    for (name, Counted { report, later, newest, .. }) in &results.counted {
-        let open = later.as_ref().unwrap_or(report);
-        if open.remedy().is_empty() && open.notes_for_staff().next().is_none() {
-            continue;
-        }
-        count += 1;
-        // Writing to a string cannot fail.
-        let _ = writeln!(text, "{name} (grading {newest}): {}", open.status.word());
-        for line in open.problems().lines().take(10) {
-            let _ = writeln!(text, "    {line}");
-        }
-        open.notes_for_staff().for_each(|note| _ = writeln!(text, "  Note: {note}"));
-        if !open.remedy().is_empty() {
-            let _ = writeln!(text, "  The student should {}", open.remedy());
-        }
-        if later.is_some() {
-            let _ = writeln!(text, "  Until then, an earlier grading counts: {}", report.grade());
-            report.notes_for_staff().for_each(|note| _ = writeln!(text, "    Note: {note}"));
-        }
-        text.push('\n');
+/// A paragraph for each submission without a grade or with a note.
+pub(super) fn submissions_to_review(results: &Results) -> Vec<String> {
+    results.counted.iter().filter_map(|(name, counted)| review_paragraph(name, counted)).collect()
+}
+
+fn review_paragraph(name: &str, counted: &Counted) -> Option<String> {
+    // A later grading that has failed does not count, but it is the one that needs attention.
+    let newest = counted.later.as_ref().unwrap_or(&counted.report);
+    if newest.remedy().is_empty() && newest.notes_for_staff().next().is_none() {
+        return None;
     }
-    let unfinished =
-        results.counted.iter().filter(|(_, it)| it.report.status == Status::Unfinished);
-    let unfinished = names(unfinished.map(|(name, _)| name));
-    if !unfinished.is_empty() {
-        let _ =
-            writeln!(text, "Grading did not finish for these, so grade them again: {unfinished}");
+
+    let mut lines = vec![format!("{name} (grading {}): {}", counted.newest, newest.status.word())];
+    let problems = newest.problems();
+    lines.extend(problems.lines().take(MAX_PROBLEM_LINES).map(|line| format!("    {line}")));
+    lines.extend(newest.notes_for_staff().map(|note| format!("  Note: {note}")));
+    if !newest.remedy().is_empty() {
+        lines.push(format!("  The student should {}", newest.remedy()));
     }
-    (text, count)
+    if counted.later.is_some() {
+        lines.push(format!("  Until then, an earlier grading counts: {}", counted.report.grade()));
+        lines.extend(counted.report.notes_for_staff().map(|note| format!("    Note: {note}")));
+    }
+    Some(lines.join("\n") + "\n\n")
 }

@@ -1,72 +1,127 @@
 //! `term.csv`: the points of each student in all assignments of the term.
+//!
+//! ```text
+//!   name,student,Lab 2,Lab 3,total,late_days
+//!   ada,Ada Byron,90.00,75.50,165.50,2
+//! ```
+//!
+//! A student may have another name in each assignment, so the results of the other assignments
+//! first have to be matched to this one's class.
 
 use std::collections::BTreeMap;
 
-use super::{Lists, Row, decimal, names, resolve, with_changes};
-use crate::grade::lateness::term::Other;
-use crate::grade::output::report::{Report, Status};
+use super::{Lists, Row, apply_changes, final_points, join_names, resolve_changes};
+use crate::grade::lateness::term::{EarlierResults, OtherAssignment};
+use crate::grade::output::report::Report;
 use crate::grade::output::results::Results;
+use crate::grade::sheet::decimal;
 use crate::grade::students::class::{Class, Member};
 
+/// The contents of `term.csv`.
+pub(super) struct TermTable {
+    /// The header, and a row for each student.
+    pub rows: Vec<Vec<String>>,
+    /// The total of each student, in the same order.
+    pub totals: Vec<f64>,
+}
+
+/// The result of one student in one assignment.
+#[derive(Clone, Copy, Default)]
+struct Score {
+    /// `None` without a grade, which adds nothing to the total.
+    points: Option<f64>,
+    late_days: u64,
+}
+
+impl Score {
+    fn of(row: &Row) -> Score {
+        let late_days = row.report().map_or(0, |report| report.late_days);
+        Score { points: row.adjusted.points, late_days }
+    }
+}
+
 impl Lists<'_> {
-    /// The rows of `term.csv`, and the total of each of `rows`. An assignment without a grade adds
-    /// nothing to the total.
+    /// Builds the table. The students of `rows` come first, followed by those who have results only
+    /// in other assignments.
     pub(super) fn term_table(
         &self,
         results: &Results,
         rows: &[Row],
         remarks: &mut Vec<String>,
-    ) -> (Vec<Vec<String>>, Vec<f64>) {
+    ) -> TermTable {
         let others = self.course.term.as_ref().map_or(&[][..], |term| &term.others);
-        let own_at = others.iter().filter(|other| other.is_earlier).count();
-        let later = self.later(results, &others[..own_at], &others[own_at..]);
+        let own_column = others.iter().filter(|other| other.is_earlier).count();
+        let (earlier, later) = others.split_at(own_column);
+        let later = self.with_current_penalties(results, earlier, later);
+
         // This class lists the students of `rows` first and in the same order, so their indices
         // agree.
         let mut class = self.course.graded(results);
         self.course.complete(&mut class);
         let mut columns = Vec::new();
-        for other in others[..own_at].iter().chain(&later) {
-            columns.push(points_in(other, &mut class, remarks));
-            if let Some(term) = self.course.term.as_ref().filter(|_| !other.outdated.is_empty()) {
-                remarks.push(format!(
-                    "The term file changes the late days or points of {} in {}. To update the \
-                     tables of that assignment, run --table --out {}",
-                    names(other.outdated.iter()),
-                    other.title,
-                    term.results_of(&other.title).display()
-                ));
-            }
+        for other in earlier.iter().chain(&later) {
+            columns.push(scores_in(other, &mut class, remarks));
+            remarks.extend(self.outdated_tables(other));
         }
+
         let mut titles: Vec<&str> = others.iter().map(|other| other.title.as_str()).collect();
-        titles.insert(own_at, self.title);
+        titles.insert(own_column, self.title);
         let header = [&["name", "student"], &titles[..], &["total", "late_days"]].concat();
-        let mut table = vec![header.into_iter().map(str::to_owned).collect()];
-        let mut totals = Vec::new();
+        let header = header.into_iter().map(str::to_owned).collect();
+        let mut table = TermTable { rows: vec![header], totals: Vec::new() };
+
         let students = class.members.iter().enumerate().filter(|(_, member)| !member.is_team);
-        for (number, (at, member)) in students.enumerate() {
-            let mut all: Vec<_> =
-                columns.iter().map(|it| it.get(at).copied().unwrap_or_default()).collect();
-            let own = rows.get(number);
-            let days = own.and_then(|row| row.counted).map_or(0, |it| it.report.late_days);
-            all.insert(own_at, (own.and_then(|row| row.points), days));
-            let total: f64 = all.iter().filter_map(|(points, _)| *points).sum();
-            let mut cells = vec![member.name.clone(), self.full_name(member).to_owned()];
-            cells.extend(all.iter().map(|(points, _)| *points).chain([Some(total)]).map(decimal));
-            cells.push(all.iter().map(|(_, days)| days).sum::<u64>().to_string());
-            table.push(cells);
-            totals.push(total);
+        for (row_index, (member_index, member)) in students.enumerate() {
+            let mut scores: Vec<Score> = columns
+                .iter()
+                .map(|column| column.get(member_index).copied().unwrap_or_default())
+                .collect();
+            scores.insert(own_column, rows.get(row_index).map(Score::of).unwrap_or_default());
+            self.add_student(&mut table, member, &scores);
         }
-        (table, totals)
+        table
+    }
+
+    fn add_student(&self, table: &mut TermTable, member: &Member, scores: &[Score]) {
+        let total: f64 = scores.iter().filter_map(|score| score.points).sum();
+        let late_days: u64 = scores.iter().map(|score| score.late_days).sum();
+
+        let mut cells = vec![member.name.clone(), self.full_name(member).to_owned()];
+        cells.extend(scores.iter().map(|score| decimal(score.points)));
+        cells.extend([decimal(Some(total)), late_days.to_string()]);
+        table.rows.push(cells);
+        table.totals.push(total);
+    }
+
+    /// A remark if the tables of another assignment no longer agree with the term file.
+    fn outdated_tables(&self, other: &OtherAssignment) -> Option<String> {
+        let term = self.course.term.as_ref()?;
+        if other.outdated.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "The term file changes the late days or points of {} in {}. To update the tables of \
+             that assignment, run --table --out {}",
+            join_names(other.outdated.iter()),
+            other.title,
+            term.results_of(&other.title).display()
+        ))
     }
 
     /// The `later` assignments, with the penalties that follow from the late days used so far.
-    fn later(&self, results: &Results, earlier: &[Other], later: &[Other]) -> Vec<Other> {
-        let mut derived: Vec<Other> = Vec::new();
+    fn with_current_penalties(
+        &self,
+        results: &Results,
+        earlier: &[OtherAssignment],
+        later: &[OtherAssignment],
+    ) -> Vec<OtherAssignment> {
+        let mut derived: Vec<OtherAssignment> = Vec::new();
         for other in later {
-            let own = results.counted.values().map(|counted| &counted.report).collect();
-            let before = earlier.iter().chain(&derived);
-            let before = before.map(|it| (&*it.title, Vec::from_iter(&it.results)));
-            derived.push(self.course.derive(other, before.chain([(self.title, own)]).collect()));
+            let mut before: Vec<_> =
+                earlier.iter().chain(&derived).map(OtherAssignment::as_earlier).collect();
+            let reports = results.counted.values().map(|counted| &counted.report).collect();
+            before.push(EarlierResults { title: self.title, reports });
+            derived.push(self.course.with_current_penalties(other, before));
         }
         derived
     }
@@ -74,32 +129,67 @@ impl Lists<'_> {
 
 /// The points and late days of each member of the class in another assignment. Authors whom the
 /// class lacks are added to it.
-fn points_in(
-    other: &Other,
+fn scores_in(other: &OtherAssignment, class: &mut Class, remarks: &mut Vec<String>) -> Vec<Score> {
+    let reports = match_authors(other, class, remarks);
+    let changes = resolve_changes(class, &other.by_hand);
+
+    let mut scores = Vec::new();
+    for member in &class.members {
+        let report = reports.get(&member.name).or(reports.get(&member.graded_as)).copied();
+        scores.push(Score {
+            points: apply_changes(&changes, member, report.and_then(final_points)).points,
+            late_days: report.map_or(0, |report| report.late_days),
+        });
+    }
+    scores
+}
+
+/// An author of a result in another assignment.
+struct Author<'a> {
+    name: &'a String,
+    report: &'a Report,
+    /// Whether the name at best resembles one in this class, as `lab2-ada` resembles `lab3-ada`.
+    is_guess: bool,
+}
+
+/// The reports of another assignment, by the names that their authors have in `class`.
+fn match_authors<'a>(
+    other: &'a OtherAssignment,
     class: &mut Class,
     remarks: &mut Vec<String>,
-) -> Vec<(Option<f64>, u64)> {
-    let authors =
-        other.results.iter().flat_map(|it| it.authors().iter().map(move |name| (name, it)));
-    let mut authors: Vec<(&String, &Report, bool)> = authors
-        .map(|(name, it)| (name, it, class.lookup(name, it.is_from_moodle()).is_guess))
-        .collect();
-    // Exact matches come first, so that a guess cannot displace one.
-    authors.sort_by_key(|(.., is_guess)| *is_guess);
-    let mut found: BTreeMap<String, &Report> = BTreeMap::new();
-    let (mut guessed, mut apart) = (Vec::new(), Vec::new());
-    for (name, summary, is_guess) in authors {
-        let matches = class.lookup(name, summary.is_from_moodle());
-        let is_free = |member: &&Member| !found.contains_key(&member.name);
-        if let Some(member) = matches.one().filter(is_free) {
-            guessed.extend(is_guess.then_some(name));
-            found.insert(member.name.clone(), summary);
-        } else {
-            apart.extend((class.roster.is_some() || !matches.members.is_empty()).then_some(name));
-            class.add(name, &[], summary.is_from_moodle());
-            found.entry(name.clone()).or_insert(summary);
+) -> BTreeMap<String, &'a Report> {
+    let mut authors = Vec::new();
+    for report in &other.results {
+        for name in report.authors() {
+            let is_guess = class.lookup_from(name, report.origin()).is_guess;
+            authors.push(Author { name, report, is_guess });
         }
     }
+    // Exact matches come first, so that a guess cannot displace one.
+    authors.sort_by_key(|author| author.is_guess);
+
+    let mut reports = BTreeMap::new();
+    let mut guessed = Vec::new();
+    let mut unmatched = Vec::new();
+    for Author { name, report, is_guess } in authors {
+        let matches = class.lookup_from(name, report.origin());
+        if let Some(member) = matches.one()
+            && !reports.contains_key(&member.name)
+        {
+            if is_guess {
+                guessed.push(name);
+            }
+            reports.insert(member.name.clone(), report);
+        } else {
+            // Without a roster, an unknown name is just a student who skipped this assignment.
+            if class.roster.is_some() || !matches.members.is_empty() {
+                unmatched.push(name);
+            }
+            class.add(name, &[], report.origin());
+            reports.entry(name.clone()).or_insert(report);
+        }
+    }
+
     let title = &other.title;
     if !guessed.is_empty() {
         remarks.push(format!(
@@ -107,16 +197,9 @@ fn points_in(
             guessed.len()
         ));
     }
-    if !apart.is_empty() {
-        let apart = names(apart.into_iter());
-        remarks.push(format!("Results of {title} that belong to no single student: {apart}"));
+    if !unmatched.is_empty() {
+        let names = join_names(unmatched.into_iter());
+        remarks.push(format!("Results of {title} that belong to no single student: {names}"));
     }
-    let changes = resolve(class, &other.by_hand);
-    let of = |member: &Member| {
-        let summary = found.get(&member.name).or(found.get(&member.graded_as));
-        let points = summary.filter(|it| it.status == Status::Graded).map(|it| it.points);
-        let (points, _) = with_changes(&changes, member, points);
-        (points, summary.map_or(0, |it| it.late_days))
-    };
-    class.members.iter().map(of).collect()
+    reports
 }

@@ -1,6 +1,9 @@
-//! The result of a submission, in all formats. docs/teaching/first-assignment.md lists the files.
+//! The result of a submission. It is stored as `report.json`, from which all tables are made, and
+//! [`formats`] renders it for the student. docs/teaching/first-assignment.md lists the files.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod formats;
+
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
@@ -10,22 +13,17 @@ use lab::rules::Finding;
 use lab::seeds::Key;
 use labrt::events::Format;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::notes;
 use crate::grade::lateness::calendar::Moment;
 use crate::grade::lateness::penalty::{self, Version};
 use crate::grade::scoring::points::Scored;
-use crate::grade::students::names::MOODLE;
+use crate::grade::students::names::Origin;
 
-/// The style of a student's page.
-const STYLE: &str = "
-body { font: 16px/1.5 system-ui, sans-serif; max-width: 60em; margin: 2em auto; padding: 0 1em }
-table { border-collapse: collapse }
-tr { border-top: 1px solid #ccc }
-td, th { text-align: left; vertical-align: top; padding: .3em 1em .3em 0 }
-pre { white-space: pre-wrap; margin: 0; font-size: 14px }
-";
+/// Points that are closer than this differ only by floating-point errors.
+pub const POINTS_TOLERANCE: f64 = 1e-6;
+/// How many lines of a report's problems fit into a cell of a table.
+const MAX_REASON_LINES: usize = 3;
 
 /// How far the grading of a submission got.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -76,10 +74,11 @@ pub struct Report {
     pub max_points: f64,
     /// Points that broken rules have cost.
     pub costs: f64,
-    /// The late days that were used, the part of the points that further days have cost, and the
-    /// sentence that explains both.
+    /// The late days that were used.
     pub late_days: u64,
+    /// The share of the points that further days have cost, from 0 to 1.
     pub late_cost: f64,
+    /// The sentence that explains both; empty if it was on time.
     pub late: String,
     /// The points before the late penalty, if that has changed since the tests ran.
     pub points_before_late: Option<f64>,
@@ -114,7 +113,9 @@ pub struct Report {
     pub members: Vec<String>,
     /// How a broken safety rule has lowered the points; empty if none was broken.
     pub safety: String,
+    /// The places where the source breaks a rule.
     pub findings: Vec<Finding>,
+    /// The files that do not count, each with the reason.
     pub ignored: Vec<String>,
     pub tests: Vec<Scored>,
     /// Maps each failed test to the page that shows its first failing run.
@@ -126,61 +127,19 @@ pub struct Report {
     pub weaknesses: Vec<String>,
 }
 
-/// See [`Report::standing`].
-pub type Standing = (Option<f64>, u64, f64);
+/// What a term file decides about a report. Unlike [`Report::outcome`], it does not depend on the
+/// wording of a release, so it shows whether a grade has changed.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Standing {
+    /// The rounded hundredths of a point, or `None` without a grade.
+    hundredths: Option<f64>,
+    late_days: u64,
+    late_cost: f64,
+}
 
 /// Identifies a key, and gives away neither the key nor a seed of a test.
 pub fn fingerprint(key: &Key) -> String {
     format!("{:016x}", key.seed("", "", 0))
-}
-
-/// The runs of a test that passed, and the causes of the others, the most frequent first.
-fn describe(test: &Scored) -> String {
-    // By cause: the first line, the number of runs, and the first seed that students know.
-    let mut causes: Vec<(&str, String, usize, Option<u64>)> = Vec::new();
-    for run in test.runs.iter().filter(|run| !run.is_pass() || run.unrepeatable) {
-        let name = if run.unrepeatable { "not repeatable" } else { run.cause.as_str() };
-        let public = run.wanted.public.then_some(run.wanted.seed);
-        match causes.iter_mut().find(|cause| cause.0 == name) {
-            Some((_, _, count, known)) => (*count, *known) = (*count + 1, known.or(public)),
-            None => causes.push((name, run.shown(), 1, public)),
-        }
-    }
-    causes.sort_by_key(|(_, _, count, _)| std::cmp::Reverse(*count));
-    let mut text = format!("{} of {} runs passed", test.passed, test.runs.len());
-    for (name, what, count, public) in causes {
-        let repeat = match public {
-            Some(seed) => {
-                format!(
-                    "repeat with: cargo lab test {} --test {} --seed {seed}",
-                    test.part, test.test
-                )
-            }
-            None => "under secret seeds only".to_owned(),
-        };
-        text += &format!("\n{count} × {name}\n    {what}\n    {repeat}");
-    }
-    for reason in BTreeSet::from_iter(test.runs.iter().flat_map(|run| &run.skipped)) {
-        text += &format!("\nnot checked: {reason}");
-    }
-    text
-}
-
-/// Text for HTML and XML, without the control characters that XML forbids.
-fn escape(text: &str) -> String {
-    let mut escaped = String::new();
-    for c in text.chars() {
-        match c {
-            '&' => escaped.push_str("&amp;"),
-            '<' => escaped.push_str("&lt;"),
-            '>' => escaped.push_str("&gt;"),
-            '"' => escaped.push_str("&quot;"),
-            '\n' | '\t' => escaped.push(c),
-            c if c.is_control() => escaped.push('\u{fffd}'),
-            c => escaped.push(c),
-        }
-    }
-    escaped
 }
 
 impl Report {
@@ -189,20 +148,25 @@ impl Report {
         self.release.split(", ").next().unwrap_or_default()
     }
 
+    /// Computes the points and the CPU time from the tests.
     pub fn add_up(&mut self) {
-        (self.points, self.points_before_late) = (0.0, None);
-        self.points = penalty::after(self.earned(), self.late_cost);
+        // Forget the previous points, on which `earned` would otherwise fall back.
+        self.points = 0.0;
+        self.points_before_late = None;
+        self.points = penalty::points_after(self.earned(), self.late_cost);
         self.cpu_s = self.tests.iter().flat_map(|test| &test.runs).map(|run| run.cpu_s).sum();
     }
 
     /// The points before the late penalty and any manual adjustments.
     pub fn earned(&self) -> f64 {
-        self.points_before_late.unwrap_or_else(|| {
-            if self.tests.is_empty() && self.late_cost < 1.0 {
-                return self.points / (1.0 - self.late_cost);
-            }
-            (self.tests.iter().map(|test| test.points).sum::<f64>() - self.costs).max(0.0)
-        })
+        if let Some(points) = self.points_before_late {
+            return points;
+        }
+        // Without tests to add up, undo the penalty.
+        if self.tests.is_empty() && self.late_cost < 1.0 {
+            return self.points / (1.0 - self.late_cost);
+        }
+        (self.tests.iter().map(|test| test.points).sum::<f64>() - self.costs).max(0.0)
     }
 
     /// The student, or the members of the team.
@@ -210,8 +174,9 @@ impl Report {
         if self.members.is_empty() { std::slice::from_ref(&self.name) } else { &self.members }
     }
 
-    pub fn is_from_moodle(&self) -> bool {
-        self.state.contains(MOODLE)
+    /// Whether the name of the submission comes from Moodle.
+    pub fn origin(&self) -> Origin {
+        Origin::of(&self.state)
     }
 
     /// The points and the lateness, as text.
@@ -224,11 +189,9 @@ impl Report {
         }
     }
 
-    /// What a term file decides: the points in hundredths, the late days used, and the penalty.
-    /// Unlike [`Report::outcome`], it does not depend on the wording of a release.
     pub fn standing(&self) -> Standing {
-        let points = (self.status == Status::Graded).then(|| (100.0 * self.points).round());
-        (points, self.late_days, self.late_cost)
+        let hundredths = (self.status == Status::Graded).then(|| (100.0 * self.points).round());
+        Standing { hundredths, late_days: self.late_days, late_cost: self.late_cost }
     }
 
     /// The points, as text.
@@ -244,16 +207,21 @@ impl Report {
     pub fn differences(&self, before: &Report) -> String {
         let mut text = String::new();
         for (new, old) in self.tests.iter().zip(&before.tests) {
-            for (new_run, run) in new.runs.iter().zip(&old.runs).filter(|(new, old)| {
-                new.wanted.seed == old.wanted.seed && new.verdict != old.verdict
-            }) {
-                let (test, seed) = (&new.test, run.wanted.seed);
-                let (before, now) = (&run.verdict, &new_run.verdict);
-                let _ = writeln!(text, "  {test} seed {seed}: {before} before, and now {now}");
+            for (new_run, old_run) in new.runs.iter().zip(&old.runs) {
+                let seed = old_run.wanted.seed;
+                if new_run.wanted.seed == seed && new_run.verdict != old_run.verdict {
+                    let _ = writeln!(
+                        text,
+                        "  {} seed {seed}: {} before, and now {}",
+                        new.test, old_run.verdict, new_run.verdict
+                    );
+                }
             }
         }
-        if (self.points - before.points).abs() > 1e-6 || self.status != before.status {
-            let (points, release) = (before.grade(), &before.release);
+
+        if (self.points - before.points).abs() > POINTS_TOLERANCE || self.status != before.status {
+            let points = before.grade();
+            let release = &before.release;
             let _ = writeln!(text, "  before: {points}, {}, by {release}", before.status.word());
         }
         text
@@ -305,7 +273,9 @@ impl Report {
 
     /// The notes that may call for an action of the staff, each on one line.
     pub fn notes_for_staff(&self) -> impl Iterator<Item = String> {
-        self.all_notes().filter(|note| notes::needs_review(note)).map(|it| it.replace('\n', " "))
+        self.all_notes()
+            .filter(|note| notes::needs_review(note))
+            .map(|note| note.replace('\n', " "))
     }
 
     /// Whether its secret seeds were derived from another key.
@@ -323,7 +293,7 @@ impl Report {
     /// Why it did not get full points, in one line: its problems, and the tests that lost some.
     pub fn reasons(&self) -> String {
         let problems = self.problems();
-        let lines = problems.lines().take(3).map(|line| line.trim().to_owned());
+        let lines = problems.lines().take(MAX_REASON_LINES).map(|line| line.trim().to_owned());
         let lost = self.tests.iter().filter(|test| test.share < 1.0).map(|test| {
             let Scored { test: name, passed, runs, .. } = test;
             let repeats =
@@ -337,133 +307,15 @@ impl Report {
     pub fn write(&self, folder: &Path) -> Result<()> {
         fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
         let save = |name: &str, text: String| write_atomically(&folder.join(name), &text);
-        save("results.json", serde_json::to_string_pretty(&self.gradescope())? + "\n")?;
-        save("junit.xml", self.junit())?;
-        save("index.html", self.page())?;
+        save("results.json", serde_json::to_string_pretty(&formats::gradescope(self))? + "\n")?;
+        save("junit.xml", formats::junit(self))?;
+        save("index.html", formats::page(self))?;
         save("report.json", self.json()?)
     }
 
     /// The text of `report.json`.
     pub fn json(&self) -> Result<String> {
         Ok(serde_json::to_string_pretty(self)? + "\n")
-    }
-
-    /// <https://gradescope-autograders.readthedocs.io/en/latest/specs/>
-    fn gradescope(&self) -> serde_json::Value {
-        let tests = self.tests.iter().map(|test| {
-            json!({
-                "name": format!("{} {}", test.part.to_uppercase(), test.test),
-                "score": test.points,
-                "max_score": test.max_points,
-                "status": if test.passed == test.runs.len() { "passed" } else { "failed" },
-                "output": describe(test),
-                "visibility": "visible",
-            })
-        });
-        json!({
-            "score": self.points,
-            "execution_time": self.build_s + self.cpu_s,
-            "output": format!(
-                "{}: {}\n{}{}{}",
-                self.title,
-                self.status.word(),
-                self.problems(),
-                self.notes_for_student(),
-                self.remedy()
-            ),
-            // By default, Gradescope renders some HTML, and a submission controls parts of these
-            // texts.
-            "output_format": "text",
-            "test_output_format": "text",
-            "test_name_format": "text",
-            "visibility": "visible",
-            "tests": tests.collect::<Vec<_>>(),
-        })
-    }
-
-    fn junit(&self) -> String {
-        // For each test case: its class, name and time, and the details of a failure.
-        let mut cases = Vec::new();
-        if self.status != Status::Graded {
-            let error = ("error", self.status.word().to_owned(), self.problems());
-            cases.push(("lab", "submission", 0.0, Some(error)));
-        }
-        for test in &self.tests {
-            let time: f64 = test.runs.iter().map(|run| run.cpu_s).sum();
-            let message = format!("{} of {} runs passed", test.passed, test.runs.len());
-            let failed = test.passed < test.runs.len();
-            let failure = failed.then(|| ("failure", message, describe(test)));
-            cases.push((&*test.package, &*test.test, time, failure));
-        }
-        let count = |kind| {
-            cases.iter().filter(|case| case.3.as_ref().is_some_and(|it| it.0 == kind)).count()
-        };
-        let mut text = format!(
-            "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites>\n  <testsuite name=\"{}\" \
-             tests=\"{}\" failures=\"{}\" errors=\"{}\" time=\"{:.3}\">\n",
-            escape(&self.title),
-            cases.len(),
-            count("failure"),
-            count("error"),
-            self.cpu_s
-        );
-        for (package, name, time, failure) in cases {
-            let (package, name) = (escape(package), escape(name));
-            text += &format!(
-                "    <testcase classname=\"{package}\" name=\"{name}\" time=\"{time:.3}\">"
-            );
-            if let Some((kind, message, details)) = failure {
-                let details = escape(&details);
-                text += &format!("<{kind} message=\"{message}\">{details}</{kind}>");
-            }
-            text += "</testcase>\n";
-        }
-        text + "  </testsuite>\n</testsuites>\n"
-    }
-
-    /// The student's page.
-    fn page(&self) -> String {
-        let (title, name) = (escape(&self.title), escape(&self.name));
-        let mut text = format!(
-            "<!doctype html>\n<html lang=\"en\"><meta charset=\"utf-8\">\n\
-             <title>{title}: {name}</title>\n<style>{STYLE}</style>\n<h1>{title}</h1>\n\
-             <p>{name}: <strong>{}</strong> ({})</p>\n",
-            self.grade(),
-            self.status.word()
-        );
-        let part = |before: &str, part: &str, after: &str| match part {
-            "" => String::new(),
-            _ => format!("{before}{}{after}\n", escape(part)),
-        };
-        text += &part("<p>Graded: ", &self.state, &format!(", files {}</p>", self.digest));
-        text += &part("<h2>Problems</h2>\n<pre>", &self.problems(), "</pre>");
-        text += &part("<h2>Notes</h2>\n<pre>\n", &self.notes_for_student(), "</pre>");
-        text += &part("<p>What you can do: ", self.remedy(), "</p>");
-        let mut rows = String::new();
-        for test in &self.tests {
-            let picture = self.pictures.get(&test.test).map(|picture| {
-                format!("<a href=\"{}\">the first failing run</a>", escape(picture))
-            });
-            rows += &format!(
-                "<tr><td>{} {}<td>{:.2} of {:.2}<td><pre>{}</pre>{}\n",
-                test.part.to_uppercase(),
-                escape(&test.test),
-                test.points,
-                test.max_points,
-                escape(&describe(test)),
-                picture.unwrap_or_default()
-            );
-        }
-        if !rows.is_empty() {
-            text += &format!(
-                "<h2>Tests</h2>\n<table>\n<tr><th>test<th>points<th>runs\n{rows}</table>\n\
-                 <p>Secret seeds are derived from a key that the staff publishes after the \
-                 deadline. Then <code>cargo lab seeds</code> prints them.</p>\n"
-            );
-        }
-        text +=
-            &part("<h2>Files that do not count</h2>\n<pre>", &self.ignored.join("\n"), "</pre>");
-        text + "</html>\n"
     }
 
     /// One line for the staff.
@@ -497,11 +349,13 @@ pub fn write_atomically(path: &Path, text: &str) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use super::formats::{gradescope, junit, page};
     use super::*;
     use crate::grade::scoring::session::{Graded, RunSpec};
 
     const SECRET: u64 = 9_573_572_580_411_467_792;
 
+    /// A report with one test, which has failed under a secret and a public seed.
     fn report() -> Report {
         let run = |seed: u64, public| Graded {
             wanted: RunSpec { seed, public, twice: false },
@@ -532,7 +386,7 @@ mod tests {
     #[test]
     fn students_do_not_see_secret_seeds() {
         let report = report();
-        for text in [report.page(), report.junit(), report.gradescope().to_string()] {
+        for text in [page(&report), junit(&report), gradescope(&report).to_string()] {
             assert!(!text.contains(&SECRET.to_string()), "{text}");
             let repeat = "repeat with: cargo lab test 3a --test re_election_3a --seed 2";
             assert!(text.contains(repeat), "{text}");
@@ -542,7 +396,19 @@ mod tests {
 
     #[test]
     fn a_skipped_check_is_named_once() {
-        assert_eq!(report().page().matches("not checked: it needs our RPCs").count(), 1);
+        assert_eq!(page(&report()).matches("not checked: it needs our RPCs").count(), 1);
+    }
+
+    #[test]
+    fn broken_rules_are_deducted_before_the_late_penalty_and_stop_at_zero() {
+        let mut report = Report { costs: 1.0, late_cost: 0.25, ..report() };
+        report.tests[0].points = 5.0;
+        report.add_up();
+        assert_eq!((report.earned(), report.points), (4.0, 3.0));
+
+        report.costs = 6.0;
+        report.add_up();
+        assert_eq!(report.points, 0.0);
     }
 
     #[test]
@@ -550,7 +416,8 @@ mod tests {
         let before = report();
         assert_eq!(before.differences(&before), "");
         let mut after = before.clone();
-        (after.points, after.tests[0].runs[1].verdict) = (2.5, "pass".to_owned());
+        after.points = 2.5;
+        after.tests[0].runs[1].verdict = "pass".to_owned();
         let expected = "  re_election_3a seed 2: fail before, and now pass\n  before: 0.00 of 0.00 \
                         points, graded, by \n";
         assert_eq!(after.differences(&before), expected);
@@ -559,10 +426,10 @@ mod tests {
     #[test]
     fn names_and_reports_are_only_text() {
         let report = report();
-        for text in [report.page(), report.junit()] {
+        for text in [page(&report), junit(&report)] {
             assert!(text.contains("Vec&lt;u8&gt; &amp; &quot;all&quot; \u{fffd}[31m"), "{text}");
         }
-        let results = report.gradescope();
+        let results = gradescope(&report);
         for format in ["output_format", "test_output_format", "test_name_format"] {
             assert_eq!(results[format], "text");
         }

@@ -1,0 +1,247 @@
+//! Lists the files of a folder or an archive that we do not trust.
+//!
+//! Archives are unpacked into memory, within fixed limits. Links are recorded but never followed,
+//! and generated files are left out. An error continues the sentence "The submission …".
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{Cursor, Read};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, bail};
+
+/// The maximum number of files in a submission, not counting `target` and `.git`.
+const MAX_ENTRIES: usize = 20_000;
+/// Files of an archive are kept in memory, and compared with the handout, up to this size.
+pub const MAX_COMPARED_BYTES: u64 = 4 << 20;
+/// The maximum size of a nested archive, and of all that is kept in memory from one archive.
+pub const MAX_UNPACKED_BYTES: u64 = 256 << 20;
+/// The maximum unpacked size of a tar archive. It is large because `target`, which is skipped, has
+/// gigabytes.
+const MAX_TAR_BYTES: u64 = 16 << 30;
+/// Directories that cargo, git, macOS and editors generate.
+const SKIPPED: [&str; 6] = ["target", ".git", "__MACOSX", ".idea", ".vscode", ".vs"];
+/// Metadata files that desktop environments create. macOS stores attributes in files that begin
+/// with `._`.
+const JUNK: [&str; 3] = [".DS_Store", "Thumbs.db", "desktop.ini"];
+
+/// The bits of a Unix mode that give the type of a file, and their value for a regular one.
+const FILE_TYPE_MASK: u32 = 0o170_000;
+const REGULAR_FILE: u32 = 0o100_000;
+
+/// A file of a submission.
+pub struct Entry {
+    pub content: Content,
+    /// The size that the archive or the file system claims.
+    pub bytes: u64,
+}
+
+pub enum Content {
+    Bytes(Vec<u8>),
+    OnDisk(PathBuf),
+    /// The file was too large to keep in memory.
+    Dropped,
+    /// A link, or anything else that is not a regular file.
+    Link,
+}
+
+/// The files of a submission, keyed by path. Paths use `/` and contain no `.` or `..`.
+pub type Entries = BTreeMap<String, Entry>;
+
+impl Entry {
+    /// Reads at most `limit` bytes, whatever size the entry claims.
+    pub fn read(&self, limit: u64) -> Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        match &self.content {
+            Content::Bytes(all) => bytes.clone_from(all),
+            Content::OnDisk(path) => {
+                fs::File::open(path)?.take(limit + 1).read_to_end(&mut bytes)?;
+            }
+            Content::Dropped | Content::Link => bail!("it is too large"),
+        }
+        if bytes.len() as u64 > limit {
+            bail!("it is too large");
+        }
+        Ok(bytes)
+    }
+}
+
+/// Whether a name is that of an archive, even in a format that the grader cannot read.
+pub fn is_archive(name: &str) -> bool {
+    const ENDS: [&str; 8] = [".zip", ".tar", ".gz", ".tgz", ".rar", ".7z", ".xz", ".bz2"];
+    let name = name.to_lowercase();
+    ENDS.iter().any(|end| name.ends_with(end))
+}
+
+/// Normalises a Unix or Windows path so that it cannot leave its folder. `None` for files to skip.
+pub fn clean_path(path: &str) -> Option<String> {
+    let mut steps: Vec<&str> = Vec::new();
+    for step in path.split(['/', '\\']) {
+        match step {
+            "" | "." => {}
+            ".." => _ = steps.pop(),
+            _ if SKIPPED.contains(&step) => return None,
+            _ => steps.push(step),
+        }
+    }
+    let name = steps.last()?;
+    (!name.starts_with("._") && !JUNK.contains(name)).then(|| steps.join("/"))
+}
+
+/// Adds a file, and fails if there are too many.
+pub fn add_entry(entries: &mut Entries, name: String, content: Content, bytes: u64) -> Result<()> {
+    // If a name occurs twice, the last entry counts, as it does for tar and unzip.
+    entries.insert(name, Entry { content, bytes });
+    if entries.len() > MAX_ENTRIES {
+        bail!("has more than {MAX_ENTRIES} files. Leave out what is not part of the labs");
+    }
+    Ok(())
+}
+
+/// The entries of a folder and its subfolders. Their contents stay on disk.
+pub fn list_folder(root: &Path) -> Result<Entries> {
+    let mut entries = BTreeMap::new();
+    let mut pending = vec![root.to_path_buf()];
+    while let Some(folder) = pending.pop() {
+        for entry in fs::read_dir(&folder).context("cannot be read")? {
+            let path = entry?.path();
+            let name = path.strip_prefix(root).unwrap_or(&path);
+            let Some(name) = clean_path(&name.to_string_lossy()) else { continue };
+
+            // Do not follow symbolic links.
+            let metadata = fs::symlink_metadata(&path)?;
+            if metadata.is_dir() {
+                pending.push(path);
+                continue;
+            }
+            let content = if metadata.is_file() { Content::OnDisk(path) } else { Content::Link };
+            add_entry(&mut entries, name, content, metadata.len())?;
+        }
+    }
+    Ok(entries)
+}
+
+/// The entries of an archive, which its first bytes identify.
+pub fn unpack(bytes: Vec<u8>) -> Result<Entries> {
+    const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
+    const TAR_MAGIC_RANGE: std::ops::Range<usize> = 257..262;
+
+    if bytes.starts_with(b"PK") {
+        list_zip(bytes)
+    } else if bytes.starts_with(GZIP_MAGIC) {
+        list_tar(flate2::read::MultiGzDecoder::new(&bytes[..]))
+    } else if bytes.get(TAR_MAGIC_RANGE) == Some(b"ustar") {
+        list_tar(&bytes[..])
+    } else if bytes.is_empty() {
+        bail!("is empty. Send it again")
+    } else {
+        bail!("is {}. Pack the folder as ZIP or tar.gz", describe_unsupported(&bytes))
+    }
+}
+
+/// Says what a file is that we cannot unpack, such as a login page that was saved as `labs.zip`.
+fn describe_unsupported(bytes: &[u8]) -> &'static str {
+    const OTHER_COMPRESSOR: &str = "packed by xz, bzip2 or zstd";
+    const FORMATS: [(&[u8], &str); 6] = [
+        (b"Rar!", "a RAR archive"),
+        (b"7z\xbc\xaf\x27\x1c", "a 7z archive"),
+        (b"\xfd7zXZ", OTHER_COMPRESSOR),
+        (b"BZh", OTHER_COMPRESSOR),
+        (b"\x28\xb5\x2f\xfd", OTHER_COMPRESSOR),
+        (b"%PDF", "a PDF document"),
+    ];
+    if let Some((_, description)) = FORMATS.iter().find(|(magic, _)| bytes.starts_with(magic)) {
+        return description;
+    }
+
+    let start = String::from_utf8_lossy(&bytes[..bytes.len().min(64)]).trim_start().to_lowercase();
+    if start.starts_with("<!doctype") || start.starts_with("<html") {
+        "a web page, not the file behind it"
+    } else {
+        "neither a folder nor an archive"
+    }
+}
+
+/// Reads a file of an archive into memory, unless it is too large, and charges it to `bytes_left`.
+/// The claimed `size` may be false, so the limit is checked again after reading.
+fn load_content(
+    reader: &mut impl Read,
+    name: &str,
+    size: u64,
+    bytes_left: &mut u64,
+) -> Result<Content> {
+    let limit = if is_archive(name) { MAX_UNPACKED_BYTES } else { MAX_COMPARED_BYTES };
+    if size > limit {
+        return Ok(Content::Dropped);
+    }
+
+    let mut bytes = Vec::new();
+    reader.take(limit.min(*bytes_left) + 1).read_to_end(&mut bytes)?;
+    let Some(rest) = bytes_left.checked_sub(bytes.len() as u64) else {
+        bail!("has more than {MAX_UNPACKED_BYTES} bytes. Leave out what is not part of the labs");
+    };
+    *bytes_left = rest;
+    Ok(if bytes.len() as u64 > limit { Content::Dropped } else { Content::Bytes(bytes) })
+}
+
+fn list_zip(bytes: Vec<u8>) -> Result<Entries> {
+    let damaged = "is a damaged ZIP file, or not packed by the usual method, Deflate. Pack and \
+                   send it again";
+    let mut archive = zip::ZipArchive::new(Cursor::new(bytes)).context(damaged)?;
+
+    let mut entries = Entries::new();
+    let mut bytes_left = MAX_UNPACKED_BYTES;
+    for number in 0..archive.len() {
+        let file = archive.by_index_raw(number).context(damaged)?;
+        let Some(name) = clean_path(file.name()).filter(|_| !file.is_dir()) else { continue };
+        // Archives that were made on Windows have no file types.
+        let file_type = file.unix_mode().unwrap_or(0) & FILE_TYPE_MASK;
+        let size = file.size();
+        let is_encrypted = file.encrypted();
+        drop(file);
+
+        let content = if !matches!(file_type, 0 | REGULAR_FILE) {
+            Content::Link
+        } else if is_encrypted {
+            bail!("is a ZIP file with a password. Pack it without one");
+        } else {
+            let mut file =
+                archive.by_index(number).with_context(|| format!("{damaged}: {name}"))?;
+            load_content(&mut file, &name, size, &mut bytes_left)?
+        };
+        add_entry(&mut entries, name, content, size)?;
+    }
+    Ok(entries)
+}
+
+fn list_tar(reader: impl Read) -> Result<Entries> {
+    let damaged = "is a damaged archive, or one of more than 16 GB. Pack the folder again, without \
+                   `target`, and send it";
+
+    let mut entries = Entries::new();
+    let mut bytes_left = MAX_UNPACKED_BYTES;
+    for file in tar::Archive::new(reader.take(MAX_TAR_BYTES)).entries().context(damaged)? {
+        let mut file = file.context(damaged)?;
+        let kind = file.header().entry_type();
+        let name = String::from_utf8_lossy(&file.path_bytes()).into_owned();
+        let Some(name) = clean_path(&name).filter(|_| !kind.is_dir()) else { continue };
+
+        // A tar archive stores a hard-linked file once, and its other names refer to that entry.
+        let target = file.link_name_bytes().filter(|_| kind.is_hard_link());
+        let target = target.and_then(|name| clean_path(&String::from_utf8_lossy(&name)));
+        let target = target.and_then(|name| entries.get(&name));
+
+        let (size, content) = match target.map(|entry| (entry.bytes, &entry.content)) {
+            Some((size, Content::Bytes(bytes))) => {
+                (size, load_content(&mut &bytes[..], &name, size, &mut bytes_left)?)
+            }
+            _ if kind.is_file() || kind == tar::EntryType::Continuous => {
+                let size = file.size();
+                (size, load_content(&mut file, &name, size, &mut bytes_left)?)
+            }
+            _ => (0, Content::Link),
+        };
+        add_entry(&mut entries, name, content, size)?;
+    }
+    Ok(entries)
+}
