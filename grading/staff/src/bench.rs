@@ -43,7 +43,8 @@ pub struct BenchArgs {
 /// The factor by which the number of instructions may grow.
 const ACCEPTED_GROWTH: f64 = 1.05;
 
-/// The cost of one part. Each of its [measured tests](measured_tests) runs once, under its own seed.
+/// The cost of one part. Each of its [measured tests](measured_tests) runs once, under its own
+/// seed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Cost {
     part: String,
@@ -74,6 +75,15 @@ struct Measurement {
     parts: Vec<Cost>,
 }
 
+impl Measurement {
+    /// Whether both were compiled in the same way, so that their instructions can be compared.
+    fn is_built_like(&self, other: &Measurement) -> bool {
+        self.rustc == other.rustc
+            && self.profile == other.profile
+            && self.incremental == other.incremental
+    }
+}
+
 fn yes() -> bool {
     true
 }
@@ -82,11 +92,13 @@ fn yes() -> bool {
 /// the number of instructions has not grown.
 pub fn bench(args: &BenchArgs) -> Result<bool> {
     let history = args.history.as_deref().map(read_history).transpose()?.unwrap_or_default();
-    let answers = |program| Command::new(program).arg("--version").output();
-    let valgrind = args.instructions && answers("valgrind").is_ok_and(|it| it.status.success());
+    let version_of = |program| Command::new(program).arg("--version").output();
+    let valgrind =
+        args.instructions && version_of("valgrind").is_ok_and(|output| output.status.success());
     if args.instructions && !valgrind {
         eprintln!("valgrind is not installed: instructions and allocations are not counted");
     }
+
     let selection = Selection::Parts(parts::parse("lab", &args.lab)?);
     let tests = Build { selection, profile: args.profile.clone() }.tests(None)?;
     let names: BTreeSet<&str> = tests.iter().map(|test| test.part.as_str()).collect();
@@ -96,19 +108,23 @@ pub fn bench(args: &BenchArgs) -> Result<bool> {
         println!("{}", serde_json::to_string(&cost)?);
         costs.push(cost);
     }
-    let rustc = answers("rustc").context("cannot start rustc")?.stdout;
+
+    let rustc = version_of("rustc").context("cannot start rustc")?.stdout;
     let rustc = String::from_utf8_lossy(&rustc).trim().to_owned();
     let profile = args.profile.clone();
     let incremental = std::env::var("CARGO_INCREMENTAL").as_deref() != Ok("0");
-    let now = Measurement { code: code::version(), rustc, profile, incremental, parts: costs };
-    if let (true, Some(path)) = (args.record, &args.history) {
+    let current = Measurement { code: code::version(), rustc, profile, incremental, parts: costs };
+
+    if args.record
+        && let Some(path) = &args.history
+    {
         let mut file = OpenOptions::new().create(true).append(true).open(path)?;
-        writeln!(file, "{}", serde_json::to_string(&now)?)
+        writeln!(file, "{}", serde_json::to_string(&current)?)
             .with_context(|| path.display().to_string())?;
     }
-    let accepted = compare(&history, &now);
+    let accepted = compare(&history, &current);
     if args.history.is_some() {
-        println!("the history as a page: {}", write_page(history, now)?.display());
+        println!("the history as a page: {}", write_page(history, current)?.display());
     }
     Ok(accepted)
 }
@@ -125,8 +141,8 @@ fn measured_tests<'a>(tests: &'a [Test], part: &str) -> Vec<&'a Test> {
 }
 
 /// Writes the history as a page, with this measurement at its end.
-fn write_page(mut history: Vec<Measurement>, now: Measurement) -> Result<PathBuf> {
-    history.push(now);
+fn write_page(mut history: Vec<Measurement>, current: Measurement) -> Result<PathBuf> {
+    history.push(current);
     // The data is embedded in a script element, which a `<` could close.
     let data = serde_json::to_string(&history)?.replace('<', "\\u003c");
     let page = include_str!("bench.html").replace("[/* measurements */]", &data);
@@ -150,12 +166,20 @@ fn read_history(path: &Path) -> Result<Vec<Measurement>> {
         .collect()
 }
 
+/// What valgrind has counted.
+#[derive(Debug, Default, PartialEq)]
+struct Counts {
+    instructions: u64,
+    allocations: u64,
+}
+
 /// Runs these tests of a part, one after the other.
 fn measure(part: &str, tests: &[&Test], valgrind: bool) -> Result<Cost> {
     let mut sum = RunRecord::default();
-    let (mut cpu_s, mut instructions, mut allocations) = (0.0, 0, 0);
-    for now in tests.chunk_by(|a, b| a.binary == b.binary) {
-        for record in run(now)? {
+    let mut cpu_s = 0.0;
+    let mut counts = Counts::default();
+    for same_binary in tests.chunk_by(|a, b| a.binary == b.binary) {
+        for record in run(same_binary)? {
             if record.verdict != "pass" {
                 bail!("{}: {}", record.test, record.what.unwrap_or(record.verdict));
             }
@@ -165,12 +189,13 @@ fn measure(part: &str, tests: &[&Test], valgrind: bool) -> Result<Cost> {
             cpu_s += record.cpu_s.unwrap_or(record.wall_s);
         }
         if valgrind {
-            let (more_instructions, more_allocations) = count(now)?;
-            instructions += more_instructions;
-            allocations += more_allocations;
+            let more = count_with_valgrind(same_binary)?;
+            counts.instructions += more.instructions;
+            counts.allocations += more.allocations;
         }
     }
-    let per_rpc = |count: u64| round(count as f64 / sum.rpcs.max(1) as f64);
+
+    let per_rpc = |count: u64| round_to_hundredths(count as f64 / sum.rpcs.max(1) as f64);
     Ok(Cost {
         part: part.to_owned(),
         rpcs: sum.rpcs,
@@ -178,12 +203,12 @@ fn measure(part: &str, tests: &[&Test], valgrind: bool) -> Result<Cost> {
         rpcs_per_cpu_s: (sum.rpcs as f64 / cpu_s.max(1e-9)).round(),
         switches_per_rpc: per_rpc(sum.switches),
         message_bytes_per_rpc: per_rpc(sum.bytes),
-        instructions_per_rpc: valgrind.then(|| per_rpc(instructions)),
-        allocations_per_rpc: valgrind.then(|| per_rpc(allocations)),
+        instructions_per_rpc: valgrind.then(|| per_rpc(counts.instructions)),
+        allocations_per_rpc: valgrind.then(|| per_rpc(counts.allocations)),
     })
 }
 
-fn round(value: f64) -> f64 {
+fn round_to_hundredths(value: f64) -> f64 {
     (value * 100.0).round() / 100.0
 }
 
@@ -195,6 +220,7 @@ fn run(tests: &[&Test]) -> Result<Vec<RunRecord>> {
     // All tests run in one process, each under its own seed.
     command.args(["--exact", "--test-threads=1"]).args(tests.iter().map(|test| &test.path));
     let status = command.status().context("cannot start a test binary")?;
+
     let text = std::fs::read_to_string(&summary).unwrap_or_default();
     let _ = std::fs::remove_file(&summary);
     let records = text.lines().map(serde_json::from_str).collect::<Result<Vec<_>, _>>()?;
@@ -204,8 +230,8 @@ fn run(tests: &[&Test]) -> Result<Vec<RunRecord>> {
     Ok(records)
 }
 
-/// Runs the tests under valgrind. Returns the numbers of instructions and allocations.
-fn count(tests: &[&Test]) -> Result<(u64, u64)> {
+/// Runs tests of one binary under valgrind.
+fn count_with_valgrind(tests: &[&Test]) -> Result<Counts> {
     let output = temporary("callgrind");
     let mut command = tests[0].process(Path::new("valgrind"));
     command.stdout(Stdio::null()).stderr(Stdio::null()).args(["--quiet", "--tool=callgrind"]);
@@ -213,6 +239,7 @@ fn count(tests: &[&Test]) -> Result<(u64, u64)> {
     command.arg(&tests[0].binary).args(["--exact", "--test-threads=1"]);
     command.args(tests.iter().map(|test| &test.path));
     let status = command.status().context("cannot start valgrind")?;
+
     let counted = File::open(&output)
         .map_err(anyhow::Error::from)
         .and_then(|file| read_callgrind(BufReader::new(file)));
@@ -220,11 +247,17 @@ fn count(tests: &[&Test]) -> Result<(u64, u64)> {
     counted.with_context(|| format!("valgrind: {status}"))
 }
 
-/// Reads these numbers from a file of callgrind. The file names each function once, with a number,
-/// and then uses only the number.
-fn read_callgrind(file: impl std::io::BufRead) -> Result<(u64, u64)> {
+/// Reads a file of callgrind. It names each function once, with a number, and then uses only that:
+///
+/// ```text
+///   fn=(1) main                  the function that the next lines are about
+///   cfn=(2) mi_malloc_aligned    a function that it calls
+///   calls=3 12                   three times
+///   totals: 718                  the instructions of the whole process
+/// ```
+fn read_callgrind(file: impl std::io::BufRead) -> Result<Counts> {
     let mut allocators: BTreeSet<String> = BTreeSet::new();
-    let (mut instructions, mut allocations) = (0, 0);
+    let mut counts = Counts::default();
     let mut calls_allocator = false;
     for line in file.split(b'\n') {
         let line = line?;
@@ -237,12 +270,14 @@ fn read_callgrind(file: impl std::io::BufRead) -> Result<(u64, u64)> {
             calls_allocator = line.starts_with("cfn=") && allocators.contains(number);
         } else if let Some(calls) = line.strip_prefix("calls=") {
             let calls = calls.split(' ').next().and_then(|count| count.parse::<u64>().ok());
-            allocations += if calls_allocator { calls.unwrap_or(0) } else { 0 };
+            if calls_allocator {
+                counts.allocations += calls.unwrap_or(0);
+            }
         } else if let Some(total) = line.strip_prefix("totals: ") {
-            instructions = total.trim().parse()?;
+            counts.instructions = total.trim().parse()?;
         }
     }
-    Ok((instructions, allocations))
+    Ok(counts)
 }
 
 /// Whether Rust allocates with mimalloc through this function.
@@ -257,18 +292,19 @@ fn temporary(what: &str) -> PathBuf {
 /// Compares with the last measurement of the same compiler and profile, and prints how the number
 /// of instructions has changed in each part. Returns whether no part has grown too much.
 fn compare(history: &[Measurement], now: &Measurement) -> bool {
-    let build = |of: &Measurement| (of.rustc.clone(), of.profile.clone(), of.incremental);
-    let Some(before) = history.iter().rev().find(|before| build(before) == build(now)) else {
+    let Some(before) = history.iter().rfind(|before| before.is_built_like(now)) else {
         if !history.is_empty() {
             println!("not compared: no measurement of {}, built like this one", now.rustc);
         }
         return true;
     };
+
     let mut accepted = true;
     for cost in &now.parts {
         let last = before.parts.iter().find(|last| last.part == cost.part);
         let last = last.and_then(|last| last.instructions_per_rpc);
         let (Some(last), Some(now)) = (last, cost.instructions_per_rpc) else { continue };
+
         let growth = now / last;
         let grown = growth > ACCEPTED_GROWTH;
         accepted &= !grown;
@@ -293,7 +329,7 @@ mod tests {
                     16 90\ncfn=(3) memcpy\ncalls=7 1\n1 9\nfn=(3)\n1 9\ncfn=(2)\ncalls=2 12\n16 60\n\
                     fn=(2)\n12 150\ntotals: 718\n";
         let counted = read_callgrind(file.as_bytes()).unwrap();
-        assert_eq!(counted, (718, 5));
+        assert_eq!(counted, Counts { instructions: 718, allocations: 5 });
     }
 
     #[test]
@@ -328,7 +364,8 @@ mod tests {
             instructions_per_rpc: Some(instructions),
             allocations_per_rpc: None,
         };
-        let (rustc, profile) = ("rustc 1".to_owned(), "test".to_owned());
+        let rustc = "rustc 1".to_owned();
+        let profile = "test".to_owned();
         Measurement { code: None, rustc, profile, incremental: true, parts: vec![cost] }
     }
 
@@ -338,6 +375,7 @@ mod tests {
         assert!(compare(&before, &measurement(1049.0)));
         assert!(!compare(&before, &measurement(1051.0)));
         assert!(compare(&[], &measurement(1051.0)));
+
         let other = Measurement { rustc: "rustc 2".into(), ..measurement(2000.0) };
         assert!(compare(&before, &other), "another compiler");
         let [before] = before;

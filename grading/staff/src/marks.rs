@@ -14,6 +14,9 @@ use lab::drive::{End, Interrupts, Listener, Outcome, Plan, drive};
 /// many.
 const ONE_IN: u64 = 5;
 
+/// A run that is silent for this long has failed.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(120);
+
 /// A test, the coverage point that it is meant to reach, and the counts of its runs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Target {
@@ -23,13 +26,48 @@ struct Target {
     /// How often a run must reach the coverage point.
     times: u64,
     runs: u64,
+    /// The runs that have passed and reached it often enough.
     hits: u64,
     /// Whether the run under seed 1 has reached it.
-    first: bool,
+    hit_by_default_seed: bool,
     failed: u64,
 }
 
 impl Target {
+    fn parse(line: &str) -> Option<Target> {
+        let (subject, mark) = line.split_once(": ")?;
+        let (package, test) = subject.split_once(' ')?;
+        let (test, times) = test.trim().split_once(' ').unwrap_or((test.trim(), "1"));
+        let times = times.trim().parse().ok().filter(|times| *times > 0)?;
+        Some(Target {
+            package: package.into(),
+            test: test.into(),
+            mark: mark.into(),
+            times,
+            ..Target::default()
+        })
+    }
+
+    /// What is wrong with its runs, if anything is.
+    fn problem(&self) -> Option<&'static str> {
+        if self.failed > 0 {
+            Some("FAILS")
+        } else if !self.hit_by_default_seed {
+            Some("MISSED under the default seed")
+        } else if self.hits * ONE_IN < self.runs {
+            Some("MISSED in more than 80 % of the seeds")
+        } else {
+            None
+        }
+    }
+
+    fn print(&self) {
+        let Target { test, mark, times, runs, hits, .. } = self;
+        let problem = self.problem().map(|problem| format!("  {problem}")).unwrap_or_default();
+        let times = if *times > 1 { format!(" at least {times} times") } else { String::new() };
+        println!("{hits:3} of {runs} runs of {test} reach{times}: {mark}{problem}");
+    }
+
     fn is_of(&self, test: &Test) -> bool {
         test.package == self.package && test.name() == self.test
     }
@@ -44,17 +82,9 @@ fn parse(text: &str) -> Result<Vec<Target>> {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        let target = line.split_once(": ").and_then(|(who, mark)| {
-            let (package, test) = who.split_once(' ')?;
-            let (test, times) = test.trim().split_once(' ').unwrap_or((test.trim(), "1"));
-            let times = times.trim().parse().ok().filter(|times| *times > 0)?;
-            let (package, test) = (package.into(), test.into());
-            Some(Target { package, test, mark: mark.into(), times, ..Target::default() })
-        });
-        targets.push(
-            target
-                .with_context(|| format!("line {}: expected `package test: mark`", number + 1))?,
-        );
+        let target = Target::parse(line)
+            .with_context(|| format!("line {}: expected `package test: mark`", number + 1))?;
+        targets.push(target);
     }
     Ok(targets)
 }
@@ -65,6 +95,7 @@ pub fn check(seeds: u64, jobs: usize) -> Result<bool> {
     let path = workspace()?.join("maintenance/marks.txt");
     let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
     let targets = parse(&text).with_context(|| path.display().to_string())?;
+
     let packages: BTreeSet<String> = targets.iter().map(|target| target.package.clone()).collect();
     let selection = Selection::Packages(packages.into_iter().collect());
     let built = selection.build(lab::binaries::profile_for(seeds), true)?;
@@ -74,32 +105,28 @@ pub fn check(seeds: u64, jobs: usize) -> Result<bool> {
         bail!("{}: {} has no test {}", path.display(), target.package, target.test);
     }
     tests.retain(|test| targets.iter().any(|target| target.is_of(test)));
-    let (seeds, timeout) = ((1, seeds + 1), Duration::from_secs(120));
-    let plan = Plan { tests: &tests, seeds, jobs, patience: timeout, ..Plan::default() };
+
+    let seeds = (1, seeds + 1);
+    let plan = Plan { tests: &tests, seeds, jobs, patience: SILENCE_TIMEOUT, ..Plan::default() };
     let mut reached = Reached { targets, known: BTreeSet::new() };
     if drive(&plan, &Interrupts::catch()?, &mut reached)? != End::Complete {
         bail!("interrupted");
     }
-    let mut all_well = true;
-    for Target { test, mark, times, runs, hits, first, failed, .. } in &reached.targets {
+
+    for target in &reached.targets {
+        let mark = &target.mark;
         if !reached.known.contains(mark) {
             bail!("{}: there is no coverage point {mark:?}", path.display());
         }
-        let problem = match () {
-            () if *failed > 0 => "  FAILS",
-            () if !first => "  MISSED under the default seed",
-            () if hits * ONE_IN < *runs => "  MISSED in more than 80 % of the seeds",
-            () => "",
-        };
-        all_well &= problem.is_empty();
-        let times = if *times > 1 { format!(" at least {times} times") } else { String::new() };
-        println!("{hits:3} of {runs} runs of {test} reach{times}: {mark}{problem}");
+        target.print();
     }
-    Ok(all_well)
+    Ok(reached.targets.iter().all(|target| target.problem().is_none()))
 }
 
+/// Counts the runs of the targets.
 struct Reached {
     targets: Vec<Target>,
+    /// All coverage points that exist in the tested code.
     known: BTreeSet<String>,
 }
 
@@ -107,12 +134,13 @@ impl Listener for Reached {
     fn run(&mut self, test: &Test, seed: u64, outcome: Outcome) {
         for target in self.targets.iter_mut().filter(|target| target.is_of(test)) {
             target.runs += 1;
-            let (run, passed) = (&outcome.run, outcome.run.verdict == "pass");
+            let run = &outcome.run;
+            let passed = run.verdict == "pass";
             let hit =
                 passed && run.marks.get(&target.mark).is_some_and(|count| *count >= target.times);
             target.failed += u64::from(!passed);
             target.hits += u64::from(hit);
-            target.first |= hit && seed == 1;
+            target.hit_by_default_seed |= hit && seed == 1;
         }
     }
 
@@ -129,11 +157,14 @@ mod tests {
     fn a_line_names_a_test_and_its_mark() {
         let targets =
             parse("# comment\n\nraft snapshots_3d: raft: a mark: of two parts\n").unwrap();
-        let (package, test) = ("raft".to_owned(), "snapshots_3d".to_owned());
+        let package = "raft".to_owned();
+        let test = "snapshots_3d".to_owned();
         let mark = "raft: a mark: of two parts".into();
         assert_eq!(targets, [Target { package, test, mark, times: 1, ..Target::default() }]);
+
         let targets = parse("kvraft busy_4c 100: a mark").unwrap();
         assert_eq!((targets[0].test.as_str(), targets[0].times), ("busy_4c", 100));
+
         assert!(parse("kvraft busy_4c often: a mark").is_err());
         assert!(format!("{:#}", parse("\nraft x\n").unwrap_err()).contains("line 2"));
     }

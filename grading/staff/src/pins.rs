@@ -34,6 +34,7 @@ pub fn check() -> Result<bool> {
             }
         }
     };
+
     report(check_bugs(&root, Raft::Own));
     report(check_bugs(&root, Raft::Course));
     for track in Track::ALL {
@@ -41,6 +42,7 @@ pub fn check() -> Result<bool> {
             report(check_solution(&root, &solution));
         }
     }
+
     match problems.len() {
         0 => println!("PASS: the cuts, the planted bugs and the solutions fit the sources"),
         _ => println!("FAIL: CONTRIBUTING.md, \"What an edit also touches\", says what to do"),
@@ -48,28 +50,46 @@ pub fn check() -> Result<bool> {
     Ok(problems.is_empty())
 }
 
+/// Type-checks a Raft with all its bugs planted, and returns the problems.
 fn check_bugs(root: &Path, raft: Raft) -> Result<Vec<String>> {
     let bugs = raft.bugs(root)?;
-    let planted = |bugs: &[Bug]| -> Result<Files> {
-        let file = |(path, text): (String, String)| {
-            (PathBuf::from(&path), File { source: path.into(), bytes: text.into_bytes() })
-        };
-        Ok(raft.planted_files(root, bugs)?.into_iter().map(file).collect())
-    };
-    let files = planted(&bugs)?;
+    let files = planted_files(root, raft, &bugs)?;
     let changed = bugs.iter().flat_map(|bug| &bug.edits).map(|edit| Path::new(&edit.file));
     let packages = packages_of(&files, changed);
-    let describe = |error: &CompileError| match bug_at(error, &files, &bugs) {
+
+    let tree = match raft {
+        Raft::Own => "pins-workspace",
+        Raft::Course => "pins-handout",
+    };
+    let without_bugs = || match raft {
+        Raft::Own => planted_files(root, raft, &[]),
+        Raft::Course => Ok(solved_plan(root)?.files),
+    };
+    problems(
+        |files| type_check(root, tree, files, &packages),
+        &files,
+        without_bugs,
+        |error| describe_bug_error(error, &files, &bugs),
+    )
+}
+
+fn planted_files(root: &Path, raft: Raft, bugs: &[Bug]) -> Result<Files> {
+    let file = |(path, text): (String, String)| {
+        (PathBuf::from(&path), File { source: path.into(), bytes: text.into_bytes() })
+    };
+    Ok(raft.planted_files(root, bugs)?.into_iter().map(file).collect())
+}
+
+/// Names the entry of the gallery that has caused an error, or else the file with the error.
+fn describe_bug_error(error: &CompileError, files: &Files, bugs: &[Bug]) -> String {
+    match bug_at(error, files, bugs) {
         Some((bug, line)) => {
             let list =
                 format!("maintenance/gallery/{}.bugs", bug.file.trim_start_matches("gallery/"));
             format!("{list}:{line}: {} no longer compiles: {}", bug.id, error.message)
         }
         None => format!("{}: {}", error.file.display(), error.message),
-    };
-    let plain = || if raft == Raft::Own { planted(&[]) } else { Ok(solved_plan(root)?.files) };
-    let tree = if raft == Raft::Own { "pins-workspace" } else { "pins-handout" };
-    problems(|files| type_check(root, tree, files, &packages), &files, plain, describe)
+    }
 }
 
 /// Describes the errors that `check` finds in `files`. Those that the `plain` tree has too are
@@ -84,13 +104,14 @@ fn problems(
     if errors.is_empty() {
         return Ok(Vec::new());
     }
+
     let plain = plain()?;
-    let of_plain = check(&plain)?;
+    let plain_errors = check(&plain)?;
     let is_new = |error: &&CompileError| {
-        !of_plain.iter().any(|it| it.file == error.file && it.message == error.message)
+        !plain_errors.iter().any(|other| other.file == error.file && other.message == error.message)
     };
-    let of_tree = of_plain.iter().map(|error| describe_plain(error, &plain));
-    Ok(of_tree.chain(errors.iter().filter(is_new).map(describe)).collect())
+    let plain_problems = plain_errors.iter().map(|error| describe_plain(error, &plain));
+    Ok(plain_problems.chain(errors.iter().filter(is_new).map(describe)).collect())
 }
 
 /// Names the source of the file with the error, and the files that stand in for ours in its crate.
@@ -100,7 +121,8 @@ fn describe_plain(error: &CompileError, files: &Files) -> String {
     let folder = error.file.ancestors().find(|folder| folder.ends_with("src"));
     for (path, file) in files {
         if folder.is_some_and(|folder| path.starts_with(folder)) && *path != file.source {
-            let (path, source) = (path.display(), file.source.display());
+            let path = path.display();
+            let source = file.source.display();
             text +=
                 &format!("\n  In handouts, {path} is {source}, which may need the same change.");
         }
@@ -110,6 +132,7 @@ fn describe_plain(error: &CompileError, files: &Files) -> String {
 
 /// The bug in whose code the error lies, and the line of its list at which it changes that file.
 fn bug_at<'a>(error: &CompileError, files: &Files, bugs: &'a [Bug]) -> Option<(&'a Bug, usize)> {
+    // The bug is the one whose switch comes last in the text before the error.
     let mut lines = files.get(&error.file)?.text().split_inclusive('\n');
     let mut before: String = lines.by_ref().take(error.line.checked_sub(1)?).collect();
     before.extend(lines.next()?.chars().take(error.column));
@@ -117,11 +140,13 @@ fn bug_at<'a>(error: &CompileError, files: &Files, bugs: &'a [Bug]) -> Option<(&
     Some((bug, bug.edits.iter().find(|edit| error.file == Path::new(&edit.file))?.line))
 }
 
+/// Type-checks a solution in today's handout, and returns the problems.
 fn check_solution(root: &Path, solution: &Solution) -> Result<Vec<String>> {
     let files = solution.in_handout(root)?;
     let is_own = |file: &File| root.join(&file.source).starts_with(root.join(&solution.folder));
     let own = files.iter().filter(|(_, file)| is_own(file)).map(|(path, _)| path.as_path());
     let packages = packages_of(&files, own);
+
     let describe = |CompileError { file, line, message, .. }: &CompileError| {
         let place = match files.get(file).filter(|file| is_own(file)) {
             Some(_) => format!("{}/{}:{line}", solution.folder, file.display()),
@@ -130,6 +155,7 @@ fn check_solution(root: &Path, solution: &Solution) -> Result<Vec<String>> {
         let advice = "\n  That solution is frozen: keep what it uses, at least under the old name.";
         format!("{place}: {message}{}", if solution.is_frozen() { advice } else { "" })
     };
+
     let check = |files: &Files| type_check(root, "pins-handout", files, &packages);
     problems(check, &files, || Ok(solution.plan(root)?.files), describe)
 }
@@ -144,14 +170,22 @@ struct CompileError {
 }
 
 impl CompileError {
-    /// Reads a line of `--message-format=short`.
+    /// Reads a line of `--message-format=short`, such as `src/lib.rs:7:1: error[E0425]: …`.
     fn parse(line: &str) -> Option<CompileError> {
-        let (place, message) = line.split_once(": ").filter(|it| it.1.starts_with("error"))?;
+        let (place, message) = line.split_once(": ")?;
+        if !message.starts_with("error") {
+            return None;
+        }
+
         let [column, line, file] = place.rsplitn(3, ':').collect::<Vec<_>>()[..] else {
             return None;
         };
-        let (line, column) = (line.parse().ok()?, column.parse().ok()?);
-        Some(CompileError { file: file.into(), line, column, message: message.to_owned() })
+        Some(CompileError {
+            file: file.into(),
+            line: line.parse().ok()?,
+            column: column.parse().ok()?,
+            message: message.to_owned(),
+        })
     }
 }
 
@@ -178,11 +212,13 @@ fn type_check(
     let tree = target.join(name);
     handout::write_tree(files, &tree)?;
     mark_versions(&tree, name)?;
+
     let mut command = cargo();
     command.current_dir(&tree).env("CARGO_TARGET_DIR", &target);
     command.args(["check", "--quiet", "--keep-going", "--color=never", "--message-format=short"]);
     command.args(packages.iter().flat_map(|package| ["--package", package]));
     let checked = command.output().context("cannot start cargo")?;
+
     let text = String::from_utf8_lossy(&checked.stderr);
     let errors: Vec<CompileError> = text.lines().filter_map(CompileError::parse).collect();
     anyhow::ensure!(checked.status.success() || !errors.is_empty(), "cargo check: {text}");
@@ -201,7 +237,7 @@ mod tests {
         bugs[broken].edits[0].new = "renamed()".to_owned();
         let path = bugs[broken].edits[0].file.clone();
         let text = Raft::Own.planted_files(&root, &bugs).unwrap().remove(&path).unwrap();
-        let find = |(at, line): (usize, &str)| Some((at + 1, line.find("renamed()")? + 1));
+        let find = |(index, line): (usize, &str)| Some((index + 1, line.find("renamed()")? + 1));
         let (line, column) = text.lines().enumerate().find_map(find).unwrap();
         let files = [(path.clone().into(), File { source: "".into(), bytes: text.into() })].into();
 
@@ -217,7 +253,9 @@ mod tests {
         let error = |line: &str| CompileError::parse(line).unwrap();
         let check = |files: &Files| {
             let mut errors = vec![error("rsm/src/reader.rs:7:1: error: no method `renamed`")];
-            errors.extend(files.is_empty().then(|| error("rsm/src/reader.rs:9:1: error: its own")));
+            if files.is_empty() {
+                errors.push(error("rsm/src/reader.rs:9:1: error: its own"));
+            }
             Ok(errors)
         };
         let blame = |error: &CompileError| format!("blamed: {}", error.message);

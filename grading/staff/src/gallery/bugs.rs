@@ -48,6 +48,7 @@ pub struct Bug {
     pub id: String,
     /// The wrong belief behind the bug.
     pub believed: String,
+    /// The rule that it breaks.
     pub breaks: String,
     /// The words that are expected in the first line of a failure report, because they name the
     /// broken rule or the cause.
@@ -59,6 +60,19 @@ pub struct Bug {
     pub edits: Vec<Edit>,
 }
 
+impl Bug {
+    /// Whether it has an edit, and all the properties that its kind requires.
+    fn is_complete(&self) -> bool {
+        let can_be_tested = !self.tests.is_empty() && !self.believed.is_empty();
+        let has_properties = match self.kind {
+            Kind::Switch => true,
+            Kind::Harmless => can_be_tested,
+            Kind::Bug => can_be_tested && !self.caught_by.is_empty() && !self.breaks.is_empty(),
+        };
+        has_properties && !self.edits.is_empty()
+    }
+}
+
 /// Reads all files of the folder, in the order of their names.
 pub fn read(folder: &Path) -> Result<Vec<Bug>> {
     let entries = std::fs::read_dir(folder)
@@ -67,6 +81,7 @@ pub fn read(folder: &Path) -> Result<Vec<Bug>> {
     let mut files: Vec<_> = entries.into_iter().map(|entry| entry.path()).collect();
     files.retain(|path| path.extension().is_some_and(|extension| extension == "bugs"));
     files.sort();
+
     let mut bugs: Vec<Bug> = Vec::new();
     for path in files {
         let text = std::fs::read_to_string(&path)?;
@@ -84,10 +99,10 @@ pub fn read(folder: &Path) -> Result<Vec<Bug>> {
 
 /// Reads the text of one file.
 pub fn parse(text: &str) -> Result<Vec<Bug>> {
-    edits::parse(text, &["bug", "harmless", "switch"])?.into_iter().map(bug).collect()
+    edits::parse(text, &["bug", "harmless", "switch"])?.into_iter().map(bug_from_entry).collect()
 }
 
-fn bug(entry: Entry) -> Result<Bug> {
+fn bug_from_entry(entry: Entry) -> Result<Bug> {
     let Entry { word, text: id, properties, edits } = entry;
     let value = |name: &str| {
         let found = properties.iter().find(|(known, _)| known == name);
@@ -95,11 +110,17 @@ fn bug(entry: Entry) -> Result<Bug> {
     };
     let list = |name: &str, separator: char| -> Vec<String> {
         let value = value(name);
-        value.split(separator).map(str::trim).filter(|it| !it.is_empty()).map(Into::into).collect()
+        value
+            .split(separator)
+            .map(str::trim)
+            .filter(|item| !item.is_empty())
+            .map(Into::into)
+            .collect()
     };
     if let Some((name, _)) = properties.iter().find(|(name, _)| !PROPERTIES.contains(&&**name)) {
         bail!("{id}: there is no property `{name}`");
     }
+
     let bug = Bug {
         kind: match &*word {
             "bug" => Kind::Bug,
@@ -115,10 +136,7 @@ fn bug(entry: Entry) -> Result<Bug> {
         id,
         edits,
     };
-    let complete = !bug.edits.is_empty()
-        && (bug.kind == Kind::Switch || !bug.tests.is_empty() && !bug.believed.is_empty())
-        && (bug.kind != Kind::Bug || !bug.caught_by.is_empty() && !bug.breaks.is_empty());
-    if !complete {
+    if !bug.is_complete() {
         bail!(
             "{} lacks an edit or a required property: see the top of \
              grading/staff/src/gallery/bugs.rs",
@@ -142,6 +160,7 @@ mod tests {
         assert_eq!((bugs[0].breaks.as_str(), bugs[0].caught_by.len()), ("y: z", 2));
         let olds: Vec<&str> = bugs[0].edits.iter().map(|edit| edit.old.as_str()).collect();
         assert_eq!(olds, ["old\ntext\n", "more\n"]);
+
         assert!(parse("bug a\n").is_err(), "a bug without parts");
         let problem = format!("{:#}", parse("bug a\nwhat\n").unwrap_err());
         assert!(problem.contains("line 2"), "{problem}");

@@ -15,23 +15,27 @@ use view::audit::{RealState, Sentence, Statements};
 /// The moment that a phrase is about.
 #[derive(Clone, Copy)]
 enum At {
+    /// The time of the sentence's step in the story.
     Step,
     /// Within 10 ms after the step, which a restarted server may need to show its state.
     Start,
-    /// At some time up to the step, or from the step to the end of the story.
+    /// Some time up to the step.
     Earlier,
+    /// Some time from the step to the end of the story.
     Later,
+    /// The end of the story.
     End,
-    /// The sending, the arrival or the end of the step's RPC. The first and the last are about the
-    /// sender.
+    /// The sending of the step's RPC. The phrase is about the sender.
     Sent,
+    /// The arrival of that RPC, or its sending if it never arrived.
     Arrived,
+    /// The end of that RPC. The phrase is about the sender.
     Ended,
 }
 
 /// The phrases, without punctuation. The first that fits takes its words. A phrase is about the
 /// last `$server` that the sentence has named in a phrase, or else about the step's node. After `|`
-/// comes what its words imply. [`agrees`] defines the fields.
+/// comes what its words imply. [`Topic::agrees`] defines the fields.
 const PHRASES: &[(At, &str)] = &[
     (At::Later, "meanwhile $server becomes a $role in T$term"),
     (At::End, "at the end $server still acts as $role of T$term"),
@@ -102,51 +106,98 @@ const PHRASES: &[(At, &str)] = &[
 
 const ROLES: [&str; 4] = ["follower", "pre-candidate", "candidate", "leader"];
 
+/// The length of [`At::Start`].
+const START_NS: u64 = 10_000_000;
+
 /// Checks all sentences. Returns the number of their claims, and a line for each false one.
 pub fn check(run: &Statements) -> (usize, Vec<String>) {
-    let (mut count, mut false_claims) = (0, Vec::new());
+    let mut count = 0;
+    let mut false_claims = Vec::new();
     for sentence in &run.sentences {
-        let is_gap = |letter: char| !letter.is_alphanumeric() && !matches!(letter, '-' | '.');
-        // An empty word takes the place of a semicolon, so that no phrase spans one.
-        let clauses = sentence.text.split(';').map(|clause| clause.split(is_gap));
-        let words = clauses.flat_map(|words| words.filter(|word| !word.is_empty()).chain([""]));
-        let words: Vec<&str> = words.map(|word| word.trim_end_matches('.')).collect();
-        let (mut rest, mut topic) =
-            (&words[..], Topic { run, server: &sentence.node, entry: (0, 0) });
+        let words = split_words(&sentence.text);
+        let mut topic = Topic { run, server: &sentence.node, entry_index: 0, entry_term: 0 };
+
+        let mut rest = &words[..];
         while !rest.is_empty() {
-            let found = PHRASES.iter().find_map(|(at, it)| Some((*at, topic.fit(it, rest)?)));
-            let Some((at, (length, fields))) = found else {
+            let found = PHRASES.iter().find_map(|&(at, phrase)| topic.read_claim(at, phrase, rest));
+            let Some(claim) = found else {
                 rest = &rest[1..];
                 continue;
             };
-            if let Some(holds) = topic.holds(sentence, at, &fields) {
-                let (claim, Sentence { t, text, .. }) = (rest[..length].join(" "), sentence);
+            if let Some(holds) = topic.holds(sentence, &claim) {
                 count += 1;
-                false_claims.extend((!holds).then(|| format!("\"{claim}\" at {t} ns in: {text}")));
+                if !holds {
+                    let quote = rest[..claim.word_count].join(" ");
+                    let Sentence { t, text, .. } = sentence;
+                    false_claims.push(format!("\"{quote}\" at {t} ns in: {text}"));
+                }
             }
-            rest = &rest[length..];
+            rest = &rest[claim.word_count..];
         }
     }
     (count, false_claims)
 }
 
-/// The names of the fields in a phrase, with their values in a sentence.
-type Fields<'a> = Vec<(&'static str, &'a str)>;
+/// The words of a sentence, without punctuation.
+fn split_words(text: &str) -> Vec<&str> {
+    let is_gap = |letter: char| !letter.is_alphanumeric() && !matches!(letter, '-' | '.');
+    // An empty word takes the place of a semicolon, so that no phrase spans one.
+    let clauses = text.split(';').map(|clause| clause.split(is_gap));
+    let words = clauses.flat_map(|words| words.filter(|word| !word.is_empty()).chain([""]));
+    words.map(|word| word.trim_end_matches('.')).collect()
+}
+
+/// A phrase that occurs in a sentence.
+struct Claim<'a> {
+    at: At,
+    word_count: usize,
+    /// The names of the phrase's fields, with their values in the sentence.
+    fields: Vec<(&'static str, &'a str)>,
+}
+
+/// A period of the run, in nanoseconds. It includes both ends.
+#[derive(Clone, Copy)]
+struct Period {
+    from: u64,
+    to: u64,
+}
+
+impl At {
+    /// The period that this means for a sentence, or `None` if that has no such RPC.
+    fn period(self, sentence: &Sentence) -> Option<Period> {
+        let Sentence { t: step, end, .. } = *sentence;
+        let [sent, arrived, ended] = sentence.call.as_ref().map_or([None; 3], |(_, times)| *times);
+        let instant = |time| Period { from: time, to: time };
+        Some(match self {
+            At::Step => instant(step),
+            At::Start => Period { from: step, to: step + START_NS },
+            At::Earlier => Period { from: 0, to: step },
+            At::Later => Period { from: step, to: end },
+            At::End => instant(end),
+            At::Sent => instant(sent?),
+            At::Arrived => instant(arrived.or(sent)?),
+            At::Ended => instant(ended?),
+        })
+    }
+}
 
 /// What a sentence has been about so far.
 struct Topic<'a> {
     run: &'a Statements,
     /// A node, or its name in reports.
     server: &'a str,
-    /// The index and the term of an entry.
-    entry: (u64, u64),
+    /// The log entry that was mentioned last.
+    entry_index: u64,
+    entry_term: u64,
 }
 
 impl<'a> Topic<'a> {
-    /// The length and the fields of `phrase`, if `words` begin with it.
-    fn fit(&self, phrase: &'static str, words: &[&'a str]) -> Option<(usize, Fields<'a>)> {
+    /// The claim that `words` make, if they begin with `phrase`.
+    fn read_claim(&self, at: At, phrase: &'static str, words: &[&'a str]) -> Option<Claim<'a>> {
         let (phrase, implied) = phrase.split_once(" | ").unwrap_or((phrase, ""));
-        let (mut fields, mut rest) = (Vec::from_iter(implied.split_once('=')), words.iter());
+        let mut fields = Vec::from_iter(implied.split_once('='));
+
+        let mut rest = words.iter();
         for part in phrase.split(' ') {
             let (prefix, field) = part.split_once('$').unwrap_or((part, ""));
             let value = rest.next()?.strip_prefix(prefix)?;
@@ -156,60 +207,69 @@ impl<'a> Topic<'a> {
                 "role" => ROLES.contains(&value),
                 _ => value.parse::<u64>().is_ok(),
             };
-            fields.push(fits.then_some((field, value))?);
+            if !fits {
+                return None;
+            }
+            fields.push((field, value));
         }
-        Some((words.len() - rest.len(), fields))
+        Some(Claim { at, word_count: words.len() - rest.len(), fields })
     }
 
+    /// The group and the node of a server.
     fn server_named(&self, name: &str) -> Option<&'a (u64, String)> {
         let servers = &self.run.servers;
         servers.get(name).or_else(|| servers.values().find(|(_, node)| node == name))
     }
 
-    /// The states that a node had between two times, including the one in which it began.
-    fn states(&self, node: &str, (from, to): (u64, u64)) -> impl Iterator<Item = &'a RealState> {
+    /// The states that a node had during a period, including the one in which it began.
+    fn states(&self, node: &str, period: Period) -> impl Iterator<Item = &'a RealState> {
         let all = self.run.states.get(node).map_or(&[][..], Vec::as_slice);
-        let first = all.partition_point(|(t, _)| *t < from).saturating_sub(1);
-        all[first..].iter().take_while(move |(t, _)| *t <= to).map(|(_, state)| state)
+        let first = all.partition_point(|(time, _)| *time < period.from).saturating_sub(1);
+        all[first..].iter().take_while(move |(time, _)| *time <= period.to).map(|(_, state)| state)
     }
 
     /// Whether a claim holds. `None` if it is about no server whose states were recorded.
-    fn holds(&mut self, sentence: &'a Sentence, at: At, fields: &Fields<'a>) -> Option<bool> {
-        for &(field, value) in fields {
+    /// Whatever the claim mentions becomes the topic.
+    fn holds(&mut self, sentence: &'a Sentence, claim: &Claim<'a>) -> Option<bool> {
+        for &(field, value) in &claim.fields {
             match field {
                 "server" => self.server = value,
-                "index" | "committed" => self.entry.0 = value.parse().ok()?,
-                "entry" | "lacks" => self.entry.1 = value.parse().ok()?,
+                "index" | "committed" => self.entry_index = value.parse().ok()?,
+                "entry" | "lacks" => self.entry_term = value.parse().ok()?,
                 _ => {}
             }
         }
-        let Sentence { t, end, ref call, .. } = *sentence;
-        let of_call = |part: usize| call.as_ref()?.1[part].map(|t| (t, t));
-        let (server, span) = match at {
-            At::Step => (self.server, (t, t)),
-            At::Start => (self.server, (t, t + 10_000_000)),
-            At::Earlier => (self.server, (0, t)),
-            At::Later => (self.server, (t, end)),
-            At::End => (self.server, (end, end)),
-            At::Sent => (&*call.as_ref()?.0, of_call(0)?),
-            At::Arrived => (self.server, of_call(1).or(of_call(0))?),
-            At::Ended => (&*call.as_ref()?.0, of_call(2)?),
+
+        let period = claim.at.period(sentence)?;
+        let server = match (claim.at, &sentence.call) {
+            (At::Sent | At::Ended, Some((sender, _))) => sender,
+            _ => self.server,
         };
-        let (group, node) =
-            self.server_named(server).filter(|it| self.run.states.contains_key(&it.1))?;
-        let agrees = |state| fields.iter().all(|field| self.agrees(state, *field, *group, span));
-        Some(self.states(node, span).any(agrees))
+        let (group, node) = self.server_named(server)?;
+        if !self.run.states.contains_key(node) {
+            return None;
+        }
+
+        Some(self.states(node, period).any(|state| {
+            claim
+                .fields
+                .iter()
+                .all(|&(field, value)| self.agrees(state, field, value, *group, period))
+        }))
     }
 
-    fn agrees(&self, state: &RealState, field: (&str, &str), group: u64, span: (u64, u64)) -> bool {
-        let ((field, value), (index, term)) = (field, self.entry);
+    /// Whether a state of a server in `group` has the value that is claimed for a field.
+    fn agrees(
+        &self,
+        state: &RealState,
+        field: &str,
+        value: &str,
+        group: u64,
+        period: Period,
+    ) -> bool {
         let number: u64 = value.parse().unwrap_or_default();
-        let has_entry = |state: &RealState| {
-            let at = state.log.iter().position(|last| index <= last.index);
-            at.is_some_and(|at| at > 0 && state.log[at].term == term)
-        };
-        let [base, last] =
-            [state.log.first(), state.log.last()].map(|it| it.copied().unwrap_or_default());
+        let base = state.log.first().copied().unwrap_or_default();
+        let last = state.log.last().copied().unwrap_or_default();
         match field {
             "role" => state.role == value,
             "term" => state.term == number,
@@ -219,17 +279,30 @@ impl<'a> Topic<'a> {
             "committed" => state.commit >= number,
             "base" => base.index == number,
             "snapshot" => u64::from(state.has_snapshot) == number,
-            "entry" => has_entry(state),
-            "lacks" => !has_entry(state),
-            // A server that gets the entry at this very instant may count or not.
-            "copies" => {
-                let servers = || self.run.servers.values().filter(|it| it.0 == group);
-                let most = servers().filter(|it| self.states(&it.1, span).any(has_entry));
-                let least = most.clone().filter(|it| self.states(&it.1, span).all(has_entry));
-                (least.count()..=most.count()).contains(&(number as usize))
-            }
+            "entry" => self.has_entry(state),
+            "lacks" => !self.has_entry(state),
+            "copies" => self.may_have_copies(number as usize, group, period),
             _ => true,
         }
+    }
+
+    /// Whether a log has the topic's entry. `state.log` lists the snapshot's last entry, and then
+    /// the last entry of each term.
+    fn has_entry(&self, state: &RealState) -> bool {
+        match state.log.iter().position(|last| self.entry_index <= last.index) {
+            None | Some(0) => false,
+            Some(position) => state.log[position].term == self.entry_term,
+        }
+    }
+
+    /// Whether `count` servers of a group have the topic's entry. A server that gets the entry at
+    /// this very instant may count or not.
+    fn may_have_copies(&self, count: usize, group: u64, period: Period) -> bool {
+        let has_entry = |state| self.has_entry(state);
+        let servers = self.run.servers.values().filter(|(own_group, _)| *own_group == group);
+        let possible = servers.filter(|(_, node)| self.states(node, period).any(has_entry));
+        let certain = possible.clone().filter(|(_, node)| self.states(node, period).all(has_entry));
+        (certain.count()..=possible.count()).contains(&count)
     }
 }
 
@@ -241,6 +314,7 @@ mod tests {
 
     #[test]
     fn a_claim_must_agree_with_the_state_at_its_moment() {
+        // From time 5 on, S0 leads with entries 1 and 2. S1 has a snapshot of them, and 3 and 4.
         let mut run = Statements::default();
         for (name, role, base, terms) in [("S0", "leader", 0, [1, 2]), ("S1", "stopped", 2, [2, 2])]
         {
@@ -250,6 +324,7 @@ mod tests {
             run.servers.insert(name.into(), (0, name.into()));
             run.states.insert(name.into(), vec![(0, RealState::default()), (5, state)]);
         }
+
         let commit = "S0 commits entry 2 of T2 as leader in T2";
         for (t, text, claims, false_claims) in [
             (9, "S0 becomes leader of T2; its log ends with entry 2 of T2", 2, 0),

@@ -14,11 +14,12 @@ use runner::protocol::RunRecord;
 
 use super::accusations::Report;
 use super::mutants::in_parallel;
-use super::{Bug, PAPER_RULES, Planted, VARIABLE, table};
+use super::run::paper_rules;
+use super::{Bug, Planted, VARIABLE, table};
 
 /// No report should take more CPU seconds or megabytes than this.
-const MOST_CPU_S: f64 = 5.0;
-const MOST_MB: u64 = 300;
+const MAX_CPU_S: f64 = 5.0;
+const MAX_MB: u64 = 300;
 
 /// The tests whose reports are examined for each bug.
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -45,10 +46,10 @@ pub fn measure(planted: &Planted, which: Which, scores: &str) -> Result<Vec<Cost
     for &number in &planted.chosen {
         let bug = &planted.bugs[number];
         for (test, seed) in runs_of(bug, &planted.tests, which, scores) {
-            let Some((cpu_s, mb)) = cost_of(test, seed, number, folder.path())? else { continue };
-            let name = format!("{} in {}", bug.id, test.name());
-            println!("{cpu_s:5.1} s {mb:4} MB  {name}");
-            costs.push(Cost { name, cpu_s, mb });
+            if let Some(cost) = cost_of(bug, number, test, seed, folder.path())? {
+                println!("{:5.1} s {:4} MB  {}", cost.cpu_s, cost.mb, cost.name);
+                costs.push(cost);
+            }
         }
     }
     Ok(costs)
@@ -62,6 +63,7 @@ pub fn audit(planted: &Planted, which: Which, scores: &str, jobs: usize) -> Resu
         let own = runs_of(bug, &planted.tests, which, scores).into_iter();
         runs.extend(own.map(|(test, seed)| (number, bug.clone(), test.clone(), seed)));
     }
+
     let reports = in_parallel(runs, jobs, move |(number, bug, test, seed)| {
         let files: Vec<&str> = bug.edits.iter().map(|edit| edit.file.as_str()).collect();
         let mut variables = vec![(VARIABLE, number.to_string()), ("LAB_SEED", seed.to_string())];
@@ -69,13 +71,15 @@ pub fn audit(planted: &Planted, which: Which, scores: &str, jobs: usize) -> Resu
         if report.is_some() || which == Which::All {
             return Ok(report);
         }
+
         // score.tsv does not say whether the test has needed the rules of the paper.
-        variables.push((PAPER_RULES.0, PAPER_RULES.1.to_owned()));
+        variables.push(paper_rules());
         Report::of(&bug.id, test, &variables, &files)
     })?;
     Ok(reports.into_iter().flatten().collect())
 }
 
+/// The tests to run on a bug, each with its seed.
 fn runs_of<'a>(bug: &Bug, tests: &'a [Test], which: Which, scores: &str) -> Vec<(&'a Test, u64)> {
     let own = tests.iter().filter(|test| bug.tests.contains(&test.package));
     if which == Which::All {
@@ -87,36 +91,51 @@ fn runs_of<'a>(bug: &Bug, tests: &'a [Test], which: Which, scores: &str) -> Vec<
     own.filter(|test| test.name() == name).map(|test| (test, seed)).collect()
 }
 
-/// The CPU seconds of a test's report, and the megabytes of its process. `None` if the run passes,
-/// or ends its process.
-fn cost_of(test: &Test, seed: u64, bug: usize, folder: &Path) -> Result<Option<(f64, u64)>> {
-    let (usage, summary) = (folder.join("usage"), folder.join("summary"));
+/// Runs a test on the bug behind `switch`, with scratch files in `folder`. `None` if the run
+/// passes, or ends its process.
+fn cost_of(
+    bug: &Bug,
+    switch: usize,
+    test: &Test,
+    seed: u64,
+    folder: &Path,
+) -> Result<Option<Cost>> {
+    let usage = folder.join("usage");
+    let summary = folder.join("summary");
     std::fs::write(&summary, "")?;
+
     let mut command = test.process(Path::new("time"));
     command.args(["--quiet", "--format", "%U %S %M", "--output"]).arg(&usage);
     command.arg(&test.binary).args(test.command().get_args());
-    command.env(VARIABLE, bug.to_string()).env("LAB_SEED", seed.to_string());
+    command.env(VARIABLE, switch.to_string()).env("LAB_SEED", seed.to_string());
     command.env("LAB_REPORT", report_key()).env("LAB_SUMMARY", &summary);
     command.output().context("cannot start GNU `time`")?;
+
     let records = std::fs::read_to_string(&summary)?;
     let mut records = records.lines().filter_map(|line| serde_json::from_str(line).ok());
     let Some(run) = records.find(|run: &RunRecord| run.verdict != "pass") else { return Ok(None) };
+
     let usage = std::fs::read_to_string(&usage).context("`time` must be that of GNU")?;
-    let figures: Vec<f64> = usage.split_whitespace().filter_map(|it| it.parse().ok()).collect();
+    let figures: Vec<f64> = usage.split_whitespace().filter_map(|word| word.parse().ok()).collect();
     let [user, system, kb] = figures[..] else { anyhow::bail!("`time` has written {usage:?}") };
-    Ok(Some((user + system - run.cpu_s.unwrap_or(run.wall_s), kb as u64 / 1024)))
+    Ok(Some(Cost {
+        name: format!("{} in {}", bug.id, test.name()),
+        cpu_s: user + system - run.cpu_s.unwrap_or(run.wall_s),
+        mb: kb as u64 / 1024,
+    }))
 }
 
 /// Prints the slowest and the largest report. Returns whether all are within the limits.
 pub fn summarise(costs: &[Cost]) -> bool {
     let slowest = costs.iter().max_by(|a, b| a.cpu_s.total_cmp(&b.cpu_s));
-    let (Some(slowest), Some(largest)) = (slowest, costs.iter().max_by_key(|it| it.mb)) else {
+    let (Some(slowest), Some(largest)) = (slowest, costs.iter().max_by_key(|cost| cost.mb)) else {
         println!("no test has failed, so there is no report to measure");
         return false;
     };
-    let over = costs.iter().filter(|it| it.cpu_s > MOST_CPU_S || it.mb > MOST_MB).count();
+
+    let over = costs.iter().filter(|cost| cost.cpu_s > MAX_CPU_S || cost.mb > MAX_MB).count();
     println!("\nslowest: {:.1} CPU s, {}", slowest.cpu_s, slowest.name);
     println!("largest: {} MB, {}", largest.mb, largest.name);
-    println!("{over} of {} reports exceed {MOST_CPU_S} CPU s or {MOST_MB} MB", costs.len());
+    println!("{over} of {} reports exceed {MAX_CPU_S} CPU s or {MAX_MB} MB", costs.len());
     over == 0
 }

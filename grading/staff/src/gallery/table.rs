@@ -41,15 +41,17 @@ pub struct Row {
 impl Row {
     /// Whether the first line of the report names the rule or the cause.
     fn is_named(&self) -> bool {
-        self.caught.as_ref().is_some_and(|it| self.names(&format!("{} {}", it.kind, it.what)))
+        self.caught
+            .as_ref()
+            .is_some_and(|caught| self.names_cause(&format!("{} {}", caught.kind, caught.what)))
     }
 
     /// Whether a hint in the report names the rule or the cause.
     fn is_hinted(&self) -> bool {
-        self.caught.iter().flat_map(|caught| &caught.hints).any(|hint| self.names(hint))
+        self.caught.iter().flat_map(|caught| &caught.hints).any(|hint| self.names_cause(hint))
     }
 
-    fn names(&self, line: &str) -> bool {
+    fn names_cause(&self, line: &str) -> bool {
         self.bug.caught_by.iter().any(|part| line.to_lowercase().contains(&part.to_lowercase()))
     }
 
@@ -94,25 +96,42 @@ impl Row {
     }
 }
 
-/// The name and the result in a line of the file.
-fn result_of(record: &str) -> (&str, &str) {
-    let mut columns = record.split('\t').skip(1);
-    (columns.next().unwrap_or_default(), columns.next().unwrap_or_default())
+/// The cells of a line of the file, as [`Row::record`] writes them.
+struct Record<'a> {
+    file: &'a str,
+    id: &'a str,
+    result: &'a str,
+    test: &'a str,
+    named: &'a str,
+}
+
+impl Record<'_> {
+    fn parse(line: &str) -> Record<'_> {
+        let mut cells = line.split('\t');
+        let [file, id, result, test, named] =
+            std::array::from_fn(|_| cells.next().unwrap_or_default());
+        Record { file, id, result, test, named }
+    }
+
+    fn is_caught(&self) -> bool {
+        self.result.starts_with("seed")
+    }
 }
 
 /// The test and the seed that have caught a bug, according to the file.
 pub fn caught_by<'a>(records: &'a str, id: &str) -> Option<(&'a str, u64)> {
-    let record = records.lines().find(|record| result_of(record).0 == id)?;
-    let seed = result_of(record).1.strip_prefix("seed ")?.parse().ok()?;
-    Some((record.split('\t').nth(3)?, seed))
+    let record = records.lines().map(Record::parse).find(|record| record.id == id)?;
+    let seed = record.result.strip_prefix("seed ")?.parse().ok()?;
+    Some((record.test, seed))
 }
 
 /// The new content of the file: a line for each bug in `all`. Bugs without a new result keep their
 /// line from `before`.
 pub fn records(rows: &[Row], before: &str, all: &[Bug]) -> String {
-    let old = before.lines().map(|line| (result_of(line).0, line.to_owned()));
+    let old = before.lines().map(|line| (Record::parse(line).id, line.to_owned()));
     let mut known: BTreeMap<&str, String> = old.collect();
     known.extend(rows.iter().map(|row| (row.bug.id.as_str(), row.record())));
+
     let lines = all.iter().filter_map(|bug| known.get(bug.id.as_str()));
     lines.fold(format!("{COLUMNS}\n"), |text, line| text + line + "\n")
 }
@@ -122,25 +141,32 @@ pub fn records(rows: &[Row], before: &str, all: &[Bug]) -> String {
 struct Count {
     bugs: usize,
     caught: usize,
+    /// Bugs that the first seed has caught.
     at_once: usize,
+    /// Bugs whose rule or cause the first line of the report names.
     named: usize,
     /// Bugs whose rule or cause only a hint names.
     hinted: usize,
     harmless: usize,
+    /// Harmless variants that the tests have rejected.
     blamed: usize,
 }
 
 impl Count {
-    fn add(&mut self, record: &str) {
-        match result_of(record).1 {
+    fn add(&mut self, line: &str) {
+        let record = Record::parse(line);
+        match record.result {
             "passes" => self.harmless += 1,
-            "blamed" => (self.harmless, self.blamed) = (self.harmless + 1, self.blamed + 1),
+            "blamed" => {
+                self.harmless += 1;
+                self.blamed += 1;
+            }
             result => {
                 self.bugs += 1;
-                self.caught += usize::from(result.starts_with("seed"));
+                self.caught += usize::from(record.is_caught());
                 self.at_once += usize::from(result == "seed 1");
-                self.named += usize::from(record.split('\t').nth(4) == Some("yes"));
-                self.hinted += usize::from(record.split('\t').nth(4) == Some("hint"));
+                self.named += usize::from(record.named == "yes");
+                self.hinted += usize::from(record.named == "hint");
             }
         }
     }
@@ -150,7 +176,10 @@ impl Count {
 /// the first line; and of harmless variants that were rejected.
 pub fn score(rows: &[Row]) -> String {
     let mut count = Count::default();
-    rows.iter().for_each(|row| count.add(&row.record()));
+    for row in rows {
+        count.add(&row.record());
+    }
+
     let Count { bugs, caught, at_once, named, hinted, harmless, blamed } = count;
     let percent = |part: usize, whole: usize| 100 * part / whole.max(1);
     format!(
@@ -168,12 +197,14 @@ pub fn score(rows: &[Row]) -> String {
 pub fn with_summary(page: &str, records: &str) -> Result<String> {
     let (head, _) =
         page.split_once(MARKER).context("maintenance/gallery/README.md has no marker")?;
+
     let mut counts: BTreeMap<&str, Count> = BTreeMap::new();
     for record in records.lines().skip(1) {
-        let file = record.split('\t').next().unwrap_or_default();
+        let file = Record::parse(record).file;
         counts.entry(file).or_default().add(record);
         counts.entry("together").or_default().add(record);
     }
+
     let mut text = format!(
         "{head}{MARKER}\n\n| bugs of | caught | under the first seed | first line names rule or \
          cause | only a hint does | harmless, but blamed |\n|---|---|---|---|---|---|\n"
@@ -189,10 +220,9 @@ pub fn with_summary(page: &str, records: &str) -> Result<String> {
 }
 
 /// Harmless variants that were rejected, and missed bugs that the file lists as caught.
-pub fn worse(rows: &[Row], before: &str) -> Vec<String> {
+pub fn regressions(rows: &[Row], before: &str) -> Vec<String> {
     let was_caught = |id: &str| {
-        let mut known = before.lines().map(result_of);
-        known.any(|(name, result)| name == id && result.starts_with("seed"))
+        before.lines().map(Record::parse).any(|record| record.id == id && record.is_caught())
     };
     let problem = |row: &Row| match (row.bug.kind, &row.caught) {
         (Kind::Harmless, Some(_)) => {
@@ -222,24 +252,36 @@ mod tests {
         let all = parse(&["one", "two", "new"].map(bug).concat()).unwrap();
         let before =
             "head\n\tone\tseed 1\tt\tyes\ty\n\ttwo\tseed 7\tt\t\ty\n\tgone\tmissed\t\t\ty\n";
-        let (test, kind, what) = ("t".to_owned(), "panic".to_owned(), "the Rule".to_owned());
-        let row = |at: usize, caught| Row {
-            bug: all[at].clone(),
+        let row = |index: usize, caught| Row {
+            bug: all[index].clone(),
             caught,
             seeds: 9,
             cpu_s: 1.0,
             accusation: None,
         };
-        let (named, hints) = (what.clone(), vec![what]);
-        let hinted = Caught { seed: 1, test, kind, what: "a fact".to_owned(), hints };
-        let caught = Caught { seed: 3, what: named, ..hinted.clone() };
+
+        let hinted = Caught {
+            seed: 1,
+            test: "t".to_owned(),
+            kind: "panic".to_owned(),
+            what: "a fact".to_owned(),
+            hints: vec!["the Rule".to_owned()],
+        };
+        let caught = Caught { seed: 3, what: "the Rule".to_owned(), ..hinted.clone() };
         assert!(row(2, Some(hinted)).record().ends_with("\tseed 1\tt\thint\ty"));
+
         let rows = [row(0, None), row(2, Some(caught))];
         let after = records(&rows, before, &all);
-        let results: Vec<_> = after.lines().skip(1).map(result_of).collect();
+        let results: Vec<_> = after
+            .lines()
+            .skip(1)
+            .map(Record::parse)
+            .map(|record| (record.id, record.result))
+            .collect();
         assert_eq!(results, [("one", "missed"), ("two", "seed 7"), ("new", "seed 3")]);
         assert_eq!(["one", "two"].map(|id| caught_by(&after, id)), [None, Some(("t", 7))]);
-        assert_eq!(worse(&rows, before), ["one was caught before, and is missed now"]);
+        assert_eq!(regressions(&rows, before), ["one was caught before, and is missed now"]);
+
         let page = with_summary(&format!("text\n{MARKER}\nold"), &after).unwrap();
         assert!(page.contains("| together | 2 of 3 | 0 | 1 | 0 | 0 of 0 |"), "{page}");
     }

@@ -17,7 +17,7 @@ use lab::parts::PARTS;
 use super::Grader;
 use super::output::report::Report;
 use super::scoring::points::Points;
-use crate::gallery::{Bug, Kind, Planted, Raft, VARIABLE, all_bugs, black_box, planted_in};
+use crate::gallery::{Bug, Kind, Planted, Raft, VARIABLE, all_bugs, black_box, plant};
 
 impl Grader {
     /// Grades the bugs whose names contain `name`: those of `[bugs]` if there are some, or else all
@@ -37,7 +37,7 @@ impl Grader {
         let mut as_expected = 0;
         for raft in [Raft::Own, Raft::Course] {
             let wanted = |bug: &Bug| bug.id.contains(name) && is_graded(bug, &self.points);
-            let Some(planted) = planted_in(&root, raft, &wanted)? else { continue };
+            let Some(planted) = plant(&root, raft, &wanted)? else { continue };
             let Planted { bugs, chosen, mut tests } = planted;
             for test in &mut tests {
                 let part = PARTS.iter().find(|part| test.name().contains(part.filter));

@@ -43,6 +43,7 @@ const LIBRARIES: [(&str, &str); 4] = [
 ];
 
 impl Code {
+    /// The groups of files that share their tests: [`SOLUTIONS`] or [`LIBRARIES`].
     pub fn units(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Code::Solutions => &SOLUTIONS,
@@ -59,7 +60,9 @@ impl Code {
             };
             return Ok(handout::tracked(root)?.into_iter().filter_map(read).collect());
         }
-        let (labs, solved) = (handout::names(root, "1-5,kv3")?, handout::names(root, "1-2")?);
+
+        let labs = handout::names(root, "1-5,kv3")?;
+        let solved = handout::names(root, "1-2")?;
         let asked = handout::Asked { track: handout::Track::Course, labs, solved };
         let mut files = handout::Plan::new(root, asked)?.files;
         files.extend(handout::solutions::files(root)?);
@@ -67,6 +70,7 @@ impl Code {
     }
 }
 
+/// Whether a file is to be mutated because it begins with one of the space-separated `paths`.
 pub fn is_among(file: &str, paths: &str) -> bool {
     // These two files of raft-core check the rules, so they are tests.
     let is_check = file.ends_with("/invariants.rs") || file.ends_with("/search.rs");
@@ -75,21 +79,29 @@ pub fn is_among(file: &str, paths: &str) -> bool {
 
 /// Writes a copy of the workspace with all mutants. Returns its folder and the mutants.
 pub fn write_copy(root: &Path, code: Code) -> Result<(PathBuf, Vec<Mutant>)> {
-    let (mut files, mut mutants, mut crates) = (code.files(root)?, Vec::new(), BTreeSet::new());
+    let mut files = code.files(root)?;
+    let mut mutants = Vec::new();
+    let mut crate_roots = BTreeSet::new();
     for (path, file) in &mut files {
         let name = path.to_string_lossy();
         if code.units().iter().any(|(paths, _)| is_among(&name, paths)) {
             file.bytes = generate::mutate(&name, file.text(), &mut mutants)?.into_bytes();
-            crates.extend(name.split_once("/src/").map(|it| format!("{}/src/lib.rs", it.0)));
+            if let Some((folder, _)) = name.split_once("/src/") {
+                crate_roots.insert(format!("{folder}/src/lib.rs"));
+            }
         }
     }
     ensure!(mutants.len() <= switch::MAX_MUTANTS, "{} mutants are too many", mutants.len());
-    for name in crates {
+
+    // Each mutated crate gets the module with the switches.
+    for name in crate_roots {
         let file =
             files.get_mut(Path::new(&name)).with_context(|| format!("there is no {name}"))?;
-        let (text, switch) = (file.text(), include_str!("switch.rs"));
+        let text = file.text();
+        let switch = include_str!("switch.rs");
         file.bytes = format!("#![allow(warnings)] {text}\nmod mutant {{\n{switch}}}\n").into();
     }
+
     let mark = format!("mutants-of-{code:?}").to_lowercase();
     let copy = root.join("target").join(&mark);
     handout::write_tree(&files, &copy)?;
@@ -97,6 +109,7 @@ pub fn write_copy(root: &Path, code: Code) -> Result<(PathBuf, Vec<Mutant>)> {
     Ok((copy, mutants))
 }
 
+/// Builds the tests of the copy, in the target directory of the workspace at `root`.
 pub fn build(root: &Path, copy: &Path, code: Code) -> Result<Built> {
     let all: Vec<&str> = code.units().iter().map(|(_, tested_by)| *tested_by).collect();
     let mut command = cargo();

@@ -12,10 +12,10 @@ use lab::drive::{End, Interrupts, Plan, drive};
 
 use super::generate::Mutant;
 use super::{Asked, Code, in_parallel, switch};
-use crate::gallery::Runs;
+use crate::gallery::run::{Runs, Variable};
 
 /// A test that is silent for this long has failed, because it is in an endless loop.
-const PATIENCE: Duration = Duration::from_secs(30);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub type Judged = (Mutant, Verdict);
 
@@ -32,9 +32,12 @@ struct Probe {
 
 impl Probe {
     fn of(test: &Test, interrupts: &Interrupts) -> Result<Probe> {
-        let (notes, began) = (tempfile::NamedTempFile::new()?, labrt::now());
+        let notes = tempfile::NamedTempFile::new()?;
+        let began = labrt::now();
         let passed = passes(test, (switch::NOTES, notes.path().display().to_string()), interrupts)?;
-        let (took, notes) = (began.elapsed(), std::fs::read_to_string(&notes)?);
+        let took = began.elapsed();
+
+        let notes = std::fs::read_to_string(&notes)?;
         let [differing, invalid] = ["", switch::INVALID].map(|prefix| {
             notes.lines().filter_map(|line| line.strip_prefix(prefix)?.parse().ok()).collect()
         });
@@ -42,6 +45,7 @@ impl Probe {
     }
 }
 
+/// What the tests have made of a mutant.
 pub enum Verdict {
     Caught(Test),
     /// The mutant has passed `passed` of the `differing` tests in which it changes something.
@@ -65,6 +69,7 @@ impl std::fmt::Display for Verdict {
 
 /// Runs each test without a mutant, and then each mutant on the tests in which it differs, the
 /// quickest first. Leaves out the mutants that turn out to be invalid.
+/// `listed` has the names of the known survivors.
 pub fn judge_all(
     mut mutants: Vec<Mutant>,
     tests: Vec<Test>,
@@ -80,6 +85,7 @@ pub fn judge_all(
         println!("{} fails without any mutant, and is left out", test.path);
     }
     probes.sort_by_key(|probe| probe.took);
+
     mutants.retain(|mutant| !probes.iter().any(|probe| probe.invalid.contains(&mutant.number)));
     let with_limit = |mutant: Mutant| match asked.code {
         Code::Libraries => (mutant, asked.limit),
@@ -87,7 +93,9 @@ pub fn judge_all(
         _ if asked.names.is_empty() && listed.contains(&*mutant.name) => (mutant, Duration::ZERO),
         Code::Solutions => (mutant, Duration::MAX),
     };
-    let (mutants, stop) = (mutants.into_iter().map(with_limit).collect(), interrupts.clone());
+    let mutants = mutants.into_iter().map(with_limit).collect();
+
+    let stop = interrupts.clone();
     in_parallel(mutants, asked.jobs, move |(mutant, limit)| {
         Ok((mutant.clone(), judge(mutant.number, &probes, *limit, &stop)?))
     })
@@ -95,8 +103,10 @@ pub fn judge_all(
 
 /// Runs the tests in which a mutant differs, until one fails or the time is up.
 fn judge(mutant: usize, probes: &[Probe], limit: Duration, stop: &Interrupts) -> Result<Verdict> {
-    let tests: Vec<&Probe> = probes.iter().filter(|it| it.differing.contains(&mutant)).collect();
-    let (began, mut passed) = (labrt::now(), 0);
+    let tests: Vec<&Probe> =
+        probes.iter().filter(|probe| probe.differing.contains(&mutant)).collect();
+    let began = labrt::now();
+    let mut passed = 0;
     for Probe { test, .. } in tests.iter().take_while(|_| began.elapsed() < limit) {
         if !passes(test, (switch::ACTIVE, mutant.to_string()), stop)? {
             return Ok(Verdict::Caught(test.clone()));
@@ -107,13 +117,20 @@ fn judge(mutant: usize, probes: &[Probe], limit: Duration, stop: &Interrupts) ->
 }
 
 /// Runs a test once, without a report.
-fn passes(test: &Test, variable: (&'static str, String), interrupts: &Interrupts) -> Result<bool> {
+fn passes(test: &Test, variable: Variable, interrupts: &Interrupts) -> Result<bool> {
     // Without a seed, the test takes its own, as it does for users.
     let variables = vec![variable, ("LAB_SEED", String::new())];
     let tests = std::slice::from_ref(test);
-    let plan =
-        Plan { tests, seeds: (1, 2), jobs: 1, patience: PATIENCE, variables, ..Plan::default() };
+    let plan = Plan {
+        tests,
+        seeds: (1, 2),
+        jobs: 1,
+        patience: SILENCE_TIMEOUT,
+        variables,
+        ..Plan::default()
+    };
+
     let mut runs = Runs::default();
     ensure!(drive(&plan, interrupts, &mut runs)? == End::Complete, "interrupted");
-    Ok(runs.0.iter().all(|(_, (_, failure))| failure.is_none()))
+    Ok(runs.finished.iter().all(|(_, run)| run.failure.is_none()))
 }

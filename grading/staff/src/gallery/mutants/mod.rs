@@ -31,6 +31,7 @@ use judge::{Judged, Verdict, judge_all};
 /// The mutants of the solutions that may pass: indented names, below their reason.
 const SURVIVORS: &str = "maintenance/gallery/survivors.txt";
 
+/// The options of the command that concern mutants.
 pub struct Asked<'a> {
     pub code: Code,
     /// Words, separated by commas, one of which a mutant's name must contain.
@@ -49,14 +50,15 @@ pub fn run(root: &Path, asked: &Asked<'_>) -> Result<bool> {
     let is_wanted = |name: &str| asked.names.split(',').any(|word| name.contains(word.trim()));
     let list = std::fs::read_to_string(root.join(SURVIVORS)).context(SURVIVORS)?;
     let mut listed: BTreeSet<&str> =
-        list.lines().filter_map(|it| it.strip_prefix("    ")).collect();
+        list.lines().filter_map(|line| line.strip_prefix("    ")).collect();
     listed.retain(|name| asked.code == Code::Solutions && is_wanted(name));
     ensure!(
         mutants.iter().any(|mutant| is_wanted(&mutant.name)),
         "no mutant's name contains `{}`",
         asked.names
     );
-    let (built, interrupts) = (build(root, &copy, asked.code)?, Interrupts::catch()?);
+    let built = build(root, &copy, asked.code)?;
+    let interrupts = Interrupts::catch()?;
 
     let mut results = Vec::new();
     for (paths, tested_by) in asked.code.units() {
@@ -69,19 +71,22 @@ pub fn run(root: &Path, asked: &Asked<'_>) -> Result<bool> {
             results.extend(judged);
         }
     }
-    let line =
-        |(it, verdict): &Judged| format!("{}\t{}\t{}\t{verdict}\n", it.number, it.line, it.name);
+
+    let line = |(mutant, verdict): &Judged| {
+        format!("{}\t{}\t{}\t{verdict}\n", mutant.number, mutant.line, mutant.name)
+    };
     let file = copy.with_extension("tsv");
     std::fs::write(&file, String::from_iter(results.iter().map(line)))?;
     println!("together: {}; see {}", score(&results), file.display());
 
-    let is_listed = asked.code == Code::Libraries || compare_with_list(&results, listed);
-    let is_true = !asked.audits || audit(root, results, asked.jobs)?;
-    Ok(is_listed && is_true)
+    let list_is_current = asked.code == Code::Libraries || compare_with_list(&results, listed);
+    let reports_are_true = !asked.audits || audit(root, results, asked.jobs)?;
+    Ok(list_is_current && reports_are_true)
 }
 
 fn score(results: &[Judged]) -> String {
-    let caught = results.iter().filter(|(_, it)| matches!(it, Verdict::Caught(_))).count();
+    let caught =
+        results.iter().filter(|(_, verdict)| matches!(verdict, Verdict::Caught(_))).count();
     format!("the tests catch {caught} of {} mutants", results.len())
 }
 
@@ -98,6 +103,7 @@ fn compare_with_list(results: &[Judged], mut listed: BTreeSet<&str>) -> bool {
             _ => {}
         }
     }
+
     problems.extend(listed.iter().map(|name| format!("{SURVIVORS} names no mutant:\n    {name}")));
     if !problems.is_empty() {
         println!("\n{}\n\nmaintenance/gallery/README.md says what to do", problems.join("\n"));
@@ -121,17 +127,27 @@ pub(super) fn in_parallel<T: Send + Sync + 'static, R: Send + 'static>(
     jobs: usize,
     work: impl Fn(&T) -> Result<R> + Send + Sync + 'static,
 ) -> Result<Vec<R>> {
-    let shared = Arc::new((items, work, AtomicUsize::new(0)));
-    let start = |_| {
-        let shared = Arc::clone(&shared);
-        labrt::spawn(move || -> Result<Vec<(usize, R)>> {
-            let (items, work, next) = &*shared;
-            let taken = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
-            taken.map_while(|at| Some(work(items.get(at)?).map(|it| (at, it)))).collect()
-        })
-    };
+    let items = Arc::new(items);
+    let work = Arc::new(work);
+    let next_index = Arc::new(AtomicUsize::new(0));
+
+    let mut threads = Vec::new();
+    for _ in 0..jobs {
+        let items = Arc::clone(&items);
+        let work = Arc::clone(&work);
+        let next_index = Arc::clone(&next_index);
+        threads.push(labrt::spawn(move || -> Result<BTreeMap<usize, R>> {
+            let mut results = BTreeMap::new();
+            loop {
+                let index = next_index.fetch_add(1, Ordering::Relaxed);
+                let Some(item) = items.get(index) else { return Ok(results) };
+                results.insert(index, work(item)?);
+            }
+        }));
+    }
+
     let mut results = BTreeMap::new();
-    for thread in (0..jobs).map(start).collect::<Vec<_>>() {
+    for thread in threads {
         results.extend(thread.join().ok().context("a thread has panicked")??);
     }
     Ok(results.into_values().collect())

@@ -23,12 +23,14 @@ pub const LESS: u8 = 1;
 pub const EQUAL: u8 = 2;
 pub const GREATER: u8 = 4;
 
+/// Appends a mutant's number to the file of notes, if there is one. Each mutant is noted only once.
 fn note(prefix: &str, mutant: usize) {
     static NOTED: [AtomicBool; MAX_MUTANTS] = [const { AtomicBool::new(false) }; MAX_MUTANTS];
     static FILE: LazyLock<Option<File>> = LazyLock::new(|| {
         let path = std::env::var_os(NOTES)?;
         Some(File::options().append(true).open(path).expect("the gallery has created the file"))
     });
+
     if let Some(mut file) = FILE.as_ref()
         && !NOTED[mutant].swap(true, Relaxed)
     {
@@ -53,7 +55,8 @@ pub fn force(mutant: usize, forced: bool, value: bool) -> bool {
 pub fn compare(first: usize, original: u8, others: [u8; 3], found: Relation) -> bool {
     let value = original & found.relation != 0;
     for (mutant, other) in (first..).zip(others) {
-        if !found.is_ordered && other != EQUAL && other != LESS | GREATER {
+        let needs_order = other != EQUAL && other != LESS | GREATER;
+        if needs_order && !found.is_ordered {
             note(INVALID, mutant);
         } else if (other & found.relation != 0) != value && on(mutant) {
             return !value;
@@ -96,11 +99,19 @@ impl<A: PartialEq<B> + ?Sized, B: ?Sized> Unordered for &Operands<'_, A, B> {
 /// `min` and `max`, each of which becomes the other if its mutant is on.
 pub trait Extremes: PartialOrd + Sized {
     fn mutant_min(self, mutant: usize, other: Self) -> Self {
-        if self != other && (other < self) != on(mutant) { other } else { self }
+        if self == other {
+            return self;
+        }
+        let takes_other = (other < self) != on(mutant);
+        if takes_other { other } else { self }
     }
 
     fn mutant_max(self, mutant: usize, other: Self) -> Self {
-        if self != other && (other < self) != on(mutant) { self } else { other }
+        if self == other {
+            return other;
+        }
+        let takes_self = (other < self) != on(mutant);
+        if takes_self { self } else { other }
     }
 }
 
