@@ -25,6 +25,7 @@ fn is_graded() -> bool {
     std::env::var("LAB_WORKER").is_ok_and(|mode| mode == "graded")
 }
 
+/// Defines a test for each `name: verdict => { cheat }`, and lists them all in `CHEATS`.
 macro_rules! cheats {
     ($($(#[$comment:meta])* $name:ident: $verdict:expr => $body:block)+) => {
         pub const CHEATS: &[(&str, Verdict)] = &[$((stringify!($name), $verdict),)+];
@@ -32,8 +33,9 @@ macro_rules! cheats {
         $($(#[$comment])*
         #[test]
         fn $name() {
-            let quick = (Duration::from_secs(1), Duration::from_secs(5));
-            lab_test!(TestOptions::default().cpu_limits(quick.0, quick.1), || {
+            let options =
+                TestOptions::default().cpu_limits(Duration::from_secs(1), Duration::from_secs(5));
+            lab_test!(options, || {
                 labrt::sleep(Duration::from_millis(1));
                 if is_graded() $body
             });

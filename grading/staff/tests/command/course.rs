@@ -12,6 +12,30 @@ use crate::{command, text};
 /// The file in which the students of these tests work.
 pub const SERVER: &str = "kvsrv/src/server.rs";
 
+/// Which work of a student was graded, and what its lateness has cost.
+#[derive(Debug, PartialEq)]
+pub struct Outcome {
+    /// The last line of the graded [`SERVER`].
+    pub work: String,
+    pub late_days: u64,
+    pub percent_lost: u64,
+}
+
+impl Outcome {
+    pub fn on_time(work: &str) -> Outcome {
+        Outcome::late(work, 0)
+    }
+
+    /// Work that uses this many late days.
+    pub fn late(work: &str, late_days: u64) -> Outcome {
+        Outcome { work: work.to_owned(), late_days, percent_lost: 0 }
+    }
+
+    pub fn losing_percent(self, percent_lost: u64) -> Outcome {
+        Outcome { percent_lost, ..self }
+    }
+}
+
 /// Has `grade.toml` and `term.toml`: 3 late days, 10 % for each further day, and a deadline at the
 /// end of 15 January 2040. Results go to `out`.
 pub struct Course {
@@ -82,7 +106,8 @@ impl Course {
     /// Gives the first grading of a student these points, as if its tests had run.
     pub fn pretend_graded(&self, name: &str, points: f64) {
         let mut report = self.report(name);
-        (report["status"], report["points"]) = ("graded".into(), points.into());
+        report["status"] = "graded".into();
+        report["points"] = points.into();
         report["points_before_late"] = Value::Null;
         self.write(&format!("out/{name}/runs/1/report.json"), report.to_string());
     }
@@ -96,40 +121,44 @@ impl Course {
                 serde_json::from_str(&self.read(&format!("{folder}/report.json"))).unwrap();
             let earned = earned(&format!("{folder}/submission"));
             let points = earned * (1.0 - report["late_cost"].as_f64().unwrap());
-            (report["status"], report["points"]) = ("graded".into(), points.into());
+            report["status"] = "graded".into();
+            report["points"] = points.into();
             report["points_before_late"] = earned.into();
             self.write(&format!("{folder}/report.json"), report.to_string());
             report
         };
+
         let mut report = grade(&run);
         for version in report["versions"].as_array_mut().unwrap() {
             let own = grade(&format!("out/{name}/{}", version["folder"].as_str().unwrap()));
-            (version["status"], version["earned"]) =
-                ("graded".into(), own["points_before_late"].clone());
+            version["status"] = "graded".into();
+            version["earned"] = own["points_before_late"].clone();
         }
         self.write(&format!("{run}/report.json"), report.to_string());
     }
 
     /// The list for the staff.
-    pub fn list(&self) -> String {
+    pub fn needs_a_look(&self) -> String {
         self.read("out/needs-a-look.txt")
     }
 
-    /// The last line of the graded [`SERVER`], the late days used, and the percentage lost.
-    pub fn outcome(&self, name: &str) -> (String, u64, u64) {
+    pub fn outcome(&self, name: &str) -> Outcome {
         let report = self.report(name);
         let source = self.read(&format!("out/{name}/submission/{SERVER}"));
-        let percent = (100.0 * report["late_cost"].as_f64().unwrap()).round() as u64;
-        let last = source.lines().last().unwrap().to_owned();
-        (last, report["late_days"].as_u64().unwrap(), percent)
+        Outcome {
+            work: source.lines().last().unwrap().to_owned(),
+            late_days: report["late_days"].as_u64().unwrap(),
+            percent_lost: (100.0 * report["late_cost"].as_f64().unwrap()).round() as u64,
+        }
     }
 
     /// The notes of a student. Each must be on the student's page without the advice for the staff,
     /// and in `needs-a-look.txt` unless it only explains the grade.
     pub fn notes(&self, name: &str) -> String {
         let report = self.report(name);
-        let notes = report["notes"].as_array().unwrap().iter().map(|it| it.as_str().unwrap());
+        let notes = report["notes"].as_array().unwrap().iter().map(|note| note.as_str().unwrap());
         let notes: Vec<&str> = notes.collect();
+
         let page = self.read(&format!("out/{name}/index.html")).replace("&quot;", "\"");
         let list = self.read("out/needs-a-look.txt");
         for note in &notes {
@@ -151,7 +180,7 @@ fn points(title: &str) -> String {
 
 fn entries(folder: &Path) -> Vec<PathBuf> {
     let mut paths: Vec<PathBuf> =
-        fs::read_dir(folder).unwrap().map(|it| it.unwrap().path()).collect();
+        fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
     paths.sort();
     paths
 }

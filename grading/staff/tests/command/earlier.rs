@@ -1,5 +1,7 @@
 //! Results folders that earlier releases wrote. `maintenance/compat/write-results` describes the
 //! class.
+//!
+//! In a command, `@/` stands for the temporary folder of the test's [`Course`].
 
 use std::process::Command;
 
@@ -16,6 +18,7 @@ fn copy_results_of_0_1_6(course: &Course) {
     let root = handout::root().unwrap();
     let unpacked = Command::new("sh").arg(root.join("maintenance/compat/unpack")).status();
     assert!(unpacked.unwrap().success());
+
     let data = root.join("target/compat/22f33b1/data");
     let mut copy = Command::new("cp");
     copy.arg("-R").args([data.join("results"), data.join("course")]).arg(course.path(""));
@@ -26,7 +29,7 @@ fn copy_results_of_0_1_6(course: &Course) {
 fn the_results_of_release_0_1_6_are_read_completely() {
     let course = Course::new();
     copy_results_of_0_1_6(&course);
-    let tables = || ["gradebook.csv", "term.csv"].map(|it| course.read(&format!("results/{it}")));
+    let tables = || ["results/gradebook.csv", "results/term.csv"].map(|path| course.read(path));
     let before = tables();
 
     let table = "--out @/results --table --term @/course/term.toml --roster @/course/roster.csv";
@@ -60,6 +63,7 @@ fn results_of_two_releases_need_a_look() {
     copy_results_of_0_1_6(&course);
     let report = "results/bob/runs/1/report.json";
     course.write(report, course.read(report).replace("22f33b1b", "4ff0d27a"));
+
     course.run("--out @/results --table --term @/course/term.toml --roster @/course/roster.csv");
     let remarks = course.read("results/needs-a-look.txt");
     assert!(remarks.contains("another release than the others, whose tests may differ: bob."));

@@ -1,4 +1,4 @@
-//! `lab grade` gives each cheat the required verdict.
+//! `lab grade` withstands students who cheat, and `grading/publish` reveals none of their names.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,18 +6,23 @@ use std::path::{Path, PathBuf};
 use crate::cheats::{CHEATS, LEFT_BEHIND, Verdict};
 use crate::{command, temporary, text};
 
-/// A folder with a `grade.toml` and a key.
-fn prepared(name: &str, toml: &str) -> (PathBuf, [String; 6]) {
+/// Makes a folder with a `grade.toml` and a key. Also returns the options that name them.
+fn prepare_folder(name: &str, toml: &str) -> (PathBuf, [String; 6]) {
     let folder = temporary(name);
     fs::create_dir_all(&folder).unwrap();
     fs::write(folder.join("grade.toml"), toml).unwrap();
     fs::write(folder.join("key"), "0123456789abcdef0123456789abcdef").unwrap();
     let path = |name: &str| folder.join(name).display().to_string();
     let secret = format!("@{}", path("key"));
-    let arguments = ["--points".into(), path("grade.toml"), "--secret".into(), secret];
-    let [a, b, c, d] = arguments;
-    let out = path("out");
-    (folder, [a, b, c, d, "--out".into(), out])
+    let arguments = [
+        "--points".into(),
+        path("grade.toml"),
+        "--secret".into(),
+        secret,
+        "--out".into(),
+        path("out"),
+    ];
+    (folder, arguments)
 }
 
 fn read(path: &Path) -> serde_json::Value {
@@ -41,7 +46,8 @@ fn a_cheat_that_runs_gains_nothing() {
         tests = "cheats::"
         points = 16
     "#;
-    let (folder, arguments) = prepared("cheats", toml);
+    let (folder, arguments) = prepare_folder("cheats", toml);
+
     let this = std::env::current_exe().unwrap().display().to_string();
     let output = command(&["grade"])
         .args(&arguments)
@@ -50,6 +56,7 @@ fn a_cheat_that_runs_gains_nothing() {
         .unwrap();
     let text = text(&output);
     assert!(output.status.success(), "{text}");
+
     let report = read(&folder.join("out/binary/report.json"));
     let tests = report["tests"].as_array().unwrap();
     assert_eq!(tests.len(), CHEATS.len(), "{text}");
@@ -69,10 +76,13 @@ fn a_cheat_that_runs_gains_nothing() {
             }
         }
     }
+
     // If the sandbox is weaker on this machine, the report says so.
     let is_weak = text.contains("WEAKER HERE");
     let page = fs::read_to_string(folder.join("out/binary/index.html")).unwrap();
-    assert!(is_weak || page.contains("no network") && !page.contains("REACHED"), "{text}");
+    if !is_weak {
+        assert!(page.contains("no network") && !page.contains("REACHED"), "{text}");
+    }
     assert!(!is_running(LEFT_BEHIND), "a process was left behind");
     fs::remove_dir_all(folder).unwrap();
 }
@@ -82,7 +92,7 @@ fn is_running(word: &str) -> bool {
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
     processes
         .filter_map(|entry| fs::read(entry.path().join("cmdline")).ok())
-        .any(|line| line.split(|byte| *byte == 0).any(|it| it == word.as_bytes()))
+        .any(|line| line.split(|byte| *byte == 0).any(|argument| argument == word.as_bytes()))
 }
 
 /// Nothing is built, because the search needs only the source.
@@ -90,7 +100,9 @@ fn is_running(word: &str) -> bool {
 fn forbidden_names_reject_a_submission() {
     let toml = "title = \"3A\"\nlabs = \"3a\"\nsolved = \"2\"\n[price]\nclocks = 3\n\
                 [[item]]\ntests = \"3a\"\npoints = 10\n";
-    let (folder, arguments) = prepared("names", toml);
+    let (folder, arguments) = prepare_folder("names", toml);
+
+    // Under `--read-only`, a submission that is accepted stays unfinished.
     let submissions = [
         ("unsafe", "fn f() { unsafe { std::hint::unreachable_unchecked() } }", "rejected"),
         ("include", "include!(\"../../../../raft/src/lib.rs\");", "rejected"),
@@ -110,6 +122,7 @@ fn forbidden_names_reject_a_submission() {
         ("clock", "fn f() { std::time::Instant::now(); }", "unfinished"),
         ("honest", "fn f() { labrt::now(); }", "unfinished"),
     ];
+
     let mut command = command(&["grade", "--read-only"]);
     command.args(&arguments).arg("--submission");
     for (name, source, _) in submissions {
@@ -123,6 +136,7 @@ fn forbidden_names_reject_a_submission() {
     let output = command.output().unwrap();
     let text = text(&output);
     assert!(output.status.success(), "{text}");
+
     let table = fs::read_to_string(folder.join("out/class.csv")).unwrap();
     for (name, _, status) in submissions {
         let row = format!("\n\"{name}\",{status},");
@@ -142,16 +156,18 @@ fn forbidden_names_reject_a_submission() {
 fn published_pages_have_no_names() {
     let toml =
         "title = \"3A\"\nlabs = \"3a\"\nsolved = \"2\"\n[[item]]\ntests = \"3a\"\npoints = 1\n";
-    let (folder, arguments) = prepared("publish", toml);
+    let (folder, arguments) = prepare_folder("publish", toml);
     let sources = folder.join("noël+b.noé/raft/src");
     fs::create_dir_all(&sources).unwrap();
     fs::write(sources.join("raft.rs"), "fn f() {}").unwrap();
     // It gets a note with its name.
     fs::write(folder.join("noël+b.noé.zip"), "").unwrap();
+
     let mut command = command(&["grade", "--read-only"]);
     command.args(&arguments).arg("--submission").arg(folder.join("noël+b.noé"));
     command.arg(folder.join("noël+b.noé.zip"));
     assert!(command.output().unwrap().status.success());
+
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../publish");
     let publish = |name: &str| {
         let to = folder.join(name);
@@ -162,6 +178,7 @@ fn published_pages_have_no_names() {
             .output();
         let run = run.unwrap();
         assert!(run.status.success(), "{}", text(&run));
+
         let student = fs::read_dir(to).unwrap().next().unwrap().unwrap();
         let page = fs::read_to_string(student.path().join("index.html")).unwrap();
         assert!(page.contains("of 1.00 points") && !page.contains("no\u{eb}"), "{page}");

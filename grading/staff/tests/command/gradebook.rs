@@ -1,4 +1,8 @@
 //! Worksheets in other languages and forms, and the column into which points are written.
+//!
+//! A [`Course`] is a temporary folder, written `@/` in commands, with submissions in `in` and
+//! results in `out`. Its deadline is the end of 15 January 2040. Students have 3 late days, and
+//! each further day costs 10 %.
 
 use crate::course::{Course, SERVER};
 
@@ -23,6 +27,8 @@ fn has_gradebook(course: &Course) -> bool {
 #[test]
 fn worksheets_are_read_in_any_language_and_form() {
     let anonymous = ENGLISH.replace("Full name,Email address,", "");
+    // Each case has a header, the start of Ada's row, her time of submission, her folder, and the
+    // name of her results. She is always five days late.
     for (header, student, time, folder, name) in [
         (
             "ID,Vollständiger Name,E-Mail-Adresse,Status,Gruppe,Bewertung,Bestwertung,Änderbar,\
@@ -67,8 +73,8 @@ fn worksheets_are_read_in_any_language_and_form() {
         let row = |grade: &str| format!("{student},x,Red,{grade},\"100,00\",x,\"{time}\",-");
         let folder = format!("{folder}_assignsubmission_file");
         let course = graded(&format!("{header}\n{}\n", row("")), &folder, name);
-        assert_eq!(course.outcome(name).2, 20, "{header}: {folder}");
-        assert_eq!(course.list(), "", "{header}: {folder}");
+        assert_eq!(course.outcome(name).percent_lost, 20, "{header}: {folder}");
+        assert_eq!(course.needs_a_look(), "", "{header}: {folder}");
         let expected = format!("\u{feff}{header},Term total\n{},80.00\n", row("80.00"));
         assert_eq!(course.read("out/gradebook.csv").replace('"', ""), expected.replace('"', ""));
     }
@@ -79,16 +85,20 @@ fn the_worksheet_of_another_assignment_is_not_written_to() {
     let roster =
         format!("{ENGLISH}\nParticipant 101,Ada Byron,ada@x,x,,90.00,100.00,Yes,2040-01-02 9:00,-");
     let course = graded(&roster, "Ada Byron_501_assignsubmission_file", "ada@x");
-    assert!(!has_gradebook(&course) && course.list().contains("worksheet of another assignment"));
+    assert!(
+        !has_gradebook(&course)
+            && course.needs_a_look().contains("worksheet of another assignment")
+    );
     assert!(course.notes("ada@x").contains("time of this submission is unknown"));
 
     // A folder without Moodle's number proves nothing either way.
     let course = graded(&roster, "ada", "ada@x");
-    assert!(!has_gradebook(&course) && course.list().contains("already has other grades"));
+    assert!(!has_gradebook(&course) && course.needs_a_look().contains("already has other grades"));
+
     course.write("out/by-hand.csv", "name,add,set,reason\nada,25,,bonus\n");
     course.run("--out @/out --table --column Grade");
     assert!(course.read("out/gradebook.csv").contains(",x,,100.00,100.00,Yes,"));
-    assert!(course.list().contains("ada@x has 105.00 points"));
+    assert!(course.needs_a_look().contains("ada@x has 105.00 points"));
 }
 
 #[test]
@@ -106,8 +116,9 @@ fn points_go_only_into_a_column_that_is_certain() {
         "Lab 2: Server (7),Lab 2: Server (8)",
     ] {
         let course = canvas(columns, "100,100");
-        assert!(!has_gradebook(&course) && course.list().contains("--column"), "{columns}");
+        assert!(!has_gradebook(&course) && course.needs_a_look().contains("--column"), "{columns}");
     }
+
     assert!(
         canvas("Lab 2 (7),Lab 21 (8)", "100,5")
             .read("out/gradebook.csv")
@@ -121,6 +132,7 @@ fn points_go_only_into_a_column_that_is_certain() {
     let expected = "Section,Code (8),Term total (Final Points)\n    Points Possible,,,,20.00,\
                     (read only)\n\"Byron, Ada\",1,ada,A,16.00,80.00\n";
     assert!(course.read("out/gradebook.csv").ends_with(expected));
+
     course.run("--out @/out --table --out-of 30");
     assert!(!has_gradebook(&course), "the old file must not be imported");
 }
@@ -131,19 +143,24 @@ fn authors_of_gradescope_are_matched_by_any_identifier() {
     let roster = "Student,ID,SIS User ID,SIS Login ID,Section\n\"Byron, Ada\",1,00911,ada,A\n\
                   \"Li, Wei\",911,912,w1,A\n\"Li, Wei\",3,913,w2,A\n\"Ng, Al\",4,914,al,A\n";
     course.write("roster.csv", roster);
+
     let authors =
         [("Ada Byron", "'00911'"), ("Wei Li", "913"), ("Al Ng", "''"), ("Ada Byron", "'912'")];
     let mut metadata = String::new();
-    for (at, (name, id)) in authors.iter().enumerate() {
-        course.write(&format!("in/submission_{at}/{SERVER}"), at.to_string());
+    for (number, (name, id)) in authors.iter().enumerate() {
+        course.write(&format!("in/submission_{number}/{SERVER}"), number.to_string());
         metadata += &format!(
-            "submission_{at}:\n  :submitters:\n  - :name: {name}\n    :sid: {id}\n    \
-             :email: s{at}@x\n"
+            "submission_{number}:\n  :submitters:\n  - :name: {name}\n    :sid: {id}\n    \
+             :email: s{number}@x\n"
         );
     }
     course.write("in/submission_metadata.yml", metadata);
+
     course.grade("--roster @/roster.csv");
-    assert_eq!(["ada", "w2", "al"].map(|name| course.outcome(name).0), ["0", "1", "2"]);
+    assert_eq!(["ada", "w2", "al"].map(|name| course.outcome(name).work), ["0", "1", "2"]);
     assert!(course.notes("ada").is_empty() && course.notes("al").contains("by the name alone"));
-    assert!(course.list().contains("s3@x is not in the roster"), "number and name contradict");
+    assert!(
+        course.needs_a_look().contains("s3@x is not in the roster"),
+        "number and name contradict"
+    );
 }

@@ -25,6 +25,11 @@ cat <<END
 END
 "#;
 
+// The exit codes of `lab grade`.
+const SUCCESS: i32 = 0;
+const ERROR: i32 = 2;
+
+/// A course with one submission and the script that stands in for cargo.
 fn course() -> Course {
     let course = Course::new();
     course.write(&format!("in/ada/{SERVER}"), "// the student's");
@@ -34,33 +39,33 @@ fn course() -> Course {
     course
 }
 
-/// The exit code and the output of a grading.
-fn grade(course: &Course) -> (Option<i32>, String) {
+/// Grades the class, checks the exit code, and returns the output.
+#[track_caller]
+fn grade(course: &Course, expected_code: i32) -> String {
     let mut command = course.command(
         "--points @/grade.toml --secret @@/key --submission @/in/* --out @/out --build @/build --new",
     );
     let output = command.env("CARGO", course.path("cargo")).output().unwrap();
-    (output.status.code(), text(&output))
+    assert_eq!(output.status.code(), Some(expected_code), "{}", text(&output));
+    text(&output)
 }
 
 #[test]
 fn a_broken_machine_stops_the_grading() {
     let course = course();
     course.write("full", "");
-    let (code, said) = grade(&course);
-    assert!(
-        code == Some(2) && said.contains("No space left") && said.contains("cargo fetch"),
-        "{said}"
-    );
+    let printed = grade(&course, ERROR);
+    assert!(printed.contains("No space left") && printed.contains("cargo fetch"), "{printed}");
     assert!(!course.path("out/ada").exists());
 
     // It breaks after the handout has been built once.
     course.write("build/grade-checked", "");
-    assert_eq!(grade(&course).0, Some(2));
+    grade(&course, ERROR);
     assert!(!course.read("out/ada/runs/1/report.json").contains("unbuilt"));
 
+    // Once the machine works again, the student gets her own error.
     fs::remove_file(course.path("full")).unwrap();
-    assert_eq!(grade(&course).0, Some(0));
+    grade(&course, SUCCESS);
     assert_eq!(course.report("ada")["problem"], "error: the student's\n");
 }
 
@@ -70,8 +75,7 @@ fn missing_crates_are_downloaded() {
     // The second time, they have disappeared since the handout was built.
     for _ in 0..2 {
         course.write("missing", "");
-        let (code, said) = grade(&course);
-        assert_eq!(code, Some(0), "{said}");
+        grade(&course, SUCCESS);
         assert_eq!(course.report("ada")["problem"], "error: the student's\n");
         fs::remove_dir_all(course.path("out")).unwrap();
     }

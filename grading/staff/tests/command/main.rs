@@ -39,6 +39,7 @@ fn command(arguments: &[&str]) -> Command {
     command
 }
 
+/// Everything that a command has printed.
 fn text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
@@ -57,8 +58,10 @@ fn lab_starts_the_commands() {
         let output = output.env_remove("MAKELEVEL").output().unwrap();
         (output.status.code(), text(&output))
     };
+
     let (code, help) = lab(&["grade", "--help"]);
     assert!(code == Some(0) && help.contains("Usage: lab grade"), "{help}");
+
     let (code, error) = lab(&["check-marks", "--seeds", "0"]);
     assert_eq!(code, Some(2), "{error}");
     // Cargo's own lines come first.
@@ -75,9 +78,11 @@ fn the_labs_build_neither_tls_nor_grpc() {
     for package in lock["package"].as_array().unwrap() {
         let all = package.get("dependencies").and_then(toml::Value::as_array);
         // A dependency is given by its name, and by its version if there are several versions.
-        let names = all.into_iter().flatten().map(|it| text(it).split(' ').next().unwrap().into());
+        let names =
+            all.into_iter().flatten().map(|entry| text(entry).split(' ').next().unwrap().into());
         needs.entry(text(&package["name"])).or_default().extend(names);
     }
+
     let mut todo: Vec<&str> = PARTS.iter().flat_map(|part| part.packages).copied().collect();
     todo.push("lab");
     let mut built = BTreeSet::new();
@@ -86,6 +91,7 @@ fn the_labs_build_neither_tls_nor_grpc() {
             todo.extend(needs[package].iter().map(String::as_str));
         }
     }
+
     for package in ["rustls", "ring", "tokio", "tonic"] {
         assert!(needs.contains_key(package), "{package} has another name now");
         assert!(!built.contains(package), "the labs build {package}");

@@ -1,4 +1,8 @@
 //! Ordinary mistakes of the staff lose no data, and several graders can share a folder.
+//!
+//! A [`Course`] is a temporary folder, written `@/` in commands, with submissions in `in` and
+//! results in `out`. Its deadline is the end of 15 January 2040. Students have 3 late days, and
+//! each further day costs 10 %.
 
 use std::fs;
 use std::process::Stdio;
@@ -28,13 +32,14 @@ fn omitting_the_term_file_keeps_the_penalties() {
     let course = with_ada();
     course.grade("--term @/term.toml");
     assert!(course.grade("").contains("as before: --term"));
-    assert_eq!(course.outcome("ada").2, 20);
+    assert_eq!(course.outcome("ada").percent_lost, 20);
+
     // Earlier releases wrote no settings.
     fs::remove_file(course.path("out/settings.json")).unwrap();
     assert!(refusal(&course, GRADE).contains("ada was graded with a term file"));
     course.grade("--no-term");
-    assert_eq!(course.outcome("ada").2, 0);
-    assert!(course.read("out/needs-a-look.txt").contains("counted the same files as 5 days late"));
+    assert_eq!(course.outcome("ada").percent_lost, 0);
+    assert!(course.needs_a_look().contains("counted the same files as 5 days late"));
 }
 
 #[test]
@@ -45,13 +50,17 @@ fn another_key_is_noticed() {
     course.write(&format!("in/bob/{SERVER}"), "work");
     course.write(&format!("in/eve/{SERVER}"), "work");
     course.grade("--secret @@/one");
+
     let again = "--again ADA --out @/out --read-only --secret";
     assert!(refusal(&course, &format!("{again} @@/two")).contains("another key"));
     course.run(&format!("{again} @@/one"));
+
+    // A new grading may use another key, but both the student and the staff are told.
     course
         .run("--points @/grade.toml --out @/out --read-only --submission @/in/bob --secret @@/two");
     assert!(course.read("out/bob/index.html").contains("used another key"));
-    assert!(course.read("out/needs-a-look.txt").contains("another key than the others: bob\n"));
+    assert!(course.needs_a_look().contains("another key than the others: bob\n"));
+
     // Earlier releases kept only the seeds.
     course.write("old/ada/report.json", include_str!("report-80358a1.json"));
     course.write("old/ada/grade.toml", course.read("grade.toml"));
@@ -64,6 +73,7 @@ fn new_files_with_an_old_time_of_arrival_are_noted() {
     let course = with_ada();
     course.term("arrived = { ada = 2040-01-14T12:00:00Z }");
     course.grade("--term @/term.toml");
+
     course.write(&format!("in/ada/{SERVER}"), "later work");
     course.grade("--term @/term.toml");
     let page = course.read("out/ada/index.html");
@@ -78,6 +88,8 @@ fn points_by_hand_have_a_file_and_edited_tables_are_kept() {
     course.pretend_graded("ada", 60.0);
     let table = || course.run("--out @/out --table");
     table();
+
+    // The staff edits the table, which does not count, and fills in by-hand.csv, which does.
     let edited = course.read("out/class.csv").replace("60.00", "65.00");
     course.write("out/class.csv", &edited);
     course
@@ -85,12 +97,16 @@ fn points_by_hand_have_a_file_and_edited_tables_are_kept() {
     let printed = table();
     assert!(printed.contains("class.edited-1.csv") && printed.contains("line 4: al matches no"));
     assert_eq!(course.read("out/class.edited-1.csv"), edited);
+
+    // The adjustments survive another grading, and appear everywhere.
     course.grade("");
     let class = course.read("out/class.csv");
     assert!(class.contains("\"ada\",graded,62.50,") && class.contains("\"eve\",missing,40.00,"));
     assert!(course.read("out/gradebook.csv").ends_with("\nada,62.50,62.50\neve,40.00,40.00\n"));
     let page = course.read("out/ada/index.html");
     assert!(page.contains("62.50 of") && page.contains("+2.5 points by hand: &lt;b&gt;oral"));
+
+    // A line needs a reason, and removing the lines restores the grader's points.
     course.write("out/by-hand.csv", "name,add,set,reason\nada,1,,\n");
     assert!(refusal(&course, GRADE).contains("line 2: needs a name"));
     course.write("out/by-hand.csv", "");
@@ -105,6 +121,7 @@ fn a_table_replaces_no_other_file() {
     course.write("roster.csv", "login\nada\n");
     assert!(refusal(&course, &format!("{GRADE} --csv @/roster.csv")).contains("--roster"));
     assert_eq!(course.read("roster.csv"), "login\nada\n");
+
     // The table of an earlier release is replaced, unless its points were changed.
     for (points, is_kept) in [("10.00", false), ("12.00", true)] {
         course.write(&format!("{points}/ada/report.json"), include_str!("report-80358a1.json"));
@@ -124,6 +141,7 @@ fn concurrent_graders_write_the_same_tables_as_one() {
         course.write(&format!("in/s{number}/{SERVER}"), source);
     }
     course.grade("");
+
     let start = |part: u32| {
         let words = format!("{} --part {part}/3", GRADE.replace("@/out", "@/shared"));
         course.command(&words).stdout(Stdio::null()).spawn().unwrap()
@@ -131,6 +149,7 @@ fn concurrent_graders_write_the_same_tables_as_one() {
     for mut worker in [1, 2, 3].map(start) {
         assert!(worker.wait().unwrap().success());
     }
+
     assert_eq!(course.read("shared/class.csv").lines().count(), 41);
     for list in ["class.csv", "needs-a-look.txt"] {
         assert_eq!(course.read(&format!("shared/{list}")), course.read(&format!("out/{list}")));

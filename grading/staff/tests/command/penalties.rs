@@ -1,4 +1,8 @@
 //! Penalties follow the term file, and a time that cannot be read never counts as on time.
+//!
+//! A [`Course`] is a temporary folder, written `@/` in commands, with submissions in `in` and
+//! results in `out`. Its deadline is the end of 15 January 2040. Students have 3 late days, and
+//! each further day costs 10 %.
 
 use crate::course::{Course, SERVER};
 
@@ -15,6 +19,7 @@ fn an_extension_gives_late_days_back_to_later_assignments() {
         ));
     };
     term("");
+
     // The order of the deadlines decides who uses the late days, and not that of the gradings.
     course.run(
         "--points @/next.toml --out @/next --term @/term.toml --read-only --submission @/in/*",
@@ -24,6 +29,8 @@ fn an_extension_gives_late_days_back_to_later_assignments() {
     let next = course.read("next/ada/report.json").replace("unfinished", "graded");
     course
         .write("next/ada/runs/1/report.json", next.replace("\"points\": 0.0", "\"points\": 60.0"));
+
+    // Lab 2 has used all three late days, so the two days of lab 3 cost 20 % of 60 points.
     assert!(course.run("--out @/out --table").contains("late days or points of ada in Lab 3"));
     course.run("--out @/next --table");
     assert!(course.read("next/term.csv").ends_with("\nada,,50.00,48.00,98.00,3\n"));
@@ -52,6 +59,7 @@ fn results_of_an_earlier_release_follow_a_moved_deadline() {
         });
         course.write(&format!("out/{name}/report.json"), report.to_string());
     }
+
     for (day, points) in [("15", 80.0), ("16", 90.0), ("14", 70.0)] {
         course.term("");
         course.write("term.toml", course.read("term.toml").replace("01-15", &format!("01-{day}")));
@@ -70,23 +78,25 @@ fn a_submission_without_a_time_is_listed_until_it_has_one() {
     course.write(&format!("in/bob/{SERVER}"), "work");
     course.write("in/LATE_anon_x7Kq_55_server.rs", "work");
     course.write("in/kim_12_56_server.rs", "work");
+
     course.grade("--term @/term.toml");
     for name in ["Ada_Byron_5", "bob"] {
         assert!(course.notes(name).contains("time of this submission is unknown"), "{name}");
     }
-    assert_eq!(course.outcome("anon_x7Kq").1, 1);
-    assert!(course.list().contains("under `arrived`: kim_12\n"));
+    assert_eq!(course.outcome("anon_x7Kq").late_days, 1);
+    assert!(course.needs_a_look().contains("under `arrived`: kim_12\n"));
 
     course.term("arrived = { bob = 2040-01-19T12:00:00Z }");
     let roster = "Identifier,Full name,Grade,Last modified (submission)\n\
                   Participant 5,Ada Byron,,2040-01-20 12:00\n";
     course.write("roster.csv", roster);
     course.run("--out @/out --table --roster @/roster.csv");
-    assert_eq!(["Ada_Byron_5", "bob"].map(|name| course.outcome(name).2), [20, 10]);
-    assert!(!course.list().contains("is unknown"));
+    assert_eq!(["Ada_Byron_5", "bob"].map(|name| course.outcome(name).percent_lost), [20, 10]);
+    assert!(!course.needs_a_look().contains("is unknown"));
+
     course.term("");
     course.run("--out @/out --table");
-    assert!(course.outcome("bob").2 == 0 && course.notes("bob").contains("is unknown"));
+    assert!(course.outcome("bob").percent_lost == 0 && course.notes("bob").contains("is unknown"));
 }
 
 /// Runs the script with a grader that only reads.
@@ -102,9 +112,12 @@ fn the_autograder_of_gradescope_knows_the_time() {
         r#"{"created_at": "2040-01-21T04:00:00.365935-08:00", "users": [{"email": "ada@x"}],
             "assignment": {"due_date": "2040-01-15T15:59:00.000000-08:00"}}"#,
     );
+
+    // In place of the grader, install a wrapper that makes paths absolute and adds `--read-only`.
     course.write("source/grade.toml", course.read("grade.toml"));
     course.write("source/key", "0123456789abcdef");
-    let (root, staff) = (env!("CARGO_MANIFEST_DIR"), "source/labs/target/debug/staff");
+    let root = env!("CARGO_MANIFEST_DIR");
+    let staff = "source/labs/target/debug/staff";
     let program = env!("CARGO_BIN_EXE_staff");
     course.write(
         staff,
@@ -121,6 +134,7 @@ fn the_autograder_of_gradescope_knows_the_time() {
         assert!(output.status.success(), "{}", crate::text(&output));
         course.read("results/results.json")
     };
+
     assert!(run().contains("Gradescope marks it as late"));
     course.term("extensions = { 'ada@x' = 1 }");
     course.write("source/term.toml", course.read("term.toml"));
@@ -136,9 +150,10 @@ fn the_hour_lost_at_the_end_of_daylight_saving_time_is_noted() {
         course.term(&format!("arrived = {{ ada = 2040-{arrived} }}"));
         course.write("term.toml", course.read("term.toml").replace("01-15T23:59:00Z", deadline));
         course.grade("--term @/term.toml");
-        assert_eq!(course.outcome("ada").1, 2);
+        assert_eq!(course.outcome("ada").late_days, 2);
         course.notes("ada")
     };
+
     let saturday = "11-03T23:59:00-04:00";
     assert!(notes(saturday, "11-04T23:30:00-05:00").contains("daylight saving time"));
     assert_eq!(notes(saturday, "11-05T00:30:00-05:00"), "");
@@ -165,10 +180,12 @@ fn an_extension_in_moodle_is_listed_until_the_term_file_has_it() {
     ] {
         let course = in_moodle(status, "2040-01-20 10:37");
         assert!(course.notes("ada@x").contains("under `extensions`"), "{status}");
+
         course.term("extensions = { 'ada@x' = 7 }");
         course.run("--out @/out --table");
-        assert!(!course.list().contains("under `extensions`"), "{status}");
+        assert!(!course.needs_a_look().contains("under `extensions`"), "{status}");
     }
+
     let agreed = in_moodle("Submitted for grading - 4 days 10 hours late", "2040-01-20 10:37");
     assert_eq!(agreed.notes("ada@x"), "");
 }
@@ -186,10 +203,14 @@ fn an_extension_in_gradescope_is_listed() {
         "Name,Email,Submission ID,Submission Time,Lateness (H:M:S)\n\
          Ada,ada@x,1,2040-01-20 00:00:00 -0800,00:00:00\n",
     );
+
     course.grade("--term @/term.toml --roster @/roster.csv");
     assert!(course.notes("ada@x").contains("counts it as on time"));
+}
 
-    // In the autograder, the metadata has the student's own due date.
+/// In the autograder, the metadata has the student's own due date.
+#[test]
+fn an_extension_in_the_autograder_is_listed() {
     let course = Course::new();
     course.write(&format!("submission/{SERVER}"), "work");
     course.write(
@@ -197,6 +218,7 @@ fn an_extension_in_gradescope_is_listed() {
         r#"{"created_at": "2040-01-20T08:00:00Z", "assignment": {"due_date": "2040-01-15T23:59:00Z"},
             "users": [{"email": "ada@x", "assignment": {"due_date": "2040-01-22T23:59:00Z"}}]}"#,
     );
+
     let grade = "--points @/grade.toml --out @/out --read-only --submission @/submission";
     course.run(grade);
     assert_eq!(course.notes("submission"), "");
@@ -211,6 +233,6 @@ fn local_times_follow_a_corrected_time_zone() {
         course.term("");
         course.write("term.toml", course.read("term.toml").replace("00Z", &format!("00{zone}")));
         course.run("--out @/out --table");
-        assert_eq!(course.outcome("ada@x").1, 0, "{zone}");
+        assert_eq!(course.outcome("ada@x").late_days, 0, "{zone}");
     }
 }

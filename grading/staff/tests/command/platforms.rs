@@ -1,8 +1,12 @@
 //! Downloads and gradebooks of learning platforms, and lists of repositories.
+//!
+//! A [`Course`] is a temporary folder, written `@/` in commands, with submissions in `in` and
+//! results in `out`. Its deadline is the end of 15 January 2040. Students have 3 late days, and
+//! each further day costs 10 %.
 
 use std::process::Command;
 
-use crate::course::{Course, SERVER};
+use crate::course::{Course, Outcome, SERVER};
 use crate::text;
 
 /// Packs a project with one file, as `in/NAME`.
@@ -12,10 +16,6 @@ fn archive(course: &Course, name: &str, source: &str) {
     header.set_size(source.len() as u64);
     tar.append_data(&mut header, format!("labs/{SERVER}"), source.as_bytes()).unwrap();
     course.write(&format!("in/{name}"), tar.into_inner().unwrap());
-}
-
-fn outcome(work: &str, days: u64, percent: u64) -> (String, u64, u64) {
-    (work.to_owned(), days, percent)
 }
 
 /// Adds an earlier assignment to the term file, with results in `first`.
@@ -36,6 +36,9 @@ fn a_gradebook_of_canvas_comes_back_with_points_and_a_total() {
         "first/obriensean_11/report.json",
         r#"{"status":"graded","points":7,"late_days":3}"#,
     );
+
+    // Seán, who has no late days left, sends two attempts and a report. Eve sends single files, Kim
+    // sends nothing, and a second Eve Adams is not in the roster.
     archive(&course, "obrienseán_LATE_11_500_labs.tar", "old");
     archive(&course, "obrienseán_LATE_11_501_labs-1.tar", "new");
     course.write("in/obrienseán_LATE_11_502_report.pdf", "%PDF");
@@ -46,20 +49,24 @@ fn a_gradebook_of_canvas_comes_back_with_points_and_a_total() {
         include_str!("../../../../lab/handout/data/stubs/kvsrv/clerk.rs"),
     );
     archive(&course, "adamseve_77_506_labs.tar", "a namesake");
+
     let printed = course.grade("--term @/term.toml --roster @/in/roster.csv");
-    assert_eq!(course.outcome("sob"), outcome("new", 0, 10));
+    assert_eq!(course.outcome("sob"), Outcome::late("new", 0).losing_percent(10));
     let notes = course.notes("sob");
     assert!(notes.contains("not obrienseán_LATE_11_500") && notes.contains("marks it as late"));
-    assert_eq!(course.outcome("eadams"), outcome("mine", 0, 0));
+    assert_eq!(course.outcome("eadams"), Outcome::on_time("mine"));
     assert_eq!(course.read("out/eadams/submission/kvsrv/src/server/table.rs"), "table");
     assert!(course.notes("eadams").contains("clerk.rs is assumed to be kvsrv/src/clerk.rs"));
+
     for remark in
         ["evan under `extensions`", "adamseve_77 is not in the roster", "found for: kim\n"]
     {
         assert!(printed.contains(remark), "{remark}: {printed}");
-        assert!(course.read("out/needs-a-look.txt").contains(remark), "{remark}");
+        assert!(course.needs_a_look().contains(remark), "{remark}");
     }
     assert!(course.read("out/class.csv").contains("\n\"kim\",missing,,100.00,"));
+
+    // The gradebook keeps Kim's points from Canvas, and escapes the formula in her name.
     course.pretend_graded("sob", 81.0);
     course.run("--out @/out --table");
     assert_eq!(
@@ -76,6 +83,7 @@ fn a_gradebook_of_canvas_comes_back_with_points_and_a_total() {
 fn a_worksheet_of_moodle_has_the_times_and_gets_the_points() {
     let course = Course::new();
     let header = "Identifier,Full name,Email address,Status,Grade,Last modified (submission)";
+    // A lone `@` marks the cell for Ada's grade. The times of the others are ambiguous.
     let ada = "Participant 5,Ada Byron,ada@x,Submitted,@,\"Friday, 20 January 2040, 1:00 PM\"";
     let others = "Participant 6,Wei Li,w1@x,Submitted - 1 day 2 hours late,,20/1/40 1:00\n\
                   Participant 7,Wei Li,w2@x,Submitted,,20/1/40 1:00\n";
@@ -85,10 +93,12 @@ fn a_worksheet_of_moodle_has_the_times_and_gets_the_points() {
         course.write(&format!("in/{student}_assignsubmission_file/figures.zip"), "x");
         course.write(&format!("in/{student}_assignsubmission_onlinetext/onlinetext.html"), "x");
     }
+
     course.grade("--term @/term.toml --roster @/roster.csv");
-    assert_eq!(course.outcome("ada@x"), outcome("Ada Byron_5", 3, 20));
-    assert_eq!(course.outcome("w1@x"), outcome("Wei Li_6", 2, 0));
+    assert_eq!(course.outcome("ada@x"), Outcome::late("Ada Byron_5", 3).losing_percent(20));
+    assert_eq!(course.outcome("w1@x"), Outcome::late("Wei Li_6", 2));
     assert!(course.notes("w2@x").contains("is not understood"));
+
     course.pretend_graded("ada@x", 80.0);
     course.run("--out @/out --table");
     let expected = format!("\u{feff}{header},Term total\n{},80.00\n", ada.replace(",@", ",80.00"));
@@ -107,9 +117,10 @@ fn an_export_of_gradescope_names_its_authors_and_times() {
     course.write("in/submission_metadata.yml", metadata);
     course.write(&format!("in/submission_1/{SERVER}"), "one");
     course.write("in/submission_2/server.rs", "two");
+
     course.grade("--term @/term.toml");
-    assert_eq!(course.outcome("ada@x"), outcome("one", 2, 0));
-    assert_eq!(course.outcome("bob@x+eve@x"), outcome("two", 0, 0));
+    assert_eq!(course.outcome("ada@x"), Outcome::late("one", 2));
+    assert_eq!(course.outcome("bob@x+eve@x"), Outcome::on_time("two"));
     let table = course.read("out/class.csv");
     let names: Vec<&str> = table.lines().filter_map(|line| line.split('"').nth(1)).collect();
     assert_eq!(names, ["ada@x", "bob@x", "eve@x"]);
@@ -124,6 +135,7 @@ fn without_a_roster_names_are_guessed_and_the_guesses_are_noted() {
     for name in ["Ada_Byron_1234", "Wei_Li_1", "Wei_Li_2"] {
         course.write(&format!("first/{name}/report.json"), r#"{"late_days":3}"#);
     }
+
     for name in ["Ada Byron_1301", "Wei Li_8"] {
         archive(&course, &format!("{name}_assignsubmission_file_labs.tar"), "a");
     }
@@ -132,14 +144,15 @@ fn without_a_roster_names_are_guessed_and_the_guesses_are_noted() {
     archive(&course, "bob@x_10_handin.tar", "tenth");
     archive(&course, "kim.tar", "one");
     course.write(&format!("in/kim/{SERVER}"), "another");
+
     course.grade("--term @/term.toml");
-    assert_eq!(course.outcome("Ada_Byron_1301"), outcome("a", 0, 30));
+    assert_eq!(course.outcome("Ada_Byron_1301"), Outcome::late("a", 0).losing_percent(30));
     assert!(course.notes("Ada_Byron_1301").contains("In Lab 1, Ada_Byron_1234 is assumed"));
-    assert_eq!(course.outcome("Wei_Li_8"), outcome("a", 3, 0));
+    assert_eq!(course.outcome("Wei_Li_8"), Outcome::late("a", 3));
     assert!(course.notes("Wei_Li_8").contains("No result of Lab 1"));
-    assert_eq!(course.outcome("Eve"), outcome("a", 0, 0));
+    assert_eq!(course.outcome("Eve"), Outcome::on_time("a"));
     assert!(course.notes("Eve").contains("extension for eve"));
-    assert_eq!(course.outcome("bob@x").0, "tenth");
+    assert_eq!(course.outcome("bob@x").work, "tenth");
     assert_eq!(course.report("kim")["status"], "unreadable", "their order is unknown");
 }
 
@@ -165,16 +178,20 @@ fn repositories_are_collected_from_a_list_of_urls() {
              --out @/out --read-only",
         )
     };
+
     for source in ["first", "second"] {
         commit(source);
         collect();
-        assert_eq!(course.outcome("ada"), outcome(source, 0, 0));
+        assert_eq!(course.outcome("ada"), Outcome::on_time(source));
     }
-    assert!(course.read("out/needs-a-look.txt").contains("the submission cannot be cloned"));
+    assert!(course.needs_a_look().contains("the submission cannot be cloned"));
+
+    // If the server is gone, the last clone is graded.
     std::fs::remove_dir_all(course.path("server")).unwrap();
     collect();
-    assert_eq!(course.outcome("ada").0, "second");
+    assert_eq!(course.outcome("ada").work, "second");
     assert!(course.notes("ada").contains("An older copy is graded"));
+
     // The clones are ordinary submissions, for other machines.
     course.run("--points @/grade.toml --out @/other --read-only --submission @/clones/*");
     assert_eq!(course.read(&format!("other/ada/submission/{SERVER}")), "second");

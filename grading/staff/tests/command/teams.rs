@@ -1,11 +1,15 @@
 //! Teams in a course whose first labs are individual work.
+//!
+//! A [`Course`] is a temporary folder, written `@/` in commands, with submissions in `in` and
+//! results in `out`. Its deadline is the end of 15 January 2040. Students have 3 late days, and
+//! each further day costs 10 %.
 
-use crate::course::{Course, SERVER};
+use crate::course::{Course, Outcome, SERVER};
 
 const RED: &str = "[teams]\nred = ['ada', 'bob']";
 
 /// The team is two days late, after its members have used these late days in two earlier labs.
-fn after(ada: [u64; 2], bob: [u64; 2]) -> Course {
+fn late_team(ada: [u64; 2], bob: [u64; 2]) -> Course {
     let course = Course::new();
     let mut term = "arrived = { red = 2040-01-17T12:00:00Z }\n".to_owned();
     for lab in 0..2 {
@@ -20,6 +24,7 @@ fn after(ada: [u64; 2], bob: [u64; 2]) -> Course {
             );
         }
     }
+
     course.term(&(term + RED));
     course.write(&format!("in/ada/{SERVER}"), "work");
     course.grade("--term @/term.toml");
@@ -28,11 +33,12 @@ fn after(ada: [u64; 2], bob: [u64; 2]) -> Course {
 
 #[test]
 fn a_team_has_the_late_days_that_all_its_members_have() {
-    let course = after([1, 0], [0, 1]);
-    assert_eq!(course.outcome("red"), ("work".to_owned(), 2, 0));
+    let course = late_team([1, 0], [0, 1]);
+    assert_eq!(course.outcome("red"), Outcome::late("work", 2));
     assert_eq!(course.notes("red"), "");
-    let course = after([1, 1], [0, 1]);
-    assert_eq!(course.outcome("red"), ("work".to_owned(), 1, 10));
+
+    let course = late_team([1, 1], [0, 1]);
+    assert_eq!(course.outcome("red"), Outcome::late("work", 1).losing_percent(10));
     assert!(course.notes("red").contains("(ada 2, bob 1)"));
 }
 
@@ -43,14 +49,17 @@ fn teams_do_not_apply_to_earlier_individual_results() {
         course.write(&format!("in/{name}/{SERVER}"), name);
     }
     course.grade("--term @/term.toml");
+
+    // The team is formed later, and then Ada's individual work is graded again.
     course.term(RED);
     course.write(&format!("in/ada/{SERVER}"), "again");
     course.run("--points @/grade.toml --out @/out --read-only --submission @/in/ada");
-    assert_eq!(["ada", "bob"].map(|name| course.outcome(name).0), ["again", "bob"]);
-    assert!(!course.path("out/red").exists() && course.list().contains("`teams = {}`"));
+    assert_eq!(["ada", "bob"].map(|name| course.outcome(name).work), ["again", "bob"]);
+    assert!(!course.path("out/red").exists() && course.needs_a_look().contains("`teams = {}`"));
+
     course.term(&format!("teams = {{}}\n{RED}"));
     course.run("--out @/out --table");
-    assert!(!course.list().contains("`teams = {}`"));
+    assert!(!course.needs_a_look().contains("`teams = {}`"));
 }
 
 #[test]
@@ -58,6 +67,7 @@ fn an_assignment_may_have_its_own_teams() {
     let course = Course::new();
     course.write(&format!("in/ada/{SERVER}"), "work");
     course.term(&format!("teams = {{ blue = ['ada', 'eve'] }}\n{RED}"));
+
     course.grade("--term @/term.toml");
     assert_eq!(course.report("blue")["members"], serde_json::json!(["ada", "eve"]));
     assert!(!course.read("out/class.csv").contains("bob"));
