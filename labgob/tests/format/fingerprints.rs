@@ -303,7 +303,7 @@ fn wide_and_deep_types_take_no_time() {
         B(Box<(Wide, Wide, Wide, Wide)>),
         C(Box<(Wide, Wide, Wide, Wide)>),
         D(Box<(Wide, Wide, Wide, Wide)>),
-        Choice(Box<(Wide, Wide, Wide, Wide)>),
+        E(Box<(Wide, Wide, Wide, Wide)>),
         F(Box<(Wide, Wide, Wide, Wide)>),
         G(Box<(Wide, Wide, Wide, Wide)>),
         End,
@@ -348,10 +348,7 @@ fn a_type_may_use_labgob_inside() {
     #[derive(Debug, PartialEq)]
     struct Nested(u64);
     impl Serialize for Nested {
-        fn serialize<Point: serde::Serializer>(
-            &self,
-            serializer: Point,
-        ) -> Result<Point::Ok, Point::Error> {
+        fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
             serializer.serialize_bytes(&labgob::encode(&self.0).unwrap())
         }
     }

@@ -49,9 +49,7 @@ fn large_values_survive() {
     assert_survives("ä".repeat(1_000_000));
     assert_survives(serde_bytes::ByteBuf::from(vec![7; 5_000_000]));
     assert_survives((0..300_000u64).collect::<Vec<_>>());
-    assert_survives(
-        (0..20_000u32).map(|version| (version, version.to_string())).collect::<BTreeMap<_, _>>(),
-    );
+    assert_survives((0..20_000u32).map(|key| (key, key.to_string())).collect::<BTreeMap<_, _>>());
     assert_survives(vec![(); 100_000]);
 }
 
