@@ -17,7 +17,7 @@
 //!
 //! A server that has lost its disk must not vote for a while. The calls of `past_allows_vote`,
 //! `note_vote`, `note_leader` and `maybe_end_recovery` take care of that (see `recovery`). The
-//! `cover!` lines only record for tests that a rare case was reached. You can skip both.
+//! `cover!` lines only record for tests that a rare case was reached, and you can skip them.
 
 use super::{Effects, Node, Role, RoleKind};
 use crate::marks::cover;
