@@ -554,8 +554,9 @@ fn a_later_epoch_is_accepted_while_the_file_is_being_written() {
 #[test]
 fn a_copied_id_does_not_make_the_real_directory_stale() {
     let mut group = Group::with_data();
-    let mut elsewhere = Group::bootstrapped();
+    group.connect_all();
 
+    let mut elsewhere = Group::new();
     let copy = elsewhere.servers.remove(2);
     // The first round lets it join the cluster, and in the second it asks to be admitted.
     for id in [1, 2, 1, 2] {
