@@ -83,6 +83,11 @@ fn a_group_keeps_its_servers_5a() {
         fixture.start_group(3);
         let current = fixture.config();
         let [gid_1, gid_2, gid_3] = [1, 2, 3].map(Gid::new);
+        assert_eq!(
+            current.shards().map(Gid::get),
+            [2, 2, 2, 2, 2, 2, 1, 1, 1, 1, 1, 1],
+            "the join has not balanced the shards by giving the first half to group 2"
+        );
 
         // Group 1 gets the servers of group 3, and either keeps its shards or swaps them.
         let mut replaced = current.groups().clone();
