@@ -3,9 +3,10 @@
 //! All clients compete for one key, whose shard moves several times. A Put that is lost in a move,
 //! or accepted by two groups, makes the history fail the linearizability check at the end.
 
+use std::fmt::Debug;
 use std::time::Duration;
 
-use shardkv::{ConfigError, Gid, ShardConfig, ShardId};
+use shardkv::{Gid, ShardConfig, ShardId};
 use tester::lab_test;
 
 use crate::harness::Network::{self, Reliable, Unreliable};
@@ -69,9 +70,9 @@ fn write_during_changes(title: &str, clients: usize, network: Network) {
 
 /// The pace of the clients during the change that `edit` describes. Writes are expensive to
 /// simulate, so the clients run at full speed only if the change moves their key.
-fn pace_for(
+fn pace_for<E: Debug>(
     fixture: &Fixture,
-    edit: impl FnOnce(&mut ShardConfig) -> Result<(), ConfigError>,
+    edit: impl FnOnce(&mut ShardConfig) -> Result<(), E>,
 ) -> Pace {
     let shard = ShardId::of_key(KEY);
     let mut config = fixture.config();
