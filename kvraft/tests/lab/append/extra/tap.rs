@@ -117,7 +117,7 @@ impl TappedClerk {
     }
 }
 
-/// The client end from a [`TappedClerk`] clerk to one server.
+/// The client end from a [`TappedClerk`] to one server.
 struct Tap {
     client: Client,
     server: ServerName,
