@@ -13,9 +13,10 @@ use serde::ser::{self, Serialize, Serializer};
 
 use crate::error::{Cause, Failure, Name, Result};
 use crate::trace::Hash;
-use crate::{Decoder, Fingerprint, MAX_DEPTH, NO_LIMIT, NewFields, decode_with_limit, encode_as};
+use crate::{Decoder, Fingerprint, MAX_DEPTH, NO_LIMIT, decode_with_limit};
 
-/// Whether `frame` holds this value, apart from fields that were added since it was written.
+/// Whether `frame` holds this value. Fields that were added since it was written must have their
+/// defaults, because that is what decoding the frame would give them.
 pub(super) fn is_stored_in<T>(value: &T, frame: &[u8]) -> bool
 where
     T: Serialize + DeserializeOwned + 'static,
@@ -26,14 +27,9 @@ where
         return true;
     }
 
-    let digest_of_frame = |frame: &[u8]| digest(&decode_with_limit::<T>(frame, NO_LIMIT).ok()?);
-    let own_digest = if is_current {
-        digest(value)
-    } else {
-        let older = encode_as(value, definition, NewFields::Drop, NO_LIMIT);
-        older.ok().and_then(|older| digest_of_frame(&older))
-    };
-    own_digest.is_some() && own_digest == digest_of_frame(frame)
+    let Ok(stored) = decode_with_limit::<T>(frame, NO_LIMIT) else { return false };
+    let own_digest = digest(value);
+    own_digest.is_some() && own_digest == digest(&stored)
 }
 
 /// Whether the value is encoded as exactly the body of `frame`. This needs no memory for a copy.

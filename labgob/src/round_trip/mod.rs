@@ -127,7 +127,7 @@ pub trait RoundTrip {
         Some(0)
     }
 
-    /// Whether `frame` is known to hold this value, apart from fields that were added since.
+    /// Whether decoding `frame` is known to give this value.
     #[doc(hidden)] // for rsm
     fn is_stored_in(&self, _frame: &[u8]) -> bool {
         false

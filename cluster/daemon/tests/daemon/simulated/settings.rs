@@ -212,13 +212,26 @@ fn an_unstored_setting_survives_in_a_machine_with_a_version() {
 #[test]
 fn an_unstored_setting_survives_the_start_of_a_build_with_a_new_field() {
     const GROWN: Program = |line, process| {
-        let machine =
-            grown::Seats { unstored_capacity: 3, prices: prices(), fee: 7, ..Default::default() };
+        let machine = grown::Seats { unstored_capacity: 3, prices: prices(), ..Default::default() };
         run(machine, line, process)
     };
     simulate(THREE_UNSTORED_SEATS, |cluster| {
         bootstrap_and_sell(cluster, [THREE_UNSTORED_SEATS; 3]);
         assert_sales_survive(cluster, GROWN);
+    });
+}
+
+/// The log must be replayed with the field's default, as on a server that has a later snapshot.
+#[test]
+fn a_new_field_with_another_value_than_its_default_is_another_setting() {
+    const WITH_FEE: Program = |line, process| {
+        let machine = grown::Seats { capacity: 3, prices: prices(), fee: 7, ..Default::default() };
+        run(machine, line, process)
+    };
+    simulate(THREE_SEATS, |cluster| {
+        bootstrap_and_sell(cluster, [THREE_SEATS; 3]);
+        restart_all(cluster, WITH_FEE);
+        assert_warned("The saved state applies");
     });
 }
 
