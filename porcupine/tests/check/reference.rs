@@ -5,7 +5,7 @@
 //! exercise a model's decision procedure, and the others its search.
 //!
 //! `PORCUPINE_CASES` sets the number of histories for each model. The default is 500, and
-//! `generate test-endurance` uses 20,000.
+//! `make test-endurance` uses 20,000.
 
 use std::ops::Range;
 

@@ -465,8 +465,8 @@ fn different_keys_stay_apart() {
 "#;
     check(lines).passes().prints("linearizable (3 operations");
 
-    let cut_at = lines.replace("\"key\":\"1\",", "");
-    check(&cut_at).rejects("line 2: missing field `key`");
+    let without_key = lines.replace("\"key\":\"1\",", "");
+    check(&without_key).rejects("line 2: missing field `key`");
 }
 
 /// A value cannot write lines of its own, or commands for the terminal.
