@@ -1,13 +1,13 @@
 //! `by-hand.csv`: the staff's manual adjustments to points, each with a reason.
 //!
 //! The grader writes the header once, and then only reads the file. Grading can therefore never
+//! overwrite a line.
 //!
 //! ```text
 //!   name,add,set,reason
 //!   ada,-5,,copied a helper without credit
 //!   eve,,80,oral exam
 //! ```
-//! overwrite a line.
 
 use std::path::Path;
 
