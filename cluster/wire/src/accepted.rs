@@ -1,6 +1,10 @@
 //! The connections that other processes have opened to an endpoint.
+//!
+//! This register limits their number, and keeps a handle to each so that any thread can close it. A
+//! connection is added when it arrives, admitted once its first frame (the *hello*) has said who is
+//! calling, and removed when its thread exits.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::Shutdown;
 use std::sync::{Arc, Weak};
@@ -12,11 +16,15 @@ use labrt::{Instant, Mutex};
 use crate::hello::CLIENT;
 
 /// How long the limit for clients stays lowered after the system has refused a thread.
-const SHORTAGE: Duration = Duration::from_secs(60);
+const SHORTAGE_DURATION: Duration = Duration::from_secs(60);
 
 /// The time that disconnected clients get to free their threads, before more are disconnected.
 const SHED_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Connections are numbered in the order of their arrival.
+pub(crate) type ConnectionId = u64;
+
+/// The register of an endpoint's incoming connections and listening ports.
 #[derive(Default)]
 pub(crate) struct Accepted {
     state: Mutex<State>,
@@ -27,18 +35,38 @@ struct State {
     stopped: bool,
     /// Each acceptor is owned by a thread, which closes the port when it exits.
     acceptors: Vec<Weak<Acceptor>>,
-    last: u64,
-    /// Connections without a complete hello, the oldest first.
-    greeting: VecDeque<(u64, Stream)>,
-    /// Connections with a hello, each with the id of the other server.
-    open: BTreeMap<u64, (u32, Stream)>,
-    /// When clients were last disconnected for lack of threads, and how many were kept.
-    shed: Option<(Instant, usize)>,
+    last_id: ConnectionId,
+    /// Connections without a complete hello.
+    awaiting_hello: BTreeMap<ConnectionId, Stream>,
+    open: BTreeMap<ConnectionId, OpenConnection>,
+    last_shedding: Option<Shedding>,
+}
+
+/// A connection whose hello has been accepted.
+struct OpenConnection {
+    /// The other server's id, or [`CLIENT`].
+    from: u32,
+    stream: Stream,
+}
+
+/// An occasion on which clients were disconnected for lack of threads.
+#[derive(Clone, Copy)]
+struct Shedding {
+    time: Instant,
+    /// The number of clients that were kept, but at least one.
+    client_limit: usize,
+}
+
+/// Closes a connection, unless it is closed already. Its threads notice, and unregister it.
+fn close(stream: &Stream) {
+    let _ = stream.shutdown(Shutdown::Both);
 }
 
 impl State {
     fn stop_acceptors(&self) {
-        self.acceptors.iter().filter_map(Weak::upgrade).for_each(|acceptor| acceptor.stop());
+        for acceptor in self.acceptors.iter().filter_map(Weak::upgrade) {
+            acceptor.stop();
+        }
     }
 }
 
@@ -61,37 +89,37 @@ impl Accepted {
     /// Adds a new connection. If too many connections have not sent their hello yet, the oldest of
     /// them is closed. A server that sends its hello promptly therefore gets through, however many
     /// idle connections arrive.
-    pub(crate) fn add(&self, stream: &Stream, limit: usize) -> io::Result<u64> {
+    pub(crate) fn add(&self, stream: &Stream, limit: usize) -> io::Result<ConnectionId> {
         let copy = stream.try_clone()?;
         let mut state = self.state.lock();
         if state.stopped {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
-        state.last += 1;
-        let id = state.last;
-        state.greeting.push_back((id, copy));
-        if state.greeting.len() > limit
-            && let Some((_, oldest)) = state.greeting.pop_front()
+
+        state.last_id += 1;
+        let id = state.last_id;
+        state.awaiting_hello.insert(id, copy);
+        if state.awaiting_hello.len() > limit
+            && let Some((_, oldest)) = state.awaiting_hello.pop_first()
         {
-            let _ = oldest.shutdown(Shutdown::Both); // its thread notices
+            close(&oldest);
         }
         Ok(id)
     }
 
-    /// Records that connection `id` has sent its hello. Returns `false` if there are too many
-    /// clients, or too many connections for an unknown server.
-    pub(crate) fn greeted(&self, id: u64, from: u32, is_known: bool, limit: usize) -> bool {
+    /// Records that connection `id` has sent its hello. Returns `false` if it was closed meanwhile,
+    /// or if `limit` connections of its kind are open. The limit does not apply to a known member.
+    pub(crate) fn admit(&self, id: ConnectionId, from: u32, is_known: bool, limit: usize) -> bool {
         let mut state = self.state.lock();
-        let Some(place) = state.greeting.iter().position(|(other, _)| *other == id) else {
-            return false;
-        };
-        let Some((_, stream)) = state.greeting.remove(place) else { return false };
+        let Some(stream) = state.awaiting_hello.remove(&id) else { return false };
+
         // Clients and servers are counted separately, so that clients cannot lock out a new server.
-        let is_same_kind = |(other, _): &&(u32, Stream)| (*other == CLIENT) == (from == CLIENT);
-        if !is_known && state.open.values().filter(is_same_kind).count() >= limit {
+        let is_client = from == CLIENT;
+        let same_kind = state.open.values().filter(|open| (open.from == CLIENT) == is_client);
+        if !is_known && same_kind.count() >= limit {
             return false;
         }
-        state.open.insert(id, (from, stream));
+        state.open.insert(id, OpenConnection { from, stream });
         true
     }
 
@@ -99,16 +127,19 @@ impl Accepted {
     /// keeps their places empty for a while, so that peers and operators can still connect.
     pub(crate) fn shed_clients(&self, cause: &io::Error) {
         let mut state = self.state.lock();
-        let clients: Vec<_> = state.open.values().filter(|(from, _)| *from == CLIENT).collect();
-        if clients.is_empty() || state.shed.is_some_and(|(at, _)| at.elapsed() < SHED_INTERVAL) {
+        let clients: Vec<_> = state.open.values().filter(|open| open.from == CLIENT).collect();
+        let is_recent = |shedding: Shedding| shedding.time.elapsed() < SHED_INTERVAL;
+        if clients.is_empty() || state.last_shedding.is_some_and(is_recent) {
             return;
         }
+
         let kept = clients.len() / 2;
-        for (_, stream) in &clients[kept..] {
-            let _ = stream.shutdown(Shutdown::Both); // its threads notice
+        for client in &clients[kept..] {
+            close(&client.stream);
         }
-        state.shed = Some((labrt::now(), kept.max(1)));
+        state.last_shedding = Some(Shedding { time: labrt::now(), client_limit: kept.max(1) });
         drop(state);
+
         log::warn!(
             target: "wire",
             "cannot start a thread: {cause}. Disconnecting all but {kept} clients. Raise the limit \
@@ -118,52 +149,58 @@ impl Accepted {
 
     /// The number of clients that may connect at present, out of the `configured` ones.
     pub(crate) fn client_limit(&self, configured: usize) -> usize {
-        let shed = self.state.lock().shed.filter(|(at, _)| at.elapsed() < SHORTAGE);
-        shed.map_or(configured, |(_, kept)| kept.min(configured))
+        match self.state.lock().last_shedding {
+            Some(shedding) if shedding.time.elapsed() < SHORTAGE_DURATION => {
+                shedding.client_limit.min(configured)
+            }
+            _ => configured,
+        }
     }
 
-    pub(crate) fn has_other(&self, id: u64, from: u32) -> bool {
-        self.state.lock().open.iter().any(|(other, (owner, _))| *other != id && *owner == from)
+    /// Whether server `from` has an open connection other than `id`.
+    pub(crate) fn has_other(&self, id: ConnectionId, from: u32) -> bool {
+        self.state.lock().open.iter().any(|(other, open)| *other != id && open.from == from)
     }
 
     /// Closes the older connections of server `from`, which no longer uses them.
-    pub(crate) fn close_older(&self, id: u64, from: u32) {
-        for (_, (owner, older)) in self.state.lock().open.range(..id) {
-            if *owner == from {
-                let _ = older.shutdown(Shutdown::Both); // its threads notice
+    pub(crate) fn close_older(&self, id: ConnectionId, from: u32) {
+        for (_, older) in self.state.lock().open.range(..id) {
+            if older.from == from {
+                close(&older.stream);
             }
         }
     }
 
     /// Closes the connections of all servers, and leaves those of clients open.
     pub(crate) fn close_servers(&self) {
-        for (_, stream) in self.state.lock().open.values().filter(|(from, _)| *from != CLIENT) {
-            let _ = stream.shutdown(Shutdown::Both); // its threads notice
+        for server in self.state.lock().open.values().filter(|open| open.from != CLIENT) {
+            close(&server.stream);
         }
     }
 
-    pub(crate) fn remove(&self, id: u64) {
+    pub(crate) fn remove(&self, id: ConnectionId) {
         let mut state = self.state.lock();
-        state.greeting.retain(|(other, _)| *other != id);
+        state.awaiting_hello.remove(&id);
         state.open.remove(&id);
     }
 
     pub(crate) fn count(&self) -> usize {
         let state = self.state.lock();
-        state.greeting.len() + state.open.len()
+        state.awaiting_hello.len() + state.open.len()
     }
 
     pub(crate) fn is_stopped(&self) -> bool {
         self.state.lock().stopped
     }
 
+    /// Closes all ports and connections, and any that are added later.
     pub(crate) fn stop(&self) {
         let mut state = self.state.lock();
         state.stopped = true;
         state.stop_acceptors();
-        let greeting = state.greeting.iter().map(|(_, stream)| stream);
-        for stream in greeting.chain(state.open.values().map(|(_, stream)| stream)) {
-            let _ = stream.shutdown(Shutdown::Both); // it may be closed already
+        let open_streams = state.open.values().map(|open| &open.stream);
+        for stream in state.awaiting_hello.values().chain(open_streams) {
+            close(stream);
         }
     }
 }
@@ -177,16 +214,20 @@ mod tests {
 
     #[test]
     fn a_lack_of_threads_disconnects_the_newer_clients_and_no_server() {
-        let (listener, accepted) = (TcpListener::bind("127.0.0.1:0").unwrap(), Accepted::default());
+        const LIMIT: usize = 9; // more than the test's five connections
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let accepted = Accepted::default();
         let mut connections = [CLIENT, CLIENT, CLIENT, CLIENT, 2].map(|from| {
             let theirs = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
             let ours = listener.accept().unwrap().0;
-            let id = accepted.add(&ours.try_clone().unwrap().into(), 9).unwrap();
-            assert!(accepted.greeted(id, from, from != CLIENT, 9));
+            let id = accepted.add(&ours.try_clone().unwrap().into(), LIMIT).unwrap();
+            assert!(accepted.admit(id, from, from != CLIENT, LIMIT));
             (theirs, ours)
         });
+
         accepted.shed_clients(&io::ErrorKind::WouldBlock.into());
-        assert_eq!(accepted.client_limit(9), 2);
+
+        assert_eq!(accepted.client_limit(LIMIT), 2);
         let is_open = connections.each_mut().map(|(theirs, ours)| {
             let _ = io::Write::write_all(ours, b"x");
             theirs.read(&mut [0]).is_ok_and(|bytes| bytes == 1)

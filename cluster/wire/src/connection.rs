@@ -1,4 +1,8 @@
 //! The two threads of an open connection: one reads, the other one writes.
+//!
+//! Incoming and outgoing connections run the same two loops. [`write_all`] sends what the
+//! [`Outbox`] holds, and [`read_all`] puts chunks together into messages. The reader never writes:
+//! it leaves its acknowledgements in the outbox. Closing the outbox ends both loops.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -12,7 +16,7 @@ use crate::outbox::{Message, Next, Outbox};
 use crate::stream::Stream;
 
 /// A side that has had nothing to send for this long sends a ping.
-pub(crate) const PING: Duration = Duration::from_secs(1);
+pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A connection is closed if receiving a frame, completing a write or getting a chunk acknowledged
 /// takes longer than this.
@@ -24,23 +28,42 @@ const READ_TIMEOUT: Duration = Duration::from_millis(500);
 /// The maximum number of partly received messages on one connection.
 const MAX_INCOMPLETE: usize = 256;
 
+/// The writer frees a buffer that has grown beyond this many bytes.
+const MAX_KEPT_BUFFER: usize = 16 * frame::CHUNK;
+
+/// Why a connection has ended.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CloseReason {
     #[error("{0}")]
     Frame(#[from] FrameError),
     #[error("the peer has exceeded the limit on {0}")]
-    TooMuch(&'static str),
+    LimitExceeded(&'static str),
     #[error("unexpected frame of kind {0:?}")]
     Unexpected(Kind),
+    /// An introduction that was repeated on the open connection has been refused.
     #[error("{0}")]
     Refused(String),
     #[error("the peer has stopped acknowledging data")]
     Stuck,
+    /// Another thread of this process has closed the outbox.
     #[error("closed")]
     Closed,
 }
 
 impl CloseReason {
+    /// The error of whichever of a connection's two threads failed first. The other thread usually
+    /// sees only `Closed`; if both have a real error, that of this thread is reported.
+    pub(crate) fn first_of(
+        this_thread: Result<(), CloseReason>,
+        other_thread: Result<(), CloseReason>,
+    ) -> CloseReason {
+        match (this_thread, other_thread) {
+            (Err(CloseReason::Closed) | Ok(()), Err(reason)) => reason,
+            (Err(reason), _) => reason,
+            (Ok(()), Ok(())) => CloseReason::Closed,
+        }
+    }
+
     /// Whether one side has simply closed the connection.
     pub(crate) fn is_ordinary(&self) -> bool {
         use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
@@ -59,6 +82,7 @@ impl From<io::Error> for CloseReason {
     }
 }
 
+/// Sets the socket options of a new connection, so that no read or write blocks for ever.
 pub(crate) fn prepare(stream: &net::Stream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(READ_TIMEOUT))?;
@@ -73,8 +97,10 @@ pub(crate) fn next_with_pings(
     stream: &mut Stream,
     reader: &mut FrameReader<Stream>,
 ) -> Result<Frame, FrameError> {
-    let (began, mut ping) = (labrt::now(), Vec::new());
-    frame::write(&mut ping, Kind::Ping, false, 0, &[]);
+    let began = labrt::now();
+    let mut ping = Vec::new();
+    frame::write(&mut ping, Kind::Ping, 0, &[]);
+
     reader.set_timeout(READ_TIMEOUT);
     loop {
         match reader.next() {
@@ -87,59 +113,61 @@ pub(crate) fn next_with_pings(
     }
 }
 
-/// Sends the messages in the outbox until the connection ends. `sent` gets the ids of the calls
+/// Sends the messages in the outbox until the connection ends. `on_sent` gets the ids of the calls
 /// whose messages have been sent completely.
 pub(crate) fn write_all(
     stream: &mut Stream,
     outbox: &Outbox,
-    sent: impl Fn(&[u64]),
+    on_sent: impl Fn(&[u64]),
 ) -> Result<(), CloseReason> {
     let mut buffer = Vec::new();
     loop {
-        match outbox.next(&mut buffer, PING) {
+        match outbox.next(&mut buffer, PING_INTERVAL) {
             Next::Send(ids) => {
                 stream.write_all(&buffer)?;
-                sent(&ids);
+                on_sent(&ids);
             }
             Next::Idle => {
-                frame::write(&mut buffer, Kind::Ping, false, 0, &[]);
+                frame::write(&mut buffer, Kind::Ping, 0, &[]);
                 stream.write_all(&buffer)?;
             }
             Next::Closed => return Err(CloseReason::Closed),
         }
+
         if outbox.is_stuck(IDLE_TIMEOUT) {
             return Err(CloseReason::Stuck);
         }
         // A single large message must not occupy its memory forever.
-        if buffer.capacity() > 16 * frame::CHUNK {
+        if buffer.capacity() > MAX_KEPT_BUFFER {
             buffer = Vec::new();
         }
     }
 }
 
-/// Reads messages until the connection ends, and passes each to `take`. Before that, `arriving`
-/// gets the call id of each chunk but the last.
+/// Reads messages until the connection ends, and passes each to `on_message`. Before that,
+/// `on_chunk` gets the call id of each chunk but the last.
 pub(crate) fn read_all(
     reader: &mut FrameReader<Stream>,
     outbox: &Outbox,
     message_limit: usize,
-    arriving: impl Fn(u64),
-    mut take: impl FnMut(Message) -> Result<(), CloseReason>,
+    on_chunk: impl Fn(u64),
+    mut on_message: impl FnMut(Message) -> Result<(), CloseReason>,
 ) -> Result<(), CloseReason> {
-    let mut incomplete = Incomplete { messages: BTreeMap::new(), bytes: 0, limit: message_limit };
+    let mut incomplete =
+        IncompleteMessages { messages: BTreeMap::new(), bytes: 0, limit: message_limit };
     loop {
         let frame = reader.next()?;
         match frame.kind {
             Kind::Ping => {}
             Kind::Ack => {
                 let bytes = frame.body.first_chunk().ok_or(CloseReason::Unexpected(Kind::Ack))?;
-                outbox.acknowledged(u32::from_le_bytes(*bytes) as usize);
+                outbox.on_acknowledged(u32::from_le_bytes(*bytes) as usize);
             }
             _ => {
                 let call = frame.call;
                 match incomplete.add(frame, outbox)? {
-                    Some(message) => take(message)?,
-                    None => arriving(call),
+                    Some(message) => on_message(message)?,
+                    None => on_chunk(call),
                 }
             }
         }
@@ -156,29 +184,35 @@ pub(crate) fn close(stream: &net::Stream, outbox: &Outbox) {
 }
 
 /// Messages whose last chunk has not arrived yet.
-struct Incomplete {
+struct IncompleteMessages {
+    /// The bytes received so far, by call id.
     messages: BTreeMap<u64, Vec<u8>>,
+    /// Their total size, which must not exceed `limit`.
     bytes: usize,
     limit: usize,
 }
 
-impl Incomplete {
+impl IncompleteMessages {
+    /// Adds a frame, and returns the message if this completes it. Chunks are acknowledged, but a
+    /// message that has only one frame is not.
     fn add(&mut self, frame: Frame, outbox: &Outbox) -> Result<Option<Message>, CloseReason> {
         let Frame { kind, more, call, body } = frame;
-        let begun = self.messages.remove(&call);
-        if !more && begun.is_none() {
+        let earlier_chunks = self.messages.remove(&call);
+        if !more && earlier_chunks.is_none() {
             return Ok(Some(Message { kind, call, body }));
         }
+
         outbox.acknowledge(body.len());
         self.bytes += body.len();
         if self.bytes > self.limit {
-            return Err(CloseReason::TooMuch("bytes of incomplete messages"));
+            return Err(CloseReason::LimitExceeded("bytes of incomplete messages"));
         }
-        let mut message = begun.unwrap_or_default();
+
+        let mut message = earlier_chunks.unwrap_or_default();
         message.extend_from_slice(&body);
         if more {
             if self.messages.len() >= MAX_INCOMPLETE {
-                return Err(CloseReason::TooMuch("incomplete messages"));
+                return Err(CloseReason::LimitExceeded("incomplete messages"));
             }
             self.messages.insert(call, message);
             return Ok(None);

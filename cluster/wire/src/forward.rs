@@ -22,6 +22,16 @@ pub(crate) struct Forwarding {
     pub(crate) leader: Box<dyn Fn() -> Option<u32> + Send + Sync>,
 }
 
+impl Forwarding {
+    /// Whether one of `names` is `service` or `service.method`.
+    fn covers(&self, service: &str, method: &str) -> bool {
+        self.names.iter().any(|name| match name.split_once('.') {
+            Some(names) => names == (service, method),
+            None => name == service,
+        })
+    }
+}
+
 /// Decides where the calls of one client connection go.
 #[derive(Default)]
 pub(crate) struct Route {
@@ -31,7 +41,7 @@ pub(crate) struct Route {
 
 impl Route {
     /// The link over which to forward a call of this size, or `None` to handle it here.
-    pub(crate) fn link(
+    pub(crate) fn choose_link(
         &mut self,
         shared: &Shared,
         service: &str,
@@ -39,15 +49,15 @@ impl Route {
         bytes: usize,
     ) -> Option<Arc<LinkHandle>> {
         let forwarding = shared.forwarding.lock().clone()?;
-        let matches = |name: &String| match name.split_once('.') {
-            Some(names) => names == (service, method),
-            None => name == service,
-        };
-        if !forwarding.names.iter().any(matches) {
+        if !forwarding.covers(service, method) {
             return None;
         }
+
+        // The client gets one chance to find each new leader by itself.
         let previous = std::mem::replace(&mut self.leader, (forwarding.leader)());
-        let leader = self.leader.filter(|_| self.leader == previous)?;
-        shared.link(leader).filter(|link| link.can_forward(bytes))
+        if self.leader != previous {
+            return None;
+        }
+        shared.link(self.leader?).filter(|link| link.can_forward(bytes))
     }
 }

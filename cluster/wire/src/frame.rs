@@ -14,12 +14,18 @@ use std::time::Duration;
 /// Bytes before the body.
 pub(crate) const HEADER: usize = 17;
 
+// The offsets of the header's fields after the length.
+const KIND_OFFSET: usize = 4;
+const CALL_OFFSET: usize = 5;
+const CHECKSUM_OFFSET: usize = 13;
+
 /// The longest body of a frame: 64 KiB.
 pub(crate) const CHUNK: usize = labrpc::Request::CHUNK_BYTES;
 
 /// Flag in the kind of a frame: the message continues in a later frame.
 const MORE: u8 = 0x80;
 
+/// What a frame means. The numbers are part of the protocol.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
     /// The first frame of the side that connects. It identifies the sender.
@@ -64,6 +70,7 @@ impl Kind {
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct Frame {
     pub(crate) kind: Kind,
+    /// Whether the message continues in a later frame.
     pub(crate) more: bool,
     pub(crate) call: u64,
     pub(crate) body: Vec<u8>,
@@ -85,16 +92,27 @@ pub(crate) enum FrameError {
     Io(#[from] io::Error),
 }
 
-pub(crate) fn write(buffer: &mut Vec<u8>, kind: Kind, more: bool, call: u64, body: &[u8]) {
+/// The checksum of a frame, given the part of the header that precedes it.
+fn checksum(header: &[u8], body: &[u8]) -> [u8; 4] {
+    let mut hasher = crc32fast::Hasher::new();
+    hasher.update(header);
+    hasher.update(body);
+    hasher.finalize().to_le_bytes()
+}
+
+/// Appends the only or last frame of a message to `buffer`.
+pub(crate) fn write(buffer: &mut Vec<u8>, kind: Kind, call: u64, body: &[u8]) {
+    write_chunk(buffer, kind, false, call, body);
+}
+
+/// Appends a frame to `buffer`. If `more` is set, the message continues in a later frame.
+pub(crate) fn write_chunk(buffer: &mut Vec<u8>, kind: Kind, more: bool, call: u64, body: &[u8]) {
     debug_assert!(body.len() <= CHUNK);
     let start = buffer.len();
     buffer.extend_from_slice(&(body.len() as u32).to_le_bytes());
     buffer.push(kind as u8 | if more { MORE } else { 0 });
     buffer.extend_from_slice(&call.to_le_bytes());
-    let mut checksum = crc32fast::Hasher::new();
-    checksum.update(&buffer[start..]);
-    checksum.update(body);
-    buffer.extend_from_slice(&checksum.finalize().to_le_bytes());
+    buffer.extend_from_slice(&checksum(&buffer[start..], body));
     buffer.extend_from_slice(body);
 }
 
@@ -122,7 +140,7 @@ impl<R: Read> FrameReader<R> {
     /// Waits for the next complete frame. The timeout applies to the whole frame, so a peer cannot
     /// extend it by sending bytes slowly.
     pub(crate) fn next(&mut self) -> Result<Frame, FrameError> {
-        self.wait_for(FrameReader::take)
+        self.wait_for(FrameReader::take_frame)
     }
 
     /// Receives bytes until `find` returns something.
@@ -143,7 +161,7 @@ impl<R: Read> FrameReader<R> {
     }
 
     /// Returns a frame that has arrived completely.
-    fn take(&mut self) -> Result<Option<Frame>, FrameError> {
+    fn take_frame(&mut self) -> Result<Option<Frame>, FrameError> {
         let received = &self.buffer[self.start..self.end];
         let Some((header, rest)) = received.split_first_chunk::<HEADER>() else { return Ok(None) };
         let length = u32::from_le_bytes([header[0], header[1], header[2], header[3]]);
@@ -151,20 +169,21 @@ impl<R: Read> FrameReader<R> {
         if length as usize > CHUNK {
             return Err(FrameError::TooLong(length));
         }
-        let kind = Kind::from_byte(header[4] & !MORE).ok_or(FrameError::UnknownKind(header[4]))?;
-        let more = header[4] & MORE != 0;
+
+        let kind_byte = header[KIND_OFFSET];
+        let kind = Kind::from_byte(kind_byte & !MORE).ok_or(FrameError::UnknownKind(kind_byte))?;
+        let more = kind_byte & MORE != 0;
         if more && !kind.may_continue() {
-            return Err(FrameError::UnknownKind(header[4]));
+            return Err(FrameError::UnknownKind(kind_byte));
         }
+
         let Some(body) = rest.get(..length as usize) else { return Ok(None) };
-        let mut checksum = crc32fast::Hasher::new();
-        checksum.update(&header[..13]);
-        checksum.update(body);
-        if header[13..] != checksum.finalize().to_le_bytes() {
+        if header[CHECKSUM_OFFSET..] != checksum(&header[..CHECKSUM_OFFSET], body) {
             return Err(FrameError::Checksum);
         }
+
         let mut call = [0; 8];
-        call.copy_from_slice(&header[5..13]);
+        call.copy_from_slice(&header[CALL_OFFSET..CHECKSUM_OFFSET]);
         let frame = Frame { kind, more, call: u64::from_le_bytes(call), body: body.to_vec() };
         self.start += HEADER + length as usize;
         Ok(Some(frame))
@@ -172,7 +191,7 @@ impl<R: Read> FrameReader<R> {
 
     /// Consumes these bytes, which precede the first frame. Returns `false` as soon as other bytes
     /// arrive.
-    pub(crate) fn begins_with(&mut self, bytes: &[u8]) -> Result<bool, FrameError> {
+    pub(crate) fn skip_prefix(&mut self, bytes: &[u8]) -> Result<bool, FrameError> {
         self.wait_for(|reader| {
             let received = &reader.buffer[reader.start..reader.end];
             if received.starts_with(bytes) {
@@ -183,12 +202,14 @@ impl<R: Read> FrameReader<R> {
         })
     }
 
+    /// Reads once, after making room for a whole frame. A read that times out is no error.
     fn fill(&mut self) -> Result<(), FrameError> {
         if self.buffer.len() - self.end < HEADER + CHUNK {
             self.buffer.copy_within(self.start..self.end, 0);
             self.end -= self.start;
             self.start = 0;
         }
+
         match self.from.read(&mut self.buffer[self.end..]) {
             Ok(0) => return Err(io::Error::from(ErrorKind::UnexpectedEof).into()),
             Ok(bytes) => self.end += bytes,
@@ -215,9 +236,10 @@ mod tests {
     #[test]
     fn frames_come_back_as_they_were_written() {
         let mut bytes = Vec::new();
-        write(&mut bytes, Kind::Request, true, 7, &vec![3; CHUNK]);
-        write(&mut bytes, Kind::Ping, false, 0, &[]);
-        write(&mut bytes, Kind::Reply, false, u64::MAX, b"done");
+        write_chunk(&mut bytes, Kind::Request, true, 7, &vec![3; CHUNK]);
+        write(&mut bytes, Kind::Ping, 0, &[]);
+        write(&mut bytes, Kind::Reply, u64::MAX, b"done");
+
         let mut reader = reader(&bytes);
         let frame = |kind, more, call, body: &[u8]| Frame { kind, more, call, body: body.to_vec() };
         assert_eq!(reader.next().unwrap(), frame(Kind::Request, true, 7, &vec![3; CHUNK]));
@@ -230,7 +252,7 @@ mod tests {
     #[test]
     fn every_flipped_bit_is_noticed() {
         let mut bytes = Vec::new();
-        write(&mut bytes, Kind::Request, false, 12, b"some arguments");
+        write(&mut bytes, Kind::Request, 12, b"some arguments");
         for bit in 0..bytes.len() * 8 {
             let mut damaged = bytes.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
@@ -244,7 +266,7 @@ mod tests {
     fn random_bytes_are_no_frames() {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
         let mut valid = Vec::new();
-        write(&mut valid, Kind::Request, false, 12, &[9; 40]);
+        write(&mut valid, Kind::Request, 12, &[9; 40]);
         let mut reader = reader(&[]);
         for round in 0..1_000_000 {
             let length = rng.random_range(HEADER..80);
@@ -259,10 +281,12 @@ mod tests {
                     bytes[rng.random_range(0..valid.len())] ^= 1 << rng.random_range(0..8);
                 }
             }
+
             let length = bytes.len();
             reader.buffer[..length].copy_from_slice(&bytes);
-            (reader.start, reader.end) = (0, length);
-            if let Ok(Some(frame)) = reader.take() {
+            reader.start = 0;
+            reader.end = length;
+            if let Ok(Some(frame)) = reader.take_frame() {
                 // The corruption happened to leave the valid frame unchanged.
                 assert_eq!((frame.call, frame.body), (12, vec![9; 40]), "{bytes:?}");
             }

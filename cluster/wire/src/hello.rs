@@ -27,6 +27,7 @@ pub(crate) const OPERATOR: u64 = 1 << 63;
 /// Longest name of a cluster, in bytes.
 pub const MAX_CLUSTER_NAME: usize = 64;
 
+/// The body of a hello frame. The fields are encoded in this order, with little-endian numbers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Hello {
     pub(crate) version: u16,
@@ -35,6 +36,8 @@ pub(crate) struct Hello {
     pub(crate) cluster: String,
 }
 
+/// Why a hello is rejected. The other side receives the text, and
+/// [`PeerStats::is_another_server`](crate::PeerStats::is_another_server) relies on its wording.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum Refusal {
     #[error("the first frame is not a hello")]
@@ -49,6 +52,15 @@ pub(crate) enum Refusal {
     Sender(u32),
     #[error("the certificate does not have the name {}", server_name(*.0))]
     Certificate(u32),
+}
+
+/// What the receiver keeps of a hello that it has accepted.
+#[derive(Clone, Copy)]
+pub(crate) struct Greeting {
+    /// The other server's id, or [`CLIENT`].
+    pub(crate) from: u32,
+    /// The call id of the hello frame, which holds flags such as [`READS_REFUSALS`].
+    pub(crate) flags: u64,
 }
 
 impl Hello {
@@ -68,6 +80,7 @@ impl Hello {
         if version != VERSION {
             return Err(Refusal::Version(version));
         }
+
         let (from, rest) = rest.split_first_chunk().ok_or(Refusal::NoHello)?;
         let (to, cluster) = rest.split_first_chunk().ok_or(Refusal::NoHello)?;
         if cluster.len() > MAX_CLUSTER_NAME {

@@ -1,26 +1,24 @@
 //! Connections that other processes have opened to this one. They carry requests and our replies.
+//!
+//! Each connection gets a thread, which performs the TLS handshake, checks the
+//! [hello](crate::hello), and then reads requests for a [`Dispatcher`]. A second thread writes the
+//! replies. A connection that is refused is told why, so that the reason appears in both logs.
 
 use std::io::{self, Write};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use labrpc::{Answer, CallError, Caller};
-use labrt::events::rpc;
 use labrt::net;
 use log::{info, warn};
 
-use crate::call_events::Direction;
+use crate::accepted::ConnectionId;
 use crate::connection::{self, CloseReason};
-use crate::forward::Route;
-use crate::frame::{self, FrameReader, Kind};
-use crate::hello::{
-    CLIENT, Hello, MAGIC, OPERATOR, READS_FULL_FINGERPRINTS, READS_REFUSALS, Refusal,
-};
-use crate::introduction;
-use crate::link::split_names;
+use crate::dispatch::Dispatcher;
+use crate::frame::{self, Frame, FrameReader, Kind};
+use crate::hello::{CLIENT, Greeting, Hello, MAGIC, OPERATOR, Refusal};
 use crate::options::Options;
-use crate::outbox::{Message, Outbox};
+use crate::outbox::Outbox;
 use crate::shared::Shared;
 use crate::stream::{self, Stream};
 use crate::{tasks, tls};
@@ -29,21 +27,23 @@ use crate::{tasks, tls};
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How many connections operators may open on top of the limit for clients.
-const OPERATORS: usize = 16;
+const OPERATOR_RESERVE: usize = 16;
 
 /// Once this many servers are connected, unknown servers are refused.
-const SERVERS: usize = 256;
+const MAX_SERVERS: usize = 256;
 
 /// Serves a new connection on threads of its own.
 pub(crate) fn accept(shared: &Arc<Shared>, stream: net::Stream) -> io::Result<()> {
     connection::prepare(&stream)?;
     let id = shared.incoming.add(&stream, shared.options.limits.greetings)?;
-    let serving = Arc::clone(shared);
-    let serve = move || {
-        serve(&serving, id, stream);
-        serving.incoming.remove(id);
-    };
-    let started = tasks::start(&shared.node, "wire-in", None, serve);
+
+    let started = tasks::start(&shared.node, "wire-in", None, {
+        let shared = Arc::clone(shared);
+        move || {
+            serve(&shared, id, stream);
+            shared.incoming.remove(id);
+        }
+    });
     if let Err(cause) = &started {
         shared.incoming.remove(id);
         shared.incoming.shed_clients(cause);
@@ -51,313 +51,180 @@ pub(crate) fn accept(shared: &Arc<Shared>, stream: net::Stream) -> io::Result<()
     started.map(drop)
 }
 
-fn serve(shared: &Arc<Shared>, id: u64, tcp: net::Stream) {
-    let Options { limits, .. } = &*shared.options;
-    let Some(mut stream) = secured(&shared.options, tcp) else { return };
-    let mut reader = match stream.try_clone() {
-        Ok(copy) => FrameReader::new(copy, HELLO_TIMEOUT),
-        Err(_) => return,
+/// Takes a connection from its first byte to its end.
+fn serve(shared: &Shared, id: ConnectionId, tcp: net::Stream) {
+    let Some(mut stream) = accept_tls(&shared.options, tcp) else { return };
+    let Ok(read_half) = stream.try_clone() else { return };
+    let mut reader = FrameReader::new(read_half, HELLO_TIMEOUT);
+
+    let Some(first_frame) = read_first_frame(&mut reader) else { return };
+    let greeting = match check_hello(shared, &stream, first_frame) {
+        Ok(greeting) => greeting,
+        Err(refusal) => return refuse(stream, &refusal.to_string()),
     };
-    let greeted = greeting(shared, &stream, &mut reader);
-    let (from, flags) = match greeted {
-        Ok(greeted) => greeted,
-        Err(None) => return, // silent or another protocol, such as a port scan
-        Err(Some(refusal)) => return refuse(stream, &refusal.to_string()),
-    };
-    let is_known = shared.link(from).is_some();
-    let clients = shared.incoming.client_limit(limits.clients);
-    let limit = match from {
-        CLIENT if flags & OPERATOR != 0 => clients.saturating_add(OPERATORS),
-        CLIENT => clients,
-        _ => SERVERS,
-    };
-    if !shared.incoming.greeted(id, from, is_known, limit) {
-        let advice =
-            if from == CLIENT { ": stop some clients, or raise --max-clients" } else { "" };
-        return refuse(stream, &format!("too many connections, the limit is {limit}{advice}"));
+    if let Err(reason) = admit(shared, id, greeting) {
+        return refuse(stream, &reason);
     }
+
     let mut welcome = Vec::new();
-    frame::write(&mut welcome, Kind::Welcome, false, 0, &[]);
+    frame::write(&mut welcome, Kind::Welcome, 0, &[]);
     if stream.write_all(&welcome).is_err() {
         return;
     }
+
     reader.set_timeout(connection::IDLE_TIMEOUT);
-    let Some(ended) = run_connection(shared, id, from, flags, &stream, reader) else { return };
+    let Some(reason) = run_connection(shared, id, greeting, &stream, reader) else { return };
+    let from = greeting.from;
     if from != CLIENT {
-        info!(target: "wire", "the connection from server {from} was closed: {ended}");
-    } else if !ended.is_ordinary() {
-        info!(target: "wire", "the connection from a client was closed: {ended}");
+        info!(target: "wire", "the connection from server {from} was closed: {reason}");
+    } else if !reason.is_ordinary() {
+        info!(target: "wire", "the connection from a client was closed: {reason}");
     }
 }
 
 /// Performs the TLS handshake, if TLS is on. Plain text and invalid certificates are then rejected.
-fn secured(options: &Options, tcp: net::Stream) -> Option<Stream> {
+fn accept_tls(options: &Options, tcp: net::Stream) -> Option<Stream> {
     let Some(tls) = &options.tls else { return Some(Stream::plain(tcp)) };
-    let (mut first, began) = ([0], labrt::now());
-    loop {
-        match tcp.peek(&mut first) {
-            Ok(0) => return None,
-            Ok(_) => break,
-            Err(error) if stream::is_transient(&error) && began.elapsed() < HELLO_TIMEOUT => {}
-            Err(_) => return None,
-        }
-    }
-    if first[0] != tls::HANDSHAKE {
+    if peek_first_byte(&tcp)? != tls::HANDSHAKE {
         refuse(Stream::plain(tcp), "this server accepts TLS only, and this is plain text");
         return None;
     }
+
     let copy = tcp.try_clone().ok()?;
-    match Stream::answer(tcp, tls, HELLO_TIMEOUT) {
+    match Stream::accept_tls(tcp, tls, HELLO_TIMEOUT) {
         Ok(stream) => Some(stream),
         Err(problem) => {
-            warn!(target: "wire", "a connection from {} is refused: {problem}", peer(&copy));
+            warn!(target: "wire", "a connection from {} is refused: {problem}", peer_address(&copy));
             stream::close_gracefully(&copy);
             None
         }
     }
 }
 
-/// Reads the hello, and returns the sender's id and flags. The error is `None` if no hello arrives.
-fn greeting(
-    shared: &Shared,
-    stream: &Stream,
-    reader: &mut FrameReader<Stream>,
-) -> Result<(u32, u64), Option<Refusal>> {
-    let options = &shared.options;
-    if !matches!(reader.begins_with(&MAGIC), Ok(true)) {
-        return Err(None);
+/// Waits for the first byte without consuming it. Returns `None` if none arrives in time.
+fn peek_first_byte(tcp: &net::Stream) -> Option<u8> {
+    let began = labrt::now();
+    let mut first = [0];
+    loop {
+        match tcp.peek(&mut first) {
+            Ok(0) => return None,
+            Ok(_) => return Some(first[0]),
+            Err(error) if stream::is_transient(&error) && began.elapsed() < HELLO_TIMEOUT => {}
+            Err(_) => return None,
+        }
     }
-    let Ok(frame) = reader.next() else { return Err(None) };
-    if frame.kind != Kind::Hello {
-        return Err(Some(Refusal::NoHello));
-    }
-    let hello = Hello::decode(&frame.body)?;
-    if hello.cluster != options.cluster {
-        let (theirs, ours) = (hello.cluster, options.cluster.clone());
-        return Err(Some(Refusal::Cluster { theirs, ours }));
-    }
-    if hello.to != options.me {
-        return Err(Some(Refusal::Receiver { wanted: hello.to, me: options.me }));
-    }
-    let is_possible =
-        options.members.contains_key(&hello.from) || shared.can_change.load(Ordering::Acquire);
-    if hello.from != CLIENT && (hello.from == options.me || !is_possible) {
-        return Err(Some(Refusal::Sender(hello.from)));
-    }
-    let is_certified =
-        |certificate| hello.from == CLIENT || tls::is_server(certificate, hello.from);
-    if options.tls.is_some() && !stream.certificate().as_ref().is_some_and(is_certified) {
-        return Err(Some(Refusal::Certificate(hello.from)));
-    }
-    Ok((hello.from, frame.call))
 }
 
-fn peer(tcp: &net::Stream) -> String {
+/// Returns `None` if the other side is silent or speaks another protocol, as a port scan does.
+fn read_first_frame(reader: &mut FrameReader<Stream>) -> Option<Frame> {
+    if !matches!(reader.skip_prefix(&MAGIC), Ok(true)) {
+        return None;
+    }
+    reader.next().ok()
+}
+
+/// Checks that `frame` is a hello for this server, from a client or from a possible member.
+fn check_hello(shared: &Shared, stream: &Stream, frame: Frame) -> Result<Greeting, Refusal> {
+    if frame.kind != Kind::Hello {
+        return Err(Refusal::NoHello);
+    }
+    let Hello { from, to, cluster, .. } = Hello::decode(&frame.body)?;
+
+    let options = &shared.options;
+    if cluster != options.cluster {
+        return Err(Refusal::Cluster { theirs: cluster, ours: options.cluster.clone() });
+    }
+    if to != options.me {
+        return Err(Refusal::Receiver { wanted: to, me: options.me });
+    }
+
+    let may_be_member =
+        options.members.contains_key(&from) || shared.members_can_change.load(Ordering::Acquire);
+    if from != CLIENT && (from == options.me || !may_be_member) {
+        return Err(Refusal::Sender(from));
+    }
+
+    let confirms_sender = |certificate| from == CLIENT || tls::is_server(certificate, from);
+    if options.tls.is_some() && !stream.certificate().as_ref().is_some_and(confirms_sender) {
+        return Err(Refusal::Certificate(from));
+    }
+    Ok(Greeting { from, flags: frame.call })
+}
+
+/// Counts the connection against the limit for its kind. The error is the reason to refuse it.
+fn admit(shared: &Shared, id: ConnectionId, greeting: Greeting) -> Result<(), String> {
+    let Greeting { from, flags } = greeting;
+    let is_known = shared.link(from).is_some();
+    let max_clients = shared.incoming.client_limit(shared.options.limits.clients);
+    let limit = match from {
+        CLIENT if flags & OPERATOR != 0 => max_clients.saturating_add(OPERATOR_RESERVE),
+        CLIENT => max_clients,
+        _ => MAX_SERVERS,
+    };
+    if shared.incoming.admit(id, from, is_known, limit) {
+        return Ok(());
+    }
+
+    let advice = if from == CLIENT { ": stop some clients, or raise --max-clients" } else { "" };
+    Err(format!("too many connections, the limit is {limit}{advice}"))
+}
+
+fn peer_address(tcp: &net::Stream) -> String {
     tcp.peer_addr().map_or_else(|_| "?".to_owned(), |address| address.to_string())
 }
 
+/// Logs the reason, sends it to the other side, and closes the connection.
 fn refuse(mut stream: Stream, reason: &str) {
-    warn!(target: "wire", "a connection from {} is refused: {reason}", peer(&stream.tcp));
+    warn!(target: "wire", "a connection from {} is refused: {reason}", peer_address(&stream.tcp));
     let mut bytes = Vec::new();
-    frame::write(&mut bytes, Kind::Refused, false, 0, reason.as_bytes());
+    frame::write(&mut bytes, Kind::Refused, 0, reason.as_bytes());
     let _ = stream.write_all(&bytes); // it may be gone
     stream::close_gracefully(&stream.tcp);
 }
 
-/// Answers the introduction of server `from`. Returns whether its requests are served.
-fn introduced(shared: &Shared, id: u64, from: u32, body: Vec<u8>, outbox: &Outbox) -> bool {
-    let Some((_, _, facts)) = split_names(body) else { return false };
-    let Some(introduction) = &shared.introduction else { return false };
-    let is_connected = shared.incoming.has_other(id, from);
-    let judged = shared.enforce(&**introduction, introduction.judge(from, &facts, is_connected));
-    let body = introduction.facts(from, judged.as_ref().err().map(String::as_str));
-    outbox.push(Message { kind: Kind::Reply, call: introduction::CALL, body });
-    let link = shared.link(from);
-    if let (Err(reason), Some(link)) = (&judged, &link)
-        && link.is_new_refusal(reason)
-    {
-        warn!(target: "wire", "server {from} is refused: {reason}");
-    }
-    judged.map(|advertised| link.map(|link| link.learn(advertised))).is_ok()
-}
-
 /// Serves the requests of a connection until it ends. Returns the reason, or `None` if the other
-/// side was refused.
+/// side is a server that was not accepted.
 fn run_connection(
-    shared: &Arc<Shared>,
-    id: u64,
-    from: u32,
-    flags: u64,
+    shared: &Shared,
+    id: ConnectionId,
+    greeting: Greeting,
     stream: &Stream,
     mut reader: FrameReader<Stream>,
 ) -> Option<CloseReason> {
-    let direction = Direction { from, to: shared.options.me };
     let limits = &shared.options.limits;
     let outbox = Arc::new(Outbox::new(limits.queue_bytes));
-    let mut writer = match stream.try_clone() {
-        Ok(copy) => copy,
+    let writer_thread = match start_writer(shared, stream, Arc::clone(&outbox)) {
+        Ok(thread) => thread,
         Err(error) => return Some(error.into()),
     };
-    let to_write = Arc::clone(&outbox);
-    let write = move || {
-        let ended = connection::write_all(&mut writer, &to_write, |_| ());
-        connection::close(&writer.tcp, &to_write);
-        ended
-    };
-    let writing = match tasks::start(&shared.node, "wire-out", None, write) {
-        Ok(writing) => writing,
-        Err(error) => {
-            shared.incoming.shed_clients(&error);
-            return Some(error.into());
-        }
-    };
-    let load = Arc::new(Load::default());
-    // A client is always served. For a server, its first request decides whether it is.
-    let mut is_served = (from == CLIENT).then_some(true);
-    let mut route = (from == CLIENT).then(Route::default);
-    // The peer is evidently up, so reconnect to it without waiting for the back-off.
-    let reconnect_now = || shared.link(from).map(|link| link.reconnect_now());
+
+    // With introductions, the dispatcher does this once it has accepted the peer.
     if shared.introduction.is_none() {
-        reconnect_now();
+        shared.on_peer_up(greeting.from);
     }
-    let read = connection::read_all(&mut reader, &outbox, limits.message_bytes, drop, |message| {
-        if message.kind != Kind::Request {
-            return Err(CloseReason::Unexpected(message.kind));
-        }
-        let Message { call, body, .. } = message;
-        let introduces = shared.introduction.is_some()
-            && from != CLIENT
-            && call == introduction::CALL
-            && introduction::is(&body);
-        if introduces || is_served.is_none() {
-            let is_first = is_served.is_none();
-            // An older build does not introduce itself.
-            let accepted = !introduces || introduced(shared, id, from, body.clone(), &outbox);
-            if let Some(introduction) = shared.introduction.as_ref().filter(|_| !introduces) {
-                introduction.is_missing();
-            }
-            is_served = Some(accepted);
-            if accepted && is_first {
-                shared.incoming.close_older(id, from);
-                reconnect_now();
-            }
-            if introduces {
-                return Ok(());
-            }
-        }
-        let bytes = body.len();
-        direction.emit(call, || rpc::What::Delivered);
-        let is_within_limits = load.add(bytes, limits.handled_calls, limits.handled_bytes);
-        let (outbox, load) = (Arc::clone(&outbox), Arc::clone(&load));
-        let answer = (Kind::NoReply, Vec::new());
-        let reply_kind = Kind::Reply;
-        let caller =
-            Box::new(Remote { direction, flags, call, bytes, outbox, load, reply_kind, answer });
-        let Some((service, method, args)) = split_names(body) else {
-            return Err(CloseReason::Unexpected(Kind::Request));
-        };
-        let is_allowed = from == CLIENT || is_served == Some(true) && shared.has_asked_all();
-        let server = shared.server.lock().clone();
-        if let (true, true, Some(server)) = (is_within_limits, is_allowed, server) {
-            match route.as_mut().and_then(|route| route.link(shared, &service, &method, bytes)) {
-                Some(leader) => leader.call(service.into(), method.into(), args, caller.relay()),
-                None if from == CLIENT => server.serve(&service, &method, args, caller),
-                // If two of Raft's pipelined requests swapped places, it would resend all of them.
-                None => server.serve_promptly(&service, &method, args, caller),
-            }
-        }
-        Ok(())
-    });
+    let mut dispatcher = Dispatcher::new(shared, id, greeting, &outbox);
+    let on_message = |message| dispatcher.on_message(message);
+    let read = connection::read_all(&mut reader, &outbox, limits.message_bytes, |_| (), on_message);
+
     connection::close(&stream.tcp, &outbox);
-    let written = writing.join().unwrap_or(Err(CloseReason::Closed));
-    let ended = match (read, written) {
-        (Err(CloseReason::Closed) | Ok(()), Err(reason)) => reason,
-        (Err(reason), _) => reason,
-        (Ok(()), Ok(())) => CloseReason::Closed,
-    };
-    (is_served == Some(true)).then_some(ended)
+    let written = writer_thread.join().unwrap_or(Err(CloseReason::Closed));
+    dispatcher.is_accepted().then_some(CloseReason::first_of(read, written))
 }
 
-/// The calls of one connection that are being handled.
-#[derive(Default)]
-struct Load {
-    calls: AtomicUsize,
-    bytes: AtomicUsize,
-}
-
-impl Load {
-    /// Counts one more call. Returns whether it is within the limits.
-    fn add(&self, bytes: usize, max_calls: usize, max_bytes: usize) -> bool {
-        let calls = self.calls.fetch_add(1, Ordering::Relaxed);
-        let before = self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        calls < max_calls && before < max_bytes
-    }
-}
-
-/// The caller of a request that arrived over the network. Dropping a `Remote` sends the answer, so
-/// every call completes, even if its handler never answers.
-struct Remote {
-    direction: Direction,
-    /// The flags from the connection's hello.
-    flags: u64,
-    call: u64,
-    /// The size of the request.
-    bytes: usize,
+/// Starts the thread that sends the replies in `outbox`, and closes the connection when it exits.
+fn start_writer(
+    shared: &Shared,
+    stream: &Stream,
     outbox: Arc<Outbox>,
-    load: Arc<Load>,
-    /// The kind of frame for a reply, which tells whether it is a refusal.
-    reply_kind: Kind,
-    answer: (Kind, Vec<u8>),
-}
-
-impl Remote {
-    /// Passes another server's answer on as it arrived, so that the client understands its errors.
-    fn relay(mut self: Box<Remote>) -> Answer {
-        Answer::from_fn_with_refusal(move |outcome, refusal| match outcome {
-            Err(CallError::Remote(text)) => self.answer = (Kind::Failed, text.into_bytes()),
-            outcome => {
-                if let Some(refusal) = refusal {
-                    self.set_refusal(refusal);
-                }
-                self.answer(outcome);
-            }
-        })
+) -> io::Result<tasks::Started<Result<(), CloseReason>>> {
+    let mut writer = stream.try_clone()?;
+    let started = tasks::start(&shared.node, "wire-out", None, move || {
+        let written = connection::write_all(&mut writer, &outbox, |_| ());
+        connection::close(&writer.tcp, &outbox);
+        written
+    });
+    if let Err(cause) = &started {
+        shared.incoming.shed_clients(cause);
     }
-}
-
-impl Caller for Remote {
-    fn is_awaited(&self) -> bool {
-        !self.outbox.is_closed()
-    }
-
-    fn may_be_early_build(&self) -> bool {
-        self.flags & READS_FULL_FINGERPRINTS == 0
-    }
-
-    fn set_refusal(&mut self, refusal: labrpc::Refusal) {
-        self.reply_kind = match refusal {
-            _ if self.flags & READS_REFUSALS == 0 => Kind::Reply,
-            labrpc::Refusal::Busy => Kind::Busy,
-            _ => Kind::NotLeader,
-        };
-    }
-
-    fn answer(mut self: Box<Self>, outcome: Result<Vec<u8>, CallError>) {
-        self.answer = match outcome {
-            Ok(reply) => (self.reply_kind, reply),
-            Err(CallError::NoReply) => (Kind::NoReply, Vec::new()),
-            Err(error) => (Kind::Failed, error.to_string().into_bytes()),
-        };
-    }
-}
-
-impl Drop for Remote {
-    fn drop(&mut self) {
-        self.direction.emit(self.call, || rpc::What::Handled);
-        self.load.calls.fetch_sub(1, Ordering::Relaxed);
-        self.load.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
-        let (kind, body) = (self.answer.0, std::mem::take(&mut self.answer.1));
-        // If the queue is full, the reply is dropped and the caller times out.
-        let _ = self.outbox.push(Message { kind, call: self.call, body });
-    }
+    started
 }

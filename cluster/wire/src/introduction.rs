@@ -5,8 +5,8 @@
 //! ```text
 //!   caller                                     called server
 //!   hello: ids, name of the cluster ─────────▶ welcome
-//!   request Wire.Introduce: facts ───────────▶ check(facts) ─┬▶ accepted: serves further requests
-//!   check(facts) ◀──────────────────── facts ◀───────────────┘  refused: serves none
+//!   request Wire.Introduce: facts ───────────▶ judge(facts) ─┬▶ accepted: serves further requests
+//!   judge(facts) ◀──────────────────── facts ◀───────────────┘  refused: serves none
 //! ```
 //! The facts are an ordinary request, because the hello has no field for them, and a new version of
 //! the hello would lock out older builds. An older build answers the request with an error and is
@@ -14,16 +14,15 @@
 //!
 //! If the facts of a server change later, it sends the same request again on its open connections.
 
-/// The service and the method of the request.
-pub(crate) const NAMES: (&str, &str) = ("Wire", "Introduce");
+pub(crate) const SERVICE: &str = "Wire";
+pub(crate) const METHOD: &str = "Introduce";
 
 /// The call id of this request. The ids of ordinary calls start at 1.
 pub(crate) const CALL: u64 = 0;
 
-pub(crate) fn is(request: &[u8]) -> bool {
-    let (service, method) = NAMES;
-    let lengths = [service.len() as u8, method.len() as u8];
-    request.ends_with(&[service.as_bytes(), method.as_bytes(), &lengths].concat())
+/// Whether `body` is that of a request for `Wire.Introduce`. A body ends with its names.
+pub(crate) fn is_request(body: &[u8]) -> bool {
+    body.ends_with(&crate::request::encode(Vec::new(), SERVICE, METHOD))
 }
 
 /// Decides whether two servers belong to the same cluster and may talk to each other.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::tls::Tls;
+use crate::{Error, hello};
 
 /// The options of an endpoint.
 #[derive(Clone, Debug)]
@@ -29,17 +30,39 @@ pub struct Options {
 impl Options {
     /// Options with a deadline of 2 s for calls, and the default limits.
     pub fn new(cluster: impl Into<String>, me: u32, members: BTreeMap<u32, String>) -> Options {
-        let (deadline, deadlines) = (Duration::from_secs(2), BTreeMap::new());
-        let limits = Limits::default();
-        Options { cluster: cluster.into(), me, members, deadline, deadlines, tls: None, limits }
+        Options {
+            cluster: cluster.into(),
+            me,
+            members,
+            deadline: Duration::from_secs(2),
+            deadlines: BTreeMap::new(),
+            tls: None,
+            limits: Limits::default(),
+        }
+    }
+
+    /// Checks the cluster's name and the servers' ids.
+    pub(crate) fn validate(&self) -> Result<(), Error> {
+        if self.cluster.len() > hello::MAX_CLUSTER_NAME {
+            return Err(Error::ClusterName(self.cluster.len()));
+        }
+        if self.members.contains_key(&hello::CLIENT) {
+            return Err(Error::ReservedId);
+        }
+        if self.me != hello::CLIENT && !self.members.contains_key(&self.me) {
+            return Err(Error::NotAMember(self.me));
+        }
+        Ok(())
     }
 
     pub(crate) fn shortest_deadline(&self) -> Duration {
         self.deadlines.values().copied().fold(self.deadline, Duration::min)
     }
 
+    /// The timeout of a call to `service.method`.
     pub(crate) fn deadline(&self, service: &str, method: &str) -> Duration {
-        // Every call asks this, and few methods have a deadline of their own.
+        // Every call asks this, and few methods have a deadline of their own, so a scan is cheaper
+        // than allocating a key.
         let is_for_method = |name: &str| {
             name.strip_prefix(service).and_then(|rest| rest.strip_prefix('.')) == Some(method)
         };
@@ -77,6 +100,7 @@ impl Default for Limits {
     fn default() -> Limits {
         Limits {
             queue_bytes: 32 << 20,
+            // The extra bytes leave room for the names of service and method.
             message_bytes: labrpc::MESSAGE_LIMIT + 1024,
             calls: 10_000,
             handled_calls: 10_000,

@@ -1,4 +1,7 @@
 //! The state that the threads of one endpoint share.
+//!
+//! `membership_change` is taken before any other lock. The other mutexes are held only briefly:
+//! callers clone what they need, and release the lock before they run a handler or stop a link.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,6 +14,7 @@ use labrt::{Instant, Mutex, Node};
 use crate::accepted::Accepted;
 use crate::forward::Forwarding;
 use crate::introduction::{Introduction, Verdict};
+use crate::link::Link;
 use crate::link_handle::LinkHandle;
 use crate::options::Options;
 
@@ -19,6 +23,16 @@ use crate::options::Options;
 /// ends sooner by itself.
 const STARTUP_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(4);
 
+/// How an endpoint presents itself to the servers that it connects to.
+pub(crate) enum Role {
+    /// A server or a client that only sends a hello.
+    Plain,
+    /// An administrative command, for which servers reserve a few connections.
+    Operator,
+    /// A server that exchanges introductions with its peers after the hello.
+    Introduced(Arc<dyn Introduction>),
+}
+
 pub(crate) struct Shared {
     pub(crate) options: Arc<Options>,
     /// In a simulation, the node on which the endpoint's tasks run.
@@ -26,9 +40,9 @@ pub(crate) struct Shared {
     /// The outgoing links, by the id of the other server.
     pub(crate) links: Mutex<BTreeMap<u32, Arc<LinkHandle>>>,
     /// Whether the members can change. Unknown servers may then connect.
-    pub(crate) can_change: AtomicBool,
+    pub(crate) members_can_change: AtomicBool,
     /// Held during a change of the members.
-    pub(crate) changing: Mutex<()>,
+    pub(crate) membership_change: Mutex<()>,
     pub(crate) incoming: Accepted,
     /// The server that handles requests. `None` before [`Endpoint::serve`](crate::Endpoint::serve);
     /// requests then fail with `NoReply`.
@@ -41,11 +55,53 @@ pub(crate) struct Shared {
     /// Why this server must leave the cluster, if it must.
     pub(crate) unfit: Mutex<Option<String>>,
     pub(crate) started: Instant,
-    /// Keeps [`has_asked_all`](Shared::has_asked_all) true when members are added later.
-    pub(crate) asked: AtomicBool,
+    /// Keeps [`has_tried_all_peers`](Shared::has_tried_all_peers) true when members are added.
+    pub(crate) tried_all_peers: AtomicBool,
 }
 
 impl Shared {
+    /// Creates the state, with a link for each other member. The links are not started yet.
+    pub(crate) fn new(role: Role, options: Options) -> Arc<Shared> {
+        let options = Arc::new(options);
+        let node = Node::current();
+        let is_operator = matches!(role, Role::Operator);
+        let introduction = match role {
+            Role::Introduced(introduction) => Some(introduction),
+            Role::Plain | Role::Operator => None,
+        };
+
+        Arc::new_cyclic(|shared| {
+            let mut links = BTreeMap::new();
+            for (id, address) in options.members.iter().filter(|(id, _)| **id != options.me) {
+                let link = Link::new(&options, shared.clone(), *id, address.clone());
+                links.insert(*id, LinkHandle::new(link));
+            }
+            Shared {
+                links: Mutex::new(links),
+                members_can_change: AtomicBool::new(false),
+                membership_change: Mutex::default(),
+                node,
+                options,
+                incoming: Accepted::default(),
+                server: Mutex::default(),
+                forwarding: Mutex::default(),
+                is_operator,
+                introduction,
+                unfit: Mutex::default(),
+                started: labrt::now(),
+                tried_all_peers: AtomicBool::new(false),
+            }
+        })
+    }
+
+    /// Call this when `peer` has connected. It is evidently up, so our link skips its back-off.
+    pub(crate) fn on_peer_up(&self, peer: u32) {
+        if let Some(link) = self.link(peer) {
+            link.reconnect_now();
+        }
+    }
+
+    /// A copy of the list of links, for use without the lock.
     pub(crate) fn links(&self) -> Vec<Arc<LinkHandle>> {
         self.links.lock().values().cloned().collect()
     }
@@ -62,8 +118,11 @@ impl Shared {
         verdict: Verdict,
     ) -> Result<Option<String>, String> {
         if introduction.has_news() {
-            self.links().iter().for_each(|link| link.reconnect_now());
+            for link in &self.links() {
+                link.reconnect_now();
+            }
         }
+
         match verdict {
             Verdict::Fits { address } => Ok(address),
             Verdict::Refused(reason) => Err(reason),
@@ -80,31 +139,36 @@ impl Shared {
         if let Some(introduction) = &self.introduction
             && introduction.has_changed()
         {
-            self.links().iter().for_each(|link| link.introduce_again(&**introduction));
+            for link in &self.links() {
+                link.introduce_again(&**introduction);
+            }
         }
     }
 
     /// Whether all other servers have answered or could not be reached. Until then, this server
     /// neither calls nor serves its peers, because one of them may know that its data is stale or
     /// belongs to another cluster.
-    pub(crate) fn has_asked_all(&self) -> bool {
-        if self.introduction.is_none() || self.asked.load(Ordering::Acquire) {
+    pub(crate) fn has_tried_all_peers(&self) -> bool {
+        if self.introduction.is_none() || self.tried_all_peers.load(Ordering::Acquire) {
             return true;
         }
+
         // The list of peers is final only once the server has started, because reading its log may
         // reveal more members.
-        let knows_all = self.server.lock().is_some();
-        let has_asked = self.started.elapsed() > STARTUP_HANDSHAKE_TIMEOUT
+        let knows_all_peers = self.server.lock().is_some();
+        let has_tried = self.started.elapsed() > STARTUP_HANDSHAKE_TIMEOUT
             || self.links.lock().values().all(|link| link.was_tried());
-        self.asked.fetch_or(knows_all && has_asked, Ordering::AcqRel);
-        has_asked
+        self.tried_all_peers.fetch_or(knows_all_peers && has_tried, Ordering::AcqRel);
+        has_tried
     }
 
+    /// Closes all connections permanently, and fails the waiting calls.
     pub(crate) fn stop(&self) {
         self.incoming.stop(); // first, so that a link that is added afterwards is retired
         for link in self.links() {
             link.stop();
         }
+
         // The server may own client ends, and through them this endpoint.
         let server = self.server.lock().take();
         let forwarding = self.forwarding.lock().take();

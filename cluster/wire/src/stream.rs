@@ -1,5 +1,8 @@
 //! A TCP connection, with or without TLS, whose two directions belong to two threads. With TLS,
 //! they share one session (maintenance/architecture.md).
+//!
+//! The session is locked only to encrypt or decrypt in memory, and never while waiting for the
+//! socket. Otherwise a reader that waits for data would block the writer.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::Shutdown;
@@ -12,21 +15,27 @@ use rustls::{ClientConnection, Connection, ServerConnection};
 
 use crate::tls::{Tls, server_name};
 
-const READ: usize = 16 * 1024;
+/// How many encrypted bytes to read at once, which is about one full TLS record.
+const READ_BYTES: usize = 16 * 1024;
+
+/// How long [`close_gracefully`] keeps discarding input. Its last read may take as long again.
+const DRAIN_TIME: Duration = Duration::from_millis(500);
 
 /// A handle to a connection. Clones belong to the same connection, so one thread can read while
 /// another one writes.
 pub(crate) struct Stream {
     pub(crate) tcp: net::Stream,
+    /// `None` without TLS.
     session: Option<Arc<Mutex<Session>>>,
+    /// Holds encrypted bytes between the socket and the session, while the lock is not held.
     buffer: Vec<u8>,
 }
 
 struct Session {
     tls: Connection,
-    /// Received bytes. Those from `used` on are not decrypted yet.
+    /// Received bytes. Those from `decrypted_up_to` on are not decrypted yet.
     received: Vec<u8>,
-    used: usize,
+    decrypted_up_to: usize,
 }
 
 impl Stream {
@@ -35,25 +44,26 @@ impl Stream {
     }
 
     /// Performs the client's side of the TLS handshake with server `to`, within a time limit.
-    pub(crate) fn call(
+    pub(crate) fn connect_tls(
         tcp: net::Stream,
         tls: &Tls,
         to: u32,
-        within: Duration,
+        timeout: Duration,
     ) -> io::Result<Stream> {
         let name = ServerName::try_from(server_name(to)).map_err(io::Error::other)?;
         let session =
             ClientConnection::new(Arc::clone(&tls.client), name).map_err(io::Error::other)?;
-        Stream::greet(tcp, session.into(), within)
+        Stream::shake_hands(tcp, session.into(), timeout)
     }
 
     /// Performs the server's side of the TLS handshake, within a time limit.
-    pub(crate) fn answer(tcp: net::Stream, tls: &Tls, within: Duration) -> io::Result<Stream> {
+    pub(crate) fn accept_tls(tcp: net::Stream, tls: &Tls, timeout: Duration) -> io::Result<Stream> {
         let session = ServerConnection::new(Arc::clone(&tls.server)).map_err(io::Error::other)?;
-        Stream::greet(tcp, session.into(), within)
+        Stream::shake_hands(tcp, session.into(), timeout)
     }
 
-    fn greet(tcp: net::Stream, mut tls: Connection, within: Duration) -> io::Result<Stream> {
+    /// Exchanges records until the TLS handshake is complete, on either side.
+    fn shake_hands(tcp: net::Stream, mut tls: Connection, timeout: Duration) -> io::Result<Stream> {
         let began = labrt::now();
         loop {
             while tls.wants_write() {
@@ -62,6 +72,7 @@ impl Stream {
             if !tls.is_handshaking() {
                 break;
             }
+
             match tls.read_tls(&mut &tcp) {
                 Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
                 Ok(_) => {
@@ -74,16 +85,18 @@ impl Stream {
                 Err(error) if is_transient(&error) => {}
                 Err(error) => return Err(error),
             }
-            if began.elapsed() > within {
+            if began.elapsed() > timeout {
                 return Err(ErrorKind::TimedOut.into());
             }
         }
-        let session = Session { tls, received: Vec::new(), used: 0 };
+
+        let session = Session { tls, received: Vec::new(), decrypted_up_to: 0 };
         Ok(Stream { tcp, session: Some(Arc::new(Mutex::new(session))), buffer: Vec::new() })
     }
 
     pub(crate) fn try_clone(&self) -> io::Result<Stream> {
-        let (tcp, session) = (self.tcp.try_clone()?, self.session.clone());
+        let tcp = self.tcp.try_clone()?;
+        let session = self.session.clone();
         Ok(Stream { tcp, session, buffer: Vec::new() })
     }
 
@@ -99,8 +112,9 @@ impl Stream {
 /// second.
 pub(crate) fn close_gracefully(mut tcp: &net::Stream) {
     let _ = tcp.shutdown(Shutdown::Write); // it may be gone
-    let (mut rest, began) = ([0; 4096], labrt::now());
-    while began.elapsed() < Duration::from_millis(500) && matches!(tcp.read(&mut rest), Ok(1..)) {}
+    let mut rest = [0; 4096];
+    let began = labrt::now();
+    while began.elapsed() < DRAIN_TIME && matches!(tcp.read(&mut rest), Ok(1..)) {}
 }
 
 /// Whether a read or write may succeed later.
@@ -111,12 +125,12 @@ pub(crate) fn is_transient(error: &io::Error) -> bool {
 impl Session {
     /// Decrypts some of the received bytes. Returns `false` if nothing is left.
     fn decrypt(&mut self) -> io::Result<bool> {
-        let mut rest = &self.received[self.used..];
+        let mut rest = &self.received[self.decrypted_up_to..];
         if rest.is_empty() {
             return Ok(false);
         }
         self.tls.read_tls(&mut rest)?;
-        self.used = self.received.len() - rest.len();
+        self.decrypted_up_to = self.received.len() - rest.len();
         let decrypted = self.tls.process_new_packets();
         decrypted.map(|_| true).map_err(|problem| io::Error::new(ErrorKind::InvalidData, problem))
     }
@@ -126,6 +140,7 @@ impl Read for Stream {
     fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
         let Some(session) = &self.session else { return self.tcp.read(to) };
         loop {
+            // Return plain text as soon as the bytes received so far yield any.
             let mut state = session.lock();
             loop {
                 match state.tls.reader().read(to) {
@@ -137,7 +152,9 @@ impl Read for Stream {
                 }
             }
             drop(state);
-            self.buffer.resize(READ, 0);
+
+            // They are used up, so wait for more without the lock.
+            self.buffer.resize(READ_BYTES, 0);
             let bytes = self.tcp.read(&mut self.buffer)?;
             if bytes == 0 {
                 return Ok(0);
@@ -145,7 +162,7 @@ impl Read for Stream {
             let mut state = session.lock();
             state.received.clear();
             state.received.extend_from_slice(&self.buffer[..bytes]);
-            state.used = 0;
+            state.decrypted_up_to = 0;
         }
     }
 }
@@ -160,6 +177,7 @@ impl Write for Stream {
             state.tls.write_tls(&mut self.buffer)?;
         }
         drop(state);
+
         self.tcp.write_all(&self.buffer)?;
         Ok(taken)
     }

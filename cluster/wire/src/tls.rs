@@ -60,12 +60,13 @@ impl Tls {
     /// # Errors
     /// [`TlsError`] with the name of the file.
     pub fn load(authority: &Path, certificate: &Path, key: &Path) -> Result<Tls, TlsError> {
-        let roots = Arc::new(roots(authority)?);
-        let (chain, key) = identity(certificate, key)?;
+        let roots = Arc::new(read_roots(authority)?);
+        let (chain, key) = read_identity(certificate, key)?;
         let signer = CertifiedKey::from_der(chain.clone(), key.clone_key(), &provider());
         let signer = Arc::new(SingleCertAndKey::from(signer.map_err(unusable)?));
-        let server = server_config(&roots, &signer, PROTOCOL, false)?;
-        let mut client = client(Arc::clone(&roots), Some((chain.clone(), key)))?;
+
+        let server = server_config(&roots, &signer, PROTOCOL, ClientCertificate::Required)?;
+        let mut client = build_client_config(Arc::clone(&roots), Some((chain.clone(), key)))?;
         client.alpn_protocols = vec![PROTOCOL.to_vec()];
         Ok(Tls { roots, chain, signer, server, client: Arc::new(client) })
     }
@@ -73,8 +74,8 @@ impl Tls {
     /// How much longer peers will accept this certificate, at most ten years. `now` is the time
     /// since the Unix epoch.
     pub fn valid_for(&self, now: Duration) -> Duration {
-        const LONGEST: u64 = 10 * 366 * 24 * 60 * 60;
-        let has_ended = |seconds: u64| {
+        const TEN_YEARS_SECS: u64 = 10 * 366 * 24 * 60 * 60;
+        let is_expired_after = |seconds: u64| {
             let verified = self.verify(now + Duration::from_secs(seconds));
             matches!(
                 verified,
@@ -83,16 +84,20 @@ impl Tls {
                 ))
             )
         };
-        let (mut valid, mut ended) = (0, LONGEST);
-        while valid < ended {
-            let middle = valid.midpoint(ended);
-            if has_ended(middle) {
-                ended = middle;
+
+        // rustls does not expose a valid certificate's dates, so bisect for the first second at
+        // which it counts as expired.
+        let mut low = 0;
+        let mut high = TEN_YEARS_SECS;
+        while low < high {
+            let middle = low.midpoint(high);
+            if is_expired_after(middle) {
+                high = middle;
             } else {
-                valid = middle + 1;
+                low = middle + 1;
             }
         }
-        Duration::from_secs(valid)
+        Duration::from_secs(low)
     }
 
     /// Why peers would reject this certificate, whatever names it has. `now` is the time since the
@@ -114,10 +119,12 @@ impl Tls {
             WebPkiServerVerifier::builder_with_provider(Arc::clone(&self.roots), provider());
         let verifier =
             verifier.build().map_err(|error| rustls::Error::General(error.to_string()))?;
+
         let name = ServerName::IpAddress(std::net::Ipv4Addr::LOCALHOST.into());
-        let (own, between) = self.chain.split_first().expect("`certificates` returns some");
+        let (own, intermediates) =
+            self.chain.split_first().expect("`read_certificates` returns some");
         let now = UnixTime::since_unix_epoch(now);
-        verifier.verify_server_cert(own, between, &name, &[], now).map(drop)
+        verifier.verify_server_cert(own, intermediates, &name, &[], now).map(drop)
     }
 
     /// Whether clients that connect to this name or IP address accept this certificate.
@@ -131,7 +138,7 @@ impl Tls {
     /// # Errors
     /// If the certificates cannot be used, which [`load`](Tls::load) has already ruled out.
     pub fn for_clients(&self, protocol: &[u8]) -> Result<Arc<ServerConfig>, TlsError> {
-        server_config(&self.roots, &self.signer, protocol, true)
+        server_config(&self.roots, &self.signer, protocol, ClientCertificate::Optional)
     }
 }
 
@@ -144,11 +151,11 @@ pub fn client_config(
     authority: &Path,
     identity_files: Option<(&Path, &Path)>,
 ) -> Result<Arc<ClientConfig>, TlsError> {
-    let files = identity_files.map(|(certificate, key)| identity(certificate, key));
-    Ok(Arc::new(client(roots(authority)?, files.transpose()?)?))
+    let files = identity_files.map(|(certificate, key)| read_identity(certificate, key));
+    Ok(Arc::new(build_client_config(read_roots(authority)?, files.transpose()?)?))
 }
 
-fn client(
+fn build_client_config(
     roots: impl Into<Arc<RootCertStore>>,
     identity: Option<Identity>,
 ) -> Result<ClientConfig, TlsError> {
@@ -162,6 +169,7 @@ fn client(
     }
 }
 
+/// Whether `certificate` has the name of server `id`. This does not verify its signature.
 pub(crate) fn is_server(certificate: &CertificateDer<'_>, id: u32) -> bool {
     has_name(certificate, &server_name(id))
 }
@@ -173,15 +181,26 @@ fn has_name(certificate: &CertificateDer<'_>, name: &str) -> bool {
     named.is_ok()
 }
 
-/// The settings of a server. If `is_open`, clients may connect without a certificate.
+/// Whether a server demands a certificate of those who connect to it.
+#[derive(Clone, Copy)]
+enum ClientCertificate {
+    Required,
+    Optional,
+}
+
+/// The settings of a server that speaks `protocol` over TLS 1.3.
 fn server_config(
     roots: &Arc<RootCertStore>,
     signer: &Arc<SingleCertAndKey>,
     protocol: &[u8],
-    is_open: bool,
+    client_certificate: ClientCertificate,
 ) -> Result<Arc<ServerConfig>, TlsError> {
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), provider());
-    let verifier = if is_open { verifier.allow_unauthenticated() } else { verifier };
+    let verifier = match client_certificate {
+        ClientCertificate::Required => verifier,
+        ClientCertificate::Optional => verifier.allow_unauthenticated(),
+    };
+
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(unusable)?
@@ -203,30 +222,33 @@ fn unusable(problem: impl std::fmt::Display) -> TlsError {
     TlsError::Unusable(problem.to_string())
 }
 
-fn roots(path: &Path) -> Result<RootCertStore, TlsError> {
+/// Reads the certificates of the authorities to trust.
+fn read_roots(path: &Path) -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();
-    for certificate in certificates(path)? {
+    for certificate in read_certificates(path)? {
         roots.add(certificate).map_err(unusable)?;
     }
     Ok(roots)
 }
 
+/// A chain of certificates, beginning with the process's own, and the private key of that one.
 type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
-fn identity(certificate: &Path, key: &Path) -> Result<Identity, TlsError> {
-    let chain = certificates(certificate)?;
-    let found = sections(key)?.into_iter().next();
+fn read_identity(certificate: &Path, key: &Path) -> Result<Identity, TlsError> {
+    let chain = read_certificates(certificate)?;
+    let found = read_sections(key)?.into_iter().next();
     Ok((chain, found.ok_or_else(|| TlsError::NoKey(key.to_owned()))?))
 }
 
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let found = sections(path)?;
+/// Reads all certificates in a PEM file, which must have at least one.
+fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let found = read_sections(path)?;
     if found.is_empty() { Err(TlsError::Empty(path.to_owned())) } else { Ok(found) }
 }
 
 /// The sections of one kind in a PEM file.
-fn sections<T: PemObject>(path: &Path) -> Result<Vec<T>, TlsError> {
-    let wrong = |reason| TlsError::File { path: path.to_owned(), reason };
-    let text = crate::text::read_pem(path).map_err(pem::Error::Io).map_err(wrong)?;
-    T::pem_slice_iter(text.as_bytes()).collect::<Result<_, _>>().map_err(wrong)
+fn read_sections<T: PemObject>(path: &Path) -> Result<Vec<T>, TlsError> {
+    let file_error = |reason| TlsError::File { path: path.to_owned(), reason };
+    let text = crate::text::read_pem(path).map_err(pem::Error::Io).map_err(file_error)?;
+    T::pem_slice_iter(text.as_bytes()).collect::<Result<_, _>>().map_err(file_error)
 }

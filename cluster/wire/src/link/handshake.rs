@@ -1,0 +1,181 @@
+//! How a [`Link`] opens its connection.
+//!
+//! There are up to four steps of one round trip each: TCP, TLS, the [hello](crate::hello) and the
+//! [introduction]. Errors are plain text, because they end up in the log and in
+//! [`PeerStats::problem`](super::PeerStats::problem), and the link tries again whatever the cause.
+
+use std::io::Write;
+use std::time::Duration;
+
+use labrt::net;
+
+use super::Link;
+use crate::connection::{self, CloseReason};
+use crate::frame::{self, FrameReader, Kind};
+use crate::hello::{Hello, MAGIC, OPERATOR, READS_FULL_FINGERPRINTS, READS_REFUSALS, VERSION};
+use crate::introduction::{self, Introduction};
+use crate::options::Options;
+use crate::outbox::Message;
+use crate::request;
+use crate::stream::Stream;
+
+/// The timeout for connecting, again for TLS, and again for the answer to the hello. Each takes one
+/// round trip. An operator's command does not keep trying, so it allows the last two twice as long.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A connection that both sides have accepted.
+pub(super) struct Connection {
+    pub(super) writer: Stream,
+    pub(super) reader: FrameReader<Stream>,
+}
+
+impl Link {
+    /// Connects to the configured address, or else to the advertised one. If both fail, the error
+    /// is that of the configured address.
+    pub(super) fn connect(&self) -> Result<Connection, String> {
+        let address = self.address.lock().clone();
+        let problem = match self.connect_to(&address) {
+            Ok(connection) => return Ok(connection),
+            Err(problem) => problem,
+        };
+
+        let advertised = self.advertised.lock().clone();
+        if let Some(advertised) = advertised
+            && advertised != address
+            && let Ok(connection) = self.connect_to(&advertised)
+        {
+            return Ok(connection);
+        }
+        Err(problem)
+    }
+
+    /// Resolves `host:port`, and uses the first IP address that accepts a TCP connection.
+    fn connect_to(&self, address: &str) -> Result<Connection, String> {
+        let mut last_problem = "the host name does not resolve to any address".to_owned();
+        for address in net::resolve(address).map_err(|error| error.to_string())? {
+            match net::Stream::connect_timeout(&address, CONNECT_TIMEOUT) {
+                Ok(tcp) => return self.shake_hands(tcp),
+                Err(error) => last_problem = error.to_string(),
+            }
+        }
+        Err(last_problem)
+    }
+
+    /// Performs the steps after TCP. The waiting calls' timeouts restart before each of them, so
+    /// that the round trips of a long link do not use them up.
+    fn shake_hands(&self, tcp: net::Stream) -> Result<Connection, String> {
+        connection::prepare(&tcp).map_err(|error| error.to_string())?;
+
+        self.calls.restart_all_timeouts();
+        let is_operator = self.shared.upgrade().is_some_and(|shared| shared.is_operator);
+        let timeout = if is_operator { 2 * CONNECT_TIMEOUT } else { CONNECT_TIMEOUT };
+        let mut writer = match &self.options.tls {
+            Some(tls) => Stream::connect_tls(tcp, tls, self.to, timeout)
+                .map_err(|problem| format!("no connection with TLS: {problem}"))?,
+            None => Stream::plain(tcp),
+        };
+
+        self.calls.restart_all_timeouts();
+        writer.write_all(&self.encode_hello(is_operator)).map_err(|error| error.to_string())?;
+        let read_half = writer.try_clone().map_err(|error| error.to_string())?;
+        let mut reader = FrameReader::new(read_half, timeout);
+        read_welcome(&mut reader)?;
+
+        self.calls.restart_all_timeouts();
+        self.introduce(&mut writer, &mut reader)?;
+        reader.set_timeout(connection::IDLE_TIMEOUT);
+        Ok(Connection { writer, reader })
+    }
+
+    /// The first bytes to send: the magic number and the hello frame.
+    fn encode_hello(&self, is_operator: bool) -> Vec<u8> {
+        let Options { cluster, me, .. } = &*self.options;
+        let hello = Hello { version: VERSION, from: *me, to: self.to, cluster: cluster.clone() };
+        let mut flags = READS_FULL_FINGERPRINTS | READS_REFUSALS;
+        if is_operator {
+            flags |= OPERATOR;
+        }
+
+        let mut bytes = MAGIC.to_vec();
+        frame::write(&mut bytes, Kind::Hello, flags, &hello.encode());
+        bytes
+    }
+
+    /// Sends this server's facts and judges those in the answer, if the endpoint has introductions.
+    fn introduce(
+        &self,
+        stream: &mut Stream,
+        reader: &mut FrameReader<Stream>,
+    ) -> Result<(), String> {
+        let Some(shared) = self.shared.upgrade() else { return Ok(()) };
+        let Some(introduction) = &shared.introduction else { return Ok(()) };
+
+        let request = self.encode_introduction(&**introduction);
+        let mut bytes = Vec::new();
+        frame::write(&mut bytes, Kind::Request, introduction::CALL, &request);
+        stream.write_all(&bytes).map_err(|error| error.to_string())?;
+
+        loop {
+            let answer = connection::next_with_pings(stream, reader)
+                .map_err(|error| format!("no introduction: {error}"))?;
+            match answer.kind {
+                Kind::Ping | Kind::Ack => {}
+                Kind::Reply => {
+                    let verdict = introduction.judge_answer(self.to, &answer.body);
+                    self.set_advertised(shared.enforce(&**introduction, verdict)?);
+                    return Ok(());
+                }
+                // An older build, which has no such method.
+                Kind::Failed => {
+                    introduction.is_missing();
+                    return Ok(());
+                }
+                kind => return Err(format!("no introduction: {kind:?}")),
+            }
+        }
+    }
+
+    /// Sends this server's facts again, if there is a connection.
+    pub(crate) fn introduce_again(&self, introduction: &dyn Introduction) {
+        if self.is_connected() {
+            let body = self.encode_introduction(introduction);
+            let outbox = self.outbox();
+            // If the queue is full, the next connection begins with a handshake anyway.
+            let _ = outbox.push(Message { kind: Kind::Request, call: introduction::CALL, body });
+        }
+    }
+
+    /// Handles the answer to [`introduce_again`](Link::introduce_again).
+    pub(super) fn on_introduction_reply(
+        &self,
+        kind: Kind,
+        facts: &[u8],
+    ) -> Result<(), CloseReason> {
+        let Some(shared) = self.shared.upgrade() else { return Ok(()) };
+        let Some(introduction) = &shared.introduction else { return Ok(()) };
+        if kind != Kind::Reply {
+            return Ok(()); // An older build has no such method.
+        }
+
+        let verdict = introduction.judge_answer(self.to, facts);
+        let advertised = shared.enforce(&**introduction, verdict).map_err(CloseReason::Refused)?;
+        self.set_advertised(advertised);
+        Ok(())
+    }
+
+    /// The body of the request that carries this server's facts.
+    fn encode_introduction(&self, introduction: &dyn Introduction) -> Vec<u8> {
+        let facts = introduction.facts(self.to, None);
+        request::encode(facts, introduction::SERVICE, introduction::METHOD)
+    }
+}
+
+/// Waits for the answer to the hello, and fails unless the other server has accepted it.
+fn read_welcome(reader: &mut FrameReader<Stream>) -> Result<(), String> {
+    let answer = reader.next().map_err(|error| format!("no answer to the hello: {error}"))?;
+    match answer.kind {
+        Kind::Welcome => Ok(()),
+        Kind::Refused => Err(format!("refused: {}", String::from_utf8_lossy(&answer.body))),
+        kind => Err(format!("no answer to the hello: {kind:?}")),
+    }
+}
