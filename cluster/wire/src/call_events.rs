@@ -1,4 +1,4 @@
-//! Emits the steps of a call as [events](labrt::events), so that a recording shows the messages
+//! Emits the steps of a call as [events], so that a recording shows the messages
 //! between servers.
 
 use labrt::events::{self, Rpc, rpc};

@@ -94,7 +94,8 @@ fn accept_tls(options: &Options, tcp: net::Stream) -> Option<Stream> {
     match Stream::accept_tls(tcp, tls, HELLO_TIMEOUT) {
         Ok(stream) => Some(stream),
         Err(problem) => {
-            warn!(target: "wire", "a connection from {} is refused: {problem}", peer_address(&copy));
+            let peer = peer_address(&copy);
+            warn!(target: "wire", "a connection from {peer} is refused: {problem}");
             stream::close_gracefully(&copy);
             None
         }

@@ -30,7 +30,7 @@ impl Load {
     }
 }
 
-/// The caller of a request that arrived over the network. Dropping a `RemoteCaller` sends the answer, so
+/// The caller of a request that arrived over the network. Dropping it sends the answer, so
 /// every call completes, even if its handler never answers.
 pub(crate) struct RemoteCaller {
     pub(crate) direction: Direction,

@@ -20,8 +20,8 @@
 //! 3. **Only the link's thread waits or replaces the outbox.** It waits on `control_changed`, which
 //!    belongs to `control`. Other threads end a connection by closing its outbox.
 //! 4. **A call enters the table before the outbox, and an outbox is closed before the table is
-//!    emptied.** So if a call races with the end of its connection, either the outbox rejects it or
-//!    [`Link::reset`] finds it, and it fails in both cases.
+//!    emptied.** So if a call races with the end of its connection, the old outbox rejects it,
+//!    [`Link::reset`] fails it, or it is queued for the next connection. It is never forgotten.
 
 mod handshake;
 

@@ -17,30 +17,37 @@ use rand::{Rng, RngExt, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use wire::{Endpoint, Limits, MAGIC};
 
+// The kinds of frames, and the flag for a message that continues, as in wire's frame.rs.
+const HELLO: u8 = 1;
+const REQUEST: u8 = 4;
+const ACK: u8 = 8;
+const PING: u8 = 9;
+const MORE: u8 = 0x80;
+
 #[global_allocator]
 static MEMORY: Cap<std::alloc::System> = Cap::new(std::alloc::System, usize::MAX);
 
 /// Measures the memory that a test allocates. Only one test at a time can hold it.
-struct Memory {
+struct MemoryMeter {
     before: usize,
     _alone: MutexGuard<'static, ()>,
 }
 
-impl Memory {
-    fn alone() -> Memory {
+impl MemoryMeter {
+    fn start() -> MemoryMeter {
         static ALONE: Mutex<()> = Mutex::new(());
         let alone = ALONE.lock();
-        Memory { before: MEMORY.allocated(), _alone: alone }
+        MemoryMeter { before: MEMORY.allocated(), _alone: alone }
     }
 
-    /// Fails if more than `most` MiB are allocated now.
-    fn check(&self, most: usize) {
+    /// Fails if more than `max_mib` MiB are allocated now.
+    fn assert_at_most_mib(&self, max_mib: usize) {
         let used = MEMORY.allocated().saturating_sub(self.before) >> 20;
-        assert!(used <= most, "{used} MiB are in use, and at most {most} are allowed");
+        assert!(used <= max_mib, "{used} MiB are in use, and at most {max_mib} are allowed");
     }
 }
 
-fn still_serves(client: &Endpoint) {
+fn assert_still_serves(client: &Endpoint) {
     wait_for("a reply", || client.end(1).call::<Echo>(&vec![1]) == Ok(vec![1]));
 }
 
@@ -57,29 +64,31 @@ fn is_closed(stream: &mut TcpStream) -> bool {
 /// Random bytes, with and without a valid prefix, on many connections.
 #[test]
 fn random_bytes_close_only_their_connection() {
-    let memory = Memory::alone();
+    let memory = MemoryMeter::start();
     let (_server, address) = server(Limits::default());
     let client = client(address, Duration::from_secs(5));
     let mut rng = Xoshiro256PlusPlus::seed_from_u64(2);
+
     for round in 0..200 {
         let mut stream = TcpStream::connect(address).unwrap();
         let mut bytes = vec![0; rng.random_range(30..5000)];
         rng.fill_bytes(&mut bytes);
         if round % 2 == 0 {
-            bytes[..4].copy_from_slice(&MAGIC);
+            bytes[..MAGIC.len()].copy_from_slice(&MAGIC);
         }
         let _ = stream.write_all(&bytes); // it may be closed before all is sent
-        memory.check(20);
+        memory.assert_at_most_mib(20);
     }
-    still_serves(&client);
+    assert_still_serves(&client);
 }
 
 /// 10,000 connections send nothing. Only a few of them are kept, and a peer can still connect.
 #[test]
 fn idle_connections_do_not_keep_others_out() {
-    let memory = Memory::alone();
+    let memory = MemoryMeter::start();
     let limits = Limits { greetings: 20, ..Limits::default() };
     let (server, address) = server(limits);
+
     let mut idle = Vec::new();
     for number in 0..10_000 {
         idle.push(TcpStream::connect(address).unwrap());
@@ -88,10 +97,11 @@ fn idle_connections_do_not_keep_others_out() {
         if number % 50 == 0 {
             labrt::sleep(Duration::from_millis(10));
         }
-        assert!(server.incoming_connections() <= 21);
-        memory.check(10);
+        assert!(server.incoming_connections() <= limits.greetings + 1);
+        memory.assert_at_most_mib(10);
     }
-    still_serves(&client(address, Duration::from_secs(5)));
+
+    assert_still_serves(&client(address, Duration::from_secs(5)));
     assert!(is_closed(&mut idle[0]));
     assert!(is_closed(idle.last_mut().unwrap()), "a silent connection must be closed");
 }
@@ -100,10 +110,11 @@ fn idle_connections_do_not_keep_others_out() {
 /// limit.
 #[test]
 fn a_slow_sender_is_disconnected() {
-    let _memory = Memory::alone();
+    let _memory = MemoryMeter::start();
     let (_server, address) = server(Limits::default());
     let mut stream = TcpStream::connect(address).unwrap();
     stream.write_all(&MAGIC).unwrap();
+
     let began = labrt::now();
     while stream.write_all(&[0]).is_ok() {
         assert!(began.elapsed() < Duration::from_secs(10), "the peer was not disconnected");
@@ -115,15 +126,17 @@ fn a_slow_sender_is_disconnected() {
 /// connection is closed.
 #[test]
 fn a_peer_that_never_reads_is_disconnected() {
-    let memory = Memory::alone();
+    let memory = MemoryMeter::start();
     // Requests in progress need memory, too, and a busy machine has many of them.
     let limits = Limits { queue_bytes: 100_000, handled_bytes: 500_000, ..Limits::default() };
     let (server, address) = server(limits);
-    let mut stream = introduced(address);
+    let mut stream = connect_with_hello(address);
+
     // EchoText, with 60,000 bytes each time. Unoptimised, a vector would be decoded byte by byte.
     let text = labgob::encode(&"x".repeat(60_000)).unwrap();
-    let request = frame(REQUEST, 7, &[&text[..], b"TestEchoText", &[4, 8]].concat());
+    let request = frame(REQUEST, 7, &request_body("EchoText", &text));
     stream.set_write_timeout(Some(Duration::from_secs(1))).unwrap();
+
     let began = labrt::now();
     loop {
         match stream.write_all(&request) {
@@ -131,7 +144,7 @@ fn a_peer_that_never_reads_is_disconnected() {
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
             Err(_) => break,
         }
-        memory.check(5);
+        memory.assert_at_most_mib(5);
         assert!(began.elapsed() < Duration::from_secs(30), "the peer was not disconnected");
         // Send at full speed for a second, which fills every queue. After that, 12 MB a second keep
         // them full.
@@ -139,8 +152,9 @@ fn a_peer_that_never_reads_is_disconnected() {
             labrt::sleep(Duration::from_millis(5));
         }
     }
+
     wait_for("the connection to close", || server.incoming_connections() == 0);
-    still_serves(&client(address, Duration::from_secs(5)));
+    assert_still_serves(&client(address, Duration::from_secs(5)));
 }
 
 #[test]
@@ -154,48 +168,29 @@ fn a_million_random_frames_leak_no_memory() {
     send_random_frames(1_000_000);
 }
 
-/// Sends frames with a correct checksum and random content: parts of messages that never end, wrong
-/// acknowledgements, calls of unknown methods, arguments that cannot be decoded. Some of them have
-/// a flipped bit.
+/// Sends [random frames](random_frame), and reconnects whenever the server closes the connection.
 fn send_random_frames(frames: usize) {
-    let memory = Memory::alone();
+    const FRAMES_PER_WRITE: usize = 100;
+    let memory = MemoryMeter::start();
     let (server, address) = server(Limits { message_bytes: 1 << 20, ..Limits::default() });
     let mut rng = Xoshiro256PlusPlus::seed_from_u64(3);
+
     let mut connections = 0;
     let mut sent = 0;
     while sent < frames {
-        let mut stream = introduced(address);
+        let mut stream = connect_with_hello(address);
         let mut answers = stream.try_clone().unwrap();
         let reading = labrt::spawn(move || std::io::copy(&mut answers, &mut std::io::sink()));
         connections += 1;
-        loop {
+
+        while sent < frames {
             let mut bytes = Vec::new();
-            for _ in 0..100 {
-                let mut body = vec![0; rng.random_range(0..200)];
-                rng.fill_bytes(&mut body);
-                let kind = match rng.random_range(0..5000) {
-                    0 => rng.random_range(0..=255),
-                    1..1000 => ACK,
-                    1000..2000 => PING,
-                    2000..2500 => REQUEST | MORE,
-                    _ => REQUEST,
-                };
-                if kind == REQUEST && rng.random_range(0..5000) > 0 {
-                    body = request(&body);
-                }
-                if kind == ACK {
-                    body.resize(4, 0);
-                }
-                let start = bytes.len();
-                bytes.extend(frame(kind, rng.random_range(0..20), &body));
-                if rng.random_range(0..5000) == 0 {
-                    let bit = rng.random_range(start * 8..bytes.len() * 8);
-                    bytes[bit / 8] ^= 1 << (bit % 8);
-                }
+            for _ in 0..FRAMES_PER_WRITE {
+                bytes.extend(random_frame(&mut rng));
             }
-            sent += 100;
-            memory.check(20);
-            if stream.write_all(&bytes).is_err() || sent >= frames {
+            sent += FRAMES_PER_WRITE;
+            memory.assert_at_most_mib(20);
+            if stream.write_all(&bytes).is_err() {
                 break;
             }
         }
@@ -203,34 +198,64 @@ fn send_random_frames(frames: usize) {
         drop(reading.join());
     }
     println!("{sent} frames on {connections} connections");
+
     // If a thread had panicked, its connection would still be open.
     wait_for("all connections to close", || server.incoming_connections() == 0);
-    still_serves(&client(address, Duration::from_secs(5)));
+    assert_still_serves(&client(address, Duration::from_secs(5)));
 }
 
-const HELLO: u8 = 1;
-const REQUEST: u8 = 4;
-const ACK: u8 = 8;
-const PING: u8 = 9;
-const MORE: u8 = 0x80;
+/// A frame with random content: part of a message that never ends, a wrong acknowledgement, or a
+/// call whose arguments cannot be decoded.
+///
+/// A random kind, a request without names and a flipped bit usually end the connection. So each
+/// occurs only once in 5,000 frames, which lets state build up in the server.
+fn random_frame(rng: &mut Xoshiro256PlusPlus) -> Vec<u8> {
+    let mut body = vec![0; rng.random_range(0..200)];
+    rng.fill_bytes(&mut body);
+    let kind = match rng.random_range(0..5000) {
+        0 => rng.random_range(0..=255),
+        1..1000 => ACK,
+        1000..2000 => PING,
+        2000..2500 => REQUEST | MORE,
+        _ => REQUEST,
+    };
+    if kind == REQUEST && rng.random_range(0..5000) > 0 {
+        body = request_body("Echo", &body);
+    }
+    if kind == ACK {
+        body.resize(size_of::<u32>(), 0);
+    }
 
-/// A connection that has already sent its hello.
-fn introduced(address: SocketAddr) -> TcpStream {
+    // With few call ids, the frames of different messages get mixed up.
+    let mut bytes = frame(kind, rng.random_range(0..20), &body);
+    if rng.random_range(0..5000) == 0 {
+        let bit = rng.random_range(0..bytes.len() * 8);
+        bytes[bit / 8] ^= 1 << (bit % 8);
+    }
+    bytes
+}
+
+/// A connection that has sent the hello of a client of server 1.
+fn connect_with_hello(address: SocketAddr) -> TcpStream {
     let mut stream = TcpStream::connect(address).unwrap();
     let mut hello = wire::VERSION.to_le_bytes().to_vec();
     hello.extend_from_slice(&wire::CLIENT.to_le_bytes());
     hello.extend_from_slice(&1_u32.to_le_bytes());
     hello.extend_from_slice(b"test");
+
     stream.write_all(&MAGIC).unwrap();
     stream.write_all(&frame(HELLO, 0, &hello)).unwrap();
     stream
 }
 
-/// The body of a request to [`Echo`].
-fn request(args: &[u8]) -> Vec<u8> {
-    [args, b"TestEcho", &[4, 4]].concat()
+/// The body of a request to the test service: the arguments, the two names, and their lengths.
+fn request_body(method: &str, args: &[u8]) -> Vec<u8> {
+    let service = "Test";
+    let lengths = [service.len() as u8, method.len() as u8];
+    [args, service.as_bytes(), method.as_bytes(), &lengths].concat()
 }
 
+/// Encodes a frame: length, kind, call id, checksum and body.
 fn frame(kind: u8, call: u64, body: &[u8]) -> Vec<u8> {
     let mut frame = (body.len() as u32).to_le_bytes().to_vec();
     frame.push(kind);

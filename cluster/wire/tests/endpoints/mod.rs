@@ -39,7 +39,9 @@ impl Method for EchoText {
     type Reply = String;
 }
 
+/// A server with the three methods above.
 pub fn test_server() -> Server {
+    // `Hang` keeps its callers, because dropping one would answer it with `NoReply`.
     let kept = labrt::Mutex::new(Vec::new());
     let service = Service::new("Test")
         .method::<Echo>(|bytes| bytes)
@@ -48,6 +50,7 @@ pub fn test_server() -> Server {
     Server::new().add(service)
 }
 
+/// Listens on a free loopback port, real or simulated, and returns its address too.
 pub fn local_listener() -> (Listener, SocketAddr) {
     let listener = Listener::bind(&[([127, 0, 0, 1], 0).into()]).expect("loopback has free ports");
     let address = listener.local_addr().unwrap();

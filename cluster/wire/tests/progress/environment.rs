@@ -4,6 +4,7 @@
 //! together.
 
 use std::fmt;
+use std::ops::Range;
 use std::time::Duration;
 
 use labrt::random_range;
@@ -18,6 +19,30 @@ pub(crate) const MBIT: u64 = 125_000;
 /// that can do more is never overloaded.
 const MAX_CALLS: f64 = 250.0;
 const MAX_BYTES: f64 = 5e6;
+
+/// The size of the largest value, in bytes.
+pub(crate) const MIB: f64 = (1 << 20) as f64;
+
+/// Whether requests occupy the state machine for some time. Those of kvraft and shardkv do not.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Execution {
+    Instant,
+    Costly,
+}
+
+/// The seconds for which some work occupies the state machine, and a link.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Demand {
+    pub(crate) machine: f64,
+    pub(crate) link: f64,
+}
+
+impl Demand {
+    /// The seconds on whichever of the two is busier.
+    pub(crate) fn bottleneck(self) -> f64 {
+        self.machine.max(self.link)
+    }
+}
 
 /// What a request asks of the group.
 #[derive(Clone, Copy, Debug)]
@@ -52,11 +77,11 @@ impl Uneven {
 
     /// Half of the results are even, with a value from `even`. The others have a high value from
     /// `high` in a twentieth to a half of the requests.
-    fn draw(even: (f64, f64), high: (f64, f64)) -> Uneven {
+    fn draw(even: Range<f64>, high: Range<f64>) -> Uneven {
         if chance(0.5) {
-            return Uneven::even(between(even.0, even.1));
+            return Uneven::even(between(even.start, even.end));
         }
-        let high = between(high.0, high.1);
+        let high = between(high.start, high.end);
         Uneven { usual: between(high / 1000.0, high / 10.0), high, share: between(0.05, 0.5) }
     }
 
@@ -84,6 +109,7 @@ pub(crate) enum Upset {
     Leave,
 }
 
+/// Everything that distinguishes one run from another, apart from the scheduling.
 #[derive(Clone, Debug)]
 pub(crate) struct Environment {
     /// Whether the servers are connected by `wire`, and not by labrpc's network.
@@ -142,23 +168,19 @@ impl Environment {
         }
     }
 
-    /// Draws all but the load. `has_costs` is whether requests occupy the machine, which those of
-    /// kvraft and shardkv do not.
-    fn hardware(uses_wire: bool, has_costs: bool) -> Environment {
+    /// Draws everything but the load.
+    fn draw_hardware(uses_wire: bool, execution: Execution) -> Environment {
         let servers = if chance(0.5) { 3 } else { 5 };
+
+        // Syncs take up to 1 s, and the other disks are up to `spread` times as fast as that.
         let slowest = if chance(0.1) { 0.0 } else { between(0.002, 2.0).min(1.0) };
         let spread = [1.0, 3.0, 100.0][random_range(0..3) as usize];
         let sync = |_| Duration::from_secs_f64(slowest / between(1.0, spread));
         let start =
             |_| if chance(0.5) { Duration::ZERO } else { SECOND.mul_f64(between(0.1, 2.0)) };
-        let size = |low| (low, 2.0 * f64::from(1 << 20));
-        let mut sizes = match has_costs && chance(0.7) {
-            true => Uneven::draw((8.0, 1000.0), (100.0, 10_000.0)),
-            false => Uneven::draw(size(256.0), size(16_000.0)),
-        };
-        sizes.high = sizes.high.min(f64::from(1 << 20));
-        sizes.usual = sizes.usual.min(sizes.high);
-        let mut it = Environment {
+        let sizes = draw_sizes(execution);
+
+        let mut drawn = Environment {
             uses_wire,
             syncs: (0..servers).map(sync).collect(),
             starts: (0..servers).map(start).collect(),
@@ -171,52 +193,60 @@ impl Environment {
             log: between(1e6, 16e6) as usize,
             ..Environment::plain()
         };
-        if has_costs {
-            it.costs = Uneven::draw((0.004, 0.5), (0.02, 1.0));
+        if execution == Execution::Costly {
+            drawn.costs = Uneven::draw(0.004..0.5, 0.02..1.0);
         }
+
         // kvd always has a timeout of 3 s. Other services follow the advice of
         // docs/services/overload.md.
-        if it.commit_time() > SECOND * 2 / 3 || uses_wire && chance(0.3) {
-            it.timeout = (it.commit_time() * 3 / 2).max(3 * SECOND);
+        let commits_slowly = drawn.commit_time() > SECOND * 2 / 3;
+        if commits_slowly || (uses_wire && chance(0.3)) {
+            drawn.timeout = (drawn.commit_time() * 3 / 2).max(3 * SECOND);
         }
-        it
+        drawn
     }
 
     /// Draws hardware that a run can afford to saturate.
-    fn slow_hardware(uses_wire: bool, has_costs: bool) -> Environment {
-        let mut draws = std::iter::repeat_with(|| Environment::hardware(uses_wire, has_costs));
-        draws.find(|it| it.capacity() <= it.affordable_rate()).unwrap()
+    fn draw_slow_hardware(uses_wire: bool, execution: Execution) -> Environment {
+        loop {
+            let drawn = Environment::draw_hardware(uses_wire, execution);
+            if drawn.capacity() <= drawn.affordable_rate() {
+                return drawn;
+            }
+        }
     }
 
     /// An overload with a burst or a failover. The clients bring two to six timeouts of work, and a
     /// call takes about one timeout at most, so they ask for at least twice the capacity.
-    pub(crate) fn overloaded(uses_wire: bool, has_costs: bool) -> Environment {
-        let mut it = Environment::slow_hardware(uses_wire, has_costs);
-        let in_a_timeout = it.capacity() * it.timeout.as_secs_f64();
-        it.clients = (in_a_timeout * between(2.0, 6.0)).max(8.0) as usize;
-        it.deadline = it.shortest_deadline().mul_f64(between(1.0, 4.0));
-        it.upset = match chance(0.4) {
-            true => Upset::Burst((10.0 * in_a_timeout).min(500.0) as usize),
-            false => Upset::Failover(it.timeout.mul_f64(between(0.5, 10.0))),
+    pub(crate) fn overloaded(uses_wire: bool, execution: Execution) -> Environment {
+        let mut drawn = Environment::draw_slow_hardware(uses_wire, execution);
+        let calls_per_timeout = drawn.capacity() * drawn.timeout.as_secs_f64();
+        drawn.clients = (calls_per_timeout * between(2.0, 6.0)).max(8.0) as usize;
+        drawn.deadline = drawn.shortest_deadline().mul_f64(between(1.0, 4.0));
+        drawn.upset = if chance(0.4) {
+            Upset::Burst((10.0 * calls_per_timeout).min(500.0) as usize)
+        } else {
+            Upset::Failover(drawn.timeout.mul_f64(between(0.5, 10.0)))
         };
-        it
+        drawn
     }
 
     /// Any hardware, with a failover at no more than half of its capacity.
     pub(crate) fn below_capacity(uses_wire: bool) -> Environment {
-        let it = Environment::hardware(uses_wire, false);
-        let load = (it.affordable_rate() / it.capacity()).min(1.0) * between(0.2, 0.5);
-        Environment { upset: Upset::Failover(it.timeout), ..it.with_load(load) }
+        let drawn = Environment::draw_hardware(uses_wire, Execution::Instant);
+        let load = (drawn.affordable_rate() / drawn.capacity()).min(1.0) * between(0.2, 0.5);
+        Environment { upset: Upset::Failover(drawn.timeout), ..drawn.with_load(load) }
     }
 
     /// A server returns to a state of some megabytes, while writes take most of the links.
     pub(crate) fn with_return(uses_wire: bool) -> Environment {
-        let mut it = Environment::slow_hardware(uses_wire, false);
-        (it.state, it.log) = (between(1e6, 8e6) as usize, between(1e6, 8e6) as usize);
+        let mut drawn = Environment::draw_slow_hardware(uses_wire, Execution::Instant);
+        drawn.state = between(1e6, 8e6) as usize;
+        drawn.log = between(1e6, 8e6) as usize;
         let load = between(0.5, 0.75);
-        let fills_log = it.log as f64 / (load * it.bandwidth as f64);
-        let upset = Upset::Return(Duration::from_secs_f64(fills_log * between(0.5, 2.0)));
-        Environment { upset, ..it.with_load(load) }
+        let secs_to_fill_log = drawn.log as f64 / (load * drawn.bandwidth as f64);
+        let upset = Upset::Return(Duration::from_secs_f64(secs_to_fill_log * between(0.5, 2.0)));
+        Environment { upset, ..drawn.with_load(load) }
     }
 
     /// With a `load` below 1, and so many clients that no slow call keeps them from offering it.
@@ -230,14 +260,18 @@ impl Environment {
         self.load > 1.0
     }
 
+    /// The most calls per second that a run can afford to simulate.
     fn affordable_rate(&self) -> f64 {
         (MAX_CALLS / self.timeout.as_secs_f64()).min(MAX_BYTES / self.mean_bytes())
     }
 
+    /// The least time that a caller waits: two and a half timeouts, a round trip, and two of the
+    /// costliest requests.
     pub(crate) fn shortest_deadline(&self) -> Duration {
         self.timeout * 5 / 2 + 2 * (self.latency + self.highest_cost())
     }
 
+    /// Draws a request of the workload.
     pub(crate) fn request(&self) -> Request {
         let is_read = chance(self.read_share);
         let bytes = if is_read { 0 } else { self.sizes.sample() as usize };
@@ -262,28 +296,28 @@ impl Environment {
         2 * (self.slowest_sync() + self.latency) + transmission
     }
 
-    /// The seconds for which a request occupies the machine, and a link.
-    fn demands(&self, cost: f64, bytes: f64) -> (f64, f64) {
-        (cost, bytes / self.bandwidth as f64)
+    /// The demand of a request that executes for `cost` seconds and has a value of `bytes`.
+    fn demand(&self, cost: f64, bytes: f64) -> Demand {
+        Demand { machine: cost, link: bytes / self.bandwidth as f64 }
     }
 
     /// The most requests per second that any implementation could answer on this hardware.
     pub(crate) fn capacity(&self) -> f64 {
-        let (machine, link) = self.demands(self.costs.mean(), self.mean_bytes());
-        1.0 / machine.max(link)
+        let demand = self.demand(self.costs.mean(), self.mean_bytes());
+        1.0 / demand.bottleneck()
     }
 
     /// The seconds for which `request` occupies the machine, and a link. Throughput is measured in
     /// these units, so that a service gains nothing from preferring cheap requests.
-    pub(crate) fn work(&self, request: Request) -> (f64, f64) {
-        self.demands(request.cost.as_secs_f64(), request.bytes as f64)
+    pub(crate) fn work(&self, request: Request) -> Demand {
+        self.demand(request.cost.as_secs_f64(), request.bytes as f64)
     }
 
     /// The longest that one request occupies anything. Even if that is not the bottleneck, it holds
     /// up the requests behind it.
     pub(crate) fn heaviest_demand(&self) -> Duration {
-        let (machine, link) = self.demands(self.costs.high, self.sizes.high);
-        Duration::from_secs_f64(machine.max(link))
+        let demand = self.demand(self.costs.high, self.sizes.high);
+        Duration::from_secs_f64(demand.bottleneck())
     }
 
     /// The time for `bytes` on a link of which the share `busy` is taken. Raft's batches of 4 MiB
@@ -301,15 +335,21 @@ impl Environment {
             lasts_ms: millis(lasts),
             kind: FaultKind::Crash { who },
         };
-        let late = self.starts.iter().enumerate().filter(|(_, start)| !start.is_zero());
-        let mut faults: Vec<Fault> =
-            late.map(|(me, start)| crash(Duration::ZERO, *start, Target::Server(me))).collect();
+
+        let mut faults = Vec::new();
+        for (server, start) in self.starts.iter().enumerate() {
+            if !start.is_zero() {
+                faults.push(crash(Duration::ZERO, *start, Target::Server(server)));
+            }
+        }
         match self.upset {
             Upset::Failover(downtime) => faults.push(crash(upset, downtime, Target::Leader)),
             Upset::Return(downtime) => faults.push(crash(upset, downtime, Target::Server(0))),
             Upset::Burst(_) | Upset::Join | Upset::Leave => {}
         }
-        let duration_ms = faults.iter().map(|it| it.at_ms + it.lasts_ms).max().unwrap_or(0);
+
+        let duration_ms =
+            faults.iter().map(|fault| fault.at_ms + fault.lasts_ms).max().unwrap_or(0);
         let servers = self.syncs.len();
         Schedule { servers, clients: self.clients, duration_ms, faults, ..Schedule::default() }
     }
@@ -339,6 +379,20 @@ impl fmt::Display for Environment {
     }
 }
 
+/// Draws the sizes of values. Costly requests mostly get small ones, so that the state machine is
+/// the bottleneck. Other sizes are drawn up to 2 MiB and then capped, so that 1 MiB is common.
+fn draw_sizes(execution: Execution) -> Uneven {
+    let mut sizes = if execution == Execution::Costly && chance(0.7) {
+        Uneven::draw(8.0..1000.0, 100.0..10_000.0)
+    } else {
+        Uneven::draw(256.0..2.0 * MIB, 16_000.0..2.0 * MIB)
+    };
+    sizes.high = sizes.high.min(MIB);
+    sizes.usual = sizes.usual.min(sizes.high);
+    sizes
+}
+
+/// A number from 0 up to 1, made of the 53 random bits that an `f64` can hold.
 fn uniform() -> f64 {
     (labrt::random_u64() >> 11) as f64 / (1_u64 << 53) as f64
 }

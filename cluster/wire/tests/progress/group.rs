@@ -1,4 +1,8 @@
 //! A group of servers on the hardware of an environment.
+//!
+//! Raft's messages travel over labrpc's network or over `wire` on simulated TCP, as the environment
+//! says. Clients always use labrpc. The links between servers also count the entries that they
+//! carry, which reveals a leader that sends them repeatedly.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,8 +21,18 @@ use tester::{Cluster, ClusterOptions, ServerSetup, hosted};
 use crate::environment::{Environment, SECOND};
 use crate::services::Service;
 
-/// The latest start of a server.
-type Incarnation<S> = Option<(Node, Rsm<S>)>;
+/// One start of a server, which lasts until its node crashes.
+struct Incarnation<S: Service> {
+    node: Node,
+    rsm: Rsm<S>,
+}
+
+// A derived `Clone` would require `S: Clone`.
+impl<S: Service> Clone for Incarnation<S> {
+    fn clone(&self) -> Self {
+        Incarnation { node: self.node.clone(), rsm: self.rsm.clone() }
+    }
+}
 
 /// Starts a server, again after each crash.
 type Starter = Box<dyn Fn(ServerSetup) -> Vec<Box<dyn Hosted>> + Send + Sync>;
@@ -30,54 +44,87 @@ pub(crate) struct Group<S: Service> {
     servers: Arc<Servers<S>>,
 }
 
+/// What the test keeps of each server of a group across its crashes, by the server's number.
 struct Servers<S: Service> {
-    started: Mutex<Vec<Incarnation<S>>>,
+    /// The latest start, or `None` while the server is starting.
+    started: Mutex<Vec<Option<Incarnation<S>>>>,
     received: Vec<Arc<Mutex<Received>>>,
 }
 
 impl<S: Service> Servers<S> {
+    /// Returns the empty records, and the function with which the cluster starts these servers.
     fn new(environment: &Environment) -> (Arc<Servers<S>>, Starter) {
-        let (it, n) = (environment.clone(), environment.syncs.len());
-        let received = (0..n).map(|_| Arc::default()).collect();
-        let servers = Arc::new(Servers { started: Mutex::new(vec![None; n]), received });
-        let tcp = SimNet::new();
-        tcp.set_delay(it.latency..it.latency.mul_f64(1.02));
-        tcp.set_bandwidth(Some(it.bandwidth));
+        let size = environment.syncs.len();
+        let received = (0..size).map(|_| Arc::default()).collect();
+        let servers = Arc::new(Servers { started: Mutex::new(vec![None; size]), received });
 
-        let group = Arc::clone(&servers);
-        let starter = move |ServerSetup { peers, me, persister, tuning, .. }| {
-            let former = group.started.lock()[me].take();
-            if let Some((crashed, _)) = former {
-                tcp.vanish(&crashed);
-            }
-            let endpoint = it.uses_wire.then(|| listen(&tcp, me, n));
-            let peers = endpoint.as_ref().map_or(peers, wire::Endpoint::ends).into_iter();
-            let count = |(end, received)| ClientEnd::new(Arc::new(Counting { end, received }));
-            let peers = peers.zip(group.received.clone()).map(count).collect();
-            persister.set_write_time(it.syncs[me]);
-            let options = Options { peers, me, persister, max_raft_state: Some(it.log), tuning };
-            let (rsm, services) = S::start(options, it.reads);
-            rsm.set_timeout(it.timeout);
-            if it.uses_wire || it.slowest_sync() > SECOND / 10 {
-                rsm.raft().tolerate_slow_disks();
-            }
-            endpoint.iter().for_each(|it| it.serve(Server::new().add(rsm.raft().service())));
-            group.started.lock()[me] = Some((Node::current(), rsm.clone()));
-            vec![hosted(services, move || {
-                rsm.kill();
-                endpoint.iter().for_each(wire::Endpoint::stop);
-            })]
+        let tcp = SimNet::new();
+        tcp.set_delay(environment.latency..environment.latency.mul_f64(1.02));
+        tcp.set_bandwidth(Some(environment.bandwidth));
+
+        let starter = {
+            let servers = Arc::clone(&servers);
+            let environment = environment.clone();
+            move |setup| vec![servers.start_server(setup, &environment, &tcp)]
         };
         (servers, Box::new(starter))
+    }
+
+    /// Starts one server on the current node.
+    fn start_server(
+        &self,
+        setup: ServerSetup,
+        environment: &Environment,
+        tcp: &SimNet,
+    ) -> Box<dyn Hosted> {
+        let ServerSetup { peers, me, persister, tuning, .. } = setup;
+        let former = self.started.lock()[me].take();
+        if let Some(Incarnation { node: crashed, .. }) = former {
+            tcp.vanish(&crashed);
+        }
+
+        let endpoint = environment.uses_wire.then(|| listen(tcp, me, environment.syncs.len()));
+        let peers = self.count_entries_on(endpoint.as_ref().map_or(peers, wire::Endpoint::ends));
+
+        persister.set_write_time(environment.syncs[me]);
+        let options =
+            Options { peers, me, persister, max_raft_state: Some(environment.log), tuning };
+        let (rsm, services) = S::start(options, environment.reads);
+        rsm.set_timeout(environment.timeout);
+        if environment.uses_wire || environment.slowest_sync() > SECOND / 10 {
+            rsm.raft().tolerate_slow_disks();
+        }
+        if let Some(endpoint) = &endpoint {
+            endpoint.serve(Server::new().add(rsm.raft().service()));
+        }
+
+        self.started.lock()[me] = Some(Incarnation { node: Node::current(), rsm: rsm.clone() });
+        hosted(services, move || {
+            rsm.kill();
+            if let Some(endpoint) = &endpoint {
+                endpoint.stop();
+            }
+        })
+    }
+
+    /// Wraps a server's ends to its peers, so that the entries that it sends them are counted.
+    fn count_entries_on(&self, peers: Vec<ClientEnd>) -> Vec<ClientEnd> {
+        let links = peers.into_iter().zip(self.received.clone());
+        links
+            .map(|(end, received)| ClientEnd::new(Arc::new(CountingLink { end, received })))
+            .collect()
     }
 }
 
 impl<S: Service> Group<S> {
     pub(crate) fn start(environment: Environment, time_limit: Duration) -> Group<S> {
-        let (n, latency) = (environment.syncs.len(), environment.latency);
+        let size = environment.syncs.len();
+        let latency = environment.latency;
         let (servers, starter) = Servers::new(&environment);
-        let options = ClusterOptions::new(n).tuning(raft::Tuning::default()).time_limit(time_limit);
+        let options =
+            ClusterOptions::new(size).tuning(raft::Tuning::default()).time_limit(time_limit);
         let group = Group { environment, cluster: Cluster::new(options, starter), servers };
+
         // With jitter, labrpc would reorder a link's messages, which TCP does not.
         group.cluster.network().set_latency(latency..=latency);
         group.limit_links(0);
@@ -91,22 +138,27 @@ impl<S: Service> Group<S> {
         self.limit_links(gid);
     }
 
+    /// Gives each link within group `gid` the environment's bandwidth.
     fn limit_links(&self, gid: u64) {
-        let (names, bandwidth) = (self.names(gid), Some(self.environment.bandwidth));
-        for (from, to) in names.iter().flat_map(|from| names.iter().map(move |to| (from, to))) {
-            self.cluster.network().set_bandwidth(from, to.as_str(), bandwidth);
+        let names = self.names(gid);
+        let bandwidth = Some(self.environment.bandwidth);
+        for from in &names {
+            for to in &names {
+                self.cluster.network().set_bandwidth(from, to.as_str(), bandwidth);
+            }
         }
     }
 
     pub(crate) fn names(&self, gid: u64) -> Vec<String> {
-        self.cluster.group(gid).server_names().iter().map(|it| it.to_string()).collect()
+        self.cluster.group(gid).server_names().iter().map(ToString::to_string).collect()
     }
 
     /// The running leader with the highest term.
     pub(crate) fn leader(&self) -> Option<(usize, Rsm<S>)> {
         let servers = self.servers.started.lock();
         let running = servers.iter().enumerate().filter_map(|(me, server)| {
-            server.as_ref().filter(|(node, _)| !node.is_crashed()).map(|(_, rsm)| (me, rsm))
+            let Incarnation { node, rsm } = server.as_ref()?;
+            (!node.is_crashed()).then_some((me, rsm))
         });
         let leaders = running.filter(|(_, rsm)| rsm.raft().state().is_leader());
         leaders.max_by_key(|(_, rsm)| rsm.raft().state().term).map(|(me, rsm)| (me, rsm.clone()))
@@ -116,8 +168,9 @@ impl<S: Service> Group<S> {
     pub(crate) fn all_keep_up(&self) -> bool {
         let commit = self.leader().map(|(_, leader)| leader.raft().inspect(|node| node.commit()));
         labrt::sleep(2 * self.environment.commit_time() + SECOND / 10);
+
         let servers = self.servers.started.lock().clone();
-        servers.iter().flatten().all(|(node, rsm)| {
+        servers.iter().flatten().all(|Incarnation { node, rsm }| {
             let saved = || rsm.raft().inspect(|node| node.durable_last());
             !node.is_crashed() && commit.is_some_and(|commit| saved() >= commit)
         })
@@ -126,7 +179,9 @@ impl<S: Service> Group<S> {
     /// Ends the test, and stops the servers with their endpoints.
     pub(crate) fn end(&self) {
         self.cluster.end();
-        (0..).map_while(|gid| self.cluster.find_group(gid)).for_each(|group| group.shutdown());
+        for group in (0..).map_while(|gid| self.cluster.find_group(gid)) {
+            group.shutdown();
+        }
     }
 
     /// The ends of a new client.
@@ -141,22 +196,26 @@ impl<S: Service> Group<S> {
 
     /// How often the followers were sent each byte of their entries, on average.
     pub(crate) fn copies(&self) -> f64 {
-        let sum = |bytes: fn(&Received) -> usize| -> usize {
-            self.servers.received.iter().map(|it| bytes(&it.lock())).sum()
-        };
-        sum(|it| it.bytes) as f64 / sum(|it| it.distinct_bytes) as f64
+        let received = &self.servers.received;
+        let bytes: usize = received.iter().map(|server| server.lock().bytes).sum();
+        let distinct: usize = received.iter().map(|server| server.lock().distinct_bytes).sum();
+        bytes as f64 / distinct as f64
     }
 }
 
-/// Starts the endpoint of server `me` of `n`, on the current node.
-fn listen(tcp: &SimNet, me: usize, n: usize) -> wire::Endpoint {
-    let (id, address) = (me as u32 + 1, |id| format!("10.0.0.{id}:7001"));
+/// Starts the endpoint of server `me` of `size`, on the current node.
+fn listen(tcp: &SimNet, me: usize, size: usize) -> wire::Endpoint {
+    let id = me as u32 + 1;
+    let address = |id| format!("10.0.0.{id}:7001");
     tcp.attach(&Node::current(), [10, 0, 0, id as u8].into());
-    let members = (1..=n as u32).map(|id| (id, address(id))).collect();
+
+    let members = (1..=size as u32).map(|id| (id, address(id))).collect();
     let mut options = wire::Options::new("progress", id, members);
-    // As in `daemon`.
+
+    // These are the deadlines that the `daemon` crate gives real servers.
     options.deadlines.insert("Raft.AppendEntries".into(), 4 * SECOND);
     options.deadlines.insert("Raft.InstallSnapshot".into(), 120 * SECOND);
+
     let endpoint = wire::Endpoint::start(options).unwrap();
     endpoint.listen_on(Listener::bind(&net::resolve(&address(id)).unwrap()).unwrap()).unwrap();
     endpoint
@@ -171,12 +230,12 @@ struct Received {
 }
 
 /// A link that counts the entries in its requests.
-struct Counting {
+struct CountingLink {
     end: ClientEnd,
     received: Arc<Mutex<Received>>,
 }
 
-impl Transport for Counting {
+impl Transport for CountingLink {
     fn send(&self, request: labrpc::Request, answer: Answer) {
         if request.method == AppendEntries::METHOD {
             let args: AppendEntriesArgs = labgob::decode(&request.args).unwrap();

@@ -16,7 +16,9 @@ use crate::group::Group;
 /// Makes a request until a deadline, and returns whether it was answered.
 pub(crate) type Clerk = Box<dyn Fn(Request, Instant) -> bool + Send>;
 
+/// A replicated state machine that the scenario can start and put under load.
 pub(crate) trait Service: StateMachine + Sized {
+    /// Starts one server. Returns its rsm, and the RPC services of the server and of its Raft.
     fn start(options: Options, reads: Reads) -> (Rsm<Self>, [labrpc::Service; 2]);
 
     /// A clerk. Its links have the servers' latency, and unlimited bandwidth.
@@ -39,14 +41,16 @@ pub(crate) fn key_value_clerk(
 ) -> Clerk {
     Box::new(move |request, deadline| {
         let key = request.key.map_or(busy_key.clone(), |key| key.to_string());
-        let error = match request.is_read {
-            true => clerk.get_until(deadline, &key).err(),
-            false => clerk.put_until(deadline, &key, &value(request), version(request)).err(),
+        let error = if request.is_read {
+            clerk.get_until(deadline, &key).err()
+        } else {
+            clerk.put_until(deadline, &key, &value(request), version(request)).err()
         };
         error != Some(kvapi::Error::TimedOut)
     })
 }
 
+/// Version 0 creates a key. Version 1 is rejected, because the busy key does not exist.
 fn version(request: Request) -> Version {
     if request.key.is_some() { Version::ZERO } else { Version::new(1) }
 }
@@ -71,6 +75,7 @@ impl Service for versioned::Machine {
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Costly(BTreeMap<u32, String>);
 
+/// A request to [`Costly`]: it takes `micros` to execute, and stores `value` if there is a `key`.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct Work {
     micros: u64,
@@ -89,7 +94,10 @@ impl rsm::Request<Costly> for Work {
 
     fn execute(self, machine: &mut Costly) {
         self.look(machine);
-        machine.0.extend(self.key.map(|key| (key, self.value)));
+        if let Some(key) = self.key {
+            let Costly(values) = machine;
+            values.insert(key, self.value);
+        }
     }
 }
 
@@ -103,7 +111,10 @@ rsm::requests! {
     pub enum Entry for Costly => Reply { Work(Work) }
 }
 
+/// The two RPC methods of [`Costly`]. A reply of `None` tells the clerk to try another server.
 struct Call<const IS_READ: bool>;
+type ReadCall = Call<true>;
+type WriteCall = Call<false>;
 
 impl<const IS_READ: bool> Method for Call<IS_READ> {
     const SERVICE: &'static str = "Costly";
@@ -115,17 +126,19 @@ impl<const IS_READ: bool> Method for Call<IS_READ> {
 impl Service for Costly {
     fn start(options: Options, reads: Reads) -> (Rsm<Self>, [labrpc::Service; 2]) {
         let rsm = Rsm::start(options, Costly::default()).unwrap();
-        let service = rsm.serve::<Call<false>>(labrpc::Service::new("Costly"), Result::ok);
-        let services = rsm.services(rsm.serve_read::<Call<true>>(reads, service, Result::ok));
+        let service = rsm.serve::<WriteCall>(labrpc::Service::new("Costly"), Result::ok);
+        let services = rsm.services(rsm.serve_read::<ReadCall>(reads, service, Result::ok));
         (rsm, services)
     }
 
     fn clerk(group: &Group<Self>) -> Clerk {
         let servers = Servers::new(group.ends()).unwrap().with_timeout(group.clerk_timeout());
-        Box::new(move |request, deadline| match request.is_read {
-            true => servers.ask_until::<Call<true>, _>(deadline, &request.into(), |it| it).is_ok(),
-            false => {
-                servers.ask_until::<Call<false>, _>(deadline, &request.into(), |it| it).is_ok()
+        Box::new(move |request, deadline| {
+            let work = Work::from(request);
+            if request.is_read {
+                servers.ask_until::<ReadCall, _>(deadline, &work, |reply| reply).is_ok()
+            } else {
+                servers.ask_until::<WriteCall, _>(deadline, &work, |reply| reply).is_ok()
             }
         })
     }

@@ -19,21 +19,25 @@ const LOADED: u64 = 0;
 const SECOND_GROUP: u64 = 1;
 const STORE: u64 = 2;
 
+/// The name of the server that stores the configuration.
+fn store_name() -> String {
+    ServerName::new(STORE, 0).to_string()
+}
+
 impl Group<Machine> {
-    fn connect(&self) -> (Connect, String) {
+    /// Creates a client, and returns the function that connects it to a server by name.
+    fn connect(&self) -> Connect {
         let client = self.cluster.make_client();
-        let connect = Arc::new(move |name: &str| client.end_to(name.parse().unwrap()));
-        (connect, ServerName::new(STORE, 0).to_string())
+        Arc::new(move |name: &str| client.end_to(name.parse().unwrap()))
     }
 
     /// A controller with the default settings, however slow the groups are.
     fn controller(&self) -> ShardController {
-        let (connect, store) = self.connect();
-        ShardController::new(connect, &store)
+        ShardController::new(self.connect(), &store_name())
     }
 
     /// The configuration after these groups have joined, one after the other.
-    fn joined(&self, groups: &[u64]) -> ShardConfig {
+    fn config_after_joins(&self, groups: &[u64]) -> ShardConfig {
         let mut config = ShardConfig::new();
         for group in groups {
             config.join_balance([(Gid::new(group + 1), self.names(*group))].into()).unwrap();
@@ -49,29 +53,36 @@ impl Service for Machine {
     }
 
     fn clerk(group: &Group<Self>) -> Clerk {
-        let ((connect, store), both) = (group.connect(), group.joined(&[LOADED, SECOND_GROUP]));
+        let connect = group.connect();
+        let both = group.config_after_joins(&[LOADED, SECOND_GROUP]);
         let stays = |key: &String| both.gid_of(ShardId::of_key(key)) == Gid::FIRST;
         let key = (0..).map(|number| format!("k{number}")).find(stays).unwrap();
-        key_value_clerk(ShardClerk::new(connect, &store).with_timeout(group.clerk_timeout()), key)
+
+        let clerk = ShardClerk::new(connect, &store_name());
+        key_value_clerk(clerk.with_timeout(group.clerk_timeout()), key)
     }
 
     fn prepare(group: &Group<Self>) {
         group.start_another(SECOND_GROUP);
         let store = |_| vec![hosted([kvsrv::KvServer::new().service()], || {})];
         group.cluster.make_group_start(STORE, 1, store);
+
         let controller = group.controller();
-        controller.init_config(&group.joined(&[LOADED])).unwrap();
+        controller.init_config(&group.config_after_joins(&[LOADED])).unwrap();
         controller.init_controller().unwrap();
+
+        // A group can leave only if it has joined before.
         if group.environment.upset == Upset::Leave {
-            let both = group.joined(&[LOADED, SECOND_GROUP]);
+            let both = group.config_after_joins(&[LOADED, SECOND_GROUP]);
             assert_eq!(controller.change_config_to(&both), Ok(Change::Done));
         }
     }
 
     fn move_shards(group: &Group<Self>) {
-        let (mut config, mut giver) = (group.joined(&[LOADED, SECOND_GROUP]), LOADED);
+        let mut config = group.config_after_joins(&[LOADED, SECOND_GROUP]);
+        let mut giver = LOADED;
         let last_moved =
-            ShardId::all().filter(|it| config.gid_of(*it) != Gid::FIRST).last().unwrap();
+            ShardId::all().filter(|shard| config.gid_of(*shard) != Gid::FIRST).last().unwrap();
         if group.environment.upset == Upset::Leave {
             config.leave_balance(&[Gid::new(SECOND_GROUP + 1)]).unwrap();
             giver = SECOND_GROUP;
@@ -79,9 +90,10 @@ impl Service for Machine {
         assert_eq!(group.controller().change_config_to(&config), Ok(Change::Done));
 
         // A shard that is still frozen would accept this.
-        let (connect, _) = group.connect();
+        let connect = group.connect();
         let clerk = GroupClerk::new(group.names(giver).iter().map(|name| connect(name)).collect());
         let clerk = clerk.with_timeout(group.clerk_timeout());
+
         let frozen = clerk.freeze_shard(10 * SECOND, last_moved, config.num());
         assert_eq!(frozen, Ok(Err(kvapi::Error::WrongGroup)), "the old copy was not deleted");
     }

@@ -7,8 +7,12 @@ use std::time::Duration;
 use labrpc::{CallError, Method};
 use wire::Limits;
 
-use super::{Echo, EchoText, Hang, client, on_both, server, test_server, wait_for};
+use super::{
+    Echo, EchoText, Hang, client, local_listener, on_sockets_and_simulated, server, test_server,
+    wait_for,
+};
 
+/// A method that the test server does not have.
 struct Missing;
 
 impl Method for Missing {
@@ -20,11 +24,12 @@ impl Method for Missing {
 
 #[test]
 fn a_call_gets_its_reply_or_the_servers_reason() {
-    on_both(|| {
+    on_sockets_and_simulated(|| {
         let (_server, address) = server(Limits::default());
         let client = client(address, Duration::from_secs(5));
         let end = client.end(1);
         assert_eq!(end.call::<Echo>(&b"hello".to_vec()), Ok(b"hello".to_vec()));
+
         let Err(CallError::Remote(reason)) = end.call::<Missing>(&()) else { panic!("it exists") };
         assert!(
             reason.contains(r#"no method "Missing", only ["Echo", "EchoText", "Hang"]"#),
@@ -38,41 +43,67 @@ fn a_call_gets_its_reply_or_the_servers_reason() {
     });
 }
 
+/// A request beyond the server's limit is not handled, and its caller need not wait for a deadline.
+#[test]
+fn a_request_beyond_the_servers_limit_fails_immediately() {
+    on_sockets_and_simulated(|| {
+        let (listener, address) = local_listener();
+        let mut options = wire::Options::new("test", 1, [(1, address.to_string())].into());
+        options.limits.handled_calls = 1;
+        let server = wire::Endpoint::start(options).unwrap();
+        server.serve(test_server());
+        server.listen_on(listener).unwrap();
+        let client = client(address, Duration::from_secs(20));
+        let end = client.end(1);
+        wait_for("a reply", || end.call::<Echo>(&vec![1]) == Ok(vec![1]));
+
+        end.call_then::<Hang>(&(), drop);
+        assert_eq!(end.call::<Echo>(&vec![2]), Err(CallError::NoReply));
+        assert_eq!(client.peers()[0].expired, 0);
+    });
+}
+
 /// Short calls finish while a long message is in flight, in both directions.
 #[test]
 fn a_large_message_does_not_hold_up_short_ones() {
-    on_both(|| {
+    on_sockets_and_simulated(|| {
         let (_server, address) = server(Limits::default());
         let client = client(address, Duration::from_secs(20));
         let end = client.end(1);
+
         let bytes = if labrt::is_simulated() { 3_000_000 } else { 100_000_000 };
         // Numbered blocks of 1000 bytes, so that chunks in the wrong order would be noticed.
-        let large: String = (0..bytes / 1000).map(|n| format!("{n:10}").repeat(100)).collect();
-        let (sent, (at_end, ended)) = (large.clone(), labrt::channel::bounded(1));
+        let large: String =
+            (0..bytes / 1000).map(|number| format!("{number:10}").repeat(100)).collect();
+
+        let (sender, large_outcome) = labrt::channel::bounded(1);
+        let expected = large.clone();
         end.call_then::<EchoText>(&large, move |reply| {
-            let _ = at_end.send(reply == Ok(sent));
+            let _ = sender.send(reply == Ok(expected));
         });
-        let mut short = 0;
+
+        let mut short_calls = 0;
         let is_same = loop {
-            if let Ok(is_same) = ended.try_recv() {
+            if let Ok(is_same) = large_outcome.try_recv() {
                 break is_same;
             }
             assert_eq!(end.call::<Echo>(&vec![1]), Ok(vec![1]));
-            short += 1;
-            assert!(short < 10_000_000, "the large call never returned");
+            short_calls += 1;
+            assert!(short_calls < 10_000_000, "the large call never returned");
         };
         assert!(is_same, "the echo differs from the request");
-        assert!(short > 10, "only {short} short calls returned meanwhile");
+        assert!(short_calls > 10, "only {short_calls} short calls returned meanwhile");
     });
 }
 
 /// A call fails at its deadline, even if the handler keeps the responder forever.
 #[test]
 fn an_unanswered_call_times_out() {
-    on_both(|| {
+    on_sockets_and_simulated(|| {
         let (_server, address) = server(Limits::default());
         let client = client(address, Duration::from_millis(300));
         wait_for("a connection", || client.peers()[0].connected);
+
         let began = labrt::now();
         assert_eq!(client.end(1).call::<Hang>(&()), Err(CallError::NoReply));
         assert!(began.elapsed() >= Duration::from_millis(300));
@@ -84,20 +115,26 @@ fn an_unanswered_call_times_out() {
 /// When the server is back, the client connects again. Calls in between fail with `NoReply`.
 #[test]
 fn a_lost_connection_is_reopened() {
-    on_both(|| {
+    on_sockets_and_simulated(|| {
         let (first, address) = server(Limits::default());
         let client = client(address, Duration::from_secs(2));
         let end = client.end(1);
         assert_eq!(end.call::<Echo>(&vec![1]), Ok(vec![1]));
-        let lost = Arc::new(AtomicU32::new(0));
-        let counted = Arc::clone(&lost);
-        end.call_then::<Hang>(&(), move |reply| {
-            assert_eq!(reply, Err(CallError::NoReply));
-            counted.fetch_add(1, Ordering::Relaxed);
+
+        // The server stops while a call is open. That call fails, and so does the next.
+        let failures = Arc::new(AtomicU32::new(0));
+        end.call_then::<Hang>(&(), {
+            let failures = Arc::clone(&failures);
+            move |reply| {
+                assert_eq!(reply, Err(CallError::NoReply));
+                failures.fetch_add(1, Ordering::Relaxed);
+            }
         });
         drop(first);
-        wait_for("the call to fail", || lost.load(Ordering::Relaxed) == 1);
+        wait_for("the call to fail", || failures.load(Ordering::Relaxed) == 1);
         assert_eq!(end.call::<Echo>(&vec![2]), Err(CallError::NoReply));
+
+        // A new server takes over the address, once the old one has released the port.
         let members = [(1, address.to_string())].into();
         let second = wire::Endpoint::start(wire::Options::new("test", 1, members)).unwrap();
         second.serve(test_server());

@@ -1,4 +1,7 @@
 //! Endpoints on simulated machines whose processes exit, lose power, or are cut off.
+//!
+//! After a crash, `net.close` closes the node's sockets, as the system does when a process exits.
+//! `net.vanish` makes them fall silent instead, as in a power cut.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -22,6 +25,7 @@ fn start(net: &SimNet, id: u32, count: u32) -> (Node, Endpoint) {
     let node = Node::new(format!("server-{id}"));
     net.attach(&node, ip(id));
     net.set_name(node.name(), ip(id));
+
     let members = (1..=count).map(|id| (id, format!("server-{id}:7000"))).collect();
     let endpoint = node.enter(|| {
         let endpoint = Endpoint::start(Options::new("test", id, members)).unwrap();
@@ -30,6 +34,7 @@ fn start(net: &SimNet, id: u32, count: u32) -> (Node, Endpoint) {
         endpoint.listen_on(Listener::bind(&[everywhere]).unwrap()).unwrap();
         endpoint
     });
+
     let owned = endpoint.clone();
     node.spawn("main", move || {
         let _owned = owned;
@@ -38,90 +43,101 @@ fn start(net: &SimNet, id: u32, count: u32) -> (Node, Endpoint) {
     (node, endpoint)
 }
 
-fn answers(from: &Endpoint, to: u32) -> bool {
+fn is_answered(from: &Endpoint, to: u32) -> bool {
     from.end(to).call::<Echo>(&vec![1]) == Ok(vec![1])
 }
 
 /// Runs `body` under several seeds. It gets the endpoint of server 1 and the node of server 2, once
 /// server 2 has answered a call.
-fn with_two(body: fn(&SimNet, &Endpoint, &Node)) {
+fn with_two_servers(body: fn(&SimNet, &Endpoint, &Node)) {
     for seed in 1..=20 {
         simulate(Config::new(seed), move || {
             let net = SimNet::new();
             let (two, _) = start(&net, 2, 2);
             let (_, one) = start(&net, 1, 2);
-            wait_for("an answer", || answers(&one, 2));
+            wait_for("an answer", || is_answered(&one, 2));
             body(&net, &one, &two);
         });
     }
 }
 
+/// Why the endpoint is not connected to its first peer. Empty while it is connected.
 fn problem(endpoint: &Endpoint) -> String {
     endpoint.peers()[0].problem.clone().unwrap_or_default()
 }
 
 #[test]
 fn a_process_exit_is_noticed_immediately() {
-    with_two(|net, one, two| {
+    with_two_servers(|net, one, two| {
         two.crash().unwrap();
         net.close(two);
         assert_eq!(two.live_tasks(), 0);
         labrt::sleep(Duration::from_millis(100));
         assert_eq!(problem(one), "connection refused");
+
         start(net, 2, 2);
-        wait_for("an answer from the new process", || answers(one, 2));
+        wait_for("an answer from the new process", || is_answered(one, 2));
         assert_eq!(one.peers()[0].connects, 2);
     });
 }
 
 #[test]
 fn a_power_cut_is_detected_by_the_idle_timeout() {
-    with_two(|net, one, two| {
+    with_two_servers(|net, one, two| {
         two.crash().unwrap();
         net.vanish(two);
+
+        // Look just before and just after the idle timeout of 5 s.
         labrt::sleep(Duration::from_millis(4900));
         assert!(one.peers()[0].connected);
         labrt::sleep(Duration::from_millis(200));
         assert_eq!(problem(one), "nothing was received for 5s");
         wait_for("a failed attempt", || problem(one) == "timed out");
+
         start(net, 2, 2);
-        wait_for("an answer from the new process", || answers(one, 2));
+        wait_for("an answer from the new process", || is_answered(one, 2));
     });
 }
 
 #[test]
 fn a_machine_that_is_back_resets_the_old_connection() {
-    with_two(|net, one, two| {
+    with_two_servers(|net, one, two| {
         net.vanish(two);
         two.crash().unwrap();
         assert_eq!(one.end(2).call::<Echo>(&vec![1]), Err(CallError::NoReply));
+
+        // The client reconnects long before the idle timeout.
         start(net, 2, 2);
         labrt::sleep(Duration::from_millis(100));
         assert_eq!(one.peers()[0].connects, 2);
-        assert!(answers(one, 2));
+        assert!(is_answered(one, 2));
     });
 }
 
 #[test]
 fn a_connection_survives_a_short_partition_but_not_a_long_one() {
-    with_two(|net, one, _| {
+    with_two_servers(|net, one, _| {
+        // One partition is shorter than the idle timeout of 5 s, and the other is longer.
         for (seconds, connects) in [(3, 1), (8, 2)] {
             net.cut(ip(1), ip(2));
+
+            // A call fails at its deadline of 2 s, which may be noticed up to 50 ms late.
             let began = labrt::now();
-            assert!(!answers(one, 2));
+            assert!(!is_answered(one, 2));
             assert!((2000..=2050).contains(&began.elapsed().as_millis()), "{:?}", began.elapsed());
+
             labrt::sleep_until(began + Duration::from_secs(seconds));
             net.heal_all();
-            wait_for("an answer", || answers(one, 2));
+            wait_for("an answer", || is_answered(one, 2));
             assert_eq!(one.peers()[0].connects, connects);
         }
     });
 }
 
 /// Admits every peer, after this delay.
-struct Slow(Duration);
+struct SlowHandshake(Duration);
 
-impl Introduction for Slow {
+impl Introduction for SlowHandshake {
     fn facts(&self, _: u32, _: Option<&str>) -> Vec<u8> {
         Vec::new()
     }
@@ -143,7 +159,7 @@ fn start_slow(net: &SimNet, id: u32, count: u32, judges_for: Duration) -> (Node,
     let members = (1..=count).map(|id| (id, format!("{}:7000", ip(id)))).collect();
     let endpoint = node.enter(|| {
         let options = Options::new("test", id, members);
-        let endpoint = Endpoint::introduced(options, Arc::new(Slow(judges_for))).unwrap();
+        let endpoint = Endpoint::introduced(options, Arc::new(SlowHandshake(judges_for))).unwrap();
         endpoint.serve(test_server());
         endpoint.listen_on(Listener::bind(&[(ip(id), 7000).into()]).unwrap()).unwrap();
         endpoint
@@ -157,9 +173,14 @@ fn start_slow(net: &SimNet, id: u32, count: u32, judges_for: Duration) -> (Node,
 fn a_starting_server_calls_nobody_until_a_distant_peer_has_answered() {
     simulate(Config::new(1), || {
         let net = SimNet::new();
-        let servers = [(3, 2500), (2, 0), (1, 0)]
-            .map(|(id, millis)| start_slow(&net, id, 3, Duration::from_millis(millis)));
-        let one = &servers[2].1;
+        let servers = [
+            start_slow(&net, 3, 3, Duration::from_millis(2500)),
+            start_slow(&net, 2, 3, Duration::ZERO),
+            start_slow(&net, 1, 3, Duration::ZERO),
+        ];
+        let [.., (_, one)] = &servers;
+
+        // Server 2 answers immediately, but counts as connected only once server 3 has answered.
         labrt::sleep(Duration::from_millis(2400));
         assert!(!one.peers()[0].connected);
         labrt::sleep(Duration::from_millis(300));
@@ -177,6 +198,7 @@ fn a_reboot_during_the_introduction_is_noticed_within_two_seconds() {
         let (two, _stuck) = start(2, Duration::from_secs(60));
         let (_, one) = start(1, Duration::ZERO);
         labrt::sleep(Duration::from_millis(100));
+
         net.vanish(&two);
         two.crash().unwrap();
         let _rebooted = start(2, Duration::ZERO);
@@ -189,17 +211,22 @@ fn a_reboot_during_the_introduction_is_noticed_within_two_seconds() {
 #[test]
 fn a_stopped_endpoint_leaves_nothing_behind() {
     simulate(Config::new(1), || {
-        let (net, node) = (SimNet::new(), Node::new("server"));
+        let net = SimNet::new();
+        let node = Node::new("server");
         net.attach(&node, ip(1));
         let (server, address) = node.enter(|| super::server(wire::Limits::default()));
         labrt::sleep(Duration::from_secs(3));
+
         server.stop();
         labrt::sleep(Duration::from_millis(1));
         node.enter(|| Listener::bind(&[address])).unwrap();
+
+        // The task that checks deadlines may sleep for another second.
         drop(server);
         labrt::sleep(Duration::from_secs(1));
         assert_eq!(node.oldest_task(), None);
 
+        // Dropping the last handle frees the port too.
         let (dropped, address) = node.enter(|| super::server(wire::Limits::default()));
         drop(dropped);
         labrt::sleep(Duration::from_millis(1));
@@ -211,34 +238,39 @@ fn a_stopped_endpoint_leaves_nothing_behind() {
 #[test]
 fn a_dropped_client_leaves_no_task_and_no_connection() {
     simulate(Config::new(1), || {
-        let (net, node) = (SimNet::new(), Node::new("client"));
+        let net = SimNet::new();
+        let node = Node::new("client");
         let (_, server) = start(&net, 1, 1);
         net.attach(&node, ip(9));
         let options = Options::new("test", wire::CLIENT, [(1, "server-1:7000".to_owned())].into());
         let client = node.enter(|| Endpoint::start(options)).unwrap();
-        wait_for("an answer", || answers(&client, 1));
+        wait_for("an answer", || is_answered(&client, 1));
+
         drop(client);
         labrt::sleep(Duration::from_secs(2));
         assert_eq!((node.oldest_task(), server.incoming_connections()), (None, 0));
     });
 }
 
+/// Starts server `id` of three, which keeps calling random servers and always has calls open.
+fn start_busy(net: &SimNet, id: u32) -> Node {
+    let (node, endpoint) = start(net, id, 3);
+    node.spawn("caller", move || {
+        loop {
+            let end = endpoint.end(labrt::random_range(1..=3));
+            end.call_then::<Hang>(&(), drop);
+            let _ = end.call::<Echo>(&vec![0; labrt::random_range(0..100)]);
+            labrt::sleep(Duration::from_millis(20));
+        }
+    });
+    node
+}
+
 /// Three servers call each other. Each crashes at a random switch point and is replaced.
-fn crashes() {
+fn crash_and_replace() {
     let net = SimNet::new();
-    let busy = |id: u32| {
-        let (node, endpoint) = start(&net, id, 3);
-        node.spawn("caller", move || {
-            loop {
-                let end = endpoint.end(labrt::random_range(1..=3));
-                end.call_then::<Hang>(&(), drop);
-                let _ = end.call::<Echo>(&vec![0; labrt::random_range(0..100)]);
-                labrt::sleep(Duration::from_millis(20));
-            }
-        });
-        node
-    };
-    let mut nodes = [1, 2, 3].map(busy);
+    let mut nodes = [1, 2, 3].map(|id| start_busy(&net, id));
+
     for id in [1, 2, 3, 1] {
         let node = &mut nodes[id as usize - 1];
         node.crash_at_switch_point(labrt::random_range(1..300)).unwrap();
@@ -248,24 +280,27 @@ fn crashes() {
         } else {
             net.vanish(node)
         }
-        *node = busy(id);
+        *node = start_busy(&net, id);
     }
+
+    // After all that, a new process must reach both of the others.
     nodes[0].crash().unwrap();
     net.close(&nodes[0]);
     let (_, one) = start(&net, 1, 3);
-    wait_for("answers", || answers(&one, 2) && answers(&one, 3));
+    wait_for("answers", || is_answered(&one, 2) && is_answered(&one, 3));
 }
 
 #[test]
 fn a_process_can_crash_anywhere() {
     for seed in 1..=100 {
-        simulate(Config::new(seed).pauses(Pauses::LABS), crashes);
+        simulate(Config::new(seed).pauses(Pauses::LABS), crash_and_replace);
     }
 }
 
 #[test]
 fn the_same_seed_gives_the_same_run() {
-    let hash = |seed| sim::check_determinism(&Config::new(seed), crashes).unwrap().trace_hash;
+    let hash =
+        |seed| sim::check_determinism(&Config::new(seed), crash_and_replace).unwrap().trace_hash;
     assert_ne!(hash(1), hash(2));
 }
 
@@ -274,7 +309,9 @@ fn the_same_seed_gives_the_same_run() {
 fn idle_servers_cost_few_switches() {
     let report = simulate(Config::new(1), || {
         let net = SimNet::new();
-        (1..=5).for_each(|id| drop(start(&net, id, 5)));
+        for id in 1..=5 {
+            drop(start(&net, id, 5));
+        }
         labrt::sleep(Duration::from_secs(60));
     });
     assert!(report.switches < 20_000, "{} switches", report.switches);

@@ -1,5 +1,9 @@
 //! The hello: a false identity is refused with the reason, and the hello's flags select the format
 //! of replies.
+//!
+//! A hello is the first frame of a connection. These tests encode frames by hand, in order to send
+//! what today's endpoints never would. They all call server 1 of the cluster `test`, whose other
+//! member is server 2.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -16,6 +20,11 @@ use super::server;
 /// The kinds of frames.
 const HELLO: u8 = 1;
 const REQUEST: u8 = 4;
+const REPLY: u8 = 5;
+
+/// A frame's header has the length of the body (4 bytes), the kind, a call id and a checksum.
+const HEADER_BYTES: usize = 17;
+const KIND_OFFSET: usize = 4;
 
 fn frame(kind: u8, id: u64, body: &[u8]) -> Vec<u8> {
     let header = [&(body.len() as u32).to_le_bytes()[..], &[kind], &id.to_le_bytes()].concat();
@@ -37,7 +46,7 @@ fn connect(address: SocketAddr, frames: &[u8]) -> TcpStream {
 }
 
 /// Connects, sends a hello, and returns the received data until the connection closes.
-fn introduce(address: SocketAddr, version: u16, from: u32, to: u32, cluster: &str) -> String {
+fn answer_to_hello(address: SocketAddr, version: u16, from: u32, to: u32, cluster: &str) -> String {
     let mut stream = connect(address, &frame(HELLO, 0, &hello(version, from, to, cluster)));
     stream.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
     let mut answer = Vec::new();
@@ -48,17 +57,20 @@ fn introduce(address: SocketAddr, version: u16, from: u32, to: u32, cluster: &st
 #[test]
 fn a_false_identity_is_refused_by_name() {
     let (endpoint, address) = server(Limits::default());
-    let refused = |version, from, to, cluster: &str, reason: &str| {
-        let answer = introduce(address, version, from, to, cluster);
+    let assert_refused = |version, from, to, cluster: &str, reason: &str| {
+        let answer = answer_to_hello(address, version, from, to, cluster);
         assert!(answer.contains(reason), "{answer:?} instead of {reason:?}");
     };
-    refused(VERSION + 1, 2, 1, "test", "protocol version 2, but this server speaks 1");
-    refused(VERSION, 2, 1, "live", r#"cluster "live", but this server belongs to "test""#);
-    refused(VERSION, 2, 3, "test", "a call for server 3, but this is server 1");
-    refused(VERSION, 7, 1, "test", "server 7 is not another member");
-    refused(VERSION, 1, 1, "test", "server 1 is not another member");
+
+    assert_refused(VERSION + 1, 2, 1, "test", "protocol version 2, but this server speaks 1");
+    assert_refused(VERSION, 2, 1, "live", r#"cluster "live", but this server belongs to "test""#);
+    assert_refused(VERSION, 2, 3, "test", "a call for server 3, but this is server 1");
+    assert_refused(VERSION, 7, 1, "test", "server 7 is not another member");
+    assert_refused(VERSION, 1, 1, "test", "server 1 is not another member");
     super::wait_for("all connections to close", || endpoint.incoming_connections() == 0);
-    let welcome = introduce(address, VERSION, 2, 1, "test");
+
+    // The real server 2 gets an answer without any such reason.
+    let welcome = answer_to_hello(address, VERSION, 2, 1, "test");
     assert!(!welcome.is_empty() && !welcome.contains("server"), "{welcome:?}");
 }
 
@@ -76,6 +88,7 @@ impl TryFrom<u8> for Even {
     }
 }
 
+/// A method whose reply has a `T` behind an [`Even`], where only a full fingerprint sees it.
 struct List<T>(std::marker::PhantomData<T>);
 
 impl<T: Serialize + DeserializeOwned + Send + 'static> Method for List<T> {
@@ -85,19 +98,30 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Method for List<T> {
     type Reply = Vec<(Even, T)>;
 }
 
+/// Calls [`List`] like an early build, whose hello has no flags. Returns the kind of the answer's
+/// frame, and the connection, from which its body can be read next.
+fn call_list_without_flags(address: SocketAddr) -> (u8, TcpStream) {
+    // A request has the arguments, the names of service and method, and their lengths.
+    let request = [&labgob::encode(&()).unwrap()[..], b"SM", &[1, 1]].concat();
+    let frames = [frame(HELLO, 0, &hello(VERSION, CLIENT, 1, "test")), frame(REQUEST, 1, &request)];
+    let mut stream = connect(address, &frames.concat());
+
+    // Skip the welcome and any pings, which have no body.
+    let mut header = [0; HEADER_BYTES];
+    while header.starts_with(&0_u32.to_le_bytes()) {
+        stream.read_exact(&mut header).unwrap();
+    }
+    (header[KIND_OFFSET], stream)
+}
+
 #[test]
 fn only_a_caller_without_the_flag_in_its_hello_gets_shallow_fingerprints() {
     let (endpoint, address) = server(Limits::default());
     endpoint
         .serve(Server::new().add(Service::new("S").method::<List<u8>>(|()| vec![(Even(2), 2)])));
 
-    let request = [&labgob::encode(&()).unwrap()[..], b"SM", &[1, 1]].concat();
-    let frames = [frame(HELLO, 0, &hello(VERSION, CLIENT, 1, "test")), frame(REQUEST, 1, &request)];
-    let mut stream = connect(address, &frames.concat());
-    let mut header = [0; 17];
-    while header[..4] == [0; 4] {
-        stream.read_exact(&mut header).unwrap(); // the welcome and pings have no body
-    }
+    // The body of a reply begins with the fingerprint of its type.
+    let (_, mut stream) = call_list_without_flags(address);
     let mut reply = [0; 4];
     stream.read_exact(&mut reply).unwrap();
     assert_eq!(Fingerprint::of_value(&reply), Fingerprint::shallow_of::<Vec<(Even, u8)>>());
@@ -110,21 +134,14 @@ fn only_a_caller_without_the_flag_in_its_hello_gets_shallow_fingerprints() {
 
 #[test]
 fn only_a_caller_with_the_flag_in_its_hello_learns_of_a_refusal() {
-    const REPLY: u8 = 5;
     let (endpoint, address) = server(Limits::default());
     let busy = Service::new("S").deferred_method::<List<u8>>(|(), caller| {
         caller.refusing(Some(Refusal::Busy)).respond(&Vec::new());
     });
     endpoint.serve(Server::new().add(busy));
 
-    let request = [&labgob::encode(&()).unwrap()[..], b"SM", &[1, 1]].concat();
-    let frames = [frame(HELLO, 0, &hello(VERSION, CLIENT, 1, "test")), frame(REQUEST, 1, &request)];
-    let mut stream = connect(address, &frames.concat());
-    let mut header = [0; 17];
-    while header[..4] == [0; 4] {
-        stream.read_exact(&mut header).unwrap(); // the welcome and pings have no body
-    }
-    assert_eq!(header[4], REPLY, "older builds close the connection at any other kind of frame");
+    let (kind, _stream) = call_list_without_flags(address);
+    assert_eq!(kind, REPLY, "older builds close the connection at any other kind of frame");
 
     let timeout = Duration::from_secs(20);
     let client = super::client(address, timeout);

@@ -18,7 +18,7 @@ use labrt::net::SimNet;
 use labrt::sim::{self, Config};
 
 /// Runs `body` on real sockets, and under some seeds on one simulated machine.
-fn on_both(body: fn()) {
+fn on_sockets_and_simulated(body: fn()) {
     body();
     for seed in 1..=5 {
         simulate(Config::new(seed), move || {

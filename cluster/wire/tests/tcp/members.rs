@@ -1,13 +1,14 @@
 //! Members that come, move and go while an endpoint runs.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use labrpc::{CallError, ClientEnd};
 use labrt::oneshot;
 use wire::{Endpoint, Limits, Options};
 
-use super::{Echo, Hang, local_listener, on_both, server, test_server, wait_for};
+use super::{Echo, Hang, local_listener, on_sockets_and_simulated, server, test_server, wait_for};
 
 /// Makes `calls` calls that get no reply, each from the callback of the one before, and sends the
 /// result of the last.
@@ -22,40 +23,46 @@ fn call_in_a_chain(end: &ClientEnd, calls: u32, last: oneshot::Sender<Result<(),
     });
 }
 
+/// Starts a server 3 that knows server 1, on a new port. Returns it with its address.
+fn start_server_3(address_1: SocketAddr) -> (Endpoint, String) {
+    let (listener, own_address) = local_listener();
+    let members = BTreeMap::from([(1, address_1.to_string()), (3, own_address.to_string())]);
+    let endpoint = Endpoint::start(Options::new("test", 3, members)).unwrap();
+    endpoint.serve(test_server());
+    endpoint.listen_on(listener).unwrap();
+    (endpoint, own_address.to_string())
+}
+
 #[test]
 fn members_come_move_and_go() {
-    on_both(|| {
-        let (one, address) = server(Limits::default());
-        let serve = |id: u32| {
-            let (listener, at) = local_listener();
-            let members = BTreeMap::from([(1, address.to_string()), (id, at.to_string())]);
-            let endpoint = Endpoint::start(Options::new("test", id, members)).unwrap();
-            endpoint.serve(test_server());
-            endpoint.listen_on(listener).unwrap();
-            (endpoint, at.to_string())
-        };
-        let (three, at) = serve(3);
-        let back = three.end(1);
+    on_sockets_and_simulated(|| {
+        let (one, address_1) = server(Limits::default());
+
+        // A server can call and be called only once it is a member.
+        let (three, address_3) = start_server_3(address_1);
+        let end_to_one = three.end(1);
         assert_eq!(
-            back.call::<Echo>(&vec![1]),
+            end_to_one.call::<Echo>(&vec![1]),
             Err(CallError::NoReply),
             "server 3 is not a member yet"
         );
-        one.set_members(&BTreeMap::from([(3, at)]));
+        one.set_members(&BTreeMap::from([(3, address_3)]));
         let end = one.end(3);
         wait_for("an answer from the new server", || end.call::<Echo>(&vec![1]) == Ok(vec![1]));
-        wait_for("an answer for the new server", || back.call::<Echo>(&vec![1]) == Ok(vec![1]));
+        wait_for("an answer for the new server", || {
+            end_to_one.call::<Echo>(&vec![1]) == Ok(vec![1])
+        });
 
         // The same client end leads to the new address.
-        let (moved, at) = serve(3);
-        one.set_members(&BTreeMap::from([(3, at)]));
+        let (moved, address_3) = start_server_3(address_1);
+        one.set_members(&BTreeMap::from([(3, address_3)]));
         drop(three);
         wait_for("an answer at the new address", || end.call::<Echo>(&vec![2]) == Ok(vec![2]));
 
         // Calls to a former member fail without waiting for their deadline. The link runs the
         // callbacks while it closes, so the later calls of the chain are made during that time.
-        let (to, ended) = oneshot::channel();
-        call_in_a_chain(&end, 5, to);
+        let (sender, ended) = oneshot::channel();
+        call_in_a_chain(&end, 5, sender);
         one.set_members(&BTreeMap::new());
         let limit = Duration::from_secs(if labrt::is_simulated() { 1 } else { 20 });
         let reply = ended.recv_timeout(limit);

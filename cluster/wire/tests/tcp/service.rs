@@ -7,13 +7,42 @@ use kvapi::{Clerk as _, Version};
 use kvraft::versioned::{Clerk, KvServer};
 use labrpc::Server;
 use labrt::Persister;
+use labrt::net::Listener;
 use wire::{CLIENT, Endpoint, Options};
 
-use super::{local_listener, on_both};
+use super::{local_listener, on_sockets_and_simulated};
+
+/// A key/value server, and the endpoint that carries its calls.
+struct Member {
+    server: KvServer,
+    endpoint: Endpoint,
+}
+
+impl Member {
+    fn start(id: u32, listener: Listener, members: &BTreeMap<u32, String>) -> Member {
+        let endpoint = Endpoint::start(Options::new("kv", id, members.clone())).unwrap();
+        let options = rsm::Options {
+            peers: endpoint.ends(),
+            me: id as usize - 1, // Raft counts its servers from 0.
+            persister: Persister::new(),
+            max_raft_state: Some(10_000),
+            tuning: raft::Tuning::default(),
+        };
+        let server = KvServer::start(options).unwrap();
+
+        endpoint.serve(server.services().into_iter().fold(Server::new(), Server::add));
+        endpoint.listen_on(listener).unwrap();
+        Member { server, endpoint }
+    }
+
+    fn is_leader(&self) -> bool {
+        self.server.rsm().raft().state().is_leader()
+    }
+}
 
 #[test]
 fn kvraft_runs_unchanged_and_survives_its_leader() {
-    on_both(|| {
+    on_sockets_and_simulated(|| {
         let mut listeners = BTreeMap::new();
         let mut members = BTreeMap::new();
         for id in 1..=3 {
@@ -21,33 +50,24 @@ fn kvraft_runs_unchanged_and_survives_its_leader() {
             listeners.insert(id, listener);
             members.insert(id, address.to_string());
         }
-        let mut servers = BTreeMap::new();
+        let mut servers = Vec::new();
         for (id, listener) in listeners {
-            let endpoint = Endpoint::start(Options::new("kv", id, members.clone())).unwrap();
-            let (peers, me) = (endpoint.ends(), id as usize - 1);
-            let (persister, tuning) = (Persister::new(), raft::Tuning::default());
-            let options =
-                rsm::Options { peers, me, persister, max_raft_state: Some(10_000), tuning };
-            let server = KvServer::start(options).unwrap();
-            let services = server.services();
-            endpoint.serve(services.into_iter().fold(Server::new(), Server::add));
-            endpoint.listen_on(listener).unwrap();
-            servers.insert(id, (server, endpoint));
+            servers.push(Member::start(id, listener, &members));
         }
+
         let client = Endpoint::start(Options::new("kv", CLIENT, members)).unwrap();
         let clerk = Clerk::new(client.ends()).unwrap();
-        for n in 0..100 {
-            clerk.put("key", &n.to_string(), Version::new(n)).unwrap();
+        for number in 0..100 {
+            clerk.put("key", &number.to_string(), Version::new(number)).unwrap();
         }
-        let leads = |(server, _): &(KvServer, Endpoint)| server.rsm().raft().state().is_leader();
-        let leader = *servers
-            .iter()
-            .find(|(_, server)| leads(server))
-            .expect("a leader has executed the Puts")
-            .0;
-        let (old, endpoint) = servers.remove(&leader).unwrap();
+
+        let leader = servers.iter().position(Member::is_leader);
+        let Member { server, endpoint } =
+            servers.remove(leader.expect("a leader has executed the Puts"));
         endpoint.stop();
-        old.kill();
+        server.kill();
+
+        // The other two elect a new leader, which has all Puts.
         let began = labrt::now();
         assert_eq!(clerk.get("key").unwrap(), ("99".to_owned(), Version::new(100)));
         assert!(began.elapsed() < Duration::from_secs(20), "{:?}", began.elapsed());

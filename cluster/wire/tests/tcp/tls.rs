@@ -13,6 +13,10 @@ use wire::{CLIENT, Endpoint, Options};
 
 use super::{Echo, local_listener, test_server, wait_for};
 
+// The years in which a valid certificate and an expired one end.
+const FAR_FUTURE: i32 = 4000;
+const PAST: i32 = 2020;
+
 /// Signs certificates, and keeps them in a directory.
 struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
@@ -24,11 +28,13 @@ impl Authority {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let folder = tempfile::tempdir().unwrap();
+
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         // Authorities are looked up by their names.
         params.distinguished_name.push(DnType::CommonName, format!("authority {number}"));
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+
         let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
         std::fs::write(folder.path().join("ca"), issuer.pem()).unwrap();
         Authority { issuer, folder }
@@ -40,15 +46,17 @@ impl Authority {
         params.not_after = date_time_ymd(until, 1, 1);
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
-        let (certificate_file, key_file) =
-            (self.folder.path().join("own"), self.folder.path().join("key"));
+
+        let certificate_file = self.folder.path().join("own");
+        let key_file = self.folder.path().join("key");
         std::fs::write(&certificate_file, certificate.pem()).unwrap();
         std::fs::write(&key_file, key.serialize_pem()).unwrap();
         Tls::load(&trusted.folder.path().join("ca"), &certificate_file, &key_file).unwrap()
     }
 
-    fn own(&self, name: &str) -> Tls {
-        self.certify(name, 4000, self)
+    /// A valid certificate with this name, whose owner trusts this authority.
+    fn issue(&self, name: &str) -> Tls {
+        self.certify(name, FAR_FUTURE, self)
     }
 }
 
@@ -61,6 +69,7 @@ fn server(tls: Option<Tls>) -> (Endpoint, SocketAddr) {
     (endpoint, address)
 }
 
+/// The options of `me` in a cluster whose server 1 is at `address`.
 fn options(me: u32, address: SocketAddr) -> Options {
     let mut members = BTreeMap::from([(1, address.to_string())]);
     if me != CLIENT {
@@ -70,13 +79,14 @@ fn options(me: u32, address: SocketAddr) -> Options {
 }
 
 /// Calls server 1 as server `me`. The call must be rejected for this reason.
-fn refused(address: SocketAddr, me: u32, tls: Option<Tls>, reason: &str) {
+fn assert_refused(address: SocketAddr, me: u32, tls: Option<Tls>, reason: &str) {
     let caller = Endpoint::start(Options { tls, ..options(me, address) }).unwrap();
     let mut problem = None;
     wait_for("a refusal", || {
         problem = caller.peers()[0].problem.clone();
         problem.is_some()
     });
+
     let problem = problem.unwrap();
     assert!(problem.contains(reason), "{problem:?} instead of {reason:?}");
     assert_eq!(caller.peers()[0].connects, 0);
@@ -85,10 +95,12 @@ fn refused(address: SocketAddr, me: u32, tls: Option<Tls>, reason: &str) {
 #[test]
 fn servers_and_clients_with_certificates_are_served() {
     let authority = Authority::new();
-    let (_server, address) = server(Some(authority.own("server-1")));
-    let large: Vec<u8> = (0..3_000_000_u32).map(|n| (n >> 8) as u8).collect();
+    let (_server, address) = server(Some(authority.issue("server-1")));
+
+    // This message spans many chunks and TLS records.
+    let large: Vec<u8> = (0..3_000_000_u32).map(|number| (number >> 8) as u8).collect();
     for (me, name) in [(2, "server-2"), (CLIENT, "somebody")] {
-        let tls = Some(authority.own(name));
+        let tls = Some(authority.issue(name));
         // Unoptimised, serde alone needs the default 2 s for these bytes on a slow machine.
         let deadline = std::time::Duration::from_secs(30);
         let caller = Endpoint::start(Options { tls, deadline, ..options(me, address) }).unwrap();
@@ -102,28 +114,37 @@ fn servers_and_clients_with_certificates_are_served() {
 
 #[test]
 fn a_false_certificate_is_refused_by_name() {
-    let (authority, foreign) = (Authority::new(), Authority::new());
-    let (server, address) = server(Some(authority.own("server-1")));
+    let authority = Authority::new();
+    let foreign = Authority::new();
+    let (server, address) = server(Some(authority.issue("server-1")));
+
     let name = "the certificate does not have the name server-2";
-    refused(address, 2, Some(authority.own("server-3")), name);
-    refused(address, 2, Some(authority.own("client")), name);
-    let expired = authority.certify("server-2", 2020, &authority);
-    refused(address, 2, Some(expired), "CertificateExpired");
-    let unknown = foreign.certify("server-2", 4000, &authority);
-    refused(address, 2, Some(unknown), "UnknownCA");
-    refused(address, 2, None, "accepts TLS only, and this is plain text");
+    assert_refused(address, 2, Some(authority.issue("server-3")), name);
+    assert_refused(address, 2, Some(authority.issue("client")), name);
+
+    let expired = authority.certify("server-2", PAST, &authority);
+    assert_refused(address, 2, Some(expired), "CertificateExpired");
+
+    let unknown = foreign.certify("server-2", FAR_FUTURE, &authority);
+    assert_refused(address, 2, Some(unknown), "UnknownCA");
+
+    assert_refused(address, 2, None, "accepts TLS only, and this is plain text");
     wait_for("all connections to close", || server.incoming_connections() == 0);
 }
 
 /// The caller checks the certificate, too, and sends its requests only to the right server.
 #[test]
 fn a_server_with_the_wrong_certificate_is_not_called() {
-    let (authority, foreign) = (Authority::new(), Authority::new());
-    let caller = || Some(authority.own("server-2"));
-    let (_wrong, address) = server(Some(authority.own("server-3")));
-    refused(address, 2, caller(), "not valid for name \"server-1\"");
-    let (_unknown, address) = server(Some(foreign.certify("server-1", 4000, &authority)));
-    refused(address, 2, caller(), "UnknownIssuer");
+    let authority = Authority::new();
+    let foreign = Authority::new();
+    let caller = || Some(authority.issue("server-2"));
+
+    let (_wrong, address) = server(Some(authority.issue("server-3")));
+    assert_refused(address, 2, caller(), "not valid for name \"server-1\"");
+
+    let (_unknown, address) = server(Some(foreign.certify("server-1", FAR_FUTURE, &authority)));
+    assert_refused(address, 2, caller(), "UnknownIssuer");
+
     let (_plain, address) = server(None);
-    refused(address, 2, caller(), "no connection with TLS");
+    assert_refused(address, 2, caller(), "no connection with TLS");
 }
