@@ -13,9 +13,10 @@ use std::path::Path;
 use labrt::files::Folder;
 use labrt::{Content, Medium, Persister, Write, WriteError};
 
-use crate::inspect::existing;
-use crate::replay::{consecutive, log_name, replay_part};
-use crate::{Loaded, Names, OpenError, load, lock_to_read};
+use crate::OpenError;
+use crate::directory::{Listing, lock_to_read, log_name, open_existing};
+use crate::recovery::{Loaded, load};
+use crate::replay::{after_last_gap, ignore_record, replay_part};
 
 /// Reads a stopped server's data directory, or a copy of it, into a read-only disk. The directory
 /// is not changed and may be write-protected.
@@ -24,15 +25,22 @@ use crate::{Loaded, Names, OpenError, load, lock_to_read};
 /// As [`open`](crate::open), except for damage in old log files that are no longer needed. Also if
 /// the directory does not exist or has no data.
 pub fn read(dir: impl AsRef<Path>) -> Result<Persister, OpenError> {
-    let folder = existing(dir.as_ref())?;
+    let folder = open_existing(dir.as_ref())?;
     let _lock = lock_to_read(&*folder)?;
-    let ((state, end, snapshot), _) = load_newest(&*folder)?;
-    end.ok_or(std::io::ErrorKind::NotFound.into())
-        .map_err(OpenError::io("find the log of a server in", folder.describe()))?;
+    let Loaded { state, end, snapshot } = load_newest(&*folder)?.loaded;
+    if end.is_none() {
+        return Err(OpenError::Io {
+            action: "find the log of a server in",
+            file: folder.describe(),
+            error: std::io::ErrorKind::NotFound.into(),
+        });
+    }
+
     let content = Content { header: state.header, records: state.entries, snapshot };
     Ok(Persister::on(Box::new(ReadOnly), content))
 }
 
+/// A medium on which every write fails.
 struct ReadOnly;
 
 impl Medium for ReadOnly {
@@ -56,30 +64,44 @@ pub struct Leftover {
 /// # Errors
 /// As [`read`].
 pub fn leftovers(dir: impl AsRef<Path>) -> Result<Vec<Leftover>, OpenError> {
-    let folder = existing(dir.as_ref())?;
+    let folder = open_existing(dir.as_ref())?;
     let _lock = lock_to_read(&*folder)?;
-    let describe = |number| {
-        let part = replay_part(&*folder, &[number], &mut |_, _, _| {}).ok().flatten();
-        let end = part.map(|(state, _)| (state.header.clone(), state.next() - state.first));
-        Leftover { name: log_name(number), end }
-    };
-    Ok(load_newest(&*folder)?.1.into_iter().map(describe).collect())
+    let ignored = load_newest(&*folder)?.ignored;
+    Ok(ignored.into_iter().map(|number| describe_leftover(&*folder, number)).collect())
 }
 
-/// Loads the longest run of log files that ends with the newest one and is complete in itself. Also
-/// returns the numbers of the other log files.
-fn load_newest(folder: &dyn Folder) -> Result<(Loaded, Vec<u64>), OpenError> {
-    let mut names = Names::list(folder)?;
-    let before_gap = names.logs.len() - consecutive(&names.logs).len();
-    let mut ignored: Vec<u64> = names.logs.drain(..before_gap).collect();
-    let damage = match load(folder, &names, &mut |_, _, _| {}) {
-        Err(damage @ OpenError::Damaged { .. }) => damage,
-        other => return Ok((other?, ignored)),
+/// Replays one log file on its own.
+fn describe_leftover(folder: &dyn Folder, number: u64) -> Leftover {
+    let end = match replay_part(folder, &[number], &mut ignore_record) {
+        Ok(Some((state, _))) => Some((state.header.clone(), state.next() - state.first)),
+        Ok(None) | Err(_) => None,
     };
-    while names.logs.len() > 1 {
-        ignored.push(names.logs.remove(0));
-        if let Ok(loaded) = load(folder, &names, &mut |_, _, _| {}) {
-            return Ok((loaded, ignored));
+    Leftover { name: log_name(number), end }
+}
+
+/// The log that ends with a directory's newest file.
+struct NewestLog {
+    loaded: Loaded,
+    /// The numbers of the log files that are not part of it.
+    ignored: Vec<u64>,
+}
+
+/// Loads the longest run of log files that ends with the newest one and is complete in itself.
+fn load_newest(folder: &dyn Folder) -> Result<NewestLog, OpenError> {
+    let mut listing = Listing::list(folder)?;
+    let before_gap = listing.logs.len() - after_last_gap(&listing.logs).len();
+    let mut ignored: Vec<u64> = listing.logs.drain(..before_gap).collect();
+
+    let damage = match load(folder, &listing, &mut ignore_record) {
+        Err(damage @ OpenError::Damaged { .. }) => damage,
+        other => return Ok(NewestLog { loaded: other?, ignored }),
+    };
+
+    // The damage may be in a leftover, so try again with ever fewer of the old files.
+    while listing.logs.len() > 1 {
+        ignored.push(listing.logs.remove(0));
+        if let Ok(loaded) = load(folder, &listing, &mut ignore_record) {
+            return Ok(NewestLog { loaded, ignored });
         }
     }
     Err(damage)

@@ -33,7 +33,7 @@ pub enum OpenError {
     UnknownVersion { file: String, version: u32 },
 }
 
-/// An operator may have started the server as root before.
+/// Advice to append to an error. Access is often denied because the server once ran as root.
 fn remedy(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => {

@@ -2,14 +2,18 @@
 
 use std::fmt;
 use std::path::Path;
-use std::sync::Arc;
 
-use labrt::files::{self, Folder};
+use labrt::files::Folder;
 
+use crate::directory::{Listing, lock_to_read, log_name, open_existing};
 use crate::error::path_of;
-use crate::records::Record;
-use crate::replay::{Visit, log_name};
-use crate::{Names, OpenError, load, lock_to_read, snapshots};
+use crate::records::{NO_SNAPSHOT, Record};
+use crate::recovery::{Loaded, load};
+use crate::replay::{Visit, ignore_record};
+use crate::{OpenError, snapshots};
+
+/// A dump shows this many bytes of each header and entry.
+const SHOWN_BYTES: usize = 32;
 
 /// The content of an undamaged directory.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -44,17 +48,13 @@ impl fmt::Display for Summary {
     }
 }
 
-pub(crate) fn existing(dir: &Path) -> Result<Arc<dyn Folder>, OpenError> {
-    files::open(dir).map_err(OpenError::io("open", dir.display().to_string()))
-}
-
 /// Reads the whole directory at `dir`, including the snapshots. Checks the same as
 /// [`open`](crate::open), and also the previous snapshot, which older builds keep.
 ///
 /// # Errors
 /// As [`open`](crate::open).
 pub fn check(dir: impl AsRef<Path>) -> Result<Summary, OpenError> {
-    check_on(&*existing(dir.as_ref())?)
+    check_on(&*open_existing(dir.as_ref())?)
 }
 
 /// [`check`] for any directory.
@@ -62,7 +62,7 @@ pub fn check(dir: impl AsRef<Path>) -> Result<Summary, OpenError> {
 /// # Errors
 /// As [`open`](crate::open).
 pub fn check_on(folder: &dyn Folder) -> Result<Summary, OpenError> {
-    inspect(folder, &mut |_, _, _| {})
+    inspect(folder, &mut ignore_record)
 }
 
 /// Checks the directory at `dir` and calls `line` with a line of text for each record and file.
@@ -71,7 +71,7 @@ pub fn check_on(folder: &dyn Folder) -> Result<Summary, OpenError> {
 /// # Errors
 /// As [`open`](crate::open).
 pub fn dump(dir: impl AsRef<Path>, line: impl FnMut(&str)) -> Result<Summary, OpenError> {
-    dump_on(&*existing(dir.as_ref())?, line)
+    dump_on(&*open_existing(dir.as_ref())?, line)
 }
 
 /// [`dump`] for any directory.
@@ -80,57 +80,68 @@ pub fn dump(dir: impl AsRef<Path>, line: impl FnMut(&str)) -> Result<Summary, Op
 /// As [`open`](crate::open).
 pub fn dump_on(folder: &dyn Folder, mut line: impl FnMut(&str)) -> Result<Summary, OpenError> {
     let summary = inspect(folder, &mut |file, offset, record| {
-        let what = match record {
-            Record::State { first, next, snapshot, header } => format!(
-                "begins with entries {first}..{next}, snapshot {snapshot}, header {}",
-                hex(header)
-            ),
-            Record::Header(header) => format!("header {}", hex(header)),
-            Record::Cut(next) => format!("cut from entry {next} on"),
-            Record::Trim(first) => format!("trim before entry {first}"),
-            Record::Append(number, [body, _]) => {
-                format!("entry {number}, {} bytes: {}", body.len(), hex(body))
-            }
-            Record::Snapshot(0) => "no snapshot any more".to_owned(),
-            Record::Snapshot(number) => format!("snapshot {number}"),
-        };
-        line(&format!("{file} {offset:>10}  {what}"));
+        line(&format!("{file} {offset:>10}  {}", describe(record)));
     })?;
     line(&summary.to_string());
     Ok(summary)
 }
 
-fn hex(bytes: &[u8]) -> String {
-    let mut text: String = bytes.iter().take(32).map(|byte| format!("{byte:02x}")).collect();
-    if bytes.len() > 32 {
+fn describe(record: Record<'_>) -> String {
+    match record {
+        Record::State { first, next, snapshot, header } => format!(
+            "begins with entries {first}..{next}, snapshot {snapshot}, header {}",
+            hex_prefix(header)
+        ),
+        Record::Header(header) => format!("header {}", hex_prefix(header)),
+        Record::Cut(next) => format!("cut from entry {next} on"),
+        Record::Trim(first) => format!("trim before entry {first}"),
+        Record::Append(number, [body, _]) => {
+            format!("entry {number}, {} bytes: {}", body.len(), hex_prefix(body))
+        }
+        Record::Snapshot(NO_SNAPSHOT) => "no snapshot any more".to_owned(),
+        Record::Snapshot(number) => format!("snapshot {number}"),
+    }
+}
+
+fn hex_prefix(bytes: &[u8]) -> String {
+    let mut text: String =
+        bytes.iter().take(SHOWN_BYTES).map(|byte| format!("{byte:02x}")).collect();
+    if bytes.len() > SHOWN_BYTES {
         text.push('…');
     }
     text
 }
 
+/// Reads and checks the whole directory, and calls `visit` for each record.
 fn inspect(folder: &dyn Folder, visit: &mut Visit<'_>) -> Result<Summary, OpenError> {
     let _lock = lock_to_read(folder)?;
-    let names = Names::list(folder)?;
-    let mut summary = Summary { log_files: names.logs.len(), ..Summary::default() };
-    for &number in &names.logs {
+    let listing = Listing::list(folder)?;
+
+    let mut summary = Summary { log_files: listing.logs.len(), ..Summary::default() };
+    for &number in &listing.logs {
         let name = log_name(number);
         let length = folder.open_read_only(&name).and_then(|file| file.len());
         summary.log_bytes += length.map_err(OpenError::io("read", path_of(folder, &name)))?;
     }
-    let mut group = None;
-    let (state, end, snapshot) = load(folder, &names, &mut |file, offset, record| {
-        if group.as_ref().is_none_or(|(name, at)| name != file || *at != offset) {
+
+    // The records of one write share a file and an offset, so a change of either is a new write.
+    let mut previous_group = None;
+    let Loaded { state, end, snapshot } = load(folder, &listing, &mut |file, offset, record| {
+        if previous_group.as_ref().is_none_or(|(name, start)| name != file || *start != offset) {
             summary.writes += 1;
-            group = Some((file.to_owned(), offset));
+            previous_group = Some((file.to_owned(), offset));
         }
         visit(file, offset, record);
     })?;
+
     summary.entries = state.entries.len();
     summary.entry_bytes = state.entries.iter().map(|entry| entry.len() as u64).sum();
     summary.unfinished =
-        end.is_some_and(|end| end.unfinished || names.logs.last() != Some(&end.file));
+        end.is_some_and(|end| end.unfinished || listing.logs.last() != Some(&end.file));
     summary.snapshot_bytes = snapshot.map(|snapshot| snapshot.data.len() as u64);
-    for &older in names.snapshots.iter().filter(|number| **number < state.snapshot) {
+
+    // Older builds keep the previous snapshot. Loading it verifies its checksum.
+    for &older in listing.snapshots.iter().filter(|number| **number < state.snapshot) {
         snapshots::load(folder, older)?;
     }
     Ok(summary)

@@ -16,8 +16,7 @@ use labrt::Instant;
 use labrt::files::Folder;
 use parking_lot::Mutex;
 
-use crate::replay::log_name;
-use crate::snapshots::snapshot_name;
+use crate::directory::{log_name, snapshot_name};
 
 /// The most bytes that one call of [`NeededFiles::verify`] reads, so that it does not compete with
 /// the log for the disk.
@@ -58,15 +57,31 @@ impl Digest {
     }
 }
 
+/// The number of a log file, and what has been written to it.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct LogDigest {
+    pub(crate) number: u64,
+    pub(crate) digest: Digest,
+}
+
+/// A file that the next start will read, and what it should contain.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NeededFile {
+    pub(crate) id: FileId,
+    pub(crate) digest: Digest,
+}
+
 /// The list of the needed files. The log updates it, and clones see the same list. Its lock is
 /// never held during a call to the disk.
 #[derive(Clone, Debug, Default)]
-pub struct NeededFiles(Arc<Mutex<State>>);
+pub struct NeededFiles {
+    state: Arc<Mutex<State>>,
+}
 
 #[derive(Debug, Default)]
 struct State {
     /// The last one is the log file that is being written.
-    files: Vec<(FileId, Digest)>,
+    files: Vec<NeededFile>,
     /// Those of `files` that were found damaged, and former ones until they have been removed.
     damaged: BTreeSet<FileId>,
     pass: Pass,
@@ -78,7 +93,7 @@ struct State {
 struct Pass {
     began: Option<Instant>,
     /// The files that remain, as they were when the pass began. A file can only have grown since.
-    left: VecDeque<(FileId, Digest)>,
+    remaining: VecDeque<NeededFile>,
     /// What has been read of the first of them.
     read: Digest,
 }
@@ -86,8 +101,8 @@ struct Pass {
 impl NeededFiles {
     /// Call this after a write, and before removing the files that it has made unnecessary. The
     /// current log file must come last.
-    pub(crate) fn set(&self, needed: impl Iterator<Item = (FileId, Digest)>) {
-        let mut state = self.0.lock();
+    pub(crate) fn set(&self, needed: impl Iterator<Item = NeededFile>) {
+        let mut state = self.state.lock();
         state.files.clear();
         state.files.extend(needed);
     }
@@ -95,33 +110,38 @@ impl NeededFiles {
     /// Stops reporting damaged files that are no longer needed. Call this once they cannot hinder
     /// the next start any more.
     pub(crate) fn forget_old_damage(&self) {
-        let State { files, damaged, .. } = &mut *self.0.lock();
-        damaged.retain(|id| files.iter().any(|(needed, _)| needed == id));
+        let State { files, damaged, .. } = &mut *self.state.lock();
+        damaged.retain(|id| files.iter().any(|file| file.id == *id));
     }
 
     pub(crate) fn is_damaged(&self, id: FileId) -> bool {
-        self.0.lock().damaged.contains(&id)
+        self.state.lock().damaged.contains(&id)
     }
 
     /// Records that a file is damaged, and logs that once. Ignores a file that is no longer needed,
     /// because the log may be removing it.
     pub(crate) fn report_damage(&self, folder: &dyn Folder, id: FileId, problem: impl Display) {
-        let mut state = self.0.lock();
-        let is_new = state.files.iter().any(|file| file.0 == id) && state.damaged.insert(id);
+        let mut state = self.state.lock();
+        if !state.files.iter().any(|file| file.id == id) {
+            return;
+        }
+        let is_new = state.damaged.insert(id);
         drop(state);
+
         if is_new {
-            let (at, name) = (folder.describe(), id.name());
-            log::error!(target: "wal", "{at}: {name} is damaged: {problem}");
+            let path = folder.describe();
+            let name = id.name();
+            log::error!(target: "wal", "{path}: {name} is damaged: {problem}");
         }
     }
 
     /// Whether somebody calls [`verify`](NeededFiles::verify), and so will repair a damage.
     pub(crate) fn is_watched(&self) -> bool {
-        self.0.lock().is_watched
+        self.state.lock().is_watched
     }
 
     fn ids(&self) -> Vec<FileId> {
-        self.0.lock().files.iter().map(|(id, _)| *id).collect()
+        self.state.lock().files.iter().map(|file| file.id).collect()
     }
 
     /// The names of the needed files that are no longer in `folder`, or that were found damaged.
@@ -131,9 +151,12 @@ impl NeededFiles {
     pub fn missing_in(&self, folder: &dyn Folder) -> io::Result<Vec<String>> {
         // The log keeps creating and removing files, so count only those that it needs both before
         // and after the listing.
-        let (before, present, after) = (self.ids(), folder.list()?, self.ids());
+        let before = self.ids();
+        let present = folder.list()?;
+        let after = self.ids();
+
         let is_gone = |id: &FileId| after.contains(id) && !present.contains(&id.name());
-        let mut missing = self.0.lock().damaged.clone();
+        let mut missing = self.state.lock().damaged.clone();
         missing.extend(before.into_iter().filter(is_gone));
         Ok(missing.into_iter().map(FileId::name).collect())
     }
@@ -143,34 +166,48 @@ impl NeededFiles {
     /// Call it several times a second, from one task.
     pub fn verify(&self, folder: &dyn Folder) {
         let now = labrt::now();
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         state.is_watched = true;
-        let (files, mut pass) = (state.files.clone(), std::mem::take(&mut state.pass));
+        let files = state.files.clone();
+        let mut pass = std::mem::take(&mut state.pass);
         drop(state);
-        for (place, &(id, Digest { length: written, .. })) in files.iter().enumerate() {
-            let may_have_grown = place + 1 == files.len();
-            if let Ok(length) = folder.open_read_only(&id.name()).and_then(|file| file.len())
-                && (length < written || (length > written && !may_have_grown))
-            {
-                self.report_damage(folder, id, wrong_length(length, written));
-            }
-        }
-        if pass.left.is_empty() && pass.began.is_none_or(|began| now - began >= PASS_INTERVAL) {
-            pass = Pass { began: Some(now), left: files.into(), read: Digest::default() };
+
+        self.check_lengths(folder, &files);
+
+        if pass.remaining.is_empty() && pass.began.is_none_or(|began| now - began >= PASS_INTERVAL)
+        {
+            pass = Pass { began: Some(now), remaining: files.into(), read: Digest::default() };
         }
         self.continue_pass(folder, &mut pass);
-        self.0.lock().pass = pass;
+        self.state.lock().pass = pass;
     }
 
+    /// Reports the files with a wrong length. Only the last one may have grown since it was listed.
+    fn check_lengths(&self, folder: &dyn Folder, files: &[NeededFile]) {
+        for (index, &NeededFile { id, digest }) in files.iter().enumerate() {
+            let Ok(length) = folder.open_read_only(&id.name()).and_then(|file| file.len()) else {
+                continue;
+            };
+            let may_have_grown = index + 1 == files.len();
+            let is_plausible =
+                if may_have_grown { length >= digest.length } else { length == digest.length };
+            if !is_plausible {
+                self.report_damage(folder, id, wrong_length(length, digest.length));
+            }
+        }
+    }
+
+    /// Reads up to [`VERIFIED_BYTES`] more, and checks the digest of each file that it finishes.
     fn continue_pass(&self, folder: &dyn Folder, pass: &mut Pass) {
         let mut budget = VERIFIED_BYTES;
-        while let Some(&(id, written)) = pass.left.front() {
+        while let Some(&NeededFile { id, digest: written }) = pass.remaining.front() {
             // That a file cannot be opened proves no damage: the process may be out of file
             // descriptors, or the file may be gone, which `missing_in` notices.
             if let Ok(file) = folder.open_read_only(&id.name()) {
                 if pass.read.length == 0 {
                     file.evict(); // the next start may have to do without the page cache
                 }
+
                 let count = budget.min(written.length - pass.read.length);
                 budget -= count;
                 let mut bytes = vec![0; count as usize];
@@ -184,7 +221,7 @@ impl NeededFiles {
                     Err(error) => self.report_damage(folder, id, error),
                 }
             }
-            pass.left.pop_front();
+            pass.remaining.pop_front();
             pass.read = Digest::default();
         }
     }

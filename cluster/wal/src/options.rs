@@ -29,14 +29,14 @@ impl Default for Options {
 pub struct AfterSync(Option<Arc<dyn Fn(Duration) + Send + Sync>>);
 
 impl AfterSync {
-    /// Calls `then` on the task that writes. `then` must not block.
-    pub fn new(then: impl Fn(Duration) + Send + Sync + 'static) -> AfterSync {
-        AfterSync(Some(Arc::new(then)))
+    /// Calls `callback` on the task that writes. `callback` must not block.
+    pub fn new(callback: impl Fn(Duration) + Send + Sync + 'static) -> AfterSync {
+        AfterSync(Some(Arc::new(callback)))
     }
 
     pub(crate) fn call(&self, took: Duration) {
-        if let Some(then) = &self.0 {
-            then(took);
+        if let Some(callback) = &self.0 {
+            callback(took);
         }
     }
 }

@@ -31,7 +31,8 @@ const MAX_LOGGED_WITHOUT_INODES: u64 = 64 << 20;
 pub fn free_bytes(dir: &Path) -> u64 {
     // A file lies on the same disk as its directory.
     let dir = dir.parent().filter(|_| dir.is_file()).unwrap_or(dir);
-    files::open(dir).map_or(u64::MAX, |folder| Free::of(&*folder, Inodes::Counted).for_snapshots())
+    files::open(dir)
+        .map_or(u64::MAX, |folder| FreeSpace::of(&*folder, Inodes::Counted).for_snapshots())
 }
 
 /// The file that tests a count of free inodes. Its name is that of an unfinished snapshot, so any
@@ -48,8 +49,8 @@ pub(crate) enum Inodes {
 
 impl Inodes {
     /// Tests a count of 0 by creating a file. The caller must have locked `folder`.
-    pub(crate) fn of(folder: &dyn Folder) -> Inodes {
-        let reports_none = || folder.free_bytes_and_files().1 == 0;
+    pub(crate) fn probe(folder: &dyn Folder) -> Inodes {
+        let reports_none = || !Inodes::Counted.has_free(folder);
         let can_create = || folder.create(PROBE).map(drop).and_then(|()| folder.remove(PROBE));
         // Measure again afterwards, because somebody may have freed an inode just now.
         if reports_none() && can_create().is_ok() && reports_none() {
@@ -59,8 +60,14 @@ impl Inodes {
         }
     }
 
+    /// Whether `folder` has an inode for one more file.
+    pub(crate) fn has_free(self, folder: &dyn Folder) -> bool {
+        let (_, free_inodes) = self.free_in(folder);
+        free_inodes > 0
+    }
+
     /// The free bytes and the free inodes of `folder`.
-    pub(crate) fn free_in(self, folder: &dyn Folder) -> (u64, u64) {
+    fn free_in(self, folder: &dyn Folder) -> (u64, u64) {
         match (self, folder.free_bytes_and_files()) {
             (Inodes::Unlimited, (bytes, _)) => (bytes, u64::MAX),
             (Inodes::Counted, free) => free,
@@ -70,19 +77,20 @@ impl Inodes {
 
 /// One measurement of a disk.
 #[derive(Clone, Copy)]
-struct Free {
+struct FreeSpace {
     bytes: u64,
     has_inodes: bool,
 }
 
-impl Free {
-    const UNLIMITED: Free = Free { bytes: u64::MAX, has_inodes: true };
+impl FreeSpace {
+    const UNLIMITED: FreeSpace = FreeSpace { bytes: u64::MAX, has_inodes: true };
 
-    fn of(folder: &dyn Folder, inodes: Inodes) -> Free {
+    fn of(folder: &dyn Folder, inodes: Inodes) -> FreeSpace {
         let (bytes, files) = inodes.free_in(folder);
-        Free { bytes, has_inodes: files >= MIN_FREE_FILES }
+        FreeSpace { bytes, has_inodes: files >= MIN_FREE_FILES }
     }
 
+    /// The bytes that a new file can use, which is next to nothing without inodes.
     fn for_snapshots(self) -> u64 {
         if self.has_inodes { self.bytes } else { self.bytes.min(MIN_FREE_BYTES) }
     }
@@ -113,29 +121,37 @@ impl Space {
     }
 
     /// Whether `write` fits. If so, the caller must carry it out, because it is counted.
-    pub(crate) fn try_take(&self, write: &Write) -> bool {
-        let entries: u64 = write.append.iter().map(|entry| entry.len() as u64).sum();
+    pub(crate) fn try_reserve(&self, write: &Write) -> bool {
+        let entry_bytes: u64 = write.append.iter().map(|entry| entry.len() as u64).sum();
         let free = self.measure();
         let fits = match &write.snapshot {
-            Some(stored) => free.for_snapshots() >= RESERVE + entries + stored.data.len() as u64,
-            None if entries > 0 => self.for_entries(free) >= RESERVE + entries,
+            Some(stored) => {
+                free.for_snapshots() >= RESERVE + entry_bytes + stored.data.len() as u64
+            }
+            None if entry_bytes > 0 => self.for_entries(free) >= RESERVE + entry_bytes,
             None => free.bytes >= MIN_FREE_BYTES,
         };
+
         if fits && !free.has_inodes {
-            self.logged_without_inodes.fetch_add(entries, Ordering::Relaxed);
+            self.logged_without_inodes.fetch_add(entry_bytes, Ordering::Relaxed);
         }
         fits
     }
 
-    fn measure(&self) -> Free {
-        let free = self.folder.as_deref().map_or(Free::UNLIMITED, |it| Free::of(it, self.inodes));
+    /// Measures the disk. If it has inodes again, the next shortage gets a new allowance.
+    fn measure(&self) -> FreeSpace {
+        let free = match &self.folder {
+            Some(folder) => FreeSpace::of(&**folder, self.inodes),
+            None => FreeSpace::UNLIMITED,
+        };
         if free.has_inodes {
             self.logged_without_inodes.store(0, Ordering::Relaxed);
         }
         free
     }
 
-    fn for_entries(&self, free: Free) -> u64 {
+    /// The bytes by which the log can grow, including the [`RESERVE`].
+    fn for_entries(&self, free: FreeSpace) -> u64 {
         if free.has_inodes {
             return free.bytes;
         }

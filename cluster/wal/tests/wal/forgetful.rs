@@ -1,7 +1,10 @@
 //! A directory that skips one step, which is a planted bug.
+//!
+//! The crash tests run on it to show that every step is necessary, and that they would notice its
+//! absence. The log does not say why it makes a call, so the directory infers the step from the
+//! file's name and from the preceding calls.
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use labrt::files::{File, Folder, Lock, SimFolder};
@@ -42,31 +45,35 @@ impl Skipped {
 
 /// The changes to the names since the last sync of the directory.
 #[derive(Default)]
-struct Names {
+struct UnsyncedNames {
     new_log: AtomicBool,
     new_snapshot: AtomicBool,
 }
 
+/// Passes all calls on to `inner`, except those of the step `skipped`, which do nothing.
 pub struct Forgetful {
     inner: SimFolder,
     skipped: Skipped,
-    names: Names,
+    names: UnsyncedNames,
 }
 
 impl Forgetful {
     pub fn new(inner: SimFolder, skipped: Skipped) -> Forgetful {
-        Forgetful { inner, skipped, names: Names::default() }
+        Forgetful { inner, skipped, names: UnsyncedNames::default() }
     }
 
-    fn file(&self, name: &str, inner: Box<dyn File>, read: bool) -> Box<dyn File> {
-        let snapshot = name.starts_with("snapshot");
-        let (first, later) = match (snapshot, read) {
-            (true, _) => (Skipped::Snapshot, Skipped::Snapshot),
-            (false, true) => (Skipped::LogAtStart, Skipped::LogWrite),
-            (false, false) => (Skipped::LogWrite, Skipped::LogWrite),
-        };
-        let synced = Arc::new(AtomicBool::new(false));
-        Box::new(ForgetfulFile { inner, skipped: self.skipped, first, later, synced })
+    /// Wraps a file. If it is a log file, its first sync counts as the step `first_log_sync`.
+    fn wrap_file(
+        &self,
+        name: &str,
+        inner: Box<dyn File>,
+        first_log_sync: Skipped,
+    ) -> Box<dyn File> {
+        let is_snapshot = name.starts_with("snapshot");
+        let first_sync = if is_snapshot { Skipped::Snapshot } else { first_log_sync };
+        let later_syncs = if is_snapshot { Skipped::Snapshot } else { Skipped::LogWrite };
+        let synced = AtomicBool::new(false);
+        Box::new(ForgetfulFile { inner, skipped: self.skipped, first_sync, later_syncs, synced })
     }
 }
 
@@ -75,11 +82,11 @@ impl Folder for Forgetful {
         if name.starts_with("log") {
             self.names.new_log.store(true, Ordering::Relaxed);
         }
-        Ok(self.file(name, self.inner.create(name)?, false))
+        Ok(self.wrap_file(name, self.inner.create(name)?, Skipped::LogWrite))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn File>> {
-        Ok(self.file(name, self.inner.open(name)?, true))
+        Ok(self.wrap_file(name, self.inner.open(name)?, Skipped::LogAtStart))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -94,12 +101,12 @@ impl Folder for Forgetful {
     fn sync(&self) -> io::Result<()> {
         let new_log = self.names.new_log.swap(false, Ordering::Relaxed);
         let new_snapshot = self.names.new_snapshot.swap(false, Ordering::Relaxed);
-        let kind = match (new_log, new_snapshot) {
+        let step = match (new_log, new_snapshot) {
             (true, _) => Skipped::NewLogName,
             (_, true) => Skipped::SnapshotName,
             _ => Skipped::NamesAtStart,
         };
-        if kind == self.skipped { Ok(()) } else { self.inner.sync() }
+        if step == self.skipped { Ok(()) } else { self.inner.sync() }
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -119,9 +126,9 @@ struct ForgetfulFile {
     inner: Box<dyn File>,
     skipped: Skipped,
     /// Which steps its first sync and all its later ones count as.
-    first: Skipped,
-    later: Skipped,
-    synced: Arc<AtomicBool>,
+    first_sync: Skipped,
+    later_syncs: Skipped,
+    synced: AtomicBool,
 }
 
 impl File for ForgetfulFile {
@@ -134,7 +141,8 @@ impl File for ForgetfulFile {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let at_start = self.first == Skipped::LogAtStart && !self.synced.load(Ordering::Relaxed);
+        let at_start =
+            self.first_sync == Skipped::LogAtStart && !self.synced.load(Ordering::Relaxed);
         if at_start && self.skipped == Skipped::LastGroupAtStart {
             return Ok(());
         }
@@ -146,9 +154,9 @@ impl File for ForgetfulFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        let later = self.synced.swap(true, Ordering::Relaxed);
-        let kind = if later { self.later } else { self.first };
-        if kind == self.skipped { Ok(()) } else { self.inner.sync() }
+        let was_synced = self.synced.swap(true, Ordering::Relaxed);
+        let step = if was_synced { self.later_syncs } else { self.first_sync };
+        if step == self.skipped { Ok(()) } else { self.inner.sync() }
     }
 
     fn write_out(&self) -> io::Result<()> {

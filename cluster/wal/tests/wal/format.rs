@@ -7,31 +7,36 @@ use labrt::files::{Folder, SimFolder};
 use labrt::{Persister, StoredSnapshot, Write};
 use wal::OpenError;
 
-use crate::{Held, held, open};
+use crate::{Content, content_of, open};
 
 /// Directories written by each version of the format. Never change one of them.
-fn golden(version: u32) -> PathBuf {
+fn golden_path(version: u32) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/golden/v{version}"))
 }
 
-/// The writes that produced the golden directories.
-fn write_all(disk: &Persister) {
-    let snapshot = |n: u8| {
-        Some(StoredSnapshot { meta: vec![n; 4], data: vec![n; 100 * usize::from(n)].into() })
+/// The writes that produced the golden directories. They use every kind of record, and fill several
+/// files. Write 9 drops the first two entries and saves the last snapshot, of 900 bytes.
+fn write_golden_content(disk: &Persister) {
+    let snapshot = |number: u8| {
+        Some(StoredSnapshot {
+            meta: vec![number; 4],
+            data: vec![number; 100 * usize::from(number)].into(),
+        })
     };
-    for n in 0..12_u8 {
+    for number in 0..12_u8 {
         let write = Write {
-            header: (n % 3 == 0).then(|| format!("header {n}").into_bytes()),
-            keep_records: (n == 7).then_some(4),
-            drop_front: if n == 9 { 2 } else { 0 },
-            append: vec![vec![n; 70 * usize::from(n)].into(), b"entry"[..].into()],
+            header: (number % 3 == 0).then(|| format!("header {number}").into_bytes()),
+            keep_records: (number == 7).then_some(4),
+            drop_front: if number == 9 { 2 } else { 0 },
+            append: vec![vec![number; 70 * usize::from(number)].into(), b"entry"[..].into()],
             erase_snapshot: false,
-            snapshot: if n % 5 == 4 { snapshot(n) } else { None },
+            snapshot: if number % 5 == 4 { snapshot(number) } else { None },
         };
         disk.write(write).unwrap();
     }
 }
 
+/// Copies a real directory into a simulated one, so that a test cannot change the original.
 fn load(path: &Path) -> SimFolder {
     let folder = SimFolder::new();
     for entry in std::fs::read_dir(path).unwrap() {
@@ -44,34 +49,40 @@ fn load(path: &Path) -> SimFolder {
 /// `UPDATE_GOLDENFILES=1` writes the directory of a new version. It does not replace one.
 #[test]
 fn version_1_is_read() {
-    let path = golden(1);
-    let expected: Held = {
+    let path = golden_path(1);
+    let expected: Content = {
         let disk = Persister::new();
-        write_all(&disk);
-        held(&disk)
+        write_golden_content(&disk);
+        content_of(&disk)
     };
+
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() && !path.exists() {
         let folder = SimFolder::new();
-        write_all(&open(&folder).unwrap());
+        write_golden_content(&open(&folder).unwrap());
         std::fs::create_dir_all(&path).unwrap();
         for name in folder.list().unwrap() {
             std::fs::write(path.join(&name), folder.read(&name).unwrap()).unwrap();
         }
     }
+
     let folder = load(&path);
     assert!(folder.list().unwrap().len() >= 4, "several log files and two snapshots");
-    assert_eq!(held(&open(&folder).unwrap()), expected);
+    assert_eq!(content_of(&open(&folder).unwrap()), expected);
 }
 
 #[test]
 fn an_unknown_version_is_refused_by_name() {
-    let folder = load(&golden(1));
+    let folder = load(&golden_path(1));
     for name in folder.list().unwrap() {
         let copy = folder.after_kill();
         let mut bytes = copy.read(&name).unwrap();
+
+        // In both kinds of file, the version follows a magic number of 8 bytes.
         bytes[8] = 2;
         copy.put(&name, bytes);
-        // Older builds keep the previous snapshot, which is never read.
+
+        // Older builds keep the previous snapshot, which `open` never reads. If that file was
+        // changed, `open` succeeds, and its lock keeps `check_on` out.
         match (open(&copy), wal::check_on(&copy)) {
             (Err(OpenError::UnknownVersion { file, version: 2 }), Err(error)) => {
                 assert_eq!(file, name);
@@ -91,13 +102,14 @@ fn an_unknown_version_is_refused_by_name() {
 
 #[test]
 fn check_and_dump_show_what_is_there() {
-    let folder = load(&golden(1));
+    let folder = load(&golden_path(1));
     let summary = wal::check_on(&folder).unwrap();
     let disk = open(&folder).unwrap();
     assert_eq!(summary.entries, disk.record_count());
     assert_eq!(summary.snapshot_bytes, Some(disk.snapshot_size() as u64));
     assert!(!summary.unfinished);
     drop(disk);
+
     let mut lines = Vec::new();
     wal::dump_on(&folder, |line| lines.push(line.to_owned())).unwrap();
     let text = lines.join("\n");

@@ -1,4 +1,5 @@
-//! The same tests in a real directory.
+//! The log in a real directory: restarts, locks, and an operator who moves or deletes files while
+//! the server runs. A write must fail if the next start would not find it.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::symlink;
@@ -9,27 +10,30 @@ use labrt::files::{Folder as _, SimFolder};
 use labrt::{Node, Persister, StoredSnapshot, Write, WriteError, sim};
 use wal::{OpenError, Options};
 
-use crate::{after, held, random_write};
+use crate::{content_after, content_of, random_write};
 
 const FIRST_LOG: &str = "log-0000000000000001";
 
+/// Five starts make random writes, and each must find what the disk in memory would hold.
 #[test]
 fn files_keep_what_was_written() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("deep/data");
     let open = || wal::open(&path, Options { file_bytes: 4096, ..Options::default() });
-    let mut expected = held(&Persister::new());
+    let mut expected = content_of(&Persister::new());
     for _ in 0..5 {
         let disk = open().unwrap();
-        assert_eq!(held(&disk), expected);
+        assert_eq!(content_of(&disk), expected);
         assert!(matches!(open(), Err(OpenError::Locked { .. })));
+
         for _ in 0..20 {
             let write = random_write(expected.records.len());
             disk.write(write.clone()).unwrap();
-            expected = after(&expected, &write);
+            expected = content_after(&expected, &write);
         }
-        assert_eq!(held(&disk), expected);
+        assert_eq!(content_of(&disk), expected);
     }
+
     let summary = wal::check(&path).unwrap();
     assert_eq!(summary.entries, expected.records.len());
 }
@@ -47,17 +51,25 @@ fn inspection_creates_no_directory() {
 fn inspection_respects_a_lock_but_creates_none() {
     let directory = tempfile::tempdir().unwrap();
     wal::check(directory.path()).unwrap();
-    assert_eq!(contents(directory.path()), BTreeMap::new());
+    assert_eq!(files_in(directory.path()), BTreeMap::new());
     let _disk = wal::open(directory.path(), Options::default()).unwrap();
     assert!(matches!(wal::check(directory.path()), Err(OpenError::Locked { .. })));
 }
 
 #[test]
+fn a_directory_without_a_log_cannot_be_read_as_a_copy() {
+    let directory = tempfile::tempdir().unwrap();
+    let error = wal::read(directory.path()).unwrap_err().to_string();
+    assert!(error.contains("cannot find the log of a server in"), "{error}");
+}
+
+#[test]
 fn every_sync_is_reported() {
     let directory = tempfile::tempdir().unwrap();
-    let (tell, syncs) = labrt::channel::unbounded();
-    let after_sync = wal::AfterSync::new(move |took| tell.send(took).unwrap());
+    let (sender, syncs) = labrt::channel::unbounded();
+    let after_sync = wal::AfterSync::new(move |took| sender.send(took).unwrap());
     let disk = wal::open(directory.path(), Options { after_sync, ..Options::default() }).unwrap();
+
     for _ in 0..3 {
         disk.write(Write { append: vec![b"entry"[..].into()], ..Write::default() }).unwrap();
     }
@@ -66,7 +78,7 @@ fn every_sync_is_reported() {
 }
 
 /// The names and contents of the files in a directory.
-fn contents(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+fn files_in(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let paths = std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path());
     paths.map(|path| (path.clone(), std::fs::read(path).unwrap())).collect()
 }
@@ -83,29 +95,38 @@ fn a_directory_that_takes_over_the_path_is_left_alone() {
     for write in [entry(), Write { snapshot: Some(snapshot), drop_front: 1, ..entry() }] {
         let directory = tempfile::tempdir().unwrap();
         let [path, volume, hidden] =
-            ["data", "volume", "hidden"].map(|it| directory.path().join(it));
+            ["data", "volume", "hidden"].map(|name| directory.path().join(name));
         wal::open(&volume, Options::default()).unwrap().write(entry()).unwrap();
         let disk = wal::open(&path, Options { file_bytes: 1, ..Options::default() }).unwrap();
         disk.write(entry()).unwrap();
+
+        // Another server's directory appears at the path of the open one.
         std::fs::rename(&path, hidden).unwrap();
         std::fs::rename(volume, &path).unwrap();
-        let before = contents(&path);
+        let before = files_in(&path);
+
         assert_eq!(disk.write(write), Err(WriteError::Io));
-        assert_eq!(contents(&path), before);
+        assert_eq!(files_in(&path), before);
     }
 }
 
+/// The directory is deleted, moved, emptied, or replaced by an empty one.
 #[test]
 fn no_write_succeeds_that_the_next_start_would_miss() {
     let changes: [fn(&Path); 4] = [
         |path| std::fs::remove_dir_all(path).unwrap(),
         |path| std::fs::rename(path, path.with_extension("old")).unwrap(),
-        |path| contents(path).keys().for_each(|file| std::fs::remove_file(file).unwrap()),
+        |path| {
+            for file in files_in(path).keys() {
+                std::fs::remove_file(file).unwrap();
+            }
+        },
         |path| {
             std::fs::remove_dir_all(path).unwrap();
             std::fs::create_dir(path).unwrap();
         },
     ];
+
     for (number, change) in changes.into_iter().enumerate() {
         // The write goes to the open file, or begins a new one.
         for file_bytes in [u64::MAX, 1] {
@@ -113,13 +134,15 @@ fn no_write_succeeds_that_the_next_start_would_miss() {
             let path = directory.path().join("data");
             let disk = wal::open(&path, Options { file_bytes, ..Options::default() }).unwrap();
             disk.write(entry()).unwrap();
+
             change(&path);
             assert_eq!(disk.write(entry()), Err(WriteError::Io), "change {number}, {file_bytes}");
         }
     }
 }
 
-/// In each case the open file keeps a link, so its link count reveals nothing.
+/// The log file is moved in two ways, or replaced by a copy or a symbolic link. In each case the
+/// open file keeps a link, so its link count reveals nothing.
 #[test]
 fn no_write_succeeds_to_a_file_that_has_lost_its_name() {
     let changes: [fn(&Path, &Path) -> std::io::Result<()>; 4] = [
@@ -128,16 +151,19 @@ fn no_write_succeeds_to_a_file_that_has_lost_its_name() {
         |log, other| std::fs::rename(log, other).and_then(|()| std::fs::copy(other, log).map(drop)),
         |log, other| std::fs::rename(log, other).and_then(|()| symlink(other, log)),
     ];
+
     for (number, change) in changes.into_iter().enumerate() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("data");
         let disk = wal::open(&path, Options::default()).unwrap();
         disk.write(entry()).unwrap();
+
         change(&path.join(FIRST_LOG), &directory.path().join("other")).unwrap();
         assert_eq!(disk.write(entry()), Err(WriteError::Io), "change {number}");
     }
 }
 
+/// The log file is moved or replaced, or the directory is covered, unmounted or emptied.
 #[test]
 fn a_simulated_directory_behaves_in_the_same_way() {
     let changes: [fn(&SimFolder); 5] = [
@@ -147,12 +173,14 @@ fn a_simulated_directory_behaves_in_the_same_way() {
         |_| labrt::files::unmount(&Node::current(), Path::new("/data")),
         SimFolder::delete_files,
     ];
+
     for (number, change) in changes.into_iter().enumerate() {
         let run = sim::run(sim::Config::new(1), move || {
             let folder = SimFolder::new();
             folder.mount(&Node::current(), "/data");
             let disk = wal::open("/data", Options::default()).unwrap();
             disk.write(entry()).unwrap();
+
             change(&folder);
             disk.write(entry())
         });

@@ -9,21 +9,26 @@ use labrt::files::{File, Folder, Lock, SimFolder};
 use labrt::{Persister, StoredSnapshot, Write, sim};
 use wal::{NeededFiles, Options};
 
-use crate::{held, open, options, random_write};
+use crate::{content_of, open, options, random_write};
 
 const SNAPSHOT: &str = "snapshot-0000000000000001";
+const FIRST_LOG: &str = "log-0000000000000001";
+const SECOND_LOG: &str = "log-0000000000000002";
+const NO_FILES: [&str; 0] = [];
 
 fn simulate(test: impl FnOnce() + Send + 'static) {
     sim::run(sim::Config::new(1), test).result.unwrap_or_else(|failure| panic!("{failure}"));
 }
 
-fn watched(folder: &SimFolder) -> (Persister, NeededFiles) {
+/// Opens the directory, together with the list in which the log publishes the files that it needs.
+fn open_watched(folder: &SimFolder) -> (Persister, NeededFiles) {
     let needed = NeededFiles::default();
     (wal::open_watched(Arc::new(folder.clone()), options(), needed.clone()).unwrap(), needed)
 }
 
 /// Polls like a server until all files were read. Returns those that are missing or damaged.
-fn verified(needed: &NeededFiles, folder: &SimFolder) -> Vec<String> {
+fn find_damage(needed: &NeededFiles, folder: &SimFolder) -> Vec<String> {
+    // Passes over the files begin 5 s apart, so these 6 s include a whole one.
     for _ in 0..60 {
         needed.verify(folder);
         labrt::sleep(Duration::from_millis(100));
@@ -31,8 +36,16 @@ fn verified(needed: &NeededFiles, folder: &SimFolder) -> Vec<String> {
     needed.missing_in(folder).unwrap()
 }
 
+/// Appends an entry of about half a log file, so that three of them reach into the second file.
 fn entry() -> Write {
     Write { append: vec![vec![7; 1500].into()], ..Write::default() }
+}
+
+/// Appends `count` entries, each in a write of its own.
+fn append_entries(disk: &Persister, count: usize) {
+    for _ in 0..count {
+        disk.write(entry()).unwrap();
+    }
 }
 
 /// Replaces the first `entries` by a snapshot that one call of `verify` cannot read completely.
@@ -46,17 +59,18 @@ fn intact_files_are_never_reported() {
     simulate(|| {
         let folder = SimFolder::new();
         for _ in 0..5 {
-            let (disk, needed) = watched(&folder);
+            let (disk, needed) = open_watched(&folder);
             for _ in 0..20 {
                 disk.write(random_write(disk.record_count())).unwrap();
                 needed.verify(&folder);
                 labrt::sleep(Duration::from_secs(1));
-                assert_eq!(needed.missing_in(&folder).unwrap(), [""; 0]);
+                assert_eq!(needed.missing_in(&folder).unwrap(), NO_FILES);
             }
         }
     });
 }
 
+/// Changes a file durably, without the log's knowledge.
 fn edit(folder: &SimFolder, name: &str, edit: fn(&dyn File) -> io::Result<()>) {
     let file = folder.open(name).unwrap();
     edit(&*file).and_then(|()| file.sync()).unwrap();
@@ -64,48 +78,60 @@ fn edit(folder: &SimFolder, name: &str, edit: fn(&dyn File) -> io::Result<()>) {
 
 #[test]
 fn a_damaged_file_is_reported_until_a_snapshot_replaces_it() {
+    // The file is emptied, overwritten near its end, damaged below the page cache, or moved.
     let damages: [fn(&SimFolder, &str); 4] = [
         |folder, name| edit(folder, name, |file| file.truncate(0)),
         |folder, name| edit(folder, name, |file| file.write_at(file.len()? - 9, b"X")),
         |folder, name| assert!(folder.damage_device(name, 100)),
         |folder, name| folder.rename(name, "trash").unwrap(),
     ];
-    let names = ["log-0000000000000001", "log-0000000000000002", SNAPSHOT];
-    for (name, damage) in names.into_iter().flat_map(|name| damages.map(|it| (name, it))) {
-        simulate(move || {
-            let folder = SimFolder::new();
-            let (disk, needed) = watched(&folder);
-            disk.write(snapshot(0)).unwrap();
-            (0..3).for_each(|_| disk.write(entry()).unwrap());
-            damage(&folder, name);
-            assert_eq!(verified(&needed, &folder), [name]);
-            disk.write(entry()).unwrap();
-            disk.write(snapshot(4)).unwrap();
-            assert_eq!(verified(&needed, &folder), [""; 0]);
-            assert_eq!(held(&open(&folder.after_kill()).unwrap()), held(&disk));
-            // Each power cut keeps other unsynced changes. None may bring the damaged file back.
-            for _ in 0..10 {
-                assert_eq!(held(&open(&folder.after_power_cut()).unwrap()), held(&disk));
-            }
-        });
+
+    for name in [FIRST_LOG, SECOND_LOG, SNAPSHOT] {
+        for damage in damages {
+            simulate(move || damage_and_repair(name, damage));
+        }
+    }
+}
+
+/// Damages one file of a directory that has a snapshot and two log files.
+fn damage_and_repair(name: &str, damage: fn(&SimFolder, &str)) {
+    let folder = SimFolder::new();
+    let (disk, needed) = open_watched(&folder);
+    disk.write(snapshot(0)).unwrap();
+    append_entries(&disk, 3);
+
+    damage(&folder, name);
+    assert_eq!(find_damage(&needed, &folder), [name]);
+
+    // The log still accepts writes, and a snapshot of all four entries repairs the directory.
+    disk.write(entry()).unwrap();
+    disk.write(snapshot(4)).unwrap();
+    assert_eq!(find_damage(&needed, &folder), NO_FILES);
+    assert_eq!(content_of(&open(&folder.after_kill()).unwrap()), content_of(&disk));
+
+    // Each power cut keeps other unsynced changes. None may bring the damaged file back.
+    for _ in 0..10 {
+        assert_eq!(content_of(&open(&folder.after_power_cut()).unwrap()), content_of(&disk));
     }
 }
 
 /// The server stops before it has saved a snapshot.
 #[test]
 fn a_write_to_a_moved_file_is_never_lost_silently() {
-    const NEWEST: &str = "log-0000000000000002";
     simulate(|| {
         let folder = SimFolder::new();
-        let (disk, needed) = watched(&folder);
-        (0..4).for_each(|_| disk.write(entry()).unwrap());
+        let (disk, needed) = open_watched(&folder);
+        append_entries(&disk, 4);
         needed.verify(&folder);
-        folder.rename(NEWEST, "trash").unwrap();
+
+        folder.rename(SECOND_LOG, "trash").unwrap();
         disk.write(entry()).unwrap();
-        let left = folder.after_power_cut();
-        assert!(matches!(open(&left), Err(wal::OpenError::Damaged { .. })));
-        left.rename("trash", NEWEST).unwrap();
-        assert_eq!(held(&open(&left).unwrap()), held(&disk));
+
+        // The next start refuses the directory, and finds everything once the file is back.
+        let restarted = folder.after_power_cut();
+        assert!(matches!(open(&restarted), Err(wal::OpenError::Damaged { .. })));
+        restarted.rename("trash", SECOND_LOG).unwrap();
+        assert_eq!(content_of(&open(&restarted).unwrap()), content_of(&disk));
     });
 }
 
@@ -113,27 +139,30 @@ fn a_write_to_a_moved_file_is_never_lost_silently() {
 fn a_write_or_a_read_that_meets_damage_reports_it() {
     simulate(|| {
         let folder = SimFolder::new();
-        let (disk, needed) = watched(&folder);
+        let (disk, needed) = open_watched(&folder);
         disk.write(Write { snapshot: snapshot(0).snapshot, ..entry() }).unwrap();
         assert!(disk.release_snapshot());
+
+        // Nobody calls `verify`, so only the read and the write below can notice this damage.
         folder.open(SNAPSHOT).unwrap().write_at(5000, b"X").unwrap();
-        folder.open("log-0000000000000001").unwrap().truncate(0).unwrap();
+        folder.open(FIRST_LOG).unwrap().truncate(0).unwrap();
+
         assert_eq!(disk.stored_snapshot(), None);
         disk.write(entry()).unwrap();
-        assert_eq!(needed.missing_in(&folder).unwrap(), ["log-0000000000000001", SNAPSHOT]);
+        assert_eq!(needed.missing_in(&folder).unwrap(), [FIRST_LOG, SNAPSHOT]);
     });
 }
 
 /// A directory that has plenty of free bytes, but may be unable to create or to open a file.
 #[derive(Default)]
-struct Scarce {
+struct ScarceFolder {
     folder: SimFolder,
     lacks_inodes: AtomicBool,
     lacks_descriptors: AtomicBool,
     always_reports_no_inodes: bool,
 }
 
-impl Folder for Scarce {
+impl Folder for ScarceFolder {
     fn create(&self, name: &str) -> io::Result<Box<dyn File>> {
         if self.lacks_inodes.load(Ordering::SeqCst) {
             return Err(io::ErrorKind::StorageFull.into());
@@ -179,10 +208,10 @@ impl Folder for Scarce {
 }
 
 /// Opens a log whose writes wait for space, and then takes all inodes away.
-fn without_inodes() -> (Persister, Arc<Scarce>) {
-    let scarce = Arc::new(Scarce::default());
+fn open_without_inodes() -> (Persister, Arc<ScarceFolder>) {
+    let scarce = Arc::new(ScarceFolder::default());
     let options = Options { waits_for_room: true, ..options() };
-    let disk = wal::open_in(Arc::<Scarce>::clone(&scarce), options).unwrap();
+    let disk = wal::open_in(Arc::<ScarceFolder>::clone(&scarce), options).unwrap();
     scarce.lacks_inodes.store(true, Ordering::SeqCst);
     (disk, scarce)
 }
@@ -190,12 +219,14 @@ fn without_inodes() -> (Persister, Arc<Scarce>) {
 #[test]
 fn a_disk_without_inodes_is_full_but_saves_votes() {
     simulate(|| {
-        let (disk, scarce) = without_inodes();
+        let (disk, scarce) = open_without_inodes();
         assert!(!disk.has_room(1));
+
         // These writes are more than one file should hold.
         for vote in 1..=20 {
             disk.write(Write { header: Some(vec![vote]), ..Write::default() }).unwrap();
         }
+
         drop(disk);
         let disk = wal::open_in(scarce, Options { waits_for_room: true, ..options() }).unwrap();
         assert_eq!((disk.header(), disk.has_room(1)), (vec![20], false));
@@ -205,37 +236,43 @@ fn a_disk_without_inodes_is_full_but_saves_votes() {
 #[test]
 fn a_disk_that_always_reports_no_inodes_is_not_full() {
     simulate(|| {
-        let scarce = Arc::new(Scarce { always_reports_no_inodes: true, ..Scarce::default() });
+        let scarce =
+            Arc::new(ScarceFolder { always_reports_no_inodes: true, ..ScarceFolder::default() });
         let options = Options { waits_for_room: true, ..options() };
-        let disk = wal::open_in(Arc::<Scarce>::clone(&scarce), options).unwrap();
+        let disk = wal::open_in(Arc::<ScarceFolder>::clone(&scarce), options).unwrap();
         assert!(disk.has_room(1));
-        (0..4).for_each(|_| disk.write(entry()).unwrap());
+
+        // The log can begin a second file and save a snapshot, and its probe leaves no file behind.
+        append_entries(&disk, 4);
         disk.write(snapshot(4)).unwrap();
-        assert_eq!(scarce.list().unwrap(), ["log-0000000000000002", SNAPSHOT]);
+        assert_eq!(scarce.list().unwrap(), [SECOND_LOG, SNAPSHOT]);
     });
 }
 
 #[test]
 fn a_disk_without_inodes_logs_64_mib_and_no_snapshot() {
     simulate(|| {
-        let (disk, scarce) = without_inodes();
-        let start = |write: Write| {
+        let (disk, scarce) = open_without_inodes();
+        let spawn_and_wait = |write: Write| {
             let disk = disk.clone();
             let task = labrt::spawn(move || disk.write(write).unwrap());
             labrt::sleep(Duration::from_secs(10));
             task
         };
+
+        // Two entries of 32 MiB use up the allowance, but a vote is still saved.
         let large = || Write { append: vec![vec![7; 32 << 20].into()], ..Write::default() };
         for _ in 0..2 {
             assert!(disk.has_room_in_log(32 << 20));
-            assert!(start(large()).is_finished(), "an accepted entry waits");
+            assert!(spawn_and_wait(large()).is_finished(), "an accepted entry waits");
         }
         assert!(!disk.has_room_in_log(1));
-        assert!(start(Write { header: Some(vec![1]), ..Write::default() }).is_finished());
+        assert!(spawn_and_wait(Write { header: Some(vec![1]), ..Write::default() }).is_finished());
 
+        // Further entries and snapshots wait until there are inodes again.
         for write in [entry(), snapshot(2)] {
             scarce.lacks_inodes.store(true, Ordering::SeqCst);
-            let waiting = start(write);
+            let waiting = spawn_and_wait(write);
             assert!(!waiting.is_finished());
             scarce.lacks_inodes.store(false, Ordering::SeqCst);
             waiting.join().unwrap();
@@ -248,16 +285,19 @@ fn a_disk_without_inodes_logs_64_mib_and_no_snapshot() {
 #[test]
 fn a_lack_of_file_descriptors_is_no_damage() {
     simulate(|| {
-        let (folder, needed) = (Arc::new(Scarce::default()), NeededFiles::default());
-        let shared = Arc::<Scarce>::clone(&folder);
+        let folder = Arc::new(ScarceFolder::default());
+        let needed = NeededFiles::default();
+        let shared = Arc::<ScarceFolder>::clone(&folder);
         let disk = wal::open_watched(shared, options(), needed.clone()).unwrap();
         disk.write(snapshot(0)).unwrap();
         assert!(disk.release_snapshot());
+
         folder.lacks_descriptors.store(true, Ordering::SeqCst);
         assert!(disk.stored_snapshot().is_none());
         needed.verify(&*folder);
+
         folder.lacks_descriptors.store(false, Ordering::SeqCst);
-        assert_eq!(needed.missing_in(&*folder).unwrap(), [""; 0]);
+        assert_eq!(needed.missing_in(&*folder).unwrap(), NO_FILES);
         assert!(disk.stored_snapshot().is_some());
     });
 }
