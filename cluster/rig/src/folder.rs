@@ -26,23 +26,14 @@ impl Folder {
 
     /// A new folder with a copy of everything in `from`.
     pub fn copy(from: &Path, name: &str) -> Folder {
-        let (to, mut open) = (Folder::new(name), vec![PathBuf::new()]);
-        while let Some(path) = open.pop() {
-            fs::create_dir_all(to.join(&path)).unwrap();
-            for entry in fs::read_dir(from.join(&path)).unwrap().map(Result::unwrap) {
-                let path = path.join(entry.file_name());
-                if entry.path().is_dir() {
-                    open.push(path);
-                } else {
-                    fs::copy(entry.path(), to.join(path)).unwrap();
-                }
-            }
-        }
-        to
+        let folder = Folder::new(name);
+        copy_recursively(from, &folder);
+        folder
     }
 
     /// Keeps the folder, for a test that reports its failure without a panic.
     pub fn keep(self) -> PathBuf {
+        // Skip the destructor, which would delete the folder.
         std::mem::take(&mut ManuallyDrop::new(self).0)
     }
 }
@@ -62,14 +53,33 @@ impl Drop for Folder {
             return;
         }
         eprintln!("The files of this test are kept in {}", self.display());
-        let files = fs::read_dir(&self.0).into_iter().flatten().flatten().map(|file| file.path());
-        let mut logs: Vec<_> = files.filter(|it| it.extension() == Some("log".as_ref())).collect();
-        logs.sort();
-        for log in logs {
-            let text = fs::read_to_string(&log).unwrap_or_default();
-            let lines: Vec<&str> = text.lines().collect();
-            let end = lines[lines.len().saturating_sub(SHOWN_LINES)..].join("\n");
-            eprintln!("--- the end of {}\n{end}", log.display());
+        print_ends_of_logs(self);
+    }
+}
+
+fn copy_recursively(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+        let destination = to.join(entry.file_name());
+        if entry.path().is_dir() {
+            copy_recursively(&entry.path(), &destination);
+        } else {
+            fs::copy(entry.path(), destination).unwrap();
         }
+    }
+}
+
+/// Prints the last lines of each `*.log`. This runs during a panic, so it ignores all errors.
+fn print_ends_of_logs(folder: &Path) {
+    let Ok(entries) = fs::read_dir(folder) else { return };
+    let paths = entries.filter_map(Result::ok).map(|entry| entry.path());
+    let mut logs: Vec<_> = paths.filter(|path| path.extension() == Some("log".as_ref())).collect();
+    logs.sort();
+
+    for log in logs {
+        let text = fs::read_to_string(&log).unwrap_or_default();
+        let lines: Vec<&str> = text.lines().collect();
+        let end = lines[lines.len().saturating_sub(SHOWN_LINES)..].join("\n");
+        eprintln!("--- the end of {}\n{end}", log.display());
     }
 }

@@ -72,9 +72,11 @@ pub fn wait_until_ready(address: impl ToSocketAddrs + Display, timeout: Duration
 /// The response to an HTTP GET, with its headers. `None` if the connection fails, or if the server
 /// is silent for 10 s.
 pub fn get(address: impl ToSocketAddrs, path: &str) -> Option<String> {
-    let (mut stream, mut response) = (TcpStream::connect(address).ok()?, String::new());
+    let mut stream = TcpStream::connect(address).ok()?;
     stream.set_read_timeout(Some(Duration::from_secs(10))).ok()?;
     stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).ok()?;
+
+    let mut response = String::new();
     stream.read_to_string(&mut response).ok()?;
     Some(response)
 }

@@ -8,7 +8,11 @@ use std::ops::{Deref, DerefMut, Range};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Below the ports that Linux and macOS give to outgoing connections by default.
-const RANGE: Range<u16> = 22_000..30_000;
+pub(crate) const RANGE: Range<u16> = 22_000..30_000;
+
+/// Processes with consecutive ids begin their searches this many ports apart. It is a prime, so
+/// that the starting points spread over the whole range.
+const PROCESS_STRIDE: usize = 997;
 
 /// Consecutive loopback addresses, which no other test gets until this value is dropped.
 pub struct Ports {
@@ -24,23 +28,30 @@ impl Ports {
         // Each search starts somewhere else, so that the leftover clients of one test don't call
         // the servers of the next one.
         static RESERVED: AtomicUsize = AtomicUsize::new(0);
-        let start =
-            997 * std::process::id() as usize + RESERVED.fetch_add(count, Ordering::Relaxed);
+        let reserved_before = RESERVED.fetch_add(count, Ordering::Relaxed);
+        let start = PROCESS_STRIDE * std::process::id() as usize + reserved_before;
+
         let firsts = RANGE.cycle().skip(start % RANGE.len()).take(RANGE.len());
         Ports::first_free(firsts, count).expect("the ports from 22000 to 30000 are all taken")
     }
 
     /// Tries the `count` ports from each of `firsts` on, until none of them is taken.
     pub(crate) fn first_free(mut firsts: impl Iterator<Item = u16>, count: usize) -> Option<Ports> {
-        let lock = |address: &SocketAddr| {
-            let lock = UdpSocket::bind(address).ok()?;
-            TcpListener::bind(address).ok().map(|_| lock)
-        };
-        firsts.find_map(|first| {
-            let address = |port| SocketAddr::from(([127, 0, 0, 1], port));
-            let addresses: Vec<SocketAddr> = (first..).take(count).map(address).collect();
-            Some(Ports { _locks: addresses.iter().map(lock).collect::<Option<_>>()?, addresses })
-        })
+        firsts.find_map(|first| Ports::try_reserve(first, count))
+    }
+
+    /// Locks the `count` ports from `first` on, unless one is reserved or in use.
+    fn try_reserve(first: u16, count: usize) -> Option<Ports> {
+        let mut addresses = Vec::new();
+        let mut locks = Vec::new();
+        for port in (first..).take(count) {
+            let address = SocketAddr::from(([127, 0, 0, 1], port));
+            locks.push(UdpSocket::bind(address).ok()?);
+            // Other programs know nothing of the lock, so probe the TCP port too.
+            drop(TcpListener::bind(address).ok()?);
+            addresses.push(address);
+        }
+        Some(Ports { addresses, _locks: locks })
     }
 }
 

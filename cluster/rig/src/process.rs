@@ -28,12 +28,16 @@ impl Process {
     pub(crate) fn with_separator(command: &mut Command, separator: u8) -> Process {
         let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
         let mut child = child.unwrap_or_else(|error| panic!("cannot start {command:?}: {error}"));
+
         let output = BufReader::new(child.stdout.take().expect("it is piped"));
         let (sender, lines) = sync_channel(UNREAD_LINES);
         // A pipe has no read timeout, but a channel has.
         std::thread::spawn(move || {
-            let mut lines = output.split(separator).map_while(Result::ok);
-            lines.try_for_each(|line| sender.send(String::from_utf8_lossy(&line).into_owned()))
+            for line in output.split(separator).map_while(Result::ok) {
+                if sender.send(String::from_utf8_lossy(&line).into_owned()).is_err() {
+                    break;
+                }
+            }
         });
         Process { child, lines }
     }
@@ -42,13 +46,20 @@ impl Process {
     /// passes first.
     pub fn line_with(&self, text: &str, timeout: Duration) -> Option<String> {
         let began = Instant::now();
-        let next = || self.lines.recv_timeout(timeout.checked_sub(began.elapsed())?).ok();
-        std::iter::from_fn(next).find(|line| line.contains(text))
+        loop {
+            let time_left = timeout.checked_sub(began.elapsed())?;
+            let line = self.lines.recv_timeout(time_left).ok()?;
+            if line.contains(text) {
+                return Some(line);
+            }
+        }
     }
 
     /// The address that a server prints once it listens. `None` if it exits instead, or hangs.
     pub fn listens_at(&self) -> Option<SocketAddr> {
-        self.line_with(" listens at ", START_TIMEOUT)?.rsplit(' ').next()?.parse().ok()
+        let line = self.line_with(" listens at ", START_TIMEOUT)?;
+        let last_word = line.rsplit(' ').next()?;
+        last_word.parse().ok()
     }
 
     pub fn is_running(&mut self) -> bool {
@@ -73,7 +84,8 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        let _ = (self.child.kill(), self.child.wait()); // it may have exited
+        let _ = self.child.kill(); // it may have exited
+        let _ = self.child.wait();
     }
 }
 

@@ -5,12 +5,32 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, Mutex, Weak, mpsc};
 use std::thread::{sleep, spawn};
 use std::time::{Duration, Instant};
 
 /// A slow link accepts data this long before it can send it.
-const BUFFER: Duration = Duration::from_millis(50);
+const BUFFER_TIME: Duration = Duration::from_millis(50);
+
+/// [`Conditions::pause`] begins once the caller has received this many bytes on a connection.
+const PAUSE_AFTER_BYTES: usize = 100_000;
+
+/// Each direction of a connection holds at most this many pieces of at most `PIECE_BYTES`.
+const MAX_PIECES_IN_FLIGHT: usize = 256;
+const PIECE_BYTES: usize = 16 * 1024;
+
+/// The *caller* is the side that has made the connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Direction {
+    FromCaller,
+    ToCaller,
+}
+
+/// The bytes of one read, on their way over the link.
+struct Piece {
+    arrival: Instant,
+    bytes: Vec<u8>,
+}
 
 /// The effect of a link on the data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -34,21 +54,53 @@ struct Silence {
     longest: Duration,
 }
 
+/// A running proxy. Callers connect to `address` in place of the target.
 pub struct Proxy {
     pub address: SocketAddr,
     shared: Arc<Shared>,
 }
 
+/// The state that the proxy shares with its threads.
 struct Shared {
     conditions: Mutex<Conditions>,
     target: Mutex<Option<SocketAddr>>,
+    /// Both sockets of each connection, so that `reset` can close them.
     open: Mutex<Vec<TcpStream>>,
     silence: Mutex<Silence>,
-    /// When the link has sent all that it has accepted, from the caller and to it.
+    /// When the link will have sent all that it has accepted, indexed by [`Direction`].
     idle_at: Mutex<[Instant; 2]>,
 }
 
+impl Shared {
+    fn conditions(&self) -> Conditions {
+        *self.conditions.lock().unwrap()
+    }
+
+    fn is_cut(&self, direction: Direction) -> bool {
+        match direction {
+            Direction::FromCaller => self.conditions().cut_from_caller,
+            Direction::ToCaller => self.conditions().cut_to_caller,
+        }
+    }
+
+    /// Records that the caller has sent something just now.
+    fn end_silence(&self) {
+        let mut silence = self.silence.lock().unwrap();
+        if let Some(previous) = silence.last.replace(Instant::now()) {
+            silence.longest = silence.longest.max(previous.elapsed());
+        }
+    }
+
+    /// Queues a transmission of this `duration` behind the earlier ones, and returns when it ends.
+    fn occupy_link(&self, direction: Direction, duration: Duration) -> Instant {
+        let idle_at = &mut self.idle_at.lock().unwrap()[direction as usize];
+        *idle_at = Instant::now().max(*idle_at) + duration;
+        *idle_at
+    }
+}
+
 impl Proxy {
+    /// Listens on a free loopback port. Connections are closed again until there is a target.
     pub fn start() -> Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has free ports");
         let address = listener.local_addr().unwrap();
@@ -59,17 +111,9 @@ impl Proxy {
             silence: Mutex::default(),
             idle_at: Mutex::new([Instant::now(); 2]),
         });
-        let accepting = Arc::downgrade(&shared);
-        spawn(move || {
-            for near in listener.incoming() {
-                let Some(shared) = accepting.upgrade() else { return };
-                let target = *shared.target.lock().unwrap();
-                let far = target.and_then(|target| TcpStream::connect(target).ok());
-                if let (Ok(near), Some(far)) = (near, far) {
-                    connect(&shared, near, far);
-                }
-            }
-        });
+
+        let weak = Arc::downgrade(&shared);
+        spawn(move || accept_connections(&listener, &weak));
         Proxy { address, shared }
     }
 
@@ -78,6 +122,7 @@ impl Proxy {
         *self.shared.target.lock().unwrap() = Some(target);
     }
 
+    /// Changes the conditions, also for the connections that are open.
     pub fn set(&self, conditions: Conditions) {
         *self.shared.conditions.lock().unwrap() = conditions;
     }
@@ -101,6 +146,7 @@ impl Drop for Proxy {
     fn drop(&mut self) {
         self.reset();
         *self.shared.target.lock().unwrap() = None;
+
         // Wakes the thread that accepts connections, which then exits.
         let address = self.address;
         spawn(move || {
@@ -110,51 +156,76 @@ impl Drop for Proxy {
     }
 }
 
-fn connect(shared: &Arc<Shared>, near: TcpStream, far: TcpStream) {
-    let copy = |stream: &TcpStream| stream.try_clone().expect("file descriptors are left");
-    let _ = (near.set_nodelay(true), far.set_nodelay(true));
-    shared.open.lock().unwrap().extend([copy(&near), copy(&far)]);
-    let (near_too, far_too) = (copy(&near), copy(&far));
-    let (forth, back) = (Arc::clone(shared), Arc::clone(shared));
-    spawn(move || pass(&forth, near, far, false));
-    spawn(move || pass(&back, far_too, near_too, true));
+/// Connects each caller to the current target, until the proxy is gone.
+fn accept_connections(listener: &TcpListener, proxy: &Weak<Shared>) {
+    for caller in listener.incoming() {
+        let Some(shared) = proxy.upgrade() else { return };
+        let Some(target) = *shared.target.lock().unwrap() else { continue };
+        if let Ok(callee) = TcpStream::connect(target)
+            && let Ok(caller) = caller
+        {
+            start_relays(&shared, &caller, &callee);
+        }
+    }
+}
+
+/// Starts a thread for each direction of a new connection.
+fn start_relays(shared: &Arc<Shared>, caller: &TcpStream, callee: &TcpStream) {
+    let _ = caller.set_nodelay(true);
+    let _ = callee.set_nodelay(true);
+    shared.open.lock().unwrap().extend([duplicate(caller), duplicate(callee)]);
+
+    let start = |from, to, direction| {
+        let shared = Arc::clone(shared);
+        spawn(move || relay(&shared, from, to, direction));
+    };
+    start(duplicate(caller), duplicate(callee), Direction::FromCaller);
+    start(duplicate(callee), duplicate(caller), Direction::ToCaller);
+}
+
+fn duplicate(stream: &TcpStream) -> TcpStream {
+    stream.try_clone().expect("file descriptors are left")
 }
 
 /// Passes the data of one direction on. A second thread delivers it, so that a delay does not also
 /// limit the bandwidth.
-fn pass(shared: &Shared, mut from: TcpStream, mut to: TcpStream, is_to_caller: bool) {
-    let (send, in_flight) = mpsc::sync_channel::<(Instant, Vec<u8>)>(256);
-    let source = from.try_clone().expect("file descriptors are left");
-    spawn(move || {
-        let _ = in_flight.iter().try_for_each(|(arrival, piece)| {
-            sleep(arrival.saturating_duration_since(Instant::now()));
-            to.write_all(&piece)
-        });
-        let _ = (source.shutdown(Shutdown::Both), to.shutdown(Shutdown::Both));
-    });
-    let (mut buffer, mut total) = ([0; 16 * 1024], 0);
-    let conditions = || *shared.conditions.lock().unwrap();
-    while let Ok(bytes @ 1..) = from.read(&mut buffer) {
-        if !is_to_caller {
-            let mut silence = shared.silence.lock().unwrap();
-            let last = silence.last.replace(Instant::now());
-            silence.longest = silence.longest.max(last.map_or(Duration::ZERO, |at| at.elapsed()));
-        } else if (total..total + bytes).contains(&100_000) {
-            sleep(conditions().pause);
+fn relay(shared: &Shared, mut from: TcpStream, to: TcpStream, direction: Direction) {
+    let (sender, in_flight) = mpsc::sync_channel(MAX_PIECES_IN_FLIGHT);
+    let source = duplicate(&from);
+    spawn(move || deliver(&in_flight, &source, to));
+
+    let mut buffer = [0; PIECE_BYTES];
+    let mut total = 0;
+    while let Ok(length @ 1..) = from.read(&mut buffer) {
+        if direction == Direction::FromCaller {
+            shared.end_silence();
+        } else if (total..total + length).contains(&PAUSE_AFTER_BYTES) {
+            sleep(shared.conditions().pause);
         }
-        total += bytes;
-        while if is_to_caller { conditions().cut_to_caller } else { conditions().cut_from_caller } {
+        total += length;
+
+        while shared.is_cut(direction) {
             sleep(Duration::from_millis(10));
         }
-        let Conditions { delay, per_kib, .. } = conditions();
-        let sent_at = {
-            let idle_at = &mut shared.idle_at.lock().unwrap()[usize::from(is_to_caller)];
-            *idle_at = Instant::now().max(*idle_at) + per_kib.mul_f64(bytes as f64 / 1024.0);
-            *idle_at
-        };
-        if send.send((sent_at + delay, buffer[..bytes].to_vec())).is_err() {
+
+        let Conditions { delay, per_kib, .. } = shared.conditions();
+        let sent_at = shared.occupy_link(direction, per_kib.mul_f64(length as f64 / 1024.0));
+        let piece = Piece { arrival: sent_at + delay, bytes: buffer[..length].to_vec() };
+        if sender.send(piece).is_err() {
             break;
         }
-        sleep(sent_at.saturating_duration_since(Instant::now() + BUFFER));
+        sleep(sent_at.saturating_duration_since(Instant::now() + BUFFER_TIME));
     }
+}
+
+/// Writes each piece at its time of arrival. Closes both sides once either of them has ended.
+fn deliver(in_flight: &mpsc::Receiver<Piece>, from: &TcpStream, mut to: TcpStream) {
+    for piece in in_flight {
+        sleep(piece.arrival.saturating_duration_since(Instant::now()));
+        if to.write_all(&piece.bytes).is_err() {
+            break;
+        }
+    }
+    let _ = from.shutdown(Shutdown::Both);
+    let _ = to.shutdown(Shutdown::Both);
 }

@@ -27,7 +27,8 @@ pub struct Servers {
 impl Servers {
     /// Creates the folder and reserves the addresses, but starts no server.
     pub fn new(name: &str, timeout: Duration) -> Servers {
-        let (folder, addresses) = (Folder::new(name), Ports::reserve(10));
+        let folder = Folder::new(name);
+        let addresses = Ports::reserve(10);
         Servers { processes: RefCell::default(), folder, addresses, timeout }
     }
 
@@ -38,6 +39,7 @@ impl Servers {
         for _ in 0..ATTEMPTS {
             let servers = Servers::new(name, timeout);
             launch(&servers);
+
             let ids: Vec<usize> = servers.processes.borrow().keys().copied().collect();
             let failed = ids.into_iter().find(|id| servers.process(*id).listens_at().is_none());
             let Some(id) = failed else { return servers };
@@ -60,7 +62,8 @@ impl Servers {
 
     /// The options `--id`, `--cluster` and `--data` for one of the servers from 1 to `count`.
     pub fn options(&self, id: usize, count: usize) -> [String; 6] {
-        let (members, data) = (self.members(1..=count), self.data(id).display().to_string());
+        let members = self.members(1..=count);
+        let data = self.data(id).display().to_string();
         ["--id".into(), id.to_string(), "--cluster".into(), members, "--data".into(), data]
     }
 

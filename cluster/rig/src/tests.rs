@@ -1,7 +1,14 @@
+//! Tests of the rig itself: ports, retries, clean-up, and the report of a failure.
+//!
+//! The two functions named `as_a_…` check nothing. They are the `main` functions of child
+//! processes, which run this test program again through `this_test`. Without their environment
+//! variable, they return immediately.
+
 use std::net::TcpListener;
 use std::process::Command;
 use std::time::Duration;
 
+use crate::ports::RANGE;
 use crate::servers::ATTEMPTS;
 use crate::{Folder, Ports, Process, Servers, succeeds, text, this_test, wait_for_ok};
 
@@ -13,7 +20,7 @@ fn as_a_server() {
     let Ok(address) = std::env::var("RIG_ADDRESS") else { return };
     let listener = TcpListener::bind(address).unwrap();
     println!("a server listens at {}", listener.local_addr().unwrap());
-    std::io::stdin().lines().for_each(drop);
+    for _line in std::io::stdin().lines() {}
 }
 
 fn spawn(servers: &Servers, id: usize) {
@@ -21,17 +28,20 @@ fn spawn(servers: &Servers, id: usize) {
     servers.spawn(id, this_test("tests::as_a_server").env("RIG_ADDRESS", address));
 }
 
-/// A process that another test is just forking may still hold the socket that has probed the port.
+/// Occupies the port of server `id`, as another program might. This retries, because a process that
+/// another test is just forking may still hold the socket that has probed the port.
 fn take_port(servers: &Servers, id: usize) -> TcpListener {
     wait_for_ok("the port", TIMEOUT, || TcpListener::bind(servers.addresses[id]))
 }
 
 #[test]
 fn reserved_and_taken_ports_are_skipped() {
-    let (reserved, taken) = (Ports::reserve(1), TcpListener::bind("127.0.0.1:0").unwrap());
+    let reserved = Ports::reserve(1);
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+
     for address in [reserved[0], taken.local_addr().unwrap()] {
         assert!(Ports::first_free([address.port()].into_iter(), 1).is_none(), "{address}");
-        let found = Ports::first_free([address.port()].into_iter().chain(22_000..30_000), 2);
+        let found = Ports::first_free([address.port()].into_iter().chain(RANGE), 2);
         assert!(!found.unwrap().contains(&address));
     }
 }
@@ -40,11 +50,15 @@ fn reserved_and_taken_ports_are_skipped() {
 fn servers_start_over_if_a_port_is_taken_after_its_reservation() {
     let mut taken = Vec::new();
     let servers = Servers::start("rig", TIMEOUT, |servers| {
+        // Only the first attempt finds a port taken.
         if taken.is_empty() {
             taken.push(take_port(servers, 2));
         }
-        (1..=2).for_each(|id| spawn(servers, id));
+        for id in 1..=2 {
+            spawn(servers, id);
+        }
     });
+
     assert_ne!(servers.addresses[2], taken[0].local_addr().unwrap());
     assert!(servers.is_running(1) && servers.is_running(2));
 }
@@ -56,6 +70,7 @@ fn servers_start_over_only_a_few_times() {
         taken.push(take_port(servers, 1));
         spawn(servers, 1);
     };
+
     let start = std::panic::AssertUnwindSafe(|| Servers::start("rig", TIMEOUT, launch));
     assert!(std::panic::catch_unwind(start).is_err());
     assert_eq!(taken.len(), ATTEMPTS);
@@ -63,12 +78,21 @@ fn servers_start_over_only_a_few_times() {
 
 #[test]
 fn signals_arrive_and_nothing_is_left_behind() {
-    let servers = Servers::start("rig", TIMEOUT, |it| (1..=2).for_each(|id| spawn(it, id)));
+    let servers = Servers::start("rig", TIMEOUT, |servers| {
+        spawn(servers, 1);
+        spawn(servers, 2);
+    });
+
     servers.signal(1, "TERM");
-    assert_eq!(servers.exit_code(1), None);
+    assert_eq!(servers.exit_code(1), None, "a process that a signal has killed has no exit code");
+
+    // Even a suspended server is killed when the rig is dropped.
     servers.signal(2, "STOP");
-    let (folder, id) = (servers.folder.to_owned(), servers.process(2).child.id().to_string());
+    let folder = servers.folder.to_owned();
+    let id = servers.process(2).child.id().to_string();
     drop(servers);
+
+    // Signal 0 only asks whether the process exists.
     let exists = Command::new("kill").args(["-0", &id]).output().unwrap().status.success();
     assert!(!exists && !folder.exists());
 }
@@ -77,23 +101,31 @@ fn signals_arrive_and_nothing_is_left_behind() {
 #[test]
 fn as_a_failing_test() {
     let Ok(script) = std::env::var("RIG_SCRIPT") else { return };
-    Servers::start("rig", TIMEOUT, |it| it.spawn(1, Command::new("sh").args(["-c", &script])));
+    Servers::start("rig", TIMEOUT, |servers| {
+        servers.spawn(1, Command::new("sh").args(["-c", &script]))
+    });
 }
 
 #[test]
 fn a_failing_test_keeps_its_folder_and_shows_the_end_of_the_logs() {
     let temporary = Folder::new("rig");
     let mut test = this_test("tests::as_a_failing_test");
-    let said =
-        text(&test.env("RIG_SCRIPT", "seq 30 >&2").env("TMPDIR", &*temporary).output().unwrap());
-    assert!(said.contains("server 1 does not start"), "{said}");
-    assert!(said.contains("1.log\n11\n12\n") && said.contains("\n30\n"), "{said}");
-    assert_eq!(succeeds(Command::new("ls").arg(&*temporary)).lines().count(), 1);
+    test.env("RIG_SCRIPT", "seq 30 >&2").env("TMPDIR", &*temporary);
+    let output = text(&test.output().unwrap());
+
+    // The log has the numbers from 1 to 30, so its last 20 lines begin with 11.
+    assert!(output.contains("server 1 does not start"), "{output}");
+    assert!(output.contains("1.log\n11\n12\n") && output.contains("\n30\n"), "{output}");
+
+    let kept_folders = succeeds(Command::new("ls").arg(&*temporary));
+    assert_eq!(kept_folders.lines().count(), 1);
 }
 
 #[test]
 #[should_panic(expected = "a leader: after 50ms, no answer")]
 fn waits_time_out() {
-    let (silent, timeout) = (Process::spawn(&mut Command::new("cat")), Duration::from_millis(50));
+    // Without input, `cat` prints nothing.
+    let silent = Process::spawn(&mut Command::new("cat"));
+    let timeout = Duration::from_millis(50);
     wait_for_ok("a leader", timeout, || silent.line_with("", timeout).ok_or("no answer"));
 }
