@@ -32,7 +32,8 @@ use std::fmt;
 use raft_core::consensus::{Past, RoleKind, Rules};
 use raft_core::messages::Request;
 
-use crate::core::{CoreMessage, CoreServer};
+use crate::core::CoreServer;
+use crate::message::CoreMessage;
 use crate::search::{InFlight, Search};
 use crate::server::{Event, Server, View};
 use crate::spent::Spent;
@@ -41,9 +42,11 @@ use crate::{Action, Error, Limits, Outcome, Progress};
 const SERVERS: usize = 5;
 const LEADER: usize = 0;
 const CANDIDATE: usize = 1;
-const EMPTIED: usize = 2;
+const RECOVERING: usize = 2;
+const FOLLOWERS: [usize; 2] = [3, 4];
+
 /// The term of the forgotten vote.
-const TERM: u64 = 2;
+const VOTE_TERM: u64 = 2;
 
 /// A message of [`explore_forgotten_vote`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -79,58 +82,64 @@ pub fn explore_forgotten_vote(
     limits: &Limits,
     report: &mut dyn FnMut(Progress),
 ) -> Result<(Outcome<TimedMessage>, Coverage), Error> {
-    let (group, in_flight) = start()?;
-    let events = Spent::limits(limits, 0, 0);
-    let mut search = Search::<Timed, SERVERS>::new(group, in_flight, limits, events);
+    let (group, in_flight) = play_script()?;
+    let events = Spent::limits(limits);
+    let mut search = Search::<TimedServer, SERVERS>::new(group, in_flight, limits, events);
     let outcome = search.run(report);
-    let leads = |server: &Timed, term| {
+
+    let leads = |server: &TimedServer, term| {
         server.core.node().is_leader() && server.core.node().term().get() == term
     };
     let dangerous = search.count(|group| {
-        leads(group[LEADER], TERM - 1)
-            && leads(group[CANDIDATE], TERM)
-            && group[EMPTIED].wait == Wait::Offered
+        leads(group[LEADER], VOTE_TERM - 1)
+            && leads(group[CANDIDATE], VOTE_TERM)
+            && group[RECOVERING].wait == Wait::Offered
     });
-    let recovered = search.count(|group| group[EMPTIED].core.node().past() == Past::Member);
+    let recovered = search.count(|group| group[RECOVERING].core.node().past() == Past::Member);
     Ok((outcome, Coverage { dangerous, recovered }))
 }
 
 /// The servers after the script, and the messages that are not lost.
-fn start() -> Result<(Vec<Timed>, InFlight<TimedMessage>), Error> {
+fn play_script() -> Result<(Vec<TimedServer>, Vec<InFlight<TimedMessage>>), Error> {
     let rules = Rules { recovery: true, ..Rules::PAPER };
     let group = CoreServer::group(SERVERS as u32, rules);
     let group = group.map_err(|error| Error::Start(error.to_string()))?;
-    let timed = |core: CoreServer| Timed { core, wait: Wait::Running, is_cut_off: false };
-    let mut group: Vec<Timed> = group.into_iter().map(timed).collect();
-    group[EMPTIED].core = group[EMPTIED].core.clone().losing_disk();
+    let timed = |core: CoreServer| TimedServer { core, wait: Wait::Running, is_cut_off: false };
+    let mut group: Vec<TimedServer> = group.into_iter().map(timed).collect();
+    group[RECOVERING].core = group[RECOVERING].core.clone().losing_disk();
 
     let all: Vec<usize> = (0..SERVERS).collect();
-    act(&mut group, LEADER, Action::ElectionTimeout, &all);
-    act(&mut group, LEADER, Action::Propose, &all);
-    let requests = act(&mut group, CANDIDATE, Action::ElectionTimeout, &[CANDIDATE, EMPTIED]);
-    let has_voted = group[EMPTIED].core.node().voted_for().is_some_and(|to| to.get() == CANDIDATE);
-    act(&mut group, EMPTIED, Action::Crash, &[]);
-    act(&mut group, LEADER, Action::Heartbeat, &[LEADER, EMPTIED]);
+    act_and_deliver(&mut group, LEADER, Action::ElectionTimeout, &all);
+    act_and_deliver(&mut group, LEADER, Action::Propose, &all);
+    let requests =
+        act_and_deliver(&mut group, CANDIDATE, Action::ElectionTimeout, &[CANDIDATE, RECOVERING]);
+    let has_voted =
+        group[RECOVERING].core.node().voted_for().is_some_and(|to| to.get() == CANDIDATE);
+    act_and_deliver(&mut group, RECOVERING, Action::Crash, &[]);
+    act_and_deliver(&mut group, LEADER, Action::Heartbeat, &[LEADER, RECOVERING]);
 
-    let is_recovering = group[EMPTIED].core.node().past() == Past::Recovering;
+    let is_recovering = group[RECOVERING].core.node().past() == Past::Recovering;
     if !(has_voted && is_recovering && group[CANDIDATE].counts_forgotten_vote()) {
         return Err(Error::Start("S2 does not vote for S1 and then begin to recover".to_owned()));
     }
+
     group[CANDIDATE].is_cut_off = true;
-    let requests = requests.into_iter().filter(|(to, _)| *to > EMPTIED);
-    Ok((group, requests.map(|(to, request)| (CANDIDATE, to, request)).collect()))
+    let requests = requests.into_iter().filter(|(to, _)| FOLLOWERS.contains(to));
+    let in_flight = requests.map(|(to, message)| InFlight { from: CANDIDATE, to, message });
+    Ok((group, in_flight.collect()))
 }
 
 /// Takes an action, and delivers messages to the `reachable` servers until none is left. Returns
 /// the messages of the action itself, with their receivers.
-fn act(
-    group: &mut [Timed],
-    at: usize,
+fn act_and_deliver(
+    group: &mut [TimedServer],
+    server: usize,
     action: Action,
     reachable: &[usize],
 ) -> Vec<(usize, TimedMessage)> {
     let mut first = Vec::new();
-    group[at].step(Event::Own(action), &mut |to, message| first.push((to, message)));
+    group[server].step(Event::Own(action), &mut |to, message| first.push((to, message)));
+
     let mut waiting = VecDeque::from(first.clone());
     while let Some((to, message)) = waiting.pop_front() {
         if reachable.contains(&to) {
@@ -143,7 +152,7 @@ fn act(
 
 /// A server that obeys the timing assumption above.
 #[derive(Clone, PartialEq, Eq, Hash)]
-struct Timed {
+struct TimedServer {
     core: CoreServer,
     /// Changes only on the server that lost its disk.
     wait: Wait,
@@ -160,24 +169,24 @@ enum Wait {
     Offered,
 }
 
-impl Timed {
+impl TimedServer {
     /// Whether this server is still a candidate in the election with the forgotten vote.
     fn counts_forgotten_vote(&self) -> bool {
         let node = self.core.node();
         node.id().get() == CANDIDATE
             && node.role() == RoleKind::Candidate
-            && node.term().get() == TERM
+            && node.term().get() == VOTE_TERM
     }
 }
 
-impl Server for Timed {
+impl Server for TimedServer {
     type Message = TimedMessage;
 
     fn step(
         &mut self,
         event: Event<&TimedMessage>,
         send: &mut dyn FnMut(usize, TimedMessage),
-    ) -> Option<Timed> {
+    ) -> Option<TimedServer> {
         let event = match event {
             Event::Own(action) => Event::Own(action),
             Event::Receive(TimedMessage::Core(message)) => Event::Receive(message),
@@ -188,6 +197,8 @@ impl Server for Timed {
                 return None;
             }
         };
+
+        // With `refill`, a leader tells a recovering server that its recovery may end.
         if let Event::Receive(CoreMessage::Request { request: Request::Append(args), .. }) = event
             && args.refill.is_some()
             && args.term == self.core.node().term()
@@ -195,17 +206,21 @@ impl Server for Timed {
         {
             self.wait = Wait::Offered;
         }
-        let counted = self.counts_forgotten_vote();
+
+        let was_counting = self.counts_forgotten_vote();
         let is_cut_off = self.is_cut_off;
         let mut send_core = |to, message| {
-            let asks = matches!(message, CoreMessage::Request { request: Request::Vote(_), .. });
-            if !is_cut_off || asks && to > EMPTIED {
+            let is_vote_request =
+                matches!(message, CoreMessage::Request { request: Request::Vote(_), .. });
+            if !is_cut_off || (is_vote_request && FOLLOWERS.contains(&to)) {
                 send(to, TimedMessage::Core(message));
             }
         };
         self.core.handle(event, self.wait != Wait::Running, &mut send_core);
-        if counted && !self.counts_forgotten_vote() {
-            send(EMPTIED, TimedMessage::TimeoutPassed);
+
+        // The election is over, so the assumption now allows the timeout to pass.
+        if was_counting && !self.counts_forgotten_vote() {
+            send(RECOVERING, TimedMessage::TimeoutPassed);
         }
         None
     }

@@ -1,4 +1,8 @@
 //! Checks the properties of the paper's Figure 3 across all servers of a group.
+//!
+//! Some properties concern the past, which no server remembers completely, so [`Promises`] record
+//! it. Each check returns the text of its violation. In those texts, `S1` is a server, `T2` a term,
+//! and `3@T2` the entry at index 3 with that term.
 
 use crate::server::{Entry, View};
 
@@ -6,123 +10,139 @@ use crate::server::{Entry, View};
 /// survive crashes.
 #[derive(Clone, PartialEq, Eq, Hash, Default, Debug)]
 pub(crate) struct Promises {
-    /// The leader of each term.
-    led: Vec<(u32, u8)>,
+    /// The leader of each term, sorted, so that the order of their discovery does not matter.
+    leaders: Vec<Leader>,
     /// The entries that any server has ever known to be committed, from index 1 on.
     committed: Vec<Committed>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+struct Leader {
+    term: u32,
+    server: u8,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 struct Committed {
     entry: Entry,
     /// The term of the server that first knew the entry to be committed. It was committed in this
-    /// term or an earlier one.
+    /// term or an earlier one. It is set to 0 once all servers have left that term.
     in_term: u32,
 }
 
 impl Promises {
-    /// Adds the new state of server `at`. Returns `None` if it contains no new facts.
+    /// Adds the new state of `server`. Returns `None` if it contains no new facts.
     ///
     /// # Errors
     /// If the state contradicts earlier facts.
-    pub(crate) fn update(&self, at: usize, view: &View) -> Result<Option<Promises>, String> {
-        let mut new = None;
-        if view.leader {
-            match self.led.iter().find(|(term, _)| *term == view.term) {
-                Some(&(term, other)) if usize::from(other) != at => {
-                    return Err(format!("election safety: S{other} and S{at} both lead T{term}"));
-                }
-                Some(_) => {}
-                None => {
-                    let new = new.get_or_insert_with(|| self.clone());
-                    new.led.push((view.term, at as u8));
-                    new.led.sort_unstable();
-                }
-            }
+    pub(crate) fn update(&self, server: usize, view: &View) -> Result<Option<Promises>, String> {
+        let is_new_leader = view.leader && self.check_election_safety(server, view.term)?;
+        self.check_commit_rule(server, view)?;
+        self.check_state_machine_safety(server, view)?;
+
+        let newly_committed = view.log.iter().take(view.commit).skip(self.committed.len());
+        if !is_new_leader && newly_committed.len() == 0 {
+            return Ok(None);
         }
+
+        let mut updated = self.clone();
+        if is_new_leader {
+            updated.leaders.push(Leader { term: view.term, server: server as u8 });
+            updated.leaders.sort_unstable();
+        }
+        updated
+            .committed
+            .extend(newly_committed.map(|&entry| Committed { entry, in_term: view.term }));
+        Ok(Some(updated))
+    }
+
+    /// Checks that nobody but `server` has led `term`. Returns whether the term had no leader yet.
+    fn check_election_safety(&self, server: usize, term: u32) -> Result<bool, String> {
+        match self.leaders.iter().find(|leader| leader.term == term) {
+            Some(&Leader { server: other, .. }) if usize::from(other) != server => {
+                Err(format!("election safety: S{other} and S{server} both lead T{term}"))
+            }
+            known => Ok(known.is_none()),
+        }
+    }
+
+    /// Checks that a leader commits new entries only up to one of its own term.
+    fn check_commit_rule(&self, server: usize, view: &View) -> Result<(), String> {
         if view.leader
             && view.commit > self.committed.len()
             && let Some(entry) = view.log.get(view.commit - 1)
             && entry.term != view.term
         {
             return Err(format!(
-                "commit rule: S{at}, the leader of T{}, commits up to entry {} of T{}, and only an \
-                 entry of its own term may be committed by counting (§5.4.2)",
+                "commit rule: S{server}, the leader of T{}, commits up to entry {} of T{}, and \
+                 only an entry of its own term may be committed by counting (§5.4.2)",
                 view.term, view.commit, entry.term
             ));
         }
-        for (index, entry) in view.log.iter().take(view.commit).enumerate() {
-            match self.committed.get(index) {
-                Some(known) if known.entry != *entry => {
-                    return Err(format!(
-                        "state machine safety: S{at} applies entry {}@T{}, another server has \
-                         applied @T{} there",
-                        index + 1,
-                        entry.term,
-                        known.entry.term
-                    ));
-                }
-                Some(_) => {}
-                None => {
-                    let committed = Committed { entry: *entry, in_term: view.term };
-                    new.get_or_insert_with(|| self.clone()).committed.push(committed);
-                }
+        Ok(())
+    }
+
+    /// Checks that a server's committed entries are those that others have committed before.
+    fn check_state_machine_safety(&self, server: usize, view: &View) -> Result<(), String> {
+        let applied = view.log.iter().take(view.commit);
+        for (index, (entry, known)) in (1..).zip(applied.zip(&self.committed)) {
+            if known.entry != *entry {
+                return Err(format!(
+                    "state machine safety: S{server} applies entry {index}@T{}, another server has \
+                     applied @T{} there",
+                    entry.term, known.entry.term
+                ));
             }
         }
-        Ok(new)
+        Ok(())
     }
 
     /// Removes facts that can no longer be contradicted, because every server is in `term` or a
-    /// later one. Returns whether anything was removed.
-    pub(crate) fn forget_before(&mut self, term: u32) -> bool {
-        let before = self.led.len();
-        self.led.retain(|(led, _)| *led >= term);
-        let mut changed = self.led.len() < before;
+    /// later one. This lets more states compare equal.
+    pub(crate) fn forget_before(&mut self, term: u32) {
+        self.leaders.retain(|leader| leader.term >= term);
         for committed in &mut self.committed {
-            if committed.in_term != 0 && committed.in_term < term {
+            if committed.in_term < term {
                 committed.in_term = 0;
-                changed = true;
             }
         }
-        changed
     }
 
-    /// Compares the logs of the servers with each other and with the committed entries. `is_fixed`
-    /// means that every server is a voter and none can lose its disk.
+    /// Compares the logs with each other and with the committed entries, after a step of `server`.
+    /// `is_fixed` means that every server is a voter and none can lose its disk.
     ///
     /// # Errors
     /// The broken property, with the servers and entries.
     pub(crate) fn check<const N: usize>(
         &self,
         views: [&View; N],
-        at: usize,
+        server: usize,
         is_fixed: bool,
     ) -> Result<(), String> {
-        // A leader appends entries of its own term, which is the latest, so terms never decrease.
-        if let Some(index) = views[at].log.windows(2).position(|pair| pair[0].term > pair[1].term) {
-            return Err(format!(
-                "log matching: entry {} of S{at} has a lower term than the entry before it, \
-                 which no leader's log can have",
-                index + 2
-            ));
+        check_terms_ascend(server, views[server])?;
+        for other in (0..N).filter(|&other| other != server) {
+            check_log_matching(views, server.min(other), server.max(other))?;
         }
-        for other in (0..N).filter(|&other| other != at) {
-            logs_match(views, at.min(other), at.max(other))?;
-        }
-        for (server, view) in views.iter().enumerate().filter(|(_, view)| view.leader) {
-            for (index, known) in self.committed.iter().enumerate() {
-                if known.in_term < view.term && view.log.get(index) != Some(&known.entry) {
-                    return Err(format!(
-                        "leader completeness: entry {}@T{} is committed, and S{server}, the leader \
-                         of T{}, does not have it",
-                        index + 1,
-                        known.entry.term,
-                        view.term
-                    ));
-                }
-            }
+        for (leader, view) in views.iter().enumerate().filter(|(_, view)| view.leader) {
+            self.check_leader_completeness(leader, view)?;
         }
         if is_fixed { self.check_copies(&views) } else { Ok(()) }
+    }
+
+    /// Checks that a leader has all entries that were committed in earlier terms.
+    fn check_leader_completeness(&self, leader: usize, view: &View) -> Result<(), String> {
+        for (offset, known) in self.committed.iter().enumerate() {
+            if known.in_term < view.term && view.log.get(offset) != Some(&known.entry) {
+                return Err(format!(
+                    "leader completeness: entry {}@T{} is committed, and S{leader}, the leader \
+                     of T{}, does not have it",
+                    offset + 1,
+                    known.entry.term,
+                    view.term
+                ));
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn commits_no_more_than(&self, other: &Promises) -> bool {
@@ -137,10 +157,12 @@ impl Promises {
         let Some(last) = self.committed.last() else { return Ok(()) };
         let index = self.committed.len();
         let copies = voters.iter().filter(|view| view.log.get(index - 1) == Some(&last.entry));
-        let (copies, all) = (copies.count(), voters.len());
+        let copies = copies.count();
+        let all = voters.len();
         if 2 * copies > all || all == 0 {
             return Ok(());
         }
+
         let term = last.entry.term;
         Err(format!(
             "commit rule: entry {index}@T{term} counts as committed, and {copies} of {all} servers \
@@ -165,16 +187,30 @@ pub(crate) fn check_truncation(before: &View, after: &View) -> Result<(), String
     ))
 }
 
-fn logs_match<const N: usize>(views: [&View; N], a: usize, b: usize) -> Result<(), String> {
-    let mut differ = None;
-    for (at, (mine, theirs)) in views[a].log.iter().zip(&views[b].log).enumerate() {
-        if mine != theirs {
-            differ = differ.or(Some(at + 1));
+/// A leader appends entries of its own term, which is the latest, so a log's terms never decrease.
+fn check_terms_ascend(server: usize, view: &View) -> Result<(), String> {
+    for (index, pair) in (2..).zip(view.log.windows(2)) {
+        if pair[0].term > pair[1].term {
+            return Err(format!(
+                "log matching: entry {index} of S{server} has a lower term than the entry \
+                 before it, which no leader's log can have"
+            ));
         }
-        if mine.term == theirs.term
-            && let Some(first) = differ
+    }
+    Ok(())
+}
+
+/// Checks that the logs of servers `a` and `b` are equal up to any index at which their terms are.
+fn check_log_matching<const N: usize>(views: [&View; N], a: usize, b: usize) -> Result<(), String> {
+    let mut first_difference = None;
+    for (index, (of_a, of_b)) in (1..).zip(views[a].log.iter().zip(&views[b].log)) {
+        if of_a != of_b {
+            first_difference = first_difference.or(Some(index));
+        }
+        if of_a.term == of_b.term
+            && let Some(first) = first_difference
         {
-            let (index, term) = (at + 1, mine.term);
+            let term = of_a.term;
             return Err(format!(
                 "log matching: S{a} and S{b} both have entry {index}@T{term}, and differ at {first}"
             ));

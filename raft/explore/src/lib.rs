@@ -40,13 +40,16 @@
 
 mod action;
 mod core;
+mod disk;
 mod forgotten_vote;
 mod groups;
+mod interner;
 mod invariants;
 mod limits;
 mod locals;
 mod lost_disk;
 mod members;
+mod message;
 mod plan;
 mod renaming;
 mod replay;
@@ -58,10 +61,11 @@ mod start;
 mod trace;
 
 pub use action::Action;
-pub use core::{CoreMessage, CoreServer};
+pub use core::CoreServer;
 pub use forgotten_vote::{Coverage, TimedMessage, explore_forgotten_vote};
 pub use limits::{Limits, Outcome, Progress};
 pub use lost_disk::Limitation;
+pub use message::CoreMessage;
 pub use plan::{Plan, switches};
 pub use script::{script, script_from, script_of_conflicts};
 pub use server::{Entry, Event, Server, View};
@@ -93,7 +97,7 @@ pub fn explore<S: Server>(
     limits: &Limits,
     report: &mut dyn FnMut(Progress),
 ) -> Result<Outcome<S::Message>, Error> {
-    explore_within(servers, limits, Spent::limits(limits, 0, 0), report)
+    explore_within(servers, limits, Spent::limits(limits), report)
 }
 
 /// [`explore`] with limits on the kinds of events that [`Limits`] lacks, too.
@@ -165,6 +169,7 @@ pub fn explore_group(
     explore(group.map_err(|error| Error::Start(error.to_string()))?, limits, report)
 }
 
+/// The size of the group is a constant here, so that a state is an array and needs no allocation.
 fn run<S: Server, const N: usize>(
     servers: Vec<S>,
     limits: &Limits,

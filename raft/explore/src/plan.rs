@@ -6,7 +6,8 @@ use raft_core::consensus::{Config, Node, Rules};
 use raft_core::timing::Time;
 use raft_core::types::ServerId;
 
-use crate::core::{CoreMessage, CoreServer, Setting, lowest};
+use crate::core::{CoreServer, Setting, draw_lowest};
+use crate::message::CoreMessage;
 use crate::spent::Spent;
 use crate::start::Prelude;
 use crate::{Error, Limitation, Limits, Outcome, Progress, Start, Trace, members, script};
@@ -26,7 +27,9 @@ pub fn switches(rules: &mut Rules) -> Vec<(&'static str, &mut bool)> {
 ///
 /// // A server loses its disk, and a leader transfers its leadership, in any order.
 /// let mut plan = Plan::new(Limits { elections: 0, commands: 0, ..Limits::SMALL });
-/// (plan.start, plan.lost_disks, plan.transfers) = (Start::FirstEntry, 1, 1);
+/// plan.start = Start::FirstEntry;
+/// plan.lost_disks = 1;
+/// plan.transfers = 1;
 /// assert!(matches!(plan.explore(&mut |_| {})?, Outcome::Complete { .. }));
 /// # Ok::<(), raft_explore::Error>(())
 /// ```
@@ -84,7 +87,7 @@ impl Plan {
     /// # Errors
     /// See [`Error`].
     pub fn explore(&self, report: &mut dyn FnMut(Progress)) -> Result<Outcome<CoreMessage>, Error> {
-        let events = Spent::limits(&self.limits, self.transfers, self.lost_disks);
+        let events = Spent::extended_limits(&self.limits, self.transfers, self.lost_disks);
         crate::explore_within(self.prelude()?.group, &self.limits, events, report)
     }
 
@@ -94,7 +97,7 @@ impl Plan {
     /// See [`Error`].
     pub fn script(&self, trace: &Trace<CoreMessage>) -> Result<String, Error> {
         let Prelude { group, script, calls, .. } = self.prelude()?;
-        Ok(script::continued(script, calls, group, trace))
+        Ok(script::append_trace(script, calls, group, trace))
     }
 
     /// The number of learners, if the members can change.
@@ -108,8 +111,9 @@ impl Plan {
         switches(&mut rules).into_iter().filter(|(_, on)| **on).map(|(name, _)| name).collect()
     }
 
-    fn prelude(&self) -> Result<Prelude, Error> {
-        let Plan { servers, rules, slow_disks, includes, .. } = *self;
+    /// Checks that the group can be explored, and can reach its start.
+    fn validate(&self) -> Result<(), Error> {
+        let Plan { servers, rules, .. } = *self;
         if !(1..=5).contains(&servers) {
             return Err(Error::Size(servers as usize));
         }
@@ -118,22 +122,32 @@ impl Plan {
             let problem = "to start during a recovery, use three voters and the rule `recovery`";
             return Err(Error::Start(problem.to_owned()));
         }
-        let members = self.learners().map(|learners| members::first(servers, learners));
+        Ok(())
+    }
+
+    /// Creates the group, and takes it to the state at which the search starts.
+    fn prelude(&self) -> Result<Prelude, Error> {
+        self.validate()?;
+        let Plan { servers, rules, slow_disks, includes, .. } = *self;
+        let members = self.learners().map(|learners| members::initial(servers, learners));
         let may_lose_disk = self.loses_disks();
         let setting = Setting { may_lose_disk, slow_disks, includes, ..Setting::default() };
+
         let mut group = Vec::new();
         for id in 0..servers {
             let config = Config { members, rules, ..Config::paper(ServerId::new(id), servers) };
-            let mut node = Node::new(config, Time::ZERO, &mut lowest)
+            let mut node = Node::new(config, Time::ZERO, &mut draw_lowest)
                 .map_err(|error| Error::Start(error.to_string()))?;
             if id < self.declared {
                 node.declare_new();
                 // A step hands the declaration out for saving.
-                let _ = node.step(Time::ZERO, raft_core::consensus::Event::Tick, &mut lowest);
+                let _ = node.step(Time::ZERO, raft_core::consensus::Event::Tick, &mut draw_lowest);
                 node.forget_past();
             }
-            group.push(CoreServer::with(node, setting));
+            group.push(CoreServer::with_setting(node, setting));
         }
+
+        // Heartbeats are late only in the search itself, and not on the way to its start.
         let mut prelude = Prelude::play(group, self.first_command(), self.start);
         for server in &mut prelude.group {
             server.setting.late_heartbeats = self.late_heartbeats;
@@ -143,14 +157,20 @@ impl Plan {
 
     /// The command of a scenario that creates the group.
     fn first_command(&self) -> String {
-        let options = [
-            self.learners().map(|learners| format!(" learners={learners}")),
-            (self.rules != Rules::PAPER)
-                .then(|| format!(" rules=\"{}\"", self.rule_names().join(" "))),
-            (self.declared > 0).then(|| format!(" declared={}", self.declared)),
-            self.slow_disks.then(|| " disks=slow".to_owned()),
-        ];
-        format!("group {}{}\n", self.servers, options.into_iter().flatten().collect::<String>())
+        let mut words = vec![format!("group {}", self.servers)];
+        if let Some(learners) = self.learners() {
+            words.push(format!("learners={learners}"));
+        }
+        if self.rules != Rules::PAPER {
+            words.push(format!("rules=\"{}\"", self.rule_names().join(" ")));
+        }
+        if self.declared > 0 {
+            words.push(format!("declared={}", self.declared));
+        }
+        if self.slow_disks {
+            words.push("disks=slow".to_owned());
+        }
+        words.join(" ") + "\n"
     }
 
     /// The kinds of events that the search limits, each with its limit.
@@ -185,11 +205,19 @@ impl fmt::Display for Plan {
             Start::FirstEntry => " with an entry",
             Start::Recovering => " during a recovery",
         })?;
+
         for (what, count) in self.events().into_iter().filter(|(_, count)| *count > 0) {
             write!(f, ", {count} {what}")?;
         }
-        let more = [(self.slow_disks, "slow disks"), (self.late_heartbeats, "late heartbeats")];
-        let more = more.into_iter().filter(|(on, _)| *on).map(|(_, name)| name);
-        self.rule_names().into_iter().chain(more).try_for_each(|name| write!(f, ", {name}"))
+        for name in self.rule_names() {
+            write!(f, ", {name}")?;
+        }
+        if self.slow_disks {
+            f.write_str(", slow disks")?;
+        }
+        if self.late_heartbeats {
+            f.write_str(", late heartbeats")?;
+        }
+        Ok(())
     }
 }

@@ -7,7 +7,9 @@
 use std::rc::Rc;
 
 use crate::Action;
-use crate::locals::{Cause, CoreId, Input, Local, LocalId, Locals, MessageId, Origin, SetId};
+use crate::locals::{
+    Cause, CoreId, EMPTY_SET, Input, Local, LocalId, Locals, MessageId, Origin, SetId,
+};
 use crate::server::Server;
 
 /// A permutation of the servers' names, with caches of the values that have been renamed so far.
@@ -30,6 +32,7 @@ impl IdMap {
         self.0.get(id as usize).copied().flatten()
     }
 
+    /// Stores `renamed` for `id`, and returns it.
     pub(crate) fn set(&mut self, id: u32, renamed: u32) -> u32 {
         if self.0.len() <= id as usize {
             self.0.resize(2 * id as usize + 1, None);
@@ -42,19 +45,23 @@ impl IdMap {
 impl<const N: usize> Renaming<N> {
     /// All permutations that exchange only servers of the same kind, except for the identity.
     pub(crate) fn all<K: PartialEq>(kinds: &[K; N]) -> Vec<Renaming<N>> {
-        let mut all = vec![Vec::new()];
-        for at in 0..N {
-            let extended = |names: Vec<usize>| {
-                let free = |name: &usize| kinds[*name] == kinds[at] && !names.contains(name);
-                let free: Vec<usize> = (0..N).filter(free).collect();
-                free.into_iter().map(move |name| [names.as_slice(), &[name]].concat())
-            };
-            all = all.into_iter().flat_map(extended).collect();
+        // Choose a name for one server after the other, in all ways that are still possible.
+        let mut permutations: Vec<Vec<usize>> = vec![Vec::new()];
+        for kind in kinds {
+            let mut longer = Vec::new();
+            for chosen in &permutations {
+                for name in (0..N).filter(|name| kinds[*name] == *kind && !chosen.contains(name)) {
+                    longer.push([chosen.as_slice(), &[name]].concat());
+                }
+            }
+            permutations = longer;
         }
-        all.into_iter()
+
+        permutations
+            .into_iter()
             .filter(|names| !names.is_sorted())
             .map(|names| Renaming {
-                names: std::array::from_fn(|at| names[at]),
+                names: std::array::from_fn(|server| names[server]),
                 cores: IdMap::default(),
                 messages: IdMap::default(),
                 sets: IdMap::default(),
@@ -66,7 +73,7 @@ impl<const N: usize> Renaming<N> {
 
     /// Renames a server with its messages. Returns `None` if the renamed server behaves
     /// differently, which means that the servers are not symmetric here.
-    pub(crate) fn local<S: Server>(
+    pub(crate) fn rename_local<S: Server>(
         &mut self,
         id: LocalId,
         locals: &mut Locals<S, N>,
@@ -74,43 +81,52 @@ impl<const N: usize> Renaming<N> {
         if let Some(known) = self.locals.get(id) {
             return Some(known);
         }
+
         let Local { core, sent } = *locals.locals.get(id);
-        let mut renamed = Local { core: self.core(core, locals)?, sent: [0; N] };
+        let mut renamed = Local { core: self.rename_core(core, locals)?, sent: [EMPTY_SET; N] };
         for (to, set) in sent.into_iter().enumerate() {
-            renamed.sent[self.names[to]] = self.set(set, locals)?;
+            renamed.sent[self.names[to]] = self.rename_set(set, locals)?;
         }
-        Some(self.locals.set(id, locals.locals.id(Rc::new(renamed))))
+        Some(self.locals.set(id, locals.locals.intern(Rc::new(renamed))))
     }
 
-    fn set<S: Server>(&mut self, id: SetId, locals: &mut Locals<S, N>) -> Option<SetId> {
+    /// Renames each message of a set.
+    fn rename_set<S: Server>(&mut self, id: SetId, locals: &mut Locals<S, N>) -> Option<SetId> {
         if let Some(known) = self.sets.get(id) {
             return Some(known);
         }
+
         let set = Rc::clone(locals.sets.shared(id));
-        let renamed = set.iter().map(|&id| self.message(id, locals));
+        let renamed = set.iter().map(|&id| self.rename_message(id, locals));
         let mut renamed = renamed.collect::<Option<Vec<MessageId>>>()?;
         renamed.sort_unstable();
-        Some(self.sets.set(id, locals.sets.id(renamed.into())))
+        Some(self.sets.set(id, locals.sets.intern(renamed.into())))
     }
 
-    fn core<S: Server>(&mut self, id: CoreId, locals: &mut Locals<S, N>) -> Option<CoreId> {
+    /// Renames a server without its messages, by repeating the step that first produced it.
+    fn rename_core<S: Server>(&mut self, id: CoreId, locals: &mut Locals<S, N>) -> Option<CoreId> {
         if let Some(known) = self.cores.get(id) {
             return Some(known);
         }
+
         let renamed = match locals.core_origins[id as usize] {
-            Origin::Start(at) => locals.starts[self.names[at]],
+            Origin::Start(server) => locals.starts[self.names[server]],
             Origin::Step(before, Cause { event, torn }) => {
-                let before = self.core(before, locals)?;
-                let event = self.event(event, locals)?;
+                let before = self.rename_core(before, locals)?;
+                let event = self.rename_event(event, locals)?;
                 let effect = locals.effect(before, event).ok()?;
-                torn.map_or(Some(effect.core), |at| effect.torn.get(usize::from(at)).copied())?
+                match torn {
+                    None => effect.core,
+                    Some(crash) => *effect.torn.get(usize::from(crash))?,
+                }
             }
             Origin::Sent { .. } | Origin::Rest(..) => return None,
         };
         Some(self.cores.set(id, renamed))
     }
 
-    fn message<S: Server>(
+    /// Renames a message, by having its renamed sender send it again.
+    fn rename_message<S: Server>(
         &mut self,
         id: MessageId,
         locals: &mut Locals<S, N>,
@@ -118,18 +134,19 @@ impl<const N: usize> Renaming<N> {
         if let Some(known) = self.messages.get(id) {
             return Some(known);
         }
+
         let renamed = match locals.message_origins[id as usize] {
             Origin::Sent { core, event, to, nth } => {
-                let core = self.core(core, locals)?;
-                let event = self.event(event, locals)?;
+                let core = self.rename_core(core, locals)?;
+                let event = self.rename_event(event, locals)?;
                 let effect = locals.effect(core, event).ok()?;
                 let to = self.names[to];
-                let mut same = effect.sent.iter().filter(|(other, _)| usize::from(*other) == to);
-                same.nth(nth)?.1
+                let mut to_receiver = effect.sent.iter().filter(|sent| usize::from(sent.to) == to);
+                to_receiver.nth(nth)?.message
             }
             Origin::Rest(receiver, message) => {
-                let receiver = self.core(receiver, locals)?;
-                let message = self.message(message, locals)?;
+                let receiver = self.rename_core(receiver, locals)?;
+                let message = self.rename_message(message, locals)?;
                 locals.rest_of(receiver, message)?
             }
             Origin::Start(_) | Origin::Step(..) => return None,
@@ -137,13 +154,17 @@ impl<const N: usize> Renaming<N> {
         Some(self.messages.set(id, renamed))
     }
 
-    fn event<S: Server>(&mut self, event: Input, locals: &mut Locals<S, N>) -> Option<Input> {
-        let name = |at: u8| self.names[usize::from(at)] as u8;
+    fn rename_event<S: Server>(
+        &mut self,
+        event: Input,
+        locals: &mut Locals<S, N>,
+    ) -> Option<Input> {
+        let name = |server: u8| self.names[usize::from(server)] as u8;
         Some(match event {
-            Input::Received(message) => Input::Received(self.message(message, locals)?),
-            Input::Own(Action::Promote(at)) => Input::Own(Action::Promote(name(at))),
-            Input::Own(Action::Remove(at)) => Input::Own(Action::Remove(name(at))),
-            Input::Transfer(at) => Input::Transfer(name(at)),
+            Input::Received(message) => Input::Received(self.rename_message(message, locals)?),
+            Input::Own(Action::Promote(server)) => Input::Own(Action::Promote(name(server))),
+            Input::Own(Action::Remove(server)) => Input::Own(Action::Remove(name(server))),
+            Input::Transfer(server) => Input::Transfer(name(server)),
             Input::Own(_) | Input::LoseDisk => event,
         })
     }

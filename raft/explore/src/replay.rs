@@ -7,29 +7,31 @@
 use std::collections::BTreeMap;
 
 use crate::Action;
-use crate::locals::{Cause, CoreId, Input, Locals, MessageId};
+use crate::locals::{Cause, CoreId, Envelope, Input, Locals, MessageId};
 use crate::server::Server;
 use crate::trace::{Happened, Step, Trace};
 
+/// A run that is being rebuilt, with the current state of each server.
 pub(crate) struct Replay<const N: usize> {
     servers: [CoreId; N],
-    steps: Vec<Taken>,
+    steps: Vec<TakenStep>,
     /// All messages so far, with their receivers, and the step that sent each of them first.
     /// `None`: it was sent before the start.
     sent: BTreeMap<(usize, MessageId), Option<usize>>,
 }
 
-struct Taken {
+struct TakenStep {
     server: usize,
     cause: Cause,
     /// The server after the step; `None` if the step failed.
     to: Option<CoreId>,
+    /// Whether the trace must show the step.
     needed: bool,
 }
 
 impl<const N: usize> Replay<N> {
-    pub(crate) fn new(servers: [CoreId; N], earlier: &[(usize, MessageId)]) -> Replay<N> {
-        let sent = earlier.iter().map(|&message| (message, None)).collect();
+    pub(crate) fn new(servers: [CoreId; N], initial_messages: &[(usize, MessageId)]) -> Replay<N> {
+        let sent = initial_messages.iter().map(|&message| (message, None)).collect();
         Replay { servers, steps: Vec::new(), sent }
     }
 
@@ -42,16 +44,22 @@ impl<const N: usize> Replay<N> {
         locals: &mut Locals<S, N>,
     ) {
         let needed = to != Some(self.servers[server]);
-        self.add(Taken { server, cause, to, needed }, locals);
+        self.add(TakenStep { server, cause, to, needed }, locals);
+        self.deliver_quiet_messages(locals);
+    }
+
+    /// Delivers every message that leaves its receiver unchanged, until no new replies appear.
+    fn deliver_quiet_messages<S: Server>(&mut self, locals: &mut Locals<S, N>) {
         loop {
             let waiting: Vec<(usize, MessageId)> = self.sent.keys().copied().collect();
             let before = self.sent.len();
             for (server, message) in waiting {
-                let (core, event) = (self.servers[server], Input::Received(message));
+                let core = self.servers[server];
+                let event = Input::Received(message);
                 let effect = locals.effect(core, event);
                 if effect.is_ok_and(|effect| effect.core == core && effect.torn.is_empty()) {
                     let cause = Cause { event, torn: None };
-                    self.add(Taken { server, cause, to: Some(core), needed: false }, locals);
+                    self.add(TakenStep { server, cause, to: Some(core), needed: false }, locals);
                 }
             }
             if self.sent.len() == before {
@@ -60,16 +68,18 @@ impl<const N: usize> Replay<N> {
         }
     }
 
-    fn add<S: Server>(&mut self, taken: Taken, locals: &mut Locals<S, N>) {
-        let Taken { server, cause, to, .. } = taken;
+    /// Applies a step, and keeps it if it is needed or has sent a new message.
+    fn add<S: Server>(&mut self, taken: TakenStep, locals: &mut Locals<S, N>) {
+        let TakenStep { server, cause, to, .. } = taken;
         let before = self.sent.len();
         if cause.torn.is_none()
             && let Ok(effect) = locals.effect(self.servers[server], cause.event)
         {
-            for &(to, message) in effect.sent.iter() {
+            for &Envelope { to, message } in effect.sent.iter() {
                 self.sent.entry((to.into(), message)).or_insert(Some(self.steps.len()));
             }
         }
+
         self.servers[server] = to.unwrap_or(self.servers[server]);
         if taken.needed || self.sent.len() > before {
             self.steps.push(taken);
@@ -78,16 +88,19 @@ impl<const N: usize> Replay<N> {
 
     /// The steps that change a server, and the steps that sent the messages which those receive.
     pub(crate) fn trace<S: Server>(mut self, locals: &Locals<S, N>) -> Trace<S::Message> {
-        for at in (0..self.steps.len()).rev() {
-            let Taken { server, cause, needed, .. } = self.steps[at];
-            if let (true, Input::Received(message)) = (needed, cause.event)
+        // Going backwards, each needed delivery makes the step that sent its message needed too.
+        for index in (0..self.steps.len()).rev() {
+            let TakenStep { server, cause, needed, .. } = self.steps[index];
+            if needed
+                && let Input::Received(message) = cause.event
                 && let Some(&Some(sender)) = self.sent.get(&(server, message))
             {
                 self.steps[sender].needed = true;
             }
         }
+
         let needed = self.steps.into_iter().filter(|taken| taken.needed);
-        let steps = needed.map(|Taken { server, cause, to, .. }| Step {
+        let steps = needed.map(|TakenStep { server, cause, to, .. }| Step {
             server,
             event: match cause.event {
                 Input::Own(action) => Happened::Own(action),

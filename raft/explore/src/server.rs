@@ -126,8 +126,8 @@ impl fmt::Display for View {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let View { term, leader, log, commit } = self;
         write!(f, "T{term}{} log [", if *leader { " leader" } else { "" })?;
-        for (at, entry) in log.iter().enumerate() {
-            write!(f, "{}{}", if at == 0 { "" } else { " " }, entry.term)?;
+        for (index, entry) in log.iter().enumerate() {
+            write!(f, "{}{}", if index == 0 { "" } else { " " }, entry.term)?;
         }
         write!(f, "] commit {commit}")
     }

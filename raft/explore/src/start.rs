@@ -8,7 +8,8 @@ use std::fmt::Write as _;
 
 use raft_core::types::ServerId;
 
-use crate::core::{CoreMessage, CoreServer};
+use crate::core::CoreServer;
+use crate::message::CoreMessage;
 use crate::server::{Event, Server as _};
 use crate::{Action, script};
 
@@ -53,6 +54,7 @@ impl Prelude {
             let voters = prelude.group[0].node().members().voters.len() as usize;
             prelude.act(Action::Propose, "propose S0 x");
             prelude.reach_only(1..voters - 1);
+
             prelude.group[1].lose_disk();
             let _ = writeln!(prelude.script, "{}", script::lost_disk(ServerId::new(1)));
             prelude.act(Action::Heartbeat, "heartbeat S0");
@@ -61,18 +63,22 @@ impl Prelude {
         prelude
     }
 
+    /// Lets S0 take `action`, for which a script has `command`.
     fn act(&mut self, action: Action, command: &str) {
         let _ = writeln!(self.script, "({command})");
         self.step(0, Event::Own(action));
     }
 
-    fn step(&mut self, at: usize, event: Event<&CoreMessage>) {
-        self.group[at].step(event, &mut |to, message| {
-            self.calls += usize::from(matches!(message, CoreMessage::Request { .. }));
+    fn step(&mut self, server: usize, event: Event<&CoreMessage>) {
+        self.group[server].step(event, &mut |to, message| {
+            if matches!(message, CoreMessage::Request { .. }) {
+                self.calls += 1;
+            }
             self.in_flight.push_back((to, message));
         });
     }
 
+    /// Delivers messages in order, including the replies, until none is left.
     fn deliver_all(&mut self) {
         self.script += "(deliver)\n";
         while let Some((to, message)) = self.in_flight.pop_front() {
@@ -86,8 +92,11 @@ impl Prelude {
             let _ = writeln!(self.script, "(deliver to=S{receiver})");
             let (now, later) = self.in_flight.drain(..).partition(|(to, _)| *to == receiver);
             self.in_flight = later;
-            now.iter().for_each(|(to, message)| self.step(*to, Event::Receive(message)));
+            for (to, message) in &now {
+                self.step(*to, Event::Receive(message));
+            }
         }
+
         self.script += "(lose)\n";
         self.in_flight.clear();
     }

@@ -6,35 +6,59 @@
 use raft_core::consensus::Rules;
 use raft_explore::{Limitation, Limits, Outcome, Plan, Progress, Start, switches};
 
-/// A name, and the change that adds the feature to a search.
-type Feature = (String, Box<dyn Fn(&mut Plan)>);
+/// A rule, a fault or a start that a search can include.
+struct Feature {
+    name: String,
+    add_to: Box<dyn Fn(&mut Plan)>,
+}
+
+/// How far the searches of one pair go, in numbers of states.
+#[derive(Clone, Copy)]
+struct Budget {
+    /// A search of fewer states than this is followed by one at the next depth.
+    deepen_below: usize,
+    max_states: usize,
+}
 
 /// The features. If two of them set the start, the later one decides.
 fn features() -> Vec<Feature> {
-    let feature = |name: &str, add: fn(&mut Plan)| -> Feature { (name.to_owned(), Box::new(add)) };
+    let feature =
+        |name: &str, add: fn(&mut Plan)| Feature { name: name.to_owned(), add_to: Box::new(add) };
     let mut features = vec![
         feature("a lost disk", |plan| plan.lost_disks = 1),
         feature("a crash", |plan| plan.limits.crashes = 1),
         feature("a transfer", |plan| plan.transfers = 1),
         feature("a removal", |plan| plan.limits.changes += 1),
         feature("a promotion", |plan| {
-            (plan.servers, plan.learners) = (4, 1);
+            plan.servers = 4;
+            plan.learners = 1;
             plan.limits.changes += 1;
         }),
         feature("a snapshot", |plan| plan.limits.snapshots = 1),
         feature("slow disks", |plan| plan.slow_disks = true),
         feature("a late heartbeat", |plan| {
-            (plan.late_heartbeats, plan.limits.heartbeats) = (true, 1);
+            plan.late_heartbeats = true;
+            plan.limits.heartbeats = 1;
         }),
         feature("empty logs", |plan| plan.start = Start::Elected),
-        feature("a partly declared group", |plan| (plan.declared, plan.start) = (1, Start::New)),
+        feature("a partly declared group", |plan| {
+            plan.declared = 1;
+            plan.start = Start::New;
+        }),
         feature("a recovery in progress", |plan| {
-            (plan.start, plan.limits.heartbeats) = (Start::Recovering, 1);
+            plan.start = Start::Recovering;
+            plan.limits.heartbeats = 1;
         }),
     ];
-    for (at, (name, is_on)) in switches(&mut Rules::default()).into_iter().enumerate() {
-        let flip = move |plan: &mut Plan| *switches(&mut plan.rules)[at].1 ^= true;
-        features.push((format!("{name} {}", if *is_on { "off" } else { "on" }), Box::new(flip)));
+
+    // Each switch of the rules is a feature too, in the position that is not its default.
+    for (index, (name, is_on)) in switches(&mut Rules::default()).into_iter().enumerate() {
+        let name = format!("{name} {}", if *is_on { "off" } else { "on" });
+        let flip = move |plan: &mut Plan| {
+            let (_, switch) = switches(&mut plan.rules).remove(index);
+            *switch = !*switch;
+        };
+        features.push(Feature { name, add_to: Box::new(flip) });
     }
     features
 }
@@ -47,64 +71,83 @@ const DEPTHS: [(u8, u8); 4] = [(1, 0), (1, 1), (2, 1), (3, 1)];
 /// with the default rules and one entry.
 fn pairs(features: &[Feature]) -> Vec<(String, Plan)> {
     let mut pairs = Vec::new();
-    for (at, (first, add_first)) in features.iter().enumerate() {
-        for (second, add_second) in &features[at + 1..] {
+    for (index, first) in features.iter().enumerate() {
+        for second in &features[index + 1..] {
             let mut plan = Plan::new(Limits::SMALL);
             plan.start = Start::FirstEntry;
-            add_first(&mut plan);
-            add_second(&mut plan);
-            pairs.push((format!("{first} + {second}"), plan));
+            (first.add_to)(&mut plan);
+            (second.add_to)(&mut plan);
+            pairs.push((format!("{} + {}", first.name, second.name), plan));
         }
     }
     pairs
 }
 
-/// Searches every pair, and goes on to the next depth after a search of fewer than `small` states.
-/// A search stops at `most` states. Returns the pairs that have no complete search.
-fn search(pairs: Vec<(String, Plan)>, small: usize, most: usize) -> Vec<String> {
+/// Searches every pair, and prints a table. Returns the pairs that have no complete search.
+fn search(pairs: Vec<(String, Plan)>, budget: Budget) -> Vec<String> {
     let mut unfinished = Vec::new();
     println!("| pair | complete: elections, commands | states | incomplete |\n|---|---|---|---|");
-    for (name, mut plan) in pairs {
+    for (name, plan) in pairs {
         if plan.loses_disks() && !plan.rules.recovery {
             println!("| {name} | excluded: without recovery, every disk is trusted | | |");
             continue;
         }
-        let (mut complete, mut incomplete) = (None, String::new());
-        for (elections, commands) in DEPTHS {
-            plan.limits = Limits { elections, commands, states: most, ..plan.limits };
-            match plan.explore(&mut |_| {}).unwrap_or_else(|error| panic!("{name}: {error}")) {
-                Outcome::Violation { problem, trace, .. } => {
-                    panic!("{problem}\n{name}: {plan}\n{trace}")
-                }
-                Outcome::Incomplete { .. } => {
-                    incomplete = format!("{elections}, {commands}: stopped at {most} states");
+
+        let Row { complete, incomplete } = search_ever_deeper(&name, plan, budget);
+        println!("| {name} | {} | {incomplete} |", complete.as_deref().unwrap_or("none | "));
+        if complete.is_none() {
+            unfinished.push(name);
+        }
+    }
+    unfinished
+}
+
+/// The cells of the table for one pair.
+struct Row {
+    /// The deepest search that was completed, if any.
+    complete: Option<String>,
+    /// The search that ran out of states. Empty if none did.
+    incomplete: String,
+}
+
+/// Searches `plan` at each of the [`DEPTHS`] that the budget allows. Panics at a violation.
+fn search_ever_deeper(name: &str, mut plan: Plan, budget: Budget) -> Row {
+    let Budget { deepen_below, max_states } = budget;
+    let mut complete = None;
+    let mut incomplete = String::new();
+    for (elections, commands) in DEPTHS {
+        plan.limits = Limits { elections, commands, states: max_states, ..plan.limits };
+        match plan.explore(&mut |_| {}).unwrap_or_else(|error| panic!("{name}: {error}")) {
+            Outcome::Violation { problem, trace, .. } => {
+                panic!("{problem}\n{name}: {plan}\n{trace}")
+            }
+            Outcome::Incomplete { .. } => {
+                incomplete = format!("{elections}, {commands}: stopped at {max_states} states");
+                break;
+            }
+            Outcome::Complete { progress: Progress { states, .. } } => {
+                complete = Some(format!("{elections}, {commands} | {states}"));
+                if states >= deepen_below {
                     break;
-                }
-                Outcome::Complete { progress: Progress { states, .. } } => {
-                    complete = Some(format!("{elections}, {commands} | {states}"));
-                    if states >= small {
-                        break;
-                    }
                 }
             }
         }
-        println!("| {name} | {} | {incomplete} |", complete.as_deref().unwrap_or("none | "));
-        unfinished.extend(complete.is_none().then_some(name));
     }
-    unfinished
+    Row { complete, incomplete }
 }
 
 /// An incomplete search still visits all the shortest runs. The next test completes it.
 #[test]
 fn no_pair_of_features_is_unsafe_in_a_short_run() {
-    let unfinished = search(pairs(&features()), 1_000, 30_000);
+    let unfinished = search(pairs(&features()), Budget { deepen_below: 1_000, max_states: 30_000 });
     println!("INCOMPLETE, and left to the endurance test: {unfinished:?}");
 }
 
 #[test]
 #[ignore = "endurance"]
 fn every_pair_of_features_is_safe() {
-    let unfinished = search(pairs(&features()), 32_000, 2_000_000);
+    let unfinished =
+        search(pairs(&features()), Budget { deepen_below: 32_000, max_states: 2_000_000 });
     assert!(unfinished.is_empty(), "not even the first search is complete for {unfinished:?}");
 }
 
@@ -113,13 +156,16 @@ fn every_pair_of_features_is_safe() {
 #[ignore = "endurance"]
 fn a_lost_disk_is_safe_with_every_pair_of_features() {
     let features = features();
-    let ((name, lose_disk), others) = features.split_first().expect("a lost disk comes first");
+    let (Feature { name, add_to: lose_disk }, others) =
+        features.split_first().expect("a lost disk comes first");
     let mut triples = pairs(others);
     for (pair, plan) in &mut triples {
         *pair = format!("{name} + {pair}");
         lose_disk(plan);
     }
-    println!("INCOMPLETE: {:?}", search(triples, 10_000, 200_000));
+
+    let unfinished = search(triples, Budget { deepen_below: 10_000, max_states: 200_000 });
+    println!("INCOMPLETE: {unfinished:?}");
 }
 
 /// The exclusions leave out real faults. If this fails, recovery has one limitation less.
@@ -131,7 +177,10 @@ fn a_search_that_includes_a_limitation_finds_it() {
     ];
     for (limitation, start, property) in cases {
         let mut plan = Plan::new(Limits { heartbeats: 1, ..Limits::SMALL });
-        (plan.start, plan.lost_disks, plan.includes) = (start, 1, Some(limitation));
+        plan.start = start;
+        plan.lost_disks = 1;
+        plan.includes = Some(limitation);
+
         let Ok(Outcome::Violation { problem, .. }) = plan.explore(&mut |_| {}) else {
             panic!("{limitation} does no harm");
         };

@@ -21,6 +21,7 @@ pub enum Bug {
     RemovesTooEarly,
 }
 
+/// One server. Its term, vote and log survive a crash.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Paper {
     me: usize,
@@ -28,8 +29,8 @@ pub struct Paper {
     bug: Bug,
     term: u32,
     vote: Option<usize>,
-    /// The terms of the entries. Those that remove a server have its bit above [`TERM`].
-    log: Vec<u32>,
+    /// An entry's `command` has a bit for the server that it removes, and is 0 if it removes none.
+    log: Vec<Entry>,
     commit: usize,
     role: Role,
 }
@@ -50,10 +51,29 @@ pub struct Message {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 enum Body {
-    RequestVote { last: (u32, usize) },
-    Vote { granted: bool },
-    Append { prev: (usize, u32), entries: Vec<u32>, commit: usize },
-    Appended { matched: Option<usize>, prev: usize },
+    RequestVote {
+        last: Position,
+    },
+    Vote {
+        granted: bool,
+    },
+    Append {
+        prev: Position,
+        entries: Vec<Entry>,
+        commit: usize,
+    },
+    /// `matched` is the last index of an accepted request, and `prev` repeats the request's.
+    Appended {
+        matched: Option<usize>,
+        prev: usize,
+    },
+}
+
+/// The place of an entry. Of two logs, the one with the greater last position is more up to date.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+struct Position {
+    term: u32,
+    index: usize,
 }
 
 impl fmt::Display for Message {
@@ -62,10 +82,8 @@ impl fmt::Display for Message {
     }
 }
 
-/// The bits of an entry that hold its term.
-const TERM: u32 = 0xff;
-
-type Send<'a> = &'a mut dyn FnMut(usize, Message);
+/// Sends a message to the server with the given number.
+type Outbox<'a> = &'a mut dyn FnMut(usize, Message);
 
 impl Paper {
     pub fn group(servers: usize, bug: Bug) -> Vec<Paper> {
@@ -84,20 +102,23 @@ impl Paper {
 
     /// A group in which S0 leads the first term. In its own log only, S0 has removed the last
     /// server.
-    pub fn led(servers: usize, bug: Bug) -> Vec<Paper> {
+    pub fn with_pending_removal(servers: usize, bug: Bug) -> Vec<Paper> {
         let mut group = Paper::group(servers, bug);
-        group.iter_mut().for_each(|server| (server.term, server.vote) = (1, Some(0)));
+        for server in &mut group {
+            server.term = 1;
+            server.vote = Some(0);
+        }
         group[0].role = Role::Leader { next: vec![1; servers], matched: vec![0; servers] };
-        group[0].log.push(1 | 1 << (8 + servers - 1));
+        group[0].log.push(Entry { term: 1, command: 1 << (servers - 1) });
         group
     }
 
-    fn last(&self) -> (u32, usize) {
-        (self.log.last().map_or(0, |entry| entry & TERM), self.log.len())
+    fn last(&self) -> Position {
+        Position { term: self.log.last().map_or(0, |entry| entry.term), index: self.log.len() }
     }
 
     fn term_at(&self, index: usize) -> Option<u32> {
-        if index == 0 { Some(0) } else { self.log.get(index - 1).map(|entry| entry & TERM) }
+        if index == 0 { Some(0) } else { self.log.get(index - 1).map(|entry| entry.term) }
     }
 
     /// Whether a majority of the members has `done`.
@@ -106,9 +127,10 @@ impl Paper {
         2 * members.iter().filter(|member| done(**member)).count() > members.len()
     }
 
+    /// The servers that no entry of the log has removed, whether or not it is committed.
     fn members(&self) -> Vec<usize> {
-        let removed = self.log.iter().fold(0, |removed, entry| removed | entry >> 8);
-        (0..self.servers).filter(|server| removed >> server & 1 == 0).collect()
+        let removed = self.log.iter().fold(0, |removed, entry| removed | entry.command);
+        (0..self.servers).filter(|server| removed & (1 << server) == 0).collect()
     }
 
     fn peers(&self) -> impl Iterator<Item = usize> + use<> {
@@ -116,80 +138,101 @@ impl Paper {
         (0..self.servers).filter(move |&peer| peer != me)
     }
 
-    fn say(&self, to: usize, body: Body, send: Send<'_>) {
+    fn send_to(&self, to: usize, body: Body, send: Outbox<'_>) {
         send(to, Message { from: self.me, term: self.term, body });
     }
 
-    fn append_to(&self, peer: usize, send: Send<'_>) {
+    fn append_to(&self, peer: usize, send: Outbox<'_>) {
         let Role::Leader { next, .. } = &self.role else { return };
-        let prev = next[peer] - 1;
-        let entries = self.log[prev..].to_vec();
-        let prev = (prev, self.term_at(prev).expect("next is within the log"));
-        self.say(peer, Body::Append { prev, entries, commit: self.commit }, send);
+        let index = next[peer] - 1;
+        let entries = self.log[index..].to_vec();
+        let prev = Position { term: self.term_at(index).expect("next is within the log"), index };
+        self.send_to(peer, Body::Append { prev, entries, commit: self.commit }, send);
     }
 
-    fn receive(&mut self, message: &Message, send: Send<'_>) {
+    fn append_to_all(&self, send: Outbox<'_>) {
+        for peer in self.peers() {
+            self.append_to(peer, send);
+        }
+    }
+
+    fn receive(&mut self, message: &Message, send: Outbox<'_>) {
         let Message { from, term, ref body } = *message;
         if term > self.term {
-            (self.term, self.vote, self.role) = (term, None, Role::Follower);
+            self.term = term;
+            self.vote = None;
+            self.role = Role::Follower;
         }
-        let stale = term < self.term;
+
+        let is_stale = term < self.term;
         match body {
             Body::RequestVote { last } => {
-                let free = self.vote.is_none_or(|vote| vote == from);
-                let granted = !stale && free && *last >= self.last();
+                let can_vote = self.vote.is_none_or(|vote| vote == from);
+                let granted = !is_stale && can_vote && *last >= self.last();
                 if granted {
                     self.vote = Some(from);
                 }
-                self.say(from, Body::Vote { granted }, send);
+                self.send_to(from, Body::Vote { granted }, send);
             }
             Body::Vote { granted } => {
-                if stale && self.bug != Bug::CountsStaleVotes {
-                    return;
-                }
-                let Role::Candidate { votes } = &mut self.role else { return };
-                votes[from] |= granted;
-                let votes = votes.clone();
-                if self.is_majority(|server| votes[server]) {
-                    let next = vec![self.log.len() + 1; self.servers];
-                    self.role = Role::Leader { next, matched: vec![0; self.servers] };
-                    self.peers().for_each(|peer| self.append_to(peer, send));
+                if !is_stale || self.bug == Bug::CountsStaleVotes {
+                    self.on_vote(from, *granted, send);
                 }
             }
             Body::Append { prev, entries, commit } => {
-                let matched = if stale || self.term_at(prev.0) != Some(prev.1) {
-                    None
-                } else {
-                    self.role = Role::Follower;
-                    self.take_entries(prev.0, entries);
-                    let last = prev.0 + entries.len();
-                    self.commit = self.commit.max((*commit).min(last));
-                    Some(last)
-                };
-                self.say(from, Body::Appended { matched, prev: prev.0 }, send);
+                let matched = if is_stale { None } else { self.on_append(*prev, entries, *commit) };
+                self.send_to(from, Body::Appended { matched, prev: prev.index }, send);
             }
-            Body::Appended { matched: answer, prev } => {
-                let Role::Leader { next, matched } = &mut self.role else { return };
-                if stale {
-                    return;
-                }
-                match answer {
-                    Some(last) => {
-                        matched[from] = matched[from].max(*last);
-                        next[from] = next[from].max(last + 1);
-                        self.advance_commit();
-                    }
-                    None if *prev >= next[from] - 1 && *prev > 0 => {
-                        next[from] = *prev;
-                        self.append_to(from, send);
-                    }
-                    None => {}
-                }
-            }
+            Body::Appended { .. } if is_stale => {}
+            Body::Appended { matched, prev } => self.on_appended(from, *matched, *prev, send),
         }
     }
 
-    fn take_entries(&mut self, prev: usize, entries: &[u32]) {
+    /// Counts a vote, and becomes the leader with a majority.
+    fn on_vote(&mut self, from: usize, granted: bool, send: Outbox<'_>) {
+        let Role::Candidate { votes } = &mut self.role else { return };
+        votes[from] |= granted;
+
+        let votes = votes.clone();
+        if self.is_majority(|server| votes[server]) {
+            let next = vec![self.log.len() + 1; self.servers];
+            self.role = Role::Leader { next, matched: vec![0; self.servers] };
+            self.append_to_all(send);
+        }
+    }
+
+    /// Returns the index of the request's last entry, or `None` if the log lacks `prev`.
+    fn on_append(&mut self, prev: Position, entries: &[Entry], commit: usize) -> Option<usize> {
+        if self.term_at(prev.index) != Some(prev.term) {
+            return None;
+        }
+
+        self.role = Role::Follower;
+        self.merge_entries(prev.index, entries);
+        let last = prev.index + entries.len();
+        self.commit = self.commit.max(commit.min(last));
+        Some(last)
+    }
+
+    /// Records a follower's progress, or retries one entry earlier if it has rejected the request.
+    fn on_appended(&mut self, from: usize, accepted: Option<usize>, prev: usize, send: Outbox<'_>) {
+        let Role::Leader { next, matched } = &mut self.role else { return };
+        match accepted {
+            Some(last) => {
+                matched[from] = matched[from].max(last);
+                next[from] = next[from].max(last + 1);
+                self.advance_commit();
+            }
+            None if prev >= next[from] - 1 && prev > 0 => {
+                next[from] = prev;
+                self.append_to(from, send);
+            }
+            None => {}
+        }
+    }
+
+    /// Stores the entries after index `prev`. A conflict removes the rest of the log.
+    fn merge_entries(&mut self, prev: usize, entries: &[Entry]) {
         for (index, &entry) in (prev..).zip(entries) {
             match self.log.get_mut(index) {
                 None => self.log.push(entry),
@@ -203,13 +246,14 @@ impl Paper {
         }
     }
 
+    /// Commits up to the last entry of the current term that a majority has (§5.4.2).
     fn advance_commit(&mut self) {
         let Role::Leader { matched, .. } = &self.role else { return };
         for index in self.commit + 1..=self.log.len() {
-            let has = |server| server == self.me || matched[server] >= index;
-            let own =
-                self.log[index - 1] & TERM == self.term || self.bug == Bug::CommitsEarlierTerms;
-            if self.is_majority(has) && own {
+            let has_entry = |server| server == self.me || matched[server] >= index;
+            let may_commit =
+                self.log[index - 1].term == self.term || self.bug == Bug::CommitsEarlierTerms;
+            if self.is_majority(has_entry) && may_commit {
                 self.commit = index;
             }
         }
@@ -219,7 +263,7 @@ impl Paper {
 impl Server for Paper {
     type Message = Message;
 
-    fn step(&mut self, event: Event<&Message>, send: Send<'_>) -> Option<Paper> {
+    fn step(&mut self, event: Event<&Message>, send: Outbox<'_>) -> Option<Paper> {
         match event {
             Event::Receive(message) => self.receive(message, send),
             Event::Own(Action::ElectionTimeout) => {
@@ -228,24 +272,27 @@ impl Server for Paper {
                 let votes = (0..self.servers).map(|server| server == self.me).collect();
                 self.role = Role::Candidate { votes };
                 let last = self.last();
-                self.peers().for_each(|peer| self.say(peer, Body::RequestVote { last }, send));
+                for peer in self.peers() {
+                    self.send_to(peer, Body::RequestVote { last }, send);
+                }
             }
             Event::Own(Action::Heartbeat) => {
-                self.peers().for_each(|peer| self.append_to(peer, send));
+                self.append_to_all(send);
             }
             Event::Own(Action::Propose) => {
-                self.log.push(self.term);
-                self.peers().for_each(|peer| self.append_to(peer, send));
+                self.log.push(Entry { term: self.term, command: 0 });
+                self.append_to_all(send);
             }
             Event::Own(Action::Crash) => {
-                (self.role, self.commit) = (Role::Follower, 0);
+                self.role = Role::Follower;
+                self.commit = 0;
                 if self.bug == Bug::ForgetsVote {
                     self.vote = None;
                 }
             }
             Event::Own(Action::Remove(server)) => {
-                self.log.push(self.term | 1 << (8 + server));
-                self.peers().for_each(|peer| self.append_to(peer, send));
+                self.log.push(Entry { term: self.term, command: 1 << server });
+                self.append_to_all(send);
             }
             Event::Own(Action::Snapshot | Action::Promote(_)) => {}
         }
@@ -277,7 +324,9 @@ impl Server for Paper {
 
     fn rest_of(&self, message: &Message) -> Option<Message> {
         let body = match message.body {
-            Body::RequestVote { .. } | Body::Append { .. } => Body::RequestVote { last: (0, 0) },
+            Body::RequestVote { .. } | Body::Append { .. } => {
+                Body::RequestVote { last: Position::default() }
+            }
             Body::Vote { .. } | Body::Appended { .. } => return None,
         };
         Some(Message { term: 0, body, ..*message })
@@ -288,8 +337,7 @@ impl Server for Paper {
     }
 
     fn view(&self) -> View {
-        let entry = |entry: &u32| Entry { term: entry & TERM, command: entry >> 8 };
-        let log = self.log.iter().map(entry).collect();
+        let log = self.log.clone();
         let leader = matches!(self.role, Role::Leader { .. });
         View { term: self.term, leader, log, commit: self.commit }
     }
