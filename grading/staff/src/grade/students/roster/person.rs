@@ -227,8 +227,10 @@ impl Person {
         self.has_only_a_name() && self.submission != earlier.submission
     }
 
-    /// Whether this row lists an earlier student again, as `Ada,ab,Section 2` does after
-    /// `Ada,ab,Section 1`. An equal name alone does not show that.
+    /// Whether this row lists an earlier student again. An equal name alone does not show that.
+    ///
+    /// The ids of `earlier` already end with its key, so in practice only an identical row counts.
+    /// `Ada,ab,Section 2` after `Ada,ab,Section 1` is reported as a conflict.
     fn repeats(&self, earlier: &Person) -> bool {
         let has_same_identity = !self.has_only_a_name()
             && self.ids == earlier.ids
