@@ -1,4 +1,5 @@
-//! What a check knows about a failure, as data from which the report builds its story.
+//! What a check knows about a failure, as data from which the report builds its *story*: a few
+//! numbered steps that lead up to the failure.
 
 use std::fmt;
 use std::time::Duration;
@@ -15,8 +16,11 @@ use crate::finding::nanos;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[must_use = "facts have no effect until the run gets them"]
 pub struct Facts {
+    /// The names of the nodes that are involved.
     pub(crate) nodes: Vec<String>,
+    /// The steps that the check has observed itself.
     pub(crate) steps: Vec<Step>,
+    /// What to search the trace for, to find further steps.
     pub(crate) topics: Vec<Topic>,
 }
 

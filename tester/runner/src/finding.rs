@@ -23,8 +23,13 @@ use crate::wording::broken_rule;
 /// The beginning of a line with a guess.
 pub(crate) const HINT: &str = "hint: ";
 
+/// Whether a line of this report is a hint.
+pub(crate) fn contains_hint(report: &str) -> bool {
+    report.lines().any(|line| line.starts_with(HINT))
+}
+
 /// A run keeps this many findings, and this many hints. Later ones are dropped.
-const KEPT: usize = 4;
+const MAX_NOTES: usize = 4;
 
 /// A broken rule, and the observation that shows it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -33,6 +38,7 @@ pub struct Finding {
     pub(crate) rule: &'static str,
     pub(crate) observed: String,
     pub(crate) facts: Facts,
+    /// The time of the earlier event that the observation contradicts.
     pub(crate) caused_at: Option<Duration>,
     /// The time at which it was recorded.
     pub(crate) seen_at: Duration,
@@ -196,7 +202,7 @@ impl Notes {
     /// Keeps the first finding of each rule. Returns whether this one is kept.
     pub(crate) fn add(&mut self, finding: &Finding) -> bool {
         let is_new = self.findings.iter().all(|known| known.rule != finding.rule);
-        let is_kept = is_new && self.findings.len() < KEPT;
+        let is_kept = is_new && self.findings.len() < MAX_NOTES;
         if is_kept {
             self.findings.push(Finding { seen_at: run_time(), ..finding.clone() });
         }
@@ -204,13 +210,13 @@ impl Notes {
     }
 
     pub(crate) fn add_hint(&mut self, hint: String) {
-        if self.hints.len() < KEPT && !self.hints.contains(&hint) {
+        if self.hints.len() < MAX_NOTES && !self.hints.contains(&hint) {
             self.hints.push(hint);
         }
     }
 
     /// The finding that leads the report.
-    pub(crate) fn first(&self) -> Option<&Finding> {
+    pub(crate) fn first_finding(&self) -> Option<&Finding> {
         self.findings.first()
     }
 
@@ -221,9 +227,11 @@ impl Notes {
     /// The facts of the story: those of the first finding, or else those of the failed check. The
     /// topics of both are included.
     pub(crate) fn facts(&self) -> Facts {
-        let of_check = self.failed_check.clone().unwrap_or_default();
-        let Some(finding) = self.first() else { return of_check };
-        of_check.topics.into_iter().fold(finding.facts.clone(), Facts::about)
+        let check_facts = self.failed_check.clone().unwrap_or_default();
+        let Some(finding) = self.first_finding() else { return check_facts };
+        let mut facts = finding.facts.clone();
+        facts.topics.extend(check_facts.topics);
+        facts
     }
 
     /// The lines for a run that has not failed.
@@ -234,23 +242,30 @@ impl Notes {
     /// Adds the findings and the hints to the lines that describe a failure. All hints come after
     /// the facts. Any line may quote a user's keys and values, so all are escaped.
     pub(crate) fn report(&self, failure: impl IntoIterator<Item = String>) -> Vec<String> {
-        let (own_hints, mut facts): (Vec<String>, Vec<String>) =
+        let (failure_hints, mut failure_lines): (Vec<String>, Vec<String>) =
             failure.into_iter().partition(|line| line.starts_with(HINT));
-        let ends_the_run = |finding: &&Finding| {
-            facts.first().is_some_and(|first| first.contains(&finding.to_string()))
-        };
-        let earlier = self.findings.iter().take_while(|finding| !ends_the_run(finding));
-        let mut lines: Vec<String> = earlier.map(Finding::to_string).collect();
-        for line in lines.iter_mut().chain(facts.first_mut()).skip(1) {
+
+        // List the findings that precede the failure. If one has itself ended the run, the
+        // failure's first line already quotes it.
+        let mut lines: Vec<String> = self
+            .findings
+            .iter()
+            .map(Finding::to_string)
+            .take_while(|finding| failure_lines.first().is_none_or(|line| !line.contains(finding)))
+            .collect();
+        for line in lines.iter_mut().chain(failure_lines.first_mut()).skip(1) {
             line.insert_str(0, "then: ");
         }
-        lines.append(&mut facts);
-        if let Some(scenario) = self.first().and_then(|finding| finding.scenario.as_ref()) {
+        lines.append(&mut failure_lines);
+
+        // The scenario goes directly below the finding to which it belongs.
+        if let Some(scenario) = self.first_finding().and_then(|finding| finding.scenario.as_ref()) {
             lines.insert(lines.len().min(1), format!("test scenario: {scenario}"));
         }
-        let of_finding = self.findings.first().and_then(|finding| finding.hint.as_ref());
-        let recorded = of_finding.into_iter().chain(&self.hints);
-        for hint in recorded.map(|hint| format!("{HINT}{hint}")).chain(own_hints) {
+
+        let finding_hint = self.first_finding().and_then(|finding| finding.hint.as_ref());
+        let recorded_hints = finding_hint.into_iter().chain(&self.hints);
+        for hint in recorded_hints.map(|hint| format!("{HINT}{hint}")).chain(failure_hints) {
             if !lines.contains(&hint) {
                 lines.push(hint);
             }

@@ -21,11 +21,12 @@ use crate::worker::run_seed;
 ///
 /// # Errors
 /// If standard input is not the grader's socket.
-pub(crate) fn work(case: Case<'_>) -> io::Result<Judgement> {
-    let mut grader = Grader::take()?;
+pub(crate) fn serve(case: Case<'_>) -> io::Result<Judgement> {
+    let mut grader = Grader::take_from_stdin()?;
     let mut judgement = Judgement { passed: true, ..Judgement::default() };
-    let mut last = String::new();
-    while let Some(Order { nonce, seed, twice }) = grader.next()? {
+    let mut last_nonce = String::new();
+
+    while let Some(Order { nonce, seed, twice }) = grader.next_order()? {
         grader.send(&nonce, &Line::RunBegan(seed))?;
         let (outcome, mut record) = run_seed(case, Backend::Sim, seed, twice);
         judgement.count(&outcome);
@@ -33,38 +34,42 @@ pub(crate) fn work(case: Case<'_>) -> io::Result<Judgement> {
         // failed check instead.
         record.what = outcome.failed_check.clone().or(record.what);
         grader.send(&nonce, &Line::RunEnded(Box::new(record)))?;
-        last = nonce;
+        last_nonce = nonce;
+
         // Stop, because the task that never yields would keep a core busy during later runs.
         if outcome.kind == Some(FailureKind::Runaway) {
             break;
         }
     }
+
     let marks = labrt::mark::counts().into_keys().map(str::to_owned).collect();
-    grader.send(&last, &Line::Marks(marks))?;
+    grader.send(&last_nonce, &Line::Marks(marks))?;
     Ok(judgement)
 }
 
+/// The connection to the grader.
 #[cfg(unix)]
 struct Grader {
-    from: io::BufReader<std::os::unix::net::UnixStream>,
+    socket: io::BufReader<std::os::unix::net::UnixStream>,
 }
 
 #[cfg(unix)]
 impl Grader {
-    fn take() -> io::Result<Grader> {
+    /// Takes the socket away from standard input, where the code under test could use it.
+    fn take_from_stdin() -> io::Result<Grader> {
         use std::os::fd::AsFd as _;
 
         let socket = io::stdin().as_fd().try_clone_to_owned()?;
         nix::unistd::dup2_stdin(std::fs::File::open("/dev/null")?)?;
-        Ok(Grader { from: io::BufReader::new(socket.into()) })
+        Ok(Grader { socket: io::BufReader::new(socket.into()) })
     }
 
     /// The next order; `None` after the last one.
-    fn next(&mut self) -> io::Result<Option<Order>> {
+    fn next_order(&mut self) -> io::Result<Option<Order>> {
         use std::io::BufRead as _;
 
         let mut line = String::new();
-        if self.from.read_line(&mut line)? == 0 {
+        if self.socket.read_line(&mut line)? == 0 {
             return Ok(None);
         }
         Ok(Some(serde_json::from_str(&line)?))
@@ -74,20 +79,21 @@ impl Grader {
         use std::io::Write as _;
 
         let text = format!("{nonce} {}\n", serde_json::to_string(line)?);
-        self.from.get_mut().write_all(text.as_bytes())
+        self.socket.get_mut().write_all(text.as_bytes())
     }
 }
 
+/// A stand-in that lets the crate compile on systems where grading is not supported.
 #[cfg(not(unix))]
 struct Grader;
 
 #[cfg(not(unix))]
 impl Grader {
-    fn take() -> io::Result<Grader> {
+    fn take_from_stdin() -> io::Result<Grader> {
         Err(io::Error::other("grading needs Unix sockets"))
     }
 
-    fn next(&mut self) -> io::Result<Option<Order>> {
+    fn next_order(&mut self) -> io::Result<Option<Order>> {
         Ok(None)
     }
 

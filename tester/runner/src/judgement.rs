@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::cause::Failed;
-use crate::record::Outcome;
+use crate::outcome::Outcome;
 
 /// Whether a test passed, and its output.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -15,8 +15,11 @@ pub struct Judgement {
     /// The failures that [`text`](Judgement::text) describes, by cause. If the text also reports
     /// another problem, this is empty, so that the `lab` command prints the text instead.
     pub failures: Vec<Failed>,
+    /// Whether the `#[test]` function passes.
     pub passed: bool,
+    /// The number of runs, without those that were repeated for a report or a comparison.
     pub runs: u64,
+    /// The RPCs of all these runs.
     pub rpcs: u64,
     /// Time of all runs, each measured on its own clock.
     pub time: Duration,
@@ -25,6 +28,14 @@ pub struct Judgement {
 }
 
 impl Judgement {
+    /// The result of a test that fails for a reason outside of its runs.
+    pub(crate) fn failed(problem: &str) -> Judgement {
+        let mut judgement = Judgement::default();
+        judgement.fail_with(problem);
+        judgement
+    }
+
+    /// Adds a run to the totals. The caller decides what its verdict means for the test.
     pub(crate) fn count(&mut self, outcome: &Outcome) {
         self.runs += 1;
         self.rpcs += outcome.rpcs;

@@ -14,24 +14,29 @@ use log::kv::{self, VisitSource};
 use log::{LevelFilter, Log, Metadata};
 
 /// Prints the events that match its filter.
-struct Live(env_logger::Logger);
+struct StderrSink {
+    /// This logger never prints. Only its filter is used.
+    filter: env_logger::Logger,
+}
 
-impl Sink for Live {
+impl Sink for StderrSink {
     fn record(&self, record: &Record) {
-        let level = level_of(record.event.level());
+        let level = to_log_level(record.event.level());
         let metadata = Metadata::builder().level(level).target(record.event.target()).build();
-        if !self.0.enabled(&metadata) {
+        if !self.filter.enabled(&metadata) {
             return;
         }
+
+        // A filter can also select by the text of a line.
         let text = format_args!("{}", record.event);
         let line = log::Record::builder().metadata(metadata).args(text).build();
-        if self.0.matches(&line) {
+        if self.filter.matches(&line) {
             eprintln!("{record}");
         }
     }
 }
 
-fn level_of(level: Level) -> log::Level {
+fn to_log_level(level: Level) -> log::Level {
     match level {
         Level::Error => log::Level::Error,
         Level::Warn => log::Level::Warn,
@@ -42,13 +47,13 @@ fn level_of(level: Level) -> log::Level {
 }
 
 /// Turns lines of the crate `log` into events.
-struct Lines;
+struct EventLogger;
 
 /// The level of the `LAB_LOG` filter, which selects the lines to print while the tests run.
-static LIVE: OnceLock<LevelFilter> = OnceLock::new();
+static STDERR_LEVEL: OnceLock<LevelFilter> = OnceLock::new();
 
 /// The number of runs that are being recorded. While it is not zero, all log levels are enabled.
-static RECORDED: AtomicUsize = AtomicUsize::new(0);
+static RECORDED_RUNS: AtomicUsize = AtomicUsize::new(0);
 
 /// Installs the logger. Only the first call sets `filter`, which selects the lines to print while
 /// the tests run.
@@ -56,14 +61,16 @@ static RECORDED: AtomicUsize = AtomicUsize::new(0);
 /// If a test binary has installed its own logger, that one stays, and lines of the crate `log` are
 /// missing from the files.
 pub(crate) fn install(filter: Option<&str>) -> LevelFilter {
-    *LIVE.get_or_init(|| {
-        let live = filter.map(|filter| env_logger::Builder::new().parse_filters(filter).build());
-        // Not `Off`, from which a clerk would conclude that it must print its warnings itself.
-        let level = live.as_ref().map_or(LevelFilter::Error, env_logger::Logger::filter);
-        if let Some(live) = live {
-            events::listen_everywhere(Some(Arc::new(Live(live))));
+    *STDERR_LEVEL.get_or_init(|| {
+        let filter = filter.map(|filter| env_logger::Builder::new().parse_filters(filter).build());
+        // The default is not `Off`, from which a clerk would conclude that it must print its
+        // warnings itself.
+        let level = filter.as_ref().map_or(LevelFilter::Error, env_logger::Logger::filter);
+
+        if let Some(filter) = filter {
+            events::listen_everywhere(Some(Arc::new(StderrSink { filter })));
         }
-        if log::set_logger(&Lines).is_ok() {
+        if log::set_logger(&EventLogger).is_ok() {
             log::set_max_level(level);
         }
         level
@@ -71,26 +78,29 @@ pub(crate) fn install(filter: Option<&str>) -> LevelFilter {
 }
 
 /// Keeps the level of the crate `log` at trace while a run is recorded.
-pub(crate) struct RaisedLevel(LevelFilter);
+pub(crate) struct RaisedLevel {
+    /// The level to restore when the last recorded run ends.
+    normal_level: LevelFilter,
+}
 
 impl RaisedLevel {
     pub(crate) fn new() -> RaisedLevel {
-        let live = install(None);
-        RECORDED.fetch_add(1, Ordering::SeqCst);
+        let normal_level = install(None);
+        RECORDED_RUNS.fetch_add(1, Ordering::SeqCst);
         log::set_max_level(LevelFilter::Trace);
-        RaisedLevel(live)
+        RaisedLevel { normal_level }
     }
 }
 
 impl Drop for RaisedLevel {
     fn drop(&mut self) {
-        if RECORDED.fetch_sub(1, Ordering::SeqCst) == 1 {
-            log::set_max_level(self.0);
+        if RECORDED_RUNS.fetch_sub(1, Ordering::SeqCst) == 1 {
+            log::set_max_level(self.normal_level);
         }
     }
 }
 
-impl Log for Lines {
+impl Log for EventLogger {
     fn enabled(&self, _metadata: &Metadata<'_>) -> bool {
         events::listening(Parts::LOG)
     }
@@ -117,6 +127,7 @@ impl Log for Lines {
     fn flush(&self) {}
 }
 
+/// Collects the key-value pairs of a log line as text.
 #[derive(Default)]
 struct Fields(BTreeMap<String, String>);
 

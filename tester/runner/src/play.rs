@@ -13,23 +13,27 @@ use parking_lot::Mutex;
 
 use crate::input::InputHead;
 use crate::judgement::Judgement;
+use crate::outcome::Outcome;
 use crate::protocol::PAGE;
-use crate::report::shown;
-use crate::run::{Case, Keep, run_keeping};
+use crate::report::page_header;
+use crate::run::{Case, RunConfig, run_with};
 use crate::settings::Backend;
+use crate::test_id::TestId;
 
 /// The events of a run, in memory.
 #[derive(Default)]
-struct Kept(Mutex<Vec<Record>>);
+struct EventBuffer {
+    records: Mutex<Vec<Record>>,
+}
 
-impl Sink for Kept {
+impl Sink for EventBuffer {
     fn record(&self, record: &Record) {
-        self.0.lock().push(record.clone());
+        self.records.lock().push(record.clone());
     }
 }
 
 /// Runs the test once for each line, until standard input ends.
-pub(crate) fn work(case: Case<'_>) -> Judgement {
+pub(crate) fn serve(case: Case<'_>) -> Judgement {
     let key = case.settings.report.as_deref().unwrap_or_default();
     let mut judgement = Judgement { passed: true, ..Judgement::default() };
     for input in io::stdin().lines().map_while(Result::ok) {
@@ -38,39 +42,61 @@ pub(crate) fn work(case: Case<'_>) -> Judgement {
         let head = serde_json::from_str(&input);
         let seed = head.map_or(case.options.seed, |head: InputHead| head.seed);
         let options = &case.options.clone().input(seed, input);
-        let (page, is_left) = page(Case { options, ..case }, &mut judgement);
-        let mut out = io::stdout().lock();
-        let sent = out.write_all(["\n", key, PAGE, &page, "\n"].concat().as_bytes());
+        let (outcome, records) = run_and_collect_events(Case { options, ..case });
+        judgement.count(&outcome);
+
+        let sent = send_page(key, &page_data(case.test, &outcome, records));
         // A task that never yields would take the processor from later runs.
-        if sent.and_then(|()| out.flush()).is_err() || is_left {
+        if sent.is_err() || outcome.kind == Some(FailureKind::Runaway) {
             break;
         }
     }
     judgement
 }
 
-/// The data of the page of one run, and whether a task that never yields is still running.
-fn page(case: Case<'_>, judgement: &mut Judgement) -> (String, bool) {
-    let Case { test, options, body, .. } = case;
-    let kept = Arc::new(Kept::default());
-    let log = Some(Arc::clone(&kept) as _);
-    let keep = Keep { log, goes_on: true, looks: true, ..Keep::default() };
-    let outcome = run_keeping(Backend::Sim, options.seed, options, keep, body);
-    judgement.count(&outcome);
-    let mut shown = shown(test, &outcome);
-    let folder = crate::target::folder_of(test.name(), "play");
-    let histories = |name, file| {
-        let wanted = name == "history" && std::fs::create_dir_all(&folder).is_ok();
-        wanted.then(|| folder.join(file))
+/// Executes one run. It continues after a broken invariant, so that the user sees the consequences.
+fn run_and_collect_events(case: Case<'_>) -> (Outcome, Vec<Record>) {
+    let buffer = Arc::new(EventBuffer::default());
+    let config = RunConfig {
+        listener: Some(Arc::clone(&buffer) as _),
+        continues_after_breach: true,
+        polls_nodes: true,
+        ..RunConfig::default()
     };
-    for written in outcome.run.write_artifacts(!outcome.verdict.is_pass(), histories) {
+    let outcome = run_with(Backend::Sim, case.options.seed, case.options, config, case.body);
+    let records = std::mem::take(&mut *buffer.records.lock());
+    (outcome, records)
+}
+
+/// Everything that the page shows of a run, as one line.
+fn page_data(test: &TestId, outcome: &Outcome, records: Vec<Record>) -> String {
+    let mut page = page_header(test, outcome);
+    let folder = crate::target::folder_of(test.name(), "play");
+    let path_of_history = |name, file| {
+        if name != "history" {
+            return None;
+        }
+        std::fs::create_dir_all(&folder).ok()?;
+        Some(folder.join(file))
+    };
+
+    for written in outcome.run.write_artifacts(!outcome.verdict.is_pass(), path_of_history) {
         let Ok(highlight) = written.result else { continue };
-        shown.marked.extend(highlight.marked.iter().map(|line| shown.ops.len() + line));
-        shown.ops.extend(view::history::read(&written.path).unwrap_or_default());
-        shown.focus = shown.focus.or(highlight.focus);
-        shown.report = [shown.report.as_str(), &highlight.text].join("\n\n").trim_end().to_owned();
+        // The page has one list of operations for all histories.
+        let offset = page.ops.len();
+        page.marked.extend(highlight.marked.iter().map(|line| offset + line));
+        page.ops.extend(view::history::read(&written.path).unwrap_or_default());
+        page.focus = page.focus.or(highlight.focus);
+        page.report = format!("{}\n\n{}", page.report, highlight.text).trim_end().to_owned();
     }
-    let records = std::mem::take(&mut *kept.0.lock());
-    let page = view::page::data(&shown, records.into_iter(), 0, view::page::LIMIT);
-    (page, outcome.kind == Some(FailureKind::Runaway))
+
+    let missing_events = 0;
+    view::page::data(&page, records.into_iter(), missing_events, view::page::LIMIT)
+}
+
+/// Writes the data on a line of its own, after the `key` by which `lab play` recognises it.
+fn send_page(key: &str, data: &str) -> io::Result<()> {
+    let mut stdout = io::stdout().lock();
+    stdout.write_all(["\n", key, PAGE, data, "\n"].concat().as_bytes())?;
+    stdout.flush()
 }

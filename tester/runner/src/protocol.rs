@@ -51,6 +51,7 @@ pub struct RunRecord {
     pub divergence: Option<String>,
     /// Virtual time at the end, in seconds. Simulated runs only.
     pub virtual_s: Option<f64>,
+    /// Wall-clock time, in seconds.
     pub wall_s: f64,
     /// CPU time, in seconds, where the system counts it.
     pub cpu_s: Option<f64>,
@@ -83,9 +84,9 @@ pub struct Order {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Line {
-    TestBegan {
-        test: String,
-    },
+    /// A `#[test]` function has started. Several may be in progress at a time.
+    TestBegan { test: String },
+    /// A `#[test]` function has ended. Its output directly precedes this line.
     TestEnded {
         test: String,
         passed: bool,
@@ -99,6 +100,7 @@ pub enum Line {
     },
     /// A worker begins the run of this seed.
     RunBegan(u64),
+    /// A worker has finished the run that it last began.
     RunEnded(Box<RunRecord>),
     /// All coverage points that this process has declared, reached or not.
     Marks(Vec<String>),

@@ -5,11 +5,12 @@
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
-use crate::record::Outcome;
-use crate::run::{Body, Case, Keep, run_keeping};
+use crate::outcome::Outcome;
+use crate::run::{Body, Case, RunConfig, run_with};
 use crate::settings::Backend;
 
-/// A record of one run, which outlasts it.
+/// Observes the repetition of a failed run, and then continues the story of its report, hence the
+/// name. An example is the journal of a service's calls. It outlives the simulation.
 pub trait Sequel: Send + Sync {
     /// Called in the simulation, before the body of the test.
     fn begin(self: Arc<Self>);
@@ -19,34 +20,45 @@ pub trait Sequel: Send + Sync {
     fn lines(self: Arc<Self>, folder: &Path, focus: Option<f64>, end: f64) -> Vec<String>;
 }
 
-type Registered = OnceLock<fn() -> Arc<dyn Sequel>>;
+/// The slot in which a run keeps the argument of [`add_sequel`].
+type SequelConstructor = OnceLock<fn() -> Arc<dyn Sequel>>;
 
 /// If the current run fails, it is repeated with a sequel from `new`. Only the first call counts.
 pub fn add_sequel(new: fn() -> Arc<dyn Sequel>) {
-    let _ = crate::current().local::<Registered>().set(new);
+    let _ = crate::current().local::<SequelConstructor>().set(new);
 }
 
-/// The lines of the run's sequel. There are none if the repetition takes another path.
-pub(crate) fn lines(
+/// Repeats a failed run with its sequel, if it has one, and returns the sequel's lines. There are
+/// none if the repetition takes another path.
+pub(crate) fn run_sequel(
     case: Case<'_>,
     first: &Outcome,
     folder: &Path,
-    focus: Option<u64>,
+    focus_nanos: Option<u64>,
 ) -> Vec<String> {
-    let is_wanted = !first.verdict.is_pass() && !first.is_hung() && !first.is_unwritten;
-    let new = first.run.local::<Registered>().get().copied().filter(|_| is_wanted);
-    let Some((new, seed)) = new.zip(first.seed) else { return Vec::new() };
-    let (sequel, test) = (new(), Arc::clone(case.body));
-    let inside = Arc::clone(&sequel);
-    let body: Body = Arc::new(move || {
-        Arc::clone(&inside).begin();
-        test();
-    });
-    first.run.report_budget().spend(first.cost);
-    let again = run_keeping(Backend::Sim, seed, case.options, Keep::default(), &body);
-    if again.trace_hash != first.trace_hash {
+    if first.verdict.is_pass() || first.is_hung() || first.is_unwritten {
         return Vec::new();
     }
-    let lines = sequel.lines(folder, focus.map(|it| it as f64 / 1e9), first.time.as_secs_f64());
+    let Some(seed) = first.seed else { return Vec::new() };
+    let Some(&new_sequel) = first.run.local::<SequelConstructor>().get() else { return Vec::new() };
+
+    let sequel = new_sequel();
+    let observed_body: Body = {
+        let sequel = Arc::clone(&sequel);
+        let body = Arc::clone(case.body);
+        Arc::new(move || {
+            Arc::clone(&sequel).begin();
+            body();
+        })
+    };
+
+    first.run.report_budget().spend(first.cost);
+    let second = run_with(Backend::Sim, seed, case.options, RunConfig::default(), &observed_body);
+    if second.trace_hash != first.trace_hash {
+        return Vec::new();
+    }
+
+    let focus_secs = focus_nanos.map(|nanos| nanos as f64 / 1e9);
+    let lines = sequel.lines(folder, focus_secs, first.time.as_secs_f64());
     lines.iter().map(|line| view::text::escaped(line)).collect()
 }

@@ -1,8 +1,9 @@
-//! The `LAB_*` variables.
+//! The `LAB_*` variables, with which a user chooses how tests run. They are environment variables
+//! because the command line of a test program belongs to libtest. [`Settings`] lists them.
 
 use std::fmt;
 use std::fs::OpenOptions;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -136,6 +137,7 @@ pub enum SettingsError {
 }
 
 impl Settings {
+    /// All variables from which the settings are read.
     pub const VARIABLES: [&'static str; 14] = [
         "LAB_SEED",
         "LAB_SEEDS",
@@ -172,69 +174,52 @@ impl Settings {
     pub fn from_lookup(
         lookup: impl Fn(&'static str) -> Result<Option<String>, SettingsError>,
     ) -> Result<Settings, SettingsError> {
-        let text = |variable| {
-            let value = lookup(variable)?;
-            Ok(value.map(|value| value.trim().to_owned()).filter(|value| !value.is_empty()))
-        };
-        let number = |variable, least| match text(variable)? {
-            None => Ok(None),
-            Some(value) => match value.parse::<u64>() {
-                Ok(number) if number >= least => Ok(Some(number)),
-                _ => Err(SettingsError::NotANumber { variable, value, least }),
-            },
-        };
-        // The position of the variable's value among these words.
-        let word = |variable, words: &[&str], allowed| match text(variable)? {
-            None => Ok(None),
-            Some(value) => match words.iter().position(|word| *word == value) {
-                None => Err(SettingsError::NotAllowed { variable, allowed, value }),
-                found => Ok(found),
-            },
-        };
-        let hash = |variable| match text(variable)? {
-            None => Ok(None),
-            Some(value) => match u64::from_str_radix(&value, 16) {
-                Ok(hash) if value.len() == 16 => Ok(Some(hash)),
-                _ => {
-                    let allowed = "the 16 hexadecimal digits of a trace hash";
-                    Err(SettingsError::NotAllowed { variable, allowed, value })
-                }
-            },
-        };
-        let threads = word("LAB_BACKEND", &["sim", "threads"], "sim or threads")? == Some(1);
-        let worker = word("LAB_WORKER", &["once", "twice", "graded", "play"], "once or twice")?;
-        let replay = word("LAB_REPLAY", &["0", "1"], "0 or 1")? == Some(1);
-        let expect = hash("LAB_EXPECT")?;
-        let seed = number("LAB_SEED", 0)?;
-        let seeds = number("LAB_SEEDS", 1)?;
+        let variables = Variables { lookup: &lookup };
+        let backend = variables.one_of("LAB_BACKEND", &["sim", "threads"], "sim or threads")?;
+        let worker = variables.one_of(
+            "LAB_WORKER",
+            &["once", "twice", "graded", "play"],
+            "once or twice",
+        )?;
+        let is_replay = variables.one_of("LAB_REPLAY", &["0", "1"], "0 or 1")? == Some("1");
+        let expect = variables.trace_hash("LAB_EXPECT")?;
+
+        let seed = variables.number_at_least("LAB_SEED", 0)?;
+        let seeds = variables.number_at_least("LAB_SEEDS", 1)?;
         if let (Some(first), Some(count)) = (seed, seeds)
             && first.checked_add(count).is_none()
         {
             return Err(SettingsError::SeedsOverflow { first, count });
         }
-        let mode = match (worker, replay, seeds) {
-            (Some(2), ..) => Mode::Graded,
-            (Some(3), ..) => Mode::Play,
-            (Some(_), true, _) => return Err(SettingsError::Exclusive("LAB_REPLAY", "LAB_WORKER")),
-            (_, true, Some(_)) => return Err(SettingsError::Exclusive("LAB_REPLAY", "LAB_SEEDS")),
-            (Some(worker), false, seeds) => {
-                Mode::Worker { seeds: seeds.unwrap_or(1), twice: worker == 1 }
+
+        let mode = match (worker, seeds) {
+            (Some("graded"), _) => Mode::Graded,
+            (Some("play"), _) => Mode::Play,
+            (Some(_), _) if is_replay => {
+                return Err(SettingsError::Exclusive("LAB_REPLAY", "LAB_WORKER"));
             }
-            (None, true, None) => Mode::Replay { expect },
-            (None, false, Some(seeds)) => Mode::Sweep { seeds },
-            (None, false, None) => Mode::Once,
+            (Some(worker), _) => {
+                Mode::Worker { seeds: seeds.unwrap_or(1), twice: worker == "twice" }
+            }
+            (None, Some(_)) if is_replay => {
+                return Err(SettingsError::Exclusive("LAB_REPLAY", "LAB_SEEDS"));
+            }
+            (None, Some(seeds)) => Mode::Sweep { seeds },
+            (None, None) if is_replay => Mode::Replay { expect },
+            (None, None) => Mode::Once,
         };
+
         Ok(Settings {
-            backend: if threads { Backend::Threads } else { Backend::Sim },
+            backend: if backend == Some("threads") { Backend::Threads } else { Backend::Sim },
             mode,
             seed,
-            input: text("LAB_SCHEDULE")?.map(PathBuf::from),
-            shrink: number("LAB_SHRINK", 0)?.map(Duration::from_secs),
-            log: text("LAB_LOG")?.or(text("RUST_LOG")?),
-            summary: text("LAB_SUMMARY")?.map(PathBuf::from),
-            history: text("LAB_HISTORY")?.map(PathBuf::from),
-            report: text("LAB_REPORT")?,
-            repeat: text("LAB_REPEAT")?,
+            input: variables.text("LAB_SCHEDULE")?.map(PathBuf::from),
+            shrink: variables.number_at_least("LAB_SHRINK", 0)?.map(Duration::from_secs),
+            log: variables.text("LAB_LOG")?.or(variables.text("RUST_LOG")?),
+            summary: variables.text("LAB_SUMMARY")?.map(PathBuf::from),
+            history: variables.text("LAB_HISTORY")?.map(PathBuf::from),
+            report: variables.text("LAB_REPORT")?,
+            repeat: variables.text("LAB_REPEAT")?,
         })
     }
 
@@ -243,21 +228,70 @@ impl Settings {
     /// # Errors
     /// [`SettingsError::Unwritable`].
     pub fn check_outputs(&self) -> Result<(), SettingsError> {
-        let unwritable = |variable, path: &PathBuf| {
-            let path = path.display().to_string();
-            move |error: std::io::Error| SettingsError::Unwritable {
-                variable,
-                path,
-                error: error.to_string(),
-            }
-        };
         if let Some(path) = &self.summary {
             let opened = OpenOptions::new().create(true).append(true).open(path);
-            opened.map_err(unwritable("LAB_SUMMARY", path))?;
+            opened.map_err(|error| unwritable("LAB_SUMMARY", path, &error))?;
         }
         if let Some(folder) = &self.history {
-            std::fs::create_dir_all(folder).map_err(unwritable("LAB_HISTORY", folder))?;
+            std::fs::create_dir_all(folder)
+                .map_err(|error| unwritable("LAB_HISTORY", folder, &error))?;
         }
         Ok(())
+    }
+}
+
+fn unwritable(variable: &'static str, path: &Path, error: &std::io::Error) -> SettingsError {
+    SettingsError::Unwritable {
+        variable,
+        path: path.display().to_string(),
+        error: error.to_string(),
+    }
+}
+
+/// The value of a variable, which is `None` if the variable is unset or blank.
+type Parsed<T> = Result<Option<T>, SettingsError>;
+
+/// Parses the values of variables.
+struct Variables<'a> {
+    lookup: &'a dyn Fn(&'static str) -> Parsed<String>,
+}
+
+impl Variables<'_> {
+    fn text(&self, variable: &'static str) -> Parsed<String> {
+        let value = (self.lookup)(variable)?;
+        Ok(value.map(|value| value.trim().to_owned()).filter(|value| !value.is_empty()))
+    }
+
+    fn number_at_least(&self, variable: &'static str, least: u64) -> Parsed<u64> {
+        let Some(value) = self.text(variable)? else { return Ok(None) };
+        match value.parse::<u64>() {
+            Ok(number) if number >= least => Ok(Some(number)),
+            _ => Err(SettingsError::NotANumber { variable, value, least }),
+        }
+    }
+
+    /// Accepts only these `words`. An error offers the user what `allowed` says.
+    fn one_of(
+        &self,
+        variable: &'static str,
+        words: &[&'static str],
+        allowed: &'static str,
+    ) -> Parsed<&'static str> {
+        let Some(value) = self.text(variable)? else { return Ok(None) };
+        match words.iter().find(|word| **word == value) {
+            Some(word) => Ok(Some(word)),
+            None => Err(SettingsError::NotAllowed { variable, allowed, value }),
+        }
+    }
+
+    fn trace_hash(&self, variable: &'static str) -> Parsed<u64> {
+        let Some(value) = self.text(variable)? else { return Ok(None) };
+        match u64::from_str_radix(&value, 16) {
+            Ok(hash) if value.len() == 16 => Ok(Some(hash)),
+            _ => {
+                let allowed = "the 16 hexadecimal digits of a trace hash";
+                Err(SettingsError::NotAllowed { variable, allowed, value })
+            }
+        }
     }
 }

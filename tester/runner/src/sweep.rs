@@ -2,7 +2,6 @@
 //! spreads sweeps over processes and machines.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,159 +11,224 @@ use crate::cause::{Cause, Failed, Specificity, some_of};
 use crate::clock::Stopwatch;
 use crate::evidence::{cause, specificity};
 use crate::judgement::Judgement;
-use crate::record::Outcome;
+use crate::outcome::Outcome;
 use crate::report::{self, write_outputs};
-use crate::run::{Case, Keep, run_keeping};
+use crate::run::{Case, RunConfig, run_with};
 use crate::settings::Backend;
 
 /// After this many failures, no further seed is tried.
 const MAX_FAILURES: usize = 20;
 
+/// The state of a sweep, which its workers share.
 #[derive(Default)]
-struct Sums {
-    begun: u64,
+struct Progress {
+    runs_begun: u64,
+    /// The totals of the runs that have ended.
     judgement: Judgement,
+    /// Their CPU time, if the system measures it.
     cpu: Option<Duration>,
-    /// The seeds that failed, each with its cause, and the specificity and first line of its
-    /// report.
-    failures: BTreeMap<u64, (Cause, Specificity, String)>,
-    /// The failed run with the lowest seed, kept for the report.
-    lowest: Option<(u64, Outcome)>,
-    /// An output that could not be written.
-    problem: Option<String>,
-    /// The runs that have skipped a check and not failed, and their reasons.
-    skipped: u64,
-    skips: BTreeSet<String>,
+    /// The runs that have not passed, by seed.
+    failures: BTreeMap<u64, FailureSummary>,
+    /// The lowest seed that has failed, with its outcome, which is kept for the report.
+    lowest_failure: Option<(u64, Outcome)>,
+    /// The first error in writing to `LAB_SUMMARY` or `LAB_HISTORY`.
+    output_error: Option<String>,
+    /// The number of runs that have skipped a check and not failed.
+    runs_skipped: u64,
+    skip_reasons: BTreeSet<String>,
 }
 
-impl Sums {
-    /// The number of the next run. `None` after the last one, or after enough failures.
-    fn next(&mut self, count: u64) -> Option<u64> {
-        let go_on =
-            self.begun < count && self.failures.len() < MAX_FAILURES && !self.judgement.is_hung;
-        go_on.then(|| {
-            self.begun += 1;
-            self.begun - 1
-        })
+/// What a sweep remembers of each failed run.
+struct FailureSummary {
+    cause: Cause,
+    specificity: Specificity,
+    /// The verdict and the first line of the report.
+    line: String,
+}
+
+impl Progress {
+    /// Claims the next of `count` runs, and returns its number, from 0. Returns `None` after the
+    /// last one, after enough failures, or after a run has hung.
+    fn claim_run(&mut self, count: u64) -> Option<u64> {
+        let number = self.runs_begun;
+        if number >= count || self.failures.len() >= MAX_FAILURES || self.judgement.is_hung {
+            return None;
+        }
+        self.runs_begun += 1;
+        Some(number)
     }
 
+    /// Records a finished run, and the result of writing its outputs.
     fn add(&mut self, seed: u64, outcome: Outcome, written: Result<(), String>) {
         self.judgement.count(&outcome);
         if let Some(cpu) = outcome.cpu {
             *self.cpu.get_or_insert_default() += cpu;
         }
-        self.problem = self.problem.take().or(written.err());
-        if outcome.verdict.is_pass() && !outcome.skips.is_empty() {
-            self.skipped += 1;
-            self.skips.extend(outcome.skips.iter().cloned());
+        if let Err(error) = written {
+            self.output_error.get_or_insert(error);
         }
+
         if !outcome.verdict.is_pass() {
-            let first_line = outcome.verdict.first_line().unwrap_or_default();
-            let line = format!("{}: {first_line}", outcome.verdict.word());
-            self.failures.insert(seed, (cause(&outcome), specificity(&outcome), line));
-            if self.lowest.as_ref().is_none_or(|(lowest, _)| seed < *lowest) {
-                self.lowest = Some((seed, outcome));
-            }
+            self.add_failure(seed, outcome);
+        } else if !outcome.skips.is_empty() {
+            self.runs_skipped += 1;
+            self.skip_reasons.extend(outcome.skips);
+        }
+    }
+
+    fn add_failure(&mut self, seed: u64, outcome: Outcome) {
+        let first_line = outcome.verdict.first_line().unwrap_or_default();
+        let summary = FailureSummary {
+            cause: cause(&outcome),
+            specificity: specificity(&outcome),
+            line: format!("{}: {first_line}", outcome.verdict.word()),
+        };
+        self.failures.insert(seed, summary);
+        if self.lowest_failure.as_ref().is_none_or(|(lowest, _)| seed < *lowest) {
+            self.lowest_failure = Some((seed, outcome));
         }
     }
 }
 
-/// Runs `body` under `count` seeds, starting at [`Settings::seed`] (or 1), on all cores. On
-/// threads, the runs follow one another. The failure with the lowest seed gets a full report.
+/// Runs a test under `count` seeds, starting at `LAB_SEED` (or 1), on all cores. On threads, the
+/// runs follow one another. The failure with the lowest seed gets a full report.
 pub(crate) fn sweep(case: Case<'_>, count: u64) -> Judgement {
-    let Case { test, options, settings, body, .. } = case;
-    let watch = Stopwatch::start();
-    let sums = Arc::new(Mutex::new(Sums::default()));
-    let (parallel, first) = match settings.backend {
-        Backend::Sim => (if options.is_serial { 1 } else { cores() }, settings.seed.unwrap_or(1)),
-        Backend::Threads => (1, 1),
-    };
-    let workers = (0..parallel.min(usize::try_from(count).unwrap_or(usize::MAX))).map(|_| {
-        let (sums, test, options) = (Arc::clone(&sums), test.clone(), options.clone());
-        let (settings, body) = (settings.clone(), Arc::clone(body));
-        labrt::spawn_named("sweep", move || {
-            loop {
-                let Some(number) = sums.lock().next(count) else { break };
-                let seed = first + number;
-                let permit = Permit::take();
-                let outcome = run_keeping(settings.backend, seed, &options, Keep::default(), &body);
-                drop(permit);
-                let written = write_outputs(&test, &settings, &outcome);
-                sums.lock().add(seed, outcome, written);
-            }
-        })
-    });
-    for worker in workers.collect::<Vec<_>>() {
+    let stopwatch = Stopwatch::start();
+    let progress = Arc::new(Mutex::new(Progress::default()));
+    let is_serial = case.options.is_serial || case.settings.backend == Backend::Threads;
+    let max_workers = if is_serial { 1 } else { cores() as u64 };
+
+    let workers: Vec<_> = (0..max_workers.min(count))
+        .map(|_| spawn_worker(case, count, Arc::clone(&progress)))
+        .collect();
+    for worker in workers {
         worker.join().expect("a run does not panic: its outcome is a value");
     }
-    let sums = std::mem::take(&mut *sums.lock());
-    let (text, failures) = describe(case, count, watch, &sums);
-    let passed = sums.failures.is_empty() && sums.problem.is_none();
-    Judgement { text, failures, passed, ..sums.judgement }
+
+    let progress = std::mem::take(&mut *progress.lock());
+    summarise(case, count, stopwatch.elapsed(), progress)
 }
 
-fn describe(case: Case<'_>, count: u64, watch: Stopwatch, sums: &Sums) -> (String, Vec<Failed>) {
-    let Case { test, settings, .. } = case;
-    let wall = watch.elapsed();
-    let mut text = String::new();
-    let name = test.name();
-    let simulated = settings.backend == Backend::Sim;
-    let unit = if simulated { "seed" } else { "run" };
-    // Writing to a string cannot fail.
-    if let Some(problem) = &sums.problem {
-        let _ = writeln!(text, "FAIL {problem}");
-    }
-    let mut groups: Vec<Failed> = Vec::new();
-    for (seed, (cause, specificity, what)) in &sums.failures {
-        if let Some(group) = groups.iter_mut().find(|group| group.cause == *cause) {
-            group.seeds.push(*seed);
-            continue;
+/// Starts a thread that executes runs until there are none left to claim.
+fn spawn_worker(
+    case: Case<'_>,
+    count: u64,
+    progress: Arc<Mutex<Progress>>,
+) -> labrt::JoinHandle<()> {
+    let test = case.test.clone();
+    let options = case.options.clone();
+    let settings = case.settings.clone();
+    let body = Arc::clone(case.body);
+    let first_seed = match settings.backend {
+        Backend::Sim => settings.seed.unwrap_or(1),
+        Backend::Threads => 1,
+    };
+
+    labrt::spawn_named("sweep", move || {
+        loop {
+            let Some(number) = progress.lock().claim_run(count) else { break };
+            let seed = first_seed + number;
+            let permit = Permit::take();
+            let outcome = run_with(settings.backend, seed, &options, RunConfig::default(), &body);
+            drop(permit);
+
+            let written = write_outputs(&test, &settings, &outcome);
+            progress.lock().add(seed, outcome, written);
         }
-        let report = vec![format!("FAIL {name} ({unit} {seed}): {what}")];
-        let repeat = report::repeat_command(test, settings, &seed.to_string());
-        let failed = Failed::new(cause.clone(), vec![*seed], report, repeat);
-        groups.push(Failed { specificity: *specificity, ..failed });
-        let _ = writeln!(text, "{name} {unit} {seed}: {what}");
+    })
+}
+
+/// The result of a finished sweep: its failures by cause, its totals, and one full report.
+fn summarise(case: Case<'_>, count: u64, wall: Duration, progress: Progress) -> Judgement {
+    let name = case.test.name();
+    let unit = run_noun(case.settings.backend);
+    let mut groups = group_by_cause(case, &progress.failures);
+
+    let mut text = String::new();
+    for group in &groups {
+        let seed = group.seeds[0];
+        text += &format!("{name} {unit} {seed}: {}\n", progress.failures[&seed].line);
     }
     for group in groups.iter().filter(|group| group.seeds.len() > 1) {
-        let (first, others) = (group.seeds[0], some_of(&group.seeds[1..]));
-        let _ = writeln!(text, "{name}: {others} fail like {unit} {first}");
+        let others = some_of(&group.seeds[1..]);
+        text += &format!("{name}: {others} fail like {unit} {}\n", group.seeds[0]);
     }
-    let Judgement { runs, rpcs, time, .. } = sums.judgement;
-    let failed = sums.failures.len();
-    if failed >= MAX_FAILURES && runs < count {
-        let _ = writeln!(text, "{name}: stopped after {failed} failures");
+
+    let failed = progress.failures.len();
+    if failed >= MAX_FAILURES && progress.judgement.runs < count {
+        text += &format!("{name}: stopped after {failed} failures\n");
     }
-    let _ = write!(text, "{name}: {runs} {unit}s, {} passed", runs - failed as u64 - sums.skipped);
-    if sums.skipped > 0 {
-        let _ = write!(text, ", {} skipped", sums.skipped);
+    text += &totals_line(case, wall, &progress);
+
+    if let Some((_, outcome)) = &progress.lowest_failure {
+        let (full_report, described) = report::describe(case, outcome);
+        text += &full_report;
+        groups[0] = Failed { seeds: std::mem::take(&mut groups[0].seeds), ..described };
+    } else {
+        text += &crate::skip::lines(case.test, &progress.skip_reasons);
+    }
+
+    let mut judgement =
+        Judgement { text, failures: groups, passed: failed == 0, ..progress.judgement };
+    if let Some(error) = &progress.output_error {
+        judgement.fail_with(error);
+    }
+    judgement
+}
+
+/// One group for each cause, in the order of their lowest seeds.
+fn group_by_cause(case: Case<'_>, failures: &BTreeMap<u64, FailureSummary>) -> Vec<Failed> {
+    let name = case.test.name();
+    let unit = run_noun(case.settings.backend);
+    let mut groups: Vec<Failed> = Vec::new();
+    for (&seed, failure) in failures {
+        if let Some(group) = groups.iter_mut().find(|group| group.cause == failure.cause) {
+            group.seeds.push(seed);
+            continue;
+        }
+
+        let report = vec![format!("FAIL {name} ({unit} {seed}): {}", failure.line)];
+        let repeat = report::repeat_command(case.test, case.settings, &seed.to_string());
+        let group = Failed::new(failure.cause.clone(), vec![seed], report, repeat);
+        groups.push(Failed { specificity: failure.specificity, ..group });
+    }
+    groups
+}
+
+/// A line such as `some_test: 6 seeds, 5 passed, 1 FAILED; 600 RPCs, 18.0s virtual, 0.020s wall`.
+fn totals_line(case: Case<'_>, wall: Duration, progress: &Progress) -> String {
+    let Judgement { runs, rpcs, time, .. } = progress.judgement;
+    let failed = progress.failures.len() as u64;
+    let skipped = progress.runs_skipped;
+    let passed = runs - failed - skipped;
+
+    let unit = run_noun(case.settings.backend);
+    let mut line = format!("{}: {runs} {unit}s, {passed} passed", case.test.name());
+    if skipped > 0 {
+        line += &format!(", {skipped} skipped");
     }
     if failed > 0 {
-        let _ = write!(text, ", {failed} FAILED");
+        line += &format!(", {failed} FAILED");
     }
-    let _ = write!(text, "; {rpcs} RPCs");
-    if simulated {
-        let _ = write!(text, ", {:.1}s virtual", time.as_secs_f64());
+
+    line += &format!("; {rpcs} RPCs");
+    if case.settings.backend == Backend::Sim {
+        line += &format!(", {:.1}s virtual", time.as_secs_f64());
     }
-    let _ = write!(text, ", {:.3}s wall", wall.as_secs_f64());
-    if let Some(cpu) = sums.cpu {
-        let rate = rpcs as f64 / cpu.as_secs_f64().max(1e-9);
-        let _ = write!(text, ", {rate:.0} RPCs per CPU second");
+    line += &format!(", {:.3}s wall", wall.as_secs_f64());
+    if let Some(cpu) = progress.cpu {
+        let rate = rpcs as f64 / cpu.as_secs_f64().max(1e-9); // never divides by zero
+        line += &format!(", {rate:.0} RPCs per CPU second");
     }
-    text.push('\n');
-    if failed == 0 {
-        text.push_str(&crate::skip::lines(test, &sums.skips));
+    line + "\n"
+}
+
+/// What the report calls a run. On threads a seed has no effect, and merely numbers the run.
+fn run_noun(backend: Backend) -> &'static str {
+    match backend {
+        Backend::Sim => "seed",
+        Backend::Threads => "run",
     }
-    if let Some((_, outcome)) = &sums.lowest {
-        let (full, failed) = report::describe(case, outcome);
-        text.push_str(&full);
-        // The groups are in the order of their lowest seeds.
-        groups[0] = Failed { seeds: std::mem::take(&mut groups[0].seeds), ..failed };
-    }
-    if sums.problem.is_some() {
-        groups.clear();
-    }
-    (text, groups)
 }
 
 fn cores() -> usize {
@@ -174,14 +238,14 @@ fn cores() -> usize {
 /// A permit to use one core. It keeps several sweeps in one process from oversubscribing the cores.
 struct Permit;
 
-static TAKEN: Mutex<usize> = Mutex::new(0);
-static RETURNED: Condvar = Condvar::new();
+static PERMITS_TAKEN: Mutex<usize> = Mutex::new(0);
+static PERMIT_RETURNED: Condvar = Condvar::new();
 
 impl Permit {
     fn take() -> Permit {
-        let mut taken = TAKEN.lock();
+        let mut taken = PERMITS_TAKEN.lock();
         while *taken >= cores() {
-            RETURNED.wait(&mut taken);
+            PERMIT_RETURNED.wait(&mut taken);
         }
         *taken += 1;
         Permit
@@ -190,7 +254,7 @@ impl Permit {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        *TAKEN.lock() -= 1;
-        RETURNED.notify_one();
+        *PERMITS_TAKEN.lock() -= 1;
+        PERMIT_RETURNED.notify_one();
     }
 }

@@ -1,13 +1,14 @@
-//! Cargo's target directory, in which runs write their files.
+//! Cargo's target directory, in which runs write their files, and the commands that reports
+//! suggest. Both depend on where a test runs: in this workspace, in a handout or in a user's crate.
 
 use std::path::{Path, PathBuf};
 
 /// Either file marks a target directory. Cargo writes the first only into a directory that it
 /// creates itself, so a mounted volume or a directory made with `mkdir` has only the second.
-const MARKS: [&str; 2] = ["CACHEDIR.TAG", ".rustc_info.json"];
+const MARKER_FILES: [&str; 2] = ["CACHEDIR.TAG", ".rustc_info.json"];
 
-fn is_marked(folder: &Path) -> bool {
-    MARKS.iter().any(|mark| folder.join(mark).is_file())
+fn is_target_dir(folder: &Path) -> bool {
+    MARKER_FILES.iter().any(|mark| folder.join(mark).is_file())
 }
 
 /// The directory of one run: `target/lab/<test>-<run>`, where `run` is its seed or `threads`.
@@ -31,29 +32,31 @@ pub fn runs_folder() -> PathBuf {
         .ok()
         .and_then(|program| target_of(&program))
         .or_else(|| std::env::var_os("CARGO_TARGET_DIR").map(PathBuf::from))
-        .or_else(|| {
-            let here = std::env::current_dir().ok()?;
-            let mut targets = here.ancestors().map(|folder| folder.join("target"));
-            targets.find(|folder| is_marked(folder))
-        })
+        .or_else(target_above_current_dir)
         .unwrap_or_else(|| PathBuf::from("target"))
         .join("lab")
+}
+
+fn target_above_current_dir() -> Option<PathBuf> {
+    let current_dir = std::env::current_dir().ok()?;
+    current_dir.ancestors().map(|folder| folder.join("target")).find(|folder| is_target_dir(folder))
 }
 
 /// How the command `lab` is started here: `cargo lab` in the workspace that has it, and `lab`
 /// elsewhere.
 #[must_use]
 pub fn lab_program() -> &'static str {
-    if has_above("lab/Cargo.toml") { "cargo lab" } else { "lab" }
+    if exists_in_ancestors("lab/Cargo.toml") { "cargo lab" } else { "lab" }
 }
 
 /// Whether the Makefile with the commands of the labs is here. Handouts have none.
 #[must_use]
 pub fn has_makefile() -> bool {
-    has_above("grading/staff/Cargo.toml")
+    exists_in_ancestors("grading/staff/Cargo.toml")
 }
 
-fn has_above(file: &str) -> bool {
+/// Whether this relative path names a file in the current directory or in one of its parents.
+fn exists_in_ancestors(file: &str) -> bool {
     let here = std::env::current_dir().unwrap_or_default();
     here.ancestors().any(|folder| folder.join(file).is_file())
 }
@@ -72,8 +75,8 @@ pub fn replay_command(input: &Path) -> String {
 /// The target directory that contains a program. With `cargo build --target`, cargo also marks the
 /// subdirectory for that platform, so the outer one has to be chosen.
 fn target_of(program: &Path) -> Option<PathBuf> {
-    let inner = program.ancestors().find(|folder| is_marked(folder))?;
-    inner.ancestors().take_while(|folder| is_marked(folder)).last().map(Path::to_path_buf)
+    let inner = program.ancestors().find(|folder| is_target_dir(folder))?;
+    inner.ancestors().take_while(|folder| is_target_dir(folder)).last().map(Path::to_path_buf)
 }
 
 #[cfg(test)]

@@ -1,4 +1,7 @@
-//! Names a test.
+//! The name of a test, which reports and the directories of runs need.
+//!
+//! A Rust function cannot ask for its own name. So [`lab_test!`](crate::lab_test!) declares a
+//! nested function, and the name of that function's type reveals the test around it.
 
 /// Identifies a test: its name and its package.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -14,11 +17,12 @@ impl TestId {
 
     /// The test whose function declares the nested function `marker`.
     pub fn enclosing<F>(_marker: &F, package: &'static str) -> TestId {
-        TestId::around(std::any::type_name::<F>(), package)
+        TestId::from_marker_path(std::any::type_name::<F>(), package)
     }
 
-    /// The non-generic part of [`TestId::enclosing`], so that it is compiled only once.
-    fn around(path: &str, package: &'static str) -> TestId {
+    /// The non-generic part of [`TestId::enclosing`], so that it is compiled only once. For the
+    /// path `lab::re_election_3a::{{closure}}::here`, the name is `re_election_3a`.
+    fn from_marker_path(path: &str, package: &'static str) -> TestId {
         let enclosing = path.rsplit("::").skip(1).find(|part| !part.starts_with("{{"));
         TestId::new(enclosing.unwrap_or(path), package)
     }

@@ -12,7 +12,7 @@ use view::explain::Topic;
 
 use crate::finding::Notes;
 
-/// `S1 has lost the key k; this breaks the rule "a shard arrives whole"`
+/// Words a finding: `S1 has lost the key k; this breaks the rule "a shard arrives whole"`.
 pub(crate) fn broken_rule(observed: &str, rule: &str) -> String {
     format!("{observed}; this breaks the rule \"{rule}\"")
 }
@@ -28,7 +28,7 @@ pub(crate) struct Stopped<'a> {
 }
 
 /// Whether a source line belongs to a test or to the test framework, and not to the code under
-/// test.
+/// test. The code under test is in any `src` directory except the framework's.
 pub(crate) fn is_in_test(place: &str) -> bool {
     let path = Path::new(place);
     let source = path.ancestors().find(|folder| folder.ends_with("src"));
@@ -36,13 +36,15 @@ pub(crate) fn is_in_test(place: &str) -> bool {
 }
 
 impl Stopped<'_> {
-    fn text(&self) -> &str {
+    /// The first line of the panic's message, or of the simulator's diagnosis.
+    fn message(&self) -> &str {
         self.failure.observation.text.lines().next().unwrap_or_default()
     }
 
     /// What has happened, without the place of a check. This is the last step of a story.
     pub(crate) fn observed(&self) -> String {
-        let (Failure { kind, node, cause, observation, .. }, text) = (self.failure, self.text());
+        let Failure { kind, node, cause, observation, .. } = self.failure;
+        let text = self.message();
         match (kind, &observation.place, cause) {
             (FailureKind::TaskPanic, Some(place), _) if !self.is_check => {
                 let who = node.as_deref().filter(|node| *node != "test").unwrap_or("a task");
@@ -60,9 +62,9 @@ impl Stopped<'_> {
 
     /// The first line of the report. `clue` is a further fact from the trace.
     fn first_line(&self, clue: Option<&str>) -> String {
-        let (kind, text) = (self.failure.kind, self.text());
-        let Observation { place, context, .. } = &*self.failure.observation;
-        let (mut line, more) = match (kind, self.held_lock, clue) {
+        let kind = self.failure.kind;
+        let text = self.message();
+        let (mut line, detail) = match (kind, self.held_lock, clue) {
             // The simulator's text names the lock, which explains more than the calls of a clerk.
             (FailureKind::TimeLimit, Some(_), _) => (self.observed(), clue),
             (FailureKind::TimeLimit, None, Some(clue)) => (format!("{kind}: {clue}"), Some(text)),
@@ -70,10 +72,14 @@ impl Stopped<'_> {
             // The observation comes first, because it names the operation that the clue is about.
             (_, lock, _) => (self.observed(), lock.or(clue)),
         };
-        if let Some(place) = place.as_ref().filter(|_| self.is_check) {
+
+        let Observation { place, context, .. } = &*self.failure.observation;
+        if self.is_check
+            && let Some(place) = place
+        {
             line += &format!(" at {place}");
         }
-        for fact in context.as_deref().into_iter().chain(more) {
+        for fact in context.as_deref().into_iter().chain(detail) {
             line += &format!("; {fact}");
         }
         line
@@ -95,14 +101,16 @@ impl Stopped<'_> {
     /// The tasks that help to understand this failure: all of them if the run is stuck, and
     /// otherwise those that a finding has asked for.
     pub(crate) fn relevant_tasks(&self, notes: &Notes) -> Vec<&TaskReport> {
-        let (tasks, facts) = (self.failure.tasks.iter(), notes.facts());
+        let mut tasks: Vec<&TaskReport> = self.failure.tasks.iter().collect();
+        let facts = notes.facts();
         if facts.topics.contains(&Topic::Tasks) {
-            let mut own = Vec::from_iter(tasks.filter(|task| facts.nodes.contains(&task.node)));
-            own.sort_by_key(|task| task.since);
-            return own;
+            tasks.retain(|task| facts.nodes.contains(&task.node));
+            tasks.sort_by_key(|task| task.since);
+            return tasks;
         }
+
         let is_stuck = !matches!(self.failure.kind, FailureKind::TaskPanic | FailureKind::Breach);
-        tasks.filter(|_| is_stuck).collect()
+        if is_stuck { tasks } else { Vec::new() }
     }
 }
 

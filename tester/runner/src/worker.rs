@@ -8,34 +8,37 @@
 use labrt::sim::{Divergence, FailureKind};
 
 use crate::judgement::Judgement;
+use crate::outcome::Outcome;
 use crate::protocol::{Line, RunRecord};
-use crate::record::Outcome;
-use crate::run::{Case, Keep, run_keeping};
+use crate::run::{Case, RunConfig, run_with};
 use crate::settings::{Backend, Mode};
 
 /// Executes the runs one after the other. Their records hold the verdicts, so the `#[test]`
 /// function itself always passes.
-pub(crate) fn work(case: Case<'_>, first: u64, seeds: u64, twice: bool) -> Judgement {
+pub(crate) fn run_seeds(case: Case<'_>, first_seed: u64, count: u64, twice: bool) -> Judgement {
     let settings = case.settings;
     let key = settings.report.as_deref().unwrap_or_default();
     let mut judgement = Judgement { passed: true, ..Judgement::default() };
-    for seed in first..first + seeds {
+
+    for seed in first_seed..first_seed + count {
         // If standard output is closed, the `lab` command has ended.
         if Line::RunBegan(seed).send(key).is_err() {
             break;
         }
         let (outcome, record) = run_seed(case, settings.backend, seed, twice);
         judgement.count(&outcome);
+
         // A task that never yields, or a thread that hangs, would keep a core busy during later
         // runs.
-        let left_behind = match outcome.backend {
+        let is_still_running = match outcome.backend {
             Backend::Sim => outcome.kind == Some(FailureKind::Runaway),
             Backend::Threads => outcome.kind.is_some(),
         };
-        if Line::RunEnded(Box::new(record)).send(key).is_err() || left_behind {
+        if Line::RunEnded(Box::new(record)).send(key).is_err() || is_still_running {
             break;
         }
     }
+
     let marks = labrt::mark::counts().into_keys().map(str::to_owned).collect();
     let _ = Line::Marks(marks).send(key);
     judgement
@@ -50,9 +53,10 @@ pub(crate) fn run_seed(
 ) -> (Outcome, RunRecord) {
     let is_lenient = case.settings.mode == Mode::Graded;
     let run = || {
-        let keep = Keep { events: twice, is_lenient, ..Keep::default() };
-        run_keeping(backend, seed, case.options, keep, case.body)
+        let config = RunConfig { keeps_events: twice, is_lenient, ..RunConfig::default() };
+        run_with(backend, seed, case.options, config, case.body)
     };
+
     let outcome = run();
     let mut record = outcome.record(case.test);
     // A task that never yields is still running, and a second run would hang as well.
@@ -78,7 +82,8 @@ mod tests {
             crate::current().record_violation(&Finding::new("order", "S1 skips 4"));
         });
         let verdict = |mode| {
-            let (test, options) = (&TestId::new("skips", "runner"), &TestOptions::default());
+            let test = &TestId::new("skips", "runner");
+            let options = &TestOptions::default();
             let settings = &Settings { mode, ..Settings::default() };
             let case = Case { test, options, settings, body: &body, announce: &|_| {} };
             let (_, record) = run_seed(case, Backend::Sim, 1, false);

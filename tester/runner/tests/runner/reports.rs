@@ -10,11 +10,33 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use goldenscript::{Command, Context};
-use runner::{TestId, TestOptions};
+use runner::{Judgement, TestId, TestOptions};
 
 use super::settings::settings;
 
-/// A body by name.
+/// Judges a body as the test `name`, with these `LAB_*` variables.
+fn judge(
+    name: &str,
+    variables: &[(&str, &str)],
+    body: impl Fn() + Send + Sync + 'static,
+) -> Judgement {
+    let settings = settings(variables).expect("valid variables");
+    runner::judge(&TestId::new(name, "runner"), &TestOptions::default(), &settings, body)
+}
+
+/// The log that the test `name` has written for the default seed.
+fn read_log(name: &str) -> String {
+    std::fs::read_to_string(runner::folder_of(name, "1").join("log.txt")).unwrap()
+}
+
+/// Makes the current run expensive to repeat: each message costs 18 of a report's 4,000,000 steps.
+fn send_messages(count: usize) {
+    for _ in 0..count {
+        labrt::sim::message("load", &[]);
+    }
+}
+
+/// The bodies that a script can name.
 fn body(name: &str) -> Result<Arc<dyn Fn() + Send + Sync>, String> {
     Ok(match name {
         "passes" => Arc::new(|| {
@@ -57,6 +79,7 @@ fn body(name: &str) -> Result<Arc<dyn Fn() + Send + Sync>, String> {
             assert!(input.is_some_and(|input| &*input == "other input"), "the input matters");
         }),
         "differs" => {
+            // State that outlasts a run makes each repetition different.
             let runs = AtomicU64::new(0);
             Arc::new(move || {
                 labrt::sleep(Duration::from_millis(1));
@@ -85,6 +108,7 @@ impl goldenscript::Runner for Script {
             variables.push(variable);
         }
         args.reject_next()?;
+
         let body = body(&name)?;
         let test = TestId::new(name.replace('-', "_"), "runner");
         let settings = settings(&variables)?;
@@ -96,39 +120,53 @@ impl goldenscript::Runner for Script {
 
 /// Replaces the parts that differ between machines or builds.
 fn masked(text: &str) -> String {
-    let folder = runner::runs_folder();
-    let folder = folder.parent().expect("a folder above").display().to_string();
-    let mut masked = String::new();
-    for line in text.replace(&folder, "target").lines() {
-        // A frame of a backtrace, and its source line if the build has line tables.
-        let line_start = line.trim_start();
-        let is_frame = line_start.split_once(": ").is_some_and(|it| it.0.parse::<u32>().is_ok());
-        if is_frame || line_start.starts_with("at ") {
-            continue;
-        }
-        let mut words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        for at in 0..words.len() {
-            let hash = words[at].trim_end_matches([',', ')', '.']).to_owned();
-            if hash.len() == 16 && u64::from_str_radix(&hash, 16).is_ok_and(|hash| hash > 1) {
-                words[at] = words[at].replace(&hash, "…");
-            }
-            let next = words.get(at + 1).map_or("", String::as_str);
-            // A line and a column, or a wall-clock time.
-            if let Some((file, _)) = words[at].split_once(".rs:") {
-                let end = if words[at].ends_with(',') { "," } else { "" };
-                let end =
-                    if words[at].ends_with("):") || words[at].ends_with(')') { ")" } else { end };
-                words[at] = format!("{file}.rs:…{end}");
-            } else if next.starts_with("wall") && words[at].ends_with('s')
-                || next == "RPCs" && words.get(at + 2).is_some_and(|word| word == "per")
-            {
-                words[at] = "…".to_owned();
-            }
-        }
-        masked.push_str(&words.join(" "));
-        masked.push('\n');
+    let runs_folder = runner::runs_folder();
+    let target = runs_folder.parent().expect("a folder above").display().to_string();
+    let text = text.replace(&target, "target");
+    text.lines().filter(|line| !is_backtrace(line)).map(masked_line).collect()
+}
+
+/// Whether a line is a frame of a backtrace (`3: name`), or its source line (`at path`).
+fn is_backtrace(line: &str) -> bool {
+    let line = line.trim_start();
+    let is_frame = line.split_once(": ").is_some_and(|(number, _)| number.parse::<u32>().is_ok());
+    is_frame || line.starts_with("at ")
+}
+
+fn masked_line(line: &str) -> String {
+    let words: Vec<&str> = line.split(' ').collect();
+    let masked: Vec<String> = words
+        .iter()
+        .enumerate()
+        .map(|(index, word)| masked_word(word, &words[index + 1..]))
+        .collect();
+    masked.join(" ") + "\n"
+}
+
+/// Masks a trace hash, a source position, or a measurement that the `following` words identify.
+fn masked_word(word: &str, following: &[&str]) -> String {
+    // The hash 1 stays, because the script itself supplies it.
+    let digits = word.trim_end_matches([',', ')', '.']);
+    if digits.len() == 16 && u64::from_str_radix(digits, 16).is_ok_and(|hash| hash > 1) {
+        return word.replace(digits, "…");
     }
-    masked
+
+    if let Some((file, _)) = word.split_once(".rs:") {
+        let punctuation = if word.ends_with("):") || word.ends_with(')') {
+            ")"
+        } else if word.ends_with(',') {
+            ","
+        } else {
+            ""
+        };
+        return format!("{file}.rs:…{punctuation}");
+    }
+
+    match following {
+        [unit, ..] if unit.starts_with("wall") && word.ends_with('s') => "…".to_owned(),
+        ["RPCs", "per", ..] => "…".to_owned(),
+        _ => word.to_owned(),
+    }
 }
 
 #[test]
@@ -140,33 +178,39 @@ fn reports_are_as_recorded() {
 #[test]
 fn the_work_after_a_failure_has_one_budget_and_says_when_it_runs_out() {
     const EVENTS: usize = 12_000;
-    let judge = |variables: &[(&str, &str)]| {
-        let (test, settings) = (TestId::new("chatty", "runner"), settings(variables).unwrap());
-        let judged = runner::judge(&test, &TestOptions::default(), &settings, || {
-            // Repeating these takes most of the budget.
-            (0..100_000).for_each(|_| labrt::sim::message("load", &[]));
-            (0..EVENTS).for_each(|_| labrt::events::emit(|| labrt::events::Fault::DropsReply));
-            runner::fatal!("a check");
-        });
-        let log = std::fs::read_to_string(runner::folder_of("chatty", "1").join("log.txt"));
-        (judged.text, log.unwrap().lines().count())
+    let body = || {
+        send_messages(100_000); // repeating these takes most of the budget
+        for _ in 0..EVENTS {
+            labrt::events::emit(|| labrt::events::Fault::DropsReply);
+        }
+        runner::fatal!("a check");
     };
-    let (text, lines) = judge(&[]);
-    let line = "\n  out of budget: the log has only events 2001 to 12000 of 12000 (LAB_REPLAY=1";
-    assert!(lines == 1 + 10_000 && text.contains(line), "{lines} lines: {text}");
-    let (text, lines) = judge(&[("LAB_REPLAY", "1")]);
-    assert!(lines == EVENTS && !text.contains("out of budget"), "{lines} lines: {text}");
+
+    // The log has the minimum of 10,000 events, and a line about the missing ones.
+    let report = judge("chatty", &[], body).text;
+    let notice = "\n  out of budget: the log has only events 2001 to 12000 of 12000 (LAB_REPLAY=1";
+    assert!(report.contains(notice), "{report}");
+    assert_eq!(read_log("chatty").lines().count(), 1 + 10_000);
+
+    let report = judge("chatty", &[("LAB_REPLAY", "1")], body).text;
+    assert!(!report.contains("out of budget"), "{report}");
+    assert_eq!(read_log("chatty").lines().count(), EVENTS);
 }
 
 /// A plan that fails however small it gets.
 #[derive(Clone, Default)]
-struct Endless([String; 3], u64);
+struct Endless {
+    package: String,
+    test: String,
+    seed: u64,
+    fails: String,
+}
 
 impl runner::Shrinkable for Endless {
     const SEEDS: u64 = 1;
 
     fn label(&mut self) -> runner::Label<'_> {
-        let Endless([package, test, fails], seed) = self;
+        let Endless { package, test, seed, fails } = self;
         runner::Label { package, test, seed, fails }
     }
 
@@ -184,40 +228,45 @@ impl runner::Shrinkable for Endless {
 
 #[test]
 fn shrinking_ends_after_the_same_number_of_runs_on_every_machine() {
-    let (test, settings) = (TestId::new("endless", "runner"), settings(&[]).unwrap());
-    let judged = runner::judge(&test, &TestOptions::default(), &settings, || {
+    let judged = judge("endless", &[], || {
         runner::current().on_failure(|failed| {
             vec![format!("runs: {:?}", failed.shrink_and_save(Endless::default()).runs)]
         });
-        (0..50_000).for_each(|_| labrt::sim::message("load", &[]));
+        send_messages(50_000);
         runner::fatal!("a check");
     });
+
+    // A run costs 0.9 million steps and the traced one twice that, so three more use up the rest.
     let report = &judged.failures[0].report;
     assert!(report[2].starts_with("out of budget: shrinking stopped early"), "{report:?}");
     assert_eq!(report[3], "runs: Some(3)");
 }
 
-/// Polling the servers adds findings to the report. If it changes the run, the files come from a
-/// run without polling.
-#[test]
-fn the_second_run_polls_unless_polling_changes_it() {
-    let report = |name: &str, draws: bool| {
-        let (test, settings) = (TestId::new(name, "runner"), settings(&[]).expect("no variables"));
-        let judged = runner::judge(&test, &TestOptions::default(), &settings, move || {
-            labrt::sim::look_between_steps(move |_| {
-                runner::current().record_finding(&runner::Finding::new("a rule", "is broken"));
-                !draws || labrt::random_u64() > 0
-            });
-            labrt::sleep(Duration::from_millis(1));
-            runner::fatal!("a check");
+/// Fails a run whose polls record a finding and then call `poll`. Returns the report's first line.
+fn fail_with_polling(name: &str, poll: fn() -> bool) -> String {
+    let judged = judge(name, &[], move || {
+        labrt::sim::look_between_steps(move |_| {
+            runner::current().record_finding(&runner::Finding::new("a rule", "is broken"));
+            poll()
         });
-        assert!(!judged.text.contains("NOT REPEATABLE"), "{}", judged.text);
-        let log = std::fs::read_to_string(runner::folder_of(name, "1").join("log.txt")).unwrap();
-        (
-            judged.failures[0].report[0].contains("is broken; this breaks the rule"),
-            log.contains("is broken"),
-        )
-    };
-    assert_eq!(report("looks_read", false), (true, true));
-    assert_eq!(report("looks_draw", true), (false, false));
+        labrt::sleep(Duration::from_millis(1));
+        runner::fatal!("a check");
+    });
+    assert!(!judged.text.contains("NOT REPEATABLE"), "{}", judged.text);
+    judged.failures[0].report[0].clone()
+}
+
+#[test]
+fn polling_in_the_second_run_adds_findings_to_the_report() {
+    let line = fail_with_polling("looks_read", || true);
+    assert!(line.contains("is broken; this breaks the rule"), "{line}");
+    assert!(read_log("looks_read").contains("is broken"));
+}
+
+#[test]
+fn polling_is_left_out_if_it_changes_the_run() {
+    // A random draw enters the trace hash.
+    let line = fail_with_polling("looks_draw", || labrt::random_u64() > 0);
+    assert!(!line.contains("is broken; this breaks the rule"), "{line}");
+    assert!(!read_log("looks_draw").contains("is broken"));
 }
