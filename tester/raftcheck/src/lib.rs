@@ -35,9 +35,11 @@
 //! [`here`] to get its [`Server`] handle, and reports its state through that:
 //!
 //! ```text
-//!   let check = raftcheck::here();             // on the server's node; does nothing outside a simulation
+//!   // On the server's node. Outside a simulation, the handle does nothing.
+//!   let check = raftcheck::here();
 //!   …
-//!   check.observe(&*state);                    // after each save, before the messages of the step leave
+//!   // After each save, before the messages of the step leave.
+//!   check.observe(&*state);
 //! ```
 //!
 //! If the server does not implement [`RaftState`], have the test call [`Server::applied`] and
@@ -50,6 +52,7 @@
 #![forbid(unsafe_code)]
 
 mod group;
+mod life;
 mod server;
 mod state;
 
@@ -72,9 +75,17 @@ pub struct Checker {
 
 #[derive(Default)]
 struct State {
+    /// The groups, indexed by [`GroupId`].
     groups: Vec<Arc<Mutex<Members>>>,
-    /// The servers, by the node on which each one runs.
-    servers: BTreeMap<u64, (Option<GroupId>, Server)>,
+    /// What runs on each node, by the id of the node.
+    assignments: BTreeMap<u64, Assignment>,
+}
+
+/// The server on a node. The default value stands for one that is [ignored](Checker::ignore).
+#[derive(Default)]
+struct Assignment {
+    group: Option<GroupId>,
+    server: Server,
 }
 
 /// A group of servers that share one log.
@@ -92,10 +103,12 @@ impl Checker {
     pub fn add_group(&self, name: impl Into<String>, servers: usize) -> GroupId {
         let mut state = self.state.lock();
         let mut name = name.into();
-        let same = state.groups.iter().filter(|group| group.lock().group.is_called(&name)).count();
-        if same > 0 {
-            name = format!("{name} (number {} of that name)", same + 1);
+        let namesakes =
+            state.groups.iter().filter(|members| members.lock().group.is_called(&name)).count();
+        if namesakes > 0 {
+            name = format!("{name} (number {} of that name)", namesakes + 1);
         }
+
         state.groups.push(Arc::new(Mutex::new(Members::new(Group::new(name, servers)))));
         GroupId(state.groups.len() - 1)
     }
@@ -110,22 +123,22 @@ impl Checker {
     /// new too.
     pub fn assign(&self, node: &labrt::Node, group: GroupId, me: usize) {
         let server = self.life(group, me);
-        self.state.lock().servers.insert(node.id(), (Some(group), server));
+        self.state.lock().assignments.insert(node.id(), Assignment { group: Some(group), server });
     }
 
     /// Leaves the server on `node` unchecked, because its group is not known.
     pub fn ignore(&self, node: &labrt::Node) {
-        self.state.lock().servers.insert(node.id(), (None, Server::default()));
+        self.state.lock().assignments.insert(node.id(), Assignment::default());
     }
 
     /// The server that is assigned to `node`.
     pub fn at(&self, node: &labrt::Node) -> Option<Server> {
-        Some(self.state.lock().servers.get(&node.id())?.1.clone())
+        Some(self.state.lock().assignments.get(&node.id())?.server.clone())
     }
 
     /// The group of the server that is assigned to `node`.
     pub fn group_at(&self, node: &labrt::Node) -> Option<GroupId> {
-        self.state.lock().servers.get(&node.id())?.0
+        self.state.lock().assignments.get(&node.id())?.group
     }
 }
 

@@ -1,13 +1,17 @@
-//! The checks of each step of one server, against its previous state and against its group.
+//! [`Server`], the handle through which one server or its test reports to the checker.
+//!
+//! Most methods are named after what the server does, so that a call reads as a statement about it:
+//! `server.leads(term)`. Each compares that fact with the server's own past ([`Life`]) and with
+//! what the other servers have done ([`Group`]), and stops the run if an invariant is broken.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use labrt::events::{self, raft::What};
 use parking_lot::Mutex;
 
-use crate::group::{Breach, Checked, Group, breach, breach_at};
-use crate::state::{RaftState, Role};
+use crate::group::{Breach, Checked, Group, SeenEntry, breach, breach_at};
+use crate::life::Life;
+use crate::state::RaftState;
 
 /// The checker's handle for one *life* of a server, which lasts from its start to its crash or
 /// shutdown. Clones refer to the same life. The default value belongs to no group and checks
@@ -18,7 +22,8 @@ pub struct Server {
 }
 
 struct Inner {
-    group: Arc<Mutex<Members>>,
+    members: Arc<Mutex<Members>>,
+    /// The number of this server in its group.
     me: usize,
     /// The position of this life in [`Members::lives`].
     life: usize,
@@ -26,47 +31,21 @@ struct Inner {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        self.group.lock().lives[self.life] = Observed::default(); // it may have a copy of the log
+        // Free the copy of the log, but keep the positions of the other lives.
+        self.members.lock().lives[self.life] = Life::default();
     }
 }
 
 /// A group, and the lives of its servers so far. One lock guards both.
 pub(crate) struct Members {
     pub(crate) group: Group,
-    lives: Vec<Observed>,
+    lives: Vec<Life>,
 }
 
 impl Members {
     pub(crate) fn new(group: Group) -> Members {
         Members { group, lives: Vec::new() }
     }
-}
-
-/// The state of a server when it was last observed.
-#[derive(Default)]
-struct Observed {
-    /// False until the first state of this life has been observed.
-    started: bool,
-    term: u64,
-    vote: Option<usize>,
-    leads: bool,
-    commit: u64,
-    applied: u64,
-    first: u64,
-    last: u64,
-    /// The term in which the server last acknowledged a leader's log, and the highest index
-    /// acknowledged in it.
-    acknowledged: (u64, u64),
-    /// Reads that are not confirmed: the number of the read, and the highest index that any server
-    /// had committed when it arrived.
-    reads: VecDeque<(u64, u64)>,
-    /// Term and command of the entries from `first` on. Kept for servers that do not describe their
-    /// changes.
-    log: VecDeque<(u64, u64)>,
-    /// The last index that the service has received, as the test reports it.
-    delivered: u64,
-    /// On a leader: matchIndex of each server.
-    matched: Vec<u64>,
 }
 
 /// The changes of a step, as far as the server describes them.
@@ -143,13 +122,14 @@ pub enum Message {
 }
 
 impl Server {
-    pub(crate) fn new(group: Arc<Mutex<Members>>, me: usize) -> Server {
-        let mut members = group.lock();
-        let life = members.lives.len();
-        members.lives.push(Observed::default());
-        members.group.starts(me);
-        drop(members);
-        Server { inner: Some(Arc::new(Inner { group, me, life })) }
+    /// Begins a new life of server `me`.
+    pub(crate) fn new(members: Arc<Mutex<Members>>, me: usize) -> Server {
+        let mut locked = members.lock();
+        let life = locked.lives.len();
+        locked.lives.push(Life::default());
+        locked.group.record_start(me);
+        drop(locked);
+        Server { inner: Some(Arc::new(Inner { members, me, life })) }
     }
 
     /// Checks the state after a step. Call it after the step was saved and before its messages
@@ -173,10 +153,10 @@ impl Server {
     /// The invariant that this state breaks. After that, further results for this group are
     /// unreliable.
     pub fn try_observe(&self, state: &impl RaftState, changes: Changes) -> Result<(), Violation> {
-        self.try_check(|shown, group, me| {
-            shown.step(group, me, state, changes)?;
+        self.try_check(|life, group, me| {
+            life.record_step(group, me, state, changes)?;
             if let Some((term, index)) = changes.acknowledged {
-                shown.acknowledges(group, me, term, index);
+                life.record_acknowledgement(group, me, term, index);
             }
             Ok(())
         })
@@ -184,7 +164,7 @@ impl Server {
 
     /// Checks that the last observed state is on the disk. Call it when a message leaves.
     pub fn holds(&self, state: &impl RaftState, saved: Saved) {
-        if let Err(breach) = holds(state, saved) {
+        if let Err(breach) = check_saved(state, saved) {
             self.check(|_, _, _| Err(breach));
         }
     }
@@ -192,55 +172,59 @@ impl Server {
     /// Checks a message that the server sends or has just sent.
     pub fn sends(&self, message: &Message) {
         match *message {
-            Message::RequestVote { term } => self.check(|_, group, me| group.vote(me, term, me)),
+            Message::RequestVote { term } => {
+                self.check(|_, group, me| group.record_vote(me, term, me))
+            }
             Message::VoteGranted { term, candidate } => {
-                self.check(|_, group, me| group.vote(me, term, candidate));
+                self.check(|_, group, me| group.record_vote(me, term, candidate));
             }
             Message::AppendEntries { term, prev_index, prev_term, ref entries } => {
-                self.replicates(term, (prev_index, prev_term), entries.iter().copied(), 0);
+                let commit = 0; // this form of the message does not show what is committed
+                self.replicates(term, (prev_index, prev_term), entries.iter().copied(), commit);
             }
-            Message::Matched { term, index } => self.check(|shown, group, me| {
-                shown.acknowledges(group, me, term, index);
+            Message::Matched { term, index } => self.check(|life, group, me| {
+                life.record_acknowledgement(group, me, term, index);
                 Ok(())
             }),
         }
     }
 
     /// Checks that the server may acknowledge the log of the leader of `term` up to `index`, where
-    /// the leader has an entry of term `of`. Call it before [`observe`](Server::observe), so that
-    /// the report names a differing log rather than the wrong commit that follows from it.
-    pub fn agrees(&self, state: &impl RaftState, term: u64, index: u64, of: u64) {
-        if state.term_at(index) == Some(of) {
+    /// the leader has an entry of `entry_term`. Call it before [`observe`](Server::observe), so
+    /// that the report names a differing log rather than the wrong commit that follows from it.
+    pub fn agrees(&self, state: &impl RaftState, term: u64, index: u64, entry_term: u64) {
+        if state.term_at(index) == Some(entry_term) {
             return; // the usual case, without a lock
         }
         self.check(|_, _, _| match state.term_at(index) {
-            Some(mine) if mine != of => breach_at(
-                "log matching", index,
-                format!(
-                    "acknowledges the log of T{term} up to {index}, an entry of T{of}, but has one of \
-                     T{mine} there"
-                ),
-            ),
-            None if index > state.last_index() => breach_at(
-                "log matching", index,
-                format!(
+            Some(own_term) if own_term != entry_term => {
+                let detail = format!(
+                    "acknowledges the log of T{term} up to {index}, an entry of T{entry_term}, \
+                     but has one of T{own_term} there"
+                );
+                breach_at("log matching", index, detail)
+            }
+            None if index > state.last_index() => {
+                let detail = format!(
                     "acknowledges the log of T{term} up to {index}, but its own ends at {}",
                     state.last_index()
-                ),
-            ),
+                );
+                breach_at("log matching", index, detail)
+            }
             _ => Ok(()),
         });
     }
 
-    /// Checks that the server may send an entry of term `of` at `index` as part of its log.
-    pub fn sends_entry(&self, state: &impl RaftState, index: u64, of: u64) {
-        if state.term_at(index) == Some(of) {
+    /// Checks that the server may send an entry of `entry_term` at `index` as part of its log.
+    pub fn sends_entry(&self, state: &impl RaftState, index: u64, entry_term: u64) {
+        if state.term_at(index) == Some(entry_term) {
             return;
         }
         self.check(|_, _, _| match state.term_at(index) {
-            Some(mine) if mine != of => {
-                let detail =
-                    format!("sends entry {index} as one of T{of}, but its log has T{mine} there");
+            Some(own_term) if own_term != entry_term => {
+                let detail = format!(
+                    "sends entry {index} as one of T{entry_term}, but its log has T{own_term} there"
+                );
                 breach_at("log matching", index, detail)
             }
             _ => Ok(()),
@@ -258,15 +242,16 @@ impl Server {
         commit: u64,
     ) {
         self.check(|_, group, me| {
-            group.leads(me, term)?;
-            let mut before = prev_term;
+            group.record_leader(me, term)?;
             if prev_index > 0 {
-                group.leader_has(term, prev_index, prev_term, prev_index <= commit)?;
+                group.record_leader_entry(term, prev_index, prev_term, commit)?;
             }
-            for (index, (of, command)) in (prev_index + 1..).zip(entries) {
-                group.entry(index, of, Some(before), command)?;
-                group.leader_has(term, index, of, index <= commit)?;
-                before = of;
+
+            let mut prev_term = Some(prev_term);
+            for (index, (entry_term, command)) in (prev_index + 1..).zip(entries) {
+                group.record_entry(index, SeenEntry { term: entry_term, prev_term, command })?;
+                group.record_leader_entry(term, index, entry_term, commit)?;
+                prev_term = Some(entry_term);
             }
             Ok(())
         });
@@ -276,21 +261,24 @@ impl Server {
     /// crash.
     pub fn promises(&self, term: u64, vote: Option<usize>) {
         self.check(|_, group, me| {
-            group.term(me, term)?;
-            vote.map_or(Ok(()), |candidate| group.vote(me, term, candidate))
+            group.record_term(me, term)?;
+            if let Some(candidate) = vote {
+                group.record_vote(me, term, candidate)?;
+            }
+            Ok(())
         });
     }
 
     /// Whether the server's state has been observed ([`observe`](Server::observe)).
     pub fn shows_state(&self) -> bool {
-        let shows = |inner: &Inner| inner.group.lock().lives[inner.life].started;
-        self.inner.as_deref().is_some_and(shows)
+        let Some(inner) = &self.inner else { return false };
+        inner.members.lock().lives[inner.life].has_state()
     }
 
     /// Records that the server starts with an empty disk.
     pub fn starts_blank(&self) {
         self.check(|_, group, me| {
-            group.starts_blank(me);
+            group.record_blank_start(me);
             Ok(())
         });
     }
@@ -298,94 +286,65 @@ impl Server {
     /// Checks the term in which the server starts. It must be the [promised](Server::promises) one
     /// or a later one.
     pub fn starts_in(&self, term: u64) {
-        self.check(|_, group, me| group.starts_in(me, term));
+        self.check(|_, group, me| group.check_start_term(me, term));
     }
 
     /// Records the term that the server reports, and whether it claims to lead.
     pub fn reports(&self, term: u64, leads: bool) {
-        self.check(|shown, group, me| {
-            if term < shown.term {
-                return breach("monotonic state", fell("term", shown.term, term));
-            }
-            shown.term = term;
-            if leads { group.claims(me, term) } else { Ok(()) }
+        self.check(|life, group, me| {
+            life.record_reported_term(term)?;
+            if leads { group.record_claim_to_lead(me, term) } else { Ok(()) }
         });
     }
 
     /// Records that the server leads this term, or led it a moment ago.
     pub fn leads(&self, term: u64) {
-        self.check(|_, group, me| group.claims(me, term));
+        self.check(|_, group, me| group.record_claim_to_lead(me, term));
     }
 
     /// Records that the service has received this command, as a [`hash`](crate::hash).
     pub fn applied(&self, index: u64, command: u64) {
-        self.check(|shown, group, me| {
-            if shown.delivered != 0 && index != shown.delivered + 1 {
-                let detail = format!(
-                    "applies {index} after {}: each index is delivered once and in order, or in a \
-                     snapshot (§5.3, §7)",
-                    shown.delivered
-                );
-                return breach_at("monotonic state", index, detail);
-            }
-            shown.delivered = index;
-            group.applies(me, index, command)
+        self.check(|life, group, me| {
+            life.record_delivered_command(index)?;
+            group.record_applied(me, index, command)
         });
     }
 
     /// Records that the service has received a snapshot that ends at `index`.
     pub fn applied_snapshot(&self, index: u64) {
-        self.check(|shown, _, _| {
-            if index < shown.delivered {
-                let detail = format!("applies a snapshot up to {index} after {}", shown.delivered);
-                return breach_at("monotonic state", index, detail);
-            }
-            shown.delivered = index;
-            Ok(())
-        });
+        self.check(|life, _, _| life.record_delivered_snapshot(index));
     }
 
     /// Records that a read has arrived. Its number increases within a term.
     pub fn read_asked(&self, number: u64) {
-        self.check(|shown, group, _| {
-            shown.reads.push_back((number, group.committed()));
+        self.check(|life, group, _| {
+            life.record_read(number, group.commit_index());
             Ok(())
         });
     }
 
     /// Records that the reads up to this number may be answered from a state that includes `index`.
     pub fn read_confirmed(&self, up_to: u64, index: u64) {
-        self.check(|shown, _, _| {
-            while let Some(&(number, committed)) = shown.reads.front()
-                && number <= up_to
-            {
-                shown.reads.pop_front();
-                if index < committed {
-                    let detail = format!(
-                        "read {number} sees {index}, but {committed} was committed before it"
-                    );
-                    return breach_at("reads see what is committed", committed, detail);
-                }
-            }
-            Ok(())
-        });
+        self.check(|life, _, _| life.confirm_reads(up_to, index));
     }
 
-    fn check(&self, check: impl FnOnce(&mut Observed, &mut Group, usize) -> Checked) {
+    /// Like [`try_check`](Server::try_check), but reports a violation to the simulator.
+    fn check(&self, check: impl FnOnce(&mut Life, &mut Group, usize) -> Checked) {
         if let Err(violation) = self.try_check(check) {
             violation.report();
         }
     }
 
+    /// Calls `check` under the group's lock, with this life, the group and the server's number.
     fn try_check(
         &self,
-        check: impl FnOnce(&mut Observed, &mut Group, usize) -> Checked,
+        check: impl FnOnce(&mut Life, &mut Group, usize) -> Checked,
     ) -> Result<(), Violation> {
         let Some(inner) = self.inner.as_deref() else { return Ok(()) };
-        let mut members = inner.group.lock();
+        let mut members = inner.members.lock();
         let Members { group, lives } = &mut *members;
         let checked = check(&mut lives[inner.life], group, inner.me);
-        checked.map_err(|breach| Violation::of(*breach, group, inner.me))
+        checked.map_err(|breach| Violation::emit(*breach, group, inner.me))
     }
 }
 
@@ -400,11 +359,14 @@ pub struct Violation {
 }
 
 impl Violation {
-    /// Also emits the evidence, from which the report of the run tells its story.
+    /// Attributes a breach to server `me`, and emits the event from which the report of the run
+    /// tells its story.
     #[cold]
-    fn of(Breach { rule, index, detail }: Breach, group: &Group, me: usize) -> Violation {
-        let what = || What::Violation { rule: rule.to_owned(), index };
-        events::emit(|| events::Raft { server: me as u32, what: what() });
+    fn emit(Breach { rule, index, detail }: Breach, group: &Group, me: usize) -> Violation {
+        events::emit(|| events::Raft {
+            server: me as u32,
+            what: What::Violation { rule: rule.to_owned(), index },
+        });
         Violation { rule, detail: format!("{}, S{me}: {detail}", group.name()) }
     }
 
@@ -414,12 +376,8 @@ impl Violation {
     }
 }
 
-fn fell(what: &str, from: u64, to: u64) -> String {
-    let t = if what == "term" { "T" } else { "" };
-    format!("{what} went from {t}{from} to {t}{to}")
-}
-
-fn holds(state: &impl RaftState, saved: Saved) -> Checked {
+/// Checks that the disk has the server's term, its vote and the whole range of its log.
+fn check_saved(state: &impl RaftState, saved: Saved) -> Checked {
     let or_none = |vote: Option<usize>| vote.map_or_else(|| "none".into(), |to| format!("S{to}"));
     if (saved.term, saved.voted_for) != (state.term(), state.voted_for()) {
         let detail = format!(
@@ -431,6 +389,7 @@ fn holds(state: &impl RaftState, saved: Saved) -> Checked {
         );
         return breach("saved before shown", detail);
     }
+
     if (saved.first_index, saved.last_index) != (state.first_index(), state.last_index()) {
         let detail = format!(
             "sends a message while its log has entries {} to {}, but the disk has {} to {}",
@@ -444,236 +403,15 @@ fn holds(state: &impl RaftState, saved: Saved) -> Checked {
     Ok(())
 }
 
-impl Observed {
-    /// Records that the server has acknowledged the log of the leader of `term` up to `index`.
-    fn acknowledges(&mut self, group: &mut Group, me: usize, term: u64, index: u64) {
-        let (known, highest) = self.acknowledged;
-        let index = if known == term { index.max(highest) } else { index };
-        self.acknowledged = (term, index);
-        group.matches(me, term, index);
-    }
-
-    fn step(
-        &mut self,
-        group: &mut Group,
-        me: usize,
-        state: &impl RaftState,
-        changes: Changes,
-    ) -> Checked {
-        let term = state.term();
-        if self.started && term < self.term {
-            return breach("monotonic state", fell("term", self.term, term));
-        }
-        if !self.started && (term, state.last_index()) == (0, 0) {
-            group.starts_blank(me);
-        }
-        if term != self.term || !self.started {
-            if !changes.unsaved {
-                group.term(me, term)?;
-            }
-            self.leads = false;
-        }
-        let vote = state.voted_for();
-        if let Some(candidate) = vote
-            && (term, vote) != (self.term, self.vote)
-            && !changes.unsaved
-        {
-            group.vote(me, term, candidate)?;
-        }
-        let changed = self.changed_from(state, changes);
-        if let Some(first) = changed {
-            let cut = first <= self.last && !(changes.snapshot || state.first_index() > self.first);
-            if cut && self.started {
-                self.cut(term, first)?;
-            }
-            let mut before = state.term_at(first.wrapping_sub(1));
-            // A sole voter becomes leader before its term is saved, so a crash can undo the whole
-            // term.
-            let may_be_undone = changes.unsaved && !group.knows_term(me, term);
-            let is_early = may_be_undone && state.role() == Role::Leader;
-            for index in (first..=state.last_index()).filter(|_| !is_early) {
-                let (Some(of), Some(command)) = (state.term_at(index), state.command_at(index))
-                else {
-                    continue;
-                };
-                group.entry(index, of, before, command)?;
-                before = Some(of);
-            }
-        }
-        let (of, acknowledged) = self.acknowledged;
-        if of == term && state.last_index() < acknowledged {
-            let detail = format!(
-                "its log ends at {}, but it acknowledged entries up to {acknowledged} in T{of}",
-                state.last_index()
-            );
-            return breach_at("acknowledged entries", acknowledged, detail);
-        }
-        if state.role() == Role::Leader {
-            self.counts(group, me, term, state)?;
-        }
-        if state.role() == Role::Leader && !self.leads {
-            group.leads(me, term)?;
-            if !changes.unsaved {
-                group.elected(me, term, state.voters())?;
-            }
-            group.complete(term, state.first_index(), |index| state.term_at(index))?;
-        }
-        self.commit_moved(group, state)?;
-        self.applied_moved(state, changes)?;
-        if state.role() != Role::Leader {
-            self.reads.clear();
-        }
-        self.started = true;
-        self.term = term;
-        self.vote = vote;
-        self.leads = state.role() == Role::Leader;
-        self.commit = state.commit_index();
-        self.applied = state.last_applied();
-        self.first = state.first_index();
-        self.last = state.last_index();
-        Ok(())
-    }
-
-    /// Checks the match indexes of a leader.
-    fn counts(&mut self, group: &Group, me: usize, term: u64, state: &impl RaftState) -> Checked {
-        if !self.leads || self.term != term {
-            self.matched.clear();
-        }
-        for peer in (0..group.servers()).filter(|peer| *peer != me) {
-            let Some(matched) = state.matched(peer) else { continue };
-            if self.matched.len() <= peer {
-                self.matched.resize(peer + 1, 0);
-            }
-            let before = std::mem::replace(&mut self.matched[peer], matched);
-            if matched == before {
-                continue;
-            }
-            // A match index may fall to 0 when the leader notices that the other server has lost
-            // its disk. The reply that makes the leader start over may also acknowledge entries or
-            // a snapshot, and then the index falls less far.
-            if matched < before && matched > 0 && !group.may_be_recovering(peer) {
-                let detail = format!(
-                    "its match index for S{peer} fell from {before} to {matched} in T{term}"
-                );
-                return breach("match index", detail);
-            }
-            group.counts(term, peer, matched)?;
-        }
-        Ok(())
-    }
-
-    /// The first index at which the log has changed.
-    fn changed_from(&mut self, state: &impl RaftState, changes: Changes) -> Option<u64> {
-        match changes.log {
-            Log::Same => None,
-            Log::From(first) => Some(first),
-            Log::Unknown => {
-                let (first, last) = (state.first_index(), state.last_index());
-                let gone = first.saturating_sub(self.first).min(self.log.len() as u64);
-                self.log.drain(..gone as usize);
-                let entry = |index| Some((state.term_at(index)?, state.command_at(index)?));
-                let same = (first..=last)
-                    .zip(&self.log)
-                    .take_while(|&(index, known)| entry(index) == Some(*known))
-                    .count();
-                let cut = same < self.log.len();
-                self.log.truncate(same);
-                let from = first + same as u64;
-                self.log.extend((from..=last).map(|index| entry(index).unwrap_or_default()));
-                (cut || from <= last).then_some(from)
-            }
-        }
-    }
-
-    /// Checks that the entries from `first` on may be removed or replaced.
-    fn cut(&self, term: u64, first: u64) -> Checked {
-        if self.leads && self.term == term {
-            let detail = format!("a leader replaced its log from {first} on");
-            return breach_at("leader append-only", first, detail);
-        }
-        let (of, acknowledged) = self.acknowledged;
-        if of == term && first <= acknowledged {
-            let detail = format!(
-                "removes the entries from {first} on, but it acknowledged entries up to \
-                 {acknowledged} in T{of}"
-            );
-            return breach_at("acknowledged entries", first, detail);
-        }
-        if first <= self.commit {
-            let detail = format!(
-                "removes the entries from {first} on, but its commit index is {}",
-                self.commit
-            );
-            return breach_at("state machine safety", first, detail);
-        }
-        Ok(())
-    }
-
-    fn commit_moved(&self, group: &mut Group, state: &impl RaftState) -> Checked {
-        let commit = state.commit_index();
-        let known = if self.started { self.commit } else { 0 };
-        if commit == known {
-            return Ok(());
-        }
-        if commit < known || commit > state.last_index() {
-            let detail = format!(
-                "commit index went from {known} to {commit}, the log ends at {}",
-                state.last_index()
-            );
-            return breach("monotonic state", detail);
-        }
-        if self.started
-            && state.role() == Role::Leader
-            && let Some(of) = state.term_at(commit)
-            && of != state.term()
-        {
-            let detail = format!(
-                "the leader of T{} commits up to {commit}, an entry of T{of}",
-                state.term()
-            );
-            return breach_at("commit rule", commit, detail);
-        }
-        for index in (known + 1).max(state.first_index().saturating_sub(1))..=commit {
-            match state.term_at(index) {
-                Some(term) if index < state.first_index() => {
-                    group.ends_snapshot(index, term, state.term())?
-                }
-                Some(term) => group.commits(index, term, state.term())?,
-                None => {}
-            }
-        }
-        group.committed_up_to(commit);
-        Ok(())
-    }
-
-    fn applied_moved(&self, state: &impl RaftState, changes: Changes) -> Checked {
-        let (applied, commit) = (state.last_applied(), state.commit_index());
-        if self.started && applied < self.applied || applied > commit {
-            let detail = format!(
-                "applied index went from {} to {applied}, and the commit index is {commit}",
-                self.applied
-            );
-            return breach("monotonic state", detail);
-        }
-        // Only a leader's snapshot may go beyond the entries that the service has received.
-        let given = if changes.own_snapshot { self.applied } else { commit };
-        let end = state.first_index().saturating_sub(1);
-        if end > given {
-            let detail = format!("its snapshot ends at {end}, but its applied index is {given}");
-            return breach_at("snapshot within applied", end, detail);
-        }
-        Ok(())
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::Server;
 
     #[test]
     fn a_server_of_no_group_checks_nothing() {
         let server = Server::default();
-        server.reports(5, true);
-        server.reports(4, true);
+        let leads = true;
+        server.reports(5, leads);
+        server.reports(4, leads); // a term that decreases would be a violation
     }
 }

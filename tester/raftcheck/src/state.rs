@@ -40,7 +40,10 @@ pub enum Role {
 ///     fn commit_index(&self) -> u64 { self.commit_index }
 ///     fn last_applied(&self) -> u64 { self.last_applied }
 ///     fn term_at(&self, index: u64) -> Option<u64> { Some(self.log.get(index as usize)?.0) }
-///     fn command_at(&self, index: u64) -> Option<u64> { Some(raftcheck::hash(&self.log.get(index as usize)?.1)) }
+///     fn command_at(&self, index: u64) -> Option<u64> {
+///         let (_term, command) = self.log.get(index as usize)?;
+///         Some(raftcheck::hash(command))
+///     }
 /// }
 /// ```
 pub trait RaftState {
@@ -128,6 +131,7 @@ impl RaftState for Node {
     }
 
     fn voters(&self) -> Option<Vec<usize>> {
+        // A group that was started without a list of members consists of all servers.
         self.config().members?;
         Some(self.members().voters.iter().map(ServerId::get).collect())
     }

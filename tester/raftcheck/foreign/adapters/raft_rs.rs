@@ -14,6 +14,8 @@ use tikv::{GetEntriesContext, RawNode, SnapshotStatus, StateRole, Storage};
 
 use crate::raft::library::*;
 
+/// Rebuilds a server of the library from its saved state. The library's store stays in memory,
+/// because the driver saves the state to the simulated disk.
 pub fn start(start: Start) -> Box<dyn Library> {
     let store = MemStorage::new_with_conf_state((1..=start.servers as u64, []));
     let entries = start.entries.into_iter().map(|(Position { index, term }, data)| Entry {
@@ -25,6 +27,7 @@ pub fn start(start: Start) -> Box<dyn Library> {
     save(&store, start.base, &entries.collect::<Vec<_>>());
     store.wl().mut_hard_state().term = start.term;
     store.wl().mut_hard_state().vote = start.vote.map_or(0, |to| to as u64 + 1);
+
     let config = tikv::Config {
         election_tick: ELECTION_TICKS.start as usize,
         heartbeat_tick: HEARTBEAT_TICKS as usize,
@@ -43,9 +46,10 @@ pub fn start(start: Start) -> Box<dyn Library> {
 fn save(store: &MemStorage, base: Position, entries: &[Entry]) {
     if base.index > 0 {
         let mut snapshot = Snapshot::default();
-        let about = snapshot.mut_metadata();
-        (about.index, about.term) = (base.index, base.term);
-        about.set_conf_state(store.initial_state().expect("it is in memory").conf_state);
+        let metadata = snapshot.mut_metadata();
+        metadata.index = base.index;
+        metadata.term = base.term;
+        metadata.set_conf_state(store.initial_state().expect("it is in memory").conf_state);
         store.wl().apply_snapshot(snapshot).expect("a newer snapshot");
     }
     store.wl().append(entries).expect("entries without a gap");
@@ -79,15 +83,19 @@ impl Library for RawNode<MemStorage> {
     fn flush(&mut self, out: &mut Outbox) {
         while self.has_ready() {
             let mut ready = self.ready();
-            let about = ready.snapshot().get_metadata(); // index 0 if no snapshot has arrived
-            let base = Position { index: about.index, term: about.term };
+            let metadata = ready.snapshot().get_metadata(); // index 0 if no snapshot has arrived
+            let base = Position { index: metadata.index, term: metadata.term };
             save(self.store(), base, ready.entries());
+
+            // The driver sends nothing before it has saved, so all messages can go out together.
             let mut messages = ready.take_messages();
             messages.extend(ready.take_persisted_messages());
             messages.extend(self.advance(ready).take_messages());
             self.advance_apply();
+
             for message in messages {
-                let (to, first) = (message.to as usize - 1, message.index + 1);
+                let to = message.to as usize - 1;
+                let first = message.index + 1;
                 if message.get_msg_type() == MessageType::MsgSnapshot {
                     self.report_snapshot(message.to, SnapshotStatus::Finish);
                     out.send_snapshot(to, message);
@@ -99,7 +107,8 @@ impl Library for RawNode<MemStorage> {
     }
 
     fn view(&self) -> View {
-        let (raft, index) = (&self.raft, self.raft.raft_log.first_index() - 1);
+        let raft = &self.raft;
+        let index = raft.raft_log.first_index() - 1;
         View {
             term: raft.term,
             vote: (raft.vote as usize).checked_sub(1),

@@ -75,13 +75,18 @@ impl Raft {
             panic!("LAB_FOREIGN={name}: there is no adapter of this name");
         };
         let library = start(state::read(&disk, me, peers.len())?);
-        let of_test = checker.group_at(&labrt::Node::current());
+
+        // The first server of a group registers it with the checker.
+        let test_group = checker.group_at(&labrt::Node::current());
         let add_group = || (checker.add_group(name, peers.len()), Arc::default());
-        let (group, contents) = run.groups.lock().entry(of_test).or_insert_with(add_group).clone();
+        let (group, contents) =
+            run.groups.lock().entry(test_group).or_insert_with(add_group).clone();
+
         let (apply, applied) = channel::unbounded();
         let state = Mutex::new(State::new(library, contents, apply, checker.life(group, me)));
         let server = Arc::new(Server { me, peers, disk, run, state });
         server.step(None, |_| ()); // the start may have effects, too
+
         let ticking = Arc::clone(&server);
         labrt::spawn_named("ticker", move || {
             // The servers must not tick at the same moments.
@@ -111,14 +116,15 @@ impl Raft {
                 Err(ProposeError::Overloaded)
             }
         });
-        stepped.ok_or(ProposeError::ShutDown)?.0
+        let (result, _) = stepped.ok_or(ProposeError::ShutDown)?;
+        result
     }
 
     /// The term and the role.
     pub fn state(&self) -> Status {
         let state = self.0.state.lock();
         let view = state.library.view();
-        let role = if state.apply.is_some() { view.role } else { Role::Stopped };
+        let role = if state.is_stopped() { Role::Stopped } else { view.role };
         Status { term: Term::new(view.term), role }
     }
 
@@ -148,7 +154,7 @@ impl Raft {
 
     /// Stops the server.
     pub fn kill(&self) {
-        self.0.state.lock().apply = None;
+        self.0.state.lock().stop();
     }
 }
 
@@ -164,7 +170,9 @@ impl Server {
         let mut answers = Vec::new();
         for message in self.run.messages.unpack(parcel) {
             let stepped = self.step(caller, |state| state.library.receive(&*message));
-            answers.extend(stepped.into_iter().flat_map(|((), for_caller)| for_caller));
+            if let Some(((), for_caller)) = stepped {
+                answers.extend(for_caller);
+            }
         }
         answers
     }
@@ -177,13 +185,16 @@ impl Server {
         body: impl FnOnce(&mut State) -> R,
     ) -> Option<(R, Vec<Outgoing>)> {
         let mut state = self.state.lock();
-        state.apply.as_ref()?;
+        if state.is_stopped() {
+            return None;
+        }
         let result = body(&mut state);
         let Ok(messages) = state.finish_step(&self.disk) else {
-            state.apply = None;
+            state.stop();
             return None;
         };
         drop(state);
+
         let (for_caller, others): (Vec<_>, Vec<_>) =
             messages.into_iter().partition(|message| Some(message.to) == caller);
         for message in others {
@@ -193,13 +204,18 @@ impl Server {
         Some((result, for_caller))
     }
 
+    /// Sends a message as an RPC, and passes the messages in the reply to the library.
     fn send(self: &Arc<Server>, message: Outgoing) {
-        let (messages, server, peer) = (&self.run.messages, self.me as u32, message.to);
+        let messages = &self.run.messages;
+        let server = self.me as u32;
+        let peer = message.to;
+
         let parcel = messages.pack(self.me, vec![message]);
         events::emit(|| {
             let message = Message::Other { text: messages.text(&parcel) };
             events::Raft { server, what: What::Sent { to: peer as u32, message } }
         });
+
         let Ok(answers) = self.peers[peer].call::<Step>(&parcel) else { return };
         events::emit(|| {
             let reply = Reply::Other { text: messages.text(&answers) };

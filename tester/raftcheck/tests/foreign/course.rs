@@ -1,5 +1,8 @@
 //! A Raft in the style of a student's solution: one lock for the whole state, tasks that poll, and
 //! handlers that change the state and return an answer. It shares no code with the crate `raft`.
+//!
+//! It follows Figure 2 of the paper, without snapshots. A test chooses a bug for the checker to
+//! find ([`Flaw`]), and how much the checker gets to see ([`Shows`]).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +14,9 @@ use raftcheck::{Message, RaftState, Role, Server};
 use serde::{Deserialize, Serialize};
 
 const HEARTBEAT: Duration = Duration::from_millis(50);
+
+/// How often a server checks its role and its election timer.
+const TICK: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Serialize, Deserialize)]
 struct Entry {
@@ -47,6 +53,7 @@ pub struct AppendEntriesReply {
     success: bool,
 }
 
+/// Declares an RPC of the service `Raft`.
 macro_rules! method {
     ($name:ident: $args:ty => $reply:ty) => {
         pub enum $name {}
@@ -86,6 +93,7 @@ pub enum Shows {
     Nothing,
 }
 
+/// Everything under the server's lock, with the names of Figure 2.
 pub struct State {
     me: usize,
     role: Role,
@@ -97,9 +105,11 @@ pub struct State {
     last_applied: u64,
     next_index: Vec<u64>,
     match_index: Vec<u64>,
+    /// On a candidate: the votes that it has received, including its own.
     votes: usize,
     election_due: Instant,
     killed: bool,
+    /// Turns changes of the state into events for the page of a run.
     reporter: Reporter,
 }
 
@@ -122,6 +132,7 @@ impl RaftState for State {
 /// A function that receives index and command of each applied entry.
 pub type Apply = Arc<dyn Fn(u64, &[u8]) + Send + Sync>;
 
+/// A handle to one server.
 #[derive(Clone)]
 pub struct Raft {
     state: Arc<Mutex<State>>,
@@ -163,20 +174,29 @@ impl Raft {
             killed: false,
             reporter: Reporter::new(me as u32),
         };
+
         let check = if shows == Shows::Nothing { Server::default() } else { raftcheck::here() };
-        let (state, peers) = (Arc::new(Mutex::new(state)), Arc::new(peers));
-        let raft = Raft { state, peers, persister, apply, check, shows, flaw };
-        raft.changed(&mut raft.state.lock());
+        let raft = Raft {
+            state: Arc::new(Mutex::new(state)),
+            peers: Arc::new(peers),
+            persister,
+            apply,
+            check,
+            shows,
+            flaw,
+        };
+        raft.finish_step(&mut raft.state.lock());
         let ticking = raft.clone();
-        labrt::spawn_named("ticker", move || ticking.tick());
+        labrt::spawn_named("ticker", move || ticking.run_ticker());
         raft
     }
 
     pub fn service(&self) -> Service {
-        let (votes, appends) = (self.clone(), self.clone());
+        let voter = self.clone();
+        let follower = self.clone();
         Service::new("Raft")
-            .method::<RequestVote>(move |args| votes.request_vote(args))
-            .method::<AppendEntries>(move |args| appends.append_entries(args))
+            .method::<RequestVote>(move |args| voter.request_vote(args))
+            .method::<AppendEntries>(move |args| follower.append_entries(args))
     }
 
     pub fn kill(&self) {
@@ -189,6 +209,7 @@ impl Raft {
         (state.current_term, state.role == Role::Leader)
     }
 
+    /// Appends a command if this server leads, and returns whether it does.
     pub fn propose(&self, command: &[u8]) -> bool {
         let mut state = self.state.lock();
         if state.role != Role::Leader || state.killed {
@@ -199,43 +220,31 @@ impl Raft {
         if self.flaw == Flaw::CommitsAlone {
             state.commit_index = state.last_index();
         }
-        self.changed(&mut state);
+        self.finish_step(&mut state);
         true
     }
 
-    /// Called at the end of every critical section. Saves the state, shows it to the checker, and
-    /// applies entries.
-    fn changed(&self, state: &mut State) {
+    /// Called at the end of every critical section. Saves the state, applies entries, and shows the
+    /// result to the checker.
+    fn finish_step(&self, state: &mut State) {
         let bytes = labgob::encode(&(state.current_term, state.voted_for, state.log.clone()));
         self.persister.save(bytes.expect("plain values"), None).expect("a sound disk");
+
         while state.last_applied < state.commit_index {
             state.last_applied += 1;
             (self.apply)(state.last_applied, &state.log[state.last_applied as usize].command);
         }
+
         if self.shows == Shows::State {
             self.check.observe(state);
         }
-        let (index, commit) = (state.last_index(), state.commit_index);
-        let shown = EventState {
-            term: state.current_term,
-            role: match state.role {
-                Role::Follower => EventRole::Follower,
-                Role::Candidate => EventRole::Candidate,
-                Role::Leader => EventRole::Leader,
-            },
-            vote: state.voted_for.map(|server| server as u32),
-            last: Position { index, term: state.log[index as usize].term },
-            commit,
-            ..EventState::default()
-        };
-        if let Some(event) = state.reporter.report(shown) {
-            labrt::events::emit(|| event);
-        }
+        state.emit_event();
     }
 
-    fn tick(&self) {
+    /// Sends heartbeats or starts elections, until the server is killed.
+    fn run_ticker(&self) {
         loop {
-            labrt::sleep(Duration::from_millis(10));
+            labrt::sleep(TICK);
             let mut state = self.state.lock();
             if state.killed {
                 return;
@@ -243,7 +252,7 @@ impl Raft {
             if state.role == Role::Leader {
                 drop(state);
                 self.replicate();
-                labrt::sleep(HEARTBEAT - Duration::from_millis(10));
+                labrt::sleep(HEARTBEAT - TICK);
             } else if labrt::now() >= state.election_due {
                 self.start_election(&mut state);
             }
@@ -259,13 +268,13 @@ impl Raft {
         if self.flaw == Flaw::ElectsItself {
             state.become_leader();
         }
-        self.changed(state);
-        let last_index = state.last_index();
+        self.finish_step(state);
+
         let args = RequestVoteArgs {
             term: state.current_term,
             candidate: state.me,
-            last_index,
-            last_term: state.log[last_index as usize].term,
+            last_index: state.last_index(),
+            last_term: state.last_term(),
         };
         for peer in (0..self.peers.len()).filter(|&peer| peer != state.me) {
             let (raft, args) = (self.clone(), args.clone());
@@ -276,25 +285,26 @@ impl Raft {
     fn ask_for_vote(&self, peer: usize, args: &RequestVoteArgs) {
         let Ok(reply) = self.peers[peer].call::<RequestVote>(args) else { return };
         let mut state = self.state.lock();
-        state.see_term(reply.term);
+        state.step_down_if_newer(reply.term);
         if reply.granted && state.role == Role::Candidate && state.current_term == args.term {
             state.votes += 1;
             if state.votes * 2 > self.peers.len() {
                 state.become_leader();
             }
         }
-        self.changed(&mut state);
+        self.finish_step(&mut state);
     }
 
     fn request_vote(&self, args: RequestVoteArgs) -> RequestVoteReply {
         let mut state = self.state.lock();
-        state.see_term(args.term);
+        state.step_down_if_newer(args.term);
         let term = state.current_term;
-        let last_index = state.last_index();
-        let last = (state.log[last_index as usize].term, last_index);
-        let free = state.voted_for.is_none_or(|candidate| candidate == args.candidate)
+
+        let is_up_to_date =
+            (args.last_term, args.last_index) >= (state.last_term(), state.last_index());
+        let may_vote = state.voted_for.is_none_or(|candidate| candidate == args.candidate)
             || self.flaw == Flaw::VotesTwice;
-        let granted = args.term == term && free && (args.last_term, args.last_index) >= last;
+        let granted = args.term == term && may_vote && is_up_to_date;
         if granted {
             state.voted_for = Some(args.candidate);
             state.election_due = labrt::now() + election_timeout();
@@ -302,7 +312,7 @@ impl Raft {
                 self.check.sends(&Message::VoteGranted { term, candidate: args.candidate });
             }
         }
-        self.changed(&mut state);
+        self.finish_step(&mut state);
         RequestVoteReply { term, granted }
     }
 
@@ -328,9 +338,11 @@ impl Raft {
             commit: state.commit_index,
         };
         drop(state);
+
         let Ok(reply) = self.peers[peer].call::<AppendEntries>(&args) else { return };
+
         let mut state = self.state.lock();
-        state.see_term(reply.term);
+        state.step_down_if_newer(reply.term);
         if state.role == Role::Leader && state.current_term == args.term {
             if reply.success {
                 let matched = prev_index + args.entries.len() as u64;
@@ -338,15 +350,16 @@ impl Raft {
                 state.next_index[peer] = state.match_index[peer] + 1;
                 state.advance_commit();
             } else {
+                // Back up by one entry, unless another reply has already gone further.
                 state.next_index[peer] = state.next_index[peer].min(prev_index).max(1);
             }
         }
-        self.changed(&mut state);
+        self.finish_step(&mut state);
     }
 
     fn append_entries(&self, args: AppendEntriesArgs) -> AppendEntriesReply {
         let mut state = self.state.lock();
-        state.see_term(args.term);
+        state.step_down_if_newer(args.term);
         let term = state.current_term;
         let mut success = false;
         if args.term == term {
@@ -354,11 +367,13 @@ impl Raft {
             state.election_due = labrt::now() + election_timeout();
             success = state.term_at(args.prev_index) == Some(args.prev_term);
         }
+
         if success {
             for (index, entry) in (args.prev_index as usize + 1..).zip(args.entries) {
-                let known = state.log.get(index);
-                let keeps = self.flaw == Flaw::KeepsConflicts && known.is_some();
-                if !keeps && known.is_none_or(|known| known.term != entry.term) {
+                let keeps_existing = state.log.get(index).is_some_and(|existing| {
+                    existing.term == entry.term || self.flaw == Flaw::KeepsConflicts
+                });
+                if !keeps_existing {
                     state.log.truncate(index);
                     state.log.push(entry);
                 }
@@ -366,13 +381,36 @@ impl Raft {
             let commit = args.commit.min(state.last_index());
             state.commit_index = state.commit_index.max(commit);
         }
-        self.changed(&mut state);
+        self.finish_step(&mut state);
         AppendEntriesReply { term, success }
     }
 }
 
 impl State {
-    fn see_term(&mut self, term: u64) {
+    fn last_term(&self) -> u64 {
+        self.log[self.last_index() as usize].term
+    }
+
+    /// Adds the state to the trace, if it has changed.
+    fn emit_event(&mut self) {
+        let shown = EventState {
+            term: self.current_term,
+            role: match self.role {
+                Role::Follower => EventRole::Follower,
+                Role::Candidate => EventRole::Candidate,
+                Role::Leader => EventRole::Leader,
+            },
+            vote: self.voted_for.map(|server| server as u32),
+            last: Position { index: self.last_index(), term: self.last_term() },
+            commit: self.commit_index,
+            ..EventState::default()
+        };
+        if let Some(event) = self.reporter.report(shown) {
+            labrt::events::emit(|| event);
+        }
+    }
+
+    fn step_down_if_newer(&mut self, term: u64) {
         if term > self.current_term {
             self.current_term = term;
             self.voted_for = None;
@@ -387,6 +425,7 @@ impl State {
         self.match_index.fill(0);
     }
 
+    /// Commits up to the median match index, if that entry is of the current term (§5.4.2).
     fn advance_commit(&mut self) {
         let last = self.last_index();
         self.match_index[self.me] = last;

@@ -1,5 +1,6 @@
-//! The checker with other implementations of Raft: one that shows its state, and one that shows
-//! nothing.
+//! Tests the checker on a *foreign* Raft, which shares no code with ours (`course.rs`). Most tests
+//! plant a `Flaw` in it, choose how much it `Shows` to the checker, and expect the report to name
+//! the broken invariant.
 
 #![forbid(unsafe_code)]
 #![allow(unreachable_pub, reason = "the parts of one test binary")]
@@ -10,47 +11,54 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use course::{Apply, Flaw, Raft, Shows};
-use raftcheck::{Checker, GroupId, Server};
+use raftcheck::{Checker, Server};
 use runner::{Judgement, Settings, TestId, TestOptions};
 use tester::{Cluster, ClusterOptions, ServerSetup, hosted};
 
 const SERVERS: usize = 3;
 
+/// How often the test asks each server for its term and role.
+const POLL_MS: u64 = 5;
+
+/// The checker's name for the group to which the servers themselves report.
+const INSIDE: &str = "group 0";
+/// Its name for the group to which the test reports what it sees of them.
+const OUTSIDE: &str = "from outside";
+
 /// A cluster of foreign servers.
 struct Foreign {
     cluster: Cluster,
     rafts: Arc<labrt::Mutex<Vec<Option<Raft>>>>,
-    /// The servers that are checked from outside.
+    /// The checker's handles for the servers of the group [`OUTSIDE`].
     outside: Vec<Server>,
 }
 
 impl Foreign {
     fn start(shows: Shows, flaw: Flaw) -> Foreign {
-        let rafts: Arc<labrt::Mutex<Vec<Option<Raft>>>> =
-            Arc::new(labrt::Mutex::new(vec![None; SERVERS]));
-        let started = Arc::clone(&rafts);
-        let checker = Checker::of_run();
-        let group: Option<GroupId> =
-            checker.as_ref().map(|checker| checker.add_group("from outside", SERVERS));
-        let life = move |me| Some(checker.as_ref()?.life(group?, me));
-        let outside: Vec<Server> = (0..SERVERS).map(|me| life(me).unwrap_or_default()).collect();
-        let to_apply = outside.clone();
-        let cluster = Cluster::new(ClusterOptions::new(SERVERS), move |setup| {
-            let ServerSetup { peers, me, persister, .. } = setup;
-            let service = to_apply[me].clone();
-            let apply: Apply =
-                Arc::new(move |index, command| service.applied(index, raftcheck::hash(command)));
-            let raft = Raft::start(peers, me, persister, apply, shows, flaw);
-            started.lock()[me] = Some(raft.clone());
-            vec![hosted([raft.service()], move || raft.kill())]
+        let rafts = Arc::new(labrt::Mutex::new(vec![None; SERVERS]));
+        let checker = Checker::of_run().expect("these tests are simulated");
+        let group = checker.add_group(OUTSIDE, SERVERS);
+        let outside: Vec<Server> = (0..SERVERS).map(|me| checker.life(group, me)).collect();
+
+        let cluster = Cluster::new(ClusterOptions::new(SERVERS), {
+            let rafts = Arc::clone(&rafts);
+            let outside = outside.clone();
+            move |ServerSetup { peers, me, persister, .. }| {
+                let check = outside[me].clone();
+                let apply: Apply =
+                    Arc::new(move |index, command| check.applied(index, raftcheck::hash(command)));
+                let raft = Raft::start(peers, me, persister, apply, shows, flaw);
+                rafts.lock()[me] = Some(raft.clone());
+                vec![hosted([raft.service()], move || raft.kill())]
+            }
         });
         Foreign { cluster, rafts, outside }
     }
 
     /// For this long, checks the state that every server reports.
-    fn watch(&self, millis: u64) {
-        for _ in 0..millis / 5 {
-            labrt::sleep(Duration::from_millis(5));
+    fn watch_for_ms(&self, millis: u64) {
+        for _ in 0..millis / POLL_MS {
+            labrt::sleep(Duration::from_millis(POLL_MS));
             let rafts = self.rafts.lock().clone();
             for (raft, outside) in rafts.iter().flatten().zip(&self.outside) {
                 let (term, leads) = raft.state();
@@ -59,10 +67,10 @@ impl Foreign {
         }
     }
 
-    /// Proposes a command at a server that claims to lead.
+    /// Proposes a command at a server that claims to lead, if there is one within half a second.
     fn propose(&self, command: &str) {
         for _ in 0..50 {
-            self.watch(10);
+            self.watch_for_ms(10);
             let rafts = self.rafts.lock().clone();
             if rafts.iter().flatten().any(|raft| raft.propose(command.as_bytes())) {
                 return;
@@ -76,15 +84,17 @@ impl Foreign {
         let group = self.cluster.group(0);
         for round in 0..6 {
             self.propose(&format!("{name} {round} a"));
-            self.watch(120);
+            self.watch_for_ms(120); // two heartbeats, which commit it
+
             let cut = labrt::random_range(0..SERVERS);
             group.disconnect_all(cut);
             self.propose(&format!("{name} {round} b"));
-            self.watch(400);
+            self.watch_for_ms(400); // longer than any election timeout
             self.propose(&format!("{name} {round} c"));
             self.propose(&format!("{name} {round} d"));
+
             group.connect_one(cut);
-            self.watch(300);
+            self.watch_for_ms(300);
         }
     }
 }
@@ -109,10 +119,18 @@ fn body(shows: Shows, flaw: Flaw) -> impl Fn() + Clone + Send + Sync + 'static {
 /// Seeds to try until a flaw shows.
 const SEEDS: u64 = 40;
 
-/// The report of the first seed whose failure begins with the `expected` words and breaks the
-/// `expected` rule, together with its first line.
-fn report(name: &str, shows: Shows, flaw: Flaw, expected: (&str, &str)) -> (String, Judgement) {
-    let (start, end) = (format!("): {}", expected.0), format!("the rule {:?}", expected.1));
+/// The violation that a flaw should cause.
+#[derive(Debug)]
+struct Expected {
+    group: &'static str,
+    rule: &'static str,
+}
+
+/// Tries seeds until one fails as expected. Returns the first line of its report, and the whole.
+fn find_failure(name: &str, shows: Shows, flaw: Flaw, expected: Expected) -> (String, Judgement) {
+    let start = format!("): {}, S", expected.group);
+    let end = format!("the rule {:?}", expected.rule);
+
     let mut others = Vec::new();
     for seed in 1..=SEEDS {
         let judgement = judge(name, seed, body(shows, flaw));
@@ -144,9 +162,11 @@ fn a_correct_raft_violates_no_invariant() {
 /// roles.
 #[test]
 fn a_double_vote_is_named() {
-    let expected = ("group 0, S", "election safety");
-    let (line, judgement) = report("foreign_double_vote", Shows::State, Flaw::VotesTwice, expected);
+    let expected = Expected { group: INSIDE, rule: "election safety" };
+    let (line, judgement) =
+        find_failure("foreign_double_vote", Shows::State, Flaw::VotesTwice, expected);
     assert!(line.contains(": voted for S") && line.contains(" and for S"), "{line}");
+
     let page = judgement.text.lines().find_map(|line| line.trim().strip_prefix("page: "));
     let page = page.unwrap_or_else(|| panic!("no page in\n{}", judgement.text));
     let page = std::fs::read_to_string(page).expect("the page was written");
@@ -156,8 +176,8 @@ fn a_double_vote_is_named() {
 /// The same bug is detected from the messages alone.
 #[test]
 fn a_double_vote_is_named_from_messages() {
-    let expected = ("group 0, S", "election safety");
-    let (line, _) = report("foreign_votes", Shows::Votes, Flaw::VotesTwice, expected);
+    let expected = Expected { group: INSIDE, rule: "election safety" };
+    let (line, _) = find_failure("foreign_votes", Shows::Votes, Flaw::VotesTwice, expected);
     assert!(line.contains(": voted for S") && line.contains(" and for S"), "{line}");
 }
 
@@ -165,18 +185,19 @@ fn a_double_vote_is_named_from_messages() {
 /// commands that its service receives.
 #[test]
 fn a_server_that_shows_nothing_is_checked_from_outside() {
-    let expected = ("from outside, S", "election safety");
-    let (line, _) = report("foreign_leaders", Shows::Nothing, Flaw::ElectsItself, expected);
+    let expected = Expected { group: OUTSIDE, rule: "election safety" };
+    let (line, _) = find_failure("foreign_leaders", Shows::Nothing, Flaw::ElectsItself, expected);
     assert!(line.contains("has a second leader; the first was S"), "{line}");
-    let expected = ("from outside, S", "state machine safety");
-    let (line, _) = report("foreign_applies", Shows::Nothing, Flaw::CommitsAlone, expected);
+
+    let expected = Expected { group: OUTSIDE, rule: "state machine safety" };
+    let (line, _) = find_failure("foreign_applies", Shows::Nothing, Flaw::CommitsAlone, expected);
     assert!(line.contains(": applies another command at "), "{line}");
 }
 
 #[test]
 fn logs_that_do_not_match_are_named() {
-    let expected = ("group 0, S", "log matching");
-    let (line, _) = report("foreign_log", Shows::State, Flaw::KeepsConflicts, expected);
+    let expected = Expected { group: INSIDE, rule: "log matching" };
+    let (line, _) = find_failure("foreign_log", Shows::State, Flaw::KeepsConflicts, expected);
     assert!(line.contains(" follows T"), "{line}");
 }
 
@@ -217,23 +238,29 @@ fn clusters_of_our_own_raft_are_kept_apart() {
         });
         (cluster, rafts)
     }
+
     fn propose(rafts: &labrt::Mutex<Vec<raft::Raft>>, name: &str) {
         for number in 0..20 {
             labrt::sleep(Duration::from_millis(100));
             let command = format!("{name} {number}");
             let rafts = rafts.lock().clone();
-            let _ = rafts.iter().find_map(|raft| raft.propose(command.as_bytes()).ok());
+            for raft in &rafts {
+                if raft.propose(command.as_bytes()).is_ok() {
+                    break;
+                }
+            }
         }
     }
+
     let judgement = judge("our_two_clusters", 1, || {
-        let (first, firsts) = start();
+        let (first, first_rafts) = start();
         first.begin("Test: two clusters");
-        let (second, seconds) = start();
-        propose(&firsts, "first");
-        propose(&seconds, "second");
+        let (second, second_rafts) = start();
+        propose(&first_rafts, "first");
+        propose(&second_rafts, "second");
         second.cleanup();
-        let (third, thirds) = start();
-        propose(&thirds, "third");
+        let (third, third_rafts) = start();
+        propose(&third_rafts, "third");
         third.cleanup();
         first.end();
     });

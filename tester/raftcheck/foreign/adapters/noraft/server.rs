@@ -11,27 +11,36 @@ use crate::raft::library::*;
 
 struct Server {
     node: Node,
+    /// The library's only timer: until a leader's next heartbeat, or else until the next election.
     ticks_left: u32,
 }
 
-fn at(Position { index, term }: Position) -> LogPosition {
+fn log_position(Position { index, term }: Position) -> LogPosition {
     LogPosition { term: Term::new(term), index: LogIndex::new(index) }
 }
 
+/// Rebuilds a server of the library from its saved state.
 pub fn start(start: Start) -> Box<dyn Library> {
     let id = |server: usize| NodeId::new(server as u64);
     let mut config = ClusterConfig::new();
     config.voters.extend((0..start.servers).map(id));
-    let mut entries = LogEntries::new(at(start.base));
+
+    let mut entries = LogEntries::new(log_position(start.base));
     for (position, data) in start.entries {
         let is_no_op = data.is_empty();
-        entries.push(if is_no_op { LogEntry::Term(at(position).term) } else { LogEntry::Command });
+        entries.push(if is_no_op {
+            LogEntry::Term(log_position(position).term)
+        } else {
+            LogEntry::Command
+        });
     }
+
     let log = Log::new(config, entries);
     let node = super::restart(id(start.me), Term::new(start.term), start.vote.map(id), log);
     Box::new(Server { node, ticks_left: 0 })
 }
 
+/// Sends a message, and tells the driver which entries it stands for, so that their bytes count.
 fn send(to: NodeId, message: Message, out: &mut Outbox) {
     let indexes = match &message {
         Message::AppendEntriesCall { entries, .. } => {
@@ -65,7 +74,7 @@ impl Library for Server {
     }
 
     fn compact(&mut self, last: Position, _data: Vec<u8>) {
-        self.node.handle_snapshot_installed(at(last), self.node.config().clone());
+        self.node.handle_snapshot_installed(log_position(last), self.node.config().clone());
     }
 
     fn flush(&mut self, out: &mut Outbox) {
@@ -76,7 +85,9 @@ impl Library for Server {
                 }
                 Action::SetElectionTimeout => self.ticks_left = labrt::random_range(ELECTION_TICKS),
                 Action::BroadcastMessage(message) => {
-                    self.node.peers().for_each(|to| send(to, message.clone(), out));
+                    for to in self.node.peers() {
+                        send(to, message.clone(), out);
+                    }
                 }
                 Action::SendMessage(to, message) => send(to, message, out),
                 Action::InstallSnapshot(to) => {
@@ -88,7 +99,8 @@ impl Library for Server {
     }
 
     fn view(&self) -> View {
-        let (node, base) = (&self.node, self.node.log().snapshot_position());
+        let node = &self.node;
+        let base = node.log().snapshot_position();
         View {
             term: node.current_term().get(),
             vote: node.voted_for().map(|to| to.get() as usize),

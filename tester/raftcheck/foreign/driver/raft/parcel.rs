@@ -34,7 +34,9 @@ pub(super) struct Outgoing {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Parcel {
     pub(super) from: usize,
+    /// The positions of the messages in [`Messages`].
     numbers: Vec<usize>,
+    /// As many bytes as the messages' data, for the tests that count bytes.
     padding: Command,
 }
 
@@ -43,14 +45,16 @@ pub(super) struct Parcel {
 pub(super) struct Messages(Mutex<Vec<Arc<dyn Message>>>);
 
 impl Messages {
+    /// Stores the messages, and returns the parcel that stands for them on the network.
     pub(super) fn pack(&self, from: usize, messages: Vec<Outgoing>) -> Parcel {
-        let padding = Command::from(vec![0; messages.iter().map(|it| it.bytes).sum()]);
+        let padding = Command::from(vec![0; messages.iter().map(|outgoing| outgoing.bytes).sum()]);
         let mut all = self.0.lock();
         let first = all.len();
-        all.extend(messages.into_iter().map(|it| it.message));
+        all.extend(messages.into_iter().map(|outgoing| outgoing.message));
         Parcel { from, numbers: (first..all.len()).collect(), padding }
     }
 
+    /// The messages of a parcel. They stay in the table, because a parcel may arrive twice.
     pub(super) fn unpack(&self, parcel: &Parcel) -> Vec<Arc<dyn Message>> {
         let all = self.0.lock();
         parcel.numbers.iter().map(|&number| Arc::clone(&all[number])).collect()

@@ -26,7 +26,7 @@ pub(super) fn numbered(number: u64, bytes: &[u8]) -> Vec<u8> {
 }
 
 /// The number and the bytes; `None` for a no-op.
-fn split(data: &[u8]) -> Option<(u64, &[u8])> {
+fn split_number(data: &[u8]) -> Option<(u64, &[u8])> {
     data.split_first_chunk().map(|(number, bytes)| (u64::from_le_bytes(*number), bytes))
 }
 
@@ -58,16 +58,24 @@ pub(super) fn read(disk: &Persister, me: usize, servers: usize) -> Result<Start,
 
 /// Term, vote, the end of the snapshot and the end of the log. By Log Matching (§5.3), they change
 /// whenever the persistent state does.
-type Summary = (u64, Option<usize>, Position, Position);
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Summary {
+    term: u64,
+    vote: Option<usize>,
+    base: Position,
+    last: Position,
+}
 
+/// One server of a library, and what the driver has saved and delivered for it.
 pub(super) struct State {
     pub(super) library: Box<dyn Library>,
     contents: Arc<Contents>,
     /// The data of the entry that this step has proposed.
     proposed: Option<Command>,
     /// `None` once the server has stopped.
-    pub(super) apply: Option<Sender<ApplyMsg>>,
+    apply: Option<Sender<ApplyMsg>>,
     check: raftcheck::Server,
+    /// What is on the disk.
     saved: Summary,
     /// The highest commit index so far. A library's commit index may decrease (Figure 2,
     /// AppendEntries, rule 5), which is harmless.
@@ -84,7 +92,8 @@ impl State {
         apply: Sender<ApplyMsg>,
         check: raftcheck::Server,
     ) -> State {
-        let (saved, base) = (summary(&*library), library.view().base.index);
+        let saved = summary(&*library);
+        let base = library.view().base.index;
         let state = State {
             library,
             contents,
@@ -96,17 +105,27 @@ impl State {
             applied: base,
             indexes: BTreeMap::new(),
         };
-        state.check.observe(&Checked { state: &state, view: state.library.view() });
+        state.check.observe(&CheckerView { state: &state, view: state.library.view() });
         state
+    }
+
+    /// Stops the server, which closes the service's channel.
+    pub(super) fn stop(&mut self) {
+        self.apply = None;
+    }
+
+    pub(super) fn is_stopped(&self) -> bool {
+        self.apply.is_none()
     }
 
     /// The number of the last command in the log or the snapshot.
     pub(super) fn last_number(&self) -> u64 {
         let View { base, last, .. } = self.library.view();
         let entries = (base.index + 1..=last).rev().map(|index| self.data_at(index));
-        entries.chain(self.snapshot()).find_map(|data| Some(split(&data)?.0)).unwrap_or(0)
+        entries.chain(self.snapshot()).find_map(|data| Some(split_number(&data)?.0)).unwrap_or(0)
     }
 
+    /// The data of an entry, from the library if it keeps data, and otherwise as it was proposed.
     fn data_at(&self, index: u64) -> Command {
         let proposed = || self.contents.command(position(&*self.library, index));
         self.library.data_at(index).map_or_else(proposed, Command::from)
@@ -114,7 +133,10 @@ impl State {
 
     /// The data of the snapshot, if there is one.
     fn snapshot(&self) -> Option<Command> {
-        let index = Some(self.library.view().base.index).filter(|&index| index > 0)?;
+        let index = self.library.view().base.index;
+        if index == 0 {
+            return None;
+        }
         Some(self.library.snapshot().map_or_else(|| self.contents.snapshot(index), Command::from))
     }
 
@@ -130,7 +152,8 @@ impl State {
         let Some(&index) = self.indexes.get(&number) else { return };
         self.indexes = self.indexes.split_off(&number);
         if index > self.library.view().base.index {
-            let (last, data) = (position(&*self.library, index), numbered(number, data));
+            let last = position(&*self.library, index);
+            let data = numbered(number, data);
             self.contents.add_snapshot(index, Command::from(&data[..]));
             self.library.compact(last, data);
         }
@@ -140,25 +163,30 @@ impl State {
     pub(super) fn finish_step(&mut self, disk: &Persister) -> Result<Vec<Outgoing>, WriteError> {
         let mut out = Outbox::default();
         self.library.flush(&mut out);
-        let (view, now) = (self.library.view(), summary(&*self.library));
+        let view = self.library.view();
+        let current = summary(&*self.library);
         if let Some(data) = self.proposed.take() {
             self.contents.add_command(position(&*self.library, view.last), data);
         }
-        let has_changed = now != self.saved;
+
+        let has_changed = current != self.saved;
         if has_changed {
             self.save(view, disk)?;
-            self.saved = now;
+            self.saved = current;
         }
+
         self.commit = self.commit.max(view.commit).max(view.base.index);
         let log = if has_changed { Log::Unknown } else { Log::Same };
         let changes = Changes { log, ..Changes::default() };
-        self.check.observe_changes(&Checked { state: self, view }, changes);
+        self.check.observe_changes(&CheckerView { state: self, view }, changes);
+
         self.deliver(view);
         let outgoing =
             |(to, load, message)| Outgoing { to, bytes: self.bytes(load, view), message };
         Ok(out.0.into_iter().map(outgoing).collect())
     }
 
+    /// The size of the entries or the snapshot that a message carries.
     fn bytes(&self, load: Load, view: View) -> usize {
         match load {
             Load::Entries(indexes) => {
@@ -169,14 +197,16 @@ impl State {
         }
     }
 
+    /// The term and the data of each entry after the snapshot.
     fn entries(&self, view: View) -> Vec<(u64, Command)> {
         let indexes = view.base.index + 1..=view.last;
         indexes.map(|index| (self.library.term_at(index), self.data_at(index))).collect()
     }
 
     fn save(&self, view: View, disk: &Persister) -> Result<(), WriteError> {
-        let (View { term, vote, base, .. }, data) = (view, self.snapshot());
-        let snapshot = data.as_deref().and_then(split);
+        let View { term, vote, base, .. } = view;
+        let data = self.snapshot();
+        let snapshot = data.as_deref().and_then(split_number);
         let number = snapshot.map_or(0, |(number, _)| number);
         let saved = Saved { term, vote, base, number, entries: self.entries(view) };
         let bytes = labgob::encode_with_limit(&saved, labgob::NO_LIMIT).expect("plain values");
@@ -188,18 +218,23 @@ impl State {
         let Some(apply) = self.apply.clone() else { return };
         if self.applied < view.base.index {
             let data = self.snapshot();
-            let (number, bytes) =
-                data.as_deref().and_then(split).expect("a snapshot has the data that it got");
-            let (index, term) = (Index::new(number), Term::new(view.base.term));
+            let (number, bytes) = data
+                .as_deref()
+                .and_then(split_number)
+                .expect("a snapshot has the data that it got");
+            let index = Index::new(number);
+            let term = Term::new(view.base.term);
             let _ = apply.send(ApplyMsg::Snapshot { index, term, data: Arc::new(bytes.to_vec()) });
             self.applied = view.base.index;
         }
+
         while self.applied < self.commit {
             self.applied += 1;
-            let (term, data) = (self.library.term_at(self.applied), self.data_at(self.applied));
-            let Some((number, bytes)) = split(&data) else { continue };
+            let term = Term::new(self.library.term_at(self.applied));
+            let data = self.data_at(self.applied);
+            let Some((number, bytes)) = split_number(&data) else { continue };
             self.indexes.insert(number, self.applied);
-            let (index, term) = (Index::new(number), Term::new(term));
+            let index = Index::new(number);
             let _ = apply.send(ApplyMsg::Command { index, term, command: bytes.into() });
         }
     }
@@ -223,23 +258,23 @@ fn position(library: &dyn Library, index: u64) -> Position {
 
 fn summary(library: &dyn Library) -> Summary {
     let View { term, vote, base, last: index, .. } = library.view();
-    let last = (index > base.index).then(|| position(library, index));
-    (term, vote, base, last.unwrap_or(base))
+    let last = if index > base.index { position(library, index) } else { base };
+    Summary { term, vote, base, last }
 }
 
 /// The state after a step, for the invariant checker.
-struct Checked<'a> {
+struct CheckerView<'a> {
     state: &'a State,
     view: View,
 }
 
-impl Checked<'_> {
+impl CheckerView<'_> {
     fn is_in_log(&self, index: u64) -> bool {
         self.view.base.index < index && index <= self.view.last
     }
 }
 
-impl RaftState for Checked<'_> {
+impl RaftState for CheckerView<'_> {
     fn term(&self) -> u64 {
         self.view.term
     }
@@ -273,8 +308,10 @@ impl RaftState for Checked<'_> {
     }
 
     fn term_at(&self, index: u64) -> Option<u64> {
-        let of_base = (index == self.view.base.index).then_some(self.view.base.term);
-        of_base.or_else(|| self.is_in_log(index).then(|| self.state.library.term_at(index)))
+        if index == self.view.base.index {
+            return Some(self.view.base.term);
+        }
+        self.is_in_log(index).then(|| self.state.library.term_at(index))
     }
 
     fn command_at(&self, index: u64) -> Option<u64> {
