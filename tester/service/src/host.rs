@@ -1,4 +1,5 @@
-//! What a task on a server needs to call other groups.
+//! What a task on a server needs to call other groups, for example to pull a shard from its
+//! previous owner. [`Harness::spawn_on_servers`](crate::Harness::spawn_on_servers) provides it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -25,6 +26,7 @@ const DELIVERY_TIME: Duration = Duration::from_secs(2);
 #[derive(Clone)]
 pub struct Host {
     pub(crate) name: ServerName,
+    /// The server's outgoing connections.
     pub(crate) client: Client,
     pub(crate) groups: Arc<Groups>,
 }
@@ -40,10 +42,10 @@ impl Host {
     #[track_caller]
     pub fn ends(&self, gid: u64) -> Vec<ClientEnd> {
         // Unlike the cluster, the harness remembers the groups that the test has removed.
-        let known = self.groups.members.lock().get(&gid).map(|member| member.group.clone());
-        let group = match known.filter(|_| self.groups.cluster.find_group(gid).is_none()) {
-            Some(removed) => removed,
-            None => self.groups.cluster.group(gid),
+        let remembered = self.groups.members.lock().get(&gid).map(|member| member.group.clone());
+        let group = match remembered {
+            Some(removed) if self.groups.cluster.find_group(gid).is_none() => removed,
+            _ => self.groups.cluster.group(gid),
         };
         self.client.ends_to(&group.server_names())
     }
@@ -55,17 +57,25 @@ impl Host {
     /// The oracle does not judge its waits, because its server may be cut off.
     #[track_caller]
     pub fn clerk<M: Service>(&self, gid: u64) -> Arc<Clerk<M>> {
-        let (ends, background) = (self.ends(gid), Arc::clone(&self.groups.background));
-        Arc::new(new_clerk(ends.clone(), gid).with_watcher(move |request| {
+        let ends = self.ends(gid);
+        let background = Arc::clone(&self.groups.background);
+
+        // The watcher runs at the start of each call, and either fails it or returns a guard.
+        let clerk = new_clerk(ends.clone(), gid).with_watcher(move |request| {
             if !background.draw_failure(OPERATOR_FAILS_ONE_IN) {
                 return Ok(Box::new(()));
             }
-            if let Some(request) = request.and_then(|it| it.downcast_ref::<M::Request>()).cloned() {
-                let late = new_clerk::<M>(ends.clone(), gid);
-                background.maybe_send_late(move || _ = late.call_within(DELIVERY_TIME, request));
+
+            // A request that has timed out may still arrive. A query has no effect to repeat.
+            let request = request.and_then(|request| request.downcast_ref::<M::Request>());
+            if let Some(request) = request.cloned() {
+                let late_clerk = new_clerk::<M>(ends.clone(), gid);
+                background
+                    .maybe_send_late(move || _ = late_clerk.call_within(DELIVERY_TIME, request));
             }
             Err(CallError::TimedOut)
-        }))
+        });
+        Arc::new(clerk)
     }
 }
 

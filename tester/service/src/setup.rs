@@ -3,12 +3,13 @@
 use tester::nemesis::Schedule;
 use tester::{ClusterOptions, fatal};
 
-/// Small enough that even a short test takes snapshots and sends them to other servers.
-const MAX_RAFT_STATE: usize = 2000;
+/// The size of Raft's state, in bytes, at which a server takes a snapshot. It is small enough that
+/// even a short test takes snapshots and sends them to other servers.
+const DEFAULT_MAX_RAFT_STATE: usize = 2000;
 
 /// The largest `max_raft_state` that leaves a correct server room below the oracle's limit on the
 /// size of the log, which is at least 16 KiB.
-const LARGEST_CHECKED: usize = 8 << 10;
+const LARGEST_CHECKED_RAFT_STATE: usize = 8 * 1024;
 
 /// What a [`Harness`](crate::Harness) starts. You can make one from a number of servers, from a
 /// [`Schedule`] or from [`ClusterOptions`], and it then describes a single group.
@@ -34,13 +35,16 @@ impl Setup {
         Setup { max_raft_state, ..self }
     }
 
+    /// Whether a correct server's log may exceed the oracle's limit, which must then be lifted.
     pub(crate) fn has_long_logs(&self) -> bool {
-        self.max_raft_state.is_none_or(|bytes| bytes > LARGEST_CHECKED)
+        self.max_raft_state.is_none_or(|bytes| bytes > LARGEST_CHECKED_RAFT_STATE)
     }
 
+    /// Returns the setup, or fails the test if it has no servers.
     #[track_caller]
     pub(crate) fn checked(self) -> Setup {
-        let (groups, size) = (self.groups, self.options.servers);
+        let groups = self.groups;
+        let size = self.options.servers;
         if groups == 0 || size == 0 {
             fatal!("a harness needs at least one server, not {groups} groups of {size}");
         }
@@ -50,7 +54,7 @@ impl Setup {
 
 impl From<ClusterOptions> for Setup {
     fn from(options: ClusterOptions) -> Setup {
-        Setup { options, groups: 1, max_raft_state: Some(MAX_RAFT_STATE) }
+        Setup { options, groups: 1, max_raft_state: Some(DEFAULT_MAX_RAFT_STATE) }
     }
 }
 

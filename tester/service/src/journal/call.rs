@@ -163,7 +163,7 @@ impl fmt::Display for Caller {
             Caller::Test => f.write_str("the test"),
             Caller::Operator(name) => f.write_str(name),
             Caller::Server(name) => write!(f, "G{}.S{}", name.group, name.index),
-            Caller::DelayedCopy => f.write_str(crate::background::COPY),
+            Caller::DelayedCopy => f.write_str(crate::background::DELAYED_COPY),
             Caller::Unknown => f.write_str("another caller"),
         }
     }

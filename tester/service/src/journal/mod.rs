@@ -40,7 +40,7 @@ use rsm::sessions::{RequestId, Stamp};
 use tester::ServerName;
 
 use self::call::{Call, Caller, Effect, GroupId, Seconds, Snapshots, TaskId};
-use crate::background::{COPY, operator};
+use crate::background::{DELAYED_COPY, operator_name};
 
 /// A journal stops keeping snapshots when it has this many bytes of them. The report then has only
 /// the calls. Their number is bounded by the time limit of the run.
@@ -116,14 +116,14 @@ impl Recording {
     /// On whose behalf the current task calls.
     fn current_caller(&self) -> Caller {
         let context = current_task();
-        if context.task == COPY {
+        if context.task == DELAYED_COPY {
             Caller::DelayedCopy
         } else if let Some(server) = current_server() {
             Caller::Server(server)
         } else if let Some(operation) = self.pending_operations.get(&context.number) {
             Caller::Clerk(operation.clerk)
         } else {
-            operator().map_or(Caller::Test, Caller::Operator)
+            operator_name().map_or(Caller::Test, Caller::Operator)
         }
     }
 
