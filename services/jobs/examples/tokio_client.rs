@@ -23,6 +23,7 @@ async fn add_jobs(client: Arc<Client<Jobs>>, timeout: Duration) -> usize {
             client.call_async_within(timeout, request).await.map_err(|error| client.explain(error))
         });
     }
+
     let mut added = 0;
     for outcome in tasks.join_all().await {
         match outcome {
@@ -34,12 +35,14 @@ async fn add_jobs(client: Arc<Client<Jobs>>, timeout: Duration) -> usize {
     added
 }
 
+/// The whole program, apart from reading the command line, so that a test can run it too.
 pub fn run(arguments: &[String]) -> Result<(), Box<dyn Error>> {
     let [servers, certs, seconds] = arguments else {
         return Err("give the servers, the directory of certificates and a timeout in s".into());
     };
     let seconds = seconds.parse().map_err(|_| format!("{seconds:?} is no number of seconds"))?;
     let client = Arc::new(Client::connect(servers, certs)?);
+
     // `#[tokio::main]` works too, with the features `macros` and `rt-multi-thread`.
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
     let added = runtime.block_on(add_jobs(client, Duration::from_secs(seconds)));

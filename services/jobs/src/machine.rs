@@ -6,6 +6,10 @@
 //!              ▲                         │
 //!              └──── its time is over ───┘
 //! ```
+//!
+//! A job that a worker takes is only hidden, so that it is not lost if the worker dies. Deadlines
+//! are in [`LogTime`], which advances through entries of the log, so all servers let a job return
+//! between the same two requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -74,14 +78,15 @@ pub enum Query {
 /// The state. Its serde form is the snapshot.
 #[derive(Default, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Jobs {
+    /// The time of the log, as last passed to `advance`.
     now: LogTime,
     last_id: u64,
     last_receipt: u64,
     /// The bodies by id.
     ready: BTreeMap<u64, String>,
-    /// By receipt, each with the end of its time.
+    /// The jobs that workers have taken, by receipt, each with the time at which it returns.
     hidden: BTreeMap<u64, (Job, LogTime)>,
-    /// The end and the receipt of each hidden job.
+    /// The time of return and the receipt of each hidden job, the earliest first.
     deadlines: BTreeSet<(LogTime, u64)>,
 }
 
@@ -109,7 +114,9 @@ impl Jobs {
     fn take(&mut self, hide: Duration) -> Reply {
         let Some((id, body)) = self.ready.pop_first() else { return Reply::NoJob };
         self.last_receipt += 1;
-        let (job, until) = (Job { id, receipt: self.last_receipt, body }, self.now + hide);
+        let job = Job { id, receipt: self.last_receipt, body };
+
+        let until = self.now + hide;
         self.deadlines.insert((until, job.receipt));
         self.hidden.insert(job.receipt, (job.clone(), until));
         Reply::Job(job)

@@ -1,4 +1,8 @@
 //! Finds the group that serves an account, and moves shards.
+//!
+//! There is no table of shards: a client asks the groups in turn, and each either answers or says
+//! "not here". A move freezes the shard in its old group, installs it in the new one, and discards
+//! the frozen copy. Each step is safe to repeat, so any mover can complete the move of another.
 
 use std::ops::Deref;
 use std::time::Duration;
@@ -7,7 +11,9 @@ use rsm::exactly_once::{CallError, Clerk, Requester};
 
 use crate::machine::{Bank, Deposit, Discard, Found, Freeze, Install, SHARDS};
 
+/// The limit for a whole deposit, read or move.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// The pause between two rounds over all groups.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Asks one group after the other until one serves the shard. `ask` gets the time that is left.
@@ -36,7 +42,7 @@ pub async fn deposit_async(
     groups: &[impl Deref<Target = Clerk<Bank>>],
     deposit: Deposit,
 ) -> Result<u64, CallError> {
-    route(groups, |group, left| group.request_async_within(left, deposit.clone())).await
+    route(groups, |group, time_left| group.request_async_within(time_left, deposit.clone())).await
 }
 
 /// Reads the balance of an account.
@@ -44,7 +50,7 @@ pub async fn balance_async(
     groups: &[impl Deref<Target = Clerk<Bank>>],
     account: u64,
 ) -> Result<u64, CallError> {
-    route(groups, |group, left| group.query_async_within(left, account)).await
+    route(groups, |group, time_left| group.query_async_within(time_left, account)).await
 }
 
 /// Like [`deposit_async`], but blocks, and leaves the timeout of each request to its `Requester`.
@@ -56,17 +62,21 @@ pub fn deposit(groups: &[impl Requester<Bank>], deposit: Deposit) -> Result<u64,
 pub fn move_shard(groups: &[impl Requester<Bank>], shard: u64, to: usize) -> Result<(), CallError> {
     let unknown = |what| CallError::Rejected(format!("there is no {what}"));
     let group = |number: usize| groups.get(number).ok_or(unknown(format!("group {number}")));
-    group(to)?;
+    group(to)?; // a shard that was frozen for an unknown group could never leave
     if shard >= SHARDS {
         return Err(unknown(format!("shard {shard}")));
     }
+
     // Every shard begins in group 0, which ignores this request from the second time on.
     group(0)?.request(Install { shard, epoch: 1, balances: Default::default() })?;
+
+    // Complete whichever move is found, until the shard is where it should be.
     let deadline = labrt::now() + TIMEOUT;
     while labrt::now() < deadline {
         let mut has_arrived = false;
         for (from, source) in groups.iter().enumerate() {
-            match source.request(Freeze { shard, to: (from != to).then_some(to) })? {
+            let leave_for = if from == to { None } else { Some(to) };
+            match source.request(Freeze { shard, to: leave_for })? {
                 Found::Absent => {}
                 Found::Staying => has_arrived = true,
                 Found::Leaving(destination, install) => {

@@ -1,5 +1,9 @@
 //! Tests the tester: the stories that it tells about the example services. A service of your own
 //! needs nothing like this.
+//!
+//! A *story* is the part of a failure report that lists the steps that led to the failure.
+//! `audit_stories(seeds, moments, test)` interrupts correct runs at random moments, and checks the
+//! stories that a failure there would get.
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -14,9 +18,12 @@ use tester::nemesis::{self, Limits, Schedule};
 use tester::{History, TestOptions, lab_test};
 
 /// A model that accepts every answer except this one. Requests and answers are texts.
-struct Unless(&'static str);
+struct AcceptAllBut(&'static str);
 
-impl Model for Unless {
+/// No service gives this answer, so the model accepts every history.
+const ACCEPT_ALL: AcceptAllBut = AcceptAllBut("nothing");
+
+impl Model for AcceptAllBut {
     type State = ();
     type Input = String;
     type Output = String;
@@ -24,31 +31,40 @@ impl Model for Unless {
     fn init(&self) {}
 
     fn step(&self, (): &(), _: &String, answer: Option<&String>) -> Step<()> {
-        if answer.is_some_and(|it| it == self.0) { Step::Illegal } else { Step::Unchanged }
+        let AcceptAllBut(rejected) = self;
+        if answer.is_some_and(|answer| answer == rejected) {
+            Step::Illegal
+        } else {
+            Step::Unchanged
+        }
     }
 }
 
 fn schedule() -> Schedule {
     let mut limits = Limits::default().client_duplicates(true);
-    (limits.servers, limits.crowds) = (vec![3], false);
+    limits.servers = vec![3]; // small groups and few clients keep the runs short
+    limits.crowds = false;
     nemesis::schedule(&limits)
 }
 
 /// Lets the clients of a schedule send random requests to a service of one group.
-fn serve<S: Replica<Machine: Service>>(
+fn run_clients<S: Replica<Machine: Service>>(
     schedule: &Schedule,
     harness: &Harness<S>,
     request: fn() -> <S::Machine as rsm::StateMachine>::Request,
 ) where
     <S::Machine as rsm::StateMachine>::Request: Debug,
 {
-    let history = History::new(harness.cluster(), Unless("nothing"));
+    let history = History::new(harness.cluster(), ACCEPT_ALL);
     harness.run(schedule, || {
-        let (history, me, clerks) = (history.clone(), history.new_client(), harness.flaky_clerks());
+        let history = history.clone();
+        let client_id = history.new_client();
+        let clerks = harness.flaky_clerks();
         move || {
             let request = request();
             let text = format!("{request:?}");
-            let _ = history.record(me, text, |_| clerks[0].call(request).map(|_| "done".into()));
+            let _ =
+                history.record(client_id, text, |_| clerks[0].call(request).map(|_| "done".into()));
         }
     });
 }
@@ -58,7 +74,7 @@ fn tally() {
     lab_test!(|| {
         let schedule = schedule();
         let add = || Request::Add { name: "apples".to_owned(), amount: random_range(1..9) };
-        serve(&schedule, &Harness::plain(&schedule, |_| Tally::default()), add);
+        run_clients(&schedule, &Harness::plain(&schedule, |_| Tally::default()), add);
     });
 }
 
@@ -70,7 +86,7 @@ fn jobs() {
             0 => Request::Put { body: "a job".to_owned() },
             _ => Request::Take { hide_ms: 500 },
         };
-        serve(&schedule, &Harness::timed(&schedule, |_| Jobs::default()), request);
+        run_clients(&schedule, &Harness::timed(&schedule, |_| Jobs::default()), request);
     });
 }
 
@@ -78,17 +94,22 @@ fn shardbank() {
     lab_test!(|| {
         let schedule = schedule();
         let harness = Harness::with_queries(Setup::from(&schedule).groups(2), |_| Bank::default());
-        (0..SHARDS).for_each(|shard| move_shard(&harness.clerks(), shard, 0).unwrap());
+        for shard in 0..SHARDS {
+            move_shard(&harness.clerks(), shard, 0).unwrap();
+        }
         harness.repeat(|groups| move_shard(groups, random_range(0..SHARDS), random_range(0..2)));
-        let history = History::new(harness.cluster(), Unless("nothing"));
+
+        let history = History::new(harness.cluster(), ACCEPT_ALL);
         harness.run(&schedule, || {
-            let (history, me) = (history.clone(), history.new_client());
+            let history = history.clone();
+            let client_id = history.new_client();
             let groups = harness.flaky_clerks();
             move || {
                 let request = Deposit { account: random_range(0..SHARDS), amount: 1 };
                 let text = format!("{request:?}");
-                let _ = history
-                    .record(me, text, |_| deposit(&groups, request).map(|it| it.to_string()));
+                let _ = history.record(client_id, text, |_| {
+                    deposit(&groups, request).map(|balance| balance.to_string())
+                });
             }
         });
         harness.end();
@@ -114,26 +135,36 @@ fn report(name: &str, body: impl Fn() + Send + Sync + 'static) -> String {
     runner::judge(&test, &TestOptions::default(), &runner::Settings::default(), body).text
 }
 
+/// The steps of a report's story. Each line has the form `3. 4.2769 s  clerk 4: …`.
+fn story_steps(report: &str) -> Vec<&str> {
+    let story = report.split("the last requests that changed").next().unwrap();
+    story.lines().filter_map(|line| line.split_once(" s  ")).map(|(_time, step)| step).collect()
+}
+
 /// The body of the test pauses within a recorded call, while callbacks run the elections. The
 /// deposit is then sent on by the group that had the account, as a correct service does.
 #[test]
 fn a_story_has_the_moves_and_gives_no_call_of_the_test_to_a_server() {
     let report = report("moved_account", || {
         let harness = Harness::with_queries(Setup::from(3).groups(2), |_| Bank::default());
-        let (history, groups) = (History::new(harness.cluster(), Unless("7")), harness.clerks());
+        // The model rejects the correct balance, so that there is a report.
+        let history = History::new(harness.cluster(), AcceptAllBut("7"));
+        let groups = harness.clerks();
+
+        // Shard 0 is created in group 0, and moves to group 1 during the pause.
         let movers = harness.clerks();
         let moving = tester::spawn(move || [0, 1].map(|to| move_shard(&movers, 0, to).unwrap()));
         let _ = history.record(history.new_client(), "deposit".to_owned(), |_| {
             labrt::sleep(Duration::from_secs(2));
-            deposit(&groups, Deposit { account: 0, amount: 7 }).map(|it| it.to_string())
+            deposit(&groups, Deposit { account: 0, amount: 7 }).map(|balance| balance.to_string())
         });
         moving.join().unwrap();
         history.check();
     });
-    let story = report.split("the last requests that changed").next().unwrap();
-    let steps: Vec<&str> = story.lines().filter_map(|it| Some(it.split_once(" s  ")?.1)).collect();
+
+    let steps = story_steps(&report);
     let last = steps.last().unwrap();
     assert!(last.starts_with("clerk 0: \"deposit\"") && last.contains("from G1.S"), "{report}");
-    assert!(steps.iter().any(|it| it.contains("Install")), "{report}");
-    assert!(!steps.iter().any(|it| it.starts_with("clerk 0 sends")), "{report}");
+    assert!(steps.iter().any(|step| step.contains("Install")), "{report}");
+    assert!(!steps.iter().any(|step| step.starts_with("clerk 0 sends")), "{report}");
 }

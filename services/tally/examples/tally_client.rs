@@ -14,6 +14,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         return Err("give the servers (1=host:port,2=…) and the directory of certificates".into());
     };
     let client = daemon::Client::<Tally>::connect(servers, certs)?;
+
     let request = Request::Add { name: "pears".to_owned(), amount: 1 };
     let timeout = Duration::from_secs(10);
     let count = client.call_within(timeout, request).map_err(|error| client.explain(error))?;

@@ -1,25 +1,34 @@
 //! A hidden job returns at its time, and not before, whatever happens to the servers.
+//!
+//! Deadlines are in *log time*, which the leader advances by writing entries. It stands still while
+//! there is no leader, so a job may return late, but never early.
 
 use std::time::Duration;
 
 use jobs::machine::{Jobs, MAX_BODY_BYTES, Query, Reply, Request};
 use labrpc::servers::NEVER;
+use rsm::queries::Queries as _;
+use rsm::timed::LogTime;
 use tester::{assert_eq, lab_test};
 
-use crate::harness::{Harness, log_length, punctual};
+use crate::harness::{Harness, LONG_HIDE_MS, log_length, put_job, start_without_pauses};
 
-/// Hides a job for `hide`, and runs `meanwhile`. Returns how late the job is ready again.
-fn delay_of_return(harness: &Harness, hide: Duration, meanwhile: impl FnOnce()) -> Duration {
-    let (worker, other) = (harness.clerk(), harness.clerk());
-    worker.call(Request::Put { body: "job".into() }).unwrap();
-    let begun = labrt::now();
+/// Hides a job for `hide`, runs `meanwhile`, and checks that the job passes to another worker, but
+/// not early. Returns how late that happens.
+fn check_job_returns(harness: &Harness, hide: Duration, meanwhile: impl FnOnce()) -> Duration {
+    let worker = harness.clerk();
+    let other_worker = harness.clerk();
+    put_job(&worker);
+    let taken_at = labrt::now();
     let first = jobs::take(&worker, hide.as_millis() as u64, NEVER).unwrap();
-    let waits = tester::spawn(move || {
-        let second = jobs::take(&other, 60_000, begun + 10 * hide);
-        (second.expect("the job never returns to the queue"), begun.elapsed())
+
+    let waiter = tester::spawn(move || {
+        let second = jobs::take(&other_worker, LONG_HIDE_MS, taken_at + 10 * hide);
+        (second.expect("the job never returns to the queue"), taken_at.elapsed())
     });
     meanwhile();
-    let (second, hidden) = waits.join().unwrap();
+    let (second, hidden) = waiter.join().unwrap();
+
     assert!(hidden >= hide, "the job returns early: after {hidden:?} of {hide:?}");
     assert!(second.id == first.id && second.receipt > first.receipt, "{first:?}, {second:?}");
     assert_eq!(worker.call(Request::Ack { receipt: first.receipt }), Ok(Reply::TooLate));
@@ -27,21 +36,50 @@ fn delay_of_return(harness: &Harness, hide: Duration, meanwhile: impl FnOnce()) 
     hidden - hide
 }
 
-fn restart(harness: &Harness, servers: &[usize]) {
-    let group = harness.cluster().group(0);
-    servers.iter().for_each(|server| group.shutdown_server(*server));
-    servers.iter().for_each(|server| group.start_server(*server));
-    group.connect_all();
+/// The latest log time that any server has reached.
+fn log_time(harness: &Harness) -> LogTime {
+    let time_of = |server: &jobs::Server| server.rsm().with_machine(|state| state.now());
+    harness.servers(0).iter().map(time_of).max().unwrap()
+}
+
+/// Starts a server without a harness. Its clock begins at 0, as in a new process.
+fn start_server(host: &labrpc::Host) -> jobs::Server {
+    let options = rsm::Options {
+        peers: host.peers(),
+        me: host.index(),
+        persister: host.disk(),
+        max_raft_state: None,
+        tuning: Default::default(),
+    };
+    let node = labrt::Node::new(format!("S{}", options.me));
+    node.restart_clock();
+    node.enter(|| {
+        let server = jobs::Server::start(options, Jobs::default()).unwrap();
+        host.serve(server.services());
+        server
+    })
+}
+
+/// The number of ready jobs in each server's state, if it has any. No request is sent.
+fn ready_jobs(servers: &[jobs::Server]) -> Vec<Option<usize>> {
+    servers
+        .iter()
+        .map(|server| server.rsm().with_machine(|state| state.machine().query(&Query::Ready)))
+        .collect()
 }
 
 #[test]
 fn a_job_returns_at_its_time_and_an_idle_queue_writes_nothing() {
     lab_test!(|| {
-        let harness = punctual("Test: a deadline");
-        let late = delay_of_return(&harness, Duration::from_millis(10_300), || ());
+        let harness = start_without_pauses("Test: a deadline");
+
+        // A deadline between two whole seconds must be met too, and cost few entries.
+        let late = check_job_returns(&harness, Duration::from_millis(10_300), || ());
         assert!(late < Duration::from_millis(100), "the job returns {late:?} late");
         let entries = log_length(&harness);
         assert!(entries < 30, "{entries} entries for a deadline of 10 s");
+
+        // Without a deadline, the time need not advance at all.
         labrt::sleep(Duration::from_secs(10));
         assert_eq!(log_length(&harness), entries, "entries of an idle queue");
         harness.end();
@@ -55,55 +93,45 @@ fn a_deadline_survives_a_restart_of_all_servers() {
     lab_test!(|| {
         labrt::sim::set_pauses(Some(labrt::sim::Pauses::NONE));
         let group = labrpc::Group::new(3);
-        let start = |host: &labrpc::Host| {
-            let (peers, me, persister) = (host.peers(), host.index(), host.disk());
-            let (max_raft_state, tuning) = (None, Default::default());
-            let options = rsm::Options { peers, me, persister, max_raft_state, tuning };
-            let node = labrt::Node::new(format!("S{me}"));
-            node.restart_clock();
-            node.enter(|| {
-                let server = jobs::Server::start(options, Jobs::default()).unwrap();
-                host.serve(server.services());
-                server
-            })
-        };
-        let before: Vec<_> = group.hosts().iter().map(start).collect();
-        let clerk = rsm::exactly_once::Clerk::<Jobs>::new(group.ends()).unwrap();
-        clerk.call(Request::Put { body: "job".into() }).unwrap();
-        labrt::sleep(Duration::from_secs(20)); // so that the clocks go far back
+        let old_servers: Vec<_> = group.hosts().iter().map(start_server).collect();
+        let clerk = jobs::Clerk::new(group.ends()).unwrap();
+        put_job(&clerk);
+        labrt::sleep(Duration::from_secs(20)); // so that the restart sets the clocks far back
+
+        // Hide the job for 3 s, and restart all servers immediately.
         jobs::take(&clerk, 3000, NEVER).unwrap();
-        before.iter().for_each(jobs::Server::kill);
-        let servers: Vec<_> = group.hosts().iter().map(start).collect();
-        let ready = || -> Vec<Option<usize>> {
-            use rsm::queries::Queries as _;
-            servers
-                .iter()
-                .map(|it| it.rsm().with_machine(|it| it.machine().query(&Query::Ready)))
-                .collect()
-        };
+        for server in &old_servers {
+            server.kill();
+        }
+        let servers: Vec<_> = group.hosts().iter().map(start_server).collect();
+
+        // Look just before the deadline, and again with ample time for an election.
         labrt::sleep(Duration::from_millis(2900));
-        assert_eq!(ready(), [None; 3], "the job returns early");
+        assert_eq!(ready_jobs(&servers), [None; 3], "the job returns early");
         labrt::sleep(Duration::from_secs(4));
-        assert_eq!(ready(), [Some(1); 3], "the job never returns to the queue");
-        servers.iter().for_each(jobs::Server::kill);
+        assert_eq!(ready_jobs(&servers), [Some(1); 3], "the job never returns to the queue");
+
+        for server in &servers {
+            server.kill();
+        }
     });
 }
 
 #[test]
 fn time_passes_although_no_leader_lasts_a_second() {
     lab_test!(|| {
-        let harness = punctual("Test: a deadline under changing leaders");
-        delay_of_return(&harness, Duration::from_secs(3), || {
-            let now =
-                || harness.servers(0).iter().map(|it| it.rsm().with_machine(|it| it.now())).max();
-            let before = now().unwrap();
+        let harness = start_without_pauses("Test: a deadline under changing leaders");
+        check_job_returns(&harness, Duration::from_secs(3), || {
+            // Change the leader every 0.7 s, for 5.6 s in all.
+            let before = log_time(&harness);
             for _ in 0..8 {
                 labrt::sleep(Duration::from_millis(700));
                 if let Some(leader) = harness.leader(0) {
                     let _ = harness.servers(0)[leader].rsm().transfer_leadership(None);
                 }
             }
-            let passed = now().unwrap() - before;
+
+            let passed = log_time(&harness) - before;
             assert!(
                 passed >= Duration::from_secs(3),
                 "only {passed:?} of log time have passed in 5.6 s"
@@ -116,17 +144,23 @@ fn time_passes_although_no_leader_lasts_a_second() {
 #[test]
 fn clocks_that_differ_or_jump_end_no_job_early() {
     lab_test!(|| {
-        let harness = punctual("Test: a deadline with different clocks");
+        let harness = start_without_pauses("Test: a deadline with different clocks");
         let group = harness.cluster().group(0);
         for server in 0..3 {
             group.jump_clock(server, Duration::from_secs(1000 * server as u64));
         }
-        delay_of_return(&harness, Duration::from_secs(5), || {
+
+        // The leader's clock jumps far past the deadline. Then a server takes over whose clock may
+        // differ by 1000 s or more.
+        check_job_returns(&harness, Duration::from_secs(5), || {
             let leader = harness.leader(0).unwrap();
             group.jump_clock(leader, Duration::from_secs(100));
             labrt::sleep(Duration::from_millis(500));
-            // The election takes longer than the jump may count.
-            restart(&harness, &[leader]);
+
+            // A jump may add a little log time, but less than this election loses.
+            group.shutdown_server(leader);
+            group.start_server(leader);
+            group.connect_all();
         });
         harness.end();
     });
@@ -135,8 +169,11 @@ fn clocks_that_differ_or_jump_end_no_job_early() {
 #[test]
 fn a_snapshot_has_the_time() {
     lab_test!(|| {
-        let harness = punctual("Test: the time in a snapshot");
-        let (clerk, group) = (harness.clerk(), harness.cluster().group(0));
+        let harness = start_without_pauses("Test: the time in a snapshot");
+        let clerk = harness.clerk();
+        let group = harness.cluster().group(0);
+
+        // S2 misses 3 s and 3,000 bytes of jobs, which is enough for the others to take a snapshot.
         group.shutdown_server(2);
         for _ in 0..30 {
             labrt::sleep(Duration::from_millis(100));
@@ -144,12 +181,15 @@ fn a_snapshot_has_the_time() {
         }
         let body = "x".repeat(MAX_BODY_BYTES + 1);
         assert_eq!(clerk.call(Request::Put { body }), Ok(Reply::NoRoom));
+
+        // It catches up from that snapshot, and then executes a request that depends on the time.
         group.start_server(2);
         group.connect_one(2);
         labrt::sleep(Duration::from_secs(1));
         clerk.call(Request::Take { hide_ms: 0 }).unwrap();
         labrt::sleep(Duration::from_secs(1));
-        let state = |it: &jobs::Server| it.rsm().with_machine(|state| format!("{state:?}"));
+
+        let state = |server: &jobs::Server| server.rsm().with_machine(|state| format!("{state:?}"));
         let states: Vec<String> = harness.servers(0).iter().map(state).collect();
         assert!(
             states.iter().all(|state| *state == states[0]),

@@ -22,8 +22,22 @@ use tester::{History, lab_test};
 /// The time for which workers take a job.
 const HIDE_MS: u64 = 1000;
 
-/// When each take began and ended, by the job's id and the receipt.
-type Takes = Arc<Mutex<BTreeMap<(u64, u64), (Instant, Instant)>>>;
+/// How long a worker waits for a job during the faults.
+const WAIT_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// The most that one jump of a leader's clock can add to the time of the log.
+const MAX_JUMP_MS: u64 = 250;
+
+/// A call that has taken a job.
+#[derive(Clone, Copy)]
+struct Take {
+    job_id: u64,
+    called_at: Instant,
+    returned_at: Instant,
+}
+
+/// All takes, by the job's id and the receipt, so that those of one job are adjacent and in order.
+type Takes = Arc<Mutex<BTreeMap<(u64, u64), Take>>>;
 
 /// A client whose calls are recorded.
 struct Client {
@@ -35,8 +49,12 @@ struct Client {
 
 impl Client {
     fn new(harness: &Harness, history: &History<JobsModel>, takes: &Takes) -> Client {
-        let (clerk, number) = (harness.clerk(), history.new_client());
-        Client { clerk, number, history: history.clone(), takes: Arc::clone(takes) }
+        Client {
+            clerk: harness.clerk(),
+            number: history.new_client(),
+            history: history.clone(),
+            takes: Arc::clone(takes),
+        }
     }
 
     fn call(&self, request: Request) -> Reply {
@@ -53,16 +71,20 @@ impl Client {
         self.history.record(self.number, Input::Query(query), ask).ok()
     }
 
-    /// `jobs::take`, call by call.
+    /// One attempt of `jobs::take`, with its wait and its request recorded separately.
     fn take(&self, timeout: Duration) -> Option<Job> {
         let wait = |_| {
             let ready = self.clerk.wait_until(labrt::now() + timeout, Query::Ready);
             ready.map(|ready| Output::Answer(Some(ready)))
         };
         self.history.record(self.number, Input::Query(Query::Ready), wait).ok()?;
-        let begun = labrt::now();
+
+        let called_at = labrt::now();
         let Reply::Job(job) = self.call(Request::Take { hide_ms: HIDE_MS }) else { return None };
-        self.takes.lock().insert((job.id, job.receipt), (begun, labrt::now()));
+        self.takes.lock().insert(
+            (job.id, job.receipt),
+            Take { job_id: job.id, called_at, returned_at: labrt::now() },
+        );
         Some(job)
     }
 
@@ -70,12 +92,23 @@ impl Client {
         match random_range(0..6) {
             0 | 1 => drop(self.call(Request::Put { body: random_range(0..1000).to_string() })),
             2 => drop(self.query([Query::Count, Query::Ready, Query::Empty][random_range(0..3)])),
-            // The worker dies.
-            3 => drop(self.take(Duration::from_millis(200))),
-            _ => self.work(Duration::from_millis(200)),
+            // The worker dies before it acknowledges its job.
+            3 => drop(self.take(WAIT_TIMEOUT)),
+            _ => self.work(WAIT_TIMEOUT),
         }
     }
 
+    /// Performs the schedule's number of random operations in a new task.
+    fn spawn(self, schedule: Schedule) -> labrt::JoinHandle<()> {
+        tester::spawn(move || {
+            for _ in 0..schedule.operations {
+                labrt::sleep(schedule.pause());
+                self.random_operation();
+            }
+        })
+    }
+
+    /// Takes a job and acknowledges it, if one becomes ready in time.
     fn work(&self, timeout: Duration) {
         if let Some(Job { receipt, .. }) = self.take(timeout) {
             self.call(Request::Ack { receipt });
@@ -85,15 +118,32 @@ impl Client {
 
 /// The least time for which a job is hidden with the clocks of this schedule.
 fn least_hidden(schedule: &Schedule) -> Duration {
-    let (mut millis, mut fastest) = (HIDE_MS, 100);
+    let mut millis = HIDE_MS;
+    let mut fastest_percent = 100;
     for fault in &schedule.faults {
         match fault.kind {
-            FaultKind::ClockJump { .. } => millis = millis.saturating_sub(250),
-            FaultKind::Clock { percent, .. } => fastest = fastest.max(percent),
+            FaultKind::ClockJump { .. } => millis = millis.saturating_sub(MAX_JUMP_MS),
+            FaultKind::Clock { percent, .. } => fastest_percent = fastest_percent.max(percent),
             _ => {}
         }
     }
-    Duration::from_millis(millis) * 100 / fastest
+    Duration::from_millis(millis) * 100 / fastest_percent
+}
+
+/// Checks the time between consecutive takes of each job, which the model does not know. A take
+/// happens at some moment during its call, so this assumes the longest interval that is possible.
+fn check_no_job_returns_early(takes: &Takes, least_hidden: Duration) {
+    let takes = takes.lock().clone();
+    for (first, second) in takes.values().zip(takes.values().skip(1)) {
+        if first.job_id == second.job_id {
+            let hidden = second.returned_at - first.called_at;
+            assert!(
+                hidden >= least_hidden,
+                "job {} returns early: after {hidden:?} of {HIDE_MS} ms",
+                first.job_id
+            );
+        }
+    }
 }
 
 #[test]
@@ -102,39 +152,31 @@ fn jobs_are_linearizable_and_return_in_time_under_faults() {
         let schedule = nemesis::schedule(&Limits::default().client_duplicates(true));
         let harness = Harness::timed(&schedule, |_group| Jobs::default());
         harness.cluster().begin("Test: jobs under faults");
-        let (history, takes) = (History::new(harness.cluster(), JobsModel), Takes::default());
+        let history = History::new(harness.cluster(), JobsModel);
+        let takes = Takes::default();
+
+        // Run the clients under faults. They get extra time, as each operation may wait for a job.
         let nemesis = harness.nemesis(&schedule);
         let clients: Vec<_> = (0..schedule.clients)
-            .map(|_| {
-                let (client, plan) = (Client::new(&harness, &history, &takes), schedule.clone());
-                tester::spawn(move || {
-                    for _ in 0..plan.operations {
-                        labrt::sleep(plan.pause());
-                        client.random_operation();
-                    }
-                })
-            })
+            .map(|_| Client::new(&harness, &history, &takes).spawn(schedule.clone()))
             .collect();
         nemesis.finish();
-        let pauses = Duration::from_millis(200) * u32::try_from(schedule.operations).unwrap();
-        nemesis::within(LIVENESS + pauses, "a client is still waiting for a reply", || {
+        let waits = WAIT_TIMEOUT * u32::try_from(schedule.operations).unwrap();
+        nemesis::within(LIVENESS + waits, "a client is still waiting for a reply", || {
             clients.iter().all(|client| client.is_finished())
         });
-        let last = Client::new(&harness, &history, &takes);
-        let empties = tester::spawn(move || {
-            while last.query(Query::Count) != Some(Output::Answer(Some(0))) {
-                last.work(LIVENESS);
+
+        // A last worker can drain the queue only if the jobs of dead workers return.
+        let worker = Client::new(&harness, &history, &takes);
+        let drain = tester::spawn(move || {
+            while worker.query(Query::Count) != Some(Output::Answer(Some(0))) {
+                worker.work(LIVENESS);
             }
         });
-        nemesis::within(LIVENESS, "a job never returns to the queue", || empties.is_finished());
-        history.check();
+        nemesis::within(LIVENESS, "a job never returns to the queue", || drain.is_finished());
 
-        let takes = takes.lock().clone();
-        for ((first, (begun, _)), (second, (_, ended))) in takes.iter().zip(takes.iter().skip(1)) {
-            let hidden = *ended - *begun;
-            let is_early = first.0 == second.0 && hidden < least_hidden(&schedule);
-            assert!(!is_early, "job {} returns early: after {hidden:?} of {HIDE_MS} ms", first.0);
-        }
+        history.check();
+        check_no_job_returns_early(&takes, least_hidden(&schedule));
         harness.end();
     });
 }

@@ -18,54 +18,67 @@ pub enum Output {
     Answer(Option<usize>),
 }
 
+/// What the replies so far reveal about the queue.
 #[derive(Clone, Default, PartialEq, Eq, Hash, Debug)]
 pub struct Queue {
+    /// The number of jobs that were added, which is also the last id.
     puts: u64,
+    /// The number of successful takes, which is also the last receipt.
     takes: u64,
-    /// By id: the body, and the receipt unless the job is known to be ready.
-    jobs: BTreeMap<u64, (String, Option<u64>)>,
+    /// The jobs that are not done, by id.
+    jobs: BTreeMap<u64, QueuedJob>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct QueuedJob {
+    body: String,
+    /// The receipt of its last take, or `None` if the job is known to be ready.
+    receipt: Option<u64>,
 }
 
 impl Queue {
     /// The ids of the jobs that are known to be ready.
     fn ready(&self) -> impl Iterator<Item = u64> {
-        self.jobs.iter().filter(|(_, (_, receipt))| receipt.is_none()).map(|(id, _)| *id)
+        self.jobs.iter().filter(|(_, job)| job.receipt.is_none()).map(|(id, _)| *id)
     }
 
-    fn holder(&self, receipt: u64) -> Option<u64> {
-        self.jobs.iter().find(|(_, job)| job.1 == Some(receipt)).map(|(id, _)| *id)
+    fn id_with_receipt(&self, receipt: u64) -> Option<u64> {
+        self.jobs.iter().find(|(_, job)| job.receipt == Some(receipt)).map(|(id, _)| *id)
     }
 
-    /// The state after the request, if it may have this reply.
+    /// The state after the request, or `None` if a correct queue could not give this reply.
     fn after(mut self, request: &Request, reply: &Reply) -> Option<Queue> {
-        let is_right = match (request, reply) {
+        let is_legal = match (request, reply) {
             (Request::Put { body }, Reply::Added(id)) => {
                 self.puts += 1;
-                self.jobs.insert(*id, (body.clone(), None));
+                self.jobs.insert(*id, QueuedJob { body: body.clone(), receipt: None });
                 *id == self.puts
             }
             (Request::Take { .. }, Reply::Job(Job { id, receipt, body })) => {
                 self.takes += 1;
                 let is_oldest = self.ready().all(|other| other >= *id);
-                let (known, _) = self.jobs.insert(*id, (body.clone(), Some(*receipt)))?;
-                is_oldest && known == *body && *receipt == self.takes
+                let job = self.jobs.get_mut(id)?;
+                job.receipt = Some(*receipt);
+                is_oldest && job.body == *body && *receipt == self.takes
             }
             (Request::Take { .. }, Reply::NoJob) => self.ready().count() == 0,
             (Request::Ack { receipt }, Reply::Done) => {
-                let id = self.holder(*receipt)?;
+                let id = self.id_with_receipt(*receipt)?;
                 self.jobs.remove(&id).is_some()
             }
             (Request::Ack { receipt }, Reply::TooLate) => {
-                if let Some(id) = self.holder(*receipt) {
-                    self.jobs.get_mut(&id)?.1 = None;
+                // Any job may have returned by now, and this reply shows that this one has.
+                if let Some(id) = self.id_with_receipt(*receipt) {
+                    self.jobs.get_mut(&id)?.receipt = None;
                 }
                 true
             }
             _ => false,
         };
-        is_right.then_some(self)
+        is_legal.then_some(self)
     }
 
+    /// Whether a correct queue could give this answer, if any of the taken jobs may be ready again.
     fn may_answer(&self, query: Query, answer: Option<usize>) -> bool {
         match (query, answer) {
             (Query::Count, answer) => answer == Some(self.jobs.len()),

@@ -1,4 +1,8 @@
-//! A worker or a leader comes back, and nothing of its first turn may be in the way.
+//! A worker waits for a second time, or a server leads for a second time. What the servers remember
+//! of the first time must not hold up a job.
+//!
+//! A worker that is woken gets a *claim*, which keeps the same job from waking others. A *tick* is
+//! an entry with which the leader advances the time of the log.
 
 use std::time::Duration;
 
@@ -7,31 +11,30 @@ use labrpc::servers::NEVER;
 use labrt::sleep;
 use tester::{assert_eq, lab_test};
 
-use crate::harness::punctual;
+use crate::harness::{LONG_HIDE_MS, await_leader, put_job, start_without_pauses};
 
 /// A wake-up takes less than this. A claim that is not used lasts 250 ms.
-const AT_ONCE: Duration = Duration::from_millis(100);
-
-fn put(clerk: &jobs::Clerk) {
-    clerk.call(Request::Put { body: "job".into() }).unwrap();
-}
+const WAKE_UP_TIME: Duration = Duration::from_millis(100);
 
 /// Each worker is busy with its job, and does not wait again.
 #[test]
 fn a_worker_that_has_its_job_holds_up_no_other() {
     lab_test!(|| {
-        let harness = punctual("Test: busy workers");
+        let harness = start_without_pauses("Test: busy workers");
         let producer = harness.clerk();
-        assert_eq!(producer.query(Query::Count), Ok(Some(0)));
-        let workers = [(); 3].map(|()| {
+        await_leader(&producer);
+
+        let mut workers = Vec::new();
+        for _ in 0..3 {
             let clerk = harness.clerk();
-            let worker = tester::spawn(move || jobs::take(&clerk, 60_000, NEVER));
-            sleep(AT_ONCE);
-            worker
-        });
+            workers.push(tester::spawn(move || jobs::take(&clerk, LONG_HIDE_MS, NEVER)));
+            sleep(WAKE_UP_TIME);
+        }
+
+        // Each job arrives before the previous worker's claim would expire.
         for jobs in 1..=workers.len() {
-            put(&producer);
-            sleep(AT_ONCE);
+            put_job(&producer);
+            sleep(WAKE_UP_TIME);
             let busy = workers.iter().filter(|worker| worker.is_finished()).count();
             assert_eq!(busy, jobs, "a wake-up is late: the workers that have got one of the jobs");
         }
@@ -42,11 +45,11 @@ fn a_worker_that_has_its_job_holds_up_no_other() {
 #[test]
 fn a_worker_that_leaves_a_job_and_waits_again_is_woken_again() {
     lab_test!(|| {
-        let harness = punctual("Test: a worker waits again");
+        let harness = start_without_pauses("Test: a worker waits again");
         let worker = harness.clerk();
-        put(&worker);
+        put_job(&worker);
         for _ in 0..3 {
-            let ready = worker.wait_until(labrt::now() + AT_ONCE, Query::Ready);
+            let ready = worker.wait_until(labrt::now() + WAKE_UP_TIME, Query::Ready);
             assert_eq!(ready, Ok(1), "a job is ready, and a worker that waits again is not woken");
         }
         harness.end();
@@ -57,17 +60,22 @@ fn a_worker_that_leaves_a_job_and_waits_again_is_woken_again() {
 #[test]
 fn a_worker_that_loses_a_job_to_another_waits_for_the_next() {
     lab_test!(|| {
-        let harness = punctual("Test: a worker comes too late");
+        let harness = start_without_pauses("Test: a worker comes too late");
         let producer = harness.clerk();
-        assert_eq!(producer.query(Query::Count), Ok(Some(0)));
+        await_leader(&producer);
+
+        // Either of them may win, so race several times.
         for _ in 0..5 {
             let clerk = harness.clerk();
-            let worker = tester::spawn(move || jobs::take(&clerk, 60_000, NEVER));
-            sleep(AT_ONCE);
-            put(&producer);
-            if producer.call(Request::Take { hide_ms: 60_000 }) != Ok(Reply::NoJob) {
-                sleep(AT_ONCE);
-                put(&producer);
+            let worker = tester::spawn(move || jobs::take(&clerk, LONG_HIDE_MS, NEVER));
+            sleep(WAKE_UP_TIME);
+
+            put_job(&producer);
+            let producer_won =
+                producer.call(Request::Take { hide_ms: LONG_HIDE_MS }) != Ok(Reply::NoJob);
+            if producer_won {
+                sleep(WAKE_UP_TIME);
+                put_job(&producer);
             }
             assert!(worker.join().unwrap().is_ok(), "a worker gives up before its deadline");
         }
@@ -79,23 +87,31 @@ fn a_worker_that_loses_a_job_to_another_waits_for_the_next() {
 #[test]
 fn a_leader_whose_tick_was_lost_writes_ticks_in_its_next_term() {
     lab_test!(|| {
-        let harness = punctual("Test: a lost tick");
-        let (clerk, group) = (harness.clerk(), harness.cluster().group(0));
+        let harness = start_without_pauses("Test: a lost tick");
+        let clerk = harness.clerk();
+        let group = harness.cluster().group(0);
+
+        // The long deadline falls into the leader's next term, and the short one causes the tick.
         for hide_ms in [6000, 100] {
-            put(&clerk);
+            put_job(&clerk);
             jobs::take(&clerk, hide_ms, NEVER).unwrap();
         }
+
+        // Cut the leader off for long enough that another is elected, and let it catch up.
         let old = harness.leader(0).unwrap();
         group.disconnect_all(old);
         sleep(Duration::from_secs(2));
         group.connect_one(old);
         sleep(Duration::from_secs(1));
+
+        // Make it the leader again, and wait until both deadlines have passed.
         let servers = harness.servers(0);
         if let Some(next) = harness.leader(0).filter(|next| *next != old) {
             let id = servers[old].rsm().raft().inspect(|node| node.id());
             servers[next].rsm().transfer_leadership(Some(id)).unwrap();
         }
         sleep(Duration::from_secs(8));
+
         let ready = clerk.query(Query::Ready);
         assert_eq!(ready, Ok(Some(2)), "a job never returns: S{old} leads again, and time stands");
         harness.end();

@@ -12,13 +12,10 @@ use daemon::Client;
 use jobs::machine::{Jobs, Query, Request};
 use rig::{Process, Servers, succeeds};
 
-use crate::{command, kill};
+use crate::{TIMEOUT, command, kill_all};
 
 /// The environment variable with the arguments of the example, one per line.
 const ARGUMENTS: &str = "TOKIO_CLIENT_ARGUMENTS";
-
-/// The longest wait for anything, which allows for a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The `main` function of the example's process. `cargo test --test processes` builds no examples,
 /// so the example is compiled into this program.
@@ -32,13 +29,14 @@ fn certs(servers: &Servers) -> String {
     servers.folder.join("certs").display().to_string()
 }
 
-fn serve(servers: &Servers) {
+fn serve_all(servers: &Servers) {
     for id in 1..=3 {
         let options = servers.options(id, 3);
         servers.spawn(id, command("serve").args(options).args(["--tls", &certs(servers)]));
     }
 }
 
+/// Starts the example, which tries to add 600 jobs with this timeout for each.
 fn start_example(servers: &Servers, timeout: Duration) -> Process {
     let arguments = [servers.members(1..=3), certs(servers), timeout.as_secs().to_string()];
     let log = File::create(servers.folder.join("example.log")).unwrap();
@@ -71,27 +69,32 @@ fn cancel_calls(client: &Arc<Client<Jobs>>) {
 fn the_example_gives_up_during_an_outage_or_outlasts_it() {
     let servers = Servers::start("tokio", TIMEOUT, |servers| {
         succeeds(command("certs").args([&certs(servers), "--cluster", &servers.members(1..=3)]));
-        serve(servers);
+        serve_all(servers);
     });
     assert_eq!(finish(start_example(&servers, TIMEOUT)), "600 jobs added");
 
-    kill(&servers);
+    // During an outage, calls with a short timeout fail and say why.
+    kill_all(&servers);
     assert_eq!(finish(start_example(&servers, Duration::from_secs(1))), "0 jobs added");
     let errors = fs::read_to_string(servers.folder.join("example.log")).unwrap();
     assert_eq!(errors.matches("no server answered in time").count(), 600, "{errors}");
     assert!(errors.contains("; server 3: "), "the error says why: {errors}");
 
+    // Calls that are cancelled now must not be sent when the servers return.
     let client = Arc::new(Client::connect(&servers.members(1..=3), certs(&servers)).unwrap());
     cancel_calls(&client);
 
+    // Calls with a long timeout outlast the outage.
     let example = start_example(&servers, TIMEOUT);
     labrt::sleep(Duration::from_millis(500));
     if cfg!(target_os = "linux") {
         let threads = fs::read_dir(format!("/proc/{}/task", example.child.id())).unwrap().count();
         assert!(threads <= 16, "600 waiting calls need no threads, but there are {threads}");
     }
-    serve(&servers);
+    serve_all(&servers);
     assert_eq!(finish(example), "600 jobs added");
+
+    // Two runs of the example have succeeded.
     let count = client.query_within(TIMEOUT, Query::Count);
     assert_eq!(count, Ok(Some(1200)), "each acknowledged job is added once, and no other");
 }

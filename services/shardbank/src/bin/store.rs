@@ -18,16 +18,19 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
         return Ok(App::with_queries(Controller::default()).main());
     };
     let me: usize = me.parse().map_err(|error| format!("GROUP: {error}"))?;
+
     let app = App::with_queries(Store::new(me as u64)).extend(|server| {
         if let Err(error) = start_puller(server.clone(), me) {
             eprintln!("cannot call the other groups: {error:#}");
             std::process::exit(2);
         }
-        Vec::new()
+        Vec::new() // the puller needs no RPC services of its own
     });
     Ok(app.main())
 }
 
+/// Connects to all clusters, and spawns the task that pulls shards into the group `me`.
+///
 /// Clients start threads, so they must not be made before `App::main` has set up the signals.
 fn start_puller(server: Server<Store>, me: usize) -> Result<(), Box<dyn Error>> {
     let certs = variable("CERTS")?;
@@ -37,10 +40,12 @@ fn start_puller(server: Server<Store>, me: usize) -> Result<(), Box<dyn Error>> 
     for (number, members) in variable("STORES")?.split_whitespace().enumerate() {
         groups.push(Client::connect_to(&format!("store-{number}"), members, certs)?);
     }
+
     labrt::spawn(move || pull_shards(&server, me, &controller, &groups));
     Ok(())
 }
 
+/// Reads an environment variable. Unlike the standard library's error, this one names it.
 fn variable(name: &str) -> Result<String, String> {
     std::env::var(name).map_err(|error| format!("{name}: {error}"))
 }

@@ -1,45 +1,68 @@
 //! Makes a deposit, reads a balance or moves a shard, on real servers.
+//!
+//! The command is followed by the directory of certificates, and by the members of each group:
+//!
+//! ```text
+//! teller deposit 5 100 certs 1=host:7001,2=host:7002,3=host:7003 4=host:7004,5=…
+//! ```
 
+use std::error::Error;
 use std::time::Duration;
 
+use daemon::Client;
 use labrt::future::block_on;
+use rsm::exactly_once::CallError;
 use shardbank::client::{balance_async, deposit_async, move_shard};
 use shardbank::machine::{Bank, Deposit};
 
 const USAGE: &str =
     "usage: teller (deposit ACCOUNT AMOUNT | balance ACCOUNT | move SHARD GROUP) CERTS MEMBERS...";
 
-fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// The limit for each request of a move.
+const MOVE_STEP_TIMEOUT: Duration = Duration::from_secs(30);
+
+fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let words = if arguments.first().is_some_and(|it| it == "balance") { 2 } else { 3 };
-    let Some(([command, numbers @ ..], [certs, lists @ ..])) = arguments.split_at_checked(words)
-    else {
-        return Err(USAGE.into());
-    };
-    let numbers = numbers.iter().map(|it| it.parse()).collect::<Result<Vec<u64>, _>>()?;
-    let mut groups = Vec::new();
-    for (number, members) in lists.iter().enumerate() {
-        // Servers refuse a client with another name, so the groups cannot be mixed up.
-        let name = format!("bank-{number}");
-        groups.push(daemon::Client::<Bank>::connect_to(&name, members, Some(certs.as_ref()))?);
-    }
+    let (command, rest) = arguments.split_first().ok_or(USAGE)?;
+    let operand_count = if command == "balance" { 1 } else { 2 };
+    let (operands, rest) = rest.split_at_checked(operand_count).ok_or(USAGE)?;
+    let (certs, member_lists) = rest.split_first().ok_or(USAGE)?;
+
+    let operands: Vec<u64> = operands.iter().map(|text| text.parse()).collect::<Result<_, _>>()?;
+    let groups = connect(member_lists, certs)?;
+
     let print = |balance: u64| println!("{balance}");
-    let outcome = match (command.as_str(), &numbers[..]) {
+    let outcome = match (command.as_str(), operands.as_slice()) {
         ("deposit", &[account, amount]) => {
             block_on(deposit_async(&groups, Deposit { account, amount })).map(print)
         }
         ("balance", &[account]) => block_on(balance_async(&groups, account)).map(print),
         ("move", &[shard, to]) => {
-            let timeout = Duration::from_secs(30);
-            let timed = groups.iter().map(|it| move |request| it.call_within(timeout, request));
-            move_shard(&timed.collect::<Vec<_>>(), shard, to.try_into()?)
+            let requesters: Vec<_> = groups
+                .iter()
+                .map(|group| move |request| group.call_within(MOVE_STEP_TIMEOUT, request))
+                .collect();
+            move_shard(&requesters, shard, to.try_into()?)
         }
         _ => return Err(USAGE.into()),
     };
-    if let Err(error @ rsm::exactly_once::CallError::TimedOut) = &outcome {
+
+    // A timeout does not say which group is at fault, so show what each client knows.
+    if let Err(CallError::TimedOut) = outcome {
         for (number, group) in groups.iter().enumerate() {
-            eprintln!("bank-{number}: {}", group.explain(error.clone()));
+            eprintln!("bank-{number}: {}", group.explain(CallError::TimedOut));
         }
     }
     Ok(outcome?)
+}
+
+/// Makes a client for each group.
+fn connect(member_lists: &[String], certs: &str) -> Result<Vec<Client<Bank>>, Box<dyn Error>> {
+    let mut groups = Vec::new();
+    for (number, members) in member_lists.iter().enumerate() {
+        // Servers refuse a client with another name, so the groups cannot be mixed up.
+        let name = format!("bank-{number}");
+        groups.push(Client::connect_to(&name, members, Some(certs.as_ref()))?);
+    }
+    Ok(groups)
 }

@@ -1,4 +1,7 @@
-//! A client of the store, which is also its mover.
+//! A client of the store, which reads, appends and moves shards.
+//!
+//! Before each try, it asks the controller which group owns the key's shard. An append has the same
+//! id in all its tries, and the table of ids moves with the shard, so it is executed at most once.
 
 use std::ops::Deref;
 use std::time::Duration;
@@ -10,11 +13,15 @@ use super::controller::{Begin, Controller, Finish, Place};
 use super::group::{Append, Discard, Freeze, Install, Open, Store};
 use super::{SHARDS, shard_of};
 
-/// The limits for a whole read or write, and for one try at the controller or at a group.
+/// How long the client keeps looking for a group that serves a request.
 const TIMEOUT: Duration = Duration::from_secs(60);
-const TRY_TIME: Duration = Duration::from_secs(10);
+/// The limit for one try at the controller or at a group.
+const TRY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause between two tries.
 const PAUSE: Duration = Duration::from_millis(50);
 
+/// A client of the controller and of all groups.
+///
 /// `C` and `G` are each a `daemon::Client`, or the clerk of a test.
 #[derive(Debug)]
 pub struct Client<C, G> {
@@ -32,20 +39,25 @@ impl<C: Deref<Target = Clerk<Controller>>, G: Deref<Target = Clerk<Store>>> Clie
 
     /// Reads the text of a key.
     pub fn get(&self, key: &str) -> Result<String, CallError> {
-        self.ask_owner(key, |group| group.query_within(TRY_TIME, key.to_owned()))
+        self.ask_owner(key, |group| group.query_within(TRY_TIMEOUT, key.to_owned()))
     }
 
     /// Appends to the text of a key. After an error, that may or may not have happened.
     pub fn append(&mut self, key: &str, text: &str) -> Result<(), CallError> {
         let shard = shard_of(key);
         if self.sessions[shard].is_stale() {
-            let now = self.ask_owner(key, |it| it.request_within(TRY_TIME, Open(key.into())))?;
+            let now =
+                self.ask_owner(key, |group| group.request_within(TRY_TIMEOUT, Open(key.into())))?;
             self.sessions[shard].open(now);
         }
+
         let id = self.sessions[shard].next_request();
         let append = Append { id, key: key.into(), text: text.into() };
-        let is_done = self.ask_owner(key, |it| it.request_within(TRY_TIME, append.clone()))?;
+        let is_done =
+            self.ask_owner(key, |group| group.request_within(TRY_TIMEOUT, append.clone()))?;
         self.sessions[shard].answered(is_done);
+
+        // If the session has expired, nobody knows whether an earlier try was executed.
         if is_done { Ok(()) } else { Err(CallError::Unknown) }
     }
 
@@ -75,22 +87,25 @@ impl<C: Deref<Target = Clerk<Controller>>, G: Deref<Target = Clerk<Store>>> Clie
 
     /// Asks the controller for a move, unless one is in progress. Returns where the shard is.
     pub fn begin_move(&self, shard: usize, to: usize) -> Result<Option<Place>, CallError> {
-        self.group(to)?;
-        self.controller.request_within(TRY_TIME, Begin { shard, to })
+        self.group(to)?; // a move to an unknown group could never be completed
+        self.controller.request_within(TRY_TIMEOUT, Begin { shard, to })
     }
 
     /// Completes the shard's move, if one is in progress. Any number of movers may do so at once.
     pub fn complete_move(&self, shard: usize) -> Result<(), CallError> {
         let Place { owner, epoch, next: Some(next) } = self.place(shard)? else { return Ok(()) };
-        let (from, to, number) = (self.group(owner)?, self.group(next)?, shard);
-        let frozen = from.request_within(TRY_TIME, Freeze { number, epoch })?;
-        to.request_within(TRY_TIME, Install { number, epoch, shard: frozen })?;
-        from.request_within(TRY_TIME, Discard { number, epoch })?;
-        self.controller.request_within(TRY_TIME, Finish { shard, epoch })
+        let from = self.group(owner)?;
+        let to = self.group(next)?;
+
+        let frozen = from.request_within(TRY_TIMEOUT, Freeze { number: shard, epoch })?;
+        to.request_within(TRY_TIMEOUT, Install { number: shard, epoch, shard: frozen })?;
+        from.request_within(TRY_TIMEOUT, Discard { number: shard, epoch })?;
+        self.controller.request_within(TRY_TIMEOUT, Finish { shard, epoch })
     }
 
+    /// Asks the controller where a shard is.
     fn place(&self, shard: usize) -> Result<Place, CallError> {
-        let place = self.controller.query_within(TRY_TIME, shard)?;
+        let place = self.controller.query_within(TRY_TIMEOUT, shard)?;
         place.ok_or_else(|| CallError::Rejected(format!("there is no shard {shard}")))
     }
 

@@ -1,9 +1,13 @@
 //! The controller's state machine, which knows the owner of each shard and the moves in progress.
+//!
+//! A mover sends [`Begin`], carries the shard from one group to the other, and sends [`Finish`].
+//! The controller records the destination in between, so that any mover can complete the move.
 
 use serde::{Deserialize, Serialize};
 
 use super::SHARDS;
 
+/// The place of each shard, by its number. All shards begin in group 0.
 #[derive(Default, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Controller {
     shards: [Place; SHARDS],
@@ -12,6 +16,7 @@ pub struct Controller {
 /// Where a shard is.
 #[derive(Clone, Copy, Default, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Place {
+    /// The group that clients ask. It changes only when a move is finished.
     pub owner: usize,
     /// The number of its moves, including one that is in progress.
     pub epoch: u64,
@@ -52,7 +57,8 @@ impl rsm::typed::Request<Controller> for Begin {
     fn execute(self, controller: &mut Controller) -> Option<Place> {
         let place = controller.shards.get_mut(self.shard)?;
         if place.next.is_none() && place.owner != self.to {
-            (place.epoch, place.next) = (place.epoch + 1, Some(self.to));
+            place.epoch += 1;
+            place.next = Some(self.to);
         }
         Some(*place)
     }
@@ -69,9 +75,11 @@ impl rsm::typed::Request<Controller> for Finish {
     type Reply = ();
 
     fn execute(self, controller: &mut Controller) {
-        let place = controller.shards.get_mut(self.shard);
-        if let Some(place) = place.filter(|place| place.epoch == self.epoch) {
-            place.owner = place.next.take().unwrap_or(place.owner);
+        let Some(place) = controller.shards.get_mut(self.shard) else { return };
+        if place.epoch == self.epoch
+            && let Some(next) = place.next.take()
+        {
+            place.owner = next;
         }
     }
 }

@@ -1,4 +1,8 @@
 //! The state machine of a group that stores shards. Each reply of `None` means "not here".
+//!
+//! Clients send [`Open`] and [`Append`]. A mover sends [`Freeze`] to the old group, [`Install`] to
+//! the new one, and [`Discard`] to the old one again. These three carry the shard's `number`, and
+//! the `epoch` that the controller has given to the move, so that late copies have no effect.
 
 use std::collections::BTreeMap;
 
@@ -11,30 +15,33 @@ use super::{SHARDS, shard_of};
 #[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Shard {
     texts: BTreeMap<String, String>,
+    /// Remembers which appends were executed, so that the next group recognises a retry.
     sessions: Sessions,
 }
 
 /// What a group knows about a shard.
 #[derive(Default, PartialEq, Debug, Serialize, Deserialize)]
 struct Slot {
-    /// That of the latest move to or from this group. It fences off the steps of earlier moves.
+    /// The epoch of the latest move to or from this group. It fences off earlier moves.
     epoch: u64,
     is_serving: bool,
     shard: Shard,
 }
 
+/// The state of one group, with a slot for each shard.
 #[derive(PartialEq, Debug, Serialize, Deserialize)]
 pub struct Store {
     slots: [Slot; SHARDS],
 }
 
 impl Store {
-    /// The initial state of the group with this number.
+    /// The initial state of the group with this number. All shards begin in group 0.
     pub fn new(group: u64) -> Store {
         let slot = |_| Slot { is_serving: group == 0, ..Slot::default() };
         Store { slots: std::array::from_fn(slot) }
     }
 
+    /// The shard of this key, if the group serves it.
     fn serving(&mut self, key: &str) -> Option<&mut Shard> {
         let slot = &mut self.slots[shard_of(key)];
         slot.is_serving.then_some(&mut slot.shard)
@@ -61,7 +68,10 @@ impl rsm::queries::Queries for Store {
 
     /// The text of a key, which is empty at first.
     fn query(&self, key: &String) -> Option<String> {
-        let slot = Some(&self.slots[shard_of(key)]).filter(|slot| slot.is_serving)?;
+        let slot = &self.slots[shard_of(key)];
+        if !slot.is_serving {
+            return None;
+        }
         Some(slot.shard.texts.get(key).cloned().unwrap_or_default())
     }
 }
@@ -74,7 +84,8 @@ impl rsm::typed::Request<Store> for Open {
     type Reply = Option<Stamp>;
 
     fn execute(self, store: &mut Store) -> Option<Stamp> {
-        Some(store.serving(&self.0)?.sessions.now())
+        let Open(key) = self;
+        Some(store.serving(&key)?.sessions.now())
     }
 }
 
@@ -115,7 +126,8 @@ impl rsm::typed::Request<Store> for Freeze {
     fn execute(self, store: &mut Store) -> Shard {
         let Some(slot) = store.slots.get_mut(self.number) else { return Shard::default() };
         if slot.epoch < self.epoch {
-            (slot.epoch, slot.is_serving) = (self.epoch, false);
+            slot.epoch = self.epoch;
+            slot.is_serving = false;
         }
         slot.shard.clone()
     }
@@ -133,7 +145,9 @@ impl rsm::typed::Request<Store> for Install {
     type Reply = ();
 
     fn execute(self, store: &mut Store) {
-        if let Some(slot) = store.slots.get_mut(self.number).filter(|it| it.epoch < self.epoch) {
+        if let Some(slot) = store.slots.get_mut(self.number)
+            && slot.epoch < self.epoch
+        {
             *slot = Slot { epoch: self.epoch, is_serving: true, shard: self.shard };
         }
     }
@@ -150,7 +164,9 @@ impl rsm::typed::Request<Store> for Discard {
     type Reply = ();
 
     fn execute(self, store: &mut Store) {
-        if let Some(slot) = store.slots.get_mut(self.number).filter(|it| it.epoch == self.epoch) {
+        if let Some(slot) = store.slots.get_mut(self.number)
+            && slot.epoch == self.epoch
+        {
             slot.shard = Shard::default();
         }
     }

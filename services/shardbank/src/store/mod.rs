@@ -18,5 +18,6 @@ pub const SHARDS: usize = 4;
 
 /// The shard of a key. This function must never change, so it cannot use `DefaultHasher`.
 pub fn shard_of(key: &str) -> usize {
+    // A polynomial hash modulo the largest 16-bit prime, so it overflows on no platform.
     key.bytes().fold(0, |hash, byte| (hash * 31 + usize::from(byte)) % 65_521) % SHARDS
 }

@@ -2,85 +2,147 @@
 
 use labrt::random_range;
 use porcupine::models::append_kv::{AppendKv, Input, Output};
-use service_tester::{Harness, Setup};
+use rsm::exactly_once::CallError;
+use service_tester::{Harness, Setup, TestClerk};
 use tester::nemesis::{self, LIVENESS, Limits};
 use tester::{History, lab_test};
 
 use super::SHARDS;
 use super::client::Client;
-use super::controller::Controller;
+use super::controller::{Controller, Place};
 use super::group::Store;
 use super::puller::pull_shards;
 
 /// One key in each shard.
 const KEYS: [&str; SHARDS] = ["a", "b", "c", "d"];
 
+/// The groups 0 to 2 store shards, and the controller is numbered after them.
+const CONTROLLER_GROUP: u64 = 3;
+
+type TestClient = Client<TestClerk<Controller>, TestClerk<Store>>;
+
+/// Who carries a shard to its new group once the controller has begun a move.
+#[derive(Clone, Copy, PartialEq)]
+enum Carrier {
+    /// The client that has asked for the move.
+    Mover,
+    /// The leader of the new group.
+    Puller,
+}
+
 #[test]
 fn the_store_is_linearizable_while_a_controller_moves_shards() {
-    lab_test!(|| append_during_moves(false));
+    lab_test!(|| append_during_moves(Carrier::Mover));
 }
 
 #[test]
 fn the_store_is_linearizable_while_its_groups_pull_shards() {
-    lab_test!(|| append_during_moves(true));
+    lab_test!(|| append_during_moves(Carrier::Puller));
 }
 
-fn append_during_moves(groups_pull: bool) {
+fn append_during_moves(carrier: Carrier) {
     let mut limits = Limits::default().client_duplicates(true);
-    (limits.servers, limits.crowds) = (vec![3], false); // to keep the runs short
+    limits.servers = vec![3]; // small groups and few clients keep the runs short
+    limits.crowds = false;
     let schedule = nemesis::schedule(&limits);
     let harness = Harness::with_queries(Setup::from(&schedule).groups(3), Store::new);
     let controller = harness.add_with_queries(&schedule, |_| Controller::default());
     harness.cluster().begin_under_faults("Test: appends while a controller moves shards");
-    if groups_pull {
+
+    if carrier == Carrier::Puller {
         harness.spawn_on_servers(|server, host| {
             let groups = [0, 1, 2].map(|gid| host.clerk(gid));
-            pull_shards(&server, host.group() as usize, &host.clerk(3), &groups);
+            pull_shards(&server, host.group() as usize, &host.clerk(CONTROLLER_GROUP), &groups);
         });
     }
+
+    // Start two movers, so that they can disagree about a destination.
     let new_client = || Client::new(controller.flaky_clerks().remove(0), harness.flaky_clerks());
-    let step = move |client: &Client<_, _>, shard, to| {
-        let place = client.begin_move(shard, to)?;
-        if groups_pull { Ok(place) } else { client.complete_move(shard).map(|()| place) }
-    };
-    // Two movers, so that they can disagree about a destination.
     for mover in [new_client(), new_client()] {
-        harness.repeat(move |_| step(&mover, random_range(0..SHARDS), random_range(0..3)));
+        harness.repeat(move |_| {
+            request_move(&mover, carrier, random_range(0..SHARDS), random_range(0..3))
+        });
     }
+
+    // This client reads first, so if it remembers routes, it must later notice that they are stale.
     let history = History::new(harness.cluster(), AppendKv::new());
-    // A client that remembers routes reads first, and must later notice that they are stale.
-    let (me, client) = (history.new_client(), new_client());
-    let read_all = || {
-        for key in KEYS {
-            let get = |_| client.get(key).map(|text| Output::value(&text));
-            history.record(me, Input::get(key), get).expect("the shard's owner serves it");
-        }
+    let new_recorder = || Recorder {
+        history: history.clone(),
+        id: history.new_client(),
+        client: new_client(),
+        appends: 0,
     };
-    read_all();
+    let reader = new_recorder();
+    reader.read_all();
+
     harness.run(&schedule, || {
-        let (history, me, mut client) = (history.clone(), history.new_client(), new_client());
-        let mut texts = (0..).map(move |number| format!("[{me}.{number}]"));
-        move || {
-            let (key, text) = (KEYS[random_range(0..SHARDS)], texts.next().unwrap());
-            let append = |_| client.append(key, &text).map(|()| Output::Done);
-            let _ = history.record(me, Input::append(key, &text), append);
-            let get = |_| client.get(key).map(|text| Output::value(&text));
-            let _ = history.record(me, Input::get(key), get);
-        }
+        let mut writer = new_recorder();
+        move || writer.append_and_read(KEYS[random_range(0..SHARDS)])
     });
-    // Further moves could bring back a shard that a bug has left without a group.
+
+    // Stop the movers, because they could bring back a shard that a bug has left without a group.
     harness.stop_repeating();
-    for shard in (0..SHARDS).filter(|_| !groups_pull) {
-        client.complete_move(shard).expect("all faults are over");
+    if carrier == Carrier::Mover {
+        for shard in 0..SHARDS {
+            reader.client.complete_move(shard).expect("all faults are over");
+        }
     }
-    read_all();
-    // A group without shards is no longer needed.
-    let has_arrived = |shard| {
-        let place = step(&client, shard, 1).expect("all faults are over");
-        place.is_some_and(|it| (it.owner, it.next) == (1, None))
+    reader.read_all();
+
+    // A group without shards is no longer needed, so move them all to group 1 and remove group 0.
+    let move_to_group_1 = |shard| {
+        let place = request_move(&reader.client, carrier, shard, 1).expect("all faults are over");
+        matches!(place, Some(Place { owner: 1, next: None, .. }))
     };
-    nemesis::within(LIVENESS, "a shard has not reached group 1", || (0..SHARDS).all(has_arrived));
+    nemesis::within(LIVENESS, "a shard has not reached group 1", || {
+        (0..SHARDS).all(move_to_group_1)
+    });
     harness.cluster().exit_group(0);
-    read_all();
+    reader.read_all();
     harness.end();
+}
+
+/// Begins a move, and completes it unless that is left to a puller. Returns where the shard was.
+fn request_move(
+    client: &TestClient,
+    carrier: Carrier,
+    shard: usize,
+    to: usize,
+) -> Result<Option<Place>, CallError> {
+    let place = client.begin_move(shard, to)?;
+    if carrier == Carrier::Mover {
+        client.complete_move(shard)?;
+    }
+    Ok(place)
+}
+
+/// A client whose calls enter the history, which the harness checks at its end.
+struct Recorder {
+    client: TestClient,
+    history: History<AppendKv>,
+    id: i64,
+    /// Counts this client's appends, so that each has a text of its own.
+    appends: u64,
+}
+
+impl Recorder {
+    fn read(&self, key: &str) -> Result<Output, CallError> {
+        let get = |_| self.client.get(key).map(|text| Output::value(&text));
+        self.history.record(self.id, Input::get(key), get)
+    }
+
+    fn read_all(&self) {
+        for key in KEYS {
+            self.read(key).expect("the shard's owner serves it");
+        }
+    }
+
+    /// Reading after each write shows a stale copy of the shard. Either call may fail under faults.
+    fn append_and_read(&mut self, key: &str) {
+        let text = format!("[{}.{}]", self.id, self.appends);
+        self.appends += 1;
+        let append = |_| self.client.append(key, &text).map(|()| Output::Done);
+        let _ = self.history.record(self.id, Input::append(key, &text), append);
+        let _ = self.read(key);
+    }
 }

@@ -25,27 +25,37 @@ fn random_request() -> Request {
 #[test]
 fn requests_are_linearizable_under_faults() {
     lab_test!(|| {
-        // Which faults, when, and how many clients: all of it follows from the seed.
+        // The seed decides which faults happen when, and how many clients there are.
         let schedule = nemesis::schedule(&Limits::default().client_duplicates(true));
         let harness = Harness::plain(&schedule, |_group| Tally::default());
         harness.cluster().begin("Test: requests under faults");
+
+        // The outer closure creates a client, and the inner one makes one of its calls. The history
+        // records each call, including one that fails.
         let history = History::new(harness.cluster(), TallyModel);
         harness.run(&schedule, || {
-            let (history, me, clerk) = (history.clone(), history.new_client(), harness.clerk());
-            move || _ = history.record(me, random_request(), |it| clerk.call(it))
+            let history = history.clone();
+            let client_id = history.new_client();
+            let clerk = harness.clerk();
+            move || _ = history.record(client_id, random_request(), |request| clerk.call(request))
         });
-        // A last look at everything, so that a lost request shows.
-        let (me, clerk) = (history.new_client(), harness.clerk());
+
+        // Read everything once more after the faults, so that a lost request shows.
+        let client_id = history.new_client();
+        let clerk = harness.clerk();
+        let call = |request| clerk.call(request);
         for name in NAMES {
             let read = Request::Read { name: name.to_owned() };
-            history.record(me, read, |it| clerk.call(it)).expect("all faults are over");
+            history.record(client_id, read, call).expect("all faults are over");
         }
-        // No request may make `do_op` panic, however extreme it is.
+
+        // No request may make `do_op` panic, not even the second of these, which would overflow.
         for _ in 0..2 {
             let add = Request::Add { name: String::new(), amount: u64::MAX };
-            history.record(me, add, |it| clerk.call(it)).expect("all faults are over");
+            history.record(client_id, add, call).expect("all faults are over");
         }
-        history.check();
+
+        history.check(); // checks that the model could have given all these replies
         harness.end(); // checks that all servers have the same state
     });
 }

@@ -1,6 +1,7 @@
 //! Servers get a new build one after the other, under faults, while clients continue.
 //!
-//! `before` and `after` are two builds of a service around the machine. `after` has one more request
+//! The modules `before` and `after` stand for two builds of one program, so their types have the
+//! same names. Each wraps the service's own machine, and `after` adds one request and two fields.
 //! and two more fields in its state. They have the same names, as in two builds of one program.
 
 use std::collections::BTreeMap;
@@ -54,17 +55,17 @@ mod after {
     #[derive(Clone, Serialize, Deserialize)]
     pub enum Input {
         Own(Request),
-        /// New. Does nothing.
+        /// A request that the old build does not know, and that has no effect.
         New,
     }
 
     #[derive(Default, PartialEq, Serialize, Deserialize)]
     pub struct Machine {
         own: Tally,
-        /// New: counts old requests.
+        /// The number of `Own` requests that this build has counted.
         #[serde(default)]
         requests: u64,
-        /// New: whether all servers have this build.
+        /// This becomes true once all servers have this build.
         #[serde(default)]
         is_upgraded: bool,
     }
@@ -95,15 +96,18 @@ mod after {
     }
 }
 
-/// The state after each request since the upgrade.
+/// The state after each request since the upgrade, on the first server that has executed it.
 #[derive(Default)]
-struct States(Mutex<BTreeMap<u64, Vec<u8>>>);
+struct States {
+    by_request_count: Mutex<BTreeMap<u64, Vec<u8>>>,
+}
 
 /// Checks that all servers have the same state after the same number of requests.
 fn check_state(requests: u64, state: Vec<u8>) {
     let Some(states) = labrt::sim::local::<States>() else { return }; // on threads
-    let mut states = states.0.lock();
+    let mut states = states.by_request_count.lock();
     let first = states.entry(requests).or_insert_with(|| state.clone());
+
     // Equal states can have different snapshots, because a `HashMap` has no fixed order.
     let is_equal = *first == state || restored(first) == restored(&state);
     assert!(is_equal, "the states of two servers differ after {requests} requests");
@@ -117,115 +121,170 @@ fn restored(snapshot: &[u8]) -> after::Machine {
 
 #[test]
 fn servers_are_upgraded_under_faults() {
-    lab_test!(|| change_builds(true));
+    lab_test!(|| change_builds(FinalBuild::Upgraded));
 }
 
-/// The new build runs on some servers or on all, and then the old one again. There was no new
-/// request.
+/// The new build runs on some servers or on all, and then the old one again, which must work as
+/// long as no client has sent the new request.
 #[test]
 fn an_upgrade_is_undone_under_faults() {
-    lab_test!(|| change_builds(false));
+    lab_test!(|| change_builds(FinalBuild::RolledBack));
 }
 
-/// A server that starts after its time gets the new build.
-type Times = Arc<Mutex<Vec<Instant>>>;
+/// The build that all servers get after the faults.
+#[derive(PartialEq)]
+enum FinalBuild {
+    Upgraded,
+    RolledBack,
+}
 
+/// For each server, the time on the test's clock from which a restart gives it the new build.
+type UpgradeTimes = Arc<Mutex<Vec<Instant>>>;
+
+const ALREADY: Instant = Instant::from_nanos(0);
 const NEVER: Instant = Instant::from_nanos(u64::MAX);
 
-/// For each server, whether it leads.
-type Leads = Arc<Mutex<Vec<Box<dyn Fn() -> bool + Send>>>>;
+/// For each server, a function that says whether it leads, whichever build it runs.
+type LeaderProbes = Arc<Mutex<Vec<Box<dyn Fn() -> bool + Send>>>>;
 
-/// During the faults, servers that restart get the new build. Afterwards, all servers get the new
-/// build, if `stays`, or the old one.
-fn change_builds(stays: bool) {
+/// The result of a recorded call.
+type CallResult = Result<Reply, rsm::exactly_once::CallError>;
+
+/// A size in bytes that is small enough for the two builds to exchange snapshots.
+const MAX_RAFT_STATE: usize = 2000;
+
+/// Checks that clients of both builds get correct replies while the servers change their builds.
+fn change_builds(final_build: FinalBuild) {
     let schedule = nemesis::schedule(&Limits::default().client_duplicates(true));
-    let times: Times = Arc::new(Mutex::new(vec![NEVER; schedule.servers]));
-    let leads: Leads = Arc::default();
-    leads.lock().resize_with(schedule.servers, || Box::new(|| false));
-    let (builds, leaders) = (Arc::clone(&times), Arc::clone(&leads));
-    let test = labrt::Node::current(); // the times are those of its clock
-    let cluster = Cluster::new(ClusterOptions::new(schedule.servers), move |setup| {
-        labrt::Node::current().restart_clock(); // as in a new process
-        let now = test.enter(labrt::now);
-        let time = &mut builds.lock()[setup.me];
-        if now < *time {
-            return start(setup, before::Machine::default(), &leaders);
-        }
-        *time = Instant::from_nanos(0);
-        start(setup, after::Machine::default(), &leaders)
-    });
+    let upgrade_times: UpgradeTimes = Arc::new(Mutex::new(vec![NEVER; schedule.servers]));
+    let probes = LeaderProbes::default();
+    let cluster = start_cluster(schedule.servers, Arc::clone(&upgrade_times), Arc::clone(&probes));
     cluster.begin("Test: upgrade under faults");
     let history = History::new(&cluster, TallyModel);
-    let old = |cluster: &Cluster, history: &History<TallyModel>| {
-        let (me, clerk) = (history.new_client(), TestClerk::<before::Machine>::new(cluster, 0));
-        let history = history.clone();
-        move || {
-            let call = |request| clerk.call(before::Input::Own(request)).map(Option::unwrap);
-            history.record(me, random_request(), call)
-        }
-    };
-    let new = |cluster: &Cluster, history: &History<TallyModel>| {
-        let (me, clerk) = (history.new_client(), TestClerk::<after::Machine>::new(cluster, 0));
-        let history = history.clone();
-        move || {
-            let call = |request| clerk.call(after::Input::Own(request)).map(Option::unwrap);
-            history.record(me, random_request(), call)
-        }
-    };
+
     // The group has data before the upgrade begins.
-    old(&cluster, &history)().expect("there are no faults yet");
-    for time in times.lock().iter_mut() {
+    old_client(&cluster, &history)().expect("there are no faults yet");
+
+    // During the faults, each server gets the new build when it restarts after a random time.
+    for time in upgrade_times.lock().iter_mut() {
         *time = labrt::now() + Duration::from_millis(random_range(0..schedule.duration_ms));
     }
-    let nemesis =
-        Nemesis::start(&cluster, &schedule, move || leads.lock().iter().position(|leads| leads()));
+    let find_leader = move || probes.lock().iter().position(|is_leader| is_leader());
+    let nemesis = Nemesis::start(&cluster, &schedule, find_leader);
     let clients: Vec<_> = (0..schedule.clients)
-        .map(|client| {
-            let plan = schedule.clone();
-            let (old, new) = (old(&cluster, &history), new(&cluster, &history));
-            let newest = TestClerk::<after::Machine>::new(&cluster, 0);
-            tester::spawn(move || {
-                for _ in 0..plan.operations {
-                    labrt::sleep(plan.pause());
-                    let _ = if client % 2 == 0 { old() } else { new() };
-                    if stays && random_range(0..10) == 0 {
-                        let _ = newest.call(after::Input::New); // rejected until the upgrade
-                    }
-                }
-            })
-        })
+        .map(|number| spawn_client(&cluster, &history, schedule.clone(), number, &final_build))
         .collect();
     nemesis.finish();
     nemesis::within(LIVENESS, "a client is still waiting for a reply", || {
         clients.iter().all(|client| client.is_finished())
     });
-    let (old, new, group) = (old(&cluster, &history), new(&cluster, &history), cluster.group(0));
+
+    // A rolling restart gives all servers the final build, without an outage.
+    let call_old = old_client(&cluster, &history);
+    let call_new = new_client(&cluster, &history);
+    let group = cluster.group(0);
     for server in 0..schedule.servers {
-        times.lock()[server] = if stays { Instant::from_nanos(0) } else { NEVER };
+        upgrade_times.lock()[server] = match final_build {
+            FinalBuild::Upgraded => ALREADY,
+            FinalBuild::RolledBack => NEVER,
+        };
         group.shutdown_server(server);
         group.start_server(server);
         group.connect_one(server);
-        old().expect("the other servers serve");
-        new().expect("the other servers serve");
+        call_old().expect("the other servers serve");
+        call_new().expect("the other servers serve");
     }
-    if stays {
+
+    // The final build serves every request that it knows, for clients of both builds.
+    if final_build == FinalBuild::Upgraded {
         let clerk = TestClerk::<after::Machine>::new(&cluster, 0);
         assert_eq!(clerk.call(after::Input::New), Ok(None), "all servers know the request");
     }
     for _ in 0..10 {
-        old().expect("all faults are over");
-        new().expect("all faults are over");
+        call_old().expect("all faults are over");
+        call_new().expect("all faults are over");
     }
     history.check();
     cluster.end();
 }
 
-fn start<M: Service>(setup: ServerSetup, machine: M, leads: &Leads) -> Vec<Box<dyn Hosted>> {
+/// A client of the old build. Each call of the function sends and records a random request.
+fn old_client(cluster: &Cluster, history: &History<TallyModel>) -> impl Fn() -> CallResult + use<> {
+    let client_id = history.new_client();
+    let clerk = TestClerk::<before::Machine>::new(cluster, 0);
+    let history = history.clone();
+    move || {
+        let call = |request| clerk.call(before::Input::Own(request)).map(Option::unwrap);
+        history.record(client_id, random_request(), call)
+    }
+}
+
+/// A client of the new build, which sends only requests that the old one knows too.
+fn new_client(cluster: &Cluster, history: &History<TallyModel>) -> impl Fn() -> CallResult + use<> {
+    let client_id = history.new_client();
+    let clerk = TestClerk::<after::Machine>::new(cluster, 0);
+    let history = history.clone();
+    move || {
+        let call = |request| clerk.call(after::Input::Own(request)).map(Option::unwrap);
+        history.record(client_id, random_request(), call)
+    }
+}
+
+/// A task that sends requests during the faults, with the old build if its `number` is even. If the
+/// upgrade is to stay, it also tries the new request after one call in ten.
+fn spawn_client(
+    cluster: &Cluster,
+    history: &History<TallyModel>,
+    schedule: nemesis::Schedule,
+    number: usize,
+    final_build: &FinalBuild,
+) -> labrt::JoinHandle<()> {
+    let call_old = old_client(cluster, history);
+    let call_new = new_client(cluster, history);
+    let early_adopter = TestClerk::<after::Machine>::new(cluster, 0);
+    let tries_new_request = *final_build == FinalBuild::Upgraded;
+
+    tester::spawn(move || {
+        for _ in 0..schedule.operations {
+            labrt::sleep(schedule.pause());
+            let _ = if number.is_multiple_of(2) { call_old() } else { call_new() };
+            if tries_new_request && random_range(0..10) == 0 {
+                let _ = early_adopter.call(after::Input::New); // rejected until the upgrade
+            }
+        }
+    })
+}
+
+/// A cluster whose servers choose their build each time they start.
+fn start_cluster(servers: usize, upgrade_times: UpgradeTimes, probes: LeaderProbes) -> Cluster {
+    probes.lock().resize_with(servers, || Box::new(|| false));
+    let test_node = labrt::Node::current();
+
+    Cluster::new(ClusterOptions::new(servers), move |setup| {
+        labrt::Node::current().restart_clock(); // as in a new process
+        let now = test_node.enter(labrt::now);
+        let mut upgrade_times = upgrade_times.lock();
+        if now < upgrade_times[setup.me] {
+            return start(setup, before::Machine::default(), &probes);
+        }
+        upgrade_times[setup.me] = ALREADY;
+        start(setup, after::Machine::default(), &probes)
+    })
+}
+
+/// One server with the build to which `machine` belongs.
+fn start<M: Service>(
+    setup: ServerSetup,
+    machine: M,
+    probes: &LeaderProbes,
+) -> Vec<Box<dyn Hosted>> {
     let ServerSetup { peers, me, persister, tuning, .. } = setup;
-    let options = rsm::Options { peers, me, persister, max_raft_state: Some(2000), tuning };
+    let options =
+        rsm::Options { peers, me, persister, max_raft_state: Some(MAX_RAFT_STATE), tuning };
     let server =
         Server::start(options, machine).unwrap_or_else(|error| panic!("server {me}: {error}"));
+
     let raft = server.rsm().raft().clone();
-    leads.lock()[me] = Box::new(move || raft.state().is_leader());
+    probes.lock()[me] = Box::new(move || raft.state().is_leader());
     vec![hosted(server.services(), move || server.kill())]
 }
