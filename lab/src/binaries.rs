@@ -1,4 +1,10 @@
 //! Builds test binaries and lists their tests.
+//!
+//! A [`Selection`] says which tests the user wants. Cargo builds it into one [`Binary`] for each test
+//! target, and each binary is then asked for its [`Test`]s.
+//!
+//! Several functions have a parameter `sweep`. It is true for commands that choose the seeds
+//! themselves, and leaves out the test targets that do not use seeds.
 
 mod built;
 mod names;
@@ -22,10 +28,13 @@ impl Selection {
     /// messages go to stderr.
     pub fn build(&self, profile: &str, sweep: bool) -> Result<Built> {
         if let Selection::Binary(path) = self {
-            let target = String::new();
-            let (package, path, folder) = ("-".to_owned(), path.clone(), ".".into());
-            let binaries = vec![Binary { package, target, path, folder }];
-            return Ok(Built { binaries, library: false });
+            let binary = Binary {
+                package: "-".to_owned(),
+                target: String::new(),
+                path: path.clone(),
+                folder: ".".into(),
+            };
+            return Ok(Built { binaries: vec![binary], library: false });
         }
         if profile == pgo::NAME {
             return pgo::build(self, sweep);
@@ -56,7 +65,8 @@ impl Build {
     /// Builds the tests for a sweep or a replay and returns those that `filter` selects: see
     /// [`Selection::tests`].
     pub fn tests(&self, filter: Option<&str>) -> Result<Vec<Test>> {
-        let built = self.selection.build(&self.profile, true)?;
-        self.selection.tests(&built.binaries, filter, true)
+        let sweep = true;
+        let built = self.selection.build(&self.profile, sweep)?;
+        self.selection.tests(&built.binaries, filter, sweep)
     }
 }

@@ -18,21 +18,20 @@ pub fn check(root: &Path) -> Result<bool> {
         format!("this directory is not a handout: it has no {}", rules::EDITABLE)
     })?;
     let findings = rules::search(&files);
-    let rejected = rejected(&findings);
+    let rejected = count_rejected(&findings);
     let names: Vec<String> = files.into_keys().collect();
     let findings: Vec<String> = findings.iter().map(ToString::to_string).collect();
-    for (title, lines) in [
-        ("graded:", names),
-        ("changed, but not graded, so your code must work without it:", changed(root)),
-        ("names that break a rule:", findings),
-    ] {
-        if !lines.is_empty() {
-            println!("{title}\n  {}", lines.join("\n  "));
-        }
-    }
+
+    print_section("graded:", &names);
+    print_section(
+        "changed, but not graded, so your code must work without it:",
+        &changed_provided_files(root),
+    );
+    print_section("names that break a rule:", &findings);
     if let Some(warning) = warning(root) {
         println!("warning: {warning}");
     }
+
     match rejected {
         0 => println!("PASS: the grader accepts these files"),
         1 => println!("FAIL: the grader rejects 1 line"),
@@ -41,20 +40,27 @@ pub fn check(root: &Path) -> Result<bool> {
     Ok(rejected == 0)
 }
 
-fn rejected(findings: &[Finding]) -> usize {
+fn print_section(title: &str, lines: &[String]) {
+    if !lines.is_empty() {
+        println!("{title}\n  {}", lines.join("\n  "));
+    }
+}
+
+/// The number of findings for which the grader rejects a submission, instead of just remarking.
+fn count_rejected(findings: &[Finding]) -> usize {
     findings.iter().filter(|finding| !finding.rule.is_mild()).count()
 }
 
 /// Why the grader would reject code that passes all tests here.
 pub fn objection(findings: &[Finding]) -> Option<String> {
-    let count = rejected(findings);
+    let count = count_rejected(findings);
     (count > 0).then(|| format!("the grader rejects {count} of the lines above"))
 }
 
 /// Says that provided code has changed, on which the learner's code could depend. `None` outside a
 /// handout.
 pub fn warning(root: &Path) -> Option<String> {
-    let mut changed = changed(root);
+    let mut changed = changed_provided_files(root);
     changed.retain(|name| name.contains("/src/") || name.ends_with("Cargo.toml"));
     let first = changed.first()?;
     let more = match changed.len() - 1 {
@@ -69,7 +75,7 @@ pub fn warning(root: &Path) -> Option<String> {
 
 /// The provided files that are missing, or differ from the handout's record. Git's history cannot
 /// tell, because a correction by the staff may have arrived as the learner's own commit.
-fn changed(root: &Path) -> Vec<String> {
+fn changed_provided_files(root: &Path) -> Vec<String> {
     let record = fs::read_to_string(root.join(PROVIDED)).unwrap_or_default();
     let differs = |(checksum, name): &(&str, &str)| {
         let text = fs::read_to_string(root.join(name)).unwrap_or_default().replace("\r\n", "\n");
@@ -92,24 +98,32 @@ mod tests {
             fs::create_dir_all(root.join(name).parent().unwrap()).unwrap();
             fs::write(root.join(name), text).unwrap();
         };
+
+        // Set up a handout. The checksum is that of "a\n", and line endings do not affect it.
         write(rules::EDITABLE, "raft/src/raft.rs\nraft/src/raft/\n");
         write("raft/src/raft.rs", "mod log;");
         let provided = ["raft/Cargo.toml", "raft/src/lib.rs", "raft/tests/lab/main.rs"];
-        provided.iter().for_each(|name| write(name, "a\n"));
+        for name in &provided {
+            write(name, "a\n");
+        }
         write(PROVIDED, &provided.map(|name| format!("ddeaa107 {name}\n")).concat());
         write("raft/src/lib.rs", "a\r\n");
-        assert_eq!((changed(root), warning(root)), (Vec::new(), None));
+        assert_eq!((changed_provided_files(root), warning(root)), (Vec::new(), None));
 
-        provided.iter().for_each(|name| write(name, "b\n"));
-        assert_eq!(changed(root), provided);
+        for name in &provided {
+            write(name, "b\n");
+        }
+        assert_eq!(changed_provided_files(root), provided);
         let expected = "the grader ignores your changes to raft/Cargo.toml and 1 more.";
         assert!(warning(root).unwrap().starts_with(expected));
         assert!(check(root).unwrap(), "a changed file is only a warning");
 
+        // Unlike a changed file, a forbidden name fails the check.
         write("raft/src/raft/log.rs", "fn f() { unsafe {} }");
         let objection = objection(&rules::of_tree(root));
         assert_eq!(objection.unwrap(), "the grader rejects 1 of the lines above");
         assert!(!check(root).unwrap());
+
         fs::remove_dir_all(root).unwrap();
         assert!(check(root).is_err());
     }

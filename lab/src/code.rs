@@ -14,12 +14,15 @@ pub fn version() -> Option<String> {
     if commit.is_empty() {
         return None;
     }
+
     let changes = git(&["diff", "HEAD", "--binary"])?;
     let others = ["ls-files", "-z", "--others", "--exclude-standard", "--", "*.rs", "*.toml"];
     let new_files = git(&others)?;
     if changes.is_empty() && new_files.is_empty() {
         return Some(commit);
     }
+
+    // The diff omits files that git does not track yet, so those are hashed separately.
     let mut hash = Hash::new();
     hash.update(&changes);
     for name in new_files.split(|byte| *byte == 0).filter(|name| !name.is_empty()) {
@@ -32,6 +35,7 @@ pub fn version() -> Option<String> {
     Some(format!("{commit}-changed-{short}"))
 }
 
+/// The output of git in the project's root; `None` if git is missing or fails.
 fn git(arguments: &[&str]) -> Option<Vec<u8>> {
     let output = Command::new("git").args(arguments).current_dir(root()).output().ok()?;
     output.status.success().then_some(output.stdout)

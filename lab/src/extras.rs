@@ -7,8 +7,9 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 use clap::ArgAction;
 
+use crate::cli::choice::TestChoice;
 use crate::options::yes_or_no;
-use crate::{Which, programs, service};
+use crate::{programs, service};
 
 #[derive(clap::Subcommand)]
 pub enum Command {
@@ -78,8 +79,8 @@ pub struct Planted {
 }
 
 /// `lab play --bug`.
-pub fn play_with_bug(bug: &str, which: &Which, port: u16) -> Result<ExitCode> {
-    which.warn_unused_because(&[], "the bug decides which test runs");
+pub fn play_with_bug(bug: &str, choice: &TestChoice, port: u16) -> Result<ExitCode> {
+    choice.warn_unused_because(&[], "the bug decides which test runs");
     let options = ["--bug", bug, "--play", &port.to_string()].map(Into::into).to_vec();
     programs::run("staff", &["gallery"], programs::Options { options })
 }

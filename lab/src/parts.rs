@@ -1,9 +1,12 @@
 //! The parts of the labs, which commands select by name.
 
+use std::ops::Range;
+
 use anyhow::{Result, bail};
 
-use crate::typed;
+use crate::options::typed;
 
+/// A unit of work that is tested and graded on its own, such as `3a`.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Part {
     pub name: &'static str,
@@ -13,6 +16,12 @@ pub struct Part {
     pub filter: &'static str,
     /// A second test target, which sweeps leave out.
     pub also: Option<&'static str>,
+}
+
+impl Part {
+    pub(crate) fn has_test(&self, package: &str, test: &str) -> bool {
+        self.packages.contains(&package) && test.contains(self.filter)
+    }
 }
 
 const fn part(name: &'static str, packages: &'static [&'static str], filter: &'static str) -> Part {
@@ -43,12 +52,9 @@ pub const PARTS: &[Part] = &[
 /// and `kv3` for both parts of the classic lab. Returns each part once, in the order of the table.
 /// `option` names the command-line option in error messages.
 pub fn parse(option: &str, text: &str) -> Result<Vec<&'static Part>> {
-    // The first and the last part of this name.
     let positions = |name: &str| {
         let name = name.trim().to_ascii_lowercase();
-        let is_lab = name == "kv3" || name.len() == 1 && name.parse::<u8>().is_ok();
-        let fits = |part: &Part| part.name == name || is_lab && part.name.starts_with(&name);
-        match PARTS.iter().position(fits).zip(PARTS.iter().rposition(fits)) {
+        match positions_of(&name) {
             Some(found) => Ok(found),
             None => bail!(
                 "{}: there is no part {name}: choose one of {}, a range or a list",
@@ -57,24 +63,40 @@ pub fn parse(option: &str, text: &str) -> Result<Vec<&'static Part>> {
             ),
         }
     };
+
     let mut wanted = [false; PARTS.len()];
     for item in text.split(',').map(str::trim).filter(|item| !item.is_empty()) {
         if item == "all" {
             wanted.fill(true);
         } else {
             let (from, to) = item.split_once('-').unwrap_or((item, item));
-            let (from, to) = (positions(from)?.0, positions(to)?.1);
-            if from > to {
+            let range = positions(from)?.start..positions(to)?.end;
+            if range.is_empty() {
                 bail!("{}: {item} is an empty range", typed(option, text));
             }
-            wanted[from..=to].fill(true);
+            wanted[range].fill(true);
         }
     }
-    let parts: Vec<&Part> = PARTS.iter().zip(wanted).filter(|it| it.1).map(|it| it.0).collect();
+
+    let parts: Vec<&Part> = PARTS
+        .iter()
+        .zip(wanted)
+        .filter(|(_, is_wanted)| *is_wanted)
+        .map(|(part, _)| part)
+        .collect();
     if parts.is_empty() {
         bail!("no tests were selected: use {}", typed(option, &names()));
     }
     Ok(parts)
+}
+
+/// The positions in [`PARTS`] of the part with this name, or of all parts of this lab.
+fn positions_of(name: &str) -> Option<Range<usize>> {
+    let is_lab = name == "kv3" || (name.len() == 1 && name.parse::<u8>().is_ok());
+    let is_meant = |part: &Part| part.name == name || (is_lab && part.name.starts_with(name));
+    let first = PARTS.iter().position(is_meant)?;
+    let last = PARTS.iter().rposition(is_meant)?;
+    Some(first..last + 1)
 }
 
 /// The part that contains the test with this name, such as `figure8_3c`.
@@ -82,6 +104,7 @@ pub fn of_test(name: &str) -> Option<&'static Part> {
     PARTS.iter().find(|part| name.ends_with(part.filter))
 }
 
+/// The valid names, for an error message.
 fn names() -> String {
     let names: Vec<&str> = PARTS.iter().map(|part| part.name).collect();
     names.join(", ") + " or all"
@@ -93,13 +116,13 @@ mod tests {
 
     #[test]
     fn parts_are_selected_by_name_range_and_lab() {
-        let of = |text| -> Vec<&str> {
+        let selected = |text| -> Vec<&str> {
             parse("lab", text).unwrap().iter().map(|part| part.name).collect()
         };
-        assert_eq!(of("4C"), ["4c"]);
-        assert_eq!(of("4"), ["4a", "4b", "4c"]);
-        assert_eq!(of("KV3A, 2-3b"), ["2", "3a", "3b", "kv3a"]);
-        assert_eq!(of("kv3"), ["kv3a", "kv3b"]);
+        assert_eq!(selected("4C"), ["4c"]);
+        assert_eq!(selected("4"), ["4a", "4b", "4c"]);
+        assert_eq!(selected("KV3A, 2-3b"), ["2", "3a", "3b", "kv3a"]);
+        assert_eq!(selected("kv3"), ["kv3a", "kv3b"]);
         assert!(parse("lab", "k").is_err() && parse("lab", "6").is_err());
     }
 }

@@ -18,6 +18,7 @@ pub struct Options {
     pub options: Vec<OsString>,
 }
 
+/// Runs the subcommand `command` of a program, and passes on its exit code.
 pub fn run(program: &str, command: &[&str], options: Options) -> Result<ExitCode> {
     let code = start(program, command.iter().map(Into::into).chain(options.options))?;
     Ok(code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from))
@@ -27,18 +28,26 @@ pub fn run(program: &str, command: &[&str], options: Options) -> Result<ExitCode
 /// elsewhere it must be in the same directory as this program. Returns its exit code, or `None` if
 /// a signal killed it.
 pub fn start(program: &str, options: impl IntoIterator<Item = OsString>) -> Result<Option<i32>> {
-    let folder = match program {
+    let mut command = command_for(program)?;
+    let status =
+        command.args(options).status().with_context(|| format!("cannot start {program}"))?;
+    Ok(status.code())
+}
+
+fn command_for(program: &str) -> Result<Command> {
+    let manifest = match program {
         "staff" => "grading/staff/Cargo.toml".to_owned(),
         _ => format!("lab/{}/Cargo.toml", program.trim_start_matches("lab-")),
     };
-    let beside =
+    let installed =
         env::current_exe()?.with_file_name(format!("{program}{}", env::consts::EXE_SUFFIX));
-    let mut command = if workspace().is_ok_and(|root| root.join(folder).is_file()) {
+
+    if workspace().is_ok_and(|root| root.join(manifest).is_file()) {
         let mut cargo = cargo();
         cargo.args(["run", "--package", program, "--"]);
-        cargo
-    } else if beside.is_file() {
-        Command::new(beside)
+        Ok(cargo)
+    } else if installed.is_file() {
+        Ok(Command::new(installed))
     } else {
         // Without `--git`, cargo would install an unrelated crate of this name from the registry.
         bail!(
@@ -46,6 +55,5 @@ pub fn start(program: &str, options: impl IntoIterator<Item = OsString>) -> Resu
              install the program from their repository, next to `lab`: \
              cargo install --locked --git URL {program}"
         );
-    };
-    Ok(command.args(options).status().with_context(|| format!("cannot start {program}"))?.code())
+    }
 }

@@ -10,7 +10,10 @@ use anyhow::{Context as _, Result, bail};
 use hmac_sha256::HMAC;
 
 /// The minimum length of a key. A shorter one could be found by brute force.
-const KEY_BYTES: usize = 16;
+const MIN_KEY_BYTES: usize = 16;
+
+/// The bytes that some editors put at the start of a file in UTF-8 or UTF-16.
+const BYTE_ORDER_MARKS: [&[u8]; 3] = [b"\xEF\xBB\xBF", b"\xFF\xFE", b"\xFE\xFF"];
 
 /// The secret key from which a course derives its grading seeds.
 pub struct Key(Vec<u8>);
@@ -25,14 +28,16 @@ impl Key {
                  lines"
             );
         };
+
         let key = std::fs::read(Path::new(path)).with_context(|| format!("cannot read {path}"))?;
         let key = key.trim_ascii().to_vec();
-        if key.len() < KEY_BYTES {
+        if key.len() < MIN_KEY_BYTES {
             bail!(
-                "{path}: a key needs at least {KEY_BYTES} bytes; create one with openssl rand -hex 32"
+                "{path}: a key needs at least {MIN_KEY_BYTES} bytes; create one with openssl rand -hex 32"
             );
         }
-        if [&b"\xEF\xBB\xBF"[..], b"\xFF\xFE", b"\xFE\xFF"].iter().any(|it| key.starts_with(it)) {
+
+        if BYTE_ORDER_MARKS.iter().any(|mark| key.starts_with(mark)) {
             eprintln!(
                 "warning: {path} begins with a byte order mark, which counts as part of the key \
                  and changes all seeds. If a class was graded with this file, keep and publish it \

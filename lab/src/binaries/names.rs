@@ -1,17 +1,20 @@
 //! Finds tests by what the user has typed: our name, the course's name, or a part of either.
 
-use super::built::last;
+use super::built::test_name;
 
 /// How a text matches a test. Only the best kind of match selects tests, because modules and other
 /// tests may contain the name of a test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Match {
+    /// The text is the whole name or path. This is the best kind, and each later one is weaker.
     Name,
+    /// The path contains the text.
     InPath,
     /// `TestSnapshotRPC4C` for `snapshot_rpc_4c`.
     CourseName,
     /// A capital begins a word, so `Reliable` is not meant for `unreliable_net_2`.
     WordsOfCourseName,
+    /// The name contains the text, if case and underscores are ignored.
     InCourseName,
 }
 
@@ -31,56 +34,85 @@ const ENDINGS: [(&str, &str); 11] = [
     ("", ""),
 ];
 
+/// How many names an error suggests.
+const MAX_SUGGESTIONS: usize = 5;
+
+/// A name counts as similar above this Jaro similarity, which ranges from 0 to 1.
+const MIN_SIMILARITY: f64 = 0.75;
+
 impl Match {
     /// How `text` matches the test with this path, if it does.
     pub(super) fn of(path: &str, text: &str) -> Option<Match> {
-        let (name, wanted) = (last(path), letters(text));
-        let in_course = |(ours, theirs)| Some(letters(name.strip_suffix(ours)?) + theirs);
-        let in_course: Vec<String> = ENDINGS.into_iter().filter_map(in_course).collect();
-        let mut words = name.match_indices('_').map(|(at, _)| &name[at..]).chain([name]);
+        let name = test_name(path);
+        let wanted = normalise(text);
+        let has_capitals = text != text.to_lowercase();
+
         if name == text || path == text {
             Some(Match::Name)
         } else if path.contains(text) {
             Some(Match::InPath)
-        } else if in_course.contains(&wanted) {
+        } else if course_names(name).any(|course_name| course_name == wanted) {
             Some(Match::CourseName)
         } else if wanted.is_empty() {
             None
-        } else if text != text.to_lowercase() && words.any(|it| letters(it).starts_with(&wanted)) {
+        } else if has_capitals && occurs_at_word_start(name, &wanted) {
             Some(Match::WordsOfCourseName)
         } else {
-            letters(name).contains(&wanted).then_some(Match::InCourseName)
+            normalise(name).contains(&wanted).then_some(Match::InCourseName)
         }
     }
 }
 
+/// The normalised names that the course may have for our test `name`.
+fn course_names(name: &str) -> impl Iterator<Item = String> {
+    ENDINGS.into_iter().filter_map(move |(our_ending, course_ending)| {
+        Some(normalise(name.strip_suffix(our_ending)?) + course_ending)
+    })
+}
+
+/// Whether the normalised text `wanted` begins at one of the words of `name`.
+fn occurs_at_word_start(name: &str, wanted: &str) -> bool {
+    let mut starts = name.match_indices('_').map(|(start, _)| start).chain([0]);
+    starts.any(|start| normalise(&name[start..]).starts_with(wanted))
+}
+
 /// What a name has in common in Go and in Rust: `basic4b` for `^TestBasic4B$` and for `basic_4b`.
-fn letters(name: &str) -> String {
+fn normalise(name: &str) -> String {
     let name = name.to_lowercase().replace(['_', '^', '$'], "");
     name.strip_prefix("test").unwrap_or(&name).to_owned()
 }
 
 /// The names that are most similar to `wanted`, for an error.
-pub(super) fn similar(wanted: &str, names: &[&str]) -> String {
-    const SHOWN: usize = 5;
-    let likeness = |name: &str| {
-        // The user may have typed only a part of the name.
-        let words: Vec<&str> = name.split('_').collect();
-        let count = wanted.split('_').count().min(words.len());
-        let parts = words.windows(count).map(|window| strsim::jaro(wanted, &window.join("_")));
-        let in_go = strsim::jaro(&letters(wanted), &letters(name));
-        parts.fold(strsim::jaro(wanted, name).max(in_go), f64::max)
-    };
-    let mut scored: Vec<(f64, &str)> = names.iter().map(|name| (likeness(name), *name)).collect();
-    scored.sort_by(|a, b| b.0.total_cmp(&a.0).then(a.1.cmp(b.1)));
-    scored.dedup();
-    let close = scored.iter().filter(|(score, _)| *score > 0.75);
-    let close: Vec<&str> = close.take(SHOWN).map(|(_, name)| *name).collect();
+pub(super) fn suggest_names(wanted: &str, names: &[&str]) -> String {
+    let mut ranked: Vec<(f64, &str)> =
+        names.iter().map(|name| (similarity(wanted, name), *name)).collect();
+    ranked.sort_by(|(score, name), (other_score, other_name)| {
+        other_score.total_cmp(score).then(name.cmp(other_name))
+    });
+    ranked.dedup();
+
+    let best = || ranked.iter().take(MAX_SUGGESTIONS);
+    let close: Vec<&str> =
+        best().filter(|(score, _)| *score > MIN_SIMILARITY).map(|(_, name)| *name).collect();
     if !close.is_empty() {
         return format!("similar: {}", close.join(", "));
     }
-    let all: Vec<&str> = scored.iter().take(SHOWN).map(|(_, name)| *name).collect();
-    format!("there are {} tests, such as {}", scored.len(), all.join(", "))
+
+    let examples: Vec<&str> = best().map(|(_, name)| *name).collect();
+    format!("there are {} tests, such as {}", ranked.len(), examples.join(", "))
+}
+
+/// How closely `wanted` resembles `name`, its spelling in Go, or some consecutive words of it.
+fn similarity(wanted: &str, name: &str) -> f64 {
+    let as_typed = strsim::jaro(wanted, name);
+    let as_in_go = strsim::jaro(&normalise(wanted), &normalise(name));
+
+    let words: Vec<&str> = name.split('_').collect();
+    let word_count = wanted.split('_').count().min(words.len());
+    words
+        .windows(word_count)
+        .map(|window| strsim::jaro(wanted, &window.join("_")))
+        .fold(as_typed.max(as_in_go), f64::max)
 }
 
 #[cfg(test)]
@@ -113,6 +145,6 @@ mod tests {
     #[test]
     fn a_misspelt_name_of_the_course_gets_the_right_suggestion() {
         let names = ["snapshot_size_4c", "snapshot_rpc_4c", "speed_4c"];
-        assert!(similar("TestSnapshotRCP4C", &names).starts_with("similar: snapshot_rpc_4c"));
+        assert!(suggest_names("TestSnapshotRCP4C", &names).starts_with("similar: snapshot_rpc_4c"));
     }
 }

@@ -11,43 +11,53 @@ use anyhow::{Context as _, Result, bail};
 
 use super::built::{Built, Test, absolute};
 use super::selection::Selection;
-use crate::last_run::modified;
+use crate::inspect::last_run::modified;
 
 /// The name that requests these builds. Cargo has no profile of this name.
 pub const NAME: &str = "pgo";
 /// The settings of both builds. The counts are valid only for the settings that produced them.
-const SETTINGS_OF: &str = "sweep";
+const BASE_PROFILE: &str = "sweep";
 /// The number of seeds for each test while branches are counted.
-const SEEDS: &str = "3";
+const TRAINING_SEEDS: &str = "3";
 
 /// Builds the selected tests twice, and runs them in between if the code has changed.
 pub fn build(selection: &Selection, sweep: bool) -> Result<Built> {
     let (target, llvm_profdata) = toolchain()?;
     let folder = absolute(&runner::runs_folder().join(NAME));
     fs::create_dir_all(&folder).with_context(|| folder.display().to_string())?;
-    let build = |profile: &str, flag: String| {
-        let mut command = selection.command(profile, sweep, false);
-        command.args(["--config", &format!("profile.{profile}.inherits = '{SETTINGS_OF}'")]);
+
+    let compile = |profile: &str, flag: String| {
+        let whole_workspace = false;
+        let mut command = selection.command(profile, sweep, whole_workspace);
+        command.args(["--config", &format!("profile.{profile}.inherits = '{BASE_PROFILE}'")]);
         // Naming a target keeps the flags away from build scripts, which would otherwise write
         // counts too.
         command.args(["--target", &target]);
         command.env_remove("RUSTFLAGS").env("CARGO_ENCODED_RUSTFLAGS", with_flag(&flag));
         Built::by(command)
     };
+
     eprintln!("{NAME}: after a change, the tests are built twice, which takes some minutes");
-    let counting = build("pgo-counts", format!("-Cprofile-generate={}", folder.display()))?;
-    let tests = selection.tests(&counting.binaries, None, sweep)?;
-    let mut counted = Vec::new();
+    let instrumented = compile("pgo-counts", format!("-Cprofile-generate={}", folder.display()))?;
+    let tests = selection.tests(&instrumented.binaries, None, sweep)?;
+    let count_files = refresh_counts(&tests, &folder)?;
+    let merged = merge(&llvm_profdata, &count_files, &folder)?;
+    compile(NAME, format!("-Cprofile-use={}", merged.display()))
+}
+
+/// Returns a file of counts in `folder` for each binary. A binary runs only if its file is missing
+/// or older than the binary.
+fn refresh_counts(tests: &[Test], folder: &Path) -> Result<Vec<PathBuf>> {
+    let mut count_files = Vec::new();
     for tests in tests.chunk_by(|a, b| a.binary == b.binary) {
         let name = tests[0].binary.file_name().context("a binary without a name")?;
         let file = folder.join(name).with_extension("profraw");
         if modified(&file) < modified(&tests[0].binary) {
-            count(tests, &file)?;
+            record_counts(tests, &file)?;
         }
-        counted.push(file);
+        count_files.push(file);
     }
-    let merged = merge(&llvm_profdata, &counted, &folder)?;
-    build(NAME, format!("-Cprofile-use={}", merged.display()))
+    Ok(count_files)
 }
 
 /// The user's compiler flags plus `flag`, encoded so that cargo accepts flags that contain spaces.
@@ -61,11 +71,13 @@ fn with_flag(flag: &str) -> String {
 
 /// Runs tests of one binary, which writes its counts to `file`. It does not matter whether the
 /// tests pass.
-fn count(tests: &[Test], file: &Path) -> Result<()> {
+fn record_counts(tests: &[Test], file: &Path) -> Result<()> {
     let binary = &tests[0].binary;
     let mut command = tests[0].process(binary);
     command.stdout(Stdio::null()).stderr(Stdio::null());
-    command.envs([("LAB_SEEDS", SEEDS), ("LAB_SHRINK", "0")]).env("LLVM_PROFILE_FILE", file);
+    command
+        .envs([("LAB_SEEDS", TRAINING_SEEDS), ("LAB_SHRINK", "0")])
+        .env("LLVM_PROFILE_FILE", file);
     command.arg("--exact").args(tests.iter().map(|test| &test.path));
     command.status().with_context(|| format!("cannot start {}", binary.display()))?;
     if !file.exists() {
@@ -76,10 +88,11 @@ fn count(tests: &[Test], file: &Path) -> Result<()> {
 
 /// Merges the counts into a file in `folder`. The file stays as it is if nothing has changed:
 /// otherwise cargo would build everything again.
-fn merge(llvm_profdata: &Path, counted: &[PathBuf], folder: &Path) -> Result<PathBuf> {
-    let (new, merged) = (folder.join("new.profdata"), folder.join("merged.profdata"));
+fn merge(llvm_profdata: &Path, count_files: &[PathBuf], folder: &Path) -> Result<PathBuf> {
+    let new = folder.join("new.profdata");
+    let merged = folder.join("merged.profdata");
     let mut command = Command::new(llvm_profdata);
-    let output = command.args(["merge", "-o"]).arg(&new).args(counted).output();
+    let output = command.args(["merge", "-o"]).arg(&new).args(count_files).output();
     let output = output.with_context(|| format!("cannot start {}", llvm_profdata.display()))?;
     if !output.status.success() {
         bail!(
@@ -89,6 +102,7 @@ fn merge(llvm_profdata: &Path, counted: &[PathBuf], folder: &Path) -> Result<Pat
             String::from_utf8_lossy(&output.stderr).trim()
         );
     }
+
     if fs::read(&new).ok() != fs::read(&merged).ok() {
         fs::rename(&new, &merged).with_context(|| merged.display().to_string())?;
     }
@@ -104,6 +118,7 @@ fn toolchain() -> Result<(String, PathBuf)> {
     let libraries = PathBuf::from(String::from_utf8_lossy(&output).trim());
     let target = libraries.parent().and_then(Path::file_name).context("rustc has no target")?;
     let target = target.to_string_lossy().into_owned();
+
     if let Some(path) = env::var_os("LLVM_PROFDATA") {
         return Ok((target, path.into()));
     }

@@ -62,16 +62,24 @@ pub(crate) fn root() -> PathBuf {
 }
 
 fn root_from(here: &Path) -> &Path {
-    let has = |folder: &Path, file: &str| folder.join(file).is_file();
-    let is_labs = |folder: &&Path| has(folder, EDITABLE) || has(folder, "lab/src/parts.rs");
-    // A service may have a workspace of its own inside a checkout.
-    let is_workspace = |folder: &Path| {
-        let manifest = std::fs::read_to_string(folder.join("Cargo.toml")).unwrap_or_default();
-        manifest.lines().any(|line| line.starts_with("[workspace"))
-    };
-    let project = here.ancestors().find(|folder| is_labs(folder) || is_workspace(folder));
-    let package = || here.ancestors().find(|folder| has(folder, "Cargo.toml"));
-    project.filter(is_labs).or_else(package).unwrap_or(here)
+    // The search ends at the first workspace, because a service may have its own inside a checkout.
+    let project = here.ancestors().find(|folder| is_root_of_labs(folder) || is_workspace(folder));
+    if let Some(project) = project
+        && is_root_of_labs(project)
+    {
+        return project;
+    }
+    here.ancestors().find(|folder| folder.join("Cargo.toml").is_file()).unwrap_or(here)
+}
+
+/// Whether the folder is a handout or a checkout.
+fn is_root_of_labs(folder: &Path) -> bool {
+    folder.join(EDITABLE).is_file() || folder.join("lab/src/parts.rs").is_file()
+}
+
+fn is_workspace(folder: &Path) -> bool {
+    let manifest = std::fs::read_to_string(folder.join("Cargo.toml")).unwrap_or_default();
+    manifest.lines().any(|line| line.starts_with("[workspace"))
 }
 
 /// Makes a cargo command apply to the [`root`]. In a crate's folder, cargo would otherwise select
@@ -97,6 +105,7 @@ pub fn mark_versions(folder: &Path, mark: &str) -> Result<()> {
     std::fs::write(&path, marked).with_context(|| path.display().to_string())
 }
 
+/// The manifest with `+mark` after the version in `[workspace.package]`, if there is one.
 fn with_marked_version(manifest: &str, mark: &str) -> Option<String> {
     const VERSION: &str = "\nversion = \"";
     let section = manifest.find("[workspace.package]\n")?;
@@ -135,9 +144,12 @@ mod tests {
             command.current_dir(folder).output().unwrap().status.success()
         };
         assert!(builds(folder));
+
         write_workspace(&copy);
         mark_versions(&copy, "copy").unwrap();
         assert!(builds(&copy));
+
+        // Break the original, which must not pass for the copy that was just built.
         fs::write(folder.join("one/src/lib.rs"), "this is no code").unwrap();
         assert!(!builds(folder), "cargo did not notice the change");
     }
@@ -146,11 +158,15 @@ mod tests {
     fn the_root_is_the_nearest_handout_or_checkout_or_else_the_package() {
         let temporary = tempfile::tempdir().unwrap();
         let checkout = temporary.path();
-        let (handout, service) = (checkout.join("target/solutions"), checkout.join("service"));
-        [checkout, &handout, &service].into_iter().for_each(write_workspace);
+        let handout = checkout.join("target/solutions");
+        let service = checkout.join("service");
+        for folder in [checkout, &handout, &service] {
+            write_workspace(folder);
+        }
         fs::create_dir_all(checkout.join("lab/src")).unwrap();
         fs::write(checkout.join("lab/src/parts.rs"), "").unwrap();
         fs::write(handout.join(EDITABLE), "").unwrap();
+
         assert_eq!(root_from(&checkout.join("one/src")), checkout);
         assert_eq!(root_from(&handout.join("one/src")), handout);
         assert_eq!(root_from(&service.join("one/src")), service.join("one"));

@@ -9,6 +9,9 @@ use std::fmt::Write as _;
 
 use crate::binaries::Test;
 
+/// The options of `go test` whose value must not be mistaken for the name of a test.
+const GO_OPTIONS_WITH_VALUE: [&str; 4] = ["-count", "-cpu", "-parallel", "-timeout"];
+
 /// A target of the course's Makefile that runs only some of the tests of its parts.
 #[derive(Clone, Copy, clap::ValueEnum)]
 pub(super) enum Suite {
@@ -21,7 +24,7 @@ pub(super) enum Suite {
 impl Suite {
     /// Removes the tests of other targets, unless the user has asked only for such tests.
     pub(super) fn narrow(self, tests: &mut Vec<Test>) {
-        let is_of_lock = |test: &Test| test.path.split("::").any(|it| it.starts_with("lock"));
+        let is_of_lock = |test: &Test| test.path.split("::").any(|name| name.starts_with("lock"));
         let is_own = |test: &Test| match self {
             Suite::Kvsrv1 => !is_of_lock(test),
             Suite::Lock1 => is_of_lock(test),
@@ -37,24 +40,33 @@ impl Suite {
 /// Splits the options of `go test` into the name that they select, and the other words. Without
 /// `-run`, the name is the last word that is neither an option nor the value of one.
 pub(super) fn parse_run(options: &str) -> (Option<&str>, Vec<&str>) {
-    let split = |word| str::strip_prefix(word, "-run=").map_or(vec![word], |it| vec!["-run", it]);
-    let mut words: Vec<&str> = options.split_whitespace().flat_map(split).collect();
-    let follows = |at: usize, options: &[&str]| at > 0 && options.contains(&words[at - 1]);
-    let is_value = |at| follows(at, &["-count", "-cpu", "-parallel", "-timeout"]);
-    let names = (0..words.len()).filter(|at| !words[*at].starts_with('-') && !is_value(*at));
-    let name = names.max_by_key(|at| follows(*at, &["-run"])).map(|at| words.remove(at));
+    let mut words = Vec::new();
+    for word in options.split_whitespace() {
+        match word.strip_prefix("-run=") {
+            Some(name) => words.extend(["-run", name]),
+            None => words.push(word),
+        }
+    }
+
+    let word_before = |position: usize| words[..position].last().copied().unwrap_or_default();
+    let name_position = (0..words.len())
+        .filter(|&position| !words[position].starts_with('-'))
+        .filter(|&position| !GO_OPTIONS_WITH_VALUE.contains(&word_before(position)))
+        .max_by_key(|&position| word_before(position) == "-run");
+
+    let name = name_position.map(|position| words.remove(position));
     words.retain(|word| *word != "-run");
     (name, words)
 }
 
 /// The names of the course's tests, in the course's order.
-fn course() -> impl Iterator<Item = &'static str> {
+fn course_tests() -> impl Iterator<Item = &'static str> {
     include_str!("course.txt").lines().filter(|line| !line.starts_with('#') && !line.is_empty())
 }
 
 /// The position of a test among those of the course.
 pub(crate) fn position(name: &str) -> Option<usize> {
-    course().position(|known| known == name)
+    course_tests().position(|known| known == name)
 }
 
 /// What a test has printed, if it has not failed.
@@ -69,6 +81,7 @@ pub(super) struct Printed {
 pub(super) struct Order {
     /// The course's tests that are still to be printed.
     waiting: VecDeque<&'static str>,
+    /// The output of the tests that have ended and were not printed yet, by name.
     ended: BTreeMap<String, Printed>,
     is_verbose: bool,
 }
@@ -76,7 +89,7 @@ pub(super) struct Order {
 impl Order {
     /// The order of these tests. `None` if the course has none of them.
     pub(super) fn of(names: &[&str], is_verbose: bool) -> Option<Order> {
-        let waiting: VecDeque<&str> = course().filter(|name| names.contains(name)).collect();
+        let waiting: VecDeque<&str> = course_tests().filter(|name| names.contains(name)).collect();
         (!waiting.is_empty()).then(|| Order { waiting, ended: BTreeMap::new(), is_verbose })
     }
 
@@ -94,12 +107,19 @@ impl Order {
     /// The remaining lines, once all processes have exited.
     pub(super) fn finish(mut self) -> String {
         // If a process has crashed, some of its tests have never ended.
-        let rest = self.waiting.iter().filter_map(|name| self.ended.remove(*name));
-        let mut text: String = rest.map(|printed| printed.in_full()).collect();
+        let mut text = String::new();
+        for name in &self.waiting {
+            if let Some(printed) = self.ended.remove(*name) {
+                text += &printed.in_full();
+            }
+        }
+
+        // A test without lines has failed, and is reported elsewhere.
         self.ended.retain(|_, printed| !printed.lines.is_empty());
         if self.ended.is_empty() {
             return text;
         }
+
         text += "\nTests that the course does not have:\n";
         for (name, printed) in &self.ended {
             if self.is_verbose {
@@ -151,6 +171,7 @@ mod tests {
             suite.narrow(&mut tests);
             tests.into_iter().map(|test| test.path).collect::<Vec<_>>().join(" ")
         };
+
         let lab2 = [("kvsrv", "a::clock_2"), ("kvsrv", "extra::lock_names::b_2")];
         assert_eq!(narrowed(Suite::Kvsrv1, lab2), lab2[0].1);
         assert_eq!(narrowed(Suite::Lock1, lab2), lab2[1].1);
@@ -176,17 +197,19 @@ mod tests {
     fn each_listed_test_exists() {
         let root = crate::binaries::workspace().unwrap();
         let packages = crate::parts::PARTS.iter().flat_map(|part| part.packages);
-        let mut open: Vec<PathBuf> = packages.map(|it| root.join(it).join("tests")).collect();
-        open.dedup();
+        let mut pending: Vec<PathBuf> =
+            packages.map(|name| root.join(name).join("tests")).collect();
+        pending.dedup();
         let mut sources = String::new();
-        while let Some(path) = open.pop() {
+        while let Some(path) = pending.pop() {
             match fs::read_dir(&path) {
-                Ok(entries) => open.extend(entries.map(|entry| entry.unwrap().path())),
+                Ok(entries) => pending.extend(entries.map(|entry| entry.unwrap().path())),
                 Err(_) => sources += &fs::read_to_string(path).unwrap_or_default(),
             }
         }
+
         let words: Vec<&str> = sources.split([' ', '(', ',', ':', '\n']).collect();
-        let missing: Vec<&str> = course().filter(|name| !words.contains(name)).collect();
+        let missing: Vec<&str> = course_tests().filter(|name| !words.contains(name)).collect();
         assert_eq!(missing, [""; 0]);
     }
 }

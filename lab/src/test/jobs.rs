@@ -4,7 +4,6 @@
 //! processes at a time uses cores that would otherwise be idle. More would disturb the tests that
 //! depend on real time.
 
-use std::ffi::OsStr;
 use std::io::{self, Write};
 use std::process::Command;
 use std::sync::Arc;
@@ -13,7 +12,8 @@ use anyhow::{Context as _, Result};
 use labrt::{Mutex, oneshot};
 
 use super::course::Order;
-use super::{Output, Sums};
+use super::output::{Output, Stuck, Style};
+use super::summary::Totals;
 use crate::progress::StatusLine;
 
 const PROCESSES_AT_A_TIME: usize = 3;
@@ -24,6 +24,7 @@ pub struct Job {
     pub processes: Vec<Process>,
 }
 
+/// A test process that has not been started yet.
 pub struct Process {
     /// The name to use in messages.
     pub name: String,
@@ -33,82 +34,120 @@ pub struct Process {
 }
 
 impl Process {
-    /// Runs the process. If `is_brief`, `out` gets its output only if it fails.
+    /// Runs the process, and writes its output to `out`. An `order` rearranges that output.
     pub(super) fn run(
         mut self,
-        is_brief: bool,
+        style: Style,
         order: Option<&mut Order>,
         out: &mut dyn Write,
-    ) -> Result<Sums> {
-        let mut sums = Sums::default();
-        let mut output = Output::new(self.tests.iter().map(String::as_str).collect());
-        (output.is_brief, output.defers_failures, output.order) = (is_brief, !is_brief, order);
+    ) -> Result<Totals> {
+        let mut output = Output::new(self.tests.iter().map(String::as_str).collect(), style);
+        output.order = order;
         output.run(&mut self.command, out)?;
-        sums.backtrace = output.stuck().map(|(names, seed)| self.backtrace_command(&names, seed));
-        output.add_to(&mut sums, &self.name);
-        Ok(sums)
+
+        let backtrace = output.stuck().map(|stuck| self.backtrace_command(&stuck));
+        Ok(Totals { backtrace, ..output.into_totals(&self.name) })
+    }
+
+    /// The variables that choose the seeds of this process, as the start of a shell command.
+    fn seed_assignments(&self) -> String {
+        self.command
+            .get_envs()
+            .filter(|(name, _)| *name == "LAB_SEED" || *name == "LAB_SEEDS")
+            .filter_map(|(name, value)| Some(format!("{}={} ", name.display(), value?.display())))
+            .collect()
     }
 
     /// A shell command that runs these tests in a debugger, and prints the stacks of all threads
     /// when one overflows or the process exits. A task in an endless loop is still running then.
-    fn backtrace_command(&self, names: &[&str], seed: Option<u64>) -> String {
-        let is_seed = |name: &OsStr| name == "LAB_SEED" || name == "LAB_SEEDS";
-        let given = self.command.get_envs().filter(|(name, _)| is_seed(name));
-        let given =
-            given.filter_map(|(name, to)| Some(format!("{}={} ", name.display(), to?.display())));
-        let seeds = seed.map_or_else(|| given.collect(), |seed| format!("LAB_SEED={seed} "));
+    fn backtrace_command(&self, stuck: &Stuck<'_>) -> String {
+        let seeds = match stuck.seed {
+            Some(seed) => format!("LAB_SEED={seed} "),
+            None => self.seed_assignments(),
+        };
         let debugger = if cfg!(target_os = "macos") {
             "lldb --batch -o 'b exit' -o run -o 'bt all' -k 'thread backtrace -c 12' --"
         } else {
             "gdb -batch -ex 'catch syscall exit_group' -ex run -ex 'thread apply all bt 12' --args"
         };
-        let is_named = |path: &&str| path.rsplit("::").next().is_some_and(|it| names.contains(&it));
+
+        let is_named =
+            |path: &&str| path.rsplit("::").next().is_some_and(|name| stuck.tests.contains(&name));
         let tests: Vec<&str> = self.tests.iter().map(String::as_str).filter(is_named).collect();
         let program = self.command.get_program().to_string_lossy().replace('\'', r"'\''");
         format!("{seeds}{debugger} '{program}' --exact {}", tests.join(" "))
     }
 }
 
+/// What a process has produced in the background.
+struct Finished {
+    totals: Totals,
+    output: Vec<u8>,
+}
+
+/// A process that waits for its turn.
+struct Queued {
+    process: Process,
+    result: oneshot::Sender<Result<Finished>>,
+}
+
 /// Runs the jobs, and prints each job's failures and totals in the order of the list. With
 /// `one_at_a_time`, the processes run sequentially.
-pub(super) fn run_briefly(jobs: Vec<Job>, one_at_a_time: bool, sums: &mut Sums) -> Result<()> {
-    let (mut waiting, mut results) = (Vec::new(), Vec::new());
+pub(super) fn run_briefly(jobs: Vec<Job>, one_at_a_time: bool) -> Result<Totals> {
+    let mut queue = Vec::new();
+    let mut results_by_job = Vec::new();
     for Job { name, processes } in jobs {
-        let enqueue = |process: Process| {
-            let (done, result) = oneshot::channel();
-            waiting.push((process, done));
-            result
-        };
-        let of_job: Vec<_> = processes.into_iter().map(enqueue).collect();
-        results.push((name, of_job));
+        let mut results = Vec::new();
+        for process in processes {
+            let (sender, receiver) = oneshot::channel();
+            queue.push(Queued { process, result: sender });
+            results.push(receiver);
+        }
+        results_by_job.push((name, results));
     }
-    let waiting = Arc::new(Mutex::new(waiting.into_iter()));
-    for _ in 0..if one_at_a_time { 1 } else { PROCESSES_AT_A_TIME } {
-        let waiting = Arc::clone(&waiting);
+    run_in_background(queue, if one_at_a_time { 1 } else { PROCESSES_AT_A_TIME });
+
+    let mut totals = Totals::default();
+    for (name, results) in results_by_job {
+        totals.add(report_job(&name, results)?);
+    }
+    Ok(totals)
+}
+
+/// Starts tasks that work through the queue. Only they own it, so if all of them panic, its senders
+/// are dropped and nobody waits for ever.
+fn run_in_background(queue: Vec<Queued>, tasks: usize) {
+    let queue = Arc::new(Mutex::new(queue.into_iter()));
+    for _ in 0..tasks {
+        let queue = Arc::clone(&queue);
         labrt::spawn(move || {
-            let next = || waiting.lock().next();
-            while let Some((process, done)) = next() {
-                let mut text = Vec::new();
-                let _ = done.send(process.run(true, None, &mut text).map(|sums| (sums, text)));
+            // The closure releases the lock, which `while let` would hold during the run.
+            let take_next = || queue.lock().next();
+            while let Some(Queued { process, result }) = take_next() {
+                let mut output = Vec::new();
+                let totals = process.run(Style::Brief, None, &mut output);
+                let _ = result.send(totals.map(|totals| Finished { totals, output }));
             }
         });
     }
-    drop(waiting); // if all tasks panic, the senders go with them, and the waits below end
-    for (name, results) in results {
-        let mut of_job = Sums::default();
-        for result in results {
-            let progress = StatusLine::start();
-            progress.show(&format!("testing {name}"));
-            let (more, text) = result.recv().with_context(|| format!("{name} has no result"))??;
-            drop(progress);
-            io::stdout().write_all(&text)?;
-            of_job.add(more);
-        }
-        if of_job.passed + of_job.failed + of_job.skips.count() > 0 {
-            let Sums { passed, failed, skips, .. } = &of_job;
-            writeln!(io::stdout(), "{name}: {passed} passed, {failed} failed{}", skips.suffix())?;
-        }
-        sums.add(of_job);
+}
+
+/// Waits for the processes of a job, and prints their output and a line with the totals.
+fn report_job(name: &str, results: Vec<oneshot::Receiver<Result<Finished>>>) -> Result<Totals> {
+    let mut totals = Totals::default();
+    for result in results {
+        let progress = StatusLine::start();
+        progress.show(&format!("testing {name}"));
+        let finished = result.recv().with_context(|| format!("{name} has no result"))??;
+        drop(progress);
+
+        io::stdout().write_all(&finished.output)?;
+        totals.add(finished.totals);
     }
-    Ok(())
+
+    let Totals { passed, failed, skips, .. } = &totals;
+    if passed + failed + skips.count() > 0 {
+        writeln!(io::stdout(), "{name}: {passed} passed, {failed} failed{}", skips.suffix())?;
+    }
+    Ok(totals)
 }

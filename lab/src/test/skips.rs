@@ -12,6 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The skipped tests of one process, or of several.
 #[derive(Default)]
 pub(super) struct Skips {
     /// The number of tests for each reason.
@@ -25,7 +26,8 @@ impl Skips {
     pub(super) fn read(&mut self, line: &str) -> bool {
         // The test runner may have begun the line with the result of another test.
         let Some((_, text)) = line.split_once("SKIPPED: ") else { return false };
-        let (reason, is_new) = match text.strip_suffix(']').and_then(|it| it.rsplit_once(" [")) {
+        let (reason, is_new) = match text.strip_suffix(']').and_then(|text| text.rsplit_once(" ["))
+        {
             Some((reason, test)) => (reason, self.named.insert(test.to_owned())),
             None => (text, true),
         };
@@ -74,7 +76,8 @@ impl Skips {
     /// A problem for each reason that contains none of the texts in the list `allowed`.
     pub(super) fn other_than(&self, allowed: &str) -> Vec<String> {
         let texts = || allowed.split(',').map(str::trim).filter(|text| !text.is_empty());
-        let others = self.reasons.keys().filter(|reason| !texts().any(|it| reason.contains(it)));
+        let others =
+            self.reasons.keys().filter(|reason| !texts().any(|text| reason.contains(text)));
         others.map(|reason| format!("LAB_MAY_SKIP does not allow this skip: {reason}")).collect()
     }
 }

@@ -17,18 +17,26 @@ const OTHERS: &str = "Maintain the labs";
 
 /// The template from which clap prints the page.
 pub fn template() -> String {
-    let all = crate::Command::augment_subcommands(clap::Command::new("lab"));
-    let names = all.get_subcommands().map(clap::Command::get_name);
+    let program = crate::Command::augment_subcommands(clap::Command::new("lab"));
+    let names = program.get_subcommands().map(clap::Command::get_name);
     let others: Vec<&str> =
         names.filter(|name| GROUPS.iter().all(|(_, group)| !group.contains(name))).collect();
+
     let mut text = "{about}\n\n{usage-heading} {usage}\n".to_owned();
-    for (title, names) in GROUPS.iter().copied().chain([(OTHERS, others.as_slice())]) {
-        let line =
-            |name| Some(format!("  {name:12} {}\n", all.find_subcommand(name)?.get_about()?));
-        let lines: String = names.iter().filter_map(line).collect();
-        if !lines.is_empty() {
-            text += &format!("\n{title}:\n{lines}");
+    for (title, names) in GROUPS {
+        text += &section(&program, title, names);
+    }
+    text += &section(&program, OTHERS, &others);
+    text + "\nAdd -h or --help to a command to see its options.\n"
+}
+
+/// A heading, and a line for each of these commands that `program` has. Empty if it has none.
+fn section(program: &clap::Command, title: &str, names: &[&str]) -> String {
+    let mut lines = String::new();
+    for name in names {
+        if let Some(about) = program.find_subcommand(name).and_then(clap::Command::get_about) {
+            lines += &format!("  {name:12} {about}\n");
         }
     }
-    text + "\nAdd -h or --help to a command to see its options.\n"
+    if lines.is_empty() { lines } else { format!("\n{title}:\n{lines}") }
 }

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use clap::Parser;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use runner::Backend;
@@ -23,14 +23,8 @@ pub(crate) fn run_with<C: Parser>(
     translate: impl FnOnce(&clap::Command, Vec<OsString>) -> Result<Vec<OsString>>,
     execute: impl FnOnce(C) -> Result<ExitCode>,
 ) -> ExitCode {
-    // `println!` panics if stdout is a closed pipe, as in `lab test | head`.
-    let report = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        if panic.to_string().contains("failed printing to stdout") {
-            std::process::exit(BROKEN_PIPE.into());
-        }
-        report(panic);
-    }));
+    exit_quietly_on_broken_pipe();
+
     let program = C::command();
     let arguments = match lab_arguments::of_process(&program) {
         Ok(arguments) => arguments,
@@ -44,6 +38,17 @@ pub(crate) fn run_with<C: Parser>(
             ExitCode::from(2)
         }
     }
+}
+
+/// `println!` panics if stdout is a closed pipe, as in `lab test | head`. This hides that panic.
+fn exit_quietly_on_broken_pipe() {
+    let previous_hook = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        if panic.to_string().contains("failed printing to stdout") {
+            std::process::exit(BROKEN_PIPE.into());
+        }
+        previous_hook(panic);
+    }));
 }
 
 /// Parses a command line. Unless only a value is invalid, clap prints the error or the help itself,
@@ -73,16 +78,18 @@ fn invalid_value_message(error: &clap::Error) -> Option<String> {
         Some(ContextValue::String(text)) => Some(text.as_str()),
         _ => None,
     };
+
+    // Clap names the option together with its placeholder, as in `--seed <SEED>`.
     let option = text(ContextKind::InvalidArg)?.trim_start_matches('-').split(' ').next()?;
     let reason = std::error::Error::source(error)?;
     Some(format!("{}: {reason}", typed(option, text(ContextKind::InvalidValue)?)))
 }
 
-/// Parses a whole number that is at least `least`.
-pub fn number(least: u64) -> impl Fn(&str) -> Result<u64, String> + Clone {
+/// Parses a whole number that is at least `min`.
+pub fn number(min: u64) -> impl Fn(&str) -> Result<u64, String> + Clone {
     move |text| match text.parse() {
-        Ok(number) if number >= least => Ok(number),
-        _ => Err(format!("must be a whole number from {least} to {}", u64::MAX)),
+        Ok(number) if number >= min => Ok(number),
+        _ => Err(format!("must be a whole number from {min} to {}", u64::MAX)),
     }
 }
 
@@ -105,8 +112,9 @@ pub fn yes_or_no(text: &str) -> Result<bool, &'static str> {
 
 /// Parses a time in minutes, such as `0.5`.
 pub fn minutes(text: &str) -> Result<Duration, &'static str> {
-    let time = text.parse().ok().map(|minutes: f64| Duration::try_from_secs_f64(minutes * 60.0));
-    time.and_then(Result::ok).ok_or("must be a number, not less than 0")
+    const INVALID: &str = "must be a number, not less than 0";
+    let minutes: f64 = text.parse().map_err(|_| INVALID)?;
+    Duration::try_from_secs_f64(minutes * 60.0).map_err(|_| INVALID)
 }
 
 /// Whether a make target has started this command. Messages then use the names of the Makefile.
@@ -114,7 +122,8 @@ pub fn under_make() -> bool {
     std::env::var_os("MAKELEVEL").is_some() && runner::has_makefile()
 }
 
-/// An option as the user typed it: `--seed abc`, or `SEED=abc` for make.
+/// An option as the user typed it: `--seed abc`, or `SEED=abc` for make. An empty `option` stands
+/// for a positional argument.
 pub fn typed(option: &str, value: &str) -> String {
     match (option, under_make()) {
         ("", _) => value.to_owned(),
@@ -151,4 +160,18 @@ pub fn verdict(passed: bool) -> ExitCode {
 pub fn jobs_or_cores(jobs: Option<u64>) -> usize {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     jobs.map_or(cores, |jobs| usize::try_from(jobs).unwrap_or(cores))
+}
+
+/// Checks that `count` seeds from `first` on fit into a `u64`. `option` has supplied `first`.
+pub(crate) fn check_seeds(option: &str, first: u64, count: u64) -> Result<()> {
+    if first.checked_add(count).is_none() {
+        let first = first.to_string();
+        let count = count.to_string();
+        bail!(
+            "{} with {} goes beyond the largest seed",
+            typed(option, &first),
+            typed("seeds", &count)
+        );
+    }
+    Ok(())
 }

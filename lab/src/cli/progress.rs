@@ -6,8 +6,11 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use labrt::Instant;
 
-/// Wall-clock time between two lines about a sweep, without and with a terminal.
-const LINE_INTERVALS: [Duration; 2] = [Duration::from_secs(10), Duration::from_millis(200)];
+/// How often the status line is redrawn on a terminal.
+const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How often a sweep prints its progress to a log, where every line stays.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A status line that shows what a command is doing and for how long it has run. It disappears when
 /// this value is dropped, and is shown only on a terminal.
@@ -20,7 +23,7 @@ impl StatusLine {
         let style = ProgressStyle::with_template("{elapsed:>4} {wide_msg}").expect("it is valid");
         let line = ProgressBar::no_length().with_style(style).with_finish(ProgressFinish::AndClear);
         if !line.is_hidden() {
-            line.enable_steady_tick(Duration::from_millis(200));
+            line.enable_steady_tick(REDRAW_INTERVAL);
         }
         StatusLine(line)
     }
@@ -43,35 +46,46 @@ impl StatusLine {
 /// The progress of a sweep: on a terminal a [`StatusLine`], otherwise a new line from time to time.
 pub(crate) struct Progress {
     line: StatusLine,
-    terminal: bool,
-    total: u64,
+    is_terminal: bool,
+    total_runs: u64,
     started: Instant,
-    last: Instant,
+    last_shown: Instant,
 }
 
 impl Progress {
-    pub fn new(total: u64) -> Progress {
-        let (terminal, now) = (std::io::stderr().is_terminal(), labrt::now());
-        Progress { line: StatusLine::start(), terminal, total, started: now, last: now }
+    pub fn new(total_runs: u64) -> Progress {
+        let is_terminal = std::io::stderr().is_terminal();
+        let now = labrt::now();
+        Progress {
+            line: StatusLine::start(),
+            is_terminal,
+            total_runs,
+            started: now,
+            last_shown: now,
+        }
     }
 
-    /// `seconds_left`: the plan's estimate.
+    /// Reports the numbers of runs and the estimated time left, unless that was done a moment ago.
     pub fn show(&mut self, done: u64, failed: u64, seconds_left: f64) {
-        if self.last.elapsed() < LINE_INTERVALS[usize::from(self.terminal)] {
+        let interval = if self.is_terminal { REDRAW_INTERVAL } else { LOG_INTERVAL };
+        if self.last_shown.elapsed() < interval {
             return;
         }
-        self.last = labrt::now();
+        self.last_shown = labrt::now();
+
         let rate = done as f64 / self.started.elapsed().as_secs_f64().max(1e-3);
-        let left = duration(seconds_left);
+        let left = format_duration(seconds_left);
         let failures = if failed > 0 { format!(", {failed} FAILED") } else { String::new() };
-        let line = format!("{done} of {} runs, {rate:.0}/s, {left} left{failures}", self.total);
-        if self.terminal {
+        let line =
+            format!("{done} of {} runs, {rate:.0}/s, {left} left{failures}", self.total_runs);
+        if self.is_terminal {
             self.line.show(&line);
         } else {
             eprintln!("{line}");
         }
     }
 
+    /// Prints a result to stdout, without garbling the status line.
     pub fn print(&self, line: &str) {
         self.line.above(|| println!("{line}"));
     }
@@ -82,7 +96,7 @@ impl Progress {
     }
 }
 
-fn duration(seconds: f64) -> String {
+fn format_duration(seconds: f64) -> String {
     let seconds = seconds.round() as u64;
     match (seconds / 3600, seconds / 60 % 60, seconds % 60) {
         (0, 0, s) => format!("{s} s"),

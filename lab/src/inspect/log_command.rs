@@ -10,10 +10,11 @@ use events::Record;
 use view::columns::{Columns, Layout};
 use view::trace::Records;
 
-use crate::last_run::{self, LastRun, modified};
-use crate::options::warn_unused;
-use crate::replay::{self, Replay};
-use crate::{Which, parts, typed};
+use crate::cli::choice::TestChoice;
+use crate::inspect::last_run::{self, LastRun, modified};
+use crate::inspect::replay::{self, Replay};
+use crate::options::{typed, warn_unused};
+use crate::parts;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 enum Topic {
@@ -51,7 +52,7 @@ impl From<Topic> for events::Topic {
 #[derive(Args)]
 pub struct LogArgs {
     #[command(flatten)]
-    which: Which,
+    choice: TestChoice,
     /// The seed of the run; default: the seed of the last run, or of the only trace there is
     #[arg(long)]
     seed: Option<u64>,
@@ -82,38 +83,48 @@ pub struct LogArgs {
 }
 
 /// The line width to use if the terminal's width is unknown.
-const WIDTH: usize = 160;
+const DEFAULT_WIDTH: usize = 160;
+
+const DEFAULT_TOPICS: &[Topic] =
+    &[Topic::Election, Topic::Append, Topic::Snapshot, Topic::Kv, Topic::Fault];
+
+impl LogArgs {
+    fn layout(&self) -> Result<Layout> {
+        let topics = if self.topics.is_empty() { DEFAULT_TOPICS } else { &self.topics };
+        let declines_colour = self.no_color || std::env::var_os("NO_COLOR").is_some();
+        Ok(Layout {
+            width: self.width.or_else(width_of_terminal).unwrap_or(DEFAULT_WIDTH),
+            colour: self.color || (io::stdout().is_terminal() && !declines_colour),
+            topics: topics.iter().copied().map(Into::into).collect(),
+            nodes: self.nodes.clone(),
+            from: seconds_to_nanos(self.from)?.unwrap_or(0),
+            to: seconds_to_nanos(self.to)?.unwrap_or(u64::MAX),
+        })
+    }
+}
 
 /// Prints the trace. If it does not exist yet, the run is repeated to create it.
-pub fn show(asked: &LogArgs) -> Result<()> {
-    let path = match &asked.file {
-        Some(path) => {
-            asked.which.warn_unused(&[("seed", asked.seed.is_some())]);
-            path.clone()
-        }
-        None => trace_of(asked)?,
-    };
-    if asked.file.is_none()
-        && let Some(run) = path.parent().and_then(Path::file_name)
-    {
-        eprintln!("{}", run.display());
+pub fn print_log(args: &LogArgs) -> Result<()> {
+    if let Some(path) = &args.file {
+        args.choice.warn_unused(&[("seed", args.seed.is_some())]);
+        return print_trace(path, args);
     }
-    let name = || path.display().to_string();
-    let records = Records::open(&path).with_context(|| format!("cannot read {}", name()))?;
+
+    let path = find_or_create_trace(args)?;
+    if let Some(run_name) = path.parent().and_then(Path::file_name) {
+        eprintln!("{}", run_name.display());
+    }
+    print_trace(&path, args)
+}
+
+fn print_trace(path: &Path, args: &LogArgs) -> Result<()> {
+    let name = path.display();
+    let records = Records::open(path).with_context(|| format!("cannot read {name}"))?;
     let cut = records.cut();
-    let records: Vec<Record> = records.collect::<io::Result<_>>().with_context(name)?;
-    let all = [Topic::Election, Topic::Append, Topic::Snapshot, Topic::Kv, Topic::Fault];
-    let topics = if asked.topics.is_empty() { all.to_vec() } else { asked.topics.clone() };
-    let terminal = io::stdout().is_terminal();
-    let layout = Layout {
-        width: asked.width.or_else(width_of_terminal).unwrap_or(WIDTH),
-        colour: asked.color
-            || terminal && !asked.no_color && std::env::var_os("NO_COLOR").is_none(),
-        topics: topics.into_iter().map(Into::into).collect(),
-        nodes: asked.nodes.clone(),
-        from: nanos(asked.from)?.unwrap_or(0),
-        to: nanos(asked.to)?.unwrap_or(u64::MAX),
-    };
+    let records: Vec<Record> =
+        records.collect::<io::Result<_>>().with_context(|| name.to_string())?;
+
+    let layout = args.layout()?;
     let mut columns = Columns::of(records.iter(), &layout);
     let mut print = || -> io::Result<()> {
         let mut out = BufWriter::new(io::stdout().lock());
@@ -134,7 +145,8 @@ pub fn show(asked: &LogArgs) -> Result<()> {
     }
 }
 
-pub(crate) fn nanos(seconds: Option<f64>) -> Result<Option<u64>> {
+/// Converts the value of an option to the unit of a trace.
+pub(crate) fn seconds_to_nanos(seconds: Option<f64>) -> Result<Option<u64>> {
     match seconds {
         None => Ok(None),
         Some(seconds) if (0.0..1e9).contains(&seconds) => Ok(Some((seconds * 1e9).round() as u64)),
@@ -154,19 +166,22 @@ fn width_of_terminal() -> Option<usize> {
 
 /// The trace of the requested run. A trace from before the last command that ran tests may belong
 /// to other code, so in that case the run is repeated.
-fn trace_of(asked: &LogArgs) -> Result<PathBuf> {
-    let (last, begun) = last_run::read();
-    let run = requested(asked, last)?;
+fn find_or_create_trace(args: &LogArgs) -> Result<PathBuf> {
+    let (last, command_start) = last_run::read();
+    let run = requested_run(args, last)?;
     if run.is_on_threads {
         eprintln!("warning: a run on threads has no log, so this is another run, in the simulator");
     }
-    let (folder, seed) = (runner::runs_folder(), run.seed);
-    let current = |test: &str| {
+
+    let folder = runner::runs_folder();
+    let seed = run.seed;
+    let current_traces = |test: &str| {
         let mut found = traces(&folder, test, seed);
-        found.retain(|path| modified(path) >= begun);
+        found.retain(|path| modified(path) >= command_start);
         found
     };
-    let found = current(&run.test);
+
+    let found = current_traces(&run.test);
     if let [path] = found.as_slice() {
         return Ok(path.clone());
     }
@@ -175,17 +190,20 @@ fn trace_of(asked: &LogArgs) -> Result<PathBuf> {
             found.iter().map(|path| typed("file", &path.display().to_string())).collect();
         bail!("there are traces of several runs:\n  {}", list.join("\n  "));
     }
-    let run = replay::prepare(&Replay::of(run, &asked.which))?;
+
+    let run = replay::prepare(&Replay::of(run, &args.choice))?;
     // The report is not part of the log. Failing runs are the ones that people want to read.
     run.repeat(&mut io::stderr())?;
-    let newest = current(run.test.name()).into_iter().max_by_key(|path| modified(path));
+    let newest = current_traces(run.test.name()).into_iter().max_by_key(|path| modified(path));
     newest.with_context(|| format!("no trace of {} in {}", run.test.name(), folder.display()))
 }
 
 /// The run that the options select. What they leave open is taken from the `last` run.
-fn requested(asked: &LogArgs, last: Option<LastRun>) -> Result<LastRun> {
-    let lab = asked.which.what.text();
-    let run = match (&asked.which.test, last) {
+fn requested_run(args: &LogArgs, last: Option<LastRun>) -> Result<LastRun> {
+    let lab = args.choice.parts.text();
+
+    // The last run's seed and schedule apply only as long as the test is the same.
+    let run = match (&args.choice.test, last) {
         (Some(test), Some(last)) if last.test == *test => {
             LastRun { lab: if lab.is_empty() { last.lab } else { lab }, ..last }
         }
@@ -198,12 +216,14 @@ fn requested(asked: &LogArgs, last: Option<LastRun>) -> Result<LastRun> {
             last
         }
         (None, None) => {
-            let [test, seed, file] = [("test", "name"), ("seed", "n"), ("file", "path")]
-                .map(|(it, value)| typed(it, value));
+            let test = typed("test", "name");
+            let seed = typed("seed", "n");
+            let file = typed("file", "path");
             bail!("no test has run yet: select a run with {test} {seed}, or {file}")
         }
     };
-    Ok(match asked.seed {
+
+    Ok(match args.seed {
         // A schedule has a seed of its own.
         Some(seed) if run.seed != Some(seed) => LastRun { seed: Some(seed), schedule: None, ..run },
         _ => run,
@@ -215,19 +235,25 @@ fn requested(asked: &LogArgs, last: Option<LastRun>) -> Result<LastRun> {
 fn traces(folder: &Path, test: &str, seed: Option<u64>) -> Vec<PathBuf> {
     let name = test.rsplit("::").next().unwrap_or(test);
     let Ok(entries) = std::fs::read_dir(folder) else { return Vec::new() };
-    let mut found: Vec<(bool, PathBuf)> = Vec::new();
+
+    let mut exact = Vec::new();
+    let mut partial = Vec::new();
     for entry in entries.flatten() {
+        // The folder of a run is called `<test>-<seed>`.
         let run = entry.file_name().to_string_lossy().into_owned();
+        let Some((run_test, run_seed)) = run.rsplit_once('-') else { continue };
         let path = entry.path().join("trace.jsonl");
-        let Some((of, under)) = run.rsplit_once('-') else { continue };
-        let seed_fits = seed.is_none_or(|seed| under == seed.to_string());
-        if of.contains(name) && seed_fits && path.is_file() {
-            found.push((of == name, path));
+        if seed.is_some_and(|seed| run_seed != seed.to_string()) || !path.is_file() {
+            continue;
+        }
+        if run_test == name {
+            exact.push(path);
+        } else if run_test.contains(name) {
+            partial.push(path);
         }
     }
-    let exact = found.iter().any(|(exact, _)| *exact);
-    let mut paths: Vec<PathBuf> =
-        found.into_iter().filter(|(it, _)| *it || !exact).map(|(_, path)| path).collect();
+
+    let mut paths = if exact.is_empty() { partial } else { exact };
     paths.sort();
     paths
 }

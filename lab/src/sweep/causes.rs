@@ -8,11 +8,15 @@ use serde::{Deserialize, Serialize};
 use crate::binaries::Test;
 use crate::drive::Outcome;
 
-/// A run that did not pass.
+/// A longer message is cut off in [`Failure::line`].
+const MAX_MESSAGE_CHARS: usize = 300;
+
+/// A run that did not pass. Reports and `seeds.jsonl` store it, so the names of its fields are fixed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Failure {
     pub package: String,
     pub test: String,
+    /// The part of the labs, or the crate, through which the test was selected.
     pub lab: String,
     pub seed: u64,
     /// The kind of failure: `deadlock`, `task panic`, `aborted (signal 6)`, …
@@ -46,8 +50,9 @@ impl Failure {
         })
     }
 
+    /// The failure in one line, such as `figure8_3c seed 7: deadlock: …`.
     pub fn line(&self) -> String {
-        let what: String = self.what.chars().take(300).collect();
+        let what: String = self.what.chars().take(MAX_MESSAGE_CHARS).collect();
         let kind =
             if what.starts_with(&self.kind) { String::new() } else { self.kind.clone() + ": " };
         format!("{} seed {}: {kind}{what}", self.test, self.seed)
@@ -65,6 +70,7 @@ pub fn by_cause(failures: &[Failure]) -> Vec<(Cause, Vec<&Failure>)> {
     for failure in failures {
         groups.entry(failure.cause()).or_default().push(failure);
     }
+
     let mut causes: Vec<(Cause, Vec<&Failure>)> = groups.into_iter().collect();
     for (_, failures) in &mut causes {
         failures.sort_by_key(|failure| (&failure.package, &failure.test, failure.seed));

@@ -9,53 +9,56 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 
-use crate::report::{Report, Scope};
 use crate::seed_slice::SeedSlice;
+use crate::sweep::report::{Report, ReportFile, Scope};
 
-/// The folder of a sweep in `of` parts.
+/// The folder of a sweep in `part_count` parts.
 pub struct Folder {
     path: PathBuf,
-    of: u64,
+    part_count: u64,
 }
 
 impl Folder {
     /// Creates the folder if it is missing, and checks that it is writable.
-    pub fn open(path: &Path, of: u64) -> Result<Folder> {
+    pub fn open(path: &Path, part_count: u64) -> Result<Folder> {
         let name = path.display();
         fs::create_dir_all(path).with_context(|| format!("cannot create {name}"))?;
         let tried = new_file(path, ".trial").and_then(fs::remove_file);
         tried.with_context(|| format!("cannot write in {name}"))?;
-        Ok(Folder { path: path.to_path_buf(), of })
+        Ok(Folder { path: path.to_path_buf(), part_count })
     }
 
+    /// The file of a part. Its number is padded, so that the names sort in order.
     fn file(&self, number: u64) -> PathBuf {
-        let width = self.of.to_string().len();
-        self.path.join(format!("part-{number:0width$}-of-{}.json", self.of))
+        let width = self.part_count.to_string().len();
+        self.path.join(format!("part-{number:0width$}-of-{}.json", self.part_count))
     }
 
     /// Whether part `number` is finished, which means that its report has the same code version,
-    /// profile, back end and scope as `like`. A report for another code version will be replaced.
+    /// profile, back end and scope as `expected`. A report for another code version will be replaced.
     ///
     /// # Errors
     /// If the file belongs to another sweep, whose results must not be overwritten.
-    pub fn has(&self, number: u64, like: &Report) -> Result<bool> {
+    pub fn is_finished(&self, number: u64, expected: &Report) -> Result<bool> {
         let path = self.file(number);
         if !path.exists() {
             return Ok(false);
         }
+
         let found = Report::read(&path)?;
-        if found.scope != like.scope {
+        if found.scope != expected.scope {
             let name = |scope: &Option<Scope>| scope.as_ref().map_or("?".into(), Scope::to_string);
             bail!(
                 "{} belongs to another sweep ({}, not {}): choose another directory",
                 path.display(),
                 name(&found.scope),
-                name(&like.scope)
+                name(&expected.scope)
             );
         }
-        let same =
-            |report: &Report| (report.code.clone(), report.profile.clone(), report.backend.clone());
-        Ok(found.complete && found.code.is_some() && same(&found) == same(like))
+
+        let is_same_code = found.code.is_some() && found.code == expected.code;
+        let is_same_setup = found.profile == expected.profile && found.backend == expected.backend;
+        Ok(found.complete && is_same_code && is_same_setup)
     }
 
     /// Writes the report of a part atomically.
@@ -84,12 +87,33 @@ fn new_file(folder: &Path, stem: &str) -> io::Result<PathBuf> {
 
 /// The existing and the missing parts of a folder.
 pub struct Reports {
-    /// Each report with the name of its file.
-    pub reports: Vec<(String, Report)>,
+    pub files: Vec<ReportFile>,
     pub missing: Vec<SeedSlice>,
 }
 
+/// Reads all parts in a folder. Fails if there are none, or if they disagree about their number.
 pub fn read(folder: &Path) -> Result<Reports> {
+    let files = ReportFile::read_all(&part_files(folder)?)?;
+    let Some(first_part) = files.first().and_then(|file| file.report.part) else {
+        bail!("{} has no parts of a sweep", folder.display());
+    };
+    let part_count = first_part.of;
+
+    let mut present = Vec::new();
+    for file in &files {
+        match file.report.part {
+            Some(part) if part.of == part_count => present.push(part),
+            _ => bail!("{} is one of {part_count} parts, and {} is not", files[0].name, file.name),
+        }
+    }
+
+    let all_parts = (1..=part_count).map(|number| SeedSlice { number, of: part_count });
+    let missing = all_parts.filter(|part| !present.contains(part)).collect();
+    Ok(Reports { files, missing })
+}
+
+/// The paths of the finished parts, in order.
+fn part_files(folder: &Path) -> Result<Vec<PathBuf>> {
     let name = folder.display();
     let entries = fs::read_dir(folder).with_context(|| format!("cannot read {name}"))?;
     let mut paths = Vec::new();
@@ -101,33 +125,19 @@ pub fn read(folder: &Path) -> Result<Reports> {
         }
     }
     paths.sort();
-    let mut reports: Vec<(String, Report)> = Vec::new();
-    for path in paths {
-        reports.push((path.display().to_string(), Report::read(&path)?));
-    }
-    let Some((first, Some(SeedSlice { of, .. }))) = reports.first().map(|it| (&it.0, it.1.part))
-    else {
-        bail!("{name} has no parts of a sweep");
-    };
-    if let Some((other, _)) = reports.iter().find(|it| it.1.part.is_none_or(|it| it.of != of)) {
-        bail!("{first} is one of {of} parts, and {other} is not");
-    }
-    let there =
-        |number: &u64| reports.iter().any(|it| it.1.part.is_some_and(|it| it.number == *number));
-    let missing = (1..=of).filter(|number| !there(number)).map(|number| SeedSlice { number, of });
-    let missing = missing.collect();
-    Ok(Reports { reports, missing })
+    Ok(paths)
 }
 
 /// The numbers of parts, with ranges: `3, 7 to 9 of 16`.
-pub fn names(parts: &[SeedSlice]) -> String {
+pub fn describe(parts: &[SeedSlice]) -> String {
     let mut ranges: Vec<(u64, u64)> = Vec::new();
     for part in parts {
         match ranges.last_mut() {
-            Some(range) if range.1 + 1 == part.number => range.1 = part.number,
+            Some((_, last)) if *last + 1 == part.number => *last = part.number,
             _ => ranges.push((part.number, part.number)),
         }
     }
+
     let name = |(first, last): &(u64, u64)| match last - first {
         0 => first.to_string(),
         1 => format!("{first}, {last}"),
@@ -147,7 +157,8 @@ mod tests {
     fn two_machines_never_write_the_same_new_file() {
         let temporary = tempfile::tempdir().unwrap();
         let folder = temporary.path();
-        let [one, other] = [(), ()].map(|()| new_file(folder, ".part-1").unwrap());
+        let one = new_file(folder, ".part-1").unwrap();
+        let other = new_file(folder, ".part-1").unwrap();
         assert_ne!(one, other);
     }
 }

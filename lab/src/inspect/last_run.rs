@@ -1,5 +1,8 @@
 //! Remembers the run that `lab log` shows. It belongs to the last `test`, `replay`, `sweep` or
 //! `hunt`, and is a failure if that command has found one.
+//!
+//! The run is stored in `last-run.json`, and that file's modification time records when the command
+//! started. Errors are ignored, because without the file `lab log` merely asks for a test.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -7,6 +10,7 @@ use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
+/// What is needed to find or repeat a run.
 #[derive(Default, Serialize, Deserialize)]
 pub struct LastRun {
     /// The part of the labs, or the crates.
@@ -17,7 +21,7 @@ pub struct LastRun {
     /// The schedule that the run has followed, if it came from a file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<PathBuf>,
-    /// Such a run has no log.
+    /// Whether it ran on real threads, in which case it has no log and cannot be repeated.
     #[serde(default)]
     pub is_on_threads: bool,
 }
@@ -46,7 +50,9 @@ impl CommandStart {
     /// remembered.
     pub fn now() -> CommandStart {
         let path = path();
-        let _ = path.parent().map(fs::create_dir_all);
+        if let Some(folder) = path.parent() {
+            let _ = fs::create_dir_all(folder);
+        }
         // Writing sets the modification time. A folder that cannot be written fails elsewhere.
         let _ = fs::write(&path, fs::read(&path).unwrap_or_default());
         CommandStart(modified(&path))
@@ -54,9 +60,11 @@ impl CommandStart {
 
     /// Remembers a run of the command. Without this file, `lab log` asks for a test.
     pub fn remember(&self, run: &LastRun) {
-        let written = serde_json::to_vec(run).map(|text| fs::write(path(), text));
-        if let (Ok(Ok(())), Some(begun)) = (written, self.0) {
-            // The file's modification time records when the command started.
+        let Ok(json) = serde_json::to_vec(run) else { return };
+        if fs::write(path(), json).is_ok()
+            && let CommandStart(Some(begun)) = *self
+        {
+            // Writing has changed the modification time, so set it back.
             let file = File::options().write(true).open(path());
             let _ = file.and_then(|file| file.set_modified(begun));
         }

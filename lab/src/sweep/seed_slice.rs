@@ -31,7 +31,7 @@ impl FromStr for SeedSlice {
             Some(SeedSlice { number: number.trim().parse().ok()?, of: of.trim().parse().ok()? })
         });
         parsed
-            .filter(|share| (1..=share.of).contains(&share.number))
+            .filter(|slice| (1..=slice.of).contains(&slice.number))
             .ok_or_else(|| "must be like 2/8, from 1/8 to 8/8".to_owned())
     }
 }

@@ -6,9 +6,9 @@ use anyhow::{Context as _, Result, bail};
 use view::Timeline;
 use view::trace::TRACE_FILE;
 
+use crate::inspect::log_command::seconds_to_nanos;
+use crate::inspect::replay::{self, Replay};
 use crate::options::number;
-use crate::replay::{self, Replay};
-use crate::show::nanos;
 
 #[derive(clap::Args)]
 pub struct Figure {
@@ -35,35 +35,44 @@ pub struct Figure {
     out: Option<PathBuf>,
 }
 
-pub fn figure(asked: &Figure) -> Result<()> {
-    let at = nanos(asked.at)?;
-    let trace = match &asked.file {
+/// Draws the logs from a trace. Without `--file`, the run is repeated to record one.
+pub fn figure(args: &Figure) -> Result<()> {
+    let at = seconds_to_nanos(args.at)?;
+    let trace = match &args.file {
         Some(file) => {
-            asked.run.warn_unused();
+            args.run.warn_unused();
             file.clone()
         }
-        None => replay::record(&asked.run)?.join(TRACE_FILE),
+        None => replay::record_trace(&args.run)?.join(TRACE_FILE),
     };
     let timeline =
         Timeline::open(&trace).with_context(|| format!("cannot read {}", trace.display()))?;
-    let (groups, end) = (timeline.raft_groups(), timeline.end());
-    let group = match (asked.group, groups.first()) {
-        (_, None) => bail!("this run has no Raft servers, so there are no logs to draw"),
-        (None, Some(first)) => *first,
-        (Some(group), _) if groups.contains(&group) => group,
-        (Some(group), _) => {
-            bail!("group {group} runs no Raft in this run; choose one of {groups:?}")
-        }
-    };
+
+    let group = choose_group(&timeline, args.group)?;
+    let end = timeline.end();
     if at.is_some_and(|at| at > end) {
         bail!("the run ends at {:.3} s; choose an earlier moment", end as f64 / 1e9);
     }
-    let columns = usize::try_from(asked.columns).unwrap_or(usize::MAX);
-    let picture = timeline.logs(group, at.unwrap_or(end), asked.index, columns);
-    match &asked.out {
+
+    let columns = usize::try_from(args.columns).unwrap_or(usize::MAX);
+    let picture = timeline.logs(group, at.unwrap_or(end), args.index, columns);
+    match &args.out {
         Some(path) => std::fs::write(path, picture.svg())
             .with_context(|| format!("cannot write {}", path.display()))?,
         None => println!("{}", picture.text().join("\n")),
     }
     Ok(())
+}
+
+/// The `requested` group of servers, or else the first one that runs Raft.
+fn choose_group(timeline: &Timeline, requested: Option<u64>) -> Result<u64> {
+    let groups = timeline.raft_groups();
+    let Some(&first) = groups.first() else {
+        bail!("this run has no Raft servers, so there are no logs to draw");
+    };
+    let group = requested.unwrap_or(first);
+    if !groups.contains(&group) {
+        bail!("group {group} runs no Raft in this run; choose one of {groups:?}");
+    }
+    Ok(group)
 }

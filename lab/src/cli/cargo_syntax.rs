@@ -23,19 +23,29 @@ pub fn translate(program: &clap::Command, mut arguments: Vec<OsString>) -> Resul
     if arguments.get(1).is_some_and(|command| command == "test") {
         arguments.retain(|argument| argument != "--");
         // This is how `go test` selects tests.
-        arguments.iter_mut().filter(|it| *it == "-run").for_each(|it| *it = "--run".into());
+        for argument in &mut arguments {
+            if argument == "-run" {
+                *argument = "--run".into();
+            }
+        }
     }
+
+    // Only clap knows which words are values of options, and which stand alone.
     let Ok(matches) = program.clone().try_get_matches_from(&arguments) else {
         return Ok(arguments);
     };
     let Some((command, given)) = matches.subcommand() else { return Ok(arguments) };
     let Ok(Some(words)) = given.try_get_many::<String>("names") else { return Ok(arguments) };
-    let (parts, tests): (Vec<&String>, Vec<&String>) = words.partition(|it| is_part_or_crate(it));
+    let (parts, tests): (Vec<&String>, Vec<&String>) =
+        words.partition(|word| is_part_or_crate(word));
     let Some(name) = tests.first() else { return Ok(arguments) };
+
     let is_given = |option| given.try_contains_id(option).unwrap_or(false);
     if tests.len() > 1 || is_given("test") {
         bail!("{name} is no part or crate, and only one name of a test can be given");
     }
+
+    // Without a part, every crate would be built, so try to derive one from the name.
     if parts.is_empty() && !is_given("lab") && !is_given("binary") {
         match part_of(name) {
             Some(part) => arguments.push(part.into()),
@@ -47,8 +57,9 @@ pub fn translate(program: &clap::Command, mut arguments: Vec<OsString>) -> Resul
             None => {}
         }
     }
-    let at = arguments.iter().rposition(|argument| argument == name.as_str());
-    arguments.insert(at.expect("clap has found it there"), "--test".into());
+
+    let position = arguments.iter().rposition(|argument| argument == name.as_str());
+    arguments.insert(position.expect("clap has found it there"), "--test".into());
     Ok(arguments)
 }
 
@@ -62,6 +73,7 @@ fn is_part_or_crate(word: &str) -> bool {
         || crates().map_or(true, |crates| crates.iter().any(|name| name == word))
 }
 
+/// Whether the word differs from the name of a crate by at most one typing error.
 fn resembles_a_crate(word: &str) -> bool {
     let is_near = |name: &String| strsim::damerau_levenshtein(name, &word.replace('_', "-")) <= 1;
     crates().is_ok_and(|crates| crates.iter().any(is_near))

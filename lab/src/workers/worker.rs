@@ -15,7 +15,9 @@ use runner::protocol::Line;
 
 use crate::binaries::Test;
 
+/// An event for the loop that supervises the workers, which it knows by their numbers.
 pub enum Message {
+    /// The worker has reported something, such as the end of a run.
     Line(u64, Line),
     /// The worker has closed its output, so it is about to exit.
     Closed(u64),
@@ -24,19 +26,22 @@ pub enum Message {
 }
 
 /// How many of the last lines of stderr are kept.
-const TAIL: usize = 30;
+const TAIL_LINES: usize = 30;
 
 /// Longer lines are truncated to this many bytes, in case a process prints endlessly.
 const LONGEST_LINE: u64 = 1 << 20;
 
+/// A running process, whose output is read by background tasks.
 pub struct Worker {
     child: Child,
+    /// The last lines of its stderr, which explain a crash.
     stderr: Arc<labrt::Mutex<VecDeque<String>>>,
-    stderr_read: Option<labrt::JoinHandle<()>>,
+    stderr_reader: Option<labrt::JoinHandle<()>>,
 }
 
 impl Worker {
-    /// Starts worker `number` on `count` seeds, beginning with `first`. Its lines go to `messages`.
+    /// Starts worker `number`. The environment `variables` give it its seeds, and its reports go to
+    /// `messages`.
     pub fn start(
         number: u64,
         test: &Test,
@@ -56,26 +61,19 @@ impl Worker {
         std::os::unix::process::CommandExt::process_group(&mut command, 0);
         let mut child =
             command.spawn().with_context(|| format!("cannot start {}", test.binary.display()))?;
+
         if let Some(stdout) = child.stdout.take() {
             let messages = messages.clone();
             labrt::spawn_named("worker stdout", move || {
-                read_lines(number, &key, stdout, &messages)
+                forward_reports(number, &key, stdout, &messages)
             });
         }
         let stderr: Arc<labrt::Mutex<VecDeque<String>>> = Arc::default();
-        let to = Arc::clone(&stderr);
-        let stderr_read = child.stderr.take().map(|from| {
-            labrt::spawn_named("worker stderr", move || {
-                for line in lossy_lines(from) {
-                    let mut tail = to.lock();
-                    tail.push_back(line);
-                    if tail.len() > TAIL {
-                        tail.pop_front();
-                    }
-                }
-            })
+        let stderr_reader = child.stderr.take().map(|pipe| {
+            let tail = Arc::clone(&stderr);
+            labrt::spawn_named("worker stderr", move || keep_last_lines(pipe, &tail))
         });
-        Ok(Worker { child, stderr, stderr_read })
+        Ok(Worker { child, stderr, stderr_reader })
     }
 
     pub fn kill(&mut self) {
@@ -86,7 +84,7 @@ impl Worker {
     /// Waits for the end of the process. Returns its exit status and the end of its stderr.
     pub fn wait(mut self) -> Result<(ExitStatus, Vec<String>)> {
         let status = self.child.wait().context("cannot wait for a worker")?;
-        if let Some(read) = self.stderr_read.take() {
+        if let Some(read) = self.stderr_reader.take() {
             let _ = read.join();
         }
         let tail = self.stderr.lock().drain(..).collect();
@@ -99,7 +97,19 @@ pub fn report_key() -> String {
     format!("lab-{}-{}", std::process::id(), labrt::now().as_nanos())
 }
 
-fn read_lines(number: u64, key: &str, stdout: impl Read, messages: &Sender<Message>) {
+/// Reads `stream` to its end, and keeps the last [`TAIL_LINES`] lines in `tail`.
+fn keep_last_lines(stream: impl Read, tail: &labrt::Mutex<VecDeque<String>>) {
+    for line in lossy_lines(stream) {
+        let mut tail = tail.lock();
+        tail.push_back(line);
+        if tail.len() > TAIL_LINES {
+            tail.pop_front();
+        }
+    }
+}
+
+/// Sends on the lines of worker `number` that are marked with `key`, and discards all other output.
+fn forward_reports(number: u64, key: &str, stdout: impl Read, messages: &Sender<Message>) {
     for text in lossy_lines(stdout) {
         if let Some(line) = Line::parse(key, &text)
             && messages.send(Message::Line(number, line)).is_err()
@@ -130,29 +140,34 @@ fn lossy_lines(stream: impl Read) -> impl Iterator<Item = String> {
 
 /// Describes how a process exited, and picks the most informative line of its stderr.
 pub fn describe_end(status: ExitStatus, stderr: &[String]) -> (String, String) {
-    let how = match signal_of(status) {
-        Some(6) => "aborted (signal 6)".to_owned(),
-        Some(11) => "segmentation fault (signal 11)".to_owned(),
-        Some(number) => format!("killed (signal {number})"),
-        None => format!("process ended ({status})"),
-    };
-    let telling =
+    let reports_overflow =
         |line: &&String| line.contains("stack overflow") || line.contains("has overflowed");
-    if let Some(line) = stderr.iter().find(telling) {
+    if let Some(line) = stderr.iter().find(reports_overflow) {
         return ("stack overflow".to_owned(), line.clone());
     }
+
     let panicked = stderr.iter().rposition(|line| line.contains(" panicked at "));
     let line = match panicked {
         // The message is on the next line.
-        Some(at) => {
-            stderr[at..].iter().take(2).map(|line| line.trim()).collect::<Vec<_>>().join(" ")
+        Some(start) => {
+            stderr[start..].iter().take(2).map(|line| line.trim()).collect::<Vec<_>>().join(" ")
         }
         None => {
             let last = stderr.iter().rev().find(|line| !line.trim().is_empty());
             last.cloned().unwrap_or_else(|| "nothing on its stderr".to_owned())
         }
     };
-    (how, line)
+    (describe_exit(status), line)
+}
+
+/// Describes how a process exited, such as `aborted (signal 6)`.
+pub(crate) fn describe_exit(status: ExitStatus) -> String {
+    match signal_of(status) {
+        Some(6) => "aborted (signal 6)".to_owned(),
+        Some(11) => "segmentation fault (signal 11)".to_owned(),
+        Some(number) => format!("killed (signal {number})"),
+        None => format!("process ended ({status})"),
+    }
 }
 
 #[cfg(unix)]

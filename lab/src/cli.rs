@@ -1,0 +1,7 @@
+//! What all commands share: reading the command line, the help, and showing progress.
+
+pub(crate) mod cargo_syntax;
+pub(crate) mod choice;
+pub(crate) mod help;
+pub mod options;
+pub mod progress;

@@ -1,0 +1,262 @@
+//! `lab replay`: repeats one run and saves its files in `target/lab/<test>-<seed>/`.
+//!
+//! A run is identified by its test, and by either a seed or a schedule. A schedule is a JSON file
+//! that lists the faults to inject. It has a seed of its own, and usually names its test.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitStatus, Stdio};
+
+use anyhow::{Context as _, Result, bail};
+use runner::InputHead;
+
+use crate::binaries::{Build, Selection, Test, absolute};
+use crate::cli::choice::{PartNames, TestChoice};
+use crate::inspect::last_run::{CommandStart, LastRun};
+use crate::options::{number, typed};
+use crate::parts::{self, PARTS};
+use crate::play::{self, former_scenes};
+use crate::test::{Output, Style};
+use crate::worker::describe_exit;
+
+#[derive(clap::Args)]
+pub struct Replay {
+    #[command(flatten)]
+    choice: TestChoice,
+    /// The seed of the run; default: the test's own
+    #[arg(long, value_parser = number(0))]
+    seed: Option<u64>,
+    /// The trace hash that the run must have
+    #[arg(long, value_name = "HASH")]
+    expect: Option<String>,
+    /// Follow this schedule of faults; add --test if the file names no test
+    #[arg(long, value_name = "FILE", conflicts_with = "seed")]
+    schedule: Option<PathBuf>,
+}
+
+impl Replay {
+    /// The replay of `run`, with the build options of `choice`.
+    pub(crate) fn of(run: LastRun, choice: &TestChoice) -> Replay {
+        let LastRun { lab, test, seed, schedule, .. } = run;
+        let choice = TestChoice {
+            parts: PartNames::named(&lab),
+            test: Some(test),
+            profile: choice.profile.clone(),
+            binary: choice.binary.clone(),
+        };
+        Replay { choice, seed, expect: None, schedule }
+    }
+
+    /// Warns of the options that choose a run, for a command that reads a file instead.
+    pub(crate) fn warn_unused(&self) {
+        self.choice.warn_unused(&[("expect", self.expect.is_some())]);
+    }
+}
+
+/// A run whose test is built.
+pub(crate) struct PreparedRun {
+    pub test: Test,
+    /// `None` means the test's default seed.
+    seed: Option<u64>,
+    /// An absolute path, because the test runs in the folder of its package.
+    schedule: Option<PathBuf>,
+    /// The trace hash that the run must have.
+    expect: Option<String>,
+}
+
+/// Repeats a run, which becomes the one that `lab log` shows. The test executes it twice. Returns
+/// whether both executions are equal and pass.
+pub fn replay(args: &Replay) -> Result<bool> {
+    let run = prepare(args)?;
+    let mut last = LastRun::new(args.choice.parts.text(), run.test.name(), run.seed);
+    last.schedule = run.schedule.clone();
+    CommandStart::now().remember(&last);
+    run.repeat(&mut io::stdout())
+}
+
+/// Repeats a run, whether it passes or not. Returns its folder.
+pub fn record_trace(args: &Replay) -> Result<PathBuf> {
+    let mut run = prepare(args)?;
+    let seed = *run.seed.get_or_insert(1);
+    let folder = runner::folder_of(run.test.name(), &seed.to_string());
+    // Remove any old trace, so that it is not mistaken for this run's if the run writes none.
+    let _ = std::fs::remove_file(folder.join(view::trace::TRACE_FILE));
+
+    // Only the output tells whether the run has the expected hash.
+    let out: &mut dyn Write =
+        if run.expect.is_some() { &mut io::stderr() } else { &mut io::sink() };
+    run.execute(out)?;
+    Ok(folder)
+}
+
+/// Finds the test, and builds it.
+pub(crate) fn prepare(args: &Replay) -> Result<PreparedRun> {
+    let choice = &args.choice;
+    let schedule = args.schedule.as_deref().map(Schedule::read).transpose()?;
+    let name = test_name(choice, schedule.as_ref())?;
+    let build = Build {
+        selection: where_to_search(choice, schedule.as_ref(), name)?,
+        profile: choice.profile_or(crate::binaries::QUICK),
+    };
+
+    let test = if schedule.is_some() && !choice.parts.is_empty() {
+        // The test of a scene belongs to no part, so the part only says what to build.
+        play::find(&build, Some(name))?
+    } else {
+        only_match(&build.tests(Some(name))?, name)?.clone()
+    };
+
+    let mut run =
+        PreparedRun { test, seed: args.seed, schedule: None, expect: args.expect.clone() };
+    if let Some(schedule) = schedule {
+        schedule.check_is_for(&run.test)?;
+        run.seed = Some(schedule.head.seed);
+        run.schedule = Some(absolute(&schedule.path));
+    }
+    Ok(run)
+}
+
+/// A schedule file. Only the test reads its faults.
+struct Schedule {
+    path: PathBuf,
+    /// The seed, the package and the test. The last two are empty if the file omits them.
+    head: InputHead,
+}
+
+impl Schedule {
+    fn read(path: &Path) -> Result<Schedule> {
+        let path = former_scenes::schedule_file(path)?;
+        let name = path.display();
+        let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {name}"))?;
+        let head =
+            serde_json::from_str(&text).with_context(|| format!("{name} is not a schedule"))?;
+        Ok(Schedule { path, head })
+    }
+
+    /// Rejects a schedule for another test, because `test` would ignore it and might pass.
+    fn check_is_for(&self, test: &Test) -> Result<()> {
+        let intended = &self.head.test;
+        if !intended.is_empty() && intended != test.name() {
+            bail!("{} is a schedule for {intended}, not for {}", self.path.display(), test.name());
+        }
+        Ok(())
+    }
+}
+
+/// The name from `--test`, or else the one in the schedule.
+fn test_name<'a>(choice: &'a TestChoice, schedule: Option<&'a Schedule>) -> Result<&'a str> {
+    if let Some(name) = &choice.test {
+        return Ok(name);
+    }
+    let Some(schedule) = schedule else {
+        bail!("no test was selected: use {}", typed("test", "name"));
+    };
+    if schedule.head.test.is_empty() {
+        bail!(
+            "{} does not say which test should follow it: add an option such as {}",
+            schedule.path.display(),
+            typed("test", "nemesis_raft")
+        );
+    }
+    Ok(&schedule.head.test)
+}
+
+/// What to build in order to find the test `name`. The options take precedence over the schedule,
+/// and the schedule over a suffix of the name such as `_3a`.
+fn where_to_search(
+    choice: &TestChoice,
+    schedule: Option<&Schedule>,
+    name: &str,
+) -> Result<Selection> {
+    if let Some(binary) = &choice.binary {
+        return Ok(Selection::Binary(binary.clone()));
+    }
+    if !choice.parts.is_empty() {
+        return choice.parts.selection();
+    }
+    if let Some(schedule) = schedule
+        && !schedule.head.package.is_empty()
+    {
+        return Ok(selection_of(&schedule.head));
+    }
+    Ok(parts::of_test(name).map_or_else(Selection::all, |part| Selection::Parts(vec![part])))
+}
+
+/// The part of the labs that has the test of a schedule, or its package if it belongs to no part.
+fn selection_of(schedule: &InputHead) -> Selection {
+    let InputHead { package, test, .. } = schedule;
+    match PARTS.iter().find(|part| part.has_test(package, test)) {
+        Some(part) => Selection::Parts(vec![part]),
+        None => Selection::Packages(vec![package.to_owned()]),
+    }
+}
+
+/// The only test that `name` selects.
+pub(crate) fn only_match<'a>(tests: &'a [Test], name: &str) -> Result<&'a Test> {
+    const MAX_SHOWN: usize = 10;
+    if let [test] = tests {
+        return Ok(test);
+    }
+
+    let names: Vec<&str> = tests.iter().take(MAX_SHOWN).map(|test| test.path.as_str()).collect();
+    let more = match tests.len() - names.len() {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    bail!("{} matches several tests: {}{more}", typed("test", name), names.join(", "))
+}
+
+/// How the process of a test has exited.
+struct Exit {
+    status: ExitStatus,
+    /// Whether the test had reported its result by then.
+    test_finished: bool,
+}
+
+impl PreparedRun {
+    /// Repeats the run, and writes its report to `out`. Returns whether it repeats and passes.
+    pub(crate) fn repeat(&self, out: &mut dyn Write) -> Result<bool> {
+        let Exit { status, test_finished } = self.execute(out)?;
+        let was_killed = status.code().is_none();
+        if was_killed || !test_finished {
+            writeln!(out, "the test process exited during the run: {}", describe_exit(status))?;
+        }
+        if was_killed {
+            writeln!(out, "  log: {}", self.log_line_by_line()?.display())?;
+        }
+        Ok(status.success() && test_finished)
+    }
+
+    fn command(&self) -> Command {
+        let mut command = self.test.command();
+        command.envs(self.seed.map(|seed| ("LAB_SEED", seed.to_string())));
+        command.envs(self.schedule.as_ref().map(|path| ("LAB_SCHEDULE", path)));
+        command
+    }
+
+    /// Runs the test and writes its output to `out`, without the lines of the test runner.
+    fn execute(&self, out: &mut dyn Write) -> Result<Exit> {
+        let mut command = self.command();
+        command.env("LAB_REPLAY", "1").envs(self.expect.as_ref().map(|hash| ("LAB_EXPECT", hash)));
+
+        let mut output = Output::new([self.test.path.as_str()].into(), Style::Replay);
+        let status = output.run(&mut command, out)?;
+        Ok(Exit { status, test_finished: output.has_ended() })
+    }
+
+    /// Handles a run whose process exits before it can write its files. The run is repeated, and
+    /// each log line is written immediately. Returns the path of the log.
+    fn log_line_by_line(&self) -> Result<PathBuf> {
+        let run = self.seed.map_or_else(|| "fixed".to_owned(), |seed| seed.to_string());
+        let folder = runner::folder_of(self.test.name(), &run);
+        let path = folder.join("log.txt");
+        std::fs::create_dir_all(&folder)
+            .and_then(|()| File::create(&path))
+            .and_then(|file| {
+                self.command().env("LAB_LOG", "trace").stdout(Stdio::null()).stderr(file).status()
+            })
+            .with_context(|| format!("cannot write {}", path.display()))?;
+        Ok(path)
+    }
+}

@@ -1,0 +1,138 @@
+//! The first pass over a submission, which collects its imports and its types.
+//!
+//! Two rules need to know more than the line at hand. `io::stdin()` is forbidden only if some file
+//! says `use std::io`, and `static COUNT: Counter` only if a `Counter` can change. Paths are not
+//! resolved, so two items with the same name count as one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proc_macro2::TokenTree;
+
+use super::tokens::{
+    follows_punct, is_punct, paths_after, plain_name, tokens_in, tokens_in_braces,
+};
+use super::{IMMUTABLE_TYPES, is_listed};
+
+/// What all files of a submission declare.
+#[derive(Default)]
+pub(super) struct Declarations {
+    /// Modules of the standard library that are imported as a whole.
+    std_modules: BTreeSet<String>,
+    /// For each type or alias, the names of the types of which it is made.
+    components: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl Declarations {
+    /// Records the declarations in the tokens of one file.
+    pub(super) fn add_file(&mut self, tokens: &[TokenTree]) {
+        self.add_tokens(tokens, false);
+    }
+
+    /// `in_use` says whether the tokens begin inside a `use` item, where `as` is not a cast.
+    fn add_tokens(&mut self, tokens: &[TokenTree], mut in_use: bool) {
+        for (position, token) in tokens.iter().enumerate() {
+            match token {
+                TokenTree::Group(group) => self.add_tokens(&tokens_in(group), in_use),
+                TokenTree::Punct(sign) if sign.as_char() == ';' => in_use = false,
+                TokenTree::Ident(word) => match plain_name(word).as_str() {
+                    "use" => in_use = true,
+                    "std" => self.add_std_modules(&paths_after(tokens, position)),
+                    keyword @ ("struct" | "enum" | "union" | "type") => {
+                        self.add_type(keyword, &tokens[position + 1..]);
+                    }
+                    "as" if in_use && position > 0 => self.add_alias(&tokens[position - 1..]),
+                    _ => {}
+                },
+                _ => {}
+            }
+        }
+    }
+
+    /// Records the paths that name a whole module, as `std::io` and `std::io::{self}` do.
+    fn add_std_modules(&mut self, paths: &[Vec<String>]) {
+        for path in paths {
+            if let [module, rest @ ..] = path.as_slice()
+                && (rest.is_empty() || rest == ["self"])
+            {
+                self.std_modules.insert(module.clone());
+            }
+        }
+    }
+
+    /// Records the import `Original as Alias` with which `tokens` begin.
+    fn add_alias(&mut self, tokens: &[TokenTree]) {
+        if let [original, _as, TokenTree::Ident(alias), ..] = tokens {
+            self.components.entry(plain_name(alias)).or_default().insert(original.to_string());
+        }
+    }
+
+    /// Records the type that `tokens` declare. They follow a `keyword` such as `struct`.
+    fn add_type(&mut self, keyword: &str, tokens: &[TokenTree]) {
+        let [TokenTree::Ident(name), rest @ ..] = tokens else { return };
+        let components = self.components.entry(plain_name(name)).or_default();
+
+        // The head has the generics, the fields of a tuple struct, or the target of an alias.
+        let head_end = (0..rest.len())
+            .find(|&end| is_punct(rest, end, ';') || tokens_in_braces(&rest[end]).is_some())
+            .unwrap_or(rest.len());
+        collect_type_names(&rest[..head_end], components);
+
+        let mut body = rest.get(head_end).and_then(tokens_in_braces).unwrap_or_default();
+        if keyword == "enum" {
+            // Only the fields of the variants matter, not their names.
+            body.retain(|token| !matches!(token, TokenTree::Ident(_)));
+        }
+        collect_type_names(&body, components);
+    }
+
+    pub(super) fn imports_std_module(&self, module: &str) -> bool {
+        self.std_modules.contains(module)
+    }
+
+    /// Whether shared values of this type can never change. An unknown type counts as mutable.
+    pub(super) fn is_immutable(&self, type_tokens: &[TokenTree]) -> bool {
+        let mut names = BTreeSet::new();
+        collect_type_names(type_tokens, &mut names);
+
+        let mut pending: Vec<&String> = names.iter().collect();
+        let mut seen = BTreeSet::new();
+        while let Some(name) = pending.pop() {
+            if !seen.insert(name) {
+                continue;
+            }
+            match self.components.get(name) {
+                Some(components) => pending.extend(components),
+                // A name in capitals is the length of an array, or a type parameter.
+                None if !name.contains(char::is_lowercase) => {}
+                None if is_listed(IMMUTABLE_TYPES, name) => {}
+                None => return false,
+            }
+        }
+        true
+    }
+}
+
+/// Collects the names in a declaration, except for those of fields, lifetimes and attributes.
+fn collect_type_names(tokens: &[TokenTree], names: &mut BTreeSet<String>) {
+    for (position, token) in tokens.iter().enumerate() {
+        let follows = |sign| follows_punct(tokens, position, sign);
+        match token {
+            // `$T` and `m!()` could be any type, so they get a name that is on no list.
+            TokenTree::Ident(_) if follows('$') || is_punct(tokens, position + 1, '!') => {
+                names.insert("macro".to_owned());
+            }
+            TokenTree::Ident(name) => {
+                let is_lifetime = follows('\'');
+                let is_field =
+                    is_punct(tokens, position + 1, ':') && !is_punct(tokens, position + 2, ':');
+                if !is_lifetime && !is_field {
+                    names.insert(plain_name(name));
+                }
+            }
+            TokenTree::Group(group) if !follows('#') => {
+                collect_type_names(&tokens_in(group), names)
+            }
+            _ => {}
+        }
+    }
+}

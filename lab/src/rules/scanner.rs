@@ -1,0 +1,230 @@
+//! The second pass over a submission, which checks each token against the lists of names in the
+//! parent module.
+//!
+//! Macros are not expanded. Instead, the scanner rejects the constructs with which a macro could
+//! assemble a forbidden name from harmless pieces.
+
+use proc_macro2::{Delimiter, Ident, Literal, Span, TokenStream, TokenTree};
+
+use super::declarations::Declarations;
+use super::tokens::{
+    find_punct, follows_punct, is_path_separator, is_punct, is_word, paths_after, plain_name,
+    tokens_in,
+};
+use super::{
+    DANGEROUS_MODULES, FORBIDDEN_CRATES, FORBIDDEN_MACROS, FORBIDDEN_NAMES, Finding,
+    RESTRICTED_MODULES, Rule, rule_for_labrt_path, rule_for_std_path,
+};
+
+/// The compiler normalises this character to a `K`, so it could disguise a name.
+const KELVIN_SIGN: char = '\u{212a}';
+
+/// The violations in the tokens of `file`. The `declarations` are those of the whole submission.
+pub(super) fn scan_file(
+    file: &str,
+    tokens: &[TokenTree],
+    declarations: &Declarations,
+) -> Vec<Finding> {
+    let mut scanner = Scanner { file, declarations, literal_line: None, findings: Vec::new() };
+    scanner.scan(tokens, Context::Code);
+    scanner.findings
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Context {
+    Code,
+    /// The inside of `#[doc = "…"]`, whose text may mention any name.
+    DocComment,
+}
+
+struct Scanner<'a> {
+    file: &'a str,
+    declarations: &'a Declarations,
+    /// The line of the string literal that is being scanned, whose own tokens count from line 1.
+    literal_line: Option<usize>,
+    findings: Vec<Finding>,
+}
+
+impl Scanner<'_> {
+    fn report(&mut self, span: Span, rule: Rule, name: &str) {
+        let line = self.literal_line.unwrap_or_else(|| span.start().line);
+        self.findings.push(Finding {
+            file: self.file.to_owned(),
+            line,
+            rule,
+            name: name.to_owned(),
+        });
+    }
+
+    fn scan(&mut self, tokens: &[TokenTree], context: Context) {
+        let mut in_use = false;
+        for (position, token) in tokens.iter().enumerate() {
+            match token {
+                TokenTree::Group(group) => {
+                    let inner = tokens_in(group);
+                    let is_doc =
+                        group.delimiter() == Delimiter::Bracket && is_word(&inner, 0, "doc");
+                    self.scan(&inner, if is_doc { Context::DocComment } else { Context::Code });
+                }
+                TokenTree::Ident(ident) => {
+                    in_use |= ident == "use";
+                    self.check_name(ident, tokens, position, in_use);
+                }
+                TokenTree::Punct(sign) => match sign.as_char() {
+                    ';' => in_use = false,
+                    '$' => self.check_macro_parameter(sign.span(), &tokens[position + 1..]),
+                    _ => {}
+                },
+                TokenTree::Literal(literal) if context == Context::Code => {
+                    self.check_string(literal)
+                }
+                TokenTree::Literal(_) => {}
+            }
+        }
+    }
+
+    /// Rejects `$name!(…)`, which could be `include!`, and `$name::…` where it could be `io::stdin`.
+    fn check_macro_parameter(&mut self, span: Span, after_dollar: &[TokenTree]) {
+        let [TokenTree::Ident(_) | TokenTree::Group(_), rest @ ..] = after_dollar else { return };
+        if is_punct(rest, 0, '!') && !is_punct(rest, 1, '=') {
+            self.report(span, Rule::Hidden, "a macro with a variable name");
+        }
+
+        let is_imported = |module: &&str| self.declarations.imports_std_module(module);
+        if is_path_separator(rest, 0) && DANGEROUS_MODULES.iter().any(is_imported) {
+            self.report(span, Rule::Hidden, "a path with a variable name");
+        }
+    }
+
+    /// Checks a string for an environment variable of the labs, or for a path. Derive macros call
+    /// the paths that attributes contain, as in `#[serde(default = "std::fs::f")]`.
+    fn check_string(&mut self, literal: &Literal) {
+        let text = literal.to_string();
+        let text = text.trim_start_matches(['r', '#']).trim_matches(['"', '#']);
+        if text.starts_with("LAB_") {
+            self.report(literal.span(), Rule::Environment, text);
+        }
+        if !text.contains("::") {
+            return;
+        }
+
+        let Ok(tokens) = text.parse::<TokenStream>().map(Vec::from_iter) else { return };
+        let is_prose = tokens
+            .windows(2)
+            .any(|pair| matches!(pair, [TokenTree::Ident(_), TokenTree::Ident(_)]));
+        if !is_prose {
+            let outer_line = self.literal_line.replace(literal.span().start().line);
+            self.scan(&tokens, Context::Code);
+            self.literal_line = outer_line;
+        }
+    }
+
+    /// Checks `ident`, which is the token at `position`. `in_use` says whether it is part of a `use`
+    /// item. The first case that applies decides.
+    fn check_name(&mut self, ident: &Ident, tokens: &[TokenTree], position: usize, in_use: bool) {
+        let name = &*plain_name(ident);
+        let span = ident.span();
+        let rest = &tokens[position + 1..];
+
+        if name.starts_with("__") || name.contains(KELVIN_SIGN) {
+            self.report(span, Rule::Hidden, name);
+        } else if name == "static" && !follows_punct(tokens, position, '\'') {
+            if let Some(rule) = self.rule_for_static(rest) {
+                self.report(span, rule, name);
+            }
+        } else if name == "path"
+            && let Some(literal) = attribute_value(tokens, position)
+        {
+            if may_leave_directory(literal) {
+                self.report(span, Rule::Path, name);
+            }
+        } else if let Some(rule) = look_up(FORBIDDEN_NAMES, name) {
+            self.report(span, rule, name);
+        } else if let Some(rule) = look_up(FORBIDDEN_MACROS, name)
+            && (in_use || is_punct(rest, 0, '!'))
+        {
+            self.report(span, rule, name);
+        } else if matches!(name, "std" | "labrt") {
+            self.check_crate_paths(span, name, &paths_after(tokens, position));
+        } else if self.is_imported_restricted_module(name) {
+            let is_renamed = in_use && is_word(rest, 0, "as");
+            if is_path_separator(rest, 0) || is_renamed {
+                self.check_module_paths(span, name, paths_after(tokens, position));
+            }
+            // In `process $separator Command`, a macro supplies the `::`.
+            if is_punct(rest, 0, '$') && DANGEROUS_MODULES.contains(&name) {
+                self.report(span, Rule::Hidden, name);
+            }
+        } else if let Some(rule) = look_up(FORBIDDEN_CRATES, name)
+            && (in_use || is_path_separator(rest, 0))
+        {
+            self.report(span, rule, name);
+        }
+    }
+
+    fn is_imported_restricted_module(&self, name: &str) -> bool {
+        self.declarations.imports_std_module(name)
+            && RESTRICTED_MODULES.iter().any(|(module, _)| *module == name)
+    }
+
+    /// Checks paths into `std` or `labrt`.
+    fn check_crate_paths(&mut self, span: Span, crate_name: &str, paths: &[Vec<String>]) {
+        let rule_for = if crate_name == "std" { rule_for_std_path } else { rule_for_labrt_path };
+        for path in paths {
+            if let Some(rule) = rule_for(path) {
+                self.report(span, rule, &format!("{crate_name}::{}", path.join("::")));
+            }
+        }
+    }
+
+    /// Checks paths into an imported module, such as `io::stdin` after `use std::io`.
+    fn check_module_paths(&mut self, span: Span, module: &str, paths: Vec<Vec<String>>) {
+        for mut path in paths {
+            path.insert(0, module.to_owned());
+            if let Some(rule) = rule_for_std_path(&path) {
+                self.report(span, rule, &path.join("::"));
+            }
+        }
+    }
+
+    /// The rule that the declaration after `static` breaks. Only `NAME: Type = …` with an immutable
+    /// type breaks none.
+    fn rule_for_static(&self, declaration: &[TokenTree]) -> Option<Rule> {
+        let type_tokens = match declaration {
+            [TokenTree::Ident(name), TokenTree::Punct(sign), rest @ ..]
+                if name != "mut" && sign.as_char() == ':' =>
+            {
+                &rest[..find_punct(rest, '=')?]
+            }
+            _ => return Some(Rule::Statics),
+        };
+        match type_in_once_cell(type_tokens) {
+            Some(inner) if self.declarations.is_immutable(inner) => Some(Rule::Once),
+            None if self.declarations.is_immutable(type_tokens) => None,
+            _ => Some(Rule::Statics),
+        }
+    }
+}
+
+fn look_up(list: &[(&str, Rule)], name: &str) -> Option<Rule> {
+    list.iter().find(|(listed, _)| *listed == name).map(|(_, rule)| *rule)
+}
+
+/// The `<T>` of `LazyLock<T>` or `OnceLock<T>`; `None` for any other type.
+fn type_in_once_cell(type_tokens: &[TokenTree]) -> Option<&[TokenTree]> {
+    let (path, arguments) = type_tokens.split_at(find_punct(type_tokens, '<')?);
+    matches!(path.last()?.to_string().as_str(), "LazyLock" | "OnceLock").then_some(arguments)
+}
+
+/// The value of `name = "value"` at `position`, unless a word such as `let` precedes the name.
+fn attribute_value(tokens: &[TokenTree], position: usize) -> Option<&Literal> {
+    let TokenTree::Literal(value) = tokens.get(position + 2)? else { return None };
+    let follows_word = matches!(tokens[..position].last(), Some(TokenTree::Ident(_)));
+    (is_punct(tokens, position + 1, '=') && !follows_word).then_some(value)
+}
+
+/// Whether a file name goes upwards, is absolute, or has an escape that could hide either.
+fn may_leave_directory(file_name: &Literal) -> bool {
+    let quoted = file_name.to_string();
+    quoted.contains("..") || quoted.contains(['\\', ':']) || quoted.contains("\"/")
+}

@@ -1,0 +1,163 @@
+//! Examples of code that the rules allow and reject, including attempts to disguise a name.
+
+use std::collections::BTreeMap;
+
+use super::{Finding, Rule, search};
+
+/// Searches a submission that consists of one file.
+fn findings(source: &str) -> Vec<Finding> {
+    search(&BTreeMap::from([("f.rs".to_owned(), source.to_owned())]))
+}
+
+fn broken_rules(source: &str) -> Vec<Rule> {
+    findings(source).into_iter().map(|finding| finding.rule).collect()
+}
+
+#[test]
+fn ordinary_code_is_allowed() {
+    let source = r#"
+        //! use std::fs; "unsafe"
+        use std::collections::{BTreeMap, VecDeque};
+        use std::io::{self, Write as _};
+        use std::sync::{Arc, OnceLock, atomic::{AtomicU64, Ordering}};
+        use std::{env, fmt, time::{self, Duration}};
+        use labrt::{Mutex, channel::{self, Sender}};
+        #[derive(Debug, thiserror::Error)]
+        #[error("the process of {0} is unsafe: static, std and all")]
+        struct E(&'static str);
+        fn f<T: 'static>(path: &str, env: u32) -> std::fmt::Result {
+            let path = "x"; std::mem::take(&mut vec![1]); log.include(env);
+            labrt::spawn(move || labrt::sleep(Duration::from_millis(1)));
+            disk.write(labrt::Write { append: vec![labrt::Record::from(bytes)], ..empty });
+            let time = 3; let größe = time as f64;
+            println!("see std::process::exit"); io::stderr().flush(); Ok(())
+        }
+        #[path = "raft/log.rs"]
+        mod log;
+        fn verbose() -> bool { env::var("VERBOSE").is_ok() || std::env::var_os("X").is_some() }
+        macro_rules! debug { ($($arg:tt)*) => { if verbose() { println!($($arg)*) } } }
+        macro_rules! new { ($t:ty) => { <$t>::default() } }
+    "#;
+    assert_eq!(findings(source), []);
+}
+
+#[test]
+fn a_static_that_never_changes_is_allowed() {
+    let types = "
+        pub enum Kind { Vote(u32), #[default] Append { prev: Option<u64> }, None = 3 }
+        #[derive(Clone)]
+        struct Row<'a, T> { pub(crate) name: &'a str, kind: Kind, more: [T; LEN] }
+        struct Count { #[allow(unused)] total: AtomicU64 }
+        use std::sync::atomic::AtomicU64 as Plain;
+        fn f(x: u8) -> u64 { x as u64 }
+    ";
+    let rules_broken_by = |declaration: &str| broken_rules(&format!("{types}\n{declaration}"));
+
+    for constant in [
+        "static ROLES: [&str; 3] = [\"follower\", \"candidate\", \"leader\"];",
+        "pub static ROWS: &[Row<'static, u8>] = &[];",
+        "static PAUSE: std::time::Duration = std::time::Duration::ZERO;",
+        "static STEPS: [(&'static str, fn(u64) -> bool); 1] = [(\"a\", f)];",
+    ] {
+        assert_eq!(rules_broken_by(constant), [], "{constant}");
+    }
+
+    // A cell that is set once only earns a remark, provided that its content is immutable.
+    for once in [
+        "static VERBOSE: std::sync::OnceLock<bool> = OnceLock::new();",
+        "static NAMES: LazyLock<Vec<String>> = LazyLock::new(names);",
+    ] {
+        assert_eq!(rules_broken_by(once), [Rule::Once], "{once}");
+    }
+
+    // These can change, or have a type that the search cannot see through.
+    for shared in [
+        "static mut TERM: u64 = 0;",
+        "static COUNT: AtomicU64 = AtomicU64::new(0);",
+        "static COUNT: Count = Count { total: AtomicU64::new(0) };",
+        "static COUNT: Plain = Plain::new(0);",
+        "static ROWS: Row<'static, AtomicU64> = x();",
+        "static LOG: [OnceLock<u64>; 1000] = [const { OnceLock::new() }; 1000];",
+        "static LOG: OnceLock<Vec<OnceLock<u64>>> = OnceLock::new();",
+        "static STATE: OnceLock<labrt::Mutex<u64>> = OnceLock::new();",
+        "macro_rules! m { ($T:ty) => { static X: $T = x(); } }",
+        "static X: M!() = x();",
+        "static X: &dyn T = &COUNT;",
+    ] {
+        assert_eq!(rules_broken_by(shared), [Rule::Statics], "{shared}");
+    }
+}
+
+#[test]
+fn each_rule_finds_its_names() {
+    for (source, rule) in [
+        ("fn f() { unsafe { g() } }", Rule::Unsafe),
+        ("const X: &str = include_str!(\"/etc/passwd\");", Rule::Include),
+        ("include!(\"../../solution.rs\");", Rule::Include),
+        ("#[path = \"../../x.rs\"] mod x;", Rule::Path),
+        ("#[path = \"/x.rs\"] mod x;", Rule::Path),
+        ("#[cfg_attr(all(), path = \"../../x.rs\")] mod x;", Rule::Path),
+        ("m!(path = \"../../x.rs\");", Rule::Path),
+        ("fn f() { std::process::Command::new(\"sh\"); }", Rule::Processes),
+        ("fn f() { std::process::exit(0) }", Rule::Exit),
+        ("fn f() { std::env::var(\"LAB_SEED\"); }", Rule::Environment),
+        ("fn f() { std::env::vars(); }", Rule::Environment),
+        ("const X: &str = env!(\"HOME\");", Rule::Environment),
+        ("use std::{fmt, fs::{self, File}};", Rule::Files),
+        ("use std::io::{self, Write}; fn f() { io::stdin(); }", Rule::Files),
+        ("use std::net::TcpStream;", Rule::Network),
+        ("fn f() { std::thread::spawn(|| ()); }", Rule::Threads),
+        ("use std::thread; fn f() { thread::spawn(|| ()); }", Rule::Threads),
+        ("use std::thread; fn f() { thread::sleep(x); }", Rule::Locks),
+        ("use std::sync::*;", Rule::Locks),
+        ("use std::sync::{Arc, Mutex};", Rule::Locks),
+        ("use std::time::Instant;", Rule::Clocks),
+        ("std::thread_local! { }", Rule::Statics),
+        ("fn f() { std::panic::set_hook(h); }", Rule::Hooks),
+        ("use std::panic; fn f() { panic::set_hook(h); }", Rule::Hooks),
+        ("use labrt::{now, sim::Config};", Rule::Threads),
+        ("fn f() { labrt::mark::counts(); }", Rule::Statics),
+        ("use std::collections::HashMap;", Rule::HashOrder),
+        ("fn f() { parking_lot::Mutex::new(1); }", Rule::Locks),
+        ("fn f() { labrt::spawn(move || async { g() }); }", Rule::Async),
+        ("fn f( {", Rule::Unreadable),
+    ] {
+        assert_eq!(broken_rules(source), [rule], "{source}");
+    }
+}
+
+#[test]
+fn nothing_hides_a_name() {
+    for source in [
+        "use std as s; fn f() { s::process::exit(0) }",
+        "use ::std::*;",
+        "use std::{self as s};",
+        "extern crate std as s;",
+        "macro_rules! m { ($a:ident) => { std::$a::exit(0) } } m!(process);",
+        "macro_rules! m { ($a:ident) => { $a::process::exit(0) } } m!(std);",
+        "macro_rules! m { ($a:ident) => { $a!(\"x\") } } m!(include);",
+        "use std::io; macro_rules! m { ($a:ident) => { $a::stdin() } } m!(io);",
+        "use std::process; macro_rules! m { ($s:tt) => { process $s Command } } m!(::);",
+        "use std::process as p; fn f() { p::Command::new(0) }",
+        "use std::process::{self as p}; fn f() { p::Command::new(0) }",
+        "use std::process; use process as p; fn f() { p::Command::new(0) }",
+        "use std::{env, io}; fn f() { crate::a::io::stdin() }",
+        "fn f() { r#std::r#process::Command::new(0) }",
+        "#[derive(Deserialize)] struct S { #[serde(default = \"std::fs::f\")] x: u32 }",
+        "fn f() { serde::__private::x() }",
+        "use labrt as l;",
+        "use include as i;",
+    ] {
+        assert!(findings(source).iter().any(|finding| !finding.rule.is_mild()), "{source}");
+    }
+}
+
+/// A module may be imported in one file and used in another.
+#[test]
+fn files_are_searched_together() {
+    let files =
+        [("a.rs", "pub use std::io;"), ("b.rs", "use crate::a::*; fn f() { io::stdin(); }")];
+    let findings = search(&files.map(|(file, text)| (file.to_owned(), text.to_owned())).into());
+    let findings: Vec<String> = findings.iter().map(Finding::to_string).collect();
+    assert_eq!(findings, ["b.rs:1: io::stdin reads or writes files: use labrt::Persister (files)"]);
+}

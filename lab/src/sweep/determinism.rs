@@ -1,0 +1,149 @@
+//! `lab determinism`: checks that a run depends only on its seed.
+//!
+//! Every run is executed three times: twice in one process, compared event by event, and once in
+//! another process, compared by the hash of the trace. The third run finds differences between
+//! processes: hasher keys, addresses, environment variables.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Result, bail};
+use runner::Backend;
+
+use crate::binaries::{Build, Test, profile_for};
+use crate::drive::{End, Interrupts, Listener, Outcome, Plan, drive};
+use crate::options::{check_seeds, command, typed};
+use crate::progress::Progress;
+use crate::sweep::Sweep;
+
+/// Checks the runs that `args` describes. With `other_profile`, the third run uses a build in this
+/// profile. Returns whether every run repeats, and how the check ended.
+pub fn determinism(args: &Sweep, other_profile: Option<&str>) -> Result<(bool, End)> {
+    check_seeds("first", args.first, args.seeds)?;
+    let build = args.choice.build(profile_for(args.seeds))?;
+    let filter = args.choice.test.as_deref();
+    reject_sweep_only_options(args)?;
+
+    let tests = build.tests(filter)?;
+    let other_build = match other_profile {
+        Some(profile) => Build { profile: profile.to_owned(), ..build }.tests(filter)?,
+        None => tests.clone(),
+    };
+    let end_seed = args.first + args.seeds;
+    println!("{} tests, seeds {} to {}, three runs each", tests.len(), args.first, end_seed - 1);
+
+    let interrupts = Interrupts::catch()?;
+    let mut comparison = Comparison {
+        hashes: BTreeMap::new(),
+        diverged: 0,
+        repeated: 0,
+        runs: 0,
+        progress: Progress::new(2 * tests.len() as u64 * args.seeds),
+    };
+    let plan = Plan { tests: &tests, seeds: (args.first, end_seed), twice: true, ..args.plan() };
+    let mut end = drive(&plan, &interrupts, &mut comparison)?;
+    if end == End::Complete {
+        let third_runs = Plan { tests: &other_build, twice: false, ..plan };
+        end = drive(&third_runs, &interrupts, &mut comparison)?;
+    }
+    comparison.progress.finish();
+
+    let Comparison { diverged, repeated, .. } = comparison;
+    match diverged {
+        0 => println!(
+            "PASS: {repeated} runs, each the same twice event by event and in another process by \
+             its hash"
+        ),
+        _ => println!(
+            "FAIL: {diverged} of {} runs do not repeat (docs/testing/simulator-rules.md)",
+            repeated + diverged
+        ),
+    }
+    Ok((diverged == 0 && repeated > 0, end))
+}
+
+/// This command shares its options with `lab sweep`, but has no use for some of them.
+fn reject_sweep_only_options(args: &Sweep) -> Result<()> {
+    let options = [
+        ("folder", args.folder.is_some()),
+        ("backend", args.backend != Backend::Sim),
+        ("part", args.part.is_some()),
+        ("json", args.json.is_some()),
+    ];
+    if let Some((option, _)) = options.iter().find(|(_, is_given)| *is_given) {
+        bail!("{} does not apply to this command", typed(option, "…"));
+    }
+    Ok(())
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct RunId {
+    package: String,
+    test: String,
+    seed: u64,
+}
+
+/// Compares the executions of each run as the workers report them.
+struct Comparison {
+    /// The trace hashes of the runs that repeated within one process.
+    hashes: BTreeMap<RunId, String>,
+    /// The number of runs whose executions differed, or could not be compared.
+    diverged: u64,
+    /// The number of runs whose three executions were equal.
+    repeated: u64,
+    /// The number of reports from workers, of which each run has two.
+    runs: u64,
+    progress: Progress,
+}
+
+impl Comparison {
+    fn report_divergence(&mut self, test: &Test, seed: u64, what: &str) {
+        self.diverged += 1;
+        let name = test.name();
+        let number = seed.to_string();
+        let options = [("lab", test.part.as_str()), ("test", name), ("seed", &number)];
+        let replay_command = command("replay", "replay", &options);
+        self.progress.print(&format!("{name} seed {seed}: {what}\n    {replay_command}"));
+    }
+}
+
+impl Listener for Comparison {
+    fn run(&mut self, test: &Test, seed: u64, outcome: Outcome) {
+        self.runs += 1;
+        let run = outcome.run;
+        let Some(hash) = run.trace_hash else {
+            // The run crashed its process.
+            let kind = run.kind.unwrap_or_default();
+            let what = run.what.unwrap_or_default();
+            return self.report_divergence(
+                test,
+                seed,
+                &format!("cannot be compared: {kind}: {what}"),
+            );
+        };
+        if let Some(divergence) = &run.divergence {
+            return self.report_divergence(test, seed, divergence);
+        }
+
+        let key = RunId { package: test.package.clone(), test: test.name().to_owned(), seed };
+        match self.hashes.remove(&key) {
+            None if run.twice => {
+                self.hashes.insert(key, hash);
+            }
+            // The first two runs differed.
+            None => {}
+            Some(expected) if expected == hash => self.repeated += 1,
+            Some(expected) => {
+                let what = format!(
+                    "repeats within one process but differs in another (trace {expected}, then \
+                     {hash}): the run depends on its process, for example on hasher keys or \
+                     addresses"
+                );
+                self.report_divergence(test, seed, &what);
+            }
+        }
+    }
+
+    fn tick(&mut self, seconds_left: f64) {
+        self.progress.show(self.runs, self.diverged, seconds_left);
+    }
+}

@@ -1,0 +1,157 @@
+//! The options of `lab test`, and how they reach the test processes.
+//!
+//! A test process reads its [`Settings`] from variables such as `LAB_SEED`. The user may have set
+//! those too, in which case an option takes precedence. The doc comments on the fields are the text
+//! of `--help`.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::Result;
+use runner::{Backend, Mode, Settings};
+
+use super::course;
+use crate::binaries::{Selection, absolute, profile_for, share_runs_folder};
+use crate::cli::choice::PartNames;
+use crate::options::{backend, command, number, typed, warn_unused};
+use crate::parts;
+
+#[derive(Clone, clap::Args)]
+pub struct TestArgs {
+    #[command(flatten)]
+    pub(super) parts: PartNames,
+    /// Only the test with this name (basic_4b or TestBasic4B), or those whose names contain it
+    #[arg(long = "test", id = "test", value_name = "TEST")]
+    pub(super) filter: Option<String>,
+    /// Print the names of the selected tests instead of running them
+    #[arg(long)]
+    pub(super) list: bool,
+    /// Run under this seed instead of each test's own
+    #[arg(long, value_parser = number(0))]
+    pub(super) seed: Option<u64>,
+    /// Run under this many seeds in parallel, starting at --seed (or 1)
+    #[arg(long, value_parser = number(1))]
+    pub(super) seeds: Option<u64>,
+    /// Run in the simulator (sim, the default), or on real threads and the real clock (threads)
+    #[arg(long, value_parser = backend)]
+    backend: Option<Backend>,
+    /// Cargo profile to build the tests in; default: dev from 50 seeds on, otherwise test
+    #[arg(long)]
+    profile: Option<String>,
+    /// Print the title and the statistics of every test, not only of the course's own
+    #[arg(long)]
+    pub(super) verbose: bool,
+    /// Run only the endurance tests of these crates, which are otherwise left out
+    #[arg(long)]
+    pub(super) endurance: bool,
+    /// With --endurance: leave out the tests of this crate
+    #[arg(long, value_name = "CRATE", requires = "endurance")]
+    pub(super) exclude: Vec<String>,
+    /// A part or a test, as the course's Makefile takes it: RUN="-run 3A"
+    #[arg(long, allow_hyphen_values = true)]
+    run: Option<String>,
+    /// Only the tests that this target of the course's Makefile runs
+    #[arg(long, hide = true, value_enum)]
+    pub(super) suite: Option<course::Suite>,
+    /// Accepted for cargo's sake: the output of tests is never captured
+    #[arg(long, hide = true, aliases = ["no-capture", "show-output"])]
+    nocapture: bool,
+    /// Accepted for cargo's sake: a failure never stops the other tests
+    #[arg(long, hide = true)]
+    no_fail_fast: bool,
+    /// Accepted for cargo's sake: a whole name never selects longer ones
+    #[arg(long, hide = true)]
+    exact: bool,
+    /// Run all tests of this binary instead of building any
+    #[arg(long, hide = true)]
+    binary: Option<PathBuf>,
+}
+
+impl TestArgs {
+    /// The same request with a part or a test in place of `--run`. Go's other options, such as
+    /// `-v`, have no effect.
+    pub(super) fn with_run_applied(&self) -> TestArgs {
+        let run = self.run.as_deref().unwrap_or_default().replace(['"', '\''], "");
+        let (name, unused) = course::parse_run(&run);
+
+        let mut args = self.clone();
+        if let Some(name) = name {
+            if parts::parse("", name).is_ok() {
+                args.parts = PartNames::named(name);
+            } else {
+                warn_unused(&[("run", self.filter.is_some())], "another test is selected");
+                args.filter.get_or_insert_with(|| name.to_owned());
+            }
+        }
+        for word in unused {
+            eprintln!("warning: {word} in {} has no effect", typed("run", "…"));
+        }
+        args
+    }
+
+    pub(crate) fn selection(&self) -> Result<Selection> {
+        match &self.binary {
+            Some(binary) => Ok(Selection::Binary(binary.clone())),
+            None if self.is_workspace() => Ok(Selection::Workspace),
+            None => self.parts.selection(),
+        }
+    }
+
+    fn is_workspace(&self) -> bool {
+        self.parts.is_empty() && self.binary.is_none()
+    }
+
+    /// The cargo profile that the user has named, or else the one that suits the number of seeds.
+    pub(super) fn profile(&self, settings: &Settings) -> &str {
+        let seeds = match (self.seeds, settings.mode) {
+            (Some(seeds), _) | (None, Mode::Sweep { seeds }) => seeds,
+            (None, _) => 1,
+        };
+        self.profile.as_deref().unwrap_or(profile_for(seeds))
+    }
+
+    /// An endurance test also runs if `--test` asks for it.
+    pub(super) fn includes_endurance(&self) -> bool {
+        self.endurance || self.filter.is_some()
+    }
+
+    pub(super) fn is_on_threads(&self, settings: &Settings) -> bool {
+        self.backend.unwrap_or(settings.backend) == Backend::Threads
+    }
+
+    /// Passes the options on to a test process.
+    pub(super) fn set_variables(&self, command: &mut Command, settings: &Settings) {
+        let number = |value: Option<u64>| value.map(|value| value.to_string());
+        let path =
+            |path: &Option<PathBuf>| path.as_ref().map(|path| absolute(path).display().to_string());
+
+        let variables = [
+            ("LAB_REPEAT", Some(self.repeat())),
+            ("LAB_SEED", number(self.seed)),
+            ("LAB_SEEDS", number(self.seeds)),
+            ("LAB_BACKEND", self.backend.map(|backend| backend.to_string())),
+            ("LAB_SUMMARY", path(&settings.summary)),
+            ("LAB_HISTORY", path(&settings.history)),
+            ("LAB_SCHEDULE", path(&settings.input)),
+            // Some tests start cargo themselves, and should reuse the crates of this build.
+            ("LAB_BUILD", self.is_workspace().then(|| "workspace".to_owned())),
+        ];
+        for (name, value) in variables {
+            if let Some(value) = value {
+                command.env(name, value);
+            }
+        }
+        share_runs_folder(command);
+    }
+
+    /// The command that repeats a failure; see [`Settings::repeat`].
+    fn repeat(&self) -> String {
+        let parts = self.parts.text();
+        let make = if parts.is_empty() { "test".to_owned() } else { format!("test-{parts}") };
+        let how = match self.backend {
+            Some(Backend::Threads) => ("backend", "threads"),
+            _ => ("seed", "{seed}"),
+        };
+        command(&make, format!("test {parts}").trim_end(), &[("test", "{test}"), how])
+    }
+}

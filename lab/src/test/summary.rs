@@ -1,0 +1,170 @@
+//! Adds up the results of `lab test`, and prints the verdict and what to do next.
+
+use std::io;
+use std::path::Path;
+
+use anyhow::Result;
+use runner::{Failed, Specificity};
+
+use super::TestArgs;
+use super::failures::{self, Failure};
+use super::skips::Skips;
+use crate::binaries::root;
+use crate::check;
+use crate::inspect::last_run::LastRun;
+use crate::options::command;
+use crate::parts::PARTS;
+use crate::rules::{self, Finding};
+
+/// A part counts as finished once it has passed under this many seeds.
+const ENOUGH_SEEDS: u64 = 100;
+
+/// The results of one test process, or of several.
+#[derive(Default)]
+pub(super) struct Totals {
+    pub passed: u64,
+    pub failed: u64,
+    /// Tests that were left out because they are marked `#[ignore]`.
+    pub ignored: u64,
+    pub skips: Skips,
+    /// The number of lab tests that have ended. Only they report a cluster's time and its RPCs.
+    pub lab_tests: u64,
+    pub time_s: f64,
+    pub rpcs: u64,
+    /// Reasons for `FAIL` besides failed tests, such as a process that crashed.
+    pub problems: Vec<String>,
+    /// The failure for which the summary prints a command to repeat it.
+    pub leading_failure: Option<Failure>,
+    /// Failures that are still to be printed.
+    pub unprinted: Vec<Failure>,
+    pub last_passed: Option<String>,
+    /// After an endless loop or a crash: the command that shows where it happens.
+    pub backtrace: Option<String>,
+}
+
+impl Totals {
+    /// Adds the results of later tests.
+    pub fn add(&mut self, later: Totals) {
+        self.passed += later.passed;
+        self.failed += later.failed;
+        self.ignored += later.ignored;
+        self.skips.add(later.skips);
+        self.lab_tests += later.lab_tests;
+        self.time_s += later.time_s;
+        self.rpcs += later.rpcs;
+        self.problems.extend(later.problems);
+        self.leading_failure = self.leading_failure.take().or(later.leading_failure);
+        self.unprinted.extend(later.unprinted);
+        self.backtrace = self.backtrace.take().or(later.backtrace);
+        self.last_passed = later.last_passed.or(self.last_passed.take());
+    }
+
+    pub fn is_pass(&self) -> bool {
+        self.failed == 0 && self.problems.is_empty()
+    }
+
+    /// Prints the failures that were held back, and makes the clearest of them the leading one.
+    pub fn report_failures(&mut self) -> Result<()> {
+        failures::print(&self.unprinted, &mut io::stdout())?;
+        if let Some(clearest) = failures::clearest(&self.unprinted) {
+            self.leading_failure = Some(clearest.clone());
+        }
+        Ok(())
+    }
+
+    /// Turns a pass into a failure if the grader would reject the code for these `findings`, and
+    /// warns of changes to the handout at `root` that the grader would ignore.
+    pub fn apply_grading_rules(&mut self, findings: &[Finding], root: &Path) {
+        if self.is_pass() {
+            self.problems.extend(check::objection(findings));
+        }
+        if let Some(warning) = check::warning(root) {
+            println!("warning: {warning}");
+        }
+    }
+
+    /// Prints why tests were skipped, and then all problems. If `LAB_MAY_SKIP` is set, a skip that
+    /// it does not list is a problem too.
+    pub fn report_skips_and_problems(&mut self) {
+        for line in self.skips.lines() {
+            println!("{line}");
+        }
+        if let Ok(allowed) = std::env::var("LAB_MAY_SKIP") {
+            self.problems.extend(self.skips.other_than(&allowed));
+        }
+        for problem in &self.problems {
+            println!("FAIL {problem}");
+        }
+    }
+
+    /// Prints the line that begins with `PASS` or `FAIL`.
+    pub fn print_verdict(&self, with_statistics: bool) {
+        let verdict = if self.is_pass() { "PASS" } else { "FAIL" };
+        let Totals { passed, failed, skips, .. } = self;
+        print!("{verdict}: {passed} tests passed, {failed} failed{}", skips.suffix());
+        if self.lab_tests > 0 && with_statistics {
+            print!("; {:.1} s of cluster time, {} RPCs", self.time_s, self.rpcs);
+        }
+        println!();
+    }
+
+    /// The run that `lab log` should show: the leading failure, or else the last test that passed.
+    pub fn run_to_remember(&self, args: &TestArgs) -> Option<LastRun> {
+        let (test, seed) = match &self.leading_failure {
+            Some(Failure { test, runs }) => (test, runs.seeds.first().copied()),
+            None => (self.last_passed.as_ref()?, None),
+        };
+        Some(LastRun::new(args.parts.text(), test, seed.or(args.seed)))
+    }
+
+    /// Prints the closing lines, which say what to do next.
+    pub fn print_next_step(&self, args: &TestArgs) {
+        if let Some(command) = &self.backtrace {
+            // `lab log` is of no use here, because it would end in the same loop or crash.
+            println!("see where the code loops or crashes: {command}");
+            if let Some(failure) = &self.leading_failure {
+                println!("repeat with: {}", failure.runs.repeat);
+            }
+        } else if let Some(failure) = &self.leading_failure {
+            println!("{}", step_after_failure(&failure.runs));
+        } else if self.is_pass()
+            && let Some(step) = step_after_pass(args)
+        {
+            println!("{step}");
+        }
+    }
+}
+
+/// Points to the `todo!` that a test has reached, or to the ways to examine its failure.
+fn step_after_failure(failed: &Failed) -> String {
+    if failed.specificity == Specificity::Unwritten
+        && let Some(location) = &failed.cause.at
+    {
+        return format!("next: write this part of {location}, and run the tests again");
+    }
+
+    let is_log = |file: &String| file.starts_with("log: ") && !file.starts_with("log: none");
+    if !failed.files.iter().any(is_log) {
+        return format!("repeat with: {}", failed.repeat);
+    }
+    let log = command("log", "log", &[]);
+    format!("see the messages of this run: {log}\nrepeat with: {}", failed.repeat)
+}
+
+/// Suggests more seeds or the next part. `None` unless one whole part was tested in a handout.
+fn step_after_pass(args: &TestArgs) -> Option<String> {
+    let name = args.parts.text();
+    let position = PARTS.iter().position(|part| part.name.eq_ignore_ascii_case(&name))?;
+    if args.filter.is_some() || !root().join(rules::EDITABLE).exists() {
+        return None;
+    }
+
+    if args.seeds.is_some_and(|seeds| seeds >= ENOUGH_SEEDS) {
+        // Parts with longer names than `3a`, such as `kv3a`, are outside the course's sequence.
+        let next = PARTS.get(position + 1).filter(|next| next.name.len() < 3)?;
+        return Some(format!("next: part {} (docs/labs/overview.md)", next.name.to_uppercase()));
+    }
+    let seeds = ENOUGH_SEEDS.to_string();
+    let sweep = command(&format!("test-{name}"), &format!("test {name}"), &[("seeds", &seeds)]);
+    Some(format!("next: {sweep}"))
+}

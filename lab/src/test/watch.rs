@@ -1,0 +1,81 @@
+//! `lab watch`: runs tests again whenever a source file has changed.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context as _, Result};
+use clap::CommandFactory as _;
+
+use crate::binaries::root;
+use crate::cli::cargo_syntax;
+use crate::inspect::last_run::modified;
+use crate::{Cli, options};
+
+/// How often to check the files for changes.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+
+/// The last modification of a file. Changes are ordered by time.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Change {
+    time: SystemTime,
+    path: PathBuf,
+}
+
+/// Runs `lab test` with these arguments after each change, until the user interrupts it.
+pub fn watch(arguments: Vec<OsString>) -> Result<()> {
+    let command_line = checked_command_line(arguments)?;
+    let root = root();
+    loop {
+        // Look before the tests run, so that an edit during the run starts another.
+        let tested = latest_change(&root);
+        let mut test = Command::new(std::env::current_exe()?);
+        // Keep watching even if the tests fail.
+        test.args(&command_line[1..]).status().context("cannot start the tests")?;
+
+        eprintln!("waiting for a source file to change; press Ctrl-C to stop");
+        let mut latest = latest_change(&root);
+        while latest == tested {
+            labrt::sleep(POLL_INTERVAL);
+            latest = latest_change(&root);
+        }
+
+        let file = latest.map(|change| change.path).unwrap_or_default();
+        println!("\n──── {}", file.strip_prefix(&root).unwrap_or(&file).display());
+    }
+}
+
+/// Returns `lab test` with these arguments. A mistake in them is reported now, because no edit of a
+/// source file would cure it.
+fn checked_command_line(mut arguments: Vec<OsString>) -> Result<Vec<OsString>> {
+    arguments.splice(..0, ["lab".into(), "test".into()]);
+    let program = Cli::command();
+    let arguments = lab_arguments::translate(&program, arguments).map_err(anyhow::Error::msg)?;
+    let arguments = cargo_syntax::translate(&program, arguments)?;
+
+    if let Cli { command: crate::Command::Test(args) } = options::parse(arguments.clone())? {
+        args.selection()?;
+    }
+    Ok(arguments)
+}
+
+/// The latest change to a source file below `folder`.
+fn latest_change(folder: &Path) -> Option<Change> {
+    let entries = std::fs::read_dir(folder).ok()?.flatten();
+    entries.filter_map(|entry| latest_change_of_entry(entry.path())).max()
+}
+
+/// The same for a file or a subdirectory. Build folders and hidden entries are left out.
+fn latest_change_of_entry(path: PathBuf) -> Option<Change> {
+    let name = path.file_name()?.to_string_lossy().into_owned();
+    if name.starts_with('.') || name == "target" {
+        None
+    } else if path.is_dir() {
+        latest_change(&path)
+    } else if name.ends_with(".rs") || name.ends_with(".toml") {
+        Some(Change { time: modified(&path)?, path })
+    } else {
+        None
+    }
+}
