@@ -23,8 +23,11 @@ const GLOSSARY: &str = "docs/reference/glossary.md";
 const SOLUTIONS: [&str; 2] = ["solutions/", "kvapi/"];
 
 /// Commands that the book names, and that not every handout has.
-const UNAVAILABLE: [&str; 4] =
+const UNAVAILABLE_COMMANDS: [&str; 4] =
     ["make experiment", "make explore", "make torture", "--bin porcupine"];
+
+/// The width to which a shortened paragraph is wrapped again.
+const LINE_WIDTH: usize = 100;
 
 /// Follows the title of each chapter.
 const NOTE: &str = "\
@@ -44,29 +47,29 @@ pub(crate) fn without_solutions(
     has: impl Fn(&Path) -> bool,
 ) -> Result<String> {
     let folder = Path::new(path).parent().unwrap_or(Path::new(""));
-    let is_dead = |address: &str| {
+    let is_dead_link = |address: &str| {
         let file = address.split('#').next().unwrap_or_default();
         !file.is_empty() && !file.contains("://") && !has(&resolve(folder, file))
     };
+
     let mut kept: Vec<String> = Vec::new();
-    for block in blocks(&unmarked(page)?) {
+    for block in blocks(&remove_marked_solutions(page)?) {
         let text = if block.starts_with("```console\n$ make experiment") {
             report_alone(&block)
         } else if block.starts_with("```") {
-            let lines = block.lines().filter(|it| !it.starts_with("$ ") || !is_unavailable(it));
-            lines.collect::<Vec<_>>().join("\n")
+            adapt_code(&block)
         } else if block.starts_with('|') {
-            table(&block, &is_dead)
+            adapt_table(&block, &is_dead_link)
         } else if let Some(list) = block.strip_prefix("- ") {
-            let items = list.split("\n- ").map(|item| prose(item, "  ", &is_dead));
-            let items = items.collect::<Result<Vec<_>>>()?.into_iter();
-            let items = items.filter(|item| !item.is_empty()).map(|item| format!("- {item}"));
-            items.collect::<Vec<_>>().join("\n")
+            adapt_list(list, &is_dead_link)?
         } else {
-            prose(&block, "", &is_dead)?
+            adapt_prose(&block, "", &is_dead_link)?
         };
-        kept.extend(Some(text).filter(|text| !text.is_empty()));
+        if !text.is_empty() {
+            kept.push(text);
+        }
     }
+
     if path != GLOSSARY {
         kept.insert(kept.len().min(1), NOTE.to_owned());
     }
@@ -74,17 +77,18 @@ pub(crate) fn without_solutions(
 }
 
 fn is_unavailable(text: &str) -> bool {
-    UNAVAILABLE.iter().any(|command| text.contains(command))
+    UNAVAILABLE_COMMANDS.iter().any(|command| text.contains(command))
 }
 
 /// Removes the marked solutions, and all other HTML comments.
-fn unmarked(page: &str) -> Result<String> {
-    let (mut text, mut opened) = (String::new(), None);
+fn remove_marked_solutions(page: &str) -> Result<String> {
+    let mut text = String::new();
+    let mut solution_start = None;
     let mut lines = (1..).zip(page.lines());
     while let Some((number, line)) = lines.next() {
-        match (line, opened) {
-            ("<!-- solution -->", None) => opened = Some(number),
-            ("<!-- /solution -->", Some(_)) => opened = None,
+        match (line, solution_start) {
+            ("<!-- solution -->", None) => solution_start = Some(number),
+            ("<!-- /solution -->", Some(_)) => solution_start = None,
             ("<!-- instead", Some(_)) => {
                 let instead = lines.by_ref().take_while(|(_, line)| *line != "-->");
                 text.extend(instead.map(|(_, line)| format!("{line}\n")));
@@ -100,6 +104,8 @@ fn unmarked(page: &str) -> Result<String> {
                     "line {number}: put this excerpt between `<!-- solution -->` and \
                      `<!-- /solution -->`, with the text that refers to it"
                 );
+
+                // Skip the rest of a comment that has several lines.
                 if !line.ends_with("-->") {
                     lines.find(|(_, line)| line.ends_with("-->"));
                 }
@@ -108,7 +114,8 @@ fn unmarked(page: &str) -> Result<String> {
             _ => text.extend([line, "\n"]),
         }
     }
-    if let Some(number) = opened {
+
+    if let Some(number) = solution_start {
         bail!("line {number}: this solution has no `<!-- /solution -->`");
     }
     Ok(text)
@@ -116,7 +123,11 @@ fn unmarked(page: &str) -> Result<String> {
 
 /// The paragraphs, lists, tables and code blocks of a page.
 fn blocks(page: &str) -> Vec<String> {
-    let (mut blocks, mut block, mut is_code) = (Vec::new(), Vec::new(), false);
+    let mut blocks = Vec::new();
+    let mut block = Vec::new();
+    let mut is_code = false;
+
+    // The extra empty line ends the last block.
     for line in page.lines().chain([""]) {
         is_code ^= line.starts_with("```");
         if is_code || !line.is_empty() {
@@ -130,36 +141,59 @@ fn blocks(page: &str) -> Vec<String> {
 
 /// An experiment's output without the command, the change, and the lines that name files.
 fn report_alone(block: &str) -> String {
-    let paragraphs = block.lines().skip(2).filter(|line| *line != "```").collect::<Vec<_>>();
-    let is_change = |line: &&str| line.starts_with(['+', '-']);
-    let is_about_files = |line: &&str| {
-        ["Running ", "explained in:", "page:"].iter().any(|start| line.starts_with(start))
-    };
-    let paragraphs = paragraphs.split(|line| line.is_empty());
-    let kept =
-        paragraphs.filter(|lines| !lines.iter().any(|it| is_change(it) || is_about_files(it)));
-    format!("```text\n{}\n```", kept.map(|it| it.join("\n")).collect::<Vec<_>>().join("\n\n"))
+    const UNWANTED_STARTS: [&str; 5] = ["+", "-", "Running ", "explained in:", "page:"];
+    let is_unwanted = |line: &&str| UNWANTED_STARTS.iter().any(|start| line.starts_with(start));
+
+    // The first two lines are the fence and the command.
+    let lines: Vec<&str> = block.lines().skip(2).filter(|line| *line != "```").collect();
+    let paragraphs: Vec<String> = lines
+        .split(|line| line.is_empty())
+        .filter(|paragraph| !paragraph.iter().any(is_unwanted))
+        .map(|paragraph| paragraph.join("\n"))
+        .collect();
+    format!("```text\n{}\n```", paragraphs.join("\n\n"))
+}
+
+/// A code block without the commands that the handout lacks.
+fn adapt_code(block: &str) -> String {
+    let lines = block.lines().filter(|line| !(line.starts_with("$ ") && is_unavailable(line)));
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+/// A list without the items of which nothing remains. `list` begins after the first dash.
+fn adapt_list(list: &str, is_dead_link: &impl Fn(&str) -> bool) -> Result<String> {
+    let mut items = Vec::new();
+    for item in list.split("\n- ") {
+        let item = adapt_prose(item, "  ", is_dead_link)?;
+        if !item.is_empty() {
+            items.push(format!("- {item}"));
+        }
+    }
+    Ok(items.join("\n"))
 }
 
 /// A table without its column of experiments, and with plain text in the place of dead links.
-fn table(block: &str, is_dead: &impl Fn(&str) -> bool) -> String {
-    let has_experiments = block.lines().next().is_some_and(|it| it.ends_with("| experiment |"));
+fn adapt_table(block: &str, is_dead_link: &impl Fn(&str) -> bool) -> String {
+    let has_experiments =
+        block.lines().next().is_some_and(|header| header.ends_with("| experiment |"));
     let row = |line: &str| match line.trim_end_matches('|').rfind('|') {
         Some(last) if has_experiments => line[..=last].to_owned(),
         _ => line.to_owned(),
     };
     let rows: Vec<String> = block.lines().map(row).collect();
-    unlink(&rows.join("\n"), is_dead)
+    unlink(&rows.join("\n"), is_dead_link)
 }
 
 /// A paragraph or an item of a list, without dead links and without the asides that lead nowhere.
 /// If an aside is dropped, the rest is wrapped again, with `indent` before each line but the first.
-fn prose(block: &str, indent: &str, is_dead: &impl Fn(&str) -> bool) -> Result<String> {
+fn adapt_prose(block: &str, indent: &str, is_dead_link: &impl Fn(&str) -> bool) -> Result<String> {
     let words: Vec<&str> = block.split_whitespace().collect();
     let ends_sentence = |word: &&str| word.trim_end_matches([')', '*', '"']).ends_with(['.', '?']);
-    let (mut kept, mut has_dropped) = (Vec::new(), false);
+
+    let mut kept = Vec::new();
+    let mut has_dropped = false;
     for sentence in words.split_inclusive(ends_sentence).map(|words| words.join(" ")) {
-        let unlinked = unlink(&sentence, is_dead);
+        let unlinked = unlink(&sentence, is_dead_link);
         let is_aside = sentence.starts_with('(') && sentence.ends_with(')');
         if is_aside && (is_unavailable(&sentence) || unlinked != sentence) {
             has_dropped = true;
@@ -172,13 +206,17 @@ fn prose(block: &str, indent: &str, is_dead: &impl Fn(&str) -> bool) -> Result<S
         );
         kept.push(unlinked);
     }
-    if !has_dropped {
-        return Ok(unlink(block, is_dead));
-    }
-    let (mut text, mut column) = (String::new(), indent.len());
-    for word in kept.iter().flat_map(|sentence| sentence.split(' ')) {
+
+    Ok(if has_dropped { wrap(&kept, indent) } else { unlink(block, is_dead_link) })
+}
+
+/// Joins sentences into lines of at most [`LINE_WIDTH`], and indents all lines but the first.
+fn wrap(sentences: &[String], indent: &str) -> String {
+    let mut text = String::new();
+    let mut column = indent.len();
+    for word in sentences.iter().flat_map(|sentence| sentence.split(' ')) {
         let length = word.chars().count();
-        if !text.is_empty() && column + 1 + length > 100 {
+        if !text.is_empty() && column + 1 + length > LINE_WIDTH {
             text.extend(["\n", indent]);
             column = indent.len();
         } else if !text.is_empty() {
@@ -188,17 +226,18 @@ fn prose(block: &str, indent: &str, is_dead: &impl Fn(&str) -> bool) -> Result<S
         text.push_str(word);
         column += length;
     }
-    Ok(text)
+    text
 }
 
 /// Replaces each dead link with its label.
-fn unlink(text: &str, is_dead: &impl Fn(&str) -> bool) -> String {
-    let (mut result, mut rest) = (String::new(), text);
+fn unlink(text: &str, is_dead_link: &impl Fn(&str) -> bool) -> String {
+    let mut result = String::new();
+    let mut rest = text;
     while let Some((before, after)) = rest.split_once("](")
         && let Some((start, label)) = before.rsplit_once('[')
         && let Some((address, end)) = after.split_once(')')
     {
-        if is_dead(address) {
+        if is_dead_link(address) {
             result.extend([start, label]);
         } else {
             result.push_str(&rest[..rest.len() - end.len()]);

@@ -39,11 +39,17 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
 
-use crate::{edits, places};
+use crate::edits::{self, Edit, Entry};
+use crate::places;
+
+/// The folder of the lists, and of the files that exist only for handouts.
+const DATA: &str = "lab/handout/data/";
 
 /// The regions of all sources, by file, in the order of their lines.
-#[derive(Debug)]
-pub struct Cuts(BTreeMap<String, Vec<Region>>);
+#[derive(Debug, Default)]
+pub struct Cuts {
+    by_file: BTreeMap<String, Vec<Region>>,
+}
 
 #[derive(Debug, Default)]
 struct Region {
@@ -51,8 +57,29 @@ struct Region {
     lines: Range<usize>,
     conditions: String,
     /// How many of its first lines belong to a solution.
-    solution: usize,
-    new: String,
+    solution_lines: usize,
+    /// The text that takes the place of the lines.
+    replacement: String,
+}
+
+impl Region {
+    /// Finds the lines that an `edit` of a list's `entry` quotes.
+    fn locate(root: &Path, entry: &Entry, edit: &Edit) -> Result<Region> {
+        let source = crate::read_source(root, &edit.file).context("cannot be read")?;
+        let (lines, replacement) = places::find(&String::from_utf8_lossy(&source), edit)?;
+        let solution_lines = if entry.word == "task" { lines.len() } else { 0 };
+        Ok(Region { lines, conditions: entry.text.clone(), solution_lines, replacement })
+    }
+
+    /// Lines that no handout has.
+    fn always_cut(lines: Range<usize>) -> Region {
+        Region { lines, conditions: "all".to_owned(), ..Region::default() }
+    }
+
+    /// Whether this region begins inside `other` and ends after it.
+    fn crosses(&self, other: &Region) -> bool {
+        other.lines.contains(&self.lines.start) && other.lines.end < self.lines.end
+    }
 }
 
 impl Cuts {
@@ -63,57 +90,37 @@ impl Cuts {
 
     /// Like [`read`](Cuts::read), but only for the files that are `wanted`. Others stay whole.
     pub fn read_for(root: &Path, wanted: impl Fn(&str) -> bool) -> Result<Cuts> {
-        let mut cuts: BTreeMap<String, Vec<Region>> = BTreeMap::new();
+        let mut cuts = Cuts::default();
         let mut problems = Vec::new();
-        let names = fs::read_dir(root.join("lab/handout/data"))?
-            .map(|entry| Ok(format!("lab/handout/data/{}", entry?.file_name().to_string_lossy())))
-            .collect::<Result<BTreeSet<String>>>()?;
-        for name in names.iter().filter(|name| name.ends_with(".cuts")) {
-            let text = fs::read_to_string(root.join(name)).with_context(|| name.clone())?;
-            let entries = edits::parse(&text, &["task", "cut"]).with_context(|| name.clone())?;
-            let edits = entries.iter().flat_map(|it| it.edits.iter().map(move |edit| (it, edit)));
-            for (entry, edit) in edits.filter(|(_, edit)| wanted(&edit.file)) {
-                let (file, conditions) = (&edit.file, entry.text.clone());
-                let is_task = entry.word == "task";
-                let source = crate::read_source(root, file).context("cannot be read");
-                let source = source.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
-                match source.and_then(|source| places::find(&source, edit)) {
-                    Ok((lines, new)) => {
-                        let solution = if is_task { lines.len() } else { 0 };
-                        let region = Region { lines, conditions, solution, new };
-                        cuts.entry(file.clone()).or_default().push(region);
-                    }
-                    Err(problem) => {
-                        problems.push(format!("{name}:{}: {file}: {problem:#}", edit.line));
-                        if is_task && !edit.new.is_empty() {
-                            problems.push(format!(
-                                "  Learners write these lines ({conditions}). If their task after \
-                                 `+` is still right, correct the lines after `-`."
-                            ));
+        for list in list_paths(root)? {
+            let text = fs::read_to_string(root.join(&list)).with_context(|| list.clone())?;
+            for entry in edits::parse(&text, &["task", "cut"]).with_context(|| list.clone())? {
+                for edit in entry.edits.iter().filter(|edit| wanted(&edit.file)) {
+                    match Region::locate(root, &entry, edit) {
+                        Ok(region) => {
+                            cuts.by_file.entry(edit.file.clone()).or_default().push(region)
                         }
+                        Err(error) => problems.push(describe_mismatch(&list, &entry, edit, &error)),
                     }
                 }
             }
         }
-        for (file, regions) in &mut cuts {
+
+        for (file, regions) in &mut cuts.by_file {
             sort(regions);
-            let overlap = |(at, region): (usize, &Region)| {
-                let mut before = regions[..at].iter().map(|it| it.lines.clone());
-                before.any(|it| it.contains(&region.lines.start) && it.end < region.lines.end)
-            };
-            if let Some(at) = regions.iter().enumerate().position(overlap) {
-                let line = regions[at].lines.start + 1;
-                problems
-                    .push(format!("{file}:{line}: two regions of lab/handout/data/*.cuts overlap"));
+            if let Some(region) = first_overlap(regions) {
+                let line = region.lines.start + 1;
+                problems.push(format!("{file}:{line}: two regions of {DATA}*.cuts overlap"));
             }
         }
+
         if !problems.is_empty() {
             bail!(
                 "lab/handout/data/*.cuts no longer matches the sources:\n{}",
                 problems.join("\n")
             );
         }
-        Ok(Cuts(cuts))
+        Ok(cuts)
     }
 
     /// Returns the handout's version of a file, and the solution lines that were removed from it.
@@ -124,28 +131,67 @@ impl Cuts {
         text: &'a str,
         holds: impl Fn(&str) -> Result<bool>,
     ) -> Result<(String, Vec<&'a str>)> {
-        let marked = marked(text)?;
-        let regions = match (file.starts_with("lab/handout/data/"), marked.first()) {
-            (false, Some(Region { lines, .. })) => {
-                bail!("line {}: regions must be listed in lab/handout/data/*.cuts", lines.start + 1)
-            }
-            (false, None) => self.0.get(file).map(Vec::as_slice).unwrap_or_default(),
-            (true, _) => &marked,
+        let marked = marked_regions(text)?;
+        let regions = if file.starts_with(DATA) {
+            marked.as_slice()
+        } else if let Some(region) = marked.first() {
+            bail!("line {}: regions must be listed in {DATA}*.cuts", region.lines.start + 1);
+        } else {
+            self.by_file.get(file).map(Vec::as_slice).unwrap_or_default()
         };
+
         let lines: Vec<&str> = text.split_inclusive('\n').collect();
-        let (mut shown, mut left_out, mut at) = (String::new(), Vec::new(), 0);
-        for Region { lines: Range { start, end }, conditions, solution, new } in regions {
+        let mut shown = String::new();
+        let mut left_out = Vec::new();
+        let mut next_line = 0;
+        for Region { lines: Range { start, end }, conditions, solution_lines, replacement } in
+            regions
+        {
             // Skip a region that is nested in one that has already been cut.
-            if holds(conditions)? && *start >= at {
-                shown.extend(lines[at..*start].iter().copied());
-                shown.push_str(new);
-                left_out.extend(&lines[*start..start + solution]);
-                at = *end;
+            if holds(conditions)? && *start >= next_line {
+                shown.extend(lines[next_line..*start].iter().copied());
+                shown.push_str(replacement);
+                left_out.extend(&lines[*start..start + solution_lines]);
+                next_line = *end;
             }
         }
-        shown.extend(lines[at..].iter().copied());
+        shown.extend(lines[next_line..].iter().copied());
         Ok((shown, left_out))
     }
+}
+
+/// The paths of all lists, relative to `root`.
+fn list_paths(root: &Path) -> Result<BTreeSet<String>> {
+    let mut paths = BTreeSet::new();
+    for entry in fs::read_dir(root.join(DATA))? {
+        let path = format!("{DATA}{}", entry?.file_name().to_string_lossy());
+        if path.ends_with(".cuts") {
+            paths.insert(path);
+        }
+    }
+    Ok(paths)
+}
+
+/// The message for an edit in `list` whose lines were not found.
+fn describe_mismatch(list: &str, entry: &Entry, edit: &Edit, error: &anyhow::Error) -> String {
+    let mut message = format!("{list}:{}: {}: {error:#}", edit.line, edit.file);
+    if entry.word == "task" && !edit.new.is_empty() {
+        message += &format!(
+            "\n  Learners write these lines ({}). If their task after `+` is still right, correct \
+             the lines after `-`.",
+            entry.text
+        );
+    }
+    message
+}
+
+/// The first of these sorted regions that lies partly in another. Complete nesting is allowed.
+fn first_overlap(regions: &[Region]) -> Option<&Region> {
+    regions
+        .iter()
+        .enumerate()
+        .find(|(index, region)| regions[..*index].iter().any(|earlier| region.crosses(earlier)))
+        .map(|(_, region)| region)
 }
 
 /// Sorts regions by their first line, with outer regions before nested ones.
@@ -153,42 +199,86 @@ fn sort(regions: &mut [Region]) {
     regions.sort_by_key(|region| (region.lines.start, Reverse(region.lines.end)));
 }
 
-/// Finds the regions that are marked by comments. The markers and the lines after `else` become
-/// separate regions, which are always cut.
-fn marked(text: &str) -> Result<Vec<Region>> {
-    let lines: Vec<&str> = text.lines().collect();
-    let mut regions = Vec::new();
-    let hide = |lines| Region { lines, conditions: "all".to_owned(), ..Region::default() };
-    // For each open region: its first line, the conditions, whether it is a task, and its `else`.
-    let mut open: Vec<(usize, &str, bool, Option<usize>)> = Vec::new();
-    for (at, line) in lines.iter().enumerate() {
+/// A comment that delimits a region.
+enum Marker<'a> {
+    Begin { conditions: &'a str, is_task: bool },
+    Else,
+    End,
+}
+
+impl Marker<'_> {
+    fn parse(line: &str) -> Option<Marker<'_>> {
         let line = line.trim().trim_end_matches(" -->");
-        let comment = ["// ", "# ", "<!-- "].iter().find_map(|sign| line.strip_prefix(sign));
-        let begin = comment.and_then(|it| it.strip_prefix("handout ")?.split_once(": "));
-        if let Some((conditions, word @ ("task" | "cut"))) = begin {
-            regions.push(hide(at..at + 1));
-            open.push((at, conditions, word == "task", None));
-        } else if comment == Some("else")
-            && let Some((.., other)) = open.last_mut()
-        {
-            if other.replace(at).is_some() {
-                bail!("line {}: a second `else`", at + 1);
-            }
-        } else if comment == Some("end")
-            && let Some((first, conditions, is_task, other)) = open.pop()
-        {
-            let solved = other.unwrap_or(at);
-            regions.push(hide(solved..at + 1));
-            regions.push(Region {
-                lines: first..at + 1,
-                conditions: conditions.to_owned(),
-                solution: if is_task { solved - first } else { 0 },
-                new: lines[at.min(solved + 1)..at].iter().map(|line| uncomment(line)).collect(),
-            });
+        match ["// ", "# ", "<!-- "].iter().find_map(|sign| line.strip_prefix(sign))? {
+            "else" => Some(Marker::Else),
+            "end" => Some(Marker::End),
+            comment => match comment.strip_prefix("handout ")?.split_once(": ")? {
+                (conditions, "task") => Some(Marker::Begin { conditions, is_task: true }),
+                (conditions, "cut") => Some(Marker::Begin { conditions, is_task: false }),
+                _ => None,
+            },
         }
     }
-    if let Some((first, ..)) = open.first() {
-        bail!("line {}: the region has no end", first + 1);
+}
+
+/// A marked region whose `end` has not been read yet.
+struct OpenRegion<'a> {
+    begin_line: usize,
+    else_line: Option<usize>,
+    conditions: &'a str,
+    is_task: bool,
+}
+
+impl OpenRegion<'_> {
+    /// Returns the region itself, and two that remove its markers and its `else` branch even if the
+    /// solution stays. `lines` are those of the whole file.
+    fn close(self, end_line: usize, lines: &[&str]) -> [Region; 3] {
+        let solution_end = self.else_line.unwrap_or(end_line);
+        let replacement_start = self.else_line.map_or(end_line, |line| line + 1);
+        let whole = Region {
+            lines: self.begin_line..end_line + 1,
+            conditions: self.conditions.to_owned(),
+            solution_lines: if self.is_task { solution_end - self.begin_line } else { 0 },
+            replacement: lines[replacement_start..end_line]
+                .iter()
+                .copied()
+                .map(uncomment)
+                .collect(),
+        };
+        let head = Region::always_cut(self.begin_line..self.begin_line + 1);
+        let tail = Region::always_cut(solution_end..end_line + 1);
+        [whole, head, tail]
+    }
+}
+
+/// Finds the regions that are marked by comments. Outside of a region, `else` and `end` are ordinary
+/// comments.
+fn marked_regions(text: &str) -> Result<Vec<Region>> {
+    let lines: Vec<&str> = text.lines().collect();
+    let mut regions = Vec::new();
+    let mut open = Vec::new();
+    for (index, line) in lines.iter().enumerate() {
+        match Marker::parse(line) {
+            Some(Marker::Begin { conditions, is_task }) => {
+                open.push(OpenRegion { begin_line: index, else_line: None, conditions, is_task });
+            }
+            Some(Marker::Else) => {
+                let Some(region) = open.last_mut() else { continue };
+                if region.else_line.is_some() {
+                    bail!("line {}: a second `else`", index + 1);
+                }
+                region.else_line = Some(index);
+            }
+            Some(Marker::End) => {
+                let Some(region) = open.pop() else { continue };
+                regions.extend(region.close(index, &lines));
+            }
+            None => {}
+        }
+    }
+
+    if let Some(region) = open.first() {
+        bail!("line {}: the region has no end", region.begin_line + 1);
     }
     sort(&mut regions);
     Ok(regions)
@@ -228,10 +318,10 @@ fn elect() {
 
     #[test]
     fn regions_are_cut_by_their_conditions() {
-        let none = Cuts(BTreeMap::new());
+        let no_lists = Cuts::default();
         let without = |parts: &[&str]| {
             let holds = |part: &str| Ok(part == "all" || parts.contains(&part));
-            let (text, left_out) = none.apply("lab/handout/data/a.rs", MARKED, holds).unwrap();
+            let (text, left_out) = no_lists.apply("lab/handout/data/a.rs", MARKED, holds).unwrap();
             let body = text.strip_prefix("fn elect() {\n").unwrap();
             let body = body.strip_suffix("}\n// an end of a sentence\n").unwrap().to_owned();
             (body, left_out.contains(&"    vote();\n"))
@@ -244,8 +334,8 @@ fn elect() {
 
     #[test]
     fn broken_regions_are_errors() {
-        let none = Cuts(BTreeMap::new());
-        let error = |file, text| none.apply(file, text, |_| Ok(true)).unwrap_err().to_string();
+        let no_lists = Cuts::default();
+        let error = |file, text| no_lists.apply(file, text, |_| Ok(true)).unwrap_err().to_string();
         let file = "lab/handout/data/a.rs";
         assert_eq!(error(file, "x\n// handout 3A: task\n"), "line 2: the region has no end");
         let twice = "// handout 3A: task\n// else\n// else\n// end\n";
@@ -253,6 +343,6 @@ fn elect() {
         let source = error("a.rs", "x\n// handout 3A: task\n// end\n");
         assert!(source.starts_with("line 2: regions must be listed"), "{source}");
         let unknown = "// handout 9: task\n// end\n";
-        assert!(none.apply(file, unknown, |_| bail!("unknown")).is_err());
+        assert!(no_lists.apply(file, unknown, |_| bail!("unknown")).is_err());
     }
 }

@@ -4,7 +4,7 @@
 //! | dropped | removed | from |
 //! |---|---|---|
 //! | a module's file | `mod name;` and `use name::…;`, with their doc comments | the parent module |
-//! | always: unit tests of the equipment | modules with `#[cfg(test)]` | their files |
+//! | always: unit tests of the support crates | modules with `#[cfg(test)]` | their files |
 //! | a crate | its line among members, dependencies and profiles | manifests and `.cargo/` |
 //!
 //! The rules work on lines, and expect Rust as rustfmt writes it and one TOML entry per line. Any
@@ -12,6 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::ops::RangeInclusive;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
@@ -43,7 +44,7 @@ impl Dropped {
         let modules = modules.filter(|module| !kept.contains(module)).map(str::to_owned).collect();
         let mut dropped = Dropped { modules, ..Dropped::default() };
 
-        let workspace = setting(root, "Cargo.toml", "workspace", "members")?;
+        let workspace = read_setting(root, "Cargo.toml", "workspace", "members")?;
         for member in workspace.as_array().into_iter().flatten().filter_map(toml::Value::as_str) {
             let manifest = format!("{member}/Cargo.toml");
             let is_shipped = match member.split_once('*') {
@@ -55,14 +56,15 @@ impl Dropped {
             }
             dropped.members.insert(member.to_owned());
             if tracked.contains(&manifest) {
-                let name = setting(root, &manifest, "package", "name")?;
+                let name = read_setting(root, &manifest, "package", "name")?;
                 dropped.packages.extend(name.as_str().map(str::to_owned));
             }
         }
+
         // `porcupine` is a package, but among the dependencies it is a name for porcupine-core.
-        let dependencies = setting(root, "Cargo.toml", "workspace", "dependencies")?;
+        let dependencies = read_setting(root, "Cargo.toml", "workspace", "dependencies")?;
         let is_alias =
-            |name: &str| dependencies.get(name).and_then(|it| it.get("package")).is_some();
+            |name: &str| dependencies.get(name).and_then(|entry| entry.get("package")).is_some();
         dropped.packages.retain(|name| !is_alias(name));
         Ok(dropped)
     }
@@ -81,26 +83,26 @@ impl Dropped {
         } else {
             BTreeSet::new()
         };
-        without(&lines, &unwanted)
+        join_except(&lines, &unwanted)
     }
 
     /// The lines of the module `parent` that declare or import a dropped child.
     fn module_lines(&self, parent: &str, lines: &[&str]) -> BTreeSet<usize> {
         let crate_root = parent.strip_suffix("/lib").or_else(|| parent.strip_suffix("/main"));
         let folder = crate_root.unwrap_or(parent);
-        let declared =
-            lines.iter().filter_map(|line| item(line).strip_prefix("mod ")?.strip_suffix(';'));
+        let declared = lines
+            .iter()
+            .filter_map(|line| without_visibility(line).strip_prefix("mod ")?.strip_suffix(';'));
         let names: Vec<&str> =
             declared.filter(|name| self.modules.contains(&format!("{folder}/{name}"))).collect();
 
         let mut unwanted = BTreeSet::new();
-        for (at, line) in lines.iter().enumerate() {
-            let Some(("mod" | "use", rest)) = item(line).split_once(' ') else { continue };
+        for (index, line) in lines.iter().enumerate() {
+            let Some(("mod" | "use", rest)) = without_visibility(line).split_once(' ') else {
+                continue;
+            };
             if names.iter().any(|name| rest.split([':', ';']).next() == Some(name)) {
-                let belongs = |line: &&&str| line.starts_with("///") || line.starts_with("#[");
-                let above = lines[..at].iter().rev().take_while(belongs).count();
-                let below = lines[at..].iter().take_while(|it| !it.trim_end().ends_with(';'));
-                unwanted.extend(at - above..=at + below.count());
+                unwanted.extend(declaration_lines(lines, index));
             }
         }
         unwanted
@@ -110,23 +112,25 @@ impl Dropped {
     fn crate_lines(&self, lines: &[&str]) -> BTreeSet<usize> {
         let mut unwanted = BTreeSet::new();
         let mut lists_packages = false;
-        for (at, line) in lines.iter().map(|line| line.trim()).enumerate() {
+        for (index, line) in lines.iter().map(|line| line.trim()).enumerate() {
             if line.starts_with('[') {
                 lists_packages = line.ends_with("dependencies]") || line.ends_with(".package]");
             }
             let key = line.split(['.', ' ']).next().unwrap_or_default();
             let element = line.strip_prefix('"').and_then(|rest| rest.strip_suffix("\","));
-            if lists_packages && self.packages.contains(key)
-                || element.is_some_and(|folder| self.members.contains(folder))
-            {
-                unwanted.insert(at);
+            let is_dropped_package = lists_packages && self.packages.contains(key);
+            let is_dropped_member = element.is_some_and(|folder| self.members.contains(folder));
+            if is_dropped_package || is_dropped_member {
+                unwanted.insert(index);
             }
         }
+
         // A comment may describe several entries, so it stays as long as one of them does.
-        let is_comment = |at: &usize| lines[*at].trim_start().starts_with('#');
-        let is_entry = |at: &usize| !is_comment(at) && !["", "]"].contains(&lines[*at].trim());
+        let is_comment = |index: &usize| lines[*index].trim_start().starts_with('#');
+        let is_entry =
+            |index: &usize| !is_comment(index) && !["", "]"].contains(&lines[*index].trim());
         for first in unwanted.clone() {
-            if (first..lines.len()).take_while(is_entry).all(|at| unwanted.contains(&at)) {
+            if (first..lines.len()).take_while(is_entry).all(|index| unwanted.contains(&index)) {
                 unwanted.extend((0..first).rev().take_while(is_comment));
             }
         }
@@ -134,16 +138,33 @@ impl Dropped {
     }
 }
 
+/// The lines of the `mod` or `use` item at the line `start`: from its documentation and attributes
+/// to its semicolon.
+fn declaration_lines(lines: &[&str], start: usize) -> RangeInclusive<usize> {
+    let above = lines[..start]
+        .iter()
+        .rev()
+        .take_while(|line| line.starts_with("///") || line.starts_with("#["))
+        .count();
+    let below = lines[start..].iter().take_while(|line| !line.trim_end().ends_with(';')).count();
+    start - above..=start + below
+}
+
 /// The lines of the top-level modules that are compiled only for tests.
 fn test_modules(lines: &[&str]) -> Vec<usize> {
-    let starts = (0..lines.len()).filter(|at| lines[*at].trim_end() == "#[cfg(test)]");
-    let module = |start: usize| {
-        let header = (start..lines.len()).find(|at| !lines[*at].starts_with("#["))?;
-        let is_inline = item(lines[header]).strip_prefix("mod ")?.ends_with('{');
-        let end = (header..lines.len()).find(|at| !is_inline || lines[*at].trim_end() == "}")?;
-        Some(start..=end)
-    };
-    starts.filter_map(module).flatten().collect()
+    let starts = (0..lines.len()).filter(|&index| lines[index].trim_end() == "#[cfg(test)]");
+    starts.filter_map(|start| module_at(lines, start)).flatten().collect()
+}
+
+/// The lines of the module whose attributes begin at `start`; `None` for any other item.
+fn module_at(lines: &[&str], start: usize) -> Option<RangeInclusive<usize>> {
+    let header = (start..lines.len()).find(|&index| !lines[index].starts_with("#["))?;
+    let is_inline = without_visibility(lines[header]).strip_prefix("mod ")?.ends_with('{');
+    if !is_inline {
+        return Some(start..=header);
+    }
+    let end = (header..lines.len()).find(|&index| lines[index].trim_end() == "}")?;
+    Some(start..=end)
 }
 
 /// `rsm/src/timed` for `rsm/src/timed.rs` and for `rsm/src/timed/mod.rs`.
@@ -152,7 +173,7 @@ fn module_of(path: &str) -> Option<&str> {
 }
 
 /// A line of Rust without its visibility: `mod timed;` for `pub(crate) mod timed;`.
-fn item(line: &str) -> &str {
+fn without_visibility(line: &str) -> &str {
     match line.trim_end().split_once(' ') {
         Some((first, rest)) if first == "pub" || first.starts_with("pub(") => rest,
         _ => line.trim_end(),
@@ -160,7 +181,7 @@ fn item(line: &str) -> &str {
 }
 
 /// The value of `key` in a table of the manifest at `path`.
-fn setting(root: &Path, path: &str, table: &str, key: &str) -> Result<toml::Value> {
+fn read_setting(root: &Path, path: &str, table: &str, key: &str) -> Result<toml::Value> {
     let text = fs::read_to_string(root.join(path)).with_context(|| path.to_owned())?;
     let manifest: toml::Table = text.parse().with_context(|| path.to_owned())?;
     let value = manifest.get(table).and_then(|table| table.get(key));
@@ -169,14 +190,16 @@ fn setting(root: &Path, path: &str, table: &str, key: &str) -> Result<toml::Valu
 
 /// Joins the lines that are not `unwanted`. A paragraph that disappears is removed together with
 /// one of the empty lines around it.
-fn without(lines: &[&str], unwanted: &BTreeSet<usize>) -> String {
+fn join_except(lines: &[&str], unwanted: &BTreeSet<usize>) -> String {
     let mut text = String::new();
-    for (at, line) in lines.iter().enumerate().filter(|(at, _)| !unwanted.contains(at)) {
-        let follows_gap = at > 0 && unwanted.contains(&(at - 1));
-        if !(follows_gap && *line == "\n" && (text.is_empty() || text.ends_with("\n\n"))) {
+    for (index, line) in lines.iter().enumerate().filter(|(index, _)| !unwanted.contains(index)) {
+        let follows_gap = index > 0 && unwanted.contains(&(index - 1));
+        let is_extra_blank = *line == "\n" && (text.is_empty() || text.ends_with("\n\n"));
+        if !(follows_gap && is_extra_blank) {
             text += line;
         }
     }
+
     if unwanted.last().is_some_and(|last| last + 1 == lines.len()) && text.ends_with("\n\n") {
         text.pop();
     }

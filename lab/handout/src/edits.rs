@@ -11,7 +11,7 @@
 //! ```
 //! An edit ends at an empty line, at a property, and at a `-` after a `+`.
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, anyhow, bail};
 
 /// One entry of a list.
 #[derive(Debug)]
@@ -41,54 +41,100 @@ pub struct Edit {
 
 /// Parses a list whose entries begin with one of the keywords in `words`.
 pub fn parse(text: &str, words: &[&str]) -> Result<Vec<Entry>> {
-    let mut entries: Vec<Entry> = Vec::new();
-    // The file and the place of the next edit, and whether its first line has been read.
-    let (mut next, mut is_open) = (Edit::default(), false);
-    for (number, line) in text.lines().enumerate() {
-        let line = line.trim();
-        let place = || format!("line {}: {line}", number + 1);
-        if line.is_empty() {
-            is_open = false;
-        }
-        if line.is_empty() || line.starts_with('#') {
+    let mut parsers = Vec::new();
+    for (number, line) in (1..).zip(text.lines().map(str::trim)) {
+        if line.starts_with('#') {
             continue;
         }
-        let (word, text) = line.split_once(' ').unwrap_or((line, ""));
-        if words.contains(&word) {
-            let (word, text) = (word.to_owned(), text.trim().to_owned());
-            entries.push(Entry { word, text, properties: Vec::new(), edits: Vec::new() });
-            (next, is_open) = (Edit::default(), false);
-            continue;
-        }
-        let entry = entries
-            .last_mut()
-            .with_context(|| format!("{}: this line comes before the first entry", place()))?;
-        if let Some(code) = line.strip_prefix(['-', '+']) {
-            let is_old = line.starts_with('-');
-            if is_old && (!is_open || entry.edits.last().is_some_and(|edit| !edit.new.is_empty())) {
-                if next.file.is_empty() {
-                    bail!("{}: no file is named", place());
-                }
-                entry.edits.push(Edit { line: number + 1, ..next.clone() });
-                (next.after, is_open) = (String::new(), true);
-            }
-            let Some(edit) = entry.edits.last_mut().filter(|_| is_open) else {
-                bail!("{}: it replaces nothing", place());
-            };
-            let lines = if is_old { &mut edit.old } else { &mut edit.new };
-            lines.push_str(code.strip_prefix(' ').unwrap_or(code));
-            lines.push('\n');
-            continue;
-        }
-        let Some((name, value)) = line.split_once(':') else {
-            bail!("{}: neither an entry, a property nor a line to replace", place());
-        };
-        is_open = false;
-        match (name, value.trim().to_owned()) {
-            ("file", value) => next = Edit { file: value, ..Edit::default() },
-            ("after", value) => next.after = value,
-            (name, value) => entry.properties.push((name.to_owned(), value)),
+
+        let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
+        if !line.is_empty() && words.contains(&word) {
+            parsers.push(EntryParser::new(word, rest.trim()));
+        } else if let Some(parser) = parsers.last_mut() {
+            parser
+                .read_line(number, line)
+                .map_err(|error| anyhow!("line {number}: {line}: {error}"))?;
+        } else if !line.is_empty() {
+            bail!("line {number}: {line}: this line comes before the first entry");
         }
     }
-    Ok(entries)
+    Ok(parsers.into_iter().map(|parser| parser.entry).collect())
+}
+
+/// Reads the lines that follow the keyword of one entry.
+struct EntryParser {
+    entry: Entry,
+    /// The latest `file:`, which applies to all edits that follow.
+    file: String,
+    /// The latest `after:`, which applies only to the next edit.
+    after: String,
+    /// Whether the last edit can take further lines.
+    is_in_edit: bool,
+}
+
+impl EntryParser {
+    fn new(word: &str, text: &str) -> EntryParser {
+        let entry = Entry {
+            word: word.to_owned(),
+            text: text.to_owned(),
+            properties: Vec::new(),
+            edits: Vec::new(),
+        };
+        EntryParser { entry, file: String::new(), after: String::new(), is_in_edit: false }
+    }
+
+    fn read_line(&mut self, number: usize, line: &str) -> Result<()> {
+        if let Some(code) = line.strip_prefix('-') {
+            match self.open_edit() {
+                Some(edit) if edit.new.is_empty() => edit.old += &code_line(code),
+                _ => self.begin_edit(number, code_line(code))?,
+            }
+        } else if let Some(code) = line.strip_prefix('+') {
+            self.open_edit().context("it replaces nothing")?.new += &code_line(code);
+        } else if let Some((name, value)) = line.split_once(':') {
+            self.is_in_edit = false;
+            self.set_property(name, value.trim().to_owned());
+        } else if line.is_empty() {
+            self.is_in_edit = false;
+        } else {
+            bail!("neither an entry, a property nor a line to replace");
+        }
+        Ok(())
+    }
+
+    fn open_edit(&mut self) -> Option<&mut Edit> {
+        if self.is_in_edit { self.entry.edits.last_mut() } else { None }
+    }
+
+    fn begin_edit(&mut self, line: usize, old: String) -> Result<()> {
+        if self.file.is_empty() {
+            bail!("no file is named");
+        }
+        let after = std::mem::take(&mut self.after);
+        self.entry.edits.push(Edit {
+            line,
+            file: self.file.clone(),
+            after,
+            old,
+            new: String::new(),
+        });
+        self.is_in_edit = true;
+        Ok(())
+    }
+
+    fn set_property(&mut self, name: &str, value: String) {
+        match name {
+            "file" => {
+                self.file = value;
+                self.after.clear();
+            }
+            "after" => self.after = value,
+            _ => self.entry.properties.push((name.to_owned(), value)),
+        }
+    }
+}
+
+/// The line of code after a `-` or `+`. The first space belongs to the sign, and others indent it.
+fn code_line(after_sign: &str) -> String {
+    format!("{}\n", after_sign.strip_prefix(' ').unwrap_or(after_sign))
 }

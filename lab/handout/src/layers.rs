@@ -11,7 +11,7 @@ use crate::plan::lies_in;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Layer {
-    /// The conditions under which the layer applies, written like those of a region.
+    /// The conditions under which the layer applies, such as `course 3B`. See [`crate::cuts`].
     when: String,
     /// Files and folders of the repository that the handout has under the same path.
     #[serde(default)]
@@ -52,6 +52,7 @@ impl FileList {
                 list.apply(layer, tracked)?;
             }
         }
+
         // A folder may be empty until learners add a file.
         list.editable.retain(|path| path.ends_with('/') || list.sources.contains_key(path));
         // A folder inside another editable folder would be listed, and graded, twice.
@@ -61,40 +62,47 @@ impl FileList {
     }
 
     fn apply(&mut self, layer: &Layer, tracked: &[String]) -> Result<()> {
-        let files_in = |folder: &str| -> Result<Vec<&String>> {
-            let files: Vec<_> = tracked.iter().filter(|path| lies_in(path, folder)).collect();
-            if files.is_empty() {
-                bail!("there is no {folder}");
-            }
-            Ok(files)
-        };
         for kept in &layer.keep {
-            let files = files_in(kept)?.into_iter();
-            self.sources.extend(files.map(|path| (path.clone(), path.clone())));
+            for path in files_in(tracked, kept)? {
+                self.sources.insert(path.clone(), path.clone());
+            }
         }
         for unwanted in &layer.drop {
-            let before = self.sources.len();
-            self.sources.retain(|path, source| {
-                let keeps = !lies_in(path, unwanted);
-                // A file that every handout drops does not count as a solution.
-                if !keeps && layer.when != "all" {
-                    self.withheld.insert(source.clone());
-                }
-                keeps
-            });
-            if self.sources.len() == before {
-                bail!("there is no {unwanted} to drop");
+            let removed = self.remove(unwanted)?;
+            // A file that every handout drops does not count as a solution.
+            if layer.when != "all" {
+                self.withheld.extend(removed);
             }
-            self.editable.retain(|path| !lies_in(path, unwanted));
         }
-        for (to, from) in &layer.replace {
-            for path in files_in(from)? {
-                let rest = &path[from.trim_end_matches('/').len()..];
-                let to = format!("{}{rest}", to.trim_end_matches('/'));
-                self.withheld.extend(self.sources.insert(to, path.clone()));
-            }
+        for (destination, origin) in &layer.replace {
+            self.replace(destination, origin, tracked)?;
         }
         self.editable.extend(layer.editable.iter().cloned());
+        Ok(())
+    }
+
+    /// Takes a file or a folder out of the handout. Returns the sources of the removed files.
+    fn remove(&mut self, unwanted: &str) -> Result<Vec<String>> {
+        let (removed, kept): (BTreeMap<_, _>, _) = std::mem::take(&mut self.sources)
+            .into_iter()
+            .partition(|(path, _)| lies_in(path, unwanted));
+        self.sources = kept;
+        if removed.is_empty() {
+            bail!("there is no {unwanted} to drop");
+        }
+        self.editable.retain(|path| !lies_in(path, unwanted));
+        Ok(removed.into_values().collect())
+    }
+
+    /// Supplies the handout's file or folder `destination` from `origin` in the repository.
+    fn replace(&mut self, destination: &str, origin: &str, tracked: &[String]) -> Result<()> {
+        for source in files_in(tracked, origin)? {
+            let below_origin = &source[origin.trim_end_matches('/').len()..];
+            let path = format!("{}{below_origin}", destination.trim_end_matches('/'));
+            if let Some(replaced) = self.sources.insert(path, source.clone()) {
+                self.withheld.insert(replaced);
+            }
+        }
         Ok(())
     }
 
@@ -103,4 +111,13 @@ impl FileList {
         let is_unused = |source: &&String| !self.sources.values().any(|used| used == *source);
         self.withheld.iter().filter(|source| source.contains("/src/")).filter(is_unused)
     }
+}
+
+/// The `tracked` files at or below `place`. If there are none, the layer is out of date.
+fn files_in<'a>(tracked: &'a [String], place: &str) -> Result<Vec<&'a String>> {
+    let files: Vec<_> = tracked.iter().filter(|path| lies_in(path, place)).collect();
+    if files.is_empty() {
+        bail!("there is no {place}");
+    }
+    Ok(files)
 }

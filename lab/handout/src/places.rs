@@ -28,10 +28,29 @@ use crate::edits::Edit;
 
 /// What a `-` line of a cut stands for.
 enum Pattern<'a> {
+    /// This line of code, or a blank line if the text is empty.
     Line(&'a str),
-    Rest,
-    /// One of these ranges of lines.
+    /// `…`, which lets the next pattern match anywhere further down.
+    Ellipsis,
+    /// A name such as `<fn start>`, which matches any one of these ranges of lines.
     Named(Vec<Range<usize>>),
+}
+
+/// The lines that the first `matched` patterns of a cut cover at some place.
+#[derive(Default)]
+struct Attempt<'a> {
+    lines: Range<usize>,
+    matched: usize,
+    /// How much further the file is indented than the cut. The first line with text decides that.
+    indent: Option<&'a str>,
+}
+
+/// The match of a single pattern.
+struct Step<'a> {
+    /// The line after the match.
+    end: usize,
+    /// `None` for a pattern without text.
+    indent: Option<&'a str>,
 }
 
 /// The lines of a file, counted from 0.
@@ -49,49 +68,57 @@ pub(crate) fn find(text: &str, edit: &Edit) -> Result<(Range<usize>, String)> {
     let old: Vec<&str> = edit.old.lines().collect();
     let patterns =
         old.iter().map(|line| source.pattern(&edit.file, line)).collect::<Result<Vec<_>>>()?;
-    let mut first = 0;
-    if !edit.after.is_empty() {
-        let mut found = (0..source.code.len()).filter(|at| source.code[*at].contains(&edit.after));
-        let (Some(anchor), None) = (found.next(), found.next()) else {
-            bail!("`{}` must occur in exactly one line of code", edit.after);
-        };
-        first = anchor + 1;
-    }
-    let mut found = Vec::new();
-    // The start with the most matching patterns, and how many match.
-    let mut nearest = (0, 0);
-    for start in first..source.lines.len() {
-        match source.matches(start, &patterns) {
-            Ok((end, indent)) => found.push((start..end, indent)),
-            Err(count) if count > nearest.1 => nearest = (start, count),
-            Err(_) => {}
+
+    let has_anchor = !edit.after.is_empty();
+    let first_line = if has_anchor { source.only_line_with(&edit.after)? + 1 } else { 0 };
+    let mut complete = Vec::new();
+    let mut best_partial = Attempt::default();
+    for start in first_line..source.lines.len() {
+        let attempt = source.attempt(start, &patterns);
+        if attempt.matched == patterns.len() {
+            complete.push(attempt);
+        } else if attempt.matched > best_partial.matched {
+            best_partial = attempt;
         }
     }
-    if !edit.after.is_empty() {
-        found.truncate(1);
-    }
-    match &found[..] {
-        [(place, indent)] => {
-            let new = edit.new.lines().map(|line| match line {
-                "" => "\n".to_owned(),
-                line => format!("{indent}{line}\n"),
-            });
-            Ok((place.clone(), new.collect()))
-        }
-        [(place, _), (other, _), ..] => bail!(
+
+    match &complete[..] {
+        [] => bail!(describe_mismatch(&old, &best_partial)),
+        [first, second, ..] if !has_anchor => bail!(
             "these lines begin at line {} and at line {}: add `after: …`",
-            place.start + 1,
-            other.start + 1
+            first.lines.start + 1,
+            second.lines.start + 1
         ),
-        [] => {
-            let (start, count) = nearest;
-            let missing = old.iter().skip(count).find(|line| !line.is_empty()).unwrap_or(&"");
-            match count {
-                0 => bail!("there is no line `{missing}`"),
-                _ => bail!("after line {}, there is no `{}`", start + count, missing.trim()),
-            }
-        }
+        [first, ..] => Ok((first.lines.clone(), indented(&edit.new, first.indent.unwrap_or("")))),
     }
+}
+
+/// Says at which of the `old` lines the most successful attempt has failed.
+fn describe_mismatch(old: &[&str], attempt: &Attempt<'_>) -> String {
+    let missing = old.iter().skip(attempt.matched).find(|line| !line.is_empty()).unwrap_or(&"");
+    if attempt.matched == 0 {
+        return format!("there is no line `{missing}`");
+    }
+    let line = attempt.lines.start + attempt.matched;
+    format!("after line {line}, there is no `{}`", missing.trim())
+}
+
+/// Puts `indent` before each line that is not empty.
+fn indented(text: &str, indent: &str) -> String {
+    text.lines()
+        .map(|line| if line.is_empty() { "\n".to_owned() } else { format!("{indent}{line}\n") })
+        .collect()
+}
+
+/// Whether `line` begins with the whole words `name`, apart from its visibility.
+fn declares(line: &str, name: &str) -> bool {
+    let line = line.trim_start();
+    let line = ["pub ", "pub(crate) ", "pub(super) "]
+        .iter()
+        .find_map(|visibility| line.strip_prefix(visibility))
+        .unwrap_or(line);
+    line.strip_prefix(name)
+        .is_some_and(|rest| !rest.starts_with(|c: char| c.is_alphanumeric() || c == '_'))
 }
 
 /// The white space at the start of a line.
@@ -105,18 +132,29 @@ fn is_separator(line: &str) -> bool {
 }
 
 impl<'a> Source<'a> {
+    fn only_line_with(&self, text: &str) -> Result<usize> {
+        let mut found = (0..self.code.len()).filter(|&index| self.code[index].contains(text));
+        let (Some(line), None) = (found.next(), found.next()) else {
+            bail!("`{text}` must occur in exactly one line of code");
+        };
+        Ok(line)
+    }
+
+    /// Interprets a `-` line of a cut, and looks up the name in it if there is one.
     fn pattern<'p>(&self, file: &str, line: &'p str) -> Result<Pattern<'p>> {
-        let Some(name) = line.trim().strip_prefix('<').and_then(|it| it.strip_suffix('>')) else {
+        let Some(name) = line.trim().strip_prefix('<').and_then(|rest| rest.strip_suffix('>'))
+        else {
             ensure!(
                 is_separator(line) || comments::blanked(file, line) == line,
                 "`{}` quotes a comment: leave it out, or name it (lab/handout/src/places.rs)",
                 line.trim()
             );
-            return Ok(if line == "…" { Pattern::Rest } else { Pattern::Line(line) });
+            return Ok(if line == "…" { Pattern::Ellipsis } else { Pattern::Line(line) });
         };
+
         let ranges = if name == "comment" {
-            let starts = (0..self.lines.len()).filter(|at| self.is_comment(*at));
-            let starts = starts.filter(|at| *at == 0 || !self.is_comment(at - 1));
+            let starts = (0..self.lines.len()).filter(|index| self.is_comment(*index));
+            let starts = starts.filter(|index| *index == 0 || !self.is_comment(index - 1));
             starts.map(|start| start..self.comment_end(start)).collect()
         } else if name.starts_with("paragraph") {
             vec![self.paragraphs(name).with_context(|| format!("<{name}>"))?]
@@ -127,12 +165,15 @@ impl<'a> Source<'a> {
         Ok(Pattern::Named(ranges))
     }
 
-    fn is_comment(&self, at: usize) -> bool {
-        self.code.get(at).is_some_and(|code| code.is_empty()) && !self.lines[at].trim().is_empty()
+    /// Whether the line has a comment and no code.
+    fn is_comment(&self, index: usize) -> bool {
+        self.code.get(index).is_some_and(|code| code.is_empty())
+            && !self.lines[index].trim().is_empty()
     }
 
+    /// The first line from `start` on that is not a comment.
     fn comment_end(&self, start: usize) -> usize {
-        (start..).find(|at| !self.is_comment(*at)).unwrap_or(start)
+        (start..).find(|index| !self.is_comment(*index)).unwrap_or(start)
     }
 
     /// The first line from `start` on that is neither blank nor a comment, or the end of the file.
@@ -143,35 +184,30 @@ impl<'a> Source<'a> {
 
     /// The items that begin with `name`, apart from their visibility.
     fn items(&self, name: &str) -> Vec<Range<usize>> {
-        let declares = |line: &str| {
-            let line = line.trim_start();
-            let line = ["pub ", "pub(crate) ", "pub(super) "]
-                .iter()
-                .find_map(|visibility| line.strip_prefix(visibility))
-                .unwrap_or(line);
-            let continues =
-                |rest: &str| rest.starts_with(|c: char| c.is_alphanumeric() || c == '_');
-            line.strip_prefix(name).is_some_and(|rest| !continues(rest))
-        };
-        let item = |first: usize| {
-            let indent = indent_of(self.code[first]);
-            let is_last = |at: &usize| {
-                indent_of(self.code[*at]) == indent && self.code[*at].ends_with(['}', ';', ','])
-            };
-            let last = (first..self.code.len()).find(is_last)?;
-            Some(self.header_start(first)..last + 1)
-        };
-        (0..self.code.len()).filter(|at| declares(self.code[*at])).filter_map(item).collect()
+        (0..self.code.len())
+            .filter(|&index| declares(self.code[index], name))
+            .filter_map(|first| self.item_at(first))
+            .collect()
+    }
+
+    /// The item that is declared in the line `first`. It ends at the next `}`, `;` or `,` that ends a
+    /// line with the same indentation.
+    fn item_at(&self, first: usize) -> Option<Range<usize>> {
+        let indent = indent_of(self.code[first]);
+        let is_last = |line: &str| indent_of(line) == indent && line.ends_with(['}', ';', ',']);
+        let last = (first..self.code.len()).find(|&index| is_last(self.code[index]))?;
+        Some(self.header_start(first)..last + 1)
     }
 
     /// The first line of the comments and attributes above the line `start`.
     fn header_start(&self, mut start: usize) -> usize {
-        let is_attribute = |at: usize| self.code[at].trim_start().starts_with("#[");
+        let is_attribute = |index: usize| self.code[index].trim_start().starts_with("#[");
         while let Some(above) = start.checked_sub(1) {
             start = if self.is_comment(above) || is_attribute(above) {
                 above
             } else if self.code[above].trim_start() == ")]" {
-                (0..above).rfind(|at| is_attribute(*at)).unwrap_or(above)
+                // This line closes an attribute that has several lines.
+                (0..above).rfind(|index| is_attribute(*index)).unwrap_or(above)
             } else {
                 break;
             };
@@ -189,23 +225,10 @@ impl<'a> Source<'a> {
             Some([item]) => item.start,
             _ => bail!("`{place}` must name exactly one place"),
         };
-        let mut all: Vec<Range<usize>> = Vec::new();
-        let (mut in_code, mut begins) = (false, true);
-        for at in start..self.comment_end(start) {
-            // A code block is one paragraph, even if it has empty lines, or none around it.
-            let is_fence = self.lines[at].contains("```");
-            if is_separator(self.lines[at]) && !in_code {
-                begins = true;
-                continue;
-            }
-            match all.last_mut() {
-                Some(last) if in_code || !begins && !is_fence => last.end = at + 1,
-                _ => all.push(at..at + 1),
-            }
-            begins = is_fence;
-            in_code ^= is_fence;
-        }
+
+        let all = self.split_into_paragraphs(start..self.comment_end(start));
         ensure!(total == all.len().to_string(), "there are {} paragraphs now", all.len());
+
         let paragraph = |number: &str| all.get(number.parse::<usize>().ok()?.checked_sub(1)?);
         let (first, last) = wanted.split_once('-').unwrap_or((wanted, wanted));
         match (paragraph(first), paragraph(last)) {
@@ -214,37 +237,72 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Matches `patterns` at the line `start`. Returns the end of the match and its indentation, or
-    /// as an error the number of patterns that did match.
-    fn matches(&self, start: usize, patterns: &[Pattern<'_>]) -> Result<(usize, &'a str), usize> {
-        let mut indent: Option<&'a str> = None;
-        let mut at = start;
-        for (count, pattern) in patterns.iter().enumerate() {
-            let reach = match count.checked_sub(1).map(|before| &patterns[before]) {
-                None => at + 1,
-                Some(Pattern::Rest) => self.lines.len(),
-                Some(_) => self.next_code_line(at) + 1,
+    /// Divides the lines of a doc comment. A code block is one paragraph, even if it has empty
+    /// lines, or none around it.
+    fn split_into_paragraphs(&self, comment: Range<usize>) -> Vec<Range<usize>> {
+        let is_fence = |index: usize| self.lines[index].contains("```");
+        let is_blank = |index: usize| is_separator(self.lines[index]);
+
+        let mut paragraphs = Vec::new();
+        let mut next = comment.start;
+        while let Some(start) = (next..comment.end).find(|&index| !is_blank(index)) {
+            let mut rest = start + 1..comment.end;
+            let end = if is_fence(start) {
+                rest.find(|&index| is_fence(index)).map(|closing| closing + 1)
+            } else {
+                rest.find(|&index| is_blank(index) || is_fence(index))
             };
-            let mut end_from = |at: usize| {
-                let line = *self.lines.get(at)?;
-                let (end, own_indent) = match pattern {
-                    Pattern::Rest => return Some(at),
-                    Pattern::Line("") => return line.is_empty().then_some(at + 1),
-                    Pattern::Line(old) => {
-                        let text = if is_separator(old) { line } else { self.code[at] };
-                        let own = text.strip_suffix(old).filter(|own| own.trim().is_empty())?;
-                        indent.is_none_or(|indent| indent == own).then_some((at + 1, own.len()))?
-                    }
-                    Pattern::Named(ranges) => {
-                        (ranges.iter().find(|it| it.start == at)?.end, indent_of(line).len())
-                    }
-                };
-                indent.get_or_insert(&line[..own_indent]);
-                Some(end)
-            };
-            at = (at..reach).find_map(&mut end_from).ok_or(count)?;
+            next = end.unwrap_or(comment.end);
+            paragraphs.push(start..next);
         }
-        Ok((at, indent.unwrap_or_default()))
+        paragraphs
+    }
+
+    /// Matches as many of the `patterns` as possible from the line `start` on, without backtracking.
+    fn attempt(&self, start: usize, patterns: &[Pattern<'_>]) -> Attempt<'a> {
+        let mut attempt = Attempt { lines: start..start, matched: 0, indent: None };
+        for pattern in patterns {
+            // The previous pattern decides how many lines may be skipped before this one.
+            let next = attempt.lines.end;
+            let mut candidates = match patterns[..attempt.matched].last() {
+                None => next..next + 1,
+                Some(Pattern::Ellipsis) => next..self.lines.len(),
+                Some(_) => next..self.next_code_line(next) + 1,
+            };
+            let step = candidates.find_map(|index| self.match_one(pattern, index, attempt.indent));
+            let Some(step) = step else { break };
+
+            attempt.lines.end = step.end;
+            attempt.indent = attempt.indent.or(step.indent);
+            attempt.matched += 1;
+        }
+        attempt
+    }
+
+    /// Matches one pattern at the line `index`. Quoted code must have the `required_indent`, if any.
+    fn match_one(
+        &self,
+        pattern: &Pattern<'_>,
+        index: usize,
+        required_indent: Option<&str>,
+    ) -> Option<Step<'a>> {
+        let line = *self.lines.get(index)?;
+        match pattern {
+            Pattern::Ellipsis => Some(Step { end: index, indent: None }),
+            Pattern::Line("") => line.is_empty().then_some(Step { end: index + 1, indent: None }),
+            Pattern::Line(quoted) => {
+                let text = if is_separator(quoted) { line } else { self.code[index] };
+                let indent = text.strip_suffix(quoted).filter(|before| before.trim().is_empty())?;
+                if required_indent.is_some_and(|required| required != indent) {
+                    return None;
+                }
+                Some(Step { end: index + 1, indent: Some(indent) })
+            }
+            Pattern::Named(ranges) => {
+                let range = ranges.iter().find(|range| range.start == index)?;
+                Some(Step { end: range.end, indent: Some(indent_of(line)) })
+            }
+        }
     }
 }
 
@@ -303,6 +361,7 @@ fn elected() {}
         Ok((lines.start + 1, lines.end, new))
     }
 
+    /// The first and the last line that a cut replaces, counted from 1.
     fn lines(source: &str, list: &str) -> (usize, usize) {
         let (first, last, _) = replaced(source, list).unwrap();
         (first, last)

@@ -37,10 +37,13 @@ pub mod gallery {
 
 /// A text to replace, with its position in a file.
 struct Place<'a> {
-    at: Range<usize>,
+    /// The bytes of the correct code.
+    span: Range<usize>,
+    /// The buggy code.
     new: &'a str,
+    /// The number by which [`VARIABLE`] turns the bug on.
     switch: usize,
-    id: &'a str,
+    bug_name: &'a str,
 }
 
 /// Plants bugs in `files`, which has the texts of a workspace by their paths. A bug is a name and
@@ -49,37 +52,42 @@ pub fn plant<'a>(
     files: &mut BTreeMap<String, String>,
     bugs: impl IntoIterator<Item = (&'a str, &'a [Edit])>,
 ) -> Result<()> {
+    // Find every edit first, so that all outdated bugs are reported together.
     let mut edits: BTreeMap<&str, Vec<Place<'_>>> = BTreeMap::new();
     let mut problems = Vec::new();
-    for (switch, (id, of_bug)) in bugs.into_iter().enumerate() {
-        for edit in of_bug {
+    for (switch, (bug_name, bug_edits)) in bugs.into_iter().enumerate() {
+        for edit in bug_edits {
             let text = files.get(&edit.file).map(String::as_str).unwrap_or_default();
             match locate(text, edit) {
-                Ok(at) => {
-                    let place = Place { at, new: &edit.new, switch, id };
+                Ok(span) => {
+                    let place = Place { span, new: &edit.new, switch, bug_name };
                     edits.entry(&edit.file).or_default().push(place);
                 }
-                Err(problem) => problems.push(format!("{id}: {problem}")),
+                Err(problem) => problems.push(format!("{bug_name}: {problem}")),
             }
         }
     }
-    let mut roots = BTreeSet::new();
+
+    let mut crate_roots = BTreeSet::new();
     let mut planted = Vec::new();
     for (file, mut places) in edits {
-        places.sort_by_key(|place| (place.at.start, std::cmp::Reverse(place.at.end)));
+        places.sort_by_key(|place| (place.span.start, std::cmp::Reverse(place.span.end)));
         let text = &files[file];
-        match switched(text, 0..text.len(), &places) {
+        match insert_switches(text, 0..text.len(), &places) {
             Ok(text) => planted.push((file.to_owned(), text)),
             Err(problem) => problems.push(format!("{file}: {problem}")),
         }
-        let root = file.split_once("/src/").map(|(folder, _)| format!("{folder}/src/lib.rs"));
-        roots.extend(root);
+        if let Some((package, _)) = file.split_once("/src/") {
+            crate_roots.insert(format!("{package}/src/lib.rs"));
+        }
     }
     if !problems.is_empty() {
         bail!("these bugs no longer match the sources:\n\n{}", problems.join("\n"));
     }
+
+    // Only now change the files, and give each affected crate the function that reads the switches.
     files.extend(planted);
-    for root in roots {
+    for root in crate_roots {
         let text = files.get_mut(&root).with_context(|| format!("there is no {root}"))?;
         *text = format!("#![allow(warnings)]\n{text}{SWITCH}");
     }
@@ -90,15 +98,16 @@ pub fn plant<'a>(
 /// planted file. If the compiler reports an error at that end, it is in this switch's bug.
 pub fn last_switch(text: &str) -> Option<usize> {
     let (_, rest) = text.rsplit_once("if crate::gallery::on(")?;
-    rest.split_once(')')?.0.parse().ok()
+    let (number, _) = rest.split_once(')')?;
+    number.parse().ok()
 }
 
 /// The part of `text` that the edit replaces.
 pub fn locate(text: &str, edit: &Edit) -> Result<Range<usize>> {
     let old = comments::blanked(&edit.file, &edit.old);
     ensure!(!old.trim().is_empty(), "{}: quote code, not a comment:\n{}", edit.file, edit.old);
-    let problem = match wanted(text, &old, edit).as_slice() {
-        [at] => return Ok(at.clone()),
+    let problem = match occurrences(text, &old, edit).as_slice() {
+        [span] => return Ok(span.clone()),
         [] if edit.after.is_empty() => "does not contain this text".to_owned(),
         [] => format!("does not contain this text after a unique `{}`", edit.after),
         found => format!("contains this text {} times instead of once", found.len()),
@@ -108,57 +117,64 @@ pub fn locate(text: &str, edit: &Edit) -> Result<Range<usize>> {
 
 /// The positions in `text` of `old`, the code that the edit replaces. There should be exactly one.
 /// Comments are ignored, so that rewording one breaks no bug.
-fn wanted(text: &str, old: &str, edit: &Edit) -> Vec<Range<usize>> {
+fn occurrences(text: &str, old: &str, edit: &Edit) -> Vec<Range<usize>> {
     let code = &comments::blanked(&edit.file, text);
     let found = find(code, old);
     if edit.after.is_empty() {
         return found;
     }
     let [anchor] = &find(code, &edit.after)[..] else { return Vec::new() };
-    found.into_iter().find(|at| at.start >= anchor.end).into_iter().collect()
+    found.into_iter().find(|span| span.start >= anchor.end).into_iter().collect()
 }
 
 /// The positions of `wanted` in `text`, ignoring white space.
 fn find(text: &str, wanted: &str) -> Vec<Range<usize>> {
-    let (places, dense): (Vec<usize>, Vec<char>) =
+    let (offsets, visible): (Vec<usize>, Vec<char>) =
         text.char_indices().filter(|(_, char)| !char.is_whitespace()).unzip();
     let wanted: Vec<char> = wanted.chars().filter(|char| !char.is_whitespace()).collect();
     if wanted.is_empty() {
         return Vec::new();
     }
-    let found = dense.windows(wanted.len()).enumerate().filter(|(_, window)| *window == wanted);
+
+    let found = visible.windows(wanted.len()).enumerate().filter(|(_, window)| *window == wanted);
     found
         .map(|(first, _)| {
             let last = first + wanted.len() - 1;
-            places[first]..places[last] + dense[last].len_utf8()
+            offsets[first]..offsets[last] + visible[last].len_utf8()
         })
         .collect()
 }
 
 /// The text in `range` with all `places` replaced. They lie in the range and are sorted by their
 /// start, the longest first.
-fn switched(text: &str, range: Range<usize>, places: &[Place<'_>]) -> Result<String, String> {
+fn insert_switches(
+    text: &str,
+    range: Range<usize>,
+    places: &[Place<'_>],
+) -> Result<String, String> {
     let mut result = String::new();
-    let mut at = range.start;
-    let mut left = places;
-    while let Some((place, rest)) = left.split_first() {
-        let inside = rest.partition_point(|other| other.at.start < place.at.end);
-        let (inside, after) = rest.split_at(inside);
-        if let Some(other) = inside.iter().find(|other| other.at.end > place.at.end) {
-            return Err(format!("the texts of {} and {} overlap", place.id, other.id));
+    let mut copied_to = range.start;
+    let mut remaining = places;
+    while let Some((place, rest)) = remaining.split_first() {
+        // Places inside this one go into its `else` branch, which has the original code.
+        let nested_count = rest.partition_point(|other| other.span.start < place.span.end);
+        let (inside, after) = rest.split_at(nested_count);
+        if let Some(other) = inside.iter().find(|other| other.span.end > place.span.end) {
+            return Err(format!("the texts of {} and {} overlap", place.bug_name, other.bug_name));
         }
-        result.push_str(&text[at..place.at.start]);
-        let old = switched(text, place.at.clone(), inside)?;
+
+        result.push_str(&text[copied_to..place.span.start]);
+        let old = insert_switches(text, place.span.clone(), inside)?;
         let branches =
             format!("if crate::gallery::on({}) {{ {} }} else {{ {old} }}", place.switch, place.new);
         // A statement or a block stays a statement. An expression needs parentheses, because an
         // operator may follow.
-        let is_statement = text[place.at.clone()].ends_with([';', '}']);
+        let is_statement = text[place.span.clone()].ends_with([';', '}']);
         result.push_str(&if is_statement { branches } else { format!("({branches})") });
-        at = place.at.end;
-        left = after;
+        copied_to = place.span.end;
+        remaining = after;
     }
-    result.push_str(&text[at..range.end]);
+    result.push_str(&text[copied_to..range.end]);
     Ok(result)
 }
 
@@ -188,15 +204,15 @@ mod tests {
     #[test]
     fn edits_may_nest_but_not_overlap() {
         let text = "f(a, b); g";
-        let place = |at, switch| Place { at, new: "x", switch, id: "bug" };
-        let both = switched(text, 0..text.len(), &[place(0..8, 1), place(2..3, 2)]).unwrap();
+        let place = |span, switch| Place { span, new: "x", switch, bug_name: "bug" };
+        let both = insert_switches(text, 0..text.len(), &[place(0..8, 1), place(2..3, 2)]).unwrap();
         assert_eq!(
             both,
             "if crate::gallery::on(1) { x } else { f((if crate::gallery::on(2) { x } else { a }), \
              b); } g"
         );
-        let same = switched(text, 0..text.len(), &[place(2..3, 1), place(2..3, 2)]).unwrap();
+        let same = insert_switches(text, 0..text.len(), &[place(2..3, 1), place(2..3, 2)]).unwrap();
         assert!(same.contains("on(1)") && same.contains("on(2)"), "{same}");
-        assert!(switched(text, 0..text.len(), &[place(0..3, 1), place(2..6, 2)]).is_err());
+        assert!(insert_switches(text, 0..text.len(), &[place(0..3, 1), place(2..6, 2)]).is_err());
     }
 }

@@ -69,11 +69,91 @@ fn marker(line: &str) -> Option<Marker<'_>> {
 }
 
 /// A region that is open while its lines are read.
-struct Open {
+struct OpenRegion {
+    /// The line of its first marker, from 1.
     line: usize,
+    /// Whether its conditions hold, so that the `else` branch replaces the solution.
     holds: bool,
     is_task: bool,
     in_else: bool,
+}
+
+impl OpenRegion {
+    fn is_in_removed_solution(&self) -> bool {
+        self.holds && !self.in_else
+    }
+
+    fn is_in_unused_replacement(&self) -> bool {
+        !self.holds && self.in_else
+    }
+}
+
+/// What happens to a line of the source.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Action {
+    Keep,
+    Uncomment,
+    Remove,
+    RemoveSolution,
+}
+
+impl Action {
+    /// The action for a line that is not a marker, inside the `open` regions.
+    fn inside(open: &[OpenRegion]) -> Action {
+        if open.iter().any(|region| region.is_in_removed_solution() && region.is_task) {
+            Action::RemoveSolution
+        } else if open.iter().any(OpenRegion::is_in_removed_solution) {
+            Action::Remove
+        } else if !open.iter().any(|region| region.in_else) {
+            Action::Keep
+        } else if open.last().is_some_and(|region| region.holds) {
+            Action::Uncomment
+        } else {
+            Action::Remove
+        }
+    }
+}
+
+/// Builds a [`Cut`] line by line.
+#[derive(Default)]
+struct Writer {
+    text: String,
+    /// The number of lines in `text`.
+    line_count: usize,
+    changes: Vec<Change>,
+}
+
+impl Writer {
+    fn add(&mut self, line: &str, action: Action) {
+        if action != Action::Keep {
+            self.record_change(line, action);
+        }
+        match action {
+            Action::Keep => self.text.push_str(line),
+            Action::Uncomment => self.text.push_str(&uncomment(line)),
+            Action::Remove | Action::RemoveSolution => return,
+        }
+        self.line_count += 1;
+    }
+
+    /// Extends the last change if that is adjacent and of the same kind, and otherwise begins one.
+    fn record_change(&mut self, line: &str, action: Action) {
+        let at = self.line_count;
+        let inserted = usize::from(action == Action::Uncomment);
+        let is_solution = action == Action::RemoveSolution;
+        match self.changes.last_mut() {
+            Some(last) if last.at + last.inserted == at && last.is_solution == is_solution => {
+                last.original.push(line.to_owned());
+                last.inserted += inserted;
+            }
+            _ => self.changes.push(Change {
+                at,
+                inserted,
+                original: vec![line.to_owned()],
+                is_solution,
+            }),
+        }
+    }
 }
 
 /// Applies the regions of a file. `holds` evaluates one condition.
@@ -81,74 +161,42 @@ struct Open {
 /// # Errors
 /// If the markers of a region are unbalanced, or a condition is unknown.
 pub fn cut(source: &str, mut holds: impl FnMut(&str) -> Result<bool>) -> Result<Cut> {
-    let mut text = String::with_capacity(source.len());
-    let mut lines = 0;
-    let mut changes: Vec<Change> = Vec::new();
-    let mut open: Vec<Open> = Vec::new();
-    for (number, line) in source.split_inclusive('\n').enumerate() {
-        // Outside a region, `else` and `end` are ordinary comments.
-        let found = marker(line)
-            .filter(|marker| matches!(marker, Marker::Begin { .. }) || !open.is_empty());
-        let outer_cut = |open: &[Open]| open.iter().any(|it| it.holds && !it.in_else);
-        let mut change = |original: &str, inserted: usize, is_solution: bool| {
-            let continues = |last: &&mut Change| {
-                last.at + last.inserted == lines && last.is_solution == is_solution
-            };
-            match changes.last_mut().filter(continues) {
-                Some(last) => {
-                    last.original.push(original.to_owned());
-                    last.inserted += inserted;
-                }
-                None => {
-                    let original = vec![original.to_owned()];
-                    changes.push(Change { at: lines, inserted, original, is_solution });
-                }
-            }
-        };
-        match found {
-            Some(Marker::Begin { conditions, is_task }) => {
-                let hidden = outer_cut(&open) || open.iter().any(|it| it.in_else && !it.holds);
-                let mut all = true;
+    let mut writer = Writer::default();
+    let mut open: Vec<OpenRegion> = Vec::new();
+    for (number, line) in (1..).zip(source.split_inclusive('\n')) {
+        let action = match (marker(line), open.last_mut()) {
+            (Some(Marker::Begin { conditions, is_task }), _) => {
+                let is_hidden = open.iter().any(|outer| {
+                    outer.is_in_removed_solution() || outer.is_in_unused_replacement()
+                });
+                let mut applies = !is_hidden;
                 for condition in conditions.split(' ') {
-                    all &= holds(condition)?;
+                    applies &= holds(condition)?;
                 }
-                change(line, 0, false);
-                let holds = all && !hidden;
-                open.push(Open { line: number + 1, holds, is_task, in_else: false });
+                open.push(OpenRegion { line: number, holds: applies, is_task, in_else: false });
+                Action::Remove
             }
-            Some(Marker::Else) => {
-                change(line, 0, false);
-                match open.last_mut() {
-                    Some(region) if !region.in_else => region.in_else = true,
-                    _ => bail!("line {}: `else` without a region", number + 1),
+            (Some(Marker::Else), Some(region)) => {
+                if region.in_else {
+                    bail!("line {number}: `else` without a region");
                 }
+                region.in_else = true;
+                Action::Remove
             }
-            Some(Marker::End) => {
-                change(line, 0, false);
+            (Some(Marker::End), Some(_)) => {
                 open.pop();
+                Action::Remove
             }
-            None if outer_cut(&open) => {
-                let is_solution = open.iter().any(|it| it.holds && !it.in_else && it.is_task);
-                change(line, 0, is_solution);
-            }
-            None if open.iter().any(|it| it.in_else) => {
-                let shown = open.last().is_some_and(|region| region.holds);
-                change(line, usize::from(shown), false);
-                if shown {
-                    text.push_str(&uncomment(line));
-                    lines += 1;
-                }
-            }
-            None => {
-                text.push_str(line);
-                lines += 1;
-            }
-        }
+            // Outside a region, `else` and `end` are ordinary comments.
+            _ => Action::inside(&open),
+        };
+        writer.add(line, action);
     }
+
     if let Some(region) = open.first() {
         bail!("line {}: the region has no end", region.line);
     }
-    Ok(Cut { text, changes })
+    Ok(Cut { text: writer.text, changes: writer.changes })
 }
 
 /// `    // let x;` becomes `    let x;`.
@@ -209,8 +257,12 @@ fn elect() {
         let end = "// an end of a sentence\n";
         let all = without(&["3A", "3B"]);
         assert_eq!(all.text, format!("fn elect() {{\n    todo!(\"3A: vote\")\n\n}}\n{end}"));
-        let solution: Vec<&String> =
-            all.changes.iter().filter(|it| it.is_solution).flat_map(|it| &it.original).collect();
+        let solution: Vec<&String> = all
+            .changes
+            .iter()
+            .filter(|change| change.is_solution)
+            .flat_map(|change| &change.original)
+            .collect();
         assert_eq!(solution[0], "    vote();\n");
         assert!(solution.contains(&&"    compare_logs();\n".to_owned()));
         let half = without(&["3B"]).text;

@@ -29,12 +29,14 @@ pub fn files(root: &Path) -> Result<BTreeMap<PathBuf, File>> {
 /// A handout of the course track with lab 2 solved, and the model solutions in place of the stubs
 /// of labs 3 to 5.
 pub fn in_handout(root: &Path) -> Result<BTreeMap<PathBuf, File>> {
-    let (labs, solved) = (names(root, "3-5,kv3")?, names(root, "2")?);
+    let labs = names(root, "3-5,kv3")?;
+    let solved = names(root, "2")?;
     // The model solutions are taken whole, so the rules that quote them need not fit an edit.
     let cuts = Cuts::read_for(root, |file| !lies_in(file, FOLDER))?;
     let asked = Asked { track: Track::Course, labs, solved };
     let omitted = asked.unwanted_labs();
     let mut plan = Plan::without(root, asked, &omitted, &cuts)?;
+
     for (path, file) in files(root)? {
         ensure!(
             plan.is_editable(&path),
@@ -55,13 +57,16 @@ pub fn write() -> Result<()> {
     write_linked(&root, in_handout(&root)?)
 }
 
+/// Writes `files` to `target/solutions`. On Unix, those from [`FOLDER`] become links.
 fn write_linked(root: &Path, files: BTreeMap<PathBuf, File>) -> Result<()> {
     let tree = root.join("target").join(FOLDER);
     let is_linked =
         |(path, file): &(PathBuf, File)| cfg!(unix) && file.source == Path::new(FOLDER).join(path);
     let (linked, copied): (BTreeMap<_, _>, _) = files.into_iter().partition(is_linked);
+
     for (path, file) in &linked {
-        let (link, original) = (tree.join(path), root.join(&file.source));
+        let link = tree.join(path);
+        let original = root.join(&file.source);
         ensure!(
             !has_own_edits(&link, &original),
             "{} is no longer a link, and has changes that {} lacks. Move it there, or delete it",
@@ -71,6 +76,7 @@ fn write_linked(root: &Path, files: BTreeMap<PathBuf, File>) -> Result<()> {
         // Remove the link first, so that nothing is ever written through it.
         let _ = fs::remove_file(link);
     }
+
     write_tree_except(&copied, &tree, Some(&tree.join("target")))?;
     #[cfg(unix)]
     for (path, file) in &linked {
@@ -84,7 +90,7 @@ fn write_linked(root: &Path, files: BTreeMap<PathBuf, File>) -> Result<()> {
 
 /// Whether a program has replaced the link by an edited file, as `sed -i` does.
 fn has_own_edits(link: &Path, original: &Path) -> bool {
-    let modified = |path| fs::metadata(path).and_then(|it| it.modified()).ok();
+    let modified = |path| fs::metadata(path).and_then(|metadata| metadata.modified()).ok();
     modified(link) > modified(original) && fs::read(link).ok() != fs::read(original).ok()
 }
 
@@ -96,17 +102,21 @@ mod tests {
     fn an_edit_in_the_generated_copy_is_never_lost() {
         let temporary = tempfile::tempdir().unwrap();
         let root = temporary.path();
-        let (original, link) = (root.join("solutions/a.rs"), root.join("target/solutions/a.rs"));
+        let original = root.join("solutions/a.rs");
+        let link = root.join("target/solutions/a.rs");
         crate::write([("solutions/a.rs", "first")], root).unwrap();
         let write = || {
             let file = File { source: "solutions/a.rs".into(), bytes: fs::read(&original)? };
             write_linked(root, [("a.rs".into(), file)].into())
         };
+
+        // An edit through the link reaches the original.
         write().unwrap();
         fs::write(&link, "second").unwrap();
         write().unwrap();
         assert_eq!(fs::read_to_string(&original).unwrap(), "second");
 
+        // An edit that replaces the link is not overwritten.
         fs::remove_file(&link).unwrap();
         fs::write(&link, "third").unwrap();
         fs::File::open(&original).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();

@@ -11,6 +11,7 @@ use crate::git;
 
 /// Cargo's settings, to which `make dist` adds the place of the vendored crates.
 const CARGO_CONFIG: &str = ".cargo/config.toml";
+/// That setting. It is relative, so a copy of the workspace needs an absolute path instead.
 const VENDORED: &str = "directory = \"vendor\"\n";
 
 /// The files under version control, and new ones that are not ignored, in the order of their paths.
@@ -19,7 +20,8 @@ pub fn tracked(root: &Path) -> Result<Vec<String>> {
     // Ask git only if `root` has its own `.git`. Otherwise git would use an enclosing repository,
     // which may ignore every file in `root`.
     let arguments = ["ls-files", "-z", "--cached", "--others", "--exclude-standard"];
-    let listed = root.join(".git").exists().then(|| git(root, &arguments).ok()).flatten();
+    let listed = if root.join(".git").exists() { git(root, &arguments).ok() } else { None };
+
     let mut names = BTreeSet::new();
     match listed {
         Some(listed) => names.extend(listed.split('\0').map(str::to_owned)),
@@ -38,6 +40,7 @@ pub fn read_source(root: &Path, name: &str) -> Result<Vec<u8>> {
         Ok(text) => text,
         Err(binary) => return Ok(binary.into_bytes()),
     };
+
     if name == CARGO_CONFIG {
         let vendor = std::path::absolute(root.join("vendor"))?.display().to_string();
         let quoted = vendor.replace('\\', "\\\\").replace('"', "\\\"");
@@ -56,14 +59,18 @@ fn walk(
     let here = root.join(folder);
     let patterns = fs::read_to_string(here.join(".gitignore")).unwrap_or_default();
     ignored.extend(patterns.lines().filter_map(|line| Pattern::parse(folder, line)));
+
     for entry in fs::read_dir(&here).with_context(|| here.display().to_string())? {
         let entry = entry.with_context(|| here.display().to_string())?;
         let Ok(name) = entry.file_name().into_string() else { continue };
+        let path = format!("{folder}{name}");
         // A link to a folder does not count as a folder, so the walk cannot go in circles.
-        let (path, is_folder) = (format!("{folder}{name}"), entry.file_type()?.is_dir());
-        if name == ".git" || ignored.iter().any(|it| it.matches(&path, &name, is_folder)) {
+        let is_folder = entry.file_type()?.is_dir();
+        if name == ".git" || ignored.iter().any(|pattern| pattern.matches(&path, &name, is_folder))
+        {
             continue;
         }
+
         if !is_folder {
             names.insert(path);
         } else if !entry.path().join("CACHEDIR.TAG").exists() {
@@ -86,7 +93,12 @@ struct Pattern {
 
 impl Pattern {
     fn parse(folder: &str, line: &str) -> Option<Pattern> {
-        let line = Some(line.trim()).filter(|it| !it.is_empty() && !it.starts_with('#'))?;
+        let line = line.trim();
+        if line.is_empty() || line.starts_with('#') {
+            return None;
+        }
+
+        // A slash before the end ties the pattern to the folder of its `.gitignore`.
         let text = line.trim_end_matches('/');
         let is_path = text.contains('/');
         let text =

@@ -15,12 +15,13 @@ pub fn write(
     out: &Path,
 ) -> Result<()> {
     for (path, bytes) in files {
-        let (to, bytes) = (out.join(path), bytes.as_ref());
-        if let Some(folder) = to.parent() {
+        let destination = out.join(path);
+        let bytes = bytes.as_ref();
+        if let Some(folder) = destination.parent() {
             fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
         }
-        if fs::read(&to).ok().as_deref() != Some(bytes) {
-            fs::write(&to, bytes).with_context(|| to.display().to_string())?;
+        if fs::read(&destination).ok().as_deref() != Some(bytes) {
+            fs::write(&destination, bytes).with_context(|| destination.display().to_string())?;
         }
     }
     Ok(())

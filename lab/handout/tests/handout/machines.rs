@@ -13,6 +13,7 @@ fn empty_folder(name: &str) -> PathBuf {
     folder
 }
 
+/// Runs a command that must succeed, and returns its stdout.
 fn succeed(command: &mut Command) -> String {
     let output = command.output().unwrap();
     assert!(output.status.success(), "{command:?}: {output:?}");
@@ -22,9 +23,11 @@ fn succeed(command: &mut Command) -> String {
 /// The copy lies in another repository that ignores it, and all its lines end in CRLF.
 #[test]
 fn an_archive_gives_the_same_handout_as_a_clone() {
-    let (root, outer) = (handout::root().unwrap(), empty_folder("outer"));
+    let root = handout::root().unwrap();
+    let outer = empty_folder("outer");
     succeed(Command::new("git").args(["init", "--quiet"]).current_dir(&outer));
     fs::write(outer.join(".gitignore"), "*\n").unwrap();
+
     let copy = outer.join("an archive");
     let names = handout::tracked(&root).unwrap();
     let with_crlf =
@@ -33,6 +36,9 @@ fn an_archive_gives_the_same_handout_as_a_clone() {
             Err(binary) => binary.into_bytes(),
         };
     handout::write(names.iter().map(|name| (name, with_crlf(name))), &copy).unwrap();
+
+    // Without git, the archive's own `.gitignore` and cargo's cache tag must still hide these
+    // files.
     let ignored =
         ["target/a", "lab/target/a", "lab/a.swp", "key", "build/CACHEDIR.TAG", "vendor/a"];
     handout::write(ignored.map(|name| (name, "")), &copy).unwrap();
@@ -43,10 +49,11 @@ fn an_archive_gives_the_same_handout_as_a_clone() {
             let labs = handout::names(root, "1-5c").unwrap();
             Plan::new(root, Asked { track, labs, solved: Vec::new() }).unwrap().files
         };
-        let (ours, theirs) = (files(&root), files(&copy));
-        assert!(ours.keys().eq(theirs.keys()));
-        for (path, file) in ours {
-            assert_eq!(theirs[&path].text(), file.text(), "{}", path.display());
+        let from_clone = files(&root);
+        let from_archive = files(&copy);
+        assert!(from_clone.keys().eq(from_archive.keys()));
+        for (path, file) in from_clone {
+            assert_eq!(from_archive[&path].text(), file.text(), "{}", path.display());
         }
     }
     fs::remove_dir_all(outer).unwrap();
@@ -56,6 +63,7 @@ fn an_archive_gives_the_same_handout_as_a_clone() {
 fn a_copy_of_the_source_archive_finds_the_vendored_crates() {
     let root = empty_folder("vendored");
     handout::write([(".cargo/config.toml", "directory = \"vendor\"\n")], &root).unwrap();
+
     let copied = handout::read_source(&root, ".cargo/config.toml").unwrap();
     let expected = format!("directory = \"{}\"\n", root.join("vendor").display());
     assert_eq!(String::from_utf8(copied).unwrap(), expected);
@@ -64,15 +72,19 @@ fn a_copy_of_the_source_archive_finds_the_vendored_crates() {
 #[test]
 fn the_commit_of_a_handout_ignores_personal_settings() {
     let home = empty_folder("personal");
+
+    // With these settings, signing a commit would fail, and two of its files would be ignored.
     let settings = format!(
         "[commit]\ngpgsign = true\n[gpg]\nprogram = false\n[core]\nexcludesFile = \"{}\"\n",
         home.join("ignore").display()
     );
     handout::write([("config", &*settings), ("ignore", "Cargo.lock\n.cargo/\n")], &home).unwrap();
+
     let out = home.join("labs");
     let mut command = Command::new(env!("CARGO_BIN_EXE_handout"));
     command.args(["--labs", "2", "--out"]).arg(&out).env("GIT_CONFIG_GLOBAL", home.join("config"));
     succeed(&mut command);
+
     let list = ["ls-tree", "--name-only", "HEAD", "Cargo.lock", ".cargo/config.toml"];
     let committed = succeed(Command::new("git").args(list).current_dir(&out));
     assert_eq!(committed, ".cargo/config.toml\nCargo.lock\n");

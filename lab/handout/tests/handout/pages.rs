@@ -1,10 +1,14 @@
 //! A handout describes itself: what its documents name is in it.
+//!
+//! These tests examine a [`Plan`], which is a handout in memory. A test that searches texts also
+//! requires a minimum number of hits, so that a broken search cannot pass by finding nothing.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use handout::{Asked, Plan, Track, names, root};
 
+/// The handout for the options `--track`, `--labs` and `--solved`.
 fn plan(track: Track, labs: &str, solved: Option<&str>) -> Plan {
     let root = root().unwrap();
     let labs = names(&root, labs).unwrap();
@@ -16,6 +20,19 @@ fn plan(track: Track, labs: &str, solved: Option<&str>) -> Plan {
 fn plans() -> impl Iterator<Item = (Track, Plan)> {
     let both = |track| ["1-5c,kv3", "4"].map(|labs| (track, plan(track, labs, None)));
     Track::ALL.into_iter().flat_map(both)
+}
+
+/// The paths and the texts of the files with this extension.
+fn texts<'a>(plan: &'a Plan, extension: &str) -> impl Iterator<Item = (&'a Path, &'a str)> {
+    plan.files
+        .iter()
+        .filter(move |(path, _)| path.extension() == Some(extension.as_ref()))
+        .map(|(path, file)| (path.as_path(), file.text()))
+}
+
+/// The pieces of `text` that stand between `opening` and `closing`, which do not nest.
+fn enclosed(text: &str, opening: char, closing: char) -> impl Iterator<Item = &str> {
+    text.split([opening, closing]).skip(1).step_by(2)
 }
 
 #[test]
@@ -51,8 +68,10 @@ fn the_readme_names_the_stubs_that_the_requested_parts_build_on() {
     ] {
         let plan = plan(Track::Course, labs, solved);
         let readme = plan.files[Path::new("README.md")].text();
+
+        // The line after the notice has a link for each such part.
         let mut from_notice = readme.lines().skip_while(|line| !line.contains("stubs in this"));
-        let links = from_notice.nth(1).unwrap_or_default().split(['[', ']']).skip(1).step_by(2);
+        let links = enclosed(from_notice.nth(1).unwrap_or_default(), '[', ']');
         assert_eq!(links.collect::<Vec<_>>().join(" "), stubs, "{labs}");
         assert_eq!(readme.contains("- `raft/src/raft.rs`"), stubs.contains("3B"), "{labs}");
     }
@@ -70,20 +89,46 @@ fn the_classic_lab_comes_only_on_request_and_without_our_sessions() {
         let plan = plan(Track::Course, labs, solved);
         let text = |path: &str| plan.files[Path::new(path)].text();
         for path in ["kvraft/src/append", "kvraft/tests/lab/append", "docs/labs/classic.md"] {
-            assert_eq!(plan.files.keys().any(|it| it.starts_with(path)), has_lab, "{labs}: {path}");
+            assert_eq!(
+                plan.files.keys().any(|file| file.starts_with(path)),
+                has_lab,
+                "{labs}: {path}"
+            );
         }
         assert_eq!(text("kvraft/src/lib.rs").contains("mod append;"), has_lab, "{labs}");
         assert_eq!(text("docs/labs/overview.md").contains("classic"), has_lab, "{labs}");
+
         let of_kvraft = text("editable.txt").lines().filter(|line| line.starts_with("kvraft"));
         assert_eq!(of_kvraft.collect::<String>(), editable, "{labs}");
+
+        // The library's own solution, which uses sessions, must not be shipped or even mentioned.
         for (path, file) in &plan.files {
-            let is_ours = ["kvraft/src/append", "rsm/src/extensions"]
+            let is_from_library = ["kvraft/src/append", "rsm/src/extensions"]
                 .iter()
                 .any(|folder| file.source.starts_with(folder));
-            let names_them = ["sessions::", "SESSION_WINDOW"].map(|it| file.text().contains(it));
-            assert!(!is_ours && names_them == [false; 2], "{labs}: {}", path.display());
+            let mentions_sessions =
+                ["sessions::", "SESSION_WINDOW"].iter().any(|name| file.text().contains(name));
+            assert!(!is_from_library && !mentions_sessions, "{labs}: {}", path.display());
         }
     }
+}
+
+/// The names in the lines `mod name;`, except for modules with a `#[path]`.
+fn declared_modules(source: &str) -> impl Iterator<Item = &str> {
+    source
+        .lines()
+        .zip(source.lines().skip(1))
+        .filter(|(previous, _)| !previous.starts_with("#[path"))
+        .map(|(_, line)| line.trim_start_matches("pub(crate) ").trim_start_matches("pub "))
+        .filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';'))
+}
+
+/// Whether the handout has the module `name` that the file `parent` declares.
+fn has_module(plan: &Plan, parent: &Path, name: &str) -> bool {
+    let is_root = ["lib.rs", "main.rs", "mod.rs"].iter().any(|root| parent.ends_with(root));
+    let folder = if is_root { parent.with_file_name("") } else { parent.with_extension("") };
+    let files = [format!("{name}.rs"), format!("{name}/mod.rs")];
+    files.iter().any(|file| plan.files.contains_key(&folder.join(file)))
 }
 
 /// Finds without a build what `make handout-check` would report as a compile error.
@@ -91,30 +136,29 @@ fn the_classic_lab_comes_only_on_request_and_without_our_sessions() {
 fn a_handout_has_the_modules_that_it_declares() {
     let solved = Track::ALL.map(|track| (track, plan(track, "1-kv3", Some("1-kv3"))));
     for (track, plan) in plans().chain(solved) {
-        let (mut missing, mut checked) = (Vec::new(), 0);
-        for (path, file) in &plan.files {
-            let folder = match path.file_name().and_then(|name| name.to_str()) {
-                Some("lib.rs" | "main.rs" | "mod.rs") => path.with_file_name(""),
-                Some(name) if name.ends_with(".rs") => path.with_extension(""),
-                _ => continue,
-            };
-            let lines: Vec<&str> = file.text().lines().collect();
-            for pair in lines.windows(2).filter(|pair| !pair[0].starts_with("#[path")) {
-                let line = pair[1].trim_start_matches("pub(crate) ").trim_start_matches("pub ");
-                let Some(name) = line.strip_prefix("mod ").and_then(|it| it.strip_suffix(';'))
-                else {
-                    continue;
-                };
-                let files = [format!("{name}.rs"), format!("{name}/mod.rs")];
-                if !files.iter().any(|file| plan.files.contains_key(&folder.join(file))) {
+        let mut missing = Vec::new();
+        let mut checked = 0;
+        for (path, source) in texts(&plan, "rs") {
+            for name in declared_modules(source) {
+                if !has_module(&plan, path, name) {
                     missing.push(format!("{} declares {name}", path.display()));
                 }
                 checked += 1;
             }
         }
+
         assert!(missing.is_empty(), "{}: {missing:#?}", track.name());
         assert!(checked > 200, "only {checked} declarations were found");
     }
+}
+
+/// The paths of the form `docs/….md` in any kind of text.
+fn mentioned_pages(text: &str) -> impl Iterator<Item = String> {
+    text.split("docs/")
+        .skip(1)
+        .filter_map(|rest| rest.split_once(".md"))
+        .filter(|(name, _)| name.chars().all(|c| c.is_ascii_alphanumeric() || "-/".contains(c)))
+        .map(|(name, _)| format!("docs/{name}.md"))
 }
 
 #[test]
@@ -122,13 +166,8 @@ fn a_handout_has_the_pages_that_it_names() {
     for (track, plan) in plans() {
         let mut missing = BTreeSet::new();
         for (path, file) in &plan.files {
-            for rest in file.text().split("docs/").skip(1) {
-                let name = rest.split(".md").next().unwrap_or_default();
-                let is_name =
-                    name.chars().all(|it| it.is_ascii_alphanumeric() || "-/".contains(it));
-                let page = format!("docs/{name}.md");
-                if is_name && rest.len() > name.len() && !plan.files.contains_key(Path::new(&page))
-                {
+            for page in mentioned_pages(file.text()) {
+                if !plan.files.contains_key(Path::new(&page)) {
                     missing.insert(format!("{} names {page}", path.display()));
                 }
             }
@@ -156,8 +195,11 @@ fn the_readme_begins_with_the_first_open_part() {
         assert_eq!(after("$ cargo lab test "), first);
         assert!(readme.contains("cargo lab play"));
         assert!(!readme.to_lowercase().contains("{first}") && !readme.contains("{played}"));
+
+        // The part's row in the table links to its guide.
         let link = after(&format!("| [{}](", first.to_uppercase()));
-        let guide = plan.files[Path::new(link.split_once(')').unwrap().0)].text();
+        let (guide_path, _) = link.split_once(')').unwrap();
+        let guide = plan.files[Path::new(guide_path)].text();
         let title = if first.len() == 1 { format!("# Lab {first}") } else { first.to_uppercase() };
         assert!(guide.contains(&title), "{link} is not the guide to {first}");
     }
@@ -174,12 +216,11 @@ fn documents_name_no_command_and_no_file_that_the_handout_lacks() {
             }
             _ => quoted.starts_with("make ") || quoted.starts_with("cargo handout"),
         };
+
         let mut missing = BTreeSet::new();
-        for (path, file) in &plan.files {
-            if path.extension().is_some_and(|extension| extension == "md") {
-                let quoted = file.text().split('`').skip(1).step_by(2);
-                missing.extend(quoted.filter(is_missing).map(|it| (path.clone(), it)));
-            }
+        for (path, page) in texts(&plan, "md") {
+            missing
+                .extend(enclosed(page, '`', '`').filter(is_missing).map(|quoted| (path, quoted)));
         }
         assert_eq!(missing, BTreeSet::new(), "{}", track.name());
     }
@@ -193,9 +234,10 @@ fn the_tests_that_the_guides_name_exist() {
     let words = sources.flat_map(|(_, file)| file.text().split([' ', '(', ':', ',', '\n']));
     let words: BTreeSet<&str> = words.collect();
     let parts = names(&root().unwrap(), "1-5c,kv3").unwrap();
+
     let mut checked = 0;
     for (path, guide) in plan.files.iter().filter(|(path, _)| path.starts_with("docs/labs")) {
-        for name in guide.text().split('`').filter(|it| !it.contains([' ', '\n', '('])) {
+        for name in guide.text().split('`').filter(|word| !word.contains([' ', '\n', '('])) {
             let exists = if let Some(start) = name.strip_suffix("_…") {
                 words.iter().any(|word| word.starts_with(start))
             } else if let Some(end) = name.strip_prefix("…_") {
@@ -219,8 +261,11 @@ fn a_handout_has_the_book_with_its_predictions_folded() {
     for (track, plan) in plans() {
         let raft = plan.files[Path::new("docs/how-it-works/2-raft.md")].text();
         assert!(raft.contains("(../pictures/figure-8/") && raft.contains("\nWrong design: "));
+
         let mut predictions = 0;
-        for (path, file) in plan.files.iter().filter(|it| it.0.starts_with("docs/how-it-works")) {
+        for (path, file) in
+            plan.files.iter().filter(|(path, _)| path.starts_with("docs/how-it-works"))
+        {
             let place = format!("{}: {}", track.name(), path.display());
             for unwanted in ["<!--", "solutions/", "lab experiment", "this change:"] {
                 assert!(!file.text().contains(unwanted), "{place} has {unwanted}");
@@ -236,35 +281,54 @@ fn a_handout_has_the_book_with_its_predictions_folded() {
     }
 }
 
+/// The targets of a page's Markdown links, except for those on the web.
+fn local_links(page: &str) -> impl Iterator<Item = &str> {
+    let links = page.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+    links.filter(|link| !link.contains("://"))
+}
+
+/// The path from the root to which `address` leads on `page`. An empty one means the page itself.
+fn resolve(page: &Path, address: &str) -> PathBuf {
+    let mut target = if address.is_empty() { page } else { page.parent().unwrap() }.to_owned();
+    for step in address.split('/') {
+        match step {
+            "" | "." => {}
+            ".." => assert!(target.pop(), "{}: {address} leads outside", page.display()),
+            _ => target.push(step),
+        }
+    }
+    target
+}
+
+/// Whether a link on `page` leads to a file, a folder or a heading of the handout.
+fn has_link_target(plan: &Plan, page: &Path, link: &str) -> bool {
+    let (address, anchor) = link.split_once('#').unwrap_or((link, ""));
+    let target = resolve(page, address);
+    if anchor.is_empty() {
+        let first_below = plan.files.range(target.clone()..).next();
+        return first_below.is_some_and(|(file, _)| file.starts_with(&target));
+    }
+
+    let Some(file) = plan.files.get(&target) else { return false };
+    let letters = |text: &str| text.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "");
+    file.text().lines().any(|line| line.starts_with('#') && letters(line) == letters(anchor))
+}
+
 /// `scripts/book.py` checks the links of the repository. A handout has other files and headings.
 #[test]
 fn the_links_of_a_handout_lead_to_its_files_and_headings() {
-    let plain = |text: &str| text.to_lowercase().replace(|it: char| !it.is_alphanumeric(), "");
     for (track, plan) in plans() {
-        let (mut dead, mut checked) = (Vec::new(), 0);
-        for (path, file) in plan.files.iter().filter(|it| it.0.extension() == Some("md".as_ref())) {
-            let links = file.text().split("](").skip(1).filter_map(|rest| rest.split(')').next());
-            for link in links.filter(|it| !it.contains("://")) {
-                let (name, anchor) = link.split_once('#').unwrap_or((link, ""));
-                let mut target =
-                    if name.is_empty() { &**path } else { path.parent().unwrap() }.to_owned();
-                for step in name.split('/').filter(|step| !["", "."].contains(step)) {
-                    match step {
-                        ".." => assert!(target.pop(), "{}: {link} leads outside", path.display()),
-                        _ => target.push(step),
-                    }
-                }
-                let page = plan.files.get(&target).map_or("", |file| file.text());
-                let mut headings = page.lines().filter(|line| line.starts_with('#'));
-                let first_below = plan.files.range(target.clone()..).next();
-                if !first_below.is_some_and(|(file, _)| file.starts_with(&target))
-                    || !anchor.is_empty() && !headings.any(|it| plain(it) == plain(anchor))
-                {
+        let mut dead = Vec::new();
+        let mut checked = 0;
+        for (path, page) in texts(&plan, "md") {
+            for link in local_links(page) {
+                if !has_link_target(&plan, path, link) {
                     dead.push(format!("{}: {link}", path.display()));
                 }
                 checked += 1;
             }
         }
+
         assert!(dead.is_empty(), "{}: dead links: {dead:#?}", track.name());
         assert!(checked > 100, "only {checked} links were found");
     }
