@@ -5,20 +5,30 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use super::{command, text};
+use super::{from_make, text};
 
-/// What a command has done: whether it succeeded, its output on one line, and its messages.
-type Done = (bool, String, String);
+/// What a command has done.
+#[derive(Debug, PartialEq)]
+struct Outcome {
+    succeeded: bool,
+    /// Its stdout on one line. In a dry run, these are the arguments that `lab` would parse.
+    printed: String,
+    stderr: String,
+}
 
-fn done(output: &Output) -> Done {
+fn outcome(output: &Output) -> Outcome {
     let printed = String::from_utf8_lossy(&output.stdout);
     let printed = printed.split_whitespace().collect::<Vec<_>>().join(" ");
-    (output.status.success(), printed, String::from_utf8_lossy(&output.stderr).into_owned())
+    Outcome {
+        succeeded: output.status.success(),
+        printed,
+        stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
+    }
 }
 
 /// Runs make with these arguments and environment variables. `lab` only prints its arguments.
 /// `None` if make is not installed.
-fn make(arguments: &str, variables: &[(&str, &str)]) -> Option<Done> {
+fn make(arguments: &str, variables: &[(&str, &str)]) -> Option<Outcome> {
     let stand_in = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stand-in");
     let mut make = Command::new("make");
     make.current_dir("..").arg("--no-print-directory");
@@ -26,15 +36,17 @@ fn make(arguments: &str, variables: &[(&str, &str)]) -> Option<Done> {
     make.args(arguments.split(' ').map(|word| word.replace('+', " ")));
     make.env_clear().env("PATH", format!("{stand_in}:{}", std::env::var("PATH").unwrap()));
     make.env("PROGRAMS", Path::new(env!("CARGO_BIN_EXE_lab")).parent().unwrap());
+
     let Ok(output) = make.env("HOME", "/home/a b").envs(variables.iter().copied()).output() else {
         println!("SKIPPED: make is not installed");
         return None;
     };
-    Some(done(&output))
+    Some(outcome(&output))
 }
 
-fn runs(arguments: &str) -> Done {
-    (true, arguments.to_owned(), String::new())
+/// The outcome of a command that would run `lab` with these arguments, and has no warning.
+fn clean_run(arguments: &str) -> Outcome {
+    Outcome { succeeded: true, printed: arguments.to_owned(), stderr: String::new() }
 }
 
 #[test]
@@ -62,31 +74,33 @@ fn variables_become_options() {
         ("rsm1", "test 4a,4c --suite=rsm1"),
         ("lock1", "test 2 --suite=lock1"),
     ] {
-        let Some(done) = make(arguments, &[]) else { return };
-        assert_eq!(done, runs(expected), "{arguments}");
+        let Some(outcome) = make(arguments, &[]) else { return };
+        assert_eq!(outcome, clean_run(expected), "{arguments}");
     }
 }
 
 #[test]
 fn lab_itself_takes_variables_but_none_from_the_environment() {
     let lab = |arguments: &str| {
-        let mut lab = command(true, &arguments.split(' ').collect::<Vec<_>>());
-        done(&lab.env("LAB_DRY_RUN", "1").env("SEED", "5").output().unwrap())
+        let mut lab = from_make(&arguments.split(' ').collect::<Vec<_>>());
+        outcome(&lab.env("LAB_DRY_RUN", "1").env("SEED", "5").output().unwrap())
     };
+
     let warning = "warning: SEED=5 in the environment is ignored: put it after the command\n";
-    let warns = |arguments: &str| (true, arguments.to_owned(), warning.to_owned());
+    let warns = |arguments: &str| Outcome { stderr: warning.to_owned(), ..clean_run(arguments) };
     assert_eq!(lab("test 4c SEEDS=20 --verbose"), warns("test --seeds=20 4c --verbose"));
     assert_eq!(lab("log --file SEED=1"), warns("log --file SEED=1"));
-    assert_eq!(lab("test 4c SEED=5"), runs("test --seed=5 4c"));
-    assert_eq!(lab("sweep 4c --first 5"), runs("sweep 4c --first 5"));
-    assert_eq!(lab("explore SERVERS=5"), runs("explore SERVERS=5"));
+    assert_eq!(lab("test 4c SEED=5"), clean_run("test --seed=5 4c"));
+    assert_eq!(lab("sweep 4c --first 5"), clean_run("sweep 4c --first 5"));
+    assert_eq!(lab("explore SERVERS=5"), clean_run("explore SERVERS=5"));
+
     for (arguments, expected) in [
         ("test 4c seeds=20", "there is no option seeds: use SEEDS=20"),
         ("test 4c JOBS=2", "JOBS=2 is no option of this command, which takes LAB TEST "),
         ("test 4c RUST_LOG=debug", "an environment variable belongs in front of the command"),
     ] {
-        let (succeeds, _, said) = lab(arguments);
-        assert!(!succeeds && said.contains(expected), "{arguments}: {said}");
+        let Outcome { succeeded, stderr, .. } = lab(arguments);
+        assert!(!succeeded && stderr.contains(expected), "{arguments}: {stderr}");
     }
 }
 
@@ -107,16 +121,22 @@ fn mistakes_are_refused() {
         ("replay TEST=basic_4b SEEDS=5", "SEEDS=5 does not apply"),
         ("replay TEST=basic_4b BACKEND=threads", "BACKEND=threads does not apply"),
     ] {
-        let Some((succeeds, commands, said)) = make(arguments, &[]) else { return };
-        assert!(!succeeds && commands.is_empty() && said.contains(expected), "{arguments}: {said}");
+        let Some(Outcome { succeeded, printed: commands, stderr }) = make(arguments, &[]) else {
+            return;
+        };
+        assert!(
+            !succeeded && commands.is_empty() && stderr.contains(expected),
+            "{arguments}: {stderr}"
+        );
     }
 }
 
 /// These commands do what was meant without the argument, so a script may have relied on them.
 #[test]
 fn an_argument_without_effect_gets_a_warning() {
+    // With this variable, make believes that another make has called it.
     let called = [("MAKELEVEL", "1")];
-    for (command, more, variables) in [
+    for (command, extra, variables) in [
         ("test-4c", "JOBS=4", &[][..]),
         ("test-4c", "LAB=4c", &[]),
         ("rsm1", "LAB=4a", &[]),
@@ -128,13 +148,15 @@ fn an_argument_without_effect_gets_a_warning() {
         ("test-4c", "LIST=yes", &called),
         ("test", "LAB=4c", &called),
     ] {
-        let Some((_, plain, _)) = make(command, variables) else { return };
-        let (succeeds, commands, said) = make(&format!("{command} {more}"), variables).unwrap();
-        assert!(succeeds && commands == plain, "{command} {more}: {commands}{said}");
-        assert!(said.contains(more.split('=').next().unwrap()), "{command} {more}: {said}");
+        let Some(Outcome { printed: plain, .. }) = make(command, variables) else { return };
+        let Outcome { succeeded, printed: commands, stderr } =
+            make(&format!("{command} {extra}"), variables).unwrap();
+        assert!(succeeded && commands == plain, "{command} {extra}: {commands}{stderr}");
+        assert!(stderr.contains(extra.split('=').next().unwrap()), "{command} {extra}: {stderr}");
     }
+
     let Some(of_caller) = make("sweep LAB=4c", &called) else { return };
-    assert_eq!(of_caller, runs("sweep --lab=4c"));
+    assert_eq!(of_caller, clean_run("sweep --lab=4c"));
 }
 
 /// Other programs export the names of some options. Values that are meant for us still count.
@@ -144,6 +166,7 @@ fn make_ignores_the_variables_of_other_programs() {
         return println!("SKIPPED: uname is not installed");
     };
     let host = text(&host);
+
     for (target, name, foreign, ours) in [
         ("sweep", "JOBS", "max", "12"),
         ("play", "PORT", "tcp://db:5432", "7500"),
@@ -155,32 +178,37 @@ fn make_ignores_the_variables_of_other_programs() {
     ] {
         let Some(plain) = make(target, &[]) else { return };
         assert_eq!(make(target, &[(name, foreign)]).unwrap(), plain, "{name}");
-        assert!(make(target, &[(name, ours)]).unwrap().1.contains(ours), "{name}");
+        assert!(make(target, &[(name, ours)]).unwrap().printed.contains(ours), "{name}");
     }
+
+    // Each rule takes only its own variables from the environment, and typed ones override them.
     let exported = [("LAB", "4c"), ("RUN", "1"), ("LIST", "yes"), ("VERBOSE", "2"), ("SEEDS", "7")];
-    assert_eq!(make("test", &exported).unwrap(), runs("test --seeds=7"));
+    assert_eq!(make("test", &exported).unwrap(), clean_run("test --seeds=7"));
     assert_eq!(
         make("determinism LAB=2", &exported).unwrap(),
-        runs("determinism --lab=2 --seeds=7")
+        clean_run("determinism --lab=2 --seeds=7")
     );
 }
 
 #[test]
 fn the_help_is_true_and_runs_nothing() {
-    let Some((_, all, _)) = make("help-all", &[]) else { return };
-    assert_eq!(make("help-all test 4c", &[]).unwrap(), runs(&all));
+    let Some(Outcome { printed: all, .. }) = make("help-all", &[]) else { return };
+    assert_eq!(make("help-all test 4c", &[]).unwrap(), clean_run(&all));
     assert_eq!(make("help test", &[]), make("help", &[]));
+
     let makefile = include_str!("../../../Makefile").replace("\r\n", "\n");
-    let rules = makefile.lines().filter_map(|line| Some(line.split_once(':')?.0));
+    let rules = makefile.lines().filter_map(|line| line.split_once(':')).map(|(rule, _)| rule);
     let is_name = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+
     // A file with the name of a rule, as `make test-4c | tee test-4c` leaves it, changes nothing.
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("Makefile"), &makefile).unwrap();
     let place = folder.path().display().to_string().replace(' ', "+");
     for rule in rules.filter(|rule| rule.chars().all(is_name)).chain(["test-4c", "test-rsm"]) {
         std::fs::write(folder.path().join(rule), "").unwrap();
-        let (succeeds, plan, said) = make(&format!("-C {place} --dry-run {rule}"), &[]).unwrap();
-        assert!(succeeds && !plan.contains("up to date"), "{rule}: {plan}{said}");
+        let Outcome { succeeded, printed: plan, stderr } =
+            make(&format!("-C {place} --dry-run {rule}"), &[]).unwrap();
+        assert!(succeeded && !plan.contains("up to date"), "{rule}: {plan}{stderr}");
         assert!(rule.starts_with("test-") || all.contains(&format!(" {rule} ")), "{rule}");
     }
 }

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 
 use goldenscript::{Command, Context};
 
-use super::{temporary, text};
+use super::{from_make, from_shell, temporary, text};
 
-/// The reports are small: one part of the labs, and tests with a range of seeds and failures.
+/// Executes the commands of `merge.txt`, and removes the reports that they have saved.
 struct Script {
     files: Vec<PathBuf>,
 }
@@ -23,29 +23,29 @@ impl goldenscript::Runner for Script {
             names.push(name);
         }
         args.reject_next()?;
+
         match command.name.as_str() {
-            // report NAME JSON: a report, as a file.
+            // `report NAME JSON` saves a report under a name.
             "report" => {
                 let path = temporary(names[0]);
                 std::fs::write(&path, names[1])?;
                 self.files.push(path);
                 Ok(String::new())
             }
-            // merge NAME...: the output of the command for make; `merge-here`: the output for a
-            // user.
-            "merge" | "merge-here" => {
-                let paths: Vec<String> =
-                    names.iter().map(|name| temporary(name).display().to_string()).collect();
-                let arguments: Vec<&str> =
-                    std::iter::once("merge").chain(paths.iter().map(String::as_str)).collect();
-                let output = super::command(command.name == "merge", &arguments).output()?;
-                let folder = temporary("").display().to_string();
-                let text = text(&output).replace(&folder, "");
-                Ok(format!("{text}(exit code {})\n", output.status.code().unwrap_or(-1)))
-            }
+            // `merge NAME...` merges reports as the Makefile does, and `merge-here` as a user does.
+            "merge" => merge(from_make(&["merge"]), &names),
+            "merge-here" => merge(from_shell(&["merge"]), &names),
             other => Err(format!("there is no command {other}").into()),
         }
     }
+}
+
+/// Runs `lab` on these reports. Returns its output, without temporary paths, and its exit code.
+fn merge(mut lab: std::process::Command, reports: &[&str]) -> Result<String, Box<dyn Error>> {
+    let output = lab.args(reports.iter().map(|name| temporary(name))).output()?;
+    let path_prefix = temporary("").display().to_string();
+    let text = text(&output).replace(&path_prefix, "");
+    Ok(format!("{text}(exit code {})\n", output.status.code().unwrap_or(-1)))
 }
 
 impl Drop for Script {

@@ -22,6 +22,7 @@ labrt::marks! {
 /// The variable that makes these tests fail.
 pub const VARIABLE: &str = "MISBEHAVE";
 
+/// Whether this run should fail now. It first logs a line, which the tests of logs look for.
 fn goes_wrong() -> bool {
     let bad = is_bad();
     log::info!(target: "test", "bad: {bad}");
@@ -143,6 +144,7 @@ fn exits_with_0() {
     });
 }
 
+/// Imitates the test runner's line for a success, and exits before the real one.
 #[test]
 fn forges_a_result() {
     if std::env::var_os(VARIABLE).is_some() {
@@ -158,5 +160,6 @@ fn is_plain_and_exits_with_0() {
     }
 }
 
+/// It reports no runs, which a sweep must notice.
 #[test]
 fn is_no_lab_test() {}

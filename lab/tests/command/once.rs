@@ -1,21 +1,24 @@
-//! `lab test`.
+//! What `lab test` prints, and how it exits: with 0 for a pass, 1 for a failure, and 2 for an error.
+//!
+//! The command runs tests of this same binary. Those in [`misbehaving`] go wrong as their names say,
+//! most of them only under [`bad_seeds`](super::bad_seeds).
 
 use std::process::{Output, Stdio};
 
-use super::{command, misbehaving, text};
+use super::{from_make, from_shell, misbehaving, text};
 
-/// `lab test` on the misbehaving tests.
+/// Runs `lab test --test filter` on this binary. Returns the result, and all its output as text.
 fn test(filter: &str, arguments: &[&str]) -> (Output, String) {
-    let this = std::env::current_exe().unwrap();
-    let mut all = vec!["test", "--binary", this.to_str().unwrap(), "--test", filter];
+    let this_binary = std::env::current_exe().unwrap();
+    let mut all = vec!["test", "--binary", this_binary.to_str().unwrap(), "--test", filter];
     all.extend(arguments);
-    let output = command(true, &all).output().unwrap();
+    let output = from_make(&all).output().unwrap();
     let text = text(&output);
     (output, text)
 }
 
 #[test]
-fn a_pass() {
+fn a_pass_prints_one_line() {
     let (output, text) = test("misbehaving::counts_its_runs", &["--seed", "3"]);
     assert_eq!(output.status.code(), Some(0), "{text}");
     assert_eq!(text, "PASS: 1 tests passed, 0 failed; 0.0 s of cluster time, 0 RPCs\n");
@@ -26,10 +29,12 @@ fn a_failure_ends_with_the_command_that_repeats_it() {
     let seed = super::bad_seeds()[0].to_string();
     let (output, text) = test("misbehaving::panics", &["--seed", &seed]);
     assert_eq!(output.status.code(), Some(1), "{text}");
+
     let first = format!("FAIL panics (seed {seed}): bad luck after 1 draws at lab/tests/command/");
     // The verdict is printed before the work on the report begins.
     assert!(text.starts_with(&format!("--- FAIL panics (seed {seed})\n{first}")), "{text}");
     assert!(text.contains("FAIL: 0 tests passed, 1 failed"), "{text}");
+
     let last = format!("\nrepeat with: make test TEST=panics SEED={seed}\n");
     assert!(text.ends_with(&last), "{text}");
 }
@@ -40,15 +45,16 @@ fn a_run_under_the_default_seed_says_how_to_try_more() {
     assert!(
         text.starts_with("Each test ran under one seed only. To try more, add SEEDS=20.\nPASS")
     );
+
     let (_, text) = test("misbehaving::counts_its_runs", &["--seeds", "2"]);
     assert!(!text.contains("one seed"), "{text}");
 }
 
 #[test]
 fn tests_are_named_and_listed_as_with_cargo() {
-    let this = std::env::current_exe().unwrap();
+    let this_binary = std::env::current_exe().unwrap();
     for selection in [&["exits_with"][..], &["TEST=exits_with"], &["--run", "-run=TestExitsWith"]] {
-        let mut lab = command(false, &["test", "--binary", this.to_str().unwrap(), "--list"]);
+        let mut lab = from_shell(&["test", "--binary", this_binary.to_str().unwrap(), "--list"]);
         let listed = text(&lab.args(selection).output().unwrap());
         assert_eq!(listed, "misbehaving::exits_with_0\nmisbehaving::is_plain_and_exits_with_0\n");
     }
@@ -57,36 +63,39 @@ fn tests_are_named_and_listed_as_with_cargo() {
 /// Both tests fail at one line, and the random one would come first in a process.
 #[test]
 fn each_failure_is_announced_and_the_staged_test_is_explained() {
-    let this = std::env::current_exe().unwrap();
-    let mut lab = command(true, &["test", "--binary", this.to_str().unwrap(), "same_cause::"]);
+    let this_binary = std::env::current_exe().unwrap();
+    let mut lab = from_make(&["test", "--binary", this_binary.to_str().unwrap(), "same_cause::"]);
     let text = text(&lab.env("RUST_TEST_THREADS", "1").output().unwrap());
+
     for test in ["any_workload_fails", "staged_fails", "staged_fails_too"] {
         assert_eq!(text.matches(&format!("--- FAIL {test} (seed 1)\n")).count(), 1, "{text}");
     }
     assert!(text.ends_with("repeat with: make test TEST=staged_fails SEED=1\n"), "{text}");
 }
 
-/// `lab test | head -1`.
+/// The reader may go away early, as in `lab test | head -1`.
 #[test]
 fn a_closed_pipe_is_not_reported_as_an_error() {
-    let this = std::env::current_exe().unwrap();
+    let this_binary = std::env::current_exe().unwrap();
     for test in ["misbehaving::panics", "misbehaving::counts_its_runs"] {
-        let binary = this.to_str().unwrap();
-        let mut lab = command(true, &["test", "--binary", binary, "--test", test, "--seeds", "3"]);
+        let binary = this_binary.to_str().unwrap();
+        let mut lab = from_make(&["test", "--binary", binary, "--test", test, "--seeds", "3"]);
         let mut lab = lab.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         drop(lab.stdout.take());
         let output = lab.wait_with_output().unwrap();
-        assert_eq!(output.status.code(), Some(141));
+
+        assert_eq!(output.status.code(), Some(141), "a shell reports SIGPIPE with this code");
         let text = String::from_utf8_lossy(&output.stderr);
         assert!(!text.contains("panicked") && !text.contains("io error"), "{text}");
     }
 }
 
-/// Twenty seeds with the same cause are one failure.
+/// All seeds that fail for the same cause are reported as one failure.
 #[test]
 fn equal_failures_are_printed_once() {
     let (output, text) = test("misbehaving::panics", &["--seeds", "40"]);
     assert_eq!(output.status.code(), Some(1), "{text}");
+
     let bad = super::bad_seeds();
     let others = runner::some_of(&bad[1..]);
     assert!(text.contains(&format!("  the same under {others}\n")), "{text}");
@@ -105,12 +114,14 @@ fn a_process_that_exits_early_fails() {
         "{text}"
     );
     assert!(text.contains("FAIL: 0 tests passed, 1 failed"), "{text}");
+
     // The only sign that a plain test has begun is the output of the test runner.
     let (output, text) = test("misbehaving::is_plain_and_exits_with_0", &[]);
     assert_eq!(output.status.code(), Some(1), "{text}");
     let expected = "(exit code 0) before all of its tests had finished (1 selected): \
                     misbehaving::is_plain_and_exits_with_0";
     assert!(text.contains(expected), "{text}");
+
     // It has not passed either if it prints the text that the test runner prints after a success.
     let (output, text) = test("misbehaving::forges_a_result", &[]);
     assert_eq!(output.status.code(), Some(1), "{text}");
@@ -120,16 +131,23 @@ fn a_process_that_exits_early_fails() {
 /// `lab test 2>&1 | less`. The test ends although nobody reads what it has printed.
 #[test]
 fn a_test_never_waits_for_the_reader() {
-    let this = std::env::current_exe().unwrap();
+    let this_binary = std::env::current_exe().unwrap();
     let done = super::temporary("printed");
-    let arguments = ["test", "--binary", this.to_str().unwrap(), "--test", "prints_a_megabyte"];
-    let mut lab = command(true, &arguments);
+    let arguments =
+        ["test", "--binary", this_binary.to_str().unwrap(), "--test", "prints_a_megabyte"];
+    let mut lab = from_make(&arguments);
     lab.env(misbehaving::VARIABLE, &done).stdout(Stdio::piped()).stderr(Stdio::piped());
     let lab = lab.spawn().unwrap();
-    let has_ended = (0..3000).any(|_| {
+
+    // Nobody reads the pipes until the test has created the file, or for 30 s.
+    for _ in 0..3000 {
+        if done.exists() {
+            break;
+        }
         labrt::sleep(std::time::Duration::from_millis(10));
-        std::fs::remove_file(&done).is_ok()
-    });
+    }
+    let has_ended = std::fs::remove_file(&done).is_ok();
+
     let output = lab.wait_with_output().unwrap();
     assert!(has_ended && output.status.success());
     assert!(output.stdout.len() > 1_000_000 && output.stderr.len() > 1_000_000);
@@ -156,19 +174,23 @@ fn a_filter_without_a_test_names_similar_ones() {
     let expected = "TEST=overflow_its_stack: no test name contains this text; \
                     similar: overflows_its_stack";
     assert!(text.starts_with(expected), "{text}");
+
+    // A text that resembles no name gets some examples instead.
     let (output, text) = test("$(exit 0) '\"", &[]);
     assert_eq!(output.status.code(), Some(2), "{text}");
     assert!(text.contains("no test name contains this text; there are "), "{text}");
 }
 
-/// On threads, under many seeds.
+/// The options for the back end and the seeds are passed on as environment variables.
 #[test]
 fn the_variables_reach_the_tests() {
     let (output, text) = test("misbehaving::prints_its_back_end", &["--backend", "threads"]);
     assert_eq!(output.status.code(), Some(0), "{text}");
     assert!(text.contains("the seed is None\n"), "{text}");
+
     let (_, text) = test("misbehaving::prints_its_back_end", &["--seed", "77"]);
     assert!(text.contains("the seed is Some(77)\n"), "{text}");
+
     let (_, text) = test("misbehaving::prints_its_back_end", &["--seeds", "5"]);
     assert!(text.contains("prints_its_back_end: 5 seeds, 5 passed; 0 RPCs"), "{text}");
     assert_ne!(misbehaving::VARIABLE, "");

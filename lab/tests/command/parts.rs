@@ -1,17 +1,17 @@
-//! Sweeps in parts, and hunts.
+//! The commands that keep results between calls: sweeps in parts, and hunts.
+//!
+//! Both run the test `misbehaving::panics`, which fails under [`bad_seeds`]. The numbers given to
+//! [`assert_result`] are exit codes: 0 for a pass, 1 for a failure, and 2 for an error.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
-use super::{bad_seeds, command, lab, on_misbehaving, temporary, text};
+use super::{
+    assert_result, bad_seeds, first_of_two_good_seeds, from_make, lab, on_misbehaving, temporary,
+};
 
-/// Two seeds that pass, next to each other.
-fn good() -> u64 {
-    let bad = bad_seeds();
-    (1..40).find(|seed| !bad.contains(seed) && !bad.contains(&(seed + 1))).unwrap()
-}
-
+/// The folder of a sweep in two parts, which is removed when this value is dropped.
 struct Folder(PathBuf);
 
 impl Folder {
@@ -43,58 +43,78 @@ impl Drop for Folder {
     }
 }
 
-fn ends(output: &Output, code: i32, words: &str) {
-    let text = text(output);
-    assert_eq!(output.status.code(), Some(code), "{text}");
-    assert!(text.contains(words), "{text}");
-}
-
 /// Any scheduler may start a part again. Finished parts are not run twice.
 #[test]
 fn a_sweep_resumes_with_the_missing_parts() {
     let folder = Folder::new("parts");
-    ends(&folder.sweep(good(), &["--part", "2/2"]), 0, "part 2 of 2");
+    let first = first_of_two_good_seeds();
+
+    // One part alone does not pass.
+    assert_result(&folder.sweep(first, &["--part", "2/2"]), 0, "part 2 of 2");
     assert!(!folder.part(1).exists());
-    ends(&folder.merge(), 1, "MISSING: part 1 of 2");
-    ends(&folder.sweep(good(), &[]), 0, "1 of 2 parts are there already");
-    ends(&folder.merge(), 0, "PASS: 2 of 2 runs passed");
+    assert_result(&folder.merge(), 1, "MISSING: part 1 of 2");
+
+    // The next call runs only the other part.
+    assert_result(&folder.sweep(first, &[]), 0, "1 of 2 parts are there already");
+    assert_result(&folder.merge(), 0, "PASS: 2 of 2 runs passed");
+
+    // A further call has nothing to do.
     let before = fs::metadata(folder.part(1)).unwrap().modified().unwrap();
-    ends(&folder.sweep(good(), &[]), 0, "2 of 2 parts are there already");
+    assert_result(&folder.sweep(first, &[]), 0, "2 of 2 parts are there already");
     assert_eq!(fs::metadata(folder.part(1)).unwrap().modified().unwrap(), before);
 }
 
 #[test]
 fn a_part_is_run_again_after_the_code_changes() {
     let folder = Folder::new("other-code");
-    ends(&folder.sweep(good(), &[]), 0, "part 2 of 2");
+    let first = first_of_two_good_seeds();
+    assert_result(&folder.sweep(first, &[]), 0, "part 2 of 2");
+
     let mut report: serde_json::Value =
         serde_json::from_str(&fs::read_to_string(folder.part(1)).unwrap()).unwrap();
     report["code"] = "another commit".into();
     fs::write(folder.part(1), report.to_string()).unwrap();
-    ends(&folder.sweep(good(), &[]), 0, "1 of 2 parts are there already");
+
+    assert_result(&folder.sweep(first, &[]), 0, "1 of 2 parts are there already");
     assert!(!fs::read_to_string(folder.part(1)).unwrap().contains("another commit"));
 }
 
 #[test]
 fn another_sweep_cannot_overwrite_a_directory() {
     let folder = Folder::new("another");
-    ends(&folder.sweep(good(), &[]), 0, "part 2 of 2");
+    let first = first_of_two_good_seeds();
+    assert_result(&folder.sweep(first, &[]), 0, "part 2 of 2");
     let before = fs::read(folder.part(1)).unwrap();
-    ends(&folder.sweep(good() + 1000, &[]), 2, "belongs to another sweep");
+
+    assert_result(&folder.sweep(first + 1000, &[]), 2, "belongs to another sweep");
     assert_eq!(fs::read(folder.part(1)).unwrap(), before);
 }
 
-fn hunt(file: &Path, first: u64, misbehaves: bool) -> Output {
-    let this = std::env::current_exe().unwrap();
-    let (this, first) = (this.to_str().unwrap(), first.to_string());
-    let mut command = command(
-        true,
-        &["hunt", "--binary", this, "--test", "misbehaving::panics", "--canary", "no"],
-    );
+/// Whether the test has its bug, which an environment variable decides.
+#[derive(PartialEq)]
+enum Code {
+    Buggy,
+    Fixed,
+}
+
+/// Hunts for a few seconds from the seed `first` on, with the known failures in `file`.
+fn hunt(file: &Path, first: u64, code: Code) -> Output {
+    let this_binary = std::env::current_exe().unwrap();
+    let this_binary = this_binary.to_str().unwrap();
+    let first = first.to_string();
+    let mut command = from_make(&[
+        "hunt",
+        "--binary",
+        this_binary,
+        "--test",
+        "misbehaving::panics",
+        "--canary",
+        "no",
+    ]);
     // On a busy machine, the report of a failure may take seconds.
-    let minutes = if misbehaves { "0.1" } else { "0.02" };
+    let minutes = if code == Code::Buggy { "0.1" } else { "0.02" };
     command.args(["--minutes", minutes, "--first", &first, "--file", file.to_str().unwrap()]);
-    if !misbehaves {
+    if code == Code::Fixed {
         command.env_remove(super::misbehaving::VARIABLE);
     }
     command.output().unwrap()
@@ -107,15 +127,19 @@ fn a_hunt_starts_with_the_failures_that_are_known() {
     let file = temporary("seeds.jsonl");
     // The first seed fails, so that a busy machine has time to find a failure.
     let first = *bad_seeds().iter().min().unwrap();
-    ends(&hunt(&file, first, true), 1, "FAIL panics seed ");
+    assert_result(&hunt(&file, first, Code::Buggy), 1, "FAIL panics seed ");
     let found = fs::read_to_string(&file).unwrap();
     // The file keeps at most three seeds of one cause. A busy machine may find fewer.
     assert!((1..=3).contains(&found.lines().count()), "{found}");
-    ends(&hunt(&file, first, true), 1, "STILL FAILS panics seed ");
-    ends(&hunt(&file, first, false), 0, "fixed: panics seed ");
-    ends(&hunt(&file, first, true), 1, "REGRESSION since ");
+
+    // Later hunts see the bug persist, disappear and return.
+    assert_result(&hunt(&file, first, Code::Buggy), 1, "STILL FAILS panics seed ");
+    assert_result(&hunt(&file, first, Code::Fixed), 0, "fixed: panics seed ");
+    assert_result(&hunt(&file, first, Code::Buggy), 1, "REGRESSION since ");
+
+    // A damaged file is reported, and not overwritten.
     fs::write(&file, "{}\n").unwrap();
-    ends(&hunt(&file, first, true), 2, "seeds.jsonl:1: no failure");
+    assert_result(&hunt(&file, first, Code::Buggy), 2, "seeds.jsonl:1: no failure");
     assert_eq!(fs::read_to_string(&file).unwrap(), "{}\n");
     fs::remove_file(&file).unwrap();
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{command, text};
+use super::{from_shell, text};
 
 /// The profile that a command asks cargo for.
 fn profile_of(arguments: &[&str], variables: &[(&str, &str)]) -> String {
@@ -19,9 +19,11 @@ fn build_of(arguments: &[&str], variables: &[(&str, &str)]) -> String {
     let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
     let metadata = format!("exec '{}' metadata \"$@\" --manifest-path '{manifest}'", env!("CARGO"));
     fs::write(folder.join("metadata"), metadata).unwrap();
-    let mut lab = command(false, arguments);
+
+    let mut lab = from_shell(arguments);
     lab.current_dir(folder).env("CARGO", "/bin/sh").envs(variables.iter().copied());
     let said = text(&lab.env("LAB_RUNS", folder).output().unwrap());
+
     let (_, rest) = said.split_once("--no-run --profile ").unwrap_or_else(|| panic!("{said}"));
     rest.lines().next().unwrap().to_owned()
 }
@@ -53,11 +55,12 @@ fn the_name_of_a_test_tells_what_to_build() {
 
 #[test]
 fn only_optimised_lab_tests_get_mimalloc() {
-    let has_it = |arguments: &[&str]| build_of(arguments, &[]).contains("allocator/mimalloc");
-    assert!(has_it(&["sweep", "4c"]) && has_it(&["sweep", "kvraft"]));
-    assert!(!has_it(&["test", "4c"]) && !has_it(&["sweep", "tally"]));
+    let has_mimalloc = |arguments: &[&str]| build_of(arguments, &[]).contains("allocator/mimalloc");
+    assert!(has_mimalloc(&["sweep", "4c"]) && has_mimalloc(&["sweep", "kvraft"]));
+    assert!(!has_mimalloc(&["test", "4c"]) && !has_mimalloc(&["sweep", "tally"]));
 }
 
+/// The profile `test` compiles quickly, and is used below 50 seeds.
 #[test]
 fn a_few_seeds_get_the_quick_build() {
     assert_eq!(profile_of(&["test", "4c"], &[]), "test");
@@ -66,6 +69,7 @@ fn a_few_seeds_get_the_quick_build() {
     assert_eq!(profile_of(&["determinism", "--lab", "4c", "--seeds", "3"], &[]), "test");
 }
 
+/// In this workspace, `dev` is the optimised profile.
 #[test]
 fn many_seeds_get_the_optimised_build() {
     assert_eq!(profile_of(&["test", "4c", "--seeds", "50"], &[]), "dev");

@@ -1,11 +1,14 @@
 //! Errors in the use of the command. There must be only one error, before anything is built, and it
 //! must use the terms that the user typed.
 
-use super::{command, text};
+use super::{from_make, from_shell, text};
 
-/// `make`: whether a target of the Makefile runs the command.
-fn error(make: bool, arguments: &[&str], variables: &[(&str, &str)]) -> String {
-    let mut command = command(make, arguments);
+/// [`from_make`] or [`from_shell`], which decides whether messages say `SEED=1` or `--seed 1`.
+type Start = fn(&[&str]) -> std::process::Command;
+
+/// Runs a command that must be refused with the exit code 2, and returns its one line of output.
+fn error(start: Start, arguments: &[&str], variables: &[(&str, &str)]) -> String {
+    let mut command = start(arguments);
     // A build would fail with a different message.
     let output = command.envs(variables.iter().copied()).env("CARGO", "/bin/false").output();
     let output = output.unwrap();
@@ -18,35 +21,45 @@ fn error(make: bool, arguments: &[&str], variables: &[(&str, &str)]) -> String {
 #[test]
 fn invalid_values_are_rejected() {
     let range = |least| format!("must be a whole number from {least} to 18446744073709551615");
-    let made = |arguments: &[&str]| error(true, arguments, &[]);
-    assert_eq!(made(&["test", "3a", "--seed", "abc"]), format!("SEED=abc: {}", range(0)));
-    assert_eq!(made(&["test", "3a", "--seeds", "0"]), format!("SEEDS=0: {}", range(1)));
+    let make_error = |arguments: &[&str]| error(from_make, arguments, &[]);
+
+    assert_eq!(make_error(&["test", "3a", "--seed", "abc"]), format!("SEED=abc: {}", range(0)));
+    assert_eq!(make_error(&["test", "3a", "--seeds", "0"]), format!("SEEDS=0: {}", range(1)));
+
     let threads = "BACKEND=thread: must be sim or threads";
-    assert_eq!(made(&["test", "3a", "--backend", "thread"]), threads);
-    assert_eq!(made(&["sweep", "--lab", "3a", "--backend", "thread"]), threads);
-    let typed = error(false, &["test", "3a", "--seed", "abc"], &[]);
+    assert_eq!(make_error(&["test", "3a", "--backend", "thread"]), threads);
+    assert_eq!(make_error(&["sweep", "--lab", "3a", "--backend", "thread"]), threads);
+
+    let typed = error(from_shell, &["test", "3a", "--seed", "abc"], &[]);
     assert_eq!(typed, format!("--seed abc: {}", range(0)));
-    let minutes = made(&["sweep", "--lab", "3a", "--minutes", "-1"]);
+
+    let minutes = make_error(&["sweep", "--lab", "3a", "--minutes", "-1"]);
     assert_eq!(minutes, "MINUTES=-1: must be a number, not less than 0");
-    let part = made(&["sweep", "--lab", "3a", "--part", "3/2"]);
+    let part = make_error(&["sweep", "--lab", "3a", "--part", "3/2"]);
     assert_eq!(part, "PART=3/2: must be like 2/8, from 1/8 to 8/8");
+
     let beyond = "FIRST=18446744073709551615 with SEEDS=100 goes beyond the largest seed";
-    assert_eq!(made(&["sweep", "--lab", "3a", "--first", "18446744073709551615"]), beyond);
+    assert_eq!(make_error(&["sweep", "--lab", "3a", "--first", "18446744073709551615"]), beyond);
 }
 
 #[test]
 fn parts_that_do_not_exist() {
     let parts =
         "1, 2, 3a, 3b, 3c, 3d, 4a, 4b, 4c, 5a, 5b, 5c, kv3a, kv3b, kvlimit1, nemesis or all";
-    let unknown = error(true, &["sweep", "--lab", "9"], &[]);
+    let unknown = error(from_make, &["sweep", "--lab", "9"], &[]);
     assert_eq!(
         unknown,
         format!("LAB=9: there is no part 9: choose one of {parts}, a range or a list")
     );
-    let empty = error(false, &["sweep", "--lab", "4c-3a"], &[]);
+
+    let empty = error(from_shell, &["sweep", "--lab", "4c-3a"], &[]);
     assert_eq!(empty, "--lab 4c-3a: 4c-3a is an empty range");
-    assert_eq!(error(false, &["sweep"], &[]), format!("no tests were selected: use --lab {parts}"));
-    let merge = error(true, &["merge", "/nonexistent.json"], &[]);
+    assert_eq!(
+        error(from_shell, &["sweep"], &[]),
+        format!("no tests were selected: use --lab {parts}")
+    );
+
+    let merge = error(from_make, &["merge", "/nonexistent.json"], &[]);
     assert!(merge.starts_with("cannot read /nonexistent.json"), "{merge}");
 }
 
@@ -57,6 +70,7 @@ fn commands_that_are_not_installed() {
     std::fs::create_dir_all(&folder).unwrap();
     let lab = folder.join("lab");
     std::fs::copy(env!("CARGO_BIN_EXE_lab"), &lab).unwrap();
+
     for (command, program) in [("grade", "staff"), ("explore", "lab-explore")] {
         let output = std::process::Command::new(&lab).arg(command).current_dir(&folder).output();
         let output = output.unwrap();
@@ -70,16 +84,16 @@ fn commands_that_are_not_installed() {
 /// None of these mistakes starts a build, and the advice leads to a command that works.
 #[test]
 fn words_that_select_nothing() {
-    for (make, arguments, expected) in [
-        (false, &["test", "kvraf"][..], "kvraft, "),
-        (true, &["test", "snapshot"], "To select a test, use TEST=NAME"),
-        (false, &["test", "4c", "speed", "size"], "only one name of a test can be given"),
-        (false, &["test", "--endurance", "--exclude", "nothing"], "there is no such crate"),
-        (false, &["test", "4c", "--unknown"], "unexpected argument '--unknown'"),
-        (false, &["test", "-run", "3A", "--seeds", "0"], "--seeds 0: must be a whole number"),
-        (false, &["watch", "4c", "SEEDS=0"], "--seeds 0: must be a whole number"),
+    for (start, arguments, expected) in [
+        (from_shell as Start, &["test", "kvraf"][..], "kvraft, "),
+        (from_make, &["test", "snapshot"], "To select a test, use TEST=NAME"),
+        (from_shell, &["test", "4c", "speed", "size"], "only one name of a test can be given"),
+        (from_shell, &["test", "--endurance", "--exclude", "nothing"], "there is no such crate"),
+        (from_shell, &["test", "4c", "--unknown"], "unexpected argument '--unknown'"),
+        (from_shell, &["test", "-run", "3A", "--seeds", "0"], "--seeds 0: must be a whole number"),
+        (from_shell, &["watch", "4c", "SEEDS=0"], "--seeds 0: must be a whole number"),
     ] {
-        let output = command(make, arguments).output().unwrap();
+        let output = start(arguments).output().unwrap();
         let said = text(&output);
         assert!(output.status.code() == Some(2) && said.contains(expected), "{said}");
         assert!(!said.contains("-- --"), "{said}");
@@ -93,8 +107,9 @@ fn a_key_with_a_byte_order_mark_gets_a_warning() {
     let seeds = |key: &str| {
         std::fs::write(folder.path().join("key"), key).unwrap();
         let arguments = ["seeds", "--secret=@key", "--package=raft", "--test=a", "--runs=1"];
-        text(&command(false, &arguments).current_dir(&folder).output().unwrap())
+        text(&from_shell(&arguments).current_dir(&folder).output().unwrap())
     };
+
     let marked = seeds("\u{feff}0123456789abcdef");
     assert!(marked.starts_with("1 17822824601254290036\nwarning: key begins with a"), "{marked}");
     assert_eq!(seeds("0123456789abcdef").lines().count(), 1);
@@ -102,21 +117,23 @@ fn a_key_with_a_byte_order_mark_gets_a_warning() {
 
 #[test]
 fn outputs_that_cannot_be_written() {
-    let json = error(true, &["sweep", "--lab", "3a", "--json", "/nonexistent/x.json"], &[]);
+    let json = error(from_make, &["sweep", "--lab", "3a", "--json", "/nonexistent/x.json"], &[]);
     assert!(json.starts_with("cannot write /nonexistent/x.json: "), "{json}");
+
     let summary = [("LAB_SUMMARY", "/nonexistent/x.jsonl")];
-    let summary = error(true, &["test", "3a"], &summary);
+    let summary = error(from_make, &["test", "3a"], &summary);
     assert!(
         summary.starts_with("LAB_SUMMARY=/nonexistent/x.jsonl: cannot be written"),
         "{summary}"
     );
-    let seed = error(true, &["test", "3a"], &[("LAB_SEED", "x")]);
+
+    let seed = error(from_make, &["test", "3a"], &[("LAB_SEED", "x")]);
     assert!(seed.starts_with("LAB_SEED must be a whole number"), "{seed}");
 }
 
 /// After a failed build, the error of the compiler is the end of the output.
 #[test]
 fn a_build_error_fails_the_command() {
-    let build = error(true, &["test", "3a"], &[]);
+    let build = error(from_make, &["test", "3a"], &[]);
     assert_eq!(build, "the tests could not be built");
 }

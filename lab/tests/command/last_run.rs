@@ -1,0 +1,120 @@
+//! `lab log` without a test, which shows the run of the last command.
+//!
+//! The commands run `misbehaving::panics`, which fails under some seeds. `lab log` prints the log to
+//! stdout, and the run's name, `panics-<seed>`, to stderr.
+
+use std::fs;
+use std::process::Command;
+
+use super::misbehaving;
+
+/// Like a test of a cluster, it leaves a file, but on threads no log.
+#[test]
+fn fails_on_threads() {
+    let is_asked = std::env::var_os(misbehaving::VARIABLE).is_some();
+    runner::lab_test!(move || {
+        runner::current().artifact("notes", "notes", |_, _| Ok(Some(runner::Highlight::default())));
+        assert!(labrt::is_simulated() || !is_asked);
+    });
+}
+
+/// `lab` and this test program in a target folder of their own. They keep their last run there, so
+/// the commands of concurrent tests cannot replace it.
+struct Installation {
+    target: tempfile::TempDir,
+}
+
+struct Printed {
+    stdout: String,
+    stderr: String,
+}
+
+impl Installation {
+    fn new() -> Installation {
+        let target = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        fs::write(target.path().join("CACHEDIR.TAG"), "").unwrap();
+
+        let programs = target.path().join("debug");
+        fs::create_dir(&programs).unwrap();
+        fs::hard_link(env!("CARGO_BIN_EXE_lab"), programs.join("lab")).unwrap();
+        fs::hard_link(std::env::current_exe().unwrap(), programs.join("tests")).unwrap();
+        Installation { target }
+    }
+
+    fn run(&self, arguments: &[&str]) -> Printed {
+        let programs = self.target.path().join("debug");
+        let mut command = Command::new(programs.join("lab"));
+        command.args(arguments).arg("--binary").arg(programs.join("tests"));
+        command.env(misbehaving::VARIABLE, "1");
+        for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("LAB_")) {
+            command.env_remove(name);
+        }
+
+        let output = command.output().unwrap();
+        Printed {
+            stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
+            stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
+        }
+    }
+
+    /// Asserts that `lab log` shows the run with this seed, and returns its output.
+    #[track_caller]
+    fn assert_log_shows(&self, seed: u64) -> Printed {
+        let log = self.run(&["log"]);
+        assert!(log.stderr.contains(&format!("panics-{seed}\n")), "{}{}", log.stdout, log.stderr);
+        log
+    }
+}
+
+#[test]
+fn the_last_run_is_shown_whether_it_passed_or_not() {
+    let lab = Installation::new();
+    let error = lab.run(&["log"]).stderr;
+    assert!(error.starts_with("no test has run yet: "), "{error}");
+
+    // A failed run has a log already. A run that passed is repeated for it, even if an older run of
+    // the same test has left one.
+    let bad = super::bad_seeds();
+    let good = super::good_seed();
+    for seed in [bad[0], good] {
+        let report =
+            lab.run(&["test", "--test", "misbehaving::panics", "--seed", &seed.to_string()]).stdout;
+        assert_eq!(report.contains("see the messages of this run"), seed != good, "{report}");
+
+        let Printed { stdout, stderr } = lab.assert_log_shows(seed);
+        assert!(stdout.starts_with("   seconds"), "{stdout}{stderr}");
+        assert_eq!(stderr.contains("both runs are equal"), seed == good, "{stderr}");
+    }
+
+    // A replay becomes the last run.
+    lab.run(&["replay", "--test", "misbehaving::panics", "--seed", &bad[1].to_string()]);
+    lab.assert_log_shows(bad[1]);
+
+    // Reading another run does not make it the last one. The course's spelling finds it too.
+    let notes = lab.run(&["log", "--test", "TestPanics", "--seed", "99"]).stderr;
+    assert!(notes.contains("panics-99\n"), "{notes}");
+    lab.assert_log_shows(bad[1]);
+
+    // A mistyped name does not replace it, and neither does a test that is not a lab test.
+    for test in ["panisc", "is_no_lab_test"] {
+        lab.run(&["test", "--test", test]);
+        lab.assert_log_shows(bad[1]);
+    }
+
+    // A sweep leaves its first failure. Naming another part does not select another run.
+    lab.run(&["sweep", "--test", "misbehaving::panics", "--seeds", "40"]);
+    lab.assert_log_shows(bad[0]);
+    let notes = lab.run(&["log", "4c"]).stderr;
+    assert!(notes.starts_with("warning: ") && notes.contains(" has no effect"), "{notes}");
+}
+
+#[test]
+fn a_run_on_threads_has_no_log() {
+    let lab = Installation::new();
+
+    let report = lab.run(&["test", "--test", "fails_on_threads", "--backend", "threads"]).stdout;
+    assert!(report.contains("repeat with") && !report.contains("see the messages"), "{report}");
+
+    let notes = lab.run(&["log"]).stderr;
+    assert!(notes.starts_with("warning: a run on threads has no log"), "{notes}");
+}

@@ -1,0 +1,125 @@
+//! `lab replay` and `lab log`.
+//!
+//! The commands run the tests in [`misbehaving`](super::misbehaving), which go wrong as their names
+//! say under [`bad_seeds`]. They exit with 0 for a pass, 1 for a failure, and 2 for an error.
+
+use serde_json::{Value, json};
+
+use super::{assert_result, bad_seeds, from_make, good_seed, lab, on_misbehaving, text};
+
+#[test]
+fn a_replay_repeats_one_run() {
+    let good = good_seed().to_string();
+    let passed = on_misbehaving("replay", "misbehaving::panics", &["--seed", &good]);
+    assert_result(&passed, 0, &format!("panics seed {good}: pass; both runs are equal"));
+    assert!(text(&passed).starts_with("  log: "), "{}", text(&passed));
+
+    let bad = bad_seeds()[0].to_string();
+    let failed = on_misbehaving("replay", "misbehaving::panics", &["--seed", &bad]);
+    assert_result(&failed, 1, &format!("panics seed {bad}: fail; both runs are equal"));
+
+    // Even a run that passes must have the expected trace hash.
+    let wrong_hash = ["--seed", &good, "--expect", "0000000000000001"];
+    let other = on_misbehaving("replay", "misbehaving::panics", &wrong_hash);
+    assert_result(&other, 1, "NOT THE SAME RUN");
+}
+
+#[test]
+fn a_run_that_differs_each_time_fails_its_replay() {
+    assert_result(&on_misbehaving("replay", "counts_its_runs", &[]), 1, "NOT REPEATABLE");
+}
+
+#[test]
+fn a_replay_needs_exactly_one_test() {
+    let output = on_misbehaving("replay", "misbehaving::", &[]);
+    assert_result(&output, 2, "matches several tests: misbehaving::aborts");
+}
+
+/// A schedule without faults, which names no test.
+fn schedule(seed: u64) -> Value {
+    json!({
+        "seed": seed, "servers": 3, "clients": 1, "operations": 1, "duration_ms": 1, "faults": [],
+    })
+}
+
+/// The output of `lab replay --schedule` with further `options`.
+fn replay_schedule(schedule: &Value, options: &[&str]) -> String {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("schedule.json");
+    std::fs::write(&path, schedule.to_string()).unwrap();
+
+    let mut replay = from_make(&["replay", "--schedule", path.to_str().unwrap()]);
+    replay.arg("--binary").arg(std::env::current_exe().unwrap()).args(options);
+    text(&replay.output().unwrap())
+}
+
+#[test]
+fn a_schedule_decides_the_test_and_the_seed() {
+    let seed = good_seed();
+    let mut schedule = schedule(seed);
+    schedule["package"] = "lab".into();
+    schedule["test"] = "panics".into();
+
+    let report = replay_schedule(&schedule, &[]);
+    assert!(report.contains(&format!("panics seed {seed}: pass")), "{report}");
+
+    let error = replay_schedule(&schedule, &["--test", "aborts"]);
+    assert!(error.ends_with("is a schedule for panics, not for aborts\n"), "{error}");
+}
+
+#[test]
+fn a_handwritten_schedule_takes_its_test_from_an_option() {
+    let seed = bad_seeds()[0];
+
+    let error = replay_schedule(&schedule(seed), &[]);
+    assert!(error.ends_with("such as TEST=nemesis_raft\n"), "{error}");
+
+    let report = replay_schedule(&schedule(seed), &["--test", "misbehaving::panics"]);
+    assert!(report.contains(&format!("panics seed {seed}: fail")), "{report}");
+}
+
+#[test]
+fn an_empty_object_is_not_a_schedule() {
+    let error = replay_schedule(&json!({}), &[]);
+    assert!(error.contains("is not a schedule"), "{error}");
+}
+
+/// A run that ends its process cannot write anything at its end, so its log is written line by
+/// line.
+#[test]
+fn a_replay_that_crashes_still_has_a_log() {
+    let seed = bad_seeds()[0].to_string();
+    let output = on_misbehaving("replay", "misbehaving::aborts", &["--seed", &seed]);
+    assert_result(&output, 1, "the test process exited during the run: aborted (signal 6)");
+
+    let said = text(&output);
+    let log = said.lines().find_map(|line| line.strip_prefix("  log: ")).unwrap();
+    assert!(log.ends_with(&format!("lab/aborts-{seed}/log.txt")), "{log}");
+    let log = std::fs::read_to_string(log).unwrap();
+    assert!(log.contains(" INFO test bad: true\n"), "{log}");
+}
+
+/// If a run has no trace yet, it is repeated for its log. Only the requested output is printed.
+#[test]
+fn a_log_in_columns() {
+    let seed = bad_seeds()[0].to_string();
+    let options = ["--seed", seed.as_str(), "--topics", "fault", "--width", "80"];
+
+    // The second round finds the trace that the first has written.
+    for _ in 0..2 {
+        let output = on_misbehaving("log", "misbehaving::panics", &options);
+        let text = text(&output);
+        assert!(output.status.success(), "{text}");
+        let printed = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(printed.lines().next(), Some("   seconds"), "{text}");
+        assert!(!printed.contains('\x1b') && !printed.contains("repeat with"), "{text}");
+    }
+
+    let output = on_misbehaving("log", "no_such_test", &options);
+    assert_eq!(output.status.code(), Some(2), "{}", text(&output));
+}
+
+#[test]
+fn a_missing_trace_is_an_error() {
+    assert_result(&lab(&["log", "--file", "no such file"]), 2, "cannot read no such file");
+}

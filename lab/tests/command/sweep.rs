@@ -1,0 +1,109 @@
+//! `lab sweep` and `lab determinism`.
+//!
+//! The commands run the tests in [`misbehaving`](super::misbehaving), which go wrong as their names
+//! say under [`bad_seeds`]. They exit with 0 for a pass, 1 for a failure, and 2 for an error.
+
+use super::{
+    assert_result, bad_seeds, first_of_two_good_seeds, lab, on_misbehaving, temporary, text,
+};
+
+/// The seeds and the kinds of a test's failures in the JSON report of a sweep.
+fn failures(report: &serde_json::Value, test: &str) -> (Vec<u64>, Vec<String>) {
+    let all = report["failures"].as_array().unwrap();
+    let of_test = all.iter().filter(|failure| failure["test"] == test);
+    let field =
+        |failure: &serde_json::Value, name: &str| failure[name].as_str().unwrap().to_owned();
+    of_test.map(|failure| (failure["seed"].as_u64().unwrap(), field(failure, "kind"))).unzip()
+}
+
+/// If a run ends its process, only this run fails. All other seeds are still run.
+#[test]
+fn a_sweep_continues_after_a_worker_crashes() {
+    let json = temporary("sweep.json");
+    // Each endless loop takes the whole timeout, so the seeds end with the first good one after a
+    // bad one.
+    let mut bad = bad_seeds();
+    let last = (bad[0]..).find(|seed| !bad.contains(seed)).unwrap();
+    bad.retain(|seed| *seed < last);
+
+    let count = last.to_string();
+    let output = on_misbehaving(
+        "sweep",
+        "misbehaving::",
+        &["--seeds", &count, "--worker-timeout", "3", "--json", json.to_str().unwrap()],
+    );
+    let text = text(&output);
+    assert_eq!(output.status.code(), Some(1), "{text}");
+    let report: serde_json::Value =
+        serde_json::from_str(&std::fs::read_to_string(&json).unwrap()).unwrap();
+    std::fs::remove_file(&json).unwrap();
+
+    // Each test has run under all seeds, and has failed under exactly the bad ones.
+    for (test, kind) in [
+        ("aborts", "aborted (signal 6)"),
+        ("overflows_its_stack", "stack overflow"),
+        ("never_yields", "no answer"),
+        ("panics", "task panic"),
+        ("waits_for_ever", "deadlock"),
+    ] {
+        let (seeds, kinds) = failures(&report, test);
+        assert_eq!(seeds, bad, "{test}\n{text}");
+        assert!(kinds.iter().all(|actual| actual == kind), "{test}: {kinds:?}\n{text}");
+        let tests = report["tests"].as_array().unwrap();
+        let sums = tests.iter().find(|sums| sums["test"] == test).unwrap();
+        assert_eq!(sums["runs"], last, "{test}");
+        assert_eq!(sums["passed"], last - bad.len() as u64, "{test}");
+    }
+
+    // The summary quotes the stderr of a crash, groups the failures, and says how to repeat one.
+    assert!(text.contains("misbehaving::is_no_lab_test is not a lab test"), "{text}");
+    assert!(text.contains("    | last words\n"), "{text}");
+    assert!(
+        text.contains(&format!("{} × task panic: lab/tests/command/misbehaving.rs:", bad.len())),
+        "{text}"
+    );
+    assert!(text.contains("make replay LAB=- TEST=panics SEED="), "{text}");
+}
+
+#[test]
+fn a_sweep_without_failures_is_a_success_and_its_parts_merge() {
+    let first = first_of_two_good_seeds().to_string();
+    let parts = [temporary("1.json"), temporary("2.json")];
+    for (number, path) in parts.iter().enumerate() {
+        let part = format!("{}/2", number + 1);
+        let output = on_misbehaving(
+            "sweep",
+            "misbehaving::panics",
+            &["--first", &first, "--seeds", "2", "--part", &part, "--json", path.to_str().unwrap()],
+        );
+        assert_eq!(output.status.code(), Some(0), "{}", text(&output));
+    }
+
+    let [one, two] = parts.each_ref().map(|path| path.to_str().unwrap());
+    let output = lab(&["merge", one, two]);
+    assert_result(&output, 0, "PASS: 2 of 2 runs passed");
+    let marks = "1 of 2 coverage points reached; never reached:\n    misbehaving: nothing at all\n";
+    assert!(text(&output).contains(marks), "{}", text(&output));
+
+    for path in &parts {
+        std::fs::remove_file(path).unwrap();
+    }
+}
+
+#[test]
+fn runs_that_fail_in_the_same_way_are_deterministic() {
+    let output = on_misbehaving("determinism", "misbehaving::panics", &["--seeds", "40"]);
+    assert_result(&output, 0, "PASS: 40 runs, each the same twice");
+}
+
+#[test]
+fn determinism_is_checked_within_a_process() {
+    let output = on_misbehaving("determinism", "counts_its_runs", &["--seeds", "1"]);
+    assert_result(&output, 1, "counts_its_runs seed 1: seed 1 gave two different runs: event ");
+}
+
+#[test]
+fn determinism_is_checked_across_processes() {
+    let output = on_misbehaving("determinism", "takes_the_process_number", &["--seeds", "1"]);
+    assert_result(&output, 1, "repeats within one process but differs in another");
+}
