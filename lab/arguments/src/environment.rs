@@ -12,7 +12,7 @@ use crate::Variable;
 /// The variables of every rule that is not in [`RULES`], such as `test-4c`.
 const TESTS: &str = "TEST SEED SEEDS BACKEND PROFILE VERBOSE";
 
-/// The names of rules, and their variables.
+/// Rules of the Makefile, and the variables that they take. All lists are separated by spaces.
 const RULES: [(&str, &str); 18] = [
     ("mr kvsrv1 lock1 raft1 rsm1 kvraft1 shardkv", "RUN TEST SEED SEEDS BACKEND PROFILE VERBOSE"),
     ("test-solutions", "LAB TEST SEED SEEDS BACKEND PROFILE VERBOSE"),
@@ -43,27 +43,27 @@ const OTHERS: &str = "ADAPTER CLIENTS EDITION SECONDS SUBMISSION";
 /// Apart from those of `make explore`, these variables are numbers.
 const NUMBERS: &str = "FIRST JOBS MINUTES PORT PARTS CPU WIDTH";
 
-fn lists(list: &str, name: &str) -> bool {
-    list.split(' ').any(|it| it == name)
+fn is_listed(list: &str, name: &str) -> bool {
+    list.split(' ').any(|word| word == name)
 }
 
-fn of_rule(rule: &str) -> &'static str {
-    RULES.iter().find(|(rules, _)| lists(rules, rule)).map_or(TESTS, |(_, variables)| variables)
+fn variables_of(rule: &str) -> &'static str {
+    RULES.iter().find(|(rules, _)| is_listed(rules, rule)).map_or(TESTS, |(_, variables)| variables)
 }
 
 /// Whether a rule takes this variable from the environment.
-pub(crate) fn has(rule: &str, name: &str) -> bool {
-    lists(of_rule(rule), name)
+pub(crate) fn rule_takes(rule: &str, name: &str) -> bool {
+    is_listed(variables_of(rule), name)
 }
 
 /// Whether any rule takes this variable.
 pub(crate) fn is_option(name: &str) -> bool {
-    lists(OTHERS, name) || RULES.iter().any(|(_, variables)| lists(variables, name))
+    is_listed(OTHERS, name) || RULES.iter().any(|(_, variables)| is_listed(variables, name))
 }
 
 /// The variables that the environment has for a rule.
 pub(crate) fn read(rule: &str) -> impl Iterator<Item = Variable> {
-    read_listed(of_rule(rule))
+    read_listed(variables_of(rule))
 }
 
 /// The variables in the environment that would select other runs.
@@ -73,23 +73,27 @@ pub(crate) fn read_selection() -> impl Iterator<Item = Variable> {
 
 fn read_listed(names: &str) -> impl Iterator<Item = Variable> {
     names.split(' ').filter_map(|name| {
-        let value = std::env::var(name).ok().filter(|it| !it.is_empty() && is_ours(name, it))?;
+        let value =
+            std::env::var(name).ok().filter(|value| !value.is_empty() && is_ours(name, value))?;
         Some(Variable { name: name.to_owned(), value })
     })
 }
 
+/// Whether this value can be meant for us, unlike `JOBS=max` or `TEST=true` of some other tool.
 fn is_ours(name: &str, value: &str) -> bool {
     match name {
-        "BACKEND" => lists("sim threads", value),
-        "TEST" => !lists("0 1 true false yes no", value),
+        "BACKEND" => is_listed("sim threads", value),
+        "TEST" => !is_listed("0 1 true false yes no", value),
         "VERBOSE" => value == "yes",
         "NAME" => {
             let host = Command::new("uname").arg("-n").output();
             !host.is_ok_and(|host| host.stdout.trim_ascii() == value.as_bytes())
         }
+
+        // This is the only variable of `make explore` that is not a number.
         "RULES" => true,
-        _ if lists(NUMBERS, name) || lists(EXPLORE, name) => {
-            value.chars().all(|it| it.is_ascii_digit() || it == '.')
+        _ if is_listed(NUMBERS, name) || is_listed(EXPLORE, name) => {
+            value.chars().all(|c| c.is_ascii_digit() || c == '.')
         }
         _ => true,
     }

@@ -30,8 +30,11 @@ pub fn of_process(program: &Command) -> Result<Vec<OsString>, ExitCode> {
         eprintln!("{problem}");
         ExitCode::from(2)
     })?;
+
     if std::env::var_os("LAB_DRY_RUN").is_some_and(|value| value == "1") {
-        arguments.iter().skip(1).for_each(|argument| println!("{}", argument.display()));
+        for argument in arguments.iter().skip(1) {
+            println!("{}", argument.display());
+        }
         return Err(ExitCode::SUCCESS);
     }
     Ok(arguments)
@@ -49,27 +52,25 @@ pub fn translate(program: &Command, mut arguments: Vec<OsString>) -> Result<Vec<
     if command.has_subcommands() || command.get_arguments().any(Arg::is_trailing_var_arg_set) {
         return Ok(arguments);
     }
-    let of_make = arguments.iter().position(|it| it == "--make").map(|at| arguments.split_off(at));
-    let own = arguments.split_off(arguments.len().min(1 + usize::from(subcommand.is_some())));
+
+    // Take the command line apart. Only the program and the subcommand stay in `arguments`.
+    let make_start = arguments.iter().position(|argument| argument == "--make");
+    let make_arguments = make_start.map(|start| arguments.split_off(start));
+    let head_length = if subcommand.is_some() { 2 } else { 1 };
+    let own = arguments.split_off(head_length.min(arguments.len()));
     let (words, mut variables) = separate(command, own);
-    if let Some(of_make) = &of_make {
-        variables = make::variables(command, &words, variables, &of_make[1..])?;
+    if let Some(make_arguments) = &make_arguments {
+        variables = make::variables(command, &words, variables, &make_arguments[1..])?;
     }
+
     // Options go first, because the words may contain `--`.
     for variable in &variables {
-        let Some(option) = variable.option(command) else {
-            return Err(variable.misspelling(command).unwrap_or_else(|| {
-                let takes = names(command, |_| true);
-                format!(
-                    "{variable} is no option of this command, which takes {takes}; an environment \
-                     variable belongs in front of the command"
-                )
-            }));
-        };
+        let option = variable.option(command).ok_or_else(|| variable.describe_unknown(command))?;
         arguments.extend(variable.as_argument(option));
     }
     arguments.extend(words);
-    if of_make.is_none() {
+
+    if make_arguments.is_none() {
         warn_of_environment(command, &arguments);
     }
     Ok(arguments)
@@ -79,8 +80,9 @@ pub fn translate(program: &Command, mut arguments: Vec<OsString>) -> Result<Vec<
 /// otherwise see a pass under another seed, and take it for a fix.
 fn warn_of_environment(command: &Command, arguments: &[OsString]) {
     let longs =
-        arguments.iter().filter_map(|it| it.to_str()?.strip_prefix("--")?.split('=').next());
+        arguments.iter().filter_map(|word| word.to_str()?.strip_prefix("--")?.split('=').next());
     let given: Vec<&Arg> = longs.filter_map(|long| find(command, long)).collect();
+
     for variable in environment::read_selection() {
         if variable.option(command).is_some_and(|option| !given.contains(&option)) {
             eprintln!(
@@ -93,10 +95,15 @@ fn warn_of_environment(command: &Command, arguments: &[OsString]) {
 /// Splits arguments into those for clap and the variables. The value of an option is no variable,
 /// even if it contains `=`, and neither is the name of a file.
 fn separate(command: &Command, arguments: Vec<OsString>) -> (Vec<OsString>, Vec<Variable>) {
-    let (mut words, mut variables, mut is_value) = (Vec::new(), Vec::new(), false);
+    let mut words = Vec::new();
+    let mut variables = Vec::new();
+    let mut is_value = false;
     for argument in arguments {
         let text = argument.to_str().unwrap_or_default();
-        let variable = Variable::parse(text).filter(|_| !is_value && !Path::new(text).exists());
+        let variable =
+            if is_value || Path::new(text).exists() { None } else { Variable::parse(text) };
+
+        // After an option such as `--file`, the next argument is its value.
         let option = text.strip_prefix("--").and_then(|long| find(command, long));
         is_value = option.is_some_and(|option| option.get_action().takes_values());
         match variable {
@@ -118,15 +125,15 @@ struct Variable {
 impl Variable {
     fn parse(text: &str) -> Option<Variable> {
         let (name, value) = text.split_once('=')?;
-        let is_name = name.starts_with(|it: char| it.is_ascii_alphabetic())
-            && name.chars().all(|it| it.is_ascii_alphanumeric() || "_-".contains(it));
+        let is_name = name.starts_with(|c: char| c.is_ascii_alphabetic())
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c));
         is_name.then(|| Variable { name: name.to_owned(), value: value.to_owned() })
     }
 
     /// The option for which it stands, if `command` has one.
     fn option<'a>(&self, command: &'a Command) -> Option<&'a Arg> {
         let long = self.name.to_lowercase().replace('_', "-");
-        find(command, &long).filter(|_| self.name == capitals(&long))
+        if self.name == capitals(&long) { find(command, &long) } else { None }
     }
 
     /// The argument for clap; `None` for a flag that it turns off.
@@ -140,12 +147,24 @@ impl Variable {
             Some(long) => OsString::from(format!("--{long}=")),
             None => OsString::new(),
         };
+
         // zsh leaves the `~` of `OUT=~/labs` as it is.
         match self.value.strip_prefix("~/").zip(std::env::home_dir()) {
             Some((path, home)) => argument.push(home.join(path)),
             None => argument.push(&self.value),
         }
         Some(argument)
+    }
+
+    /// The error message for a variable that stands for no option of `command`.
+    fn describe_unknown(&self, command: &Command) -> String {
+        self.misspelling(command).unwrap_or_else(|| {
+            let accepted = names(command, |_| true);
+            format!(
+                "{self} is no option of this command, which takes {accepted}; an environment \
+                 variable belongs in front of the command"
+            )
+        })
     }
 
     /// An error message, if this is a variable of `command` in lower case, or in the singular
@@ -155,7 +174,7 @@ impl Variable {
         let singular = name.strip_suffix('S').unwrap_or(&name).to_owned();
         let near = [name.clone(), name + "S", singular];
         let mut near = near.into_iter().map(|name| Variable { name, ..self.clone() });
-        let meant = near.find(|it| it.option(command).is_some())?;
+        let meant = near.find(|candidate| candidate.option(command).is_some())?;
         Some(format!("there is no option {}: use {meant}", self.name))
     }
 }
@@ -178,7 +197,9 @@ fn options(command: &Command) -> impl Iterator<Item = (&str, &Arg)> {
 /// The option with this long name or alias.
 fn find<'a>(command: &'a Command, long: &str) -> Option<&'a Arg> {
     let is_alias = |option: &Arg| option.get_all_aliases().is_some_and(|all| all.contains(&long));
-    options(command).find(|(name, option)| *name == long || is_alias(option)).map(|it| it.1)
+    options(command)
+        .find(|(name, option)| *name == long || is_alias(option))
+        .map(|(_, option)| option)
 }
 
 /// The variables of the options that are `wanted`, for a message.

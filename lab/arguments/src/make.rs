@@ -35,6 +35,30 @@ enum Reason {
     Called,
 }
 
+impl Reason {
+    /// Why make runs `rule`, if the user has asked for these `goals`.
+    fn of(rule: &str, goals: &[&str]) -> Reason {
+        // The first make gives its recipes the level 1.
+        let is_nested = std::env::var("MAKELEVEL").is_ok_and(|level| level != "1");
+        if is_nested || !goals.contains(&rule) {
+            Reason::Called
+        } else if goals.len() == 1 {
+            Reason::OnlyGoal
+        } else {
+            Reason::OneOfSeveralGoals
+        }
+    }
+}
+
+/// The message about a variable that a rule does not take.
+enum Objection {
+    /// The command still does what the user has meant.
+    Remark(String),
+    /// The command would do something else than the user expects.
+    Mistake(String),
+}
+
+/// The rule of the Makefile whose recipe runs `command`.
 struct Rule<'a> {
     name: &'a str,
     command: &'a Command,
@@ -44,35 +68,34 @@ struct Rule<'a> {
 }
 
 /// The variables that apply, at most one for each option. `words` and `defaults` are the recipe's
-/// own arguments, and `of_make` are those after `--make`.
+/// own arguments, and `make_arguments` are those after `--make`.
 pub(crate) fn variables(
     command: &Command,
     words: &[OsString],
     defaults: Vec<Variable>,
-    of_make: &[OsString],
+    make_arguments: &[OsString],
 ) -> Result<Vec<Variable>, String> {
-    let of_make: Option<Vec<&str>> = of_make.iter().map(|word| word.to_str()).collect();
-    let of_make = of_make.ok_or("the variables of make must be valid UTF-8")?;
-    let [name, goals, typed @ ..] = &of_make[..] else {
+    let make_arguments: Option<Vec<&str>> =
+        make_arguments.iter().map(|word| word.to_str()).collect();
+    let make_arguments = make_arguments.ok_or("the variables of make must be valid UTF-8")?;
+    let [name, goals, typed @ ..] = &make_arguments[..] else {
         return Err("--make is only for the Makefile".to_owned());
     };
-    let (typed, parts): (Vec<&str>, Vec<&str>) = typed.iter().partition(|it| it.contains('='));
-    let goals: Vec<&str> = goals.split_whitespace().filter(|it| !parts.contains(it)).collect();
-    // The first make gives its recipes the level 1.
-    let is_nested = std::env::var("MAKELEVEL").is_ok_and(|level| level != "1");
-    let reason = match goals.len() {
-        _ if is_nested || !goals.contains(name) => Reason::Called,
-        1 => Reason::OnlyGoal,
-        _ => Reason::OneOfSeveralGoals,
-    };
-    let part = words.first().and_then(|word| word.to_str()).filter(|it| !it.starts_with('-'));
+
+    // A typed word without `=` is a part, which make lists among its goals too.
+    let (typed, parts): (Vec<&str>, Vec<&str>) = typed.iter().partition(|word| word.contains('='));
+    let goals: Vec<&str> = goals.split_whitespace().filter(|goal| !parts.contains(goal)).collect();
+    let reason = Reason::of(name, &goals);
+    let part = words.first().and_then(|word| word.to_str()).filter(|word| !word.starts_with('-'));
     let rule = Rule { name, command, reason, part };
 
+    // A later choice replaces an earlier one of the same name.
     let mut chosen = BTreeMap::new();
     let mut choose = |variable: Variable| chosen.insert(variable.name.clone(), variable);
     for variable in defaults.into_iter().chain(environment::read(name)) {
         choose(variable);
     }
+
     let mut typed: Vec<Variable> = typed.into_iter().filter_map(Variable::parse).collect();
     typed.retain(|variable| !variable.value.is_empty());
     for variable in &typed {
@@ -82,10 +105,11 @@ pub(crate) fn variables(
             rule.reject(variable)?;
         }
     }
+
     // `make test 4b 4c` means `make test LAB=4b,4c`.
     let lab = Variable { name: "LAB".to_owned(), value: parts.join(",") };
     if !parts.is_empty() && lab.option(command).is_some_and(|option| rule.is_free(option)) {
-        if let Some(other) = typed.iter().find(|it| it.name == lab.name) {
+        if let Some(other) = typed.iter().find(|given| given.name == lab.name) {
             return Err(format!("{} and {other} both name a part: leave one out", lab.value));
         }
         choose(lab);
@@ -104,7 +128,7 @@ fn without_aliases(
     for variable in chosen.values() {
         let long = variable.option(command).and_then(Arg::get_long).map(capitals);
         match long.filter(|long| *long != variable.name && chosen.contains_key(long)) {
-            Some(long) if typed.iter().any(|it| it.name == variable.name) => {
+            Some(long) if typed.iter().any(|given| given.name == variable.name) => {
                 eprintln!("warning: {variable} has no effect together with {long}");
             }
             Some(_) => {}
@@ -124,37 +148,54 @@ impl Rule<'_> {
     /// example, its `LAB` must not reduce `make test` to one part.
     fn takes(&self, variable: &Variable) -> bool {
         variable.option(self.command).is_some_and(|option| self.is_free(option))
-            && (self.reason != Reason::Called || environment::has(self.name, &variable.name))
+            && (self.reason != Reason::Called || environment::rule_takes(self.name, &variable.name))
     }
 
     /// Refuses a variable that the rule does not take, or warns of it.
     fn reject(&self, variable: &Variable) -> Result<(), String> {
-        let Variable { name, value } = variable;
-        if FOR_PROGRAMS.iter().any(|start| name.starts_with(start)) {
+        if FOR_PROGRAMS.iter().any(|start| variable.name.starts_with(start)) {
             return Ok(());
         }
+        match self.objection_to(variable) {
+            Objection::Mistake(message) if self.reason == Reason::OnlyGoal => Err(message),
+            Objection::Mistake(message) | Objection::Remark(message) => {
+                eprintln!("warning: {message}");
+                Ok(())
+            }
+        }
+    }
+
+    fn objection_to(&self, variable: &Variable) -> Objection {
+        let name = &variable.name;
         let takes = names(self.command, |option| self.is_free(option));
         let takes = format!("`make {}` takes {takes}", self.name);
-        let names_it = |part: &str| part == value || part.split(',').any(|it| it == value);
-        let is_harmless = HARMLESS.contains(&name.as_str())
-            || name == "BACKEND" && value == "sim"
-            || name == "LAB" && self.part.is_some_and(names_it);
+
         let option = variable.option(self.command);
-        let (is_mistake, message) = if option.is_some_and(|option| self.is_free(option)) {
-            (false, format!("{variable} has no effect, because it may belong to the caller"))
-        } else if is_harmless {
-            (false, format!("{variable} has no effect: {takes}"))
+        if option.is_some_and(|option| self.is_free(option)) {
+            Objection::Remark(format!(
+                "{variable} has no effect, because it may belong to the caller"
+            ))
+        } else if self.is_harmless(variable) {
+            Objection::Remark(format!("{variable} has no effect: {takes}"))
         } else if option.is_some() || environment::is_option(name) {
-            (true, format!("{variable} does not apply: {takes}"))
+            Objection::Mistake(format!("{variable} does not apply: {takes}"))
         } else if let Some(misspelling) = variable.misspelling(self.command) {
-            (true, misspelling)
+            Objection::Mistake(misspelling)
         } else {
-            (false, format!("{name} is not an option, so it only sets an environment variable"))
-        };
-        if is_mistake && self.reason == Reason::OnlyGoal {
-            return Err(message);
+            Objection::Remark(format!(
+                "{name} is not an option, so it only sets an environment variable"
+            ))
         }
-        eprintln!("warning: {message}");
-        Ok(())
+    }
+
+    /// Whether ignoring the variable changes no result, as with `make test-4c LAB=4c`.
+    fn is_harmless(&self, Variable { name, value }: &Variable) -> bool {
+        match name.as_str() {
+            "BACKEND" => value == "sim",
+            "LAB" => self
+                .part
+                .is_some_and(|parts| parts == value || parts.split(',').any(|part| part == value)),
+            name => HARMLESS.contains(&name),
+        }
     }
 }

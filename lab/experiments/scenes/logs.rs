@@ -37,7 +37,8 @@ impl Stage {
     /// Makes the report and the page show the logs as they are now.
     pub fn show_logs(&self) {
         let row = |server: usize| {
-            let (log, status) = (self.log(server), self.raft(server).state());
+            let log = self.log(server);
+            let status = self.raft(server).state();
             let role = if status.is_leader() { "leader" } else { "follower" };
             let mut row = format!("  S{server} {:13}", format!("{role} T{}", status.term.get()));
             if log.snapshot_index > 0 {
@@ -49,6 +50,7 @@ impl Stage {
             }
             row.trim_end().to_owned()
         };
+
         let rows = Vec::from_iter(self.running().into_iter().map(row));
         let story = &mut *self.story.lock();
         let title = format!(
@@ -71,6 +73,7 @@ impl Losses {
             let log = stage.log(server);
             let present = entries(&log);
             let before = self.0.insert(server, present.clone()).unwrap_or_default();
+
             let mut expected = before.range(log.snapshot_index + 1..);
             let lost = expected.find(|(index, entry)| present.get(index) != Some(entry));
             let Some((index, (_, old))) = lost else { continue };

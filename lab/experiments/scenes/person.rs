@@ -23,25 +23,26 @@ pub const TIMEOUT: Duration = ms(4000);
 /// The answer of a call that has timed out.
 pub const NO_ANSWER: &str = "no answer";
 
+/// A client of the service. Clones are handles to the same client.
 #[derive(Clone)]
 pub struct Person {
     stage: Stage,
     name: &'static str,
     pub client: Client,
     /// The server to which the latest request went.
-    asked: Arc<Mutex<usize>>,
+    last_server: Arc<Mutex<usize>>,
     key: String,
     /// Whether the steps mention versions.
     shows_versions: bool,
 }
 
-/// A client end that records its use in [`Person::asked`].
+/// A person's client end to the server with this number. It records its use in [`Person::asked`].
 struct End(Person, usize);
 
 impl Transport for End {
     fn send(&self, request: Request, answer: Answer) {
         let End(person, server) = self;
-        *person.asked.lock() = *server;
+        *person.last_server.lock() = *server;
         person.client.end_to(person.stage.address(*server)).forward(request, answer);
     }
 }
@@ -50,8 +51,9 @@ impl Person {
     pub fn new(stage: &Stage, name: &'static str) -> Person {
         let client = stage.cluster.make_client();
         client.set_role(name);
-        let (stage, key) = (stage.clone(), KEY.to_owned());
-        Person { stage, name, client, asked: Arc::default(), key, shows_versions: false }
+        let stage = stage.clone();
+        let key = KEY.to_owned();
+        Person { stage, name, client, last_server: Arc::default(), key, shows_versions: false }
     }
 
     /// The same person, who uses another key than [`KEY`].
@@ -64,6 +66,7 @@ impl Person {
         Person { shows_versions: true, ..self.clone() }
     }
 
+    /// The name of this person's node in the trace, and so of their lane on the page.
     pub fn node(&self) -> String {
         format!("client-{}", self.client.number())
     }
@@ -92,6 +95,7 @@ impl Person {
         let clerk = self.client.number() as i64;
         events::emit(|| Operation::Clerk { clerk, node: self.node() });
         events::emit(|| Operation::Called { clerk, request: label.to_owned() });
+
         let answer = match call(labrt::now() + TIMEOUT) {
             Ok(answer) => answer,
             Err(Error::TimedOut) => NO_ANSWER.to_owned(),
@@ -103,24 +107,26 @@ impl Person {
 
     /// The server that has answered, and the one that was tried first if that is another.
     fn route(&self, first: usize) -> String {
-        let last = *self.asked.lock();
+        let last = *self.last_server.lock();
         let name = self.stage.name(last);
         if last == first { name } else { format!("{name} after trying {}", self.stage.name(first)) }
     }
 
     /// A [`get`](Person::get) without a step.
-    pub fn read(&self, at: usize) -> String {
+    pub fn read(&self, server: usize) -> String {
         self.call("get", |deadline| {
-            let (value, version) = self.clerk(at).get_until(deadline, &self.key)?;
+            let (value, version) = self.clerk(server).get_until(deadline, &self.key)?;
             Ok(if self.shows_versions { format!("{value} at version {version}") } else { value })
         })
     }
 
-    /// Gets `x`, from the server `at` if that answers. Returns the value or the error.
-    pub fn get(&self, at: usize) -> String {
-        let answer = self.read(at);
+    /// Gets `x`, from the server `server` if that answers. Returns the value or the error.
+    pub fn get(&self, server: usize) -> String {
+        let answer = self.read(server);
         let verb = if answer.starts_with("Err") { "is told" } else { "reads" };
-        let (name, key, route) = (self.name, &self.key, self.route(at));
+        let name = self.name;
+        let key = &self.key;
+        let route = self.route(server);
         self.say(format!("{name} gets {key} from {route}, and {verb} {answer}"));
         answer
     }
@@ -134,12 +140,15 @@ impl Person {
         })
     }
 
-    /// Puts `x`, at the server `at` if that answers. Returns `OK` or the error.
-    pub fn put(&self, at: usize, value: &str, version: u64) -> String {
-        let answer = self.put_with(&self.clerk(at), value, version, TIMEOUT);
+    /// Puts `x`, at the server `server` if that answers. Returns `OK` or the error.
+    pub fn put(&self, server: usize, value: &str, version: u64) -> String {
+        let answer = self.put_with(&self.clerk(server), value, version, TIMEOUT);
+
         let expecting = format!(", expecting version {version}");
         let expecting = if self.shows_versions { expecting.as_str() } else { "" };
-        let (name, key, route) = (self.name, &self.key, self.route(at));
+        let name = self.name;
+        let key = &self.key;
+        let route = self.route(server);
         self.say(format!(
             "{name} puts {key} = {value} at {route}{expecting}, and is told {answer}"
         ));
@@ -147,16 +156,20 @@ impl Person {
     }
 
     /// Puts `x` at a leader that is cut off, and soon gives up.
-    pub fn put_in_vain(&self, at: usize, value: &str, version: u64) {
-        let answer = self.put_with(&self.clerk(at), value, version, ms(120));
-        let (name, key) = (self.name, &self.key);
-        self.say(format!("{name} puts {key} = {value} at S{at}, which logs it but gives {answer}"));
+    pub fn put_in_vain(&self, server: usize, value: &str, version: u64) {
+        let answer = self.put_with(&self.clerk(server), value, version, ms(120));
+        let name = self.name;
+        let key = &self.key;
+        self.say(format!(
+            "{name} puts {key} = {value} at S{server}, which logs it but gives {answer}"
+        ));
     }
 
     /// Starts a Put without a step, and lets the script go on. Its clerk has these servers.
     pub fn start_put(&self, servers: &[usize], value: &str, version: u64) -> JoinHandle<String> {
         let clerk = Clerk::new(self.ends(servers)).expect("there are servers");
-        let (person, value) = (self.clone(), value.to_owned());
+        let person = self.clone();
+        let value = value.to_owned();
         tester::spawn(move || person.put_with(&clerk, &value, version, TIMEOUT))
     }
 

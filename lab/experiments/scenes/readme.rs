@@ -6,18 +6,20 @@ use crate::story::EXAMPLE;
 
 #[test]
 fn readme() {
-    play(Service::Store, |s, _, _| {
+    play(Service::Store, |stage, _, _| {
         let example = std::env::var(EXAMPLE).expect("the program sets it");
         let (key, value, [old, new]): (String, String, [usize; 2]) =
             serde_json::from_str(&example).expect("the program writes it");
-        let clerk = Person::new(s, "The clerk").with_key(&key);
-        s.elect(old);
-        s.pass_heartbeat();
+        let clerk = Person::new(stage, "The clerk").with_key(&key);
+
+        stage.elect(old);
+        stage.pass_heartbeat();
         clerk.put(old, &value, 0);
-        s.crash(old);
+
+        stage.crash(old);
         labrt::sleep(ms(240)); // the rest of the shortest election timeout
-        s.elect(new);
-        s.pass_heartbeat();
+        stage.elect(new);
+        stage.pass_heartbeat();
         clerk.with_versions().get(new);
     });
 }

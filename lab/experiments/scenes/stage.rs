@@ -29,10 +29,10 @@ pub const LATENCY: Duration = ms(20);
 pub const DELAY: Duration = ms(700);
 
 /// The pause after a step, which keeps the steps apart on the page.
-const BEAT: Duration = ms(60);
+const STEP_PAUSE: Duration = ms(60);
 
 /// Long enough for a heartbeat, its rejection, the repair, and the heartbeat with the commit index.
-const SETTLING: Duration = ms(300);
+pub const SETTLING: Duration = ms(300);
 
 pub const fn ms(milliseconds: u64) -> Duration {
     Duration::from_millis(milliseconds)
@@ -65,10 +65,12 @@ pub fn play(service: Service, script: fn(&Stage, &Person, &Person)) {
             let stage = stage.clone();
             move || stage.direct()
         });
+
         script(&stage, &Person::new(&stage, "Alice"), &Person::new(&stage, "Bob"));
-        labrt::sleep(BEAT);
+        labrt::sleep(STEP_PAUSE);
         stage.story.lock().end = now();
         director.join().expect("it ends with the story");
+
         let text = serde_json::to_string(&*stage.story.lock()).expect("a story is plain data");
         runner::current().artifact("story", story::FILE, move |path, _| {
             std::fs::write(path, &text).map(|()| Some(Highlight::default()))
@@ -101,6 +103,7 @@ pub struct Stage {
     pub story: Arc<Mutex<Story>>,
 }
 
+/// Starts or restarts one server, and registers it in `servers`.
 fn start(service: Service, setup: ServerSetup, servers: &Servers) -> Vec<Box<dyn Hosted>> {
     let ServerSetup { peers, me, persister, tuning, group, checks, .. } = setup;
     let max_raft_state = (service == Service::Snapshots).then_some(1);
@@ -120,6 +123,7 @@ fn start(service: Service, setup: ServerSetup, servers: &Servers) -> Vec<Box<dyn
             (server.services(), server.rsm().raft().clone(), None)
         }
     };
+
     // Unlike `watch`, this does not end the run when one of Raft's invariants is violated.
     checks.show(&raft);
     servers.lock().insert(ServerName::new(group, me), Server { raft: raft.clone(), store });
@@ -137,15 +141,17 @@ impl Stage {
         cluster.network().set_latency(LATENCY..=LATENCY);
         let (awaited, story) = Default::default();
         let stage = Stage { service, cluster, servers, awaited, story };
+
         if service == Service::Shards {
             for group in stage.all() {
                 stage.cluster.make_group_start(group as u64, 1, start.clone());
-                let (node, name) = (stage.address(group).to_string(), stage.name(group));
+                let node = stage.address(group).to_string();
+                let name = stage.name(group);
                 events::emit(|| events::Cluster::Named { node, name });
                 stage.time_out(group);
             }
         }
-        labrt::sleep(BEAT);
+        labrt::sleep(STEP_PAUSE);
         stage
     }
 
@@ -154,17 +160,30 @@ impl Stage {
     fn direct(&self) {
         let mut losses = Losses::default();
         while self.story.lock().end == 0 {
-            self.running().into_iter().for_each(|server| self.raft(server).postpone_election());
-            let mut awaited = std::mem::take(&mut *self.awaited.lock());
-            awaited.retain(|(server, text)| {
-                text(self).map(|text| self.note(self.address(*server).to_string(), text)).is_none()
-            });
-            self.awaited.lock().append(&mut awaited);
+            for server in self.running() {
+                self.raft(server).postpone_election();
+            }
+            self.note_awaited_steps();
             losses.report(self);
             labrt::sleep(ms(1));
         }
     }
 
+    /// Adds the steps of [`say_when`](Stage::say_when) whose events have happened.
+    fn note_awaited_steps(&self) {
+        // A step's function may yield to the script, so the lock must not be held meanwhile.
+        let awaited = std::mem::take(&mut *self.awaited.lock());
+        let mut still_awaited: Vec<Awaited> = Vec::new();
+        for (server, describe) in awaited {
+            match describe(self) {
+                Some(text) => self.note(self.address(server).to_string(), text),
+                None => still_awaited.push((server, describe)),
+            }
+        }
+        self.awaited.lock().append(&mut still_awaited);
+    }
+
+    /// The numbers of all servers.
     pub fn all(&self) -> Vec<usize> {
         if self.service == Service::Shards { vec![1, 2] } else { vec![0, 1, 2] }
     }
@@ -178,7 +197,7 @@ impl Stage {
         self.all().into_iter().filter(is_running).collect()
     }
 
-    /// `S0`, or `G1`.
+    /// What the story calls a server: `S0`, or with shards `G1`.
     pub fn name(&self, server: usize) -> String {
         format!("{}{server}", if self.service == Service::Shards { "G" } else { "S" })
     }
@@ -193,6 +212,7 @@ impl Stage {
         }
     }
 
+    /// What the test framework calls a server.
     pub fn address(&self, server: usize) -> ServerName {
         match self.service {
             Service::Shards => ServerName::new(server as u64, 0),
@@ -220,8 +240,17 @@ impl Stage {
         self.raft(server).inside().expect("the model solution shows its log")
     }
 
-    /// What a server has in its store: `x = a`, `x = a at version 1`, or `nothing`.
-    pub fn store(&self, server: usize, with_version: bool) -> String {
+    /// What a server has in its store: `x = a`, or `nothing`.
+    pub fn store(&self, server: usize) -> String {
+        self.describe_store(server, false)
+    }
+
+    /// The same with the version: `x = a at version 1`.
+    pub fn store_with_version(&self, server: usize) -> String {
+        self.describe_store(server, true)
+    }
+
+    fn describe_store(&self, server: usize, with_version: bool) -> String {
         let store = self.server(server).store.expect("the scene has the store of lab 4");
         match store.rsm().with_machine(|machine| machine.stored(KEY)) {
             Ok((value, version)) if with_version => format!("{KEY} = {value} at version {version}"),
@@ -241,7 +270,7 @@ impl Stage {
     /// Like [`note`](Stage::note), with a pause after it.
     pub fn step(&self, node: String, text: String) {
         self.note(node, text);
-        labrt::sleep(BEAT);
+        labrt::sleep(STEP_PAUSE);
     }
 
     /// Adds a step on the lane of a server.
@@ -270,7 +299,9 @@ impl Stage {
         for cut in cuts.iter_mut().filter(|cut| cut.node == node) {
             cut.to.get_or_insert(now());
         }
-        cuts.extend(label.map(|it| Cut { node, label: it.to_owned(), from: now(), to: None }));
+        if let Some(label) = label {
+            cuts.push(Cut { node, label: label.to_owned(), from: now(), to: None });
+        }
     }
 
     // ---- time and elections ----
@@ -292,7 +323,7 @@ impl Stage {
     /// Waits after an election, so that the next call falls between two heartbeats. Otherwise one
     /// of them would repeat its entry, and the page would show twice as many arrows.
     pub fn pass_heartbeat(&self) {
-        labrt::sleep(BEAT);
+        labrt::sleep(STEP_PAUSE);
     }
 
     /// The usual opening: S0 leads term 1.
@@ -304,7 +335,8 @@ impl Stage {
 
     /// Starts an election in a task of the server, so that its crash ends the election's tasks.
     fn time_out(&self, server: usize) {
-        let (ServerName { group, index, .. }, raft) = (self.address(server), self.raft(server));
+        let ServerName { group, index, .. } = self.address(server);
+        let raft = self.raft(server);
         let node = self.cluster.group(group).node(index);
         node.enter(|| labrt::spawn(move || raft.time_out())).join().expect("it does not block");
     }
@@ -319,13 +351,17 @@ impl Stage {
     pub fn elect(&self, candidate: usize) -> bool {
         let has_won = self.campaign(candidate);
         let term = self.raft(candidate).state().term;
+
         let mut voters = self.running();
         voters.retain(|&voter| {
             let raft = self.raft(voter);
             voter != candidate && raft.state().term == term && raft.voted_for() == Some(candidate)
         });
+
         let votes = if voters.len() > 1 { "votes" } else { "vote" };
-        let (name, term, voters) = (self.name(candidate), term.get(), self.names(&voters));
+        let name = self.name(candidate);
+        let term = term.get();
+        let voters = self.names(&voters);
         let result = if has_won { "wins" } else { "loses" };
         self.say(candidate, format!("{name} {result} term {term}, with the {votes} of {voters}"));
         has_won
@@ -368,7 +404,9 @@ impl Stage {
     /// successor's heartbeat that it is deposed, and not from a reply to its own.
     pub fn reconnect_to_successor(&self, server: usize) {
         let others = self.all().into_iter().filter(|&other| other != server);
-        others.for_each(|other| self.drop_requests(server, other));
+        for other in others {
+            self.drop_requests(server, other);
+        }
         self.reconnect(server);
     }
 
@@ -376,12 +414,12 @@ impl Stage {
         self.group().set_link(from, to, LinkFaults::default());
     }
 
-    /// Delays the requests that `from` sends to `to` during `part`, so that later ones overtake
+    /// Delays the requests that `from` sends to `to` during `action`, so that later ones overtake
     /// them. Returns the earliest time at which one of them can arrive.
-    pub fn delay_requests(&self, from: usize, to: usize, part: impl FnOnce()) -> Instant {
+    pub fn delay_requests(&self, from: usize, to: usize, action: impl FnOnce()) -> Instant {
         let arrival = labrt::now() + DELAY + LATENCY;
         self.group().set_link(from, to, delayed());
-        part();
+        action();
         self.repair_link(from, to);
         arrival
     }
@@ -405,7 +443,7 @@ impl Stage {
     /// Crashes a server and starts it again. The script says what it finds on its disk.
     pub fn restart(&self, server: usize) {
         self.stop(server);
-        labrt::sleep(BEAT);
+        labrt::sleep(STEP_PAUSE);
         self.group().start_server(server);
         self.group().connect_one(server);
     }

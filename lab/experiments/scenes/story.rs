@@ -9,6 +9,7 @@ pub const FILE: &str = "story.json";
 /// the two leaders.
 pub const EXAMPLE: &str = "LAB_EXAMPLE";
 
+/// What has happened in one scene, which is a scripted run of a cluster.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Story {
     /// In the order of time. The last one is what a client observes in the end.
@@ -18,11 +19,14 @@ pub struct Story {
     /// The moment at which the logs explain the most, and their picture as lines of text.
     pub logs: Option<(u64, Vec<String>)>,
     pub cuts: Vec<Cut>,
+    /// The time at which the script has ended, or 0 while it runs.
     pub end: u64,
 }
 
+/// One sentence of the story.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Step {
+    /// The time of the event.
     pub t: u64,
     /// The server or client on whose lane the page marks the step.
     pub node: String,

@@ -6,47 +6,62 @@ use handout::plant::locate;
 
 /// The text with the edit applied. The new lines get the indentation of the first old one.
 pub fn applied(text: &str, edit: &Edit) -> Result<String> {
-    let at = locate(text, edit)?;
-    let line = &text[text[..at.start].rfind('\n').map_or(0, |end| end + 1)..at.start];
-    let indent = &line[..line.len() - line.trim_start().len()];
+    let span = locate(text, edit)?;
+    let line_start = text[..span.start].rfind('\n').map_or(0, |end| end + 1);
+    let before_edit = &text[line_start..span.start];
+    let indent = &before_edit[..indentation(before_edit)];
+
     let new = edit.new.trim_end().replace('\n', &format!("\n{indent}"));
-    Ok([&text[..at.start], &new, &text[at.end..]].concat())
+    Ok([&text[..span.start], &new, &text[span.end..]].concat())
 }
 
 /// The lines that the edit removes and adds, below a heading with the place in the file `path`.
 pub fn diff(path: &str, text: &str, edit: &Edit) -> Result<String> {
     let changed = applied(text, edit)?;
     let [old, new] = [text, &changed].map(|text| Vec::from_iter(text.lines()));
+
+    // The edit is in one place, so the versions differ only between a common start and end.
     let is_same = |(old, new): &(&&str, &&str)| old == new;
-    let before = old.iter().zip(&new).take_while(is_same).count();
-    let ends = old[before..].iter().rev().zip(new[before..].iter().rev());
-    let after = ends.take_while(is_same).count();
-    let removed = old[before..old.len() - after].iter().map(|line| ('-', *line));
-    let added = new[before..new.len() - after].iter().map(|line| ('+', *line));
+    let common_start = old.iter().zip(&new).take_while(is_same).count();
+    let ends = old[common_start..].iter().rev().zip(new[common_start..].iter().rev());
+    let common_end = ends.take_while(is_same).count();
+
+    let removed = old[common_start..old.len() - common_end].iter().map(|line| ('-', *line));
+    let added = new[common_start..new.len() - common_end].iter().map(|line| ('+', *line));
     let lines: Vec<(char, &str)> =
         removed.chain(added).filter(|(_, line)| !line.trim().is_empty()).collect();
 
-    let depth = |line: &str| line.len() - line.trim_start().len();
-    let indent = lines.iter().map(|(_, line)| depth(line)).min().unwrap_or(0);
+    let indent = lines.iter().map(|(_, line)| indentation(line)).min().unwrap_or(0);
     // The heading has no line number, so the book's quotations of it outlast other changes.
-    let above = &old[..before];
-    let start = above.iter().rposition(|line| depth(line) < indent && function(line).is_some());
-    let heading = start.and_then(|start| {
-        let end = format!("{}}}", " ".repeat(depth(above[start])));
-        function(above[start]).filter(|_| !above[start..].contains(&end.as_str()))
-    });
-    let mut text = format!("{path}{}:\n", heading.unwrap_or_default());
+    let mut text = match enclosing_function(&old[..common_start], indent) {
+        Some(name) => format!("{path}, in {name}:\n"),
+        None => format!("{path}:\n"),
+    };
     for (sign, line) in lines {
         text += &format!("{sign} {}\n", &line[indent..]);
     }
     Ok(text)
 }
 
-/// `, in name` if the line begins a function.
-fn function(line: &str) -> Option<String> {
+fn indentation(line: &str) -> usize {
+    line.len() - line.trim_start().len()
+}
+
+/// The name of the function around code that follows the lines `above` and has this `indent`.
+fn enclosing_function<'a>(above: &[&'a str], indent: usize) -> Option<&'a str> {
+    let start = above
+        .iter()
+        .rposition(|line| indentation(line) < indent && function_name(line).is_some())?;
+    let closing_brace = " ".repeat(indentation(above[start])) + "}";
+    let has_ended = above[start..].contains(&closing_brace.as_str());
+    if has_ended { None } else { function_name(above[start]) }
+}
+
+/// The name of the function that this line declares.
+fn function_name(line: &str) -> Option<&str> {
     let (visibility, rest) = line.trim_start().split_once("fn ")?;
     let name = rest.split(['(', '<']).next()?;
-    (visibility.is_empty() || visibility.starts_with("pub")).then(|| format!(", in {name}"))
+    (visibility.is_empty() || visibility.starts_with("pub")).then_some(name)
 }
 
 #[cfg(test)]

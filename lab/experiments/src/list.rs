@@ -16,10 +16,11 @@ const PROPERTIES: [&str; 5] = ["design", "chapter", "test", "seed", "fails with"
 #[derive(Debug)]
 pub struct Experiment {
     pub name: String,
+    /// The mistake, in a few words.
     pub design: String,
     /// The page that explains the failure, relative to the repository.
     pub chapter: String,
-    pub trial: Trial,
+    pub lab_test: LabTest,
     /// Phrases that the story of the scene must all contain. The page marks the step with the
     /// first one as the cause.
     pub fails_with: Vec<String>,
@@ -32,7 +33,7 @@ pub struct Experiment {
 
 /// A lab test that must pass with the correct code, and fail with the change.
 #[derive(Debug)]
-pub struct Trial {
+pub struct LabTest {
     pub package: String,
     pub name: String,
     pub seed: u64,
@@ -44,6 +45,7 @@ pub fn read(root: &Path) -> Result<Vec<Experiment>> {
     let mut paths = entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "bugs"));
     paths.sort();
+
     let mut all: Vec<Experiment> = Vec::new();
     for path in paths {
         let place = || path.display().to_string();
@@ -54,6 +56,7 @@ pub fn read(root: &Path) -> Result<Vec<Experiment>> {
             all.push(experiment);
         }
     }
+
     all.sort_by(|a, b| a.chapter.cmp(&b.chapter));
     Ok(all)
 }
@@ -64,7 +67,7 @@ pub fn parse(text: &str) -> Result<Vec<Experiment>> {
     for entry in edits::parse(text, &["experiment", "support"])? {
         let name = entry.text.clone();
         if entry.word == "experiment" {
-            all.push(experiment(entry).with_context(|| format!("experiment {name}"))?);
+            all.push(parse_experiment(entry).with_context(|| format!("experiment {name}"))?);
             continue;
         }
         match all.last_mut() {
@@ -75,11 +78,13 @@ pub fn parse(text: &str) -> Result<Vec<Experiment>> {
     Ok(all)
 }
 
-fn experiment(entry: Entry) -> Result<Experiment> {
+/// Interprets the properties of an entry. All are required except for `seed`, which defaults to 1.
+fn parse_experiment(entry: Entry) -> Result<Experiment> {
     let Entry { text: name, properties, edits, .. } = entry;
     if let Some((name, _)) = properties.iter().find(|(name, _)| !PROPERTIES.contains(&&**name)) {
         bail!("there is no property `{name}`; use {}", PROPERTIES.join(", "));
     }
+
     let value = |name: &str| {
         let found = properties.iter().find(|(known, value)| known == name && !value.is_empty());
         found.map(|(_, value)| value.as_str()).with_context(|| format!("`{name}:` is missing"))
@@ -89,11 +94,12 @@ fn experiment(entry: Entry) -> Result<Experiment> {
         value("test")?.split_once(' ').context("`test:` needs a package and a test")?;
     let seed = value("seed").map_or(Ok(1), str::parse).context("`seed:` needs a number")?;
     let phrases = value("fails with")?.split(" & ");
+
     Ok(Experiment {
         name,
         design: value("design")?.to_owned(),
         chapter: value("chapter")?.to_owned(),
-        trial: Trial { package: package.to_owned(), name: test.trim().to_owned(), seed },
+        lab_test: LabTest { package: package.to_owned(), name: test.trim().to_owned(), seed },
         fails_with: phrases.map(|words| words.trim().to_owned()).collect(),
         edits,
         support: Vec::new(),

@@ -6,6 +6,8 @@
 //!              (workspace.rs)                    (run.rs, ../scenes)     (page.rs)
 //! ```
 //!
+//! A *scene* is a scripted run that provokes the failure, and its *story* lists what happened.
+//!
 //! The switches are those of the gallery, so only the first experiment has to wait for the
 //! compiler. All files are written to `target/experiments`.
 //!
@@ -25,7 +27,7 @@ mod story;
 mod workspace;
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result};
@@ -56,108 +58,113 @@ struct Cli {
 const WIDTH: usize = 100;
 
 fn main() -> ExitCode {
-    options::run(|cli: Cli| {
-        let root = handout::root()?;
-        let all = list::read(&root)?;
-        let as_predicted = match cli.name {
-            Some(name) => {
-                let found = all.iter().find(|experiment| experiment.name == name);
-                let experiment = found.with_context(|| {
-                    format!(
-                        "there is no experiment {name:?}. Choose one of these:\n{}",
-                        table(&all)
-                    )
-                })?;
-                show(experiment, &Workspace::build(&root, &all, &[experiment], &BTreeSet::new())?)?
-            }
-            None if cli.readme => {
-                readme::draw(&Workspace::build(&root, &all, &[], &BTreeSet::new())?)?;
-                true
-            }
-            None if cli.check || cli.pages => {
-                let tested = all.iter().filter(|_| cli.check);
-                let packages = tested.map(|it| it.trial.package.clone()).collect();
-                let workspace = Workspace::build(&root, &all, &Vec::from_iter(&all), &packages)?;
-                check(&all, &workspace, cli.check)?
-            }
-            None => {
-                println!("Run one of these with `make experiment NAME=…`:\n{}", table(&all));
-                true
-            }
-        };
-        Ok(verdict(as_predicted))
+    options::run(|cli: Cli| execute(&cli).map(verdict))
+}
+
+/// Returns whether the experiments go as the book says.
+fn execute(cli: &Cli) -> Result<bool> {
+    let root = handout::root()?;
+    let all = list::read(&root)?;
+    let no_lab_tests = BTreeSet::new();
+
+    if let Some(name) = &cli.name {
+        let experiment = find(&all, name)?;
+        demonstrate(experiment, &Workspace::build(&root, &all, &[experiment], &no_lab_tests)?)
+    } else if cli.check || cli.pages {
+        check_all(&root, &all, cli.check)
+    } else if cli.readme {
+        readme::draw(&Workspace::build(&root, &all, &[], &no_lab_tests)?)?;
+        Ok(true)
+    } else {
+        println!("Run one of these with `make experiment NAME=…`:\n{}", table(&all));
+        Ok(true)
+    }
+}
+
+fn find<'a>(all: &'a [Experiment], name: &str) -> Result<&'a Experiment> {
+    all.iter().find(|experiment| experiment.name == name).with_context(|| {
+        format!("there is no experiment {name:?}. Choose one of these:\n{}", table(all))
     })
 }
 
+/// One line for each experiment, with its name and its design.
 fn table(all: &[Experiment]) -> String {
     let width = all.iter().map(|experiment| experiment.name.len()).max().unwrap_or(0);
-    let row = |it: &Experiment| format!("  {:width$}  {}", it.name, it.design);
+    let row =
+        |experiment: &Experiment| format!("  {:width$}  {}", experiment.name, experiment.design);
     all.iter().map(row).collect::<Vec<_>>().join("\n")
 }
 
 /// What the scene of an experiment has shown.
-struct Shown {
+struct SceneResult {
     report: Vec<String>,
     /// How that differs from what the book says, if it does.
-    surprise: Option<String>,
+    discrepancy: Option<String>,
     page: PathBuf,
 }
 
 /// Runs the scene of an experiment with and without the change, and writes its page.
-fn play(experiment: &Experiment, workspace: &Workspace) -> Result<Shown> {
+fn run_scene(experiment: &Experiment, workspace: &Workspace) -> Result<SceneResult> {
     let (correct, _) = run::scene(experiment, workspace, Code::Correct)?;
     let (changed, run) = run::scene(experiment, workspace, Code::Changed)?;
-    let otherwise = correct.steps.last().map_or("", |step| &step.text);
+    let correct_ending = correct.steps.last().map_or("", |step| &step.text);
+
     let records = page::records(&changed, &run)?;
-    let surprise = surprise(experiment, &correct, &changed);
-    let surprise = surprise.or_else(|| page::misplaced_step(&changed, &records));
-    let page = page::write(experiment, workspace, (&changed, records), otherwise)?;
-    Ok(Shown { report: report(&changed, otherwise), surprise, page })
+    let discrepancy = discrepancy(experiment, &correct, &changed);
+    let discrepancy = discrepancy.or_else(|| page::misplaced_step(&changed, &records));
+    let page = page::write(experiment, workspace, &changed, records, correct_ending)?;
+    Ok(SceneResult { report: report(&changed, correct_ending), discrepancy, page })
 }
 
-/// The lines that tell a story. `otherwise` is its last step with the correct code.
-fn report(story: &Story, otherwise: &str) -> Vec<String> {
+/// The lines that tell a story. `correct_ending` is its last step with the correct code.
+fn report(story: &Story, correct_ending: &str) -> Vec<String> {
     let mut lines = vec!["What happens:".to_owned()];
-    lines.extend((1..).zip(&story.steps).map(|(number, it)| format!("{number:3}. {}.", it.text)));
-    if let Some((_, logs)) = &story.logs {
-        lines.extend([String::new()].iter().chain(logs).cloned());
+    for (number, step) in (1..).zip(&story.steps) {
+        lines.push(format!("{number:3}. {}.", step.text));
     }
+    if let Some((_, logs)) = &story.logs {
+        lines.push(String::new());
+        lines.extend_from_slice(logs);
+    }
+
     lines.push(String::new());
     lines.push(format!("The harm: {}.", story.harm.as_deref().unwrap_or("none")));
-    lines.push(format!("With the correct code: {otherwise}."));
+    lines.push(format!("With the correct code: {correct_ending}."));
     lines
 }
 
 /// Prints the change and what comes of it. Returns whether that is what the book says.
-fn show(experiment: &Experiment, workspace: &Workspace) -> Result<bool> {
-    let (change, support) = (&experiment.edits, &experiment.support);
-    let diff = workspace.diff(change)? + &workspace.diff(support)?;
+fn demonstrate(experiment: &Experiment, workspace: &Workspace) -> Result<bool> {
+    let diff = workspace.diff(&experiment.edits)? + &workspace.diff(&experiment.support)?;
     println!("Wrong design: {}\n\n{diff}", experiment.design);
-    let Shown { report, surprise, page } = play(experiment, workspace)?;
+
+    let SceneResult { report, discrepancy, page } = run_scene(experiment, workspace)?;
     for line in report {
         println!("{}", wrapped(&line));
     }
-    println!("\ncaught by: the test {}", experiment.trial.name);
+    println!("\ncaught by: the test {}", experiment.lab_test.name);
     println!("explained in: {}\npage: {}", experiment.chapter, page.display());
-    if let Some(surprise) = &surprise {
-        eprintln!("{surprise}\nHas the code in solutions/ been changed?");
+
+    if let Some(discrepancy) = &discrepancy {
+        eprintln!("{discrepancy}\nHas the code in solutions/ been changed?");
     }
-    Ok(surprise.is_none())
+    Ok(discrepancy.is_none())
 }
 
 /// Runs all scenes both ways, and `with_tests` their lab tests too. Returns whether they go as the
 /// book says.
-fn check(all: &[Experiment], workspace: &Workspace, with_tests: bool) -> Result<bool> {
+fn check_all(root: &Path, all: &[Experiment], with_tests: bool) -> Result<bool> {
+    let mut tested_packages = BTreeSet::new();
+    if with_tests {
+        tested_packages.extend(all.iter().map(|experiment| experiment.lab_test.package.clone()));
+    }
+    let workspace = &Workspace::build(root, all, &Vec::from_iter(all), &tested_packages)?;
+
     let mut failed = 0;
     for experiment in all {
-        let mut problems = Vec::from_iter(play(experiment, workspace)?.surprise);
+        let mut problems = Vec::from_iter(run_scene(experiment, workspace)?.discrepancy);
         if with_tests {
-            let test = &experiment.trial.name;
-            if let Some(report) = run::test(experiment, workspace, Code::Correct)? {
-                problems.push(format!("{test} fails without the change:\n{}", report.join("\n")));
-            } else if run::test(experiment, workspace, Code::Changed)?.is_none() {
-                problems.push(format!("{test} does not catch the change"));
-            }
+            problems.extend(lab_test_problem(experiment, workspace)?);
         }
         if problems.is_empty() {
             println!("ok   {}", experiment.name);
@@ -166,17 +173,34 @@ fn check(all: &[Experiment], workspace: &Workspace, with_tests: bool) -> Result<
             failed += 1;
         }
     }
+
     println!("{} of {} experiments go as the book says", all.len() - failed, all.len());
     Ok(failed == 0)
 }
 
-/// How the two stories of a scene differ from what the book says, if they do.
-fn surprise(experiment: &Experiment, correct: &Story, changed: &Story) -> Option<String> {
-    let told = |story| report(story, "").join("\n");
-    if correct.harm.is_some() {
-        return Some(format!("The scene ends in harm even without the change:\n{}", told(correct)));
+/// Runs the experiment's lab test, and objects unless it fails with the change and only with it.
+fn lab_test_problem(experiment: &Experiment, workspace: &Workspace) -> Result<Option<String>> {
+    let test = &experiment.lab_test.name;
+    if let Some(report) = run::test(experiment, workspace, Code::Correct)? {
+        return Ok(Some(format!("{test} fails without the change:\n{}", report.join("\n"))));
     }
-    let text = told(changed);
+    if run::test(experiment, workspace, Code::Changed)?.is_none() {
+        return Ok(Some(format!("{test} does not catch the change")));
+    }
+    Ok(None)
+}
+
+/// How the two stories of a scene differ from what the book says, if they do.
+fn discrepancy(experiment: &Experiment, correct: &Story, changed: &Story) -> Option<String> {
+    let report_text = |story| report(story, "").join("\n");
+    if correct.harm.is_some() {
+        return Some(format!(
+            "The scene ends in harm even without the change:\n{}",
+            report_text(correct)
+        ));
+    }
+
+    let text = report_text(changed);
     if changed.harm.is_none() {
         return Some(format!("The change harms nobody, although it should:\n{text}"));
     }
@@ -187,7 +211,8 @@ fn surprise(experiment: &Experiment, correct: &Story, changed: &Story) -> Option
 /// Breaks a line between words. The continuation is indented further than its beginning.
 fn wrapped(line: &str) -> String {
     let indent = " ".repeat(line.len() - line.trim_start().len() + 3);
-    let (mut text, mut column) = (String::new(), 0);
+    let mut text = String::new();
+    let mut column = 0;
     for word in line.split_inclusive(' ') {
         if column > indent.len() && column + word.trim_end().chars().count() > WIDTH {
             text = format!("{}\n{indent}", text.trim_end());
@@ -211,12 +236,13 @@ mod tests {
             harm: harm.map(str::to_owned),
             ..Story::default()
         };
-        let (fine, harmed) = (story("S1 refuses", None), story("votes twice", Some("two leaders")));
-        let surprise = |correct, changed| surprise(experiment, correct, changed);
-        assert_eq!(surprise(&fine, &harmed), None);
-        assert!(surprise(&fine, &fine).unwrap().contains("harms nobody"));
-        assert!(surprise(&harmed, &harmed).unwrap().contains("even without the change"));
+        let fine = story("S1 refuses", None);
+        let harmed = story("votes twice", Some("two leaders"));
+        let discrepancy = |correct, changed| discrepancy(experiment, correct, changed);
+        assert_eq!(discrepancy(&fine, &harmed), None);
+        assert!(discrepancy(&fine, &fine).unwrap().contains("harms nobody"));
+        assert!(discrepancy(&harmed, &harmed).unwrap().contains("even without the change"));
         let other = story("S1 panics", Some("two leaders"));
-        assert!(surprise(&fine, &other).unwrap().contains("does not say \"votes twice\""));
+        assert!(discrepancy(&fine, &other).unwrap().contains("does not say \"votes twice\""));
     }
 }

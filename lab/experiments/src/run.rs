@@ -1,4 +1,7 @@
 //! One run of an experiment's scene or lab test, with its change or without.
+//!
+//! Both versions of the code are in the same binary, and the environment [`VARIABLE`] chooses one.
+//! A scene is a scripted test, which saves what happened as a [`Story`].
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,7 +12,7 @@ use handout::plant::VARIABLE;
 use lab::worker::report_key;
 use runner::protocol::Line;
 
-use crate::list::{Experiment, Trial};
+use crate::list::{Experiment, LabTest};
 use crate::story::{self, Story};
 use crate::workspace::{SCENES, Workspace};
 
@@ -45,6 +48,7 @@ pub fn scene_with(
     prepare(&mut command, variable, runs);
     // A replay writes the trace even though the run passes.
     command.env("LAB_SEED", "1").env("LAB_REPLAY", "1");
+
     let output = command.output().with_context(|| format!("cannot start the scene {name}"))?;
     ensure!(
         output.status.success(),
@@ -52,6 +56,7 @@ pub fn scene_with(
         String::from_utf8_lossy(&output.stdout),
         String::from_utf8_lossy(&output.stderr)
     );
+
     let folder = runs.join("scene-1");
     let path = folder.join(story::FILE);
     let context = || format!("cannot read {}", path.display());
@@ -65,11 +70,13 @@ pub fn test(
     workspace: &Workspace,
     code: Code,
 ) -> Result<Option<Vec<String>>> {
-    let Trial { package, name, seed } = &experiment.trial;
-    let (key, mut command) = (report_key(), workspace.test(package, name)?.command());
+    let LabTest { package, name, seed } = &experiment.lab_test;
+    let key = report_key();
+    let mut command = workspace.test(package, name)?.command();
     let runs = workspace.folder.join("runs").join(&experiment.name);
     prepare(&mut command, switch(experiment, workspace, code), &runs);
     command.env("LAB_SEED", seed.to_string()).env("LAB_REPORT", &key);
+
     let output = command.output().with_context(|| format!("cannot start the test {name}"))?;
     let stdout = String::from_utf8_lossy(&output.stdout);
     for line in stdout.lines().filter_map(|line| Line::parse(&key, line)) {
@@ -79,6 +86,7 @@ pub fn test(
             return Ok(failures.into_iter().next().map(|failed| failed.report));
         }
     }
+
     let stderr = String::from_utf8_lossy(&output.stderr);
     bail!("{}: the test {name} gave no verdict ({}):\n{stderr}", experiment.name, output.status)
 }
@@ -88,8 +96,10 @@ type Variable = (&'static str, String);
 
 /// The variable that turns the change of an experiment on or off.
 fn switch(experiment: &Experiment, workspace: &Workspace, code: Code) -> Variable {
-    let switch = (code == Code::Changed).then(|| workspace.switch(experiment).to_string());
-    (VARIABLE, switch.unwrap_or_default())
+    match code {
+        Code::Correct => (VARIABLE, String::new()),
+        Code::Changed => (VARIABLE, workspace.switch(experiment).to_string()),
+    }
 }
 
 /// Sets a variable, and the directory for the files of the run.

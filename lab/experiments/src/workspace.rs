@@ -55,6 +55,7 @@ const HOOKS: [(&str, &str); 2] = [
     ("hooks/machine.rs", "kvraft/src/versioned/machine.rs"),
 ];
 
+/// The generated workspace, once it is built.
 pub struct Workspace {
     /// The repository.
     pub root: PathBuf,
@@ -76,10 +77,13 @@ impl Workspace {
         wanted: &[&Experiment],
         packages: &BTreeSet<String>,
     ) -> Result<Workspace> {
-        let target = std::env::var_os("CARGO_TARGET_DIR").map(|it| absolute(Path::new(&it)));
-        let target = target.unwrap_or_else(|| root.join("target"));
+        let target = match std::env::var_os("CARGO_TARGET_DIR") {
+            Some(folder) => absolute(Path::new(&folder)),
+            None => root.join("target"),
+        };
         let folder = target.join("experiments");
         let copy = folder.join("workspace");
+
         let original = handout::solutions::in_handout(root)?;
         let mut files = planted(&original, all, wanted)?;
         add_scenes(root, &mut files)?;
@@ -99,6 +103,7 @@ impl Workspace {
                 command.arg(format!("--config=profile.test.package.{package}.{setting}"));
             }
         }
+
         let switches = all.iter().map(|experiment| experiment.name.clone()).collect();
         let built = Built::by(command)?;
         Ok(Workspace { root: root.to_path_buf(), folder, original, switches, built })
@@ -136,24 +141,27 @@ fn planted(
     all: &[Experiment],
     wanted: &[&Experiment],
 ) -> Result<BTreeMap<PathBuf, File>> {
-    let sources = original.iter().filter(|(path, _)| path.extension().is_some_and(|it| it == "rs"));
+    let sources = original.iter().filter(|(path, _)| path.extension() == Some("rs".as_ref()));
     let mut texts: BTreeMap<String, String> =
         sources.map(|(path, file)| (path.display().to_string(), file.text().to_owned())).collect();
+
+    // An experiment that is left out keeps its place, because that is the number of its switch.
     let mut switches: Vec<(&str, &[Edit])> = Vec::new();
     for experiment in all {
         let name = experiment.name.as_str();
-        match supported(&texts, experiment) {
+        match apply_support(&texts, experiment) {
             Ok(changed) => {
                 texts.extend(changed);
                 switches.push((name, &experiment.edits));
             }
-            Err(error) if wanted.iter().any(|it| it.name == name) => {
+            Err(error) if wanted.iter().any(|candidate| candidate.name == name) => {
                 let advice = "undo your edit of these lines in solutions/";
                 return Err(error.context(format!("{name} cannot make its change; {advice}")));
             }
             Err(_) => switches.push((name, &[])),
         }
     }
+
     plant(&mut texts, switches)?;
     let mut files = original.clone();
     for (path, text) in texts {
@@ -163,7 +171,7 @@ fn planted(
 }
 
 /// The texts that the support of an experiment changes. Fails unless all its edits fit.
-fn supported(
+fn apply_support(
     texts: &BTreeMap<String, String>,
     experiment: &Experiment,
 ) -> Result<BTreeMap<String, String>> {
@@ -171,6 +179,7 @@ fn supported(
     for edit in &experiment.edits {
         locate(&text_of(edit), edit)?;
     }
+
     let mut changed = BTreeMap::new();
     for edit in &experiment.support {
         let text = changed.entry(edit.file.clone()).or_insert_with(|| text_of(edit));
@@ -191,10 +200,12 @@ fn add_scenes(root: &Path, files: &mut BTreeMap<PathBuf, File>) -> Result<()> {
     }
     let manifest = File { source: file!().into(), bytes: MANIFEST.into() };
     files.insert(Path::new(SCENES).join("Cargo.toml"), manifest);
+
     for (hook, path) in HOOKS {
         let file = files.get_mut(Path::new(path)).context(path)?;
         file.bytes.extend(read(&sources.join(hook))?);
     }
+
     let workspace = files.get_mut(Path::new("Cargo.toml")).context("Cargo.toml")?;
     let members = format!("\nmembers = [\"{SCENES}\",");
     workspace.bytes = workspace.text().replacen("\nmembers = [", &members, 1).into_bytes();
@@ -203,8 +214,10 @@ fn add_scenes(root: &Path, files: &mut BTreeMap<PathBuf, File>) -> Result<()> {
 
 /// The name of the package, if the file is its manifest.
 fn package_of<'a>(path: &Path, file: &'a File) -> Option<&'a str> {
-    let (_, package) =
-        file.text().split_once("[package]").filter(|_| path.ends_with("Cargo.toml"))?;
+    if !path.ends_with("Cargo.toml") {
+        return None;
+    }
+    let (_, package) = file.text().split_once("[package]")?;
     package.lines().find_map(|line| line.strip_prefix("name = \"")?.strip_suffix('"'))
 }
 
@@ -220,6 +233,8 @@ mod tests {
         let original = handout::solutions::in_handout(&root).unwrap();
         let mut files = planted(&original, &all, &Vec::from_iter(&all)).unwrap();
         add_scenes(&root, &mut files).unwrap();
+
+        // Each experiment also needs its chapter, and a scene of its name.
         let scenes = files.iter().filter(|(path, _)| path.starts_with(SCENES));
         let scenes: String = scenes.map(|(_, file)| file.text()).collect();
         for Experiment { name, chapter, .. } in all {
@@ -238,9 +253,11 @@ mod tests {
         let term_check = " && state.term_at(quorum_index) == Some(state.term)";
         raft.bytes = raft.text().replace(term_check, "").into_bytes();
 
-        let (touched, others): (Vec<_>, Vec<_>) = all.iter().partition(|it| it.name == "figure-8");
+        let (touched, others): (Vec<_>, Vec<_>) =
+            all.iter().partition(|candidate| candidate.name == "figure-8");
         let error = planted(&files, &all, &touched).err().unwrap().to_string();
         assert!(error.starts_with("figure-8 cannot make its change"), "{error}");
+
         let planted = planted(&files, &all, &others).unwrap();
         for (switch, Experiment { name, edits, .. }) in all.iter().enumerate() {
             let text = planted[Path::new(&edits[0].file)].text();

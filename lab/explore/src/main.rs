@@ -1,5 +1,8 @@
 //! The command `lab explore`, which checks every run of a small Raft group. `lab` starts this
 //! program.
+//!
+//! The model checker is the crate `raft_explore`. This program chooses its searches, shows their
+//! progress, and saves a run that breaks a property in the formats that `lab log` and pages read.
 
 mod searches;
 
@@ -17,25 +20,45 @@ use view::trace::TRACE_FILE;
 
 use crate::searches::{ExploreArgs, Kind, Search};
 
-/// Lists what these searches did not cover.
+/// Without a terminal, progress is printed only once a search has taken this long.
+const QUIET_PERIOD: Duration = Duration::from_secs(5);
+
+/// How a search has ended.
+enum Verdict {
+    Complete,
+    /// It has reached the limit on states without finding a violation.
+    Incomplete,
+    Violation,
+}
+
+/// Lists what these searches did not cover. All plans list their events and rules in one order.
 fn not_explored(searches: &[Search]) -> String {
-    let mut list = Vec::new();
-    for (at, (kind, _)) in searches[0].plan.events().into_iter().enumerate() {
-        list.push(match searches.iter().map(|it| it.plan.events()[at].1).max() {
-            Some(count @ 1..) => format!("more than {count} {kind}"),
-            _ => kind.to_owned(),
-        });
+    let mut limits = searches[0].plan.events();
+    for search in searches {
+        for ((_, highest), (_, limit)) in limits.iter_mut().zip(search.plan.events()) {
+            *highest = limit.max(*highest);
+        }
     }
-    let mut rules: Vec<_> = searches.iter().map(|it| it.plan.rules).collect();
+    let mut list: Vec<String> = limits
+        .into_iter()
+        .map(|(event, limit)| match limit {
+            0 => event.to_owned(),
+            _ => format!("more than {limit} {event}"),
+        })
+        .collect();
+
+    // Add the optional rules that no search has switched on.
+    let mut rules: Vec<_> = searches.iter().map(|search| search.plan.rules).collect();
     let switches: Vec<_> = rules.iter_mut().map(raft_explore::switches).collect();
-    for (at, (name, _)) in switches[0].iter().enumerate() {
-        if switches.iter().all(|it| !*it[at].1) {
+    for (index, (name, _)) in switches[0].iter().enumerate() {
+        if switches.iter().map(|of_search| &of_search[index]).all(|(_, is_on)| !**is_on) {
             list.push((*name).to_owned());
         }
     }
     list.extend(["delayed saves", "reads", "liveness"].map(str::to_owned));
+
     let mut text = format!("Not explored: {}.", list.join(", "));
-    if searches.iter().any(|it| it.plan.loses_disks()) {
+    if searches.iter().any(|search| search.plan.loses_disks()) {
         let names: Vec<String> = Limitation::ALL.iter().map(Limitation::to_string).collect();
         text += &format!("\nExcluded as limitations of recovery: {}.", names.join(", "));
     }
@@ -52,10 +75,12 @@ fn explore(args: &ExploreArgs) -> Result<ExitCode> {
     let mut complete = true;
     for search in &searches {
         match run(search, args.states as usize)? {
-            Some(is_complete) => complete &= is_complete,
-            None => return Ok(ExitCode::FAILURE),
+            Verdict::Complete => {}
+            Verdict::Incomplete => complete = false,
+            Verdict::Violation => return Ok(ExitCode::FAILURE),
         }
     }
+
     if complete {
         println!("PASS: no run within the limits breaks a property");
     } else {
@@ -65,70 +90,73 @@ fn explore(args: &ExploreArgs) -> Result<ExitCode> {
     Ok(if complete { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Runs one search. Returns whether it was complete, or `None` if a run violates a property.
+/// Runs one search of at most this many `states`, and prints its outcome.
 #[expect(clippy::disallowed_methods, reason = "measures this command, outside any simulation")]
-fn run(search: &Search, states: usize) -> Result<Option<bool>> {
+fn run(search: &Search, states: usize) -> Result<Verdict> {
     let start = Instant::now();
-    let line = lab::progress::StatusLine::start();
-    line.show(&search.to_string());
+    let status = lab::progress::StatusLine::start();
+    status.show(&search.to_string());
     let report = &mut |progress: Progress| {
         let Progress { depth, states, visited, .. } = progress;
         let text = format!("runs of {depth} events: {visited} of {states} states done");
-        line.show(&text);
-        if start.elapsed().as_secs() >= 5 && !std::io::stderr().is_terminal() {
+        status.show(&text);
+        if start.elapsed() >= QUIET_PERIOD && !std::io::stderr().is_terminal() {
             eprintln!("{text}");
         }
     };
+
     let mut plan = search.plan;
     plan.limits.states = states;
-    if search.kind == Kind::ForgottenVote {
-        let limits = raft_explore::Limits { changes: plan.transfers, ..plan.limits };
-        let (outcome, coverage) = raft_explore::explore_forgotten_vote(&limits, report)?;
-        drop(line);
-        let verdict = conclude(search, outcome, start.elapsed(), |_| Ok(None))?;
-        println!(
-            "  {} states follow the dangerous order; the recovery has ended in {}",
-            coverage.dangerous, coverage.recovered
-        );
-        return Ok(verdict);
+
+    match search.kind {
+        Kind::Plan => {
+            let outcome = plan.explore(report)?;
+            drop(status);
+            conclude(search, outcome, start.elapsed(), |trace| Ok(Some(plan.script(trace)?)))
+        }
+        Kind::Conflicts => {
+            let outcome = raft_explore::explore_conflicts(&plan.limits, report)?;
+            drop(status);
+            conclude(search, outcome, start.elapsed(), |trace| {
+                Ok(Some(raft_explore::script_of_conflicts(trace)))
+            })
+        }
+        Kind::ForgottenVote => {
+            let limits = raft_explore::Limits { changes: plan.transfers, ..plan.limits };
+            let (outcome, coverage) = raft_explore::explore_forgotten_vote(&limits, report)?;
+            drop(status);
+            let verdict = conclude(search, outcome, start.elapsed(), |_| Ok(None))?;
+            println!(
+                "  {} states follow the dangerous order; the recovery has ended in {}",
+                coverage.dangerous, coverage.recovered
+            );
+            Ok(verdict)
+        }
     }
-    let conflicts = search.kind == Kind::Conflicts;
-    let outcome = match conflicts {
-        true => raft_explore::explore_conflicts(&plan.limits, report)?,
-        false => plan.explore(report)?,
-    };
-    drop(line);
-    let script = |trace: &_| {
-        Ok(Some(if conflicts {
-            raft_explore::script_of_conflicts(trace)
-        } else {
-            plan.script(trace)?
-        }))
-    };
-    conclude(search, outcome, start.elapsed(), script)
 }
 
 /// Prints the outcome, and saves a run that breaks a property. `script` returns the commands that
-/// repeat the run, if there are any. The result is that of [`run`].
+/// repeat the run, if there are any.
 fn conclude<M: fmt::Display>(
     search: &Search,
     outcome: Outcome<M>,
     elapsed: Duration,
     script: impl Fn(&Trace<M>) -> Result<Option<String>>,
-) -> Result<Option<bool>> {
+) -> Result<Verdict> {
     let count = |progress: Progress| {
         let Progress { depth, states, steps, .. } = progress;
         let seconds = elapsed.as_secs_f64();
         format!("{states} states, {steps} steps, runs of up to {depth} events; {seconds:.1} s")
     };
+
     match outcome {
         Outcome::Complete { progress } => {
             println!("{search}: {}", count(progress));
-            Ok(Some(true))
+            Ok(Verdict::Complete)
         }
         Outcome::Incomplete { progress } => {
             println!("{search}: stopped at the state limit; {}", count(progress));
-            Ok(Some(false))
+            Ok(Verdict::Incomplete)
         }
         Outcome::Violation { problem, trace, progress } => {
             println!("FAIL: {problem}\n\nThe shortest run that breaks it:\n\n{trace}");
@@ -141,15 +169,20 @@ fn conclude<M: fmt::Display>(
                     .with_context(|| format!("cannot write {}", file.display()))?;
                 println!("  scenario: {}", file.display());
             }
-            let mut file = folder.join(TRACE_FILE).display().to_string();
-            if file.contains(|c: char| !c.is_alphanumeric() && !"/._-".contains(c)) {
-                file = format!("'{}'", file.replace('\'', r"'\''"));
-            }
-            println!("  columns: cargo lab log --file {file}");
+            println!("  columns: cargo lab log --file {}", shell_word(&folder.join(TRACE_FILE)));
             println!("{search}: {}", count(progress));
-            Ok(None)
+            Ok(Verdict::Violation)
         }
     }
+}
+
+/// The path, with quotes if a shell needs them.
+fn shell_word(path: &Path) -> String {
+    let path = path.display().to_string();
+    if path.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c)) {
+        return path;
+    }
+    format!("'{}'", path.replace('\'', r"'\''"))
 }
 
 /// Writes a run as events and as a page. Returns where the page is.
@@ -167,6 +200,7 @@ fn write<M: fmt::Display>(
         lines.push('\n');
     }
     fs::write(folder.join(TRACE_FILE), lines).with_context(failed)?;
+
     let mut run = view::Run::default();
     run.title = "lab explore".to_owned();
     run.verdict = "fail".to_owned();
@@ -186,6 +220,8 @@ fn records<M: fmt::Display>(trace: &Trace<M>, servers: u32) -> Vec<Record> {
         about: None,
         event,
     };
+
+    // At time 0, each server joins the cluster in its initial state.
     let mut records = Vec::new();
     let mut reporters: Vec<Reporter> = (0..servers).map(Reporter::new).collect();
     for (server, reporter) in (0..servers).zip(&mut reporters) {
@@ -195,19 +231,24 @@ fn records<M: fmt::Display>(trace: &Trace<M>, servers: u32) -> Vec<Record> {
         let started = reporter.report(State::default());
         records.extend(started.map(|event| record(0, server, Event::Raft(event))));
     }
+
+    // Each step becomes a log line, followed by any change of its server's state.
     for (t, step) in (1..).zip(&trace.steps) {
         let server = step.server as u32;
         let text = step.to_string();
         let fields = Default::default();
         let log = Log { level: Level::Info, target: "explore".into(), text, fields };
         records.push(record(t, server, Event::Log(log)));
-        let state = step.view.as_ref().map(state);
-        let change = state.and_then(|state| reporters[step.server].report(state));
-        records.extend(change.map(|event| record(t, server, Event::Raft(event))));
+        if let Some(view) = &step.view
+            && let Some(change) = reporters[step.server].report(state(view))
+        {
+            records.push(record(t, server, Event::Raft(change)));
+        }
     }
     records
 }
 
+/// What the timeline shows of a server.
 fn state(view: &View) -> State {
     let last = Position {
         index: view.log.len() as u64,

@@ -91,6 +91,7 @@ pub(crate) struct Search {
 /// The search to run. Those with a scripted start take only the limits from the plan.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
+    /// [`Plan::explore`]
     Plan,
     /// [`raft_explore::explore_conflicts`]
     Conflicts,
@@ -100,7 +101,7 @@ pub(crate) enum Kind {
 
 /// The options of the searches that run if none is given, quickest first. Each finds mistakes that
 /// the others miss.
-const ALL: [(Kind, &str); 15] = [
+const DEFAULT_SEARCHES: [(Kind, &str); 15] = [
     (Kind::Plan, "--elections 2"),
     (Kind::ForgottenVote, "--servers 5 --emptied 1"),
     (Kind::Plan, "--servers 4 --commands 0 --crashes 0"),
@@ -119,48 +120,69 @@ const ALL: [(Kind, &str); 15] = [
 ];
 
 impl ExploreArgs {
+    /// The one search that the options describe, or the default ones.
     pub(crate) fn searches(&self) -> Vec<Search> {
         let parse = |line: &str| ExploreArgs::parse_from(format!("explore {line}").split(' '));
-        if *self == parse(&format!("--states {}", self.states)) {
-            return ALL.map(|(kind, line)| Search { kind, ..parse(line).search() }).to_vec();
+        let has_no_option_but_states = *self == parse(&format!("--states {}", self.states));
+        if has_no_option_but_states {
+            return DEFAULT_SEARCHES
+                .map(|(kind, line)| Search { kind, ..parse(line).search() })
+                .to_vec();
         }
         vec![self.search()]
     }
 
+    /// The search with the defaults that the help names in the place of missing options.
     fn search(&self) -> Search {
         let is_scripted = self.is_scripted();
-        let (lost_disks, changes) = (self.emptied.unwrap_or(0), self.changes.unwrap_or(0));
+        let lost_disks = self.emptied.unwrap_or(0);
+        let changes = self.changes.unwrap_or(0);
         let mut plan = Plan::new(Limits {
             elections: self.elections.unwrap_or(if is_scripted { 0 } else { 2 }),
             commands: self.commands.unwrap_or(1),
-            crashes: self.crashes.unwrap_or((lost_disks == 0).into()),
+            crashes: self.crashes.unwrap_or(if lost_disks == 0 { 1 } else { 0 }),
             snapshots: self.snapshots.unwrap_or(0),
-            heartbeats: self.heartbeats.unwrap_or(is_scripted.into()),
+            heartbeats: self.heartbeats.unwrap_or(if is_scripted { 1 } else { 0 }),
             changes,
             ..Limits::SMALL
         });
+
         plan.servers = self.servers.unwrap_or(3);
         plan.learners = self.learners.unwrap_or(0);
         plan.declared = self.declared.unwrap_or(0);
-        (plan.transfers, plan.lost_disks) = (self.transfers.unwrap_or(0), lost_disks);
-        (plan.slow_disks, plan.late_heartbeats) = (self.slow_disks, self.late_heartbeats);
-        plan.start = match self.start {
+        plan.transfers = self.transfers.unwrap_or(0);
+        plan.lost_disks = lost_disks;
+        plan.slow_disks = self.slow_disks;
+        plan.late_heartbeats = self.late_heartbeats;
+        plan.start = self.initial_state();
+        self.switch_rules_on(&mut plan);
+
+        Search { kind: if is_scripted { Kind::ForgottenVote } else { Kind::Plan }, plan }
+    }
+
+    fn initial_state(&self) -> Start {
+        match self.start {
             Some(StartName::New) => Start::New,
             Some(StartName::Elected) => Start::Elected,
             Some(StartName::FirstEntry) => Start::FirstEntry,
             Some(StartName::Recovering) => Start::Recovering,
-            None if is_scripted || self.declared.is_some() => Start::New,
-            None if lost_disks > 0 => Start::FirstEntry,
-            None if changes > 0 => Start::Elected,
+            None if self.is_scripted() || self.declared.is_some() => Start::New,
+            None if self.emptied.unwrap_or(0) > 0 => Start::FirstEntry,
+            None if self.changes.unwrap_or(0) > 0 => Start::Elected,
             None => Start::New,
-        };
-        let is_named = |name: &str| self.rules.iter().any(|it| it == name);
-        let needs_recovery = !is_scripted && (plan.loses_disks() || plan.declared > 0);
-        let all = is_named("all") && !is_scripted || needs_recovery && !self.names_rules();
-        for (name, is_on) in switches(&mut plan.rules) {
-            *is_on = all || is_named(name);
         }
-        Search { kind: if is_scripted { Kind::ForgottenVote } else { Kind::Plan }, plan }
+    }
+
+    /// Applies `--rules`. Recovery relies on rules beyond the paper, so it gets all by default.
+    fn switch_rules_on(&self, plan: &mut Plan) {
+        let is_named = |name: &str| self.rules.iter().any(|rule| rule == name);
+        let needs_recovery = plan.loses_disks() || plan.declared > 0;
+        let wants_all = is_named("all") || (needs_recovery && !self.names_rules());
+        let uses_all = wants_all && !self.is_scripted();
+
+        for (name, is_on) in switches(&mut plan.rules) {
+            *is_on = uses_all || is_named(name);
+        }
     }
 
     /// Whether `--rules` names single rules.
@@ -170,13 +192,13 @@ impl ExploreArgs {
 
     /// Whether five servers lose one disk, and the script of the forgotten vote fits all options.
     fn is_scripted(&self) -> bool {
-        let more = self.start.is_some()
+        let has_other_options = self.start.is_some()
             || self.declared.is_some()
             || self.changes.or(self.crashes).is_some()
             || self.slow_disks
             || self.late_heartbeats
             || self.names_rules();
-        (self.servers, self.emptied) == (Some(5), Some(1)) && !more
+        (self.servers, self.emptied) == (Some(5), Some(1)) && !has_other_options
     }
 }
 

@@ -8,34 +8,30 @@
 
 use std::io::{self, BufRead as _, BufReader, IsTerminal as _};
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// A line on the terminal that shows the seconds, too, so that nobody wonders whether a command
-/// still works. The line goes when this value is dropped. Without a terminal, or by `default`,
-/// there is none.
+/// Moves the cursor to the start of its line, and erases that line.
+const CLEAR_LINE: &str = "\r\x1b[K";
+
+/// A status line that counts the seconds, so that nobody wonders whether a command still works. It
+/// disappears when this value is dropped. Without a terminal, or by `default`, nothing is shown.
 #[derive(Default)]
 pub struct Ticking(Option<Arc<Mutex<String>>>);
 
 impl Ticking {
     #[must_use]
     pub fn start() -> Ticking {
-        let text = io::stderr().is_terminal().then(Arc::<Mutex<String>>::default);
-        if let Some(text) = text.as_ref().map(Arc::downgrade) {
-            let started = Instant::now();
-            thread::spawn(move || {
-                while let Some(text) = text.upgrade() {
-                    let text = text.lock().unwrap_or_else(PoisonError::into_inner);
-                    if !text.is_empty() {
-                        eprint!("\r\x1b[K{text}, {} s\r", started.elapsed().as_secs());
-                    }
-                    drop(text);
-                    thread::sleep(Duration::from_secs(1));
-                }
-            });
+        if !io::stderr().is_terminal() {
+            return Ticking(None);
         }
-        Ticking(text)
+
+        let text = Arc::default();
+        let weak_text = Arc::downgrade(&text);
+        let started = Instant::now();
+        thread::spawn(move || redraw_each_second(&weak_text, started));
+        Ticking(Some(text))
     }
 
     /// Replaces the text of the line. The cursor returns to its start, where other output begins.
@@ -43,7 +39,7 @@ impl Ticking {
         if let Some(line) = &self.0 {
             let mut line = line.lock().unwrap_or_else(PoisonError::into_inner);
             text.clone_into(&mut line);
-            eprint!("\r\x1b[K{text}\r");
+            eprint!("{CLEAR_LINE}{text}\r");
         }
     }
 }
@@ -51,6 +47,18 @@ impl Ticking {
 impl Drop for Ticking {
     fn drop(&mut self) {
         self.show("");
+    }
+}
+
+/// Shows the text with the elapsed time, until its [`Ticking`] is dropped.
+fn redraw_each_second(text: &Weak<Mutex<String>>, started: Instant) {
+    while let Some(text) = text.upgrade() {
+        let text = text.lock().unwrap_or_else(PoisonError::into_inner);
+        if !text.is_empty() {
+            eprint!("{CLEAR_LINE}{text}, {} s\r", started.elapsed().as_secs());
+        }
+        drop(text);
+        thread::sleep(Duration::from_secs(1));
     }
 }
 
@@ -66,13 +74,17 @@ pub fn build(command: &mut Command, what: &str) -> io::Result<(Vec<u8>, bool)> {
     let line = Ticking::start();
     line.show(&format!("building {what}"));
     let mut child = command.stdout(Stdio::piped()).spawn()?;
-    let (mut messages, mut built) = (Vec::new(), 0_u32);
+
+    let mut messages = Vec::new();
+    let mut built = 0_u32;
     let mut output = BufReader::new(child.stdout.take().expect("it is piped"));
     loop {
         let start = messages.len();
         if output.read_until(b'\n', &mut messages)? == 0 {
             break;
         }
+
+        // Cargo calls a crate fresh if it did not have to compile it.
         if String::from_utf8_lossy(&messages[start..]).contains("\"fresh\":false") {
             built += 1;
             line.show(&format!("building {what}: crate {built}"));

@@ -4,10 +4,14 @@
 
 use std::process::{Command, ExitCode};
 
+/// The exit code of `cargo run` if it cannot build or start the program.
+const CANNOT_RUN: u8 = 101;
+
 fn main() -> ExitCode {
     let mut arguments = std::env::args_os().skip(1).peekable();
     let only_build = arguments.next_if(|first| first == "--build").is_some();
     let name = arguments.next().unwrap_or_default().to_string_lossy().into_owned();
+
     let mut cargo = lab::binaries::cargo();
     cargo.args(["build", "--quiet", "--message-format=json-render-diagnostics"]);
     cargo.args(["--package", &name, "--bin", &name]);
@@ -19,23 +23,24 @@ fn main() -> ExitCode {
             None
         }
     };
+
     match program {
-        None => ExitCode::from(101), // the exit code of `cargo run`
+        None => ExitCode::from(CANNOT_RUN),
         Some(_) if only_build => ExitCode::SUCCESS,
-        Some(program) => become_it(Command::new(program).args(arguments)),
+        Some(program) => exec(Command::new(program).args(arguments)),
     }
 }
 
 /// Replaces this process, so that signals reach the program.
 #[cfg(unix)]
-fn become_it(command: &mut Command) -> ExitCode {
+fn exec(command: &mut Command) -> ExitCode {
     let error = std::os::unix::process::CommandExt::exec(command);
     eprintln!("cannot start {}: {error}", command.get_program().to_string_lossy());
-    ExitCode::from(101)
+    ExitCode::from(CANNOT_RUN)
 }
 
 #[cfg(not(unix))]
-fn become_it(command: &mut Command) -> ExitCode {
+fn exec(command: &mut Command) -> ExitCode {
     let code = command.status().ok().and_then(|status| status.code());
-    ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(101))
+    ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(CANNOT_RUN))
 }
