@@ -5,7 +5,9 @@
 //! cargo bench -p benches --bench answers -- queue   the rows of one family, with every miss
 //! ```
 //!
-//! Times are of the check alone, on one thread.
+//! A family is a data type with a mix of operations. Each row of the table has one family, a number
+//! of clients and a share of crashed calls. Half of its histories have a planted violation, and
+//! `SEEDS` sets the size of each half. Times are of the check alone, on one thread.
 
 #![expect(clippy::disallowed_methods, reason = "it measures real time")]
 
@@ -18,127 +20,140 @@ use families::{Sets, Shape, Writes};
 use porcupine::models::{AppendKv, Queue, Register, Set};
 use porcupine::{Budget, Model, Operation, Options, Verdict, check_operations};
 
-const TIME: Duration = Duration::from_secs(1);
-const MEMORY: usize = 256 << 20;
+const TIME_LIMIT: Duration = Duration::from_secs(1);
+const MEMORY_LIMIT: usize = 256 << 20;
 
-#[derive(Default)]
+/// The length of each history.
+const OPERATIONS: usize = 2000;
+
+#[derive(Clone, Copy)]
+enum Family {
+    Queue,
+    Set(Sets),
+    Register(Writes),
+    Append { many_gets: bool },
+}
+
+const FAMILIES: [(&str, Family); 9] = [
+    ("queue", Family::Queue),
+    ("set", Family::Set(Sets::Values)),
+    ("set, members", Family::Set(Sets::Growing)),
+    ("set, removes, members", Family::Set(Sets::Changing)),
+    ("register", Family::Register(Writes::Distinct)),
+    ("register, cas", Family::Register(Writes::Chained)),
+    ("register, few values", Family::Register(Writes::Few)),
+    ("append", Family::Append { many_gets: true }),
+    ("append, few gets", Family::Append { many_gets: false }),
+];
+
+/// The results of one row of the table.
 struct Row {
-    histories: usize,
+    family: Family,
+    /// The number of histories that were decided within the limits.
     answered: usize,
     wrong: usize,
+    /// The duration of each check, whether it came to an answer or not.
     times: Vec<Duration>,
 }
 
-fn one<M: Model>(
-    row: &mut Row,
-    shape: &Shape,
-    model: &M,
-    history: Option<Vec<Operation<M::Input, M::Output>>>,
-    certain: bool,
-) {
-    let Some(history) = history else { return };
-    let start = Instant::now();
-    let stop = || start.elapsed() >= TIME;
-    let budget = Budget { memory: Some(MEMORY), stop: Some(&stop), ..Budget::default() };
-    let options = Options { budget, ..Options::default() };
-    let report = check_operations(model, &history, &options).expect("a history");
-    let verdict = report.verdict();
-    row.times.push(start.elapsed());
-    row.histories += 1;
-    row.answered += usize::from(verdict != Verdict::Unknown);
-    let expected = if shape.violated { Verdict::Illegal } else { Verdict::Ok };
-    let wrong = verdict != Verdict::Unknown && verdict != expected;
-    row.wrong += usize::from(wrong && (certain || !shape.violated));
-    if wanted().len() == 1 && (verdict == Verdict::Unknown || wrong) {
-        println!("  {verdict:?}: {shape:?} {:?}", report.limit());
+impl Row {
+    fn measure(family: Family, clients: usize, crashed: f64, seeds: u64) -> Row {
+        let mut row = Row { family, answered: 0, wrong: 0, times: Vec::new() };
+        for violated in [false, true] {
+            for seed in 0..seeds {
+                row.add_history(&Shape {
+                    clients,
+                    operations: OPERATIONS,
+                    crashed,
+                    violated,
+                    seed,
+                });
+            }
+        }
+        row.times.sort();
+        row
+    }
+
+    fn add_history(&mut self, shape: &Shape) {
+        match self.family {
+            Family::Queue => self.check(shape, &Queue::new(), families::queue(shape)),
+            Family::Set(sets) => self.check(shape, &Set::new(), families::set(shape, sets)),
+            Family::Register(writes) => {
+                self.check(shape, &Register::new(), families::register(shape, writes))
+            }
+            Family::Append { many_gets } => {
+                self.check(shape, &AppendKv::new(), families::append(shape, many_gets))
+            }
+        }
+    }
+
+    /// Checks a history and counts the result, unless none of this shape could be generated.
+    fn check<M: Model>(
+        &mut self,
+        shape: &Shape,
+        model: &M,
+        history: Option<Vec<Operation<M::Input, M::Output>>>,
+    ) {
+        let Some(history) = history else { return };
+
+        let start = Instant::now();
+        let stop = || start.elapsed() >= TIME_LIMIT;
+        let budget = Budget { memory: Some(MEMORY_LIMIT), stop: Some(&stop), ..Budget::default() };
+        let options = Options { budget, ..Options::default() };
+        let report = check_operations(model, &history, &options).expect("a history");
+        let verdict = report.verdict();
+        self.times.push(start.elapsed());
+
+        let expected = if shape.violated { Verdict::Illegal } else { Verdict::Ok };
+        // If values repeat, some other write may happen to explain the planted violation.
+        let is_uncertain = shape.violated && matches!(self.family, Family::Register(Writes::Few));
+        if verdict != Verdict::Unknown {
+            self.answered += 1;
+            if verdict != expected && !is_uncertain {
+                self.wrong += 1;
+            }
+        }
+
+        if verdict != expected && requested_families().len() == 1 {
+            println!("  {verdict:?}: {shape:?} {:?}", report.limit());
+        }
+    }
+
+    fn print(&self, label: &str) {
+        let Row { answered, wrong, times, .. } = self;
+        let histories = times.len();
+        let millis = |time: Option<&Duration>| time.map_or(0.0, |time| time.as_secs_f64() * 1e3);
+        let median = millis(times.get(histories / 2));
+        let worst = millis(times.last());
+        print!("{label:<34} {answered:>3} of {histories:<3} ");
+        println!("{median:>8.1} ms {worst:>8.1} ms {wrong:>4}");
     }
 }
 
-/// The requested families.
-fn wanted() -> Vec<String> {
+/// The arguments, without options such as the `--bench` that cargo adds.
+fn requested_families() -> Vec<String> {
     std::env::args().skip(1).filter(|arg| !arg.starts_with('-')).collect()
 }
 
 fn main() {
-    let wanted = wanted();
-    let seeds: u64 = std::env::var("SEEDS").ok().and_then(|n| n.parse().ok()).unwrap_or(5);
+    let requested = requested_families();
+    let seeds: u64 = std::env::var("SEEDS").ok().and_then(|text| text.parse().ok()).unwrap_or(5);
+
     println!("{:<34} answered   median      worst   wrong", "family");
-    let (mut all, mut answered) = (0, 0);
-    for family in [
-        "queue",
-        "set",
-        "set, members",
-        "set, removes, members",
-        "register",
-        "register, cas",
-        "register, few values",
-        "append",
-        "append, few gets",
-    ] {
-        if !wanted.is_empty() && !wanted.iter().any(|wanted| family == wanted) {
+    let mut histories = 0;
+    let mut answered = 0;
+    for (name, family) in FAMILIES {
+        if !requested.is_empty() && !requested.iter().any(|wanted| name == wanted) {
             continue;
         }
         for clients in [5, 20, 100] {
             for crashed in [0.0, 0.05, 0.2] {
-                let mut row = Row::default();
-                for violated in [false, true] {
-                    for seed in 0..seeds {
-                        let shape = Shape { clients, operations: 2000, crashed, violated, seed };
-                        match family {
-                            "queue" => {
-                                one(&mut row, &shape, &Queue::new(), families::queue(&shape), true)
-                            }
-                            "set" | "set, members" | "set, removes, members" => {
-                                let sets = match family {
-                                    "set" => Sets::Values,
-                                    "set, members" => Sets::Growing,
-                                    _ => Sets::Changing,
-                                };
-                                let history = families::set(&shape, sets);
-                                one(&mut row, &shape, &Set::new(), history, true);
-                            }
-                            "register" | "register, cas" | "register, few values" => {
-                                let writes = match family {
-                                    "register" => Writes::Distinct,
-                                    "register, cas" => Writes::Chained,
-                                    _ => Writes::Few,
-                                };
-                                let history = families::register(&shape, writes);
-                                let certain = writes != Writes::Few;
-                                one(&mut row, &shape, &Register::new(), history, certain);
-                            }
-                            "append" => one(
-                                &mut row,
-                                &shape,
-                                &AppendKv::new(),
-                                families::append(&shape, true),
-                                true,
-                            ),
-                            _ => one(
-                                &mut row,
-                                &shape,
-                                &AppendKv::new(),
-                                families::append(&shape, false),
-                                true,
-                            ),
-                        }
-                    }
-                }
-                row.times.sort();
-                let ms = |at: usize| row.times.get(at).map_or(0.0, |time| time.as_secs_f64() * 1e3);
-                println!(
-                    "{:<34} {:>3} of {:<3} {:>8.1} ms {:>8.1} ms {:>4}",
-                    format!("{family}, {clients} clients, {:.0}%", crashed * 100.0),
-                    row.answered,
-                    row.histories,
-                    ms(row.times.len() / 2),
-                    ms(row.times.len().saturating_sub(1)),
-                    row.wrong,
-                );
-                all += row.histories;
+                let row = Row::measure(family, clients, crashed, seeds);
+                row.print(&format!("{name}, {clients} clients, {:.0}%", crashed * 100.0));
+                histories += row.times.len();
                 answered += row.answered;
             }
         }
     }
-    println!("answered {answered} of {all}");
+    println!("answered {answered} of {histories}");
 }

@@ -9,6 +9,7 @@ use criterion::{Criterion, criterion_group, criterion_main};
 use labrt::channel;
 use raft::{ApplyMsg, Options, Raft};
 
+/// The number of appends that one iteration times.
 const APPENDS: u64 = 1000;
 
 /// A server that leads a group of one, with this number of entries in its log.
@@ -23,6 +24,7 @@ fn leader(entries: u64) -> (Raft, channel::Receiver<ApplyMsg>) {
         tuning: raft::Tuning::default(),
     });
     let (raft, applied) = raft.expect("an empty disk");
+
     while !raft.state().is_leader() {
         labrt::sleep(Duration::from_millis(10));
     }
@@ -30,33 +32,36 @@ fn leader(entries: u64) -> (Raft, channel::Receiver<ApplyMsg>) {
     (raft, applied)
 }
 
-/// Appends and waits until all was applied.
+/// Appends entries, and waits until all of them are applied.
 fn append(raft: &Raft, applied: &channel::Receiver<ApplyMsg>, entries: u64) {
-    for i in 0..entries {
-        raft.propose(format!("command {i:>50}").into_bytes()).expect("it leads");
+    for number in 0..entries {
+        raft.propose(format!("command {number:>50}").into_bytes()).expect("it leads");
     }
     for _ in 0..entries {
         applied.recv().expect("it is not killed");
     }
 }
 
-fn append_at(c: &mut Criterion) {
-    let mut group = c.benchmark_group("1000 appends to a log of");
+/// The time of the last [`APPENDS`] appends to a new log that ends up with `length` entries.
+#[expect(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
+fn time_last_appends(length: u64) -> Duration {
+    let (raft, applied) = leader(length - APPENDS);
+
+    let start = Instant::now();
+    append(&raft, &applied, APPENDS);
+    let elapsed = start.elapsed();
+
+    raft.kill();
+    elapsed
+}
+
+fn append_at(criterion: &mut Criterion) {
+    let mut group = criterion.benchmark_group("1000 appends to a log of");
     group.sample_size(20);
     for length in [1_000_u64, 10_000, 100_000] {
-        group.bench_function(length.to_string(), |b| {
-            b.iter_custom(|iterations| {
-                let mut total = Duration::ZERO;
-                for _ in 0..iterations {
-                    let (raft, applied) = leader(length - APPENDS);
-                    #[expect(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
-                    let start = Instant::now();
-                    append(&raft, &applied, APPENDS);
-                    total += start.elapsed();
-                    raft.kill();
-                }
-                total
-            });
+        group.bench_function(length.to_string(), |bencher| {
+            bencher
+                .iter_custom(|iterations| (0..iterations).map(|_| time_last_appends(length)).sum());
         });
     }
     group.finish();

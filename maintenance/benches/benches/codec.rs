@@ -5,6 +5,7 @@ use std::hint::black_box;
 use criterion::{Criterion, criterion_group, criterion_main};
 use serde::{Deserialize, Serialize};
 
+/// This type and the next two imitate Raft's messages.
 #[derive(Serialize, Deserialize)]
 struct Entry {
     term: u64,
@@ -39,19 +40,22 @@ fn codec(criterion: &mut Criterion) {
         entries: (0..3).map(entry).collect(),
         commit: 1040,
     };
+
     let bytes = labgob::encode(&args).unwrap();
-    criterion
-        .bench_function("encode AppendEntries", |b| b.iter(|| labgob::encode(black_box(&args))));
-    criterion.bench_function("decode AppendEntries", |b| {
-        b.iter(|| labgob::decode::<AppendEntries>(black_box(&bytes)))
+    criterion.bench_function("encode AppendEntries", |bencher| {
+        bencher.iter(|| labgob::encode(black_box(&args)))
+    });
+    criterion.bench_function("decode AppendEntries", |bencher| {
+        bencher.iter(|| labgob::decode::<AppendEntries>(black_box(&bytes)))
     });
 
     let reply = AppendReply { term: 12, success: true, conflict: None };
     let bytes = labgob::encode(&reply).unwrap();
-    criterion
-        .bench_function("encode AppendReply", |b| b.iter(|| labgob::encode(black_box(&reply))));
-    criterion.bench_function("decode AppendReply", |b| {
-        b.iter(|| labgob::decode::<AppendReply>(black_box(&bytes)))
+    criterion.bench_function("encode AppendReply", |bencher| {
+        bencher.iter(|| labgob::encode(black_box(&reply)))
+    });
+    criterion.bench_function("decode AppendReply", |bencher| {
+        bencher.iter(|| labgob::decode::<AppendReply>(black_box(&bytes)))
     });
 }
 

@@ -16,6 +16,7 @@ impl Method for Double {
     type Reply = u64;
 }
 
+/// A network with one server, and an enabled client end that leads to it.
 fn connect() -> (Network, ClientEnd) {
     let network = Network::new();
     let service = Service::new("Numbers").method::<Double>(|number| number * 2);
@@ -26,7 +27,7 @@ fn connect() -> (Network, ClientEnd) {
     (network, end)
 }
 
-/// `callers` tasks share `calls` calls.
+/// Runs a simulation in which `callers` tasks make `calls` calls in all.
 fn simulate(calls: u64, callers: u64) {
     let run = sim::run(sim::Config::new(1), move || {
         let (_network, end) = connect();
@@ -38,6 +39,7 @@ fn simulate(calls: u64, callers: u64) {
                 }
             })
         };
+
         let callers: Vec<_> = (0..callers).map(caller).collect();
         for caller in callers {
             caller.join().unwrap();
@@ -46,18 +48,23 @@ fn simulate(calls: u64, callers: u64) {
     run.result.unwrap();
 }
 
-fn fabric(c: &mut Criterion) {
+fn fabric(criterion: &mut Criterion) {
     const CALLS: u64 = 100_000;
-    let mut group = c.benchmark_group("call");
+    let mut group = criterion.benchmark_group("call");
     group.throughput(Throughput::Elements(CALLS)).sample_size(10);
     for callers in [1, 10, 100] {
-        group.bench_with_input(BenchmarkId::new("simulated", callers), &callers, |b, &callers| {
-            b.iter(|| simulate(CALLS, callers));
-        });
+        group.bench_with_input(
+            BenchmarkId::new("simulated", callers),
+            &callers,
+            |bencher, &callers| {
+                bencher.iter(|| simulate(CALLS, callers));
+            },
+        );
     }
+
     group.throughput(Throughput::Elements(1));
     let (_network, end) = connect();
-    group.bench_function("threads", |b| b.iter(|| end.call::<Double>(&1)));
+    group.bench_function("threads", |bencher| bencher.iter(|| end.call::<Double>(&1)));
     group.finish();
 }
 

@@ -13,6 +13,7 @@ use kvapi::{Clerk as _, Version};
 use kvraft::versioned::Clerk;
 use tester::{Cluster, ClusterOptions};
 
+/// The number of Puts in one iteration.
 const PUTS: u64 = 1000;
 
 /// A cluster and a clerk that knows its leader.
@@ -21,30 +22,35 @@ fn cluster() -> (Cluster, Clerk) {
     let client = cluster.make_client();
     let ends = client.ends_to(&cluster.group(0).server_names());
     let clerk = Clerk::new(ends).expect("three servers");
+
+    // The key does not exist yet. This call only waits for the election, and finds the leader.
     let _ = clerk.get("k");
     (cluster, clerk)
 }
 
-fn puts(clerk: &Clerk, from: u64) {
-    for i in from..from + PUTS {
-        clerk.put("k", &i.to_string(), Version::new(i)).expect("nobody else writes");
+/// Makes [`PUTS`] Puts of one key, which must have the version `first_version`.
+fn puts(clerk: &Clerk, first_version: u64) {
+    for number in first_version..first_version + PUTS {
+        clerk.put("k", &number.to_string(), Version::new(number)).expect("nobody else writes");
     }
 }
 
-fn sequential_puts(c: &mut Criterion) {
-    let mut group = c.benchmark_group("1000 sequential puts");
+fn sequential_puts(criterion: &mut Criterion) {
+    let mut group = criterion.benchmark_group("1000 sequential puts");
     group.sample_size(10);
-    group.bench_function("threads", |b| {
+
+    group.bench_function("threads", |bencher| {
         let (cluster, clerk) = cluster();
         let mut next = 0;
-        b.iter(|| {
+        bencher.iter(|| {
             puts(&clerk, next);
             next += PUTS;
         });
         cluster.cleanup();
     });
-    group.bench_function("simulated", |b| {
-        b.iter(|| {
+
+    group.bench_function("simulated", |bencher| {
+        bencher.iter(|| {
             let config = labrt::sim::Config::new(1).time_limit(Duration::from_secs(600));
             let run = labrt::sim::run(config, || {
                 let (cluster, clerk) = cluster();

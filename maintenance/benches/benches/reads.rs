@@ -33,8 +33,11 @@ fn cluster(reads: Reads, clients: usize) -> (Cluster, Vec<Arc<Clerk>>) {
         Arc::new(Clerk::new(ends).expect("there are servers"))
     };
     let clerks: Vec<_> = (0..clients).map(clerk).collect();
+
     clerks[0].put("k", "value").expect("a new session");
-    clerks.iter().for_each(|clerk| assert_eq!(clerk.get("k"), "value"));
+    for clerk in &clerks {
+        assert_eq!(clerk.get("k"), "value");
+    }
     (cluster, clerks)
 }
 
@@ -43,21 +46,28 @@ fn gets(clerks: &[Arc<Clerk>]) {
     let share = GETS / clerks.len();
     let client = |clerk: &Arc<Clerk>| {
         let clerk = Arc::clone(clerk);
-        labrt::spawn(move || (0..share).for_each(|_| assert_eq!(clerk.get("k"), "value")))
+        labrt::spawn(move || {
+            for _ in 0..share {
+                assert_eq!(clerk.get("k"), "value");
+            }
+        })
     };
+
     let clients: Vec<_> = clerks.iter().map(client).collect();
-    clients.into_iter().for_each(|client| client.join().expect("every Get is answered"));
+    for client in clients {
+        client.join().expect("every Get is answered");
+    }
 }
 
-fn reads(c: &mut Criterion) {
-    let mut group = c.benchmark_group("gets of five servers");
+fn reads(criterion: &mut Criterion) {
+    let mut group = criterion.benchmark_group("gets of five servers");
     group.sample_size(10);
     for clients in [1, 10, 50, 200] {
         group.throughput(Throughput::Elements(GETS as u64));
         for (name, reads) in [("logged", Reads::Logged), ("read-index", Reads::ReadIndex)] {
-            group.bench_function(BenchmarkId::new(name, clients), |b| {
+            group.bench_function(BenchmarkId::new(name, clients), |bencher| {
                 let (cluster, clerks) = cluster(reads, clients);
-                b.iter(|| gets(&clerks));
+                bencher.iter(|| gets(&clerks));
                 cluster.cleanup();
             });
         }

@@ -14,8 +14,10 @@ use labrt::{Mutex, Node, channel, oneshot};
 /// Runs `operations(n)`, which executes its operation `n` times, in a separate simulation. Returns
 /// the CPU time.
 fn timed(count: u64, operations: impl FnOnce(u64) + Send + 'static) -> Duration {
+    // Lift the limits that detect endless runs, and the random yields at locks.
     let mut config = Config::new(1).switches_at_once(u64::MAX).time_limit(Duration::MAX);
     config.lock_yield_one_in = 0;
+
     let run = sim::run(config, move || {
         let start = cpu_time();
         operations(count);
@@ -32,109 +34,122 @@ fn cpu_time() -> Duration {
     Duration::from_nanos(nanos.expect("a number of nanoseconds"))
 }
 
-/// `tasks` tasks that share `count` turns of `turn`.
-fn shared(tasks: u64, count: u64, turn: impl Fn() + Clone + Send + 'static) {
-    let each = count.div_ceil(tasks);
-    let handles: Vec<_> = (0..tasks)
-        .map(|_| {
-            let turn = turn.clone();
-            labrt::spawn(move || (0..each).for_each(|_| turn()))
-        })
-        .collect();
-    handles.into_iter().for_each(|task| task.join().expect("it ends"));
+/// Executes `operation` about `count` times in all, spread evenly over concurrent tasks.
+fn spread_over_tasks(tasks: u64, count: u64, operation: impl Fn() + Clone + Send + 'static) {
+    let share = count.div_ceil(tasks);
+    let mut handles = Vec::with_capacity(tasks as usize);
+    for _ in 0..tasks {
+        let operation = operation.clone();
+        handles.push(labrt::spawn(move || {
+            for _ in 0..share {
+                operation();
+            }
+        }));
+    }
+    for handle in handles {
+        handle.join().expect("it ends");
+    }
 }
 
-fn runtime(c: &mut Criterion) {
+fn spawn_and_finish(count: u64) {
+    let node = Node::current();
+    for _ in 0..count {
+        node.spawn_detached("short", || ());
+        labrt::yield_now();
+    }
+}
+
+fn spawn_and_join(count: u64) {
+    for _ in 0..count {
+        labrt::spawn(|| ()).join().expect("it ends");
+    }
+}
+
+fn lock_uncontended(count: u64) {
+    let lock = Mutex::new(0);
+    for _ in 0..count {
+        *lock.lock() += 1;
+    }
+}
+
+/// Each task yields while it holds the lock, so that the others have to queue for it.
+fn lock_contended(count: u64) {
+    let lock = Arc::new(Mutex::new(0));
+    spread_over_tasks(64, count, move || {
+        let mut guard = lock.lock();
+        labrt::yield_now();
+        *guard += 1;
+    });
+}
+
+fn channel_round_trip(count: u64) {
+    let (request_sender, requests) = channel::bounded(1);
+    let (reply_sender, replies) = channel::bounded(1);
+    labrt::spawn(move || {
+        for value in requests.iter() {
+            reply_sender.send(value).unwrap();
+        }
+    });
+
+    for value in 0..count {
+        request_sender.send(value).expect("the echo lives");
+        replies.recv().expect("the echo lives");
+    }
+}
+
+fn oneshot_by_callback(count: u64) {
+    for value in 0..count {
+        let (sender, receiver) = oneshot::channel();
+        labrt::after(Duration::from_micros(1), move || sender.send(value).unwrap());
+        receiver.recv().expect("it is sent");
+    }
+}
+
+/// Kills `count` sleeping tasks by crashing their nodes.
+fn kill_tasks(count: u64) {
+    const TASKS_PER_NODE: u64 = 100;
+    let mut remaining = count;
+    while remaining > 0 {
+        let batch = remaining.min(TASKS_PER_NODE);
+        let node = Node::new("victim");
+        for _ in 0..batch {
+            node.spawn_detached("victim", || labrt::sleep(Duration::from_secs(1)));
+        }
+
+        // Let the tasks start, so that the crash has stacks to unwind.
+        labrt::sleep(Duration::from_nanos(1));
+        node.crash().expect("this is a simulation");
+        remaining -= batch;
+    }
+}
+
+/// Adds a benchmark whose `operations` are [`timed`] inside a simulation.
+fn bench(criterion: &mut Criterion, name: &str, operations: impl Fn(u64) + Copy + Send + 'static) {
+    criterion.bench_function(name, |bencher| bencher.iter_custom(|count| timed(count, operations)));
+}
+
+fn runtime(criterion: &mut Criterion) {
     for tasks in [2, 16, 128] {
-        c.bench_function(&format!("switch among {tasks}"), |b| {
-            b.iter_custom(|n| timed(n, move |n| shared(tasks, n, labrt::yield_now)));
-        });
+        let switch = move |count| spread_over_tasks(tasks, count, labrt::yield_now);
+        bench(criterion, &format!("switch among {tasks}"), switch);
     }
     for tasks in [16, 128] {
-        c.bench_function(&format!("sleep, {tasks} tasks"), |b| {
-            let nap = || labrt::sleep(Duration::from_micros(50));
-            b.iter_custom(|n| timed(n, move |n| shared(tasks, n, nap)));
-        });
+        let sleep_once = || labrt::sleep(Duration::from_micros(50));
+        let sleep = move |count| spread_over_tasks(tasks, count, sleep_once);
+        bench(criterion, &format!("sleep, {tasks} tasks"), sleep);
     }
-    c.bench_function("spawn and finish", |b| {
-        b.iter_custom(|n| {
-            timed(n, |n| {
-                let node = Node::current();
-                for _ in 0..n {
-                    node.spawn_detached("short", || ());
-                    labrt::yield_now();
-                }
-            })
-        });
-    });
-    c.bench_function("spawn and join", |b| {
-        b.iter_custom(|n| {
-            timed(n, |n| (0..n).for_each(|_| labrt::spawn(|| ()).join().expect("it ends")))
-        });
-    });
-    c.bench_function("lock, free", |b| {
-        b.iter_custom(|n| {
-            timed(n, |n| {
-                let lock = Mutex::new(0);
-                (0..n).for_each(|_| *lock.lock() += 1);
-            })
-        });
-    });
-    c.bench_function("lock, handed over among 64", |b| {
-        b.iter_custom(|n| {
-            timed(n, |n| {
-                let lock = Arc::new(Mutex::new(0));
-                shared(64, n, move || {
-                    let mut guard = lock.lock();
-                    labrt::yield_now();
-                    *guard += 1;
-                });
-            })
-        });
-    });
-    c.bench_function("channel, there and back", |b| {
-        b.iter_custom(|n| {
-            timed(n, |n| {
-                let (to_echo, echo) = channel::bounded(1);
-                let (to_us, us) = channel::bounded(1);
-                labrt::spawn(move || echo.iter().for_each(|value: u64| to_us.send(value).unwrap()));
-                for value in 0..n {
-                    to_echo.send(value).expect("the echo lives");
-                    us.recv().expect("the echo lives");
-                }
-            })
-        });
-    });
-    c.bench_function("oneshot by callback", |b| {
-        b.iter_custom(|n| {
-            timed(n, |n| {
-                for value in 0..n {
-                    let (sender, receiver) = oneshot::channel();
-                    labrt::after(Duration::from_micros(1), move || sender.send(value).unwrap());
-                    receiver.recv().expect("it is sent");
-                }
-            })
-        });
-    });
-    c.bench_function("kill", |b| {
-        b.iter_custom(|n| {
-            timed(n, |n| {
-                let mut left = n;
-                while left > 0 {
-                    let batch = left.min(100);
-                    let node = Node::new("victim");
-                    for _ in 0..batch {
-                        node.spawn_detached("victim", || labrt::sleep(Duration::from_secs(1)));
-                    }
-                    labrt::sleep(Duration::from_nanos(1));
-                    node.crash().expect("this is a simulation");
-                    left -= batch;
-                }
-            })
-        });
-    });
-    c.bench_function("a whole empty run", |b| {
-        b.iter(|| {
+
+    bench(criterion, "spawn and finish", spawn_and_finish);
+    bench(criterion, "spawn and join", spawn_and_join);
+    bench(criterion, "lock, free", lock_uncontended);
+    bench(criterion, "lock, handed over among 64", lock_contended);
+    bench(criterion, "channel, there and back", channel_round_trip);
+    bench(criterion, "oneshot by callback", oneshot_by_callback);
+    bench(criterion, "kill", kill_tasks);
+
+    // This is the cost of starting a simulation, which the other figures leave out.
+    criterion.bench_function("a whole empty run", |bencher| {
+        bencher.iter(|| {
             let touched = Arc::new(AtomicBool::new(false));
             sim::run(Config::new(1), move || touched.store(true, Ordering::Relaxed)).report
         });

@@ -18,6 +18,7 @@ pub(crate) enum Start {
 
 #[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
 impl CpuTime {
+    /// The CPU time of this thread so far, if the kernel reports it.
     fn used() -> Option<Duration> {
         // The kernel updates the figure when a thread yields the processor, and otherwise only at
         // clock ticks.

@@ -10,21 +10,24 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
 
-use porcupine::models::{append_kv, versioned_kv};
+use porcupine::models::append_kv;
+use porcupine::models::versioned_kv::{Input, Output};
 use porcupine::{Operation, Returned};
 use rand::{RngExt, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
+/// A violation of linearizability that can be planted in a history.
 #[derive(Clone, Copy)]
-pub(crate) enum Corrupt {
+pub(crate) enum Violation {
     /// A get in the middle of the history returns a value that was overwritten before its call.
     Stale,
     /// A rejected put in the middle of the history claims to have taken effect.
     Lost,
     /// From the middle on, an old put has taken effect for a second time.
-    Dup,
+    Duplicate,
 }
 
+/// The parameters from which a history is generated.
 #[derive(Clone, Copy)]
 pub(crate) struct Family {
     pub(crate) clients: usize,
@@ -32,13 +35,13 @@ pub(crate) struct Family {
     pub(crate) operations: usize,
     /// Share of puts that answer `ErrMaybe`.
     pub(crate) maybe: f64,
-    pub(crate) corrupt: Option<Corrupt>,
+    pub(crate) violation: Option<Violation>,
     pub(crate) seed: u64,
 }
 
 impl Default for Family {
     fn default() -> Self {
-        Family { clients: 20, keys: 1, operations: 500, maybe: 0.0, corrupt: None, seed: 1 }
+        Family { clients: 20, keys: 1, operations: 500, maybe: 0.0, violation: None, seed: 1 }
     }
 }
 
@@ -50,32 +53,41 @@ enum Stage {
     Return,
 }
 
-/// Plays all clients in the order of time. `step` gets each event and its client. For a call, it
-/// returns the duration of the operation as a multiple of the usual one.
-fn play(family: &Family, mut step: impl FnMut(Stage, usize, u64, &mut Xoshiro256PlusPlus) -> f64) {
+/// A store and its clients, which record a history. Clients are numbered from 0, and have at most
+/// one open operation each. Times are in nanoseconds.
+trait Workload {
+    /// Begins an operation. Returns its duration as a multiple of the usual one.
+    fn call(&mut self, number: usize, now: u64, rng: &mut Xoshiro256PlusPlus) -> f64;
+    /// Executes the client's operation, which decides its output.
+    fn take_effect(&mut self, number: usize, now: u64);
+    /// Returns that output to the client.
+    fn finish(&mut self, number: usize, now: u64);
+}
+
+/// Plays the events of all clients in the order of time.
+fn play(family: &Family, workload: &mut impl Workload) {
     let mut rng = Xoshiro256PlusPlus::seed_from_u64(family.seed);
     let mut agenda = BinaryHeap::new();
     for client in 0..family.clients {
         agenda.push(Reverse((rng.random_range(0..1_000_000u64), Stage::Call, client)));
     }
-    let mut left = family.operations;
+
+    let mut calls_left = family.operations;
     while let Some(Reverse((now, stage, client))) = agenda.pop() {
         match stage {
-            Stage::Call if left == 0 => {}
+            Stage::Call if calls_left == 0 => {}
             Stage::Call => {
-                left -= 1;
-                let stretch = step(stage, client, now, &mut rng);
+                calls_left -= 1;
+                let stretch = workload.call(client, now, &mut rng);
                 // About a millisecond, sometimes much longer.
                 let length = 1e6 * (0.3 + 1.4 * rng.random::<f64>().powi(2)) * stretch;
                 let returned = now + length as u64;
                 agenda.push(Reverse((rng.random_range(now + 1..returned), Stage::Effect, client)));
                 agenda.push(Reverse((returned, Stage::Return, client)));
             }
-            Stage::Effect => {
-                step(stage, client, now, &mut rng);
-            }
+            Stage::Effect => workload.take_effect(client, now),
             Stage::Return => {
-                step(stage, client, now, &mut rng);
+                workload.finish(client, now);
                 let pause = rng.random_range(1..100_000);
                 agenda.push(Reverse((now + pause, Stage::Call, client)));
             }
@@ -83,168 +95,228 @@ fn play(family: &Family, mut step: impl FnMut(Stage, usize, u64, &mut Xoshiro256
     }
 }
 
-/// One client of the versioned store.
-#[derive(Clone, Default)]
-struct Client {
-    versions: BTreeMap<usize, u64>,
-    key: Option<usize>,
-    gets: bool,
-    done: bool,
-    count: u32,
-    /// The position of its open operation.
-    open: usize,
-    maybe: bool,
+fn key_names(family: &Family) -> Vec<Arc<str>> {
+    (0..family.keys).map(|key| format!("k{key}").into()).collect()
 }
 
-pub(crate) fn versioned(
-    family: &Family,
-) -> Vec<Operation<versioned_kv::Input, versioned_kv::Output>> {
-    use versioned_kv::{Input, Output};
-    let keys: Vec<Arc<str>> = (0..family.keys).map(|key| format!("k{key}").into()).collect();
-    let mut store: Vec<(Arc<str>, u64)> = vec![("".into(), 0); family.keys];
-    let mut clients = vec![Client::default(); family.clients];
-    let mut history: Vec<Operation<Input, Output>> = Vec::with_capacity(family.operations);
-    let middle = family.operations / 2;
-    // The puts that took effect on the first key, so that one can be repeated.
-    let mut applied: Vec<Arc<str>> = Vec::new();
-    let mut repeated = !matches!(family.corrupt, Some(Corrupt::Dup));
-    play(family, |stage, number, now, rng| {
-        let client = &mut clients[number];
-        match stage {
-            Stage::Call => {
-                let key = *client.key.get_or_insert_with(|| rng.random_range(0..family.keys));
-                client.open = history.len();
-                client.maybe = !client.gets && rng.random_bool(family.maybe);
-                let input = if client.gets {
-                    Input::Get { key: keys[key].clone() }
-                } else {
-                    client.count += 1;
-                    let version = client.versions.get(&key).copied().unwrap_or(0);
-                    let value = format!("c{number}.{}", client.count).into();
-                    Input::Put { key: keys[key].clone(), value, version }
-                };
-                history.push(Operation::pending(number as i64, now, input));
-                if client.maybe { 4.0 } else { 1.0 }
-            }
-            Stage::Effect => {
-                let key = client.key.expect("it called");
-                let (held, current) = &mut store[key];
-                let output = match &history[client.open].input {
-                    Input::Get { .. } if *current == 0 => Output::NoKey,
-                    Input::Get { .. } => Output::Value { value: held.clone(), version: *current },
-                    Input::Put { value, version, .. } => {
-                        let takes = version == current;
-                        if takes {
-                            *held = value.clone();
-                            *current += 1;
-                            if key == 0 {
-                                applied.push(value.clone());
-                            }
-                        }
-                        match (client.maybe, takes) {
-                            (true, _) => Output::Maybe,
-                            (false, true) => Output::Done,
-                            (false, false) => Output::Version,
-                        }
-                    }
-                };
-                history[client.open].returned = Some(Returned { time: now, output });
-                if !repeated && history.len() > middle && applied.len() > 20 {
-                    repeated = true;
-                    let (held, current) = &mut store[0];
-                    *held = applied[applied.len() - 10].clone();
-                    *current += 1;
-                }
-                0.0
-            }
-            Stage::Return => {
-                let key = client.key.expect("it called");
-                let returned = history[client.open].returned.as_mut().expect("it took effect");
-                returned.time = now;
-                match &returned.output {
-                    Output::Value { version, .. } => {
-                        client.versions.insert(key, *version);
-                    }
-                    Output::NoKey => {}
-                    other => client.done = *other != Output::Version,
-                }
-                if client.gets && std::mem::take(&mut client.done) {
-                    client.key = None;
-                }
-                client.gets = !client.gets;
-                0.0
-            }
+/// One client of the versioned store. It alternates between puts and gets.
+#[derive(Clone, Default)]
+struct Client {
+    /// The version of each key that it has last read.
+    versions: BTreeMap<usize, u64>,
+    /// The key that it is trying to write.
+    key: Option<usize>,
+    is_reading: bool,
+    /// Whether its last put was not rejected, so that it moves on after the next get.
+    is_done_with_key: bool,
+    /// The number of its puts, which makes their values unique.
+    puts: u32,
+    /// The position of its open operation in the history.
+    open: usize,
+    /// Whether that operation will answer `ErrMaybe`.
+    loses_reply: bool,
+}
+
+/// What the store has for one key. Version 0 means that the key does not exist.
+#[derive(Clone, Default)]
+struct Stored {
+    value: Arc<str>,
+    version: u64,
+}
+
+impl Stored {
+    fn write(&mut self, value: &Arc<str>) {
+        self.value = Arc::clone(value);
+        self.version += 1;
+    }
+}
+
+struct VersionedWorkload {
+    family: Family,
+    keys: Vec<Arc<str>>,
+    store: Vec<Stored>,
+    clients: Vec<Client>,
+    history: Vec<Operation<Input, Output>>,
+    /// The values that were written to the first key, so that one can be repeated.
+    applied: Vec<Arc<str>>,
+    /// Whether a put is still to be repeated.
+    owes_duplicate: bool,
+}
+
+impl VersionedWorkload {
+    /// Plants the duplicate once the history is half done, and has enough old puts to choose from.
+    fn maybe_repeat_put(&mut self) {
+        const AGE_IN_PUTS: usize = 10;
+        let is_past_middle = self.history.len() > self.family.operations / 2;
+        if self.owes_duplicate && is_past_middle && self.applied.len() > 2 * AGE_IN_PUTS {
+            self.owes_duplicate = false;
+            self.store[0].write(&self.applied[self.applied.len() - AGE_IN_PUTS]);
         }
-    });
-    // The last operations may take effect after the last return was played. None of them is still
-    // open.
+    }
+}
+
+impl Workload for VersionedWorkload {
+    fn call(&mut self, number: usize, now: u64, rng: &mut Xoshiro256PlusPlus) -> f64 {
+        let client = &mut self.clients[number];
+        let key = *client.key.get_or_insert_with(|| rng.random_range(0..self.family.keys));
+        client.open = self.history.len();
+        client.loses_reply = !client.is_reading && rng.random_bool(self.family.maybe);
+
+        let input = if client.is_reading {
+            Input::Get { key: self.keys[key].clone() }
+        } else {
+            client.puts += 1;
+            let version = client.versions.get(&key).copied().unwrap_or(0);
+            let value = format!("c{number}.{}", client.puts).into();
+            Input::Put { key: self.keys[key].clone(), value, version }
+        };
+        self.history.push(Operation::pending(number as i64, now, input));
+
+        // `ErrMaybe` comes only after a retry, so such a put takes longer.
+        if client.loses_reply { 4.0 } else { 1.0 }
+    }
+
+    fn take_effect(&mut self, number: usize, now: u64) {
+        let client = &self.clients[number];
+        let key = client.key.expect("it called");
+        let stored = &mut self.store[key];
+        let operation = &mut self.history[client.open];
+
+        let result = match &operation.input {
+            Input::Get { .. } if stored.version == 0 => Output::NoKey,
+            Input::Get { .. } => {
+                Output::Value { value: stored.value.clone(), version: stored.version }
+            }
+            Input::Put { version, .. } if *version != stored.version => Output::Version,
+            Input::Put { value, .. } => {
+                stored.write(value);
+                if key == 0 {
+                    self.applied.push(value.clone());
+                }
+                Output::Done
+            }
+        };
+        let output = if client.loses_reply { Output::Maybe } else { result };
+        operation.returned = Some(Returned { time: now, output });
+
+        self.maybe_repeat_put();
+    }
+
+    fn finish(&mut self, number: usize, now: u64) {
+        let client = &mut self.clients[number];
+        let key = client.key.expect("it called");
+        let returned = self.history[client.open].returned.as_mut().expect("it took effect");
+        returned.time = now;
+
+        match &returned.output {
+            Output::Value { version, .. } => {
+                client.versions.insert(key, *version);
+            }
+            Output::NoKey => {}
+            put_result => client.is_done_with_key = *put_result != Output::Version,
+        }
+        if client.is_reading && client.is_done_with_key {
+            client.is_done_with_key = false;
+            client.key = None;
+        }
+        client.is_reading = !client.is_reading;
+    }
+}
+
+/// A history of the versioned store, with the family's violation if it has one.
+pub(crate) fn versioned(family: &Family) -> Vec<Operation<Input, Output>> {
+    let mut workload = VersionedWorkload {
+        family: *family,
+        keys: key_names(family),
+        store: vec![Stored::default(); family.keys],
+        clients: vec![Client::default(); family.clients],
+        history: Vec::with_capacity(family.operations),
+        applied: Vec::new(),
+        owes_duplicate: matches!(family.violation, Some(Violation::Duplicate)),
+    };
+    play(family, &mut workload);
+    let mut history = workload.history;
     assert!(history.iter().all(|operation| operation.returned.is_some()));
-    match family.corrupt {
-        Some(Corrupt::Stale) => stale(&mut history, middle),
-        Some(Corrupt::Lost) => {
+
+    let middle = family.operations / 2;
+    match family.violation {
+        Some(Violation::Stale) => make_get_stale(&mut history, middle),
+        Some(Violation::Lost) => {
             let refused = history[middle..]
                 .iter_mut()
                 .filter_map(|operation| operation.returned.as_mut())
                 .find(|returned| returned.output == Output::Version);
             refused.expect("a refused put").output = Output::Done;
         }
-        Some(Corrupt::Dup) | None => {}
+        Some(Violation::Duplicate) | None => {}
     }
     history
 }
 
 /// Uses the answer of an early get for the next get after the middle.
-fn stale(history: &mut [Operation<versioned_kv::Input, versioned_kv::Output>], middle: usize) {
-    use versioned_kv::Output;
-    let value_at = |at: &usize| matches!(history[*at].output(), Some(Output::Value { .. }));
+fn make_get_stale(history: &mut [Operation<Input, Output>], middle: usize) {
+    let value_at =
+        |position: &usize| matches!(history[*position].output(), Some(Output::Value { .. }));
     let get = (middle..history.len()).find(value_at).expect("a get");
     let old = (middle / 4..middle / 2).rev().find(value_at).expect("an older get");
     let output = history[old].output().cloned().expect("it has a value");
     history[get].returned.as_mut().expect("it returned").output = output;
 }
 
-pub(crate) fn append(family: &Family) -> Vec<Operation<append_kv::Input, append_kv::Output>> {
-    use append_kv::{Input, Output};
-    let keys: Vec<Arc<str>> = (0..family.keys).map(|key| format!("k{key}").into()).collect();
-    let mut store: BTreeMap<Arc<str>, String> = BTreeMap::new();
-    let mut open = vec![0; family.clients];
-    let mut history: Vec<Operation<Input, Output>> = Vec::with_capacity(family.operations);
-    play(family, |stage, client, now, rng| {
-        match stage {
-            Stage::Call => {
-                open[client] = history.len();
-                let key = keys[rng.random_range(0..family.keys)].clone();
-                let value = || format!("{client}.{};", history.len()).into();
-                let input = match rng.random_range(0..100) {
-                    0..50 => Input::Get { key },
-                    50..95 => Input::Append { key, value: value() },
-                    _ => Input::Put { key, value: value() },
-                };
-                history.push(Operation::pending(client as i64, now, input));
-            }
-            Stage::Effect => {
-                let operation = &mut history[open[client]];
-                let output = match &operation.input {
-                    Input::Get { key } => {
-                        Output::Value(store.get(key).map_or("", |held| held).into())
-                    }
-                    Input::Put { key, value } => {
-                        store.insert(key.clone(), value.to_string());
-                        Output::Done
-                    }
-                    Input::Append { key, value } => {
-                        store.entry(key.clone()).or_default().push_str(value);
-                        Output::Done
-                    }
-                };
-                operation.returned = Some(Returned { time: now, output });
-            }
-            Stage::Return => {
-                let returned = history[open[client]].returned.as_mut();
-                returned.expect("it took effect").time = now;
-            }
-        }
+/// Clients that get, append and put at random, in the ratio 50 : 45 : 5.
+struct AppendWorkload {
+    keys: Vec<Arc<str>>,
+    store: BTreeMap<Arc<str>, String>,
+    /// For each client, the position of its open operation in the history.
+    open: Vec<usize>,
+    history: Vec<Operation<append_kv::Input, append_kv::Output>>,
+}
+
+impl Workload for AppendWorkload {
+    fn call(&mut self, number: usize, now: u64, rng: &mut Xoshiro256PlusPlus) -> f64 {
+        self.open[number] = self.history.len();
+        let key = self.keys[rng.random_range(0..self.keys.len())].clone();
+        let value = || format!("{number}.{};", self.history.len()).into();
+        let input = match rng.random_range(0..100) {
+            0..50 => append_kv::Input::Get { key },
+            50..95 => append_kv::Input::Append { key, value: value() },
+            _ => append_kv::Input::Put { key, value: value() },
+        };
+        self.history.push(Operation::pending(number as i64, now, input));
         1.0
-    });
-    history
+    }
+
+    fn take_effect(&mut self, number: usize, now: u64) {
+        let operation = &mut self.history[self.open[number]];
+        let output = match &operation.input {
+            append_kv::Input::Get { key } => {
+                append_kv::Output::Value(self.store.get(key).map_or("", String::as_str).into())
+            }
+            append_kv::Input::Put { key, value } => {
+                self.store.insert(key.clone(), value.to_string());
+                append_kv::Output::Done
+            }
+            append_kv::Input::Append { key, value } => {
+                self.store.entry(key.clone()).or_default().push_str(value);
+                append_kv::Output::Done
+            }
+        };
+        operation.returned = Some(Returned { time: now, output });
+    }
+
+    fn finish(&mut self, number: usize, now: u64) {
+        self.history[self.open[number]].returned.as_mut().expect("it took effect").time = now;
+    }
+}
+
+/// A history of the store with appends, which never has a violation.
+pub(crate) fn append(family: &Family) -> Vec<Operation<append_kv::Input, append_kv::Output>> {
+    let mut workload = AppendWorkload {
+        keys: key_names(family),
+        store: BTreeMap::new(),
+        open: vec![0; family.clients],
+        history: Vec::with_capacity(family.operations),
+    };
+    play(family, &mut workload);
+    workload.history
 }

@@ -23,7 +23,7 @@ use porcupine::models::{AppendKv, Register, VersionedKv};
 use porcupine::{Model, Operation, Options, Verdict, check_operations};
 
 use cpu_time::{CpuTime, Criterion};
-use families::{Corrupt, Family, append, versioned};
+use families::{Family, Violation, append, versioned};
 
 /// Checks the history once for the verdict, and then as often as criterion needs.
 fn bench<M: Model>(
@@ -38,34 +38,39 @@ fn bench<M: Model>(
     criterion.bench_function(name, |bencher| bencher.iter(|| black_box(check())));
 }
 
-const CORRUPT: [(&str, Option<Corrupt>); 4] = [
+const VIOLATIONS: [(&str, Option<Violation>); 4] = [
     ("sound", None),
-    ("stale", Some(Corrupt::Stale)),
-    ("lost", Some(Corrupt::Lost)),
-    ("dup", Some(Corrupt::Dup)),
+    ("stale", Some(Violation::Stale)),
+    ("lost", Some(Violation::Lost)),
+    ("dup", Some(Violation::Duplicate)),
 ];
 
+/// Adds a benchmark for the family's correct history, and one for each kind of violation.
 fn versioned_rows(criterion: &mut Criterion, row: &str, family: Family) {
-    for (name, corrupt) in CORRUPT {
-        let history = versioned(&Family { corrupt, ..family });
-        let expected = if corrupt.is_some() { Verdict::Illegal } else { Verdict::Ok };
+    for (name, violation) in VIOLATIONS {
+        let history = versioned(&Family { violation, ..family });
+        let expected = if violation.is_some() { Verdict::Illegal } else { Verdict::Ok };
         bench(criterion, &format!("{row}/{name}"), &VersionedKv, &history, expected);
     }
 }
 
+/// The hard case: all clients contend for one key, so the history cannot be partitioned.
 fn one_key(criterion: &mut Criterion) {
     let family = Family { clients: 20, keys: 1, operations: 500, ..Family::default() };
     versioned_rows(criterion, "20 clients 500 operations", family);
+
     for maybe in [0.0, 0.05, 0.3] {
         let row = format!("20 clients 10000 operations {:.0}% maybe", maybe * 100.0);
         versioned_rows(criterion, &row, Family { operations: 10_000, maybe, ..family });
     }
+
     for maybe in [0.0, 0.3] {
         let row = format!("50 clients 2000 operations {:.0}% maybe", maybe * 100.0);
         versioned_rows(criterion, &row, Family { clients: 50, operations: 2_000, maybe, ..family });
     }
 }
 
+/// The usual case, in which each key is checked on its own.
 fn many_keys(criterion: &mut Criterion) {
     let family = Family { clients: 15, keys: 100, operations: 10_000, ..Family::default() };
     let history = versioned(&family);
@@ -78,6 +83,7 @@ fn million(criterion: &mut Criterion) {
     versioned_rows(criterion, "million operations", family);
 }
 
+/// Checks five keys as a single state, which multiplies the orders that the search may try.
 fn not_partitioned(criterion: &mut Criterion) {
     for seed in 1..=5 {
         let family = Family { clients: 10, keys: 5, operations: 700, seed, ..Family::default() };
@@ -87,11 +93,13 @@ fn not_partitioned(criterion: &mut Criterion) {
     }
 }
 
+/// Checks every second one of Jepsen's recorded histories of etcd, if the user has them.
 fn jepsen_logs(criterion: &mut Criterion) {
     let Some(folder) = std::env::var_os("PORCUPINE_DATA") else {
         eprintln!("jepsen: skipped, PORCUPINE_DATA does not name a folder with etcd_000.log");
         return;
     };
+
     let model = Register::starting_at(Value::Nil);
     let rules = Rules { failed_cas_differs: true, ..Rules::default() };
     let histories: Vec<_> = (0..=102)
@@ -103,6 +111,7 @@ fn jepsen_logs(criterion: &mut Criterion) {
             history(&model, &records, &rules).expect("a register's history").operations
         })
         .collect();
+
     criterion.bench_function("jepsen, 52 histories", |bencher| {
         bencher.iter(|| {
             for history in &histories {
@@ -114,7 +123,7 @@ fn jepsen_logs(criterion: &mut Criterion) {
 }
 
 criterion_group! {
-    name = bars;
+    name = benches;
     config = criterion::Criterion::default()
         .with_measurement(CpuTime)
         .sample_size(10)
@@ -122,4 +131,4 @@ criterion_group! {
         .measurement_time(Duration::from_secs(1));
     targets = one_key, many_keys, million, not_partitioned, jepsen_logs
 }
-criterion_main!(bars);
+criterion_main!(benches);
