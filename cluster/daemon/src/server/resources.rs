@@ -1,0 +1,247 @@
+//! Opens the resources of a server: its data directory, its connections and its port.
+//!
+//! [`open_resources`] does the work. The other `open` functions are the variants that earlier
+//! releases have offered to programs which start their server by hand.
+
+use std::collections::BTreeMap;
+use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use labrt::net::Listener;
+
+use crate::advice::Advice;
+use crate::config::{Config, Founding, addresses_for_servers, for_servers, warnings};
+use crate::identity::{self, Identity, Roster};
+use crate::membership::group::{Group, present};
+use crate::monitoring::recording;
+
+/// The longest time for a snapshot to arrive and to be saved.
+const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(120);
+
+/// The longest time for entries to be saved. They may wait for two syncs of the log, and for one of
+/// a snapshot.
+const ENTRIES_DEADLINE: Duration = Duration::from_secs(4);
+
+/// The interval at which a new server checks whether it belongs to a cluster yet.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The resources of a server: its connections, its disk and its port.
+#[derive(Debug)]
+pub struct Ground {
+    /// The connections to the other servers. Requests are accepted after [`wire::Endpoint::serve`].
+    pub endpoint: wire::Endpoint,
+    /// The options for [`rsm::Rsm::start`]. They hold a `ClientEnd` for each server, this server's
+    /// number in Raft, and its disk.
+    pub options: rsm::Options,
+    /// The port for clients and servers. Pass it to [`wire::Endpoint::listen`], or to a front end
+    /// with several protocols.
+    pub listener: TcpListener,
+    /// The members, for a cluster whose membership can change: see [`Group::directory`].
+    pub group: Arc<Group>,
+}
+
+/// A [`Ground`] whose port may be simulated. Pass it to [`wire::Endpoint::listen_on`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Site {
+    pub endpoint: wire::Endpoint,
+    pub options: rsm::Options,
+    pub listener: Listener,
+    pub group: Arc<Group>,
+}
+
+/// Opens the data directory and the port, and starts to connect to the other servers.
+///
+/// `deadlines` lists, by `Service.Method`, the RPCs that may take longer than the usual 2 s.
+///
+/// # Errors
+/// [`Unfit`](identity::Unfit) if the data belongs to another server. Others if the data is damaged,
+/// belongs to a newer build or is in use, or if an address or a thread is not available. The data
+/// is then unchanged.
+///
+/// The other servers may later reveal that this one must not take part in the cluster. It must then
+/// stop ([`wire::Endpoint::unfit`]).
+///
+/// A server that has an empty directory and lists only itself first listens for 3 s. If a server
+/// with data calls it during that time, it belongs to a cluster that has since grown, and it waits
+/// for a majority of that cluster.
+pub fn open(
+    config: &Config,
+    after_sync: wal::AfterSync,
+    deadlines: BTreeMap<String, Duration>,
+) -> anyhow::Result<Ground> {
+    open_with(config, Founding::default(), after_sync, deadlines)
+}
+
+/// [`open`] with a choice of the servers that may bootstrap a cluster.
+///
+/// # Errors
+/// Those of [`open`].
+pub fn open_with(
+    config: &Config,
+    founding: Founding,
+    after_sync: wal::AfterSync,
+    deadlines: BTreeMap<String, Duration>,
+) -> anyhow::Result<Ground> {
+    let Site { endpoint, options, listener, group } =
+        open_site(config, founding, after_sync, deadlines)?;
+    let listener = listener.into_std().context("a simulated server must call open_site")?;
+    Ok(Ground { endpoint, options, listener, group })
+}
+
+/// [`open_with`] that also works in a simulation.
+///
+/// # Errors
+/// Those of [`open`].
+pub fn open_site(
+    config: &Config,
+    founding: Founding,
+    after_sync: wal::AfterSync,
+    deadlines: BTreeMap<String, Duration>,
+) -> anyhow::Result<Site> {
+    open_resources(config, founding, after_sync, deadlines, None)
+}
+
+/// Implements [`open`]. `host_limits` is present if [`host`](crate::host) runs the server. Such a
+/// server is certain to call [`Group::look`], so it can start a failed bootstrap over from its
+/// first handshake on.
+pub(crate) fn open_resources(
+    config: &Config,
+    founding: Founding,
+    after_sync: wal::AfterSync,
+    deadlines: BTreeMap<String, Duration>,
+    host_limits: Option<wire::Limits>,
+) -> anyhow::Result<Site> {
+    // Lock the data directory before binding the port, so that starting the same server twice
+    // reports that the directory is in use.
+    let (directory, persister) = identity::open_data(config, after_sync)?;
+    if let Some(dir) = &config.record {
+        recording::start(dir, config.id)
+            .with_context(|| format!("cannot create a recording in {}", dir.display()))?;
+    }
+    let listener = bind(&config.listen)?;
+    for warning in [warnings::certificate(config), warnings::loopback(config)].iter().flatten() {
+        log::warn!(target: "server", "{warning}");
+    }
+
+    let mut wire_options = wire_options(config, deadlines, host_limits.unwrap_or_default());
+    let identity = match directory {
+        Some(directory) => Some(Arc::new(Identity::open(config, founding, directory, &persister)?)),
+        None => None,
+    };
+    if let Some(identity) = &identity {
+        if identity.is_new_and_alone() {
+            listen_for_a_cluster(identity, wire_options.clone(), &listener)?;
+        }
+        if host_limits.is_some() {
+            identity.allow_starting_over();
+        }
+    }
+
+    // The directory may know members that the options lack.
+    let roster = identity.as_ref().and_then(|identity| identity.note_raft_start());
+    let Roster { first, peers, .. } = roster.unwrap_or_else(|| Roster::initial(&config.members));
+    for (id, address) in present(&peers) {
+        wire_options.members.entry(id).or_insert_with(|| for_servers(&address).to_owned());
+    }
+    let endpoint = match &identity {
+        Some(identity) => wire::Endpoint::introduced(wire_options, Arc::clone(identity) as _)?,
+        None => wire::Endpoint::start(wire_options)?,
+    };
+
+    let me = peers.iter().position(|peer| peer.id == config.id);
+    let options = rsm::Options {
+        peers: peers.iter().map(|peer| endpoint.end(peer.id)).collect(),
+        me: me.context("--id is not the id of a member")?,
+        persister,
+        max_raft_state: Some(config.log_bytes),
+        tuning: raft::Tuning::default(),
+    };
+    let group = Group::new(config, endpoint.clone(), identity, peers, first);
+    Ok(Site { endpoint, options, listener, group })
+}
+
+/// The options for the connections to the servers in `config`. Adds Raft's slow RPCs to the
+/// program's `deadlines`.
+fn wire_options(
+    config: &Config,
+    mut deadlines: BTreeMap<String, Duration>,
+    limits: wire::Limits,
+) -> wire::Options {
+    for method in ["Raft.InstallSnapshot", "Raft.InstallSnapshotAndMembers"] {
+        deadlines.insert(method.to_owned(), SNAPSHOT_DEADLINE);
+    }
+    deadlines.entry("Raft.AppendEntries".to_owned()).or_insert(ENTRIES_DEADLINE);
+
+    let members = addresses_for_servers(&config.members);
+    let defaults = wire::Options::new(config.name.clone(), config.id, members);
+    wire::Options { deadlines, tls: config.tls.clone(), limits, ..defaults }
+}
+
+/// Waits until a new server that lists only itself has bootstrapped a cluster, or has found its old
+/// one. Its Raft must not run until then, because it would elect itself.
+fn listen_for_a_cluster(
+    identity: &Arc<Identity>,
+    options: wire::Options,
+    listener: &Listener,
+) -> anyhow::Result<()> {
+    if identity.waits_for().is_none() {
+        return Ok(());
+    }
+
+    log::info!(target: "server", "the data directory is empty: listening for servers with data");
+    let endpoint = wire::Endpoint::introduced(options.clone(), Arc::clone(identity) as _)?;
+    // Setting the members, even to the same ones, also lets unlisted servers call.
+    endpoint.set_members(&options.members);
+    endpoint.listen_on(listener.try_clone()?)?;
+
+    let mut last_advice = Advice::Wait;
+    while let Some(objection) = identity.waits_for() {
+        if let Some(problem) = identity.reason_to_exit() {
+            return Err(problem);
+        }
+        if objection.advice != last_advice && objection.advice != Advice::Wait {
+            let text = objection.give();
+            log::warn!(target: "server", "{text}");
+            last_advice = objection.advice;
+        }
+        labrt::sleep(POLL_INTERVAL);
+    }
+
+    endpoint.stop();
+    labrt::sleep(POLL_INTERVAL); // until the endpoint accepts no more connections
+    Ok(())
+}
+
+/// Listens at the first free address of the list.
+///
+/// # Errors
+/// If none is free. The message lists the addresses.
+pub fn listen(addresses: &[SocketAddr]) -> anyhow::Result<TcpListener> {
+    let listener = TcpListener::bind(addresses).with_context(|| cannot_listen(addresses))?;
+    lengthen_queue(&listener);
+    Ok(listener)
+}
+
+/// [`listen`] that also works in a simulation.
+pub(crate) fn bind(addresses: &[SocketAddr]) -> anyhow::Result<Listener> {
+    let listener = Listener::bind(addresses).with_context(|| cannot_listen(addresses))?;
+    if let Some(real_listener) = listener.try_clone().ok().and_then(Listener::into_std) {
+        lengthen_queue(&real_listener);
+    }
+    Ok(listener)
+}
+
+/// Lets as many connections wait to be accepted as the system allows (`somaxconn`). With the 128 of
+/// the standard library, most clients that reconnect together would have to try again a second
+/// later.
+fn lengthen_queue(listener: &TcpListener) {
+    let _ = rustix::net::listen(listener, i32::MAX); // the short queue remains
+}
+
+fn cannot_listen(addresses: &[SocketAddr]) -> String {
+    let list: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+    format!("cannot listen at {}", list.join(", "))
+}

@@ -1,0 +1,437 @@
+//! The result of a submission. It is stored as `report.json`, from which all tables are made, and
+//! [`formats`] renders it for the student. docs/teaching/first-assignment.md lists the files.
+
+mod formats;
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context as _, Result};
+use lab::rules::Finding;
+use lab::seeds::Key;
+use labrt::events::Format;
+use serde::{Deserialize, Serialize};
+
+use super::notes;
+use crate::grade::lateness::calendar::Moment;
+use crate::grade::lateness::penalty::{self, Version};
+use crate::grade::scoring::points::Scored;
+use crate::grade::students::names::Origin;
+
+/// Points that are closer than this differ only by floating-point errors.
+pub const POINTS_TOLERANCE: f64 = 1e-6;
+/// How many lines of a report's problems fit into a cell of a table.
+const MAX_REASON_LINES: usize = 3;
+
+/// How far the grading of a submission got.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Status {
+    /// The file or folder cannot be graded.
+    #[default]
+    Unreadable,
+    /// It breaks a rule.
+    Rejected,
+    /// The compiler rejects it.
+    Unbuilt,
+    /// Its tests have not finished, or `--read-only` skipped them.
+    Unfinished,
+    /// All tests were run.
+    Graded,
+}
+
+impl Status {
+    pub fn word(self) -> &'static str {
+        match self {
+            Status::Unreadable => "unreadable",
+            Status::Rejected => "rejected",
+            Status::Unbuilt => "does not build",
+            Status::Unfinished => "unfinished",
+            Status::Graded => "graded",
+        }
+    }
+}
+
+/// The result of a submission. Later releases read it, so fields may only be added.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    pub format: Format,
+    pub title: String,
+    pub name: String,
+    pub status: Status,
+    /// Why it could not be graded: the message of the compiler, for example.
+    pub problem: String,
+    /// What was graded: the name of the file or the commit.
+    pub state: String,
+    /// The hash of the graded files.
+    pub digest: String,
+    /// The version of this repository, and the hash of the `grade.toml`.
+    pub release: String,
+    pub points: f64,
+    pub max_points: f64,
+    /// Points that broken rules have cost.
+    pub costs: f64,
+    /// The late days that were used.
+    pub late_days: u64,
+    /// The share of the points that further days have cost, from 0 to 1.
+    pub late_cost: f64,
+    /// The sentence that explains both; empty if it was on time.
+    pub late: String,
+    /// The points before the late penalty, if that has changed since the tests ran.
+    pub points_before_late: Option<f64>,
+    /// The name of the file or folder that was graded; empty in reports of earlier releases.
+    pub upload: String,
+    /// When it was submitted, according to git or the platform. `arrived` in the term file is not
+    /// recorded here, because it may be changed or removed.
+    pub sent: Option<Moment>,
+    /// How many seconds late it is according to the platform, which uses this student's own due
+    /// date.
+    pub platform_late_s: Option<u64>,
+    /// The versions of a repository that compete, the oldest first; empty if there is only one.
+    pub versions: Vec<Version>,
+    /// The deadline that applied when the versions were chosen, and the times of all commits that
+    /// were considered, in seconds since 1970. They show whether a changed deadline requires
+    /// another grading.
+    pub deadline: Option<u64>,
+    pub commit_times: Vec<u64>,
+    /// Those of the `notes` that depend on the term file, and are replaced when it changes.
+    pub deadline_notes: Vec<String>,
+    /// What the grader chose, guessed or ignored. Each note is one line.
+    pub notes: Vec<String>,
+    /// How this grading differs from the one before it in a way that may be a mistake of the staff.
+    pub regraded: Vec<String>,
+    /// The [`fingerprint`] of the key; empty without secret seeds.
+    pub key: String,
+    /// The manual adjustments with their reasons, and the points without them. Only the copy at the
+    /// top of a student's folder has them.
+    pub by_hand: String,
+    pub points_before_hand: Option<f64>,
+    /// The members of a team; empty for a student.
+    pub members: Vec<String>,
+    /// How a broken safety rule has lowered the points; empty if none was broken.
+    pub safety: String,
+    /// The places where the source breaks a rule.
+    pub findings: Vec<Finding>,
+    /// The files that do not count, each with the reason.
+    pub ignored: Vec<String>,
+    pub tests: Vec<Scored>,
+    /// Maps each failed test to the page that shows its first failing run.
+    pub pictures: BTreeMap<String, String>,
+    pub cpu_s: f64,
+    /// Wall-clock seconds of the build.
+    pub build_s: f64,
+    /// Protections that the sandbox lacks on this machine.
+    pub weaknesses: Vec<String>,
+}
+
+/// What a term file decides about a report. Unlike [`Report::outcome`], it does not depend on the
+/// wording of a release, so it shows whether a grade has changed.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Standing {
+    /// The rounded hundredths of a point, or `None` without a grade.
+    hundredths: Option<f64>,
+    late_days: u64,
+    late_cost: f64,
+}
+
+/// Identifies a key, and gives away neither the key nor a seed of a test.
+pub fn fingerprint(key: &Key) -> String {
+    format!("{:016x}", key.seed("", "", 0))
+}
+
+impl Report {
+    /// The release of the tests: [`Report::release`] without the hash of the grade file.
+    pub fn code_release(&self) -> &str {
+        self.release.split(", ").next().unwrap_or_default()
+    }
+
+    /// Computes the points and the CPU time from the tests.
+    pub fn add_up(&mut self) {
+        // Forget the previous points, on which `earned` would otherwise fall back.
+        self.points = 0.0;
+        self.points_before_late = None;
+        self.points = penalty::points_after(self.earned(), self.late_cost);
+        self.cpu_s = self.tests.iter().flat_map(|test| &test.runs).map(|run| run.cpu_s).sum();
+    }
+
+    /// The points before the late penalty and any manual adjustments.
+    pub fn earned(&self) -> f64 {
+        if let Some(points) = self.points_before_late {
+            return points;
+        }
+        // Without tests to add up, undo the penalty.
+        if self.tests.is_empty() && self.late_cost < 1.0 {
+            return self.points / (1.0 - self.late_cost);
+        }
+        (self.tests.iter().map(|test| test.points).sum::<f64>() - self.costs).max(0.0)
+    }
+
+    /// The student, or the members of the team.
+    pub fn authors(&self) -> &[String] {
+        if self.members.is_empty() { std::slice::from_ref(&self.name) } else { &self.members }
+    }
+
+    /// Whether the name of the submission comes from Moodle.
+    pub fn origin(&self) -> Origin {
+        Origin::of(&self.state)
+    }
+
+    /// The points and the lateness, as text.
+    pub fn outcome(&self) -> String {
+        let late = if self.late.is_empty() { "no penalty" } else { &self.late };
+        if self.status == Status::Graded {
+            format!("{}, {late}", self.grade())
+        } else {
+            late.into()
+        }
+    }
+
+    pub fn standing(&self) -> Standing {
+        let hundredths = (self.status == Status::Graded).then(|| (100.0 * self.points).round());
+        Standing { hundredths, late_days: self.late_days, late_cost: self.late_cost }
+    }
+
+    /// The points, as text.
+    pub fn grade(&self) -> String {
+        if self.status == Status::Unreadable && self.points_before_hand.is_none() {
+            return "no points yet".to_owned();
+        }
+        format!("{:.2} of {:.2} points", self.points, self.max_points)
+    }
+
+    /// One line for each difference from an earlier grading of the same files. Normally there is
+    /// none.
+    pub fn differences(&self, before: &Report) -> String {
+        let mut text = String::new();
+        for (new, old) in self.tests.iter().zip(&before.tests) {
+            for (new_run, old_run) in new.runs.iter().zip(&old.runs) {
+                let seed = old_run.wanted.seed;
+                if new_run.wanted.seed == seed && new_run.verdict != old_run.verdict {
+                    let _ = writeln!(
+                        text,
+                        "  {} seed {seed}: {} before, and now {}",
+                        new.test, old_run.verdict, new_run.verdict
+                    );
+                }
+            }
+        }
+
+        if (self.points - before.points).abs() > POINTS_TOLERANCE || self.status != before.status {
+            let points = before.grade();
+            let release = &before.release;
+            let _ = writeln!(text, "  before: {points}, {}, by {release}", before.status.word());
+        }
+        text
+    }
+
+    /// What a student whose submission has no grade can do.
+    pub fn remedy(&self) -> &'static str {
+        match self.status {
+            // `problem` already says what to change.
+            Status::Unreadable => "send it again as described above, or ask the staff.",
+            Status::Rejected => {
+                "correct these lines, check with `cargo lab check`, and send it again."
+            }
+            Status::Unbuilt => {
+                "correct the error, check with `cargo lab check` that all files you changed are \
+                 graded, and send it again."
+            }
+            Status::Unfinished | Status::Graded => "",
+        }
+    }
+
+    /// The reasons for the grade, or for having none, and the names that break rules.
+    pub fn problems(&self) -> String {
+        let findings = self.findings.iter().map(|finding| format!("{finding}\n"));
+        let mut text: String = findings.collect();
+        if !self.problem.is_empty() {
+            text = format!("{}\n{text}", self.problem.trim_end());
+        }
+        if self.costs > 0.0 {
+            let _ = writeln!(text, "This costs {} points.", self.costs);
+        }
+        for reason in [&self.safety, &self.late].into_iter().filter(|reason| !reason.is_empty()) {
+            let _ = writeln!(text, "{reason}.");
+        }
+        text
+    }
+
+    /// The notes on the submission and on this grading.
+    pub fn all_notes(&self) -> impl Iterator<Item = &String> {
+        self.notes.iter().chain(&self.regraded)
+    }
+
+    /// The notes as the student sees them, a line each. `grading/publish` finds them by their first
+    /// word.
+    fn notes_for_student(&self) -> String {
+        let all = self.all_notes().chain([&self.by_hand]).filter(|note| !note.is_empty());
+        all.map(|note| format!("Note: {}\n", notes::for_student(note).replace('\n', " "))).collect()
+    }
+
+    /// The notes that may call for an action of the staff, each on one line.
+    pub fn notes_for_staff(&self) -> impl Iterator<Item = String> {
+        self.all_notes()
+            .filter(|note| notes::needs_review(note))
+            .map(|note| note.replace('\n', " "))
+    }
+
+    /// Whether its secret seeds were derived from another key.
+    pub fn has_other_key(&self, key: &Key) -> bool {
+        if !self.key.is_empty() {
+            return self.key != fingerprint(key);
+        }
+        // Earlier releases kept only the seeds.
+        self.tests.iter().any(|test| {
+            let first = test.runs.iter().find(|run| !run.wanted.public);
+            first.is_some_and(|run| run.wanted.seed != key.seed(&test.package, &test.test, 1))
+        })
+    }
+
+    /// Why it did not get full points, in one line: its problems, and the tests that lost some.
+    pub fn reasons(&self) -> String {
+        let problems = self.problems();
+        let lines = problems.lines().take(MAX_REASON_LINES).map(|line| line.trim().to_owned());
+        let lost = self.tests.iter().filter(|test| test.share < 1.0).map(|test| {
+            let Scored { test: name, passed, runs, .. } = test;
+            let repeats =
+                if runs.iter().any(|run| run.unrepeatable) { ", not repeatable" } else { "" };
+            format!("{name}: {passed} of {} runs passed{repeats}", runs.len())
+        });
+        lines.chain(lost).collect::<Vec<_>>().join("; ")
+    }
+
+    /// Writes all files of the submission to its folder.
+    pub fn write(&self, folder: &Path) -> Result<()> {
+        fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
+        let save = |name: &str, text: String| write_atomically(&folder.join(name), &text);
+        save("results.json", serde_json::to_string_pretty(&formats::gradescope(self))? + "\n")?;
+        save("junit.xml", formats::junit(self))?;
+        save("index.html", formats::page(self))?;
+        save("report.json", self.json()?)
+    }
+
+    /// The text of `report.json`.
+    pub fn json(&self) -> Result<String> {
+        Ok(serde_json::to_string_pretty(self)? + "\n")
+    }
+
+    /// One line for the staff.
+    pub fn line(&self) -> String {
+        let problem = match self.findings.first() {
+            Some(finding) if self.problem.is_empty() => finding.to_string(),
+            _ => self.problem.lines().next().unwrap_or_default().to_owned(),
+        };
+        let colon = if problem.is_empty() { "" } else { ": " };
+        let late = if self.late.is_empty() { String::new() } else { format!(" ({})", self.late) };
+        let result = match self.status {
+            Status::Unfinished if self.tests.is_empty() => "not tested yet".to_owned(),
+            status => format!("{}, {}", self.grade(), status.word()),
+        };
+        format!("{}: {result}{late}{colon}{problem}", self.name)
+    }
+}
+
+/// Replaces control characters, with which a submission could send escape sequences to a terminal.
+pub fn printable(text: &str) -> String {
+    text.replace(|c: char| c.is_control() && c != '\n', "\u{fffd}")
+}
+
+/// Replaces a file atomically, so that a reader sees either the old text or the new one.
+pub fn write_atomically(path: &Path, text: &str) -> Result<()> {
+    // Another command may write the same file, also on another machine.
+    let new = path.with_extension(format!("{:016x}.new", labrt::random_u64()));
+    let written = fs::write(&new, text).and_then(|()| fs::rename(&new, path));
+    written.with_context(|| path.display().to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::formats::{gradescope, junit, page};
+    use super::*;
+    use crate::grade::scoring::session::{Graded, RunSpec};
+
+    const SECRET: u64 = 9_573_572_580_411_467_792;
+
+    /// A report with one test, which has failed under a secret and a public seed.
+    fn report() -> Report {
+        let run = |seed: u64, public| Graded {
+            wanted: RunSpec { seed, public, twice: false },
+            verdict: "fail".to_owned(),
+            cause: "deadlock".to_owned(),
+            what: format!("deadlock (seed {seed}): Vec<u8> & \"all\" \u{1b}[31m"),
+            unrepeatable: false,
+            broke_safety: false,
+            skipped: vec!["it needs our RPCs".to_owned()],
+            cpu_s: 0.5,
+        };
+        let test = Scored {
+            package: "raft".to_owned(),
+            part: "3a".to_owned(),
+            test: "re_election_3a".to_owned(),
+            points: 0.0,
+            max_points: 5.0,
+            runs: vec![run(SECRET, false), run(2, true)],
+            ..Scored::default()
+        };
+        let tests = vec![test];
+        let name = "=HYPERLINK(\"x\")".to_owned();
+        let mut report = Report { name, status: Status::Graded, tests, ..Report::default() };
+        report.add_up();
+        report
+    }
+
+    #[test]
+    fn students_do_not_see_secret_seeds() {
+        let report = report();
+        for text in [page(&report), junit(&report), gradescope(&report).to_string()] {
+            assert!(!text.contains(&SECRET.to_string()), "{text}");
+            let repeat = "repeat with: cargo lab test 3a --test re_election_3a --seed 2";
+            assert!(text.contains(repeat), "{text}");
+        }
+        assert_eq!(report.cpu_s, 1.0);
+    }
+
+    #[test]
+    fn a_skipped_check_is_named_once() {
+        assert_eq!(page(&report()).matches("not checked: it needs our RPCs").count(), 1);
+    }
+
+    #[test]
+    fn broken_rules_are_deducted_before_the_late_penalty_and_stop_at_zero() {
+        let mut report = Report { costs: 1.0, late_cost: 0.25, ..report() };
+        report.tests[0].points = 5.0;
+        report.add_up();
+        assert_eq!((report.earned(), report.points), (4.0, 3.0));
+
+        report.costs = 6.0;
+        report.add_up();
+        assert_eq!(report.points, 0.0);
+    }
+
+    #[test]
+    fn a_second_grading_names_what_differs() {
+        let before = report();
+        assert_eq!(before.differences(&before), "");
+        let mut after = before.clone();
+        after.points = 2.5;
+        after.tests[0].runs[1].verdict = "pass".to_owned();
+        let expected = "  re_election_3a seed 2: fail before, and now pass\n  before: 0.00 of 0.00 \
+                        points, graded, by \n";
+        assert_eq!(after.differences(&before), expected);
+    }
+
+    #[test]
+    fn names_and_reports_are_only_text() {
+        let report = report();
+        for text in [page(&report), junit(&report)] {
+            assert!(text.contains("Vec&lt;u8&gt; &amp; &quot;all&quot; \u{fffd}[31m"), "{text}");
+        }
+        let results = gradescope(&report);
+        for format in ["output_format", "test_output_format", "test_name_format"] {
+            assert_eq!(results[format], "text");
+        }
+    }
+}
