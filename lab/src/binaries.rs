@@ -1,7 +1,7 @@
 //! Builds test binaries and lists their tests.
 //!
-//! A [`Selection`] says which tests the user wants. Cargo builds it into one [`Binary`] for each test
-//! target, and each binary is then asked for its [`Test`]s.
+//! A [`Selection`] says which tests the user wants. Cargo builds it into one [`Binary`] for each
+//! test target, and each binary is then asked for its [`Test`]s.
 //!
 //! Several functions have a parameter `sweep`. It is true for commands that choose the seeds
 //! themselves, and leaves out the test targets that do not use seeds.

@@ -123,7 +123,8 @@ impl fmt::Display for Finding {
 
 /// The modules of the standard library that submissions may use without restriction, and the
 /// allowed macros.
-const ALLOWED_IN_STD: &str = "any array ascii backtrace borrow boxed cell char clone cmp convert default \
+const ALLOWED_IN_STD: &str = "\
+    any array ascii backtrace borrow boxed cell char clone cmp convert default \
     error f32 f64 ffi fmt future hint i8 i16 i32 i64 i128 isize iter marker mem num ops option pin \
     prelude primitive ptr rc result slice str string task u8 u16 u32 u64 u128 usize vec assert \
     assert_eq assert_ne cfg column concat dbg debug_assert debug_assert_eq debug_assert_ne eprint \
@@ -158,12 +159,14 @@ const RESTRICTED_MODULES: &[(&str, &str)] = &[
 const DANGEROUS_MODULES: [&str; 5] = ["env", "io", "panic", "process", "thread"];
 
 /// The parts of labrt that submissions may use.
-const ALLOWED_IN_LABRT: &str = "Condvar CrashError Instant JoinError JoinHandle Mutex MutexGuard Node \
+const ALLOWED_IN_LABRT: &str = "\
+    Condvar CrashError Instant JoinError JoinHandle Mutex MutexGuard Node \
     Persister Record Rng StoredSnapshot Write WriteError after channel is_simulated marks now \
     oneshot random_bool random_range random_u64 rng sleep sleep_until spawn spawn_named yield_now";
 
 /// Immutable types, which servers may share, and the keywords that can occur in their declarations.
-const IMMUTABLE_TYPES: &str = "bool char str i8 i16 i32 i64 i128 isize u8 u16 u32 u64 u128 usize f32 f64 \
+const IMMUTABLE_TYPES: &str = "\
+    bool char str i8 i16 i32 i64 i128 isize u8 u16 u32 u64 u128 usize f32 f64 \
     Duration Option Ordering PhantomData RangeInclusive Range Result String Vec cmp collections \
     const core crate fn marker ops option pub result self static std string super time vec";
 

@@ -1,8 +1,8 @@
 //! The scenes of service.bugs.
 //!
-//! Each scene runs with and without a wrong design, and `harm_if` records whether a client suffered.
-//! `say` adds a sentence to its story. `alice.put(1, "a", 0)` asks server 1 to set the key `x` to
-//! `a`, provided that it has version 0.
+//! Each scene runs with and without a wrong design, and `harm_if` records whether a client
+//! suffered. `say` adds a sentence to its story. `alice.put(1, "a", 0)` asks server 1 to set the
+//! key `x` to `a`, provided that it has version 0.
 
 use kvapi::{Error, Put, PutArgs, Version};
 

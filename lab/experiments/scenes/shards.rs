@@ -1,9 +1,9 @@
 //! The scenes of shards.bugs. The script plays the controller, and moves the shard of `x` from
 //! group 1 to group 2.
 //!
-//! Each scene runs with and without a wrong design, and `harm_if` records whether a client suffered.
-//! `say` adds a sentence to its story. `alice.put(1, "a", 0)` asks server 1 to set the key `x` to
-//! `a`, provided that it has version 0.
+//! Each scene runs with and without a wrong design, and `harm_if` records whether a client
+//! suffered. `say` adds a sentence to its story. `alice.put(1, "a", 0)` asks server 1 to set the
+//! key `x` to `a`, provided that it has version 0.
 
 use kvapi::{Error, VersionedStore};
 use labrpc::Method;

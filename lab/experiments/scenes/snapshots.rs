@@ -1,8 +1,8 @@
 //! The scenes of snapshots.bugs. Their servers take a snapshot after every entry.
 //!
-//! Each scene runs with and without a wrong design, and `harm_if` records whether a client suffered.
-//! `say` adds a sentence to its story. `alice.put(1, "a", 0)` asks server 1 to set the key `x` to
-//! `a`, provided that it has version 0.
+//! Each scene runs with and without a wrong design, and `harm_if` records whether a client
+//! suffered. `say` adds a sentence to its story. `alice.put(1, "a", 0)` asks server 1 to set the
+//! key `x` to `a`, provided that it has version 0.
 
 use crate::raft::check_write;
 use crate::stage::{SETTLING, Service, ms, play};

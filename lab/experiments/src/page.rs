@@ -1,7 +1,7 @@
 //! The page of an experiment: the timeline of its scene, under the design and the change.
 //!
-//! A scene is a scripted run, which writes a [`Story`] with numbered steps. The page draws the run's
-//! trace with one lane for each node, and marks each step on the lane of its node.
+//! A scene is a scripted run, which writes a [`Story`] with numbered steps. The page draws the
+//! run's trace with one lane for each node, and marks each step on the lane of its node.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -106,8 +106,8 @@ pub fn data(title: String, story: &Story, records: Vec<Record>, cause: Option<&s
     view::page::data(&run, records.into_iter(), 0, view::page::LIMIT)
 }
 
-/// Writes `target/experiments/NAME.html`, which needs no other file. `correct_ending` says how the scene
-/// ends with the correct code.
+/// Writes `target/experiments/NAME.html`, which needs no other file. `correct_ending` says how the
+/// scene ends with the correct code.
 pub fn write(
     experiment: &Experiment,
     workspace: &Workspace,

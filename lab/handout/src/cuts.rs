@@ -251,8 +251,8 @@ impl OpenRegion<'_> {
     }
 }
 
-/// Finds the regions that are marked by comments. Outside of a region, `else` and `end` are ordinary
-/// comments.
+/// Finds the regions that are marked by comments. Outside of a region, `else` and `end` are
+/// ordinary comments.
 fn marked_regions(text: &str) -> Result<Vec<Region>> {
     let lines: Vec<&str> = text.lines().collect();
     let mut regions = Vec::new();

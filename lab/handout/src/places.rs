@@ -190,8 +190,8 @@ impl<'a> Source<'a> {
             .collect()
     }
 
-    /// The item that is declared in the line `first`. It ends at the next `}`, `;` or `,` that ends a
-    /// line with the same indentation.
+    /// The item that is declared in the line `first`. It ends at the next `}`, `;` or `,` that ends
+    /// a line with the same indentation.
     fn item_at(&self, first: usize) -> Option<Range<usize>> {
         let indent = indent_of(self.code[first]);
         let is_last = |line: &str| indent_of(line) == indent && line.ends_with(['}', ';', ',']);
@@ -258,7 +258,8 @@ impl<'a> Source<'a> {
         paragraphs
     }
 
-    /// Matches as many of the `patterns` as possible from the line `start` on, without backtracking.
+    /// Matches as many of the `patterns` as possible from the line `start` on, without
+    /// backtracking.
     fn attempt(&self, start: usize, patterns: &[Pattern<'_>]) -> Attempt<'a> {
         let mut attempt = Attempt { lines: start..start, matched: 0, indent: None };
         for pattern in patterns {
@@ -279,7 +280,8 @@ impl<'a> Source<'a> {
         attempt
     }
 
-    /// Matches one pattern at the line `index`. Quoted code must have the `required_indent`, if any.
+    /// Matches one pattern at the line `index`. Quoted code must have the `required_indent`, if
+    /// any.
     fn match_one(
         &self,
         pattern: &Pattern<'_>,

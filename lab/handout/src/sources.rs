@@ -81,8 +81,9 @@ fn walk(
     Ok(())
 }
 
-/// A line of a `.gitignore`, in the forms that this project uses: a name or a path, with at most one
-/// `*`. The crate `ignore` knows all forms, but a learner's first command would have to build it.
+/// A line of a `.gitignore`, in the forms that this project uses: a name or a path, with at most
+/// one `*`. The crate `ignore` knows all forms, but a learner's first command would have to build
+/// it.
 #[derive(Clone)]
 struct Pattern {
     /// A path from the root if `is_path`, and otherwise a name in any folder.

@@ -83,7 +83,8 @@ impl Scanner<'_> {
         }
     }
 
-    /// Rejects `$name!(…)`, which could be `include!`, and `$name::…` where it could be `io::stdin`.
+    /// Rejects `$name!(…)`, which could be `include!`, and `$name::…` where it could be
+    /// `io::stdin`.
     fn check_macro_parameter(&mut self, span: Span, after_dollar: &[TokenTree]) {
         let [TokenTree::Ident(_) | TokenTree::Group(_), rest @ ..] = after_dollar else { return };
         if is_punct(rest, 0, '!') && !is_punct(rest, 1, '=') {
@@ -119,8 +120,8 @@ impl Scanner<'_> {
         }
     }
 
-    /// Checks `ident`, which is the token at `position`. `in_use` says whether it is part of a `use`
-    /// item. The first case that applies decides.
+    /// Checks `ident`, which is the token at `position`. `in_use` says whether it is part of a
+    /// `use` item. The first case that applies decides.
     fn check_name(&mut self, ident: &Ident, tokens: &[TokenTree], position: usize, in_use: bool) {
         let name = &*plain_name(ident);
         let span = ident.span();

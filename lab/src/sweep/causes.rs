@@ -11,7 +11,8 @@ use crate::drive::Outcome;
 /// A longer message is cut off in [`Failure::line`].
 const MAX_MESSAGE_CHARS: usize = 300;
 
-/// A run that did not pass. Reports and `seeds.jsonl` store it, so the names of its fields are fixed.
+/// A run that did not pass. Reports and `seeds.jsonl` store it, so the names of its fields are
+/// fixed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Failure {
     pub package: String,

@@ -35,7 +35,8 @@ impl Folder {
     }
 
     /// Whether part `number` is finished, which means that its report has the same code version,
-    /// profile, back end and scope as `expected`. A report for another code version will be replaced.
+    /// profile, back end and scope as `expected`. A report for another code version will be
+    /// replaced.
     ///
     /// # Errors
     /// If the file belongs to another sweep, whose results must not be overwritten.

@@ -1,5 +1,5 @@
-//! How a sweep divides its seeds into chunks, each of which one worker process runs. Seeds are given
-//! as half-open ranges.
+//! How a sweep divides its seeds into chunks, each of which one worker process runs. Seeds are
+//! given as half-open ranges.
 
 use std::ops::Range;
 

@@ -1,7 +1,7 @@
 //! `lab log` without a test, which shows the run of the last command.
 //!
-//! The commands run `misbehaving::panics`, which fails under some seeds. `lab log` prints the log to
-//! stdout, and the run's name, `panics-<seed>`, to stderr.
+//! The commands run `misbehaving::panics`, which fails under some seeds. `lab log` prints the log
+//! to stdout, and the run's name, `panics-<seed>`, to stderr.
 
 use std::fs;
 use std::process::Command;

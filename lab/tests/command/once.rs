@@ -1,7 +1,8 @@
-//! What `lab test` prints, and how it exits: with 0 for a pass, 1 for a failure, and 2 for an error.
+//! What `lab test` prints, and how it exits: with 0 for a pass, 1 for a failure, and 2 for an
+//! error.
 //!
-//! The command runs tests of this same binary. Those in [`misbehaving`] go wrong as their names say,
-//! most of them only under [`bad_seeds`](super::bad_seeds).
+//! The command runs tests of this same binary. Those in [`misbehaving`] go wrong as their names
+//! say, most of them only under [`bad_seeds`](super::bad_seeds).
 
 use std::process::{Output, Stdio};
 

@@ -102,10 +102,10 @@ fn row(backend: &str, clients: u64, bytes: usize) {
     };
 
     let puts = total_puts(bytes) as f64;
-    let cpu_micros_per_put = (cpu_time() - cpu_before).as_secs_f64() * 1e6 / puts;
+    let cpu_micros = (cpu_time() - cpu_before).as_secs_f64() * 1e6 / puts;
     let memory_kib = (peak_memory_kib() - memory_before) as f64;
     println!(
-        "{backend:<10}{clients:>8}{bytes:>10}{cpu_micros_per_put:>12.1}{:>14.1}{:>12.0}{:>14.0}{:>12.0}",
+        "{backend:<10}{clients:>8}{bytes:>10}{cpu_micros:>12.1}{:>14.1}{:>12.0}{:>14.0}{:>12.0}",
         begin.elapsed().as_secs_f64() * 1e6 / puts,
         shortest.as_nanos() as f64 / 1e3,
         memory_kib / 1024.0,
