@@ -1,0 +1,165 @@
+//! A sweep in parts: each part is one file in a folder, which several machines can share.
+//!
+//! A file is written under another name and then renamed, so it is complete or absent. Any
+//! scheduler can therefore start a part again, or start it twice.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, bail};
+
+use crate::seed_slice::SeedSlice;
+use crate::sweep::report::{Report, ReportFile, Scope};
+
+/// The folder of a sweep in `part_count` parts.
+pub struct Folder {
+    path: PathBuf,
+    part_count: u64,
+}
+
+impl Folder {
+    /// Creates the folder if it is missing, and checks that it is writable.
+    pub fn open(path: &Path, part_count: u64) -> Result<Folder> {
+        let name = path.display();
+        fs::create_dir_all(path).with_context(|| format!("cannot create {name}"))?;
+        let tried = new_file(path, ".trial").and_then(fs::remove_file);
+        tried.with_context(|| format!("cannot write in {name}"))?;
+        Ok(Folder { path: path.to_path_buf(), part_count })
+    }
+
+    /// The file of a part. Its number is padded, so that the names sort in order.
+    fn file(&self, number: u64) -> PathBuf {
+        let width = self.part_count.to_string().len();
+        self.path.join(format!("part-{number:0width$}-of-{}.json", self.part_count))
+    }
+
+    /// Whether part `number` is finished, which means that its report has the same code version,
+    /// profile, back end and scope as `expected`. A report for another code version will be
+    /// replaced.
+    ///
+    /// # Errors
+    /// If the file belongs to another sweep, whose results must not be overwritten.
+    pub fn is_finished(&self, number: u64, expected: &Report) -> Result<bool> {
+        let path = self.file(number);
+        if !path.exists() {
+            return Ok(false);
+        }
+
+        let found = Report::read(&path)?;
+        if found.scope != expected.scope {
+            let name = |scope: &Option<Scope>| scope.as_ref().map_or("?".into(), Scope::to_string);
+            bail!(
+                "{} belongs to another sweep ({}, not {}): choose another directory",
+                path.display(),
+                name(&found.scope),
+                name(&expected.scope)
+            );
+        }
+
+        let is_same_code = found.code.is_some() && found.code == expected.code;
+        let is_same_setup = found.profile == expected.profile && found.backend == expected.backend;
+        Ok(found.complete && is_same_code && is_same_setup)
+    }
+
+    /// Writes the report of a part atomically.
+    pub fn write(&self, number: u64, report: &Report) -> Result<()> {
+        let path = self.file(number);
+        let failed = || format!("cannot write {}", path.display());
+        let new = new_file(&self.path, &format!(".part-{number}")).with_context(failed)?;
+        report.write(&new)?;
+        fs::rename(&new, &path).with_context(failed)
+    }
+}
+
+/// Creates an empty file that no other process uses, with a name made of `stem` and a number. A
+/// process id would not be unique, because all containers of a sweep may have the same one.
+fn new_file(folder: &Path, stem: &str) -> io::Result<PathBuf> {
+    let mut number = 0;
+    loop {
+        let path = folder.join(format!("{stem}-{number}"));
+        match File::create_new(&path) {
+            Ok(_) => return Ok(path),
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => number += 1,
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// The existing and the missing parts of a folder.
+pub struct Reports {
+    pub files: Vec<ReportFile>,
+    pub missing: Vec<SeedSlice>,
+}
+
+/// Reads all parts in a folder. Fails if there are none, or if they disagree about their number.
+pub fn read(folder: &Path) -> Result<Reports> {
+    let files = ReportFile::read_all(&part_files(folder)?)?;
+    let Some(first_part) = files.first().and_then(|file| file.report.part) else {
+        bail!("{} has no parts of a sweep", folder.display());
+    };
+    let part_count = first_part.of;
+
+    let mut present = Vec::new();
+    for file in &files {
+        match file.report.part {
+            Some(part) if part.of == part_count => present.push(part),
+            _ => bail!("{} is one of {part_count} parts, and {} is not", files[0].name, file.name),
+        }
+    }
+
+    let all_parts = (1..=part_count).map(|number| SeedSlice { number, of: part_count });
+    let missing = all_parts.filter(|part| !present.contains(part)).collect();
+    Ok(Reports { files, missing })
+}
+
+/// The paths of the finished parts, in order.
+fn part_files(folder: &Path) -> Result<Vec<PathBuf>> {
+    let name = folder.display();
+    let entries = fs::read_dir(folder).with_context(|| format!("cannot read {name}"))?;
+    let mut paths = Vec::new();
+    for entry in entries {
+        let path = entry.with_context(|| format!("cannot read {name}"))?.path();
+        let file = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        if file.starts_with("part-") && file.ends_with(".json") {
+            paths.push(path);
+        }
+    }
+    paths.sort();
+    Ok(paths)
+}
+
+/// The numbers of parts, with ranges: `3, 7 to 9 of 16`.
+pub fn describe(parts: &[SeedSlice]) -> String {
+    let mut ranges: Vec<(u64, u64)> = Vec::new();
+    for part in parts {
+        match ranges.last_mut() {
+            Some((_, last)) if *last + 1 == part.number => *last = part.number,
+            _ => ranges.push((part.number, part.number)),
+        }
+    }
+
+    let name = |(first, last): &(u64, u64)| match last - first {
+        0 => first.to_string(),
+        1 => format!("{first}, {last}"),
+        _ => format!("{first} to {last}"),
+    };
+    let names: Vec<String> = ranges.iter().map(name).collect();
+    let of = parts.first().map_or(0, |part| part.of);
+    format!("{} of {of}", names.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Kubernetes pods all have process id 1, so a file name based on it would collide.
+    #[test]
+    fn two_machines_never_write_the_same_new_file() {
+        let temporary = tempfile::tempdir().unwrap();
+        let folder = temporary.path();
+        let one = new_file(folder, ".part-1").unwrap();
+        let other = new_file(folder, ".part-1").unwrap();
+        assert_ne!(one, other);
+    }
+}
