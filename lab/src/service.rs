@@ -26,6 +26,11 @@ const RESERVED: &str = "abstract alloc as async await become box break build con
     loop macro match mod move mut override priv proc_macro pub ref return self static std struct \
     super test trait true try type typeof unsafe unsized use virtual where while yield";
 
+/// Names that are private to the template's upgrade test. A machine may have one of them, because
+/// that file refers to the machine only by its full path.
+const HARMLESS_NAMES: [&str; 6] =
+    ["ALREADY", "CallResult", "FinalBuild", "LeaderProbes", "RolledBack", "UpgradeTimes"];
+
 /// Creates `services/NAME` in the workspace of the labs, or `NAME` in another folder, and prints
 /// the next steps. `from` says where the crates of the labs are: a URL for git, or a folder. A
 /// service that `is_timed` can have deadlines.
@@ -142,7 +147,7 @@ fn check(
         let text = text.replace(&format!("::{type_name}"), "::_");
         text.split(|c: char| !c.is_alphanumeric() && c != '_').any(|word| word == type_name)
     };
-    if template.iter().any(|(_, text)| is_used(text)) {
+    if !HARMLESS_NAMES.contains(&type_name) && template.iter().any(|(_, text)| is_used(text)) {
         return Err(format!("the template already uses {type_name}: choose another name"));
     }
     Ok(())

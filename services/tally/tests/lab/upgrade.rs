@@ -2,7 +2,6 @@
 //!
 //! The modules `before` and `after` stand for two builds of one program, so their types have the
 //! same names. Each wraps the service's own machine, and `after` adds one request and two fields.
-//! and two more fields in its state. They have the same names, as in two builds of one program.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +13,7 @@ use rsm::StateMachine;
 use rsm::exactly_once::{Server, Service};
 use serde::{Deserialize, Serialize};
 use service_tester::TestClerk;
-use tally::machine::{Reply, Request, Tally};
+use tally::machine::{Reply, Request};
 use tester::nemesis::{self, LIVENESS, Limits, Nemesis};
 use tester::parts::Hosted;
 use tester::{Cluster, ClusterOptions, History, ServerSetup, hosted, lab_test};
@@ -32,7 +31,7 @@ mod before {
 
     #[derive(Default, Serialize, Deserialize)]
     pub struct Machine {
-        own: Tally,
+        own: tally::machine::Tally,
     }
 
     impl StateMachine for Machine {
@@ -61,7 +60,7 @@ mod after {
 
     #[derive(Default, PartialEq, Serialize, Deserialize)]
     pub struct Machine {
-        own: Tally,
+        own: tally::machine::Tally,
         /// The number of `Own` requests that this build has counted.
         #[serde(default)]
         requests: u64,
