@@ -36,7 +36,8 @@ pub struct Person {
     shows_versions: bool,
 }
 
-/// A person's client end to the server with this number. It records its use in [`Person::asked`].
+/// A person's client end to the server with this number. It records its use in
+/// [`Person::last_server`].
 struct End(Person, usize);
 
 impl Transport for End {
@@ -120,7 +121,7 @@ impl Person {
         })
     }
 
-    /// Gets `x`, from the server `server` if that answers. Returns the value or the error.
+    /// Gets `x`, from `server` if that answers. Returns the value or the error.
     pub fn get(&self, server: usize) -> String {
         let answer = self.read(server);
         let verb = if answer.starts_with("Err") { "is told" } else { "reads" };
@@ -140,7 +141,7 @@ impl Person {
         })
     }
 
-    /// Puts `x`, at the server `server` if that answers. Returns `OK` or the error.
+    /// Puts `x`, at `server` if that answers. Returns `OK` or the error.
     pub fn put(&self, server: usize, value: &str, version: u64) -> String {
         let answer = self.put_with(&self.clerk(server), value, version, TIMEOUT);
 

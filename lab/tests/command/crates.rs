@@ -20,8 +20,7 @@ fn a_crate_is_swept_and_its_failures_are_repeated() {
     let bad = bad_seeds();
     assert!(text.contains(&format!("{} × task panic: ", bad.len())), "{text}");
 
-    // Turn its variables into options, and run it.
-    // The command is the last line of its group.
+    // The command is the last line of its group. Turn its variables into options, and run it.
     let repeat = text.lines().find_map(|line| line.trim().strip_prefix("make replay ")).unwrap();
     let words = repeat.split(' ').filter_map(|word| word.split_once('='));
     let options: Vec<String> = words

@@ -499,7 +499,7 @@ impl Injector {
         }
     }
 
-    /// Cancels the crash that [`arm`](Run::arm) has prepared.
+    /// Cancels the crash that [`arm`](Self::arm) has prepared.
     fn disarm(&mut self, i: usize, kind: &FaultKind) {
         let disk = self.group.persister(i);
         match kind {
