@@ -112,6 +112,11 @@ fn the_last_run_is_shown_whether_it_passed_or_not() {
 fn a_run_on_threads_has_no_log() {
     let lab = Installation::new();
 
+    // Leave an earlier run with a log, which the run on threads must replace.
+    let seed = super::bad_seeds()[0];
+    lab.run(&["test", "--test", "misbehaving::panics", "--seed", &seed.to_string()]);
+    lab.assert_log_shows(seed);
+
     let report = lab.run(&["test", "--test", "fails_on_threads", "--backend", "threads"]).stdout;
     assert!(report.contains("repeat with") && !report.contains("see the messages"), "{report}");
 
