@@ -1,12 +1,16 @@
-//! How a request enters the log. Every kind of caller goes through `propose`:
+//! How a request enters the log. The public methods differ only in whether they block or take a
+//! callback, and in how much their errors tell. Every kind of caller goes through `propose`:
 //!
 //! ```text
-//!   submit, submit_within ──▶ propose_and_wait ──┐
-//!   submit_then ─────────────────────────────────┼──▶ propose ──▶ Pending, and Raft
-//!   serve ──▶ submit_for_client ──▶ admission ───┘
+//!   submit, submit_within, try_submit ──▶ propose_and_wait ──┐
+//!   submit_then, try_submit_then ────────────────────────────┼──▶ propose ──▶ Pending, and Raft
+//!   serve ──▶ submit_for_client ──▶ admission ───────────────┘
 //! ```
 //! The library's kvraft takes the third path. Admission control, which handouts lack, gives the
 //! request its timeout, and passes it straight on unless the server is overloaded.
+//!
+//! `Pending` is the table in which callers wait until their entries are executed. The calls into
+//! `hooks` are the places where features beyond the lab, such as rolling upgrades, can step in.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -75,6 +79,34 @@ impl<M: StateMachine> Rsm<M> {
         self.propose(timeout, request, |outcome| then(outcome.map_err(|failure| failure.error)));
     }
 
+    /// [`submit`](Rsm::submit) with an optional timeout, for a caller who must know whether a
+    /// failed request may still take effect.
+    ///
+    /// # Errors
+    /// Those of [`submit_within`](Rsm::submit_within), inside a [`SubmitFailure`].
+    #[track_caller]
+    pub fn try_submit(
+        &self,
+        timeout: Option<Duration>,
+        request: M::Request,
+    ) -> Result<M::Reply, SubmitFailure> {
+        self.propose_and_wait(timeout, request)
+    }
+
+    /// Like [`submit_then`](Rsm::submit_then), with an error that also tells whether the request
+    /// may still take effect.
+    pub fn try_submit_then(
+        &self,
+        timeout: Option<Duration>,
+        request: M::Request,
+        then: impl FnOnce(Result<M::Reply, SubmitFailure>) + Send + 'static,
+    ) {
+        self.propose(timeout, request, then);
+    }
+}
+
+/// The steps of a proposal, which all of the methods above share.
+impl<M: StateMachine> Rsm<M> {
     /// Proposes the request, and blocks until it has been executed or has failed.
     #[track_caller]
     pub(crate) fn propose_and_wait(
@@ -100,6 +132,7 @@ impl<M: StateMachine> Rsm<M> {
         if let Err(error) = self.leads() {
             return then(Err(SubmitFailure::refused(error)));
         }
+        // The hook returns both unchanged, unless it takes over the request and answers the caller.
         let Some((request, then)) = hooks::before_submit(self, timeout, request, then) else {
             return;
         };
@@ -131,14 +164,20 @@ impl<M: StateMachine> Rsm<M> {
         // The caller is registered first, because the entry may be executed before its index is
         // known here.
         let registered = shared.pending.lock().register(id, deadline, Box::new(then));
-        match registered {
+        let new_deadline_check = match registered {
+            Ok(check_at) => check_at,
+            // The table of a stopped server hands the callback back.
             Err(then) => return then(Err(SubmitFailure::refused(SubmitError::ShutDown))),
-            Ok(Some(check_at)) => Shared::expire_at(shared, check_at),
-            Ok(None) => {}
+        };
+        // Callers share a timer, so a new one is needed only if none fires by this deadline.
+        if let Some(check_at) = new_deadline_check {
+            Shared::expire_at(shared, check_at);
         }
 
         match hooks::propose(shared, command) {
             Ok(proposed) => {
+                // The index may reveal that this caller or another has lost its entry. Their
+                // callbacks must run without the lock.
                 let mut pending = shared.pending.lock();
                 let ended = pending.placed(id, proposed.index, proposed.term);
                 drop(pending);
@@ -164,30 +203,5 @@ impl<M: StateMachine> Rsm<M> {
             _ if self.shared.is_stopping.load(Ordering::Relaxed) => Err(SubmitError::Transferring),
             _ => Ok(()),
         }
-    }
-
-    /// [`submit`](Rsm::submit) with an optional timeout, for a caller who must know whether a
-    /// failed request may still take effect.
-    ///
-    /// # Errors
-    /// Those of [`submit_within`](Rsm::submit_within), inside a [`SubmitFailure`].
-    #[track_caller]
-    pub fn try_submit(
-        &self,
-        timeout: Option<Duration>,
-        request: M::Request,
-    ) -> Result<M::Reply, SubmitFailure> {
-        self.propose_and_wait(timeout, request)
-    }
-
-    /// Like [`submit_then`](Rsm::submit_then), with an error that also tells whether the request
-    /// may still take effect.
-    pub fn try_submit_then(
-        &self,
-        timeout: Option<Duration>,
-        request: M::Request,
-        then: impl FnOnce(Result<M::Reply, SubmitFailure>) + Send + 'static,
-    ) {
-        self.propose(timeout, request, then);
     }
 }

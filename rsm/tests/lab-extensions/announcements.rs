@@ -89,7 +89,8 @@ fn upgrade<M: Service>(server: &Server<M>) {
     let _ = server.rsm().upgrade(); // the pauses may exceed its timeout
 }
 
-/// The figures are those of release 0.1.4, whose leaders could write such logs.
+/// Leaders of release 0.1.4 could repeat an announcement. Such a log must still lead to the same
+/// state, so the expected counts, `[upgrades, old, new]`, are those that 0.1.4 computes.
 #[test]
 fn a_log_that_announces_a_release_twice_keeps_its_meaning() {
     for_seeds(1, |_| {

@@ -78,7 +78,8 @@ fn a_server_stops_with_its_last_handle_or_service() {
     });
 }
 
-/// The reader of the dropped server races with the task that empties the queue, hence the rounds.
+/// When a server is dropped, the task that executes entries races with the one that empties the
+/// queue. The test repeats the scenario, so that it meets several orders of the two.
 #[test]
 fn a_dropped_server_still_calls_back_for_its_queued_requests() {
     lab_test!(|| {

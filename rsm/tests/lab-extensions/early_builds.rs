@@ -77,9 +77,11 @@ fn call<M: Service>(
     Clerk::<M>::new(ends).unwrap().call_until(labrt::now() + Duration::from_secs(20), request)
 }
 
-/// The clerk's side of `Store<u8>`, with another `T` in the replies. It has the same bytes and the
-/// same shallow fingerprint, and another full one. So it reads only shallow replies, as an early
-/// build does.
+// ---- Replies ----
+
+/// Stands in for an early clerk of `Store<u8>`, which can read only shallow replies. It expects a
+/// [`Byte`] instead of a `u8`, which changes the full fingerprint, but neither the bytes nor the
+/// shallow fingerprint.
 #[derive(Serialize, Deserialize)]
 struct Renamed;
 
@@ -126,7 +128,8 @@ fn only_an_early_clerk_gets_shallow_replies() {
     });
 }
 
-/// Clerks and servers of released builds agree on this number, so it must never change.
+/// The highest request number whose reply has a shallow fingerprint. Clerks and servers of released
+/// builds agree on it, so it must never change.
 const LAST_SHALLOW: u64 = 0x8000_0000_0000_0000;
 
 #[test]
@@ -169,6 +172,8 @@ fn a_clerk_reads_the_replies_of_an_early_server() {
     });
 }
 
+// ---- Ambiguous snapshots and log entries ----
+
 /// Its last field has a default, so an older build may have lacked it.
 #[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
 struct Payment {
@@ -179,7 +184,8 @@ struct Payment {
 
 type Ledger = (Vec<Payment>, Vec<u8>);
 
-/// With a shallow fingerprint, this could be a payment without a fee, and the list `[0]`.
+/// A value whose bytes have two readings under a shallow fingerprint. For a `Payment` without the
+/// field `fee`, the fee of 1 is the length of the second list, whose length of 0 is its element.
 fn ambiguous() -> BTreeMap<Name, Ledger> {
     single_entry((vec![Payment { amount: 5, fee: 1 }], Vec::new()))
 }
@@ -233,7 +239,8 @@ fn an_ambiguous_request_of_an_unchanged_type_is_executed() {
     });
 }
 
-/// Lets the group have the release that an early build would have announced.
+/// Repeats the group's first announcement with shallow fingerprints, as an early build would have
+/// written it. The state has two parts: the sessions, and then the machine.
 fn announce_early_release(server: &Server<Store<Ledger>>) {
     let raft = server.rsm().raft();
     let mut early = Announcement::all_in(raft).remove(0);

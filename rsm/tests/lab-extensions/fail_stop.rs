@@ -149,7 +149,7 @@ fn a_server_whose_snapshot_panics_stops() {
     });
 }
 
-/// A panic in `restore` when a server starts. The caller that starts the server gets an error.
+/// If `restore` panics while a server starts, `Rsm::start` returns the panic's message as an error.
 #[test]
 fn a_server_whose_restore_panics_does_not_start() {
     on_threads(|| {
@@ -196,7 +196,7 @@ fn requests_have_a_limit() {
         assert!(matches!(large, Err(SubmitError::TooLarge { limit: MAX_REQUEST_BYTES, .. })));
         assert_eq!(server.raft().persist_bytes(), before, "nothing was proposed");
 
-        // Elements of a sequence take more memory than bytes.
+        // A request of 3 MiB must work, even as a sequence, which takes more memory than bytes do.
         assert_eq!(server.submit(Request::Add(vec![1; 3 << 20])), Ok(2));
 
         cluster.group(0).shutdown();

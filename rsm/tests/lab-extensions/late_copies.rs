@@ -75,7 +75,8 @@ fn no_copy_is_executed_however_late_it_is() {
     });
 }
 
-/// The reply to the second request is lost. A copy of the first arrives before it is repeated.
+/// A client repeats its second request, as it would after a lost reply. A late copy of its first
+/// request arrives in between, and must not make the session forget the second.
 #[test]
 fn a_copy_of_an_earlier_request_does_not_set_its_session_back() {
     lab_test!(|| {

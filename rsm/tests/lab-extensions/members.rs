@@ -19,11 +19,15 @@ use crate::support::{
     restart_server, server_id,
 };
 
-/// S0, S1 and S2 are the first members. S3 and S4 run, too.
+/// S0, S1 and S2 are the first members. S3 and S4 run too, and wait to be added.
 const SERVERS: usize = 5;
 
 /// A leader commits a request in this time, or steps down.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The pause between two searches for a leader, and how many of them add up to 10 s.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const MAX_POLLS: usize = 1000;
 
 /// Starts a server whose log is so short that it takes frequent snapshots.
 fn start_server(setup: ServerSetup, servers: &Servers<Rsm<Counter>>) -> Vec<Box<dyn Hosted>> {
@@ -65,26 +69,30 @@ impl Fixture {
         self.servers.get(server)
     }
 
-    /// The server that leads. Waits for one.
-    fn leader(&self) -> usize {
-        for _ in 0..1000 {
+    /// Waits until a server leads, and returns its index.
+    fn wait_for_leader(&self) -> usize {
+        for _ in 0..MAX_POLLS {
             let leads = |server: &usize| self.rsm(*server).raft().state().is_leader();
             if let Some(leader) = (0..SERVERS).find(leads) {
                 return leader;
             }
-            labrt::sleep(Duration::from_millis(10));
+            labrt::sleep(POLL_INTERVAL);
         }
         panic!("no server leads for 10 s")
     }
 
     /// Asks all servers for the change, until it is committed.
     fn commit_change(&self, change: &Change) {
+        const MAX_ROUNDS: usize = 200; // at least 20 s, with the pause after each call
+
         let mut last_error = None;
-        for end in self.ends.iter().cycle().take(200 * SERVERS) {
-            match end.call::<ChangeMembers>(change) {
-                Ok(Ok(())) => return,
-                Ok(Err(ChangeError::Rejected(ChangeRejected::NotLeader))) | Err(_) => {}
-                Ok(Err(error)) => last_error = Some(error),
+        for end in self.ends.iter().cycle().take(MAX_ROUNDS * SERVERS) {
+            if let Ok(reply) = end.call::<ChangeMembers>(change) {
+                match reply {
+                    Ok(()) => return,
+                    Err(ChangeError::Rejected(ChangeRejected::NotLeader)) => {}
+                    Err(error) => last_error = Some(error),
+                }
             }
             labrt::sleep(Duration::from_millis(20));
         }
@@ -95,9 +103,11 @@ impl Fixture {
         restart_server(&self.cluster.group(0), server);
     }
 
-    /// Adds one on any server. Returns the sum.
+    /// Tries the servers in turn until one increments the counter, and returns the new sum.
     fn increment(&self) -> u64 {
-        for server in (0..SERVERS).cycle().take(300 * SERVERS) {
+        const MAX_ROUNDS: usize = 300; // at least 7.5 s, with the pause after each attempt
+
+        for server in (0..SERVERS).cycle().take(MAX_ROUNDS * SERVERS) {
             match self.rsm(server).submit_within(REQUEST_TIMEOUT, Request::Inc) {
                 Ok(Reply::Inc(sum)) => return sum,
                 Err(SubmitError::TimedOut) => {
@@ -155,15 +165,15 @@ fn a_group_grows_and_shrinks_while_leaders_crash() {
         let remove = |number| Change::Remove(server_id(number));
         for step in [add_learner(3), promote(3), add_learner(4), promote(4), remove(0), remove(1)] {
             fixture.commit_change(&step);
-            fixture.restart(fixture.leader());
+            fixture.restart(fixture.wait_for_leader());
         }
 
         should_stop.store(true, Ordering::Relaxed);
         let last = client.join().expect("all sums grow");
-        let leader = fixture.leader();
+        let leader = fixture.wait_for_leader();
         assert_eq!(fixture.voters(leader), [2, 3, 4]);
 
-        // The others do not know that they have left. They depose nobody.
+        // S0 and S1 still run, and may not know of their removal. They must not depose the leader.
         let term = fixture.rsm(leader).raft().state().term;
         labrt::sleep(Duration::from_secs(10));
         assert_eq!(
@@ -172,7 +182,7 @@ fn a_group_grows_and_shrinks_while_leaders_crash() {
             "a former member deposes the leader"
         );
 
-        // Two of the three are a majority, and have everything.
+        // Without the leader, the other two voters are a majority, and must have every entry.
         fixture.cluster.group(0).shutdown_server(leader);
         assert!(fixture.increment() > last, "an entry is lost");
         fixture.cluster.end();
@@ -185,10 +195,12 @@ fn a_group_grows_and_shrinks_while_leaders_crash() {
 fn a_change_that_is_replaced_does_not_count() {
     lab_test!(|| {
         let fixture = Fixture::new("Test: a change of the members that is not committed");
-        // Before the first change, a leader asks all others for their build.
+
+        // Before a group's first change, the leader asks all others for their build, which it
+        // cannot do once it is cut off. So begin with a change that has no effect.
         fixture.commit_change(&Change::Move { id: server_id(0), address: "0".to_owned() });
 
-        let old_leader = fixture.leader();
+        let old_leader = fixture.wait_for_leader();
         let group = fixture.cluster.group(0);
         group.disconnect_all(old_leader);
         let member_count =
@@ -210,7 +222,7 @@ fn a_change_that_is_replaced_does_not_count() {
 }
 
 /// A new server gets the members with the snapshot, because the log no longer has their entry.
-/// Catches: a new leader that changes the voters before it has committed an entry of its term.
+/// Its promotion goes to a new leader, which must first commit an entry of its own term.
 #[test]
 fn a_snapshot_contains_the_members() {
     lab_test!(|| {
@@ -223,7 +235,7 @@ fn a_snapshot_contains_the_members() {
         }
 
         fixture.commit_change(&add_learner(4));
-        fixture.restart(fixture.leader()); // the next leader has no entry of its term
+        fixture.restart(fixture.wait_for_leader()); // the next leader has no entry of its term
         fixture.commit_change(&Change::Promote(server_id(4)));
 
         for server in 0..SERVERS {
@@ -238,11 +250,12 @@ fn a_snapshot_contains_the_members() {
 }
 
 /// All entries for the service are in the snapshot, and the only later one changes the members.
+/// The machine never gets that entry, so a read must not wait for it.
 #[test]
 fn a_read_is_answered_after_a_restart_and_a_change() {
     lab_test!(|| {
         let fixture = Fixture::new("Test: a read after a restart and a change of the members");
-        fixture.leader();
+        fixture.wait_for_leader();
         for server in 0..GROUP_SIZE {
             fixture.rsm(server).take_snapshot();
         }
@@ -253,7 +266,7 @@ fn a_read_is_answered_after_a_restart_and_a_change() {
             fixture.restart(server);
         }
         fixture.commit_change(&add_learner(3));
-        assert_eq!(fixture.rsm(fixture.leader()).read(REQUEST_TIMEOUT, |_| ()), Ok(()));
+        assert_eq!(fixture.rsm(fixture.wait_for_leader()).read(REQUEST_TIMEOUT, |_| ()), Ok(()));
         fixture.cluster.end();
     });
 }
@@ -266,13 +279,13 @@ fn a_learner_does_not_count() {
         let fixture = Fixture::new("Test: a dead learner");
         fixture.cluster.group(0).shutdown_server(3);
         fixture.commit_change(&add_learner(3));
-        fixture.cluster.group(0).shutdown_server((fixture.leader() + 1) % GROUP_SIZE);
+        fixture.cluster.group(0).shutdown_server((fixture.wait_for_leader() + 1) % GROUP_SIZE);
         fixture.increment();
         fixture.cluster.end();
     });
 }
 
-/// Each error names the server and the way out.
+/// An impossible change fails with an error that names the server, and what is wrong with it.
 #[test]
 fn errors_name_the_obstacle() {
     lab_test!(|| {
@@ -281,7 +294,7 @@ fn errors_name_the_obstacle() {
         fixture.cluster.group(0).shutdown_server(3);
         fixture.commit_change(&add_learner(3));
 
-        let leader_index = fixture.leader();
+        let leader_index = fixture.wait_for_leader();
         let leader = fixture.rsm(leader_index);
         let error_of = |change| {
             let changed = leader.raft().change_members(&change, Duration::from_millis(500));
@@ -320,8 +333,8 @@ fn an_older_build_is_named() {
             2 => vec![hosted([labrpc::Service::new("Raft")], || {})],
             _ => start_server(setup, servers),
         });
-        let leader = (0..1000).find_map(|_| {
-            labrt::sleep(Duration::from_millis(10));
+        let leader = (0..MAX_POLLS).find_map(|_| {
+            labrt::sleep(POLL_INTERVAL);
             [0, 1].into_iter().find(|server| fixture.rsm(*server).raft().state().is_leader())
         });
         let leader = fixture.rsm(leader.expect("S0 and S1 are a majority"));

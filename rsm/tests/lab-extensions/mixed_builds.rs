@@ -74,8 +74,11 @@ build!(new, [New]);
 
 use new::Request;
 
-/// S0, S1 and S2 are the first members. S3 runs, too.
-const SERVERS: usize = 4;
+/// The servers with which the group begins.
+const VOTERS: [usize; GROUP_SIZE] = [0, 1, 2];
+/// A further server, S3, which runs but is no member until a test adds it.
+const SPARE: usize = GROUP_SIZE;
+const SERVERS: usize = GROUP_SIZE + 1;
 
 /// The time that a call or a change gets.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -168,13 +171,16 @@ impl Group {
     }
 
     /// Waits until a server leads, and returns its index.
-    fn leader(&self) -> usize {
-        for _ in 0..1000 {
-            if let Some(leader) = (0..SERVERS).find(|server| self.raft(*server).state().is_leader())
-            {
+    fn wait_for_leader(&self) -> usize {
+        const POLL_INTERVAL: Duration = Duration::from_millis(10);
+        const MAX_POLLS: usize = 1000; // 10 s in all
+
+        let leads = |server: &usize| self.raft(*server).state().is_leader();
+        for _ in 0..MAX_POLLS {
+            if let Some(leader) = (0..SERVERS).find(leads) {
                 return leader;
             }
-            sleep(Duration::from_millis(10));
+            sleep(POLL_INTERVAL);
         }
         fatal!("no server leads for 10 s")
     }
@@ -213,7 +219,8 @@ fn call(clerk: &Clerk<new::Office>, request: Request) -> Result<u64, CallError> 
     clerk.call_until(labrt::now() + TIMEOUT, request)
 }
 
-/// The leader needs an entry of its term before it answers a query.
+/// A leader needs an entry of its term before it answers a query. While the other servers are old,
+/// that entry must not announce the leader's own release.
 #[test]
 fn the_only_new_server_leads_and_announces_nothing() {
     lab_test!(without_pauses(), || {
@@ -222,7 +229,7 @@ fn the_only_new_server_leads_and_announces_nothing() {
         assert_eq!(call(&clerk, Request::Old), Ok(1));
 
         // Upgrade one follower, and make it the leader.
-        let leader = group.leader();
+        let leader = group.wait_for_leader();
         let next = (leader + 1) % GROUP_SIZE;
         group.restart(&[next], Program::New);
         sleep(Duration::from_secs(1));
@@ -246,14 +253,14 @@ fn a_release_waits_for_the_learners() {
         assert_eq!(call(&clerk, Request::Old), Ok(1));
 
         // All voters get the new build, while the learner S3 keeps the old one.
-        let add = add_learner(3);
-        group.raft(group.leader()).change_members(&add, TIMEOUT).unwrap();
-        group.restart(&[0, 1, 2], Program::New);
+        let add = add_learner(SPARE);
+        group.raft(group.wait_for_leader()).change_members(&add, TIMEOUT).unwrap();
+        group.restart(&VOTERS, Program::New);
         let outcome = call(&clerk, Request::New);
         group.check_all_run("a new request, while it was a learner");
         assert!(matches!(outcome, Err(CallError::Rejected(_))), "{outcome:?}");
 
-        group.restart(&[3], Program::New);
+        group.restart(&[SPARE], Program::New);
         assert_eq!(call(&clerk, Request::New), Ok(2));
         group.cluster.end();
     });
@@ -266,12 +273,12 @@ fn a_release_does_not_wait_for_a_removed_server() {
         let clerk = group.clerk();
         assert_eq!(call(&clerk, Request::Old), Ok(1));
 
-        for change in [add_learner(3), Change::Remove(server_id(3))] {
-            group.raft(group.leader()).change_members(&change, TIMEOUT).unwrap();
+        for change in [add_learner(SPARE), Change::Remove(server_id(SPARE))] {
+            group.raft(group.wait_for_leader()).change_members(&change, TIMEOUT).unwrap();
         }
-        group.cluster.group(0).shutdown_server(3);
+        group.cluster.group(0).shutdown_server(SPARE);
 
-        group.restart(&[0, 1, 2], Program::New);
+        group.restart(&VOTERS, Program::New);
         assert_eq!(
             call(&clerk, Request::New),
             Ok(2),
@@ -287,11 +294,11 @@ fn a_release_does_not_wait_for_a_removed_server() {
 fn requests_of_one_task_keep_their_order_at_an_announcement() {
     lab_test!(without_pauses(), || {
         let group = Group::new("Test: an old request behind a new one", Program::BareOld);
-        let leader = group.slot(group.leader()).bare_old.unwrap();
+        let leader = group.slot(group.wait_for_leader()).bare_old.unwrap();
         assert_eq!(leader.submit(old::Request::Old), Ok(1));
 
-        group.restart(&[0, 1, 2], Program::BareNew);
-        let leader = group.slot(group.leader()).bare_new.unwrap();
+        group.restart(&VOTERS, Program::BareNew);
+        let leader = group.slot(group.wait_for_leader()).bare_new.unwrap();
         let replies = [Request::New, Request::Old].map(|request| {
             let (sender, reply) = labrt::oneshot::channel();
             leader.submit_then(None, request, move |outcome| drop(sender.send(outcome)));
@@ -309,15 +316,16 @@ fn requests_of_one_task_keep_their_order_at_an_announcement() {
 }
 
 /// A new request waits for an absent member, and old ones overtake it. So it enters the log with an
-/// older stamp than the entry before it.
+/// older timestamp than the entry before it. The machine's *log time*, which is derived from these
+/// timestamps, must still not advance faster than real time.
 #[test]
 fn a_request_that_has_waited_for_a_release_adds_no_time() {
     lab_test!(without_pauses(), || {
         let group = Group::new("Test: time during an upgrade", Program::Old);
         let clerk = group.clerk();
-        let other = group.clerk();
+        let other_clerk = group.clerk();
         assert_eq!(call(&clerk, Request::Old), Ok(1));
-        group.restart(&[0, 1, 2], Program::New);
+        group.restart(&VOTERS, Program::New);
 
         // Only an entry advances the log time, so each reading sends a request first.
         let read_log_time = || {
@@ -326,11 +334,11 @@ fn a_request_that_has_waited_for_a_release_adds_no_time() {
         };
         read_log_time();
 
-        let absent = (group.leader() + 1) % GROUP_SIZE;
+        let absent = (group.wait_for_leader() + 1) % GROUP_SIZE;
         group.cluster.group(0).disconnect_all(absent);
         let begun = labrt::now();
         let before = read_log_time();
-        let waiting_call = tester::spawn(move || call(&other, Request::New));
+        let waiting_call = tester::spawn(move || call(&other_clerk, Request::New));
         sleep(Duration::from_millis(500));
         read_log_time();
 

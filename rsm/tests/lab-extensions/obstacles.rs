@@ -39,7 +39,10 @@ impl Snapshot for Tickets {
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
-        self.count.restore(if self.me == BROKEN_SERVER { &[] } else { snapshot })
+        if self.me == BROKEN_SERVER {
+            return self.count.restore(&[]); // an empty snapshot cannot be decoded
+        }
+        self.count.restore(snapshot)
     }
 }
 
@@ -89,20 +92,30 @@ fn a_request_that_outlasts_the_timeout_of_its_server_is_not_rejected() {
 /// Three tasks are in the queue of a clerk. After the first has left, a fourth comes and gives up.
 #[test]
 fn a_task_that_gives_up_takes_no_turn_of_another() {
+    const REQUEST_MILLIS: u64 = 400;
+    /// Much shorter than a request.
+    const MOMENT: Duration = Duration::from_millis(50);
+    /// Longer than all requests together.
+    const AMPLE_TIME: Duration = Duration::from_secs(5);
+
     lab_test!(TestOptions::default().without_pauses(), || {
         let (cluster, _, clerk) = start_cluster("Test: a queue at a shared clerk", None);
         assert_eq!(clerk.call(0), Ok(1));
 
         let clerk = Arc::new(clerk);
-        let call = |delay_millis, timeout_millis| {
-            labrt::sleep(Duration::from_millis(delay_millis));
+        let call_after = |delay: Duration, timeout: Duration| {
+            labrt::sleep(delay);
             let clerk = Arc::clone(&clerk);
-            let timeout = Duration::from_millis(timeout_millis);
-            tester::spawn(move || clerk.call_until(labrt::now() + timeout, 400))
+            tester::spawn(move || clerk.call_until(labrt::now() + timeout, REQUEST_MILLIS))
         };
 
-        // Each request takes 400 ms, so the last call arrives and gives up during the second.
-        let calls = [call(0, 5000), call(50, 5000), call(50, 5000), call(400, 50)];
+        // The last call arrives and gives up while the second one is being executed.
+        let calls = [
+            call_after(Duration::ZERO, AMPLE_TIME),
+            call_after(MOMENT, AMPLE_TIME),
+            call_after(MOMENT, AMPLE_TIME),
+            call_after(Duration::from_millis(REQUEST_MILLIS), MOMENT),
+        ];
         let outcomes = calls.map(|call| call.join().unwrap());
         let expected = [Ok(2), Ok(3), Ok(4), Err(CallError::TimedOut)];
         assert_eq!(outcomes, expected, "tasks that share a clerk take turns");

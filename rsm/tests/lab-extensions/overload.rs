@@ -15,11 +15,19 @@ use serde::{Deserialize, Serialize};
 use tester::{Cluster, ClusterOptions, assert_eq, hosted, lab_test};
 
 use crate::load::{self, MAX_RAFT_STATE};
-use crate::support::{GROUP_SIZE, cluster_with_handles, new_client_ends, server_options};
+use crate::support::{
+    GROUP_SIZE, cluster_with_handles, new_client_ends, server_id, server_options,
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Counts its requests.
+/// The number of requests that a window admits after an idle period.
+const MIN_WINDOW: usize = 64;
+
+/// The duration of a request in the tests that build up a backlog, in milliseconds.
+const WORK_MILLIS: u64 = 40;
+
+/// Executes [`Work`], and replies with the number of requests so far.
 #[derive(Default, Serialize, Deserialize)]
 struct Slow(u64);
 
@@ -57,24 +65,7 @@ impl Method for WorkRpc {
     type Reply = Option<u64>;
 }
 
-/// A slow machine for a service with sessions. A request is its duration in milliseconds.
-#[derive(Default, Serialize, Deserialize)]
-struct Sleeper(u8);
-
-impl rsm::StateMachine for Sleeper {
-    type Request = u64;
-    type Reply = ();
-
-    fn do_op(&mut self, millis: u64) {
-        labrt::sleep(Duration::from_millis(millis));
-    }
-}
-
-impl Service for Sleeper {
-    const NAME: &'static str = "Sleeper";
-}
-
-/// Three servers, one of which leads and has executed a request.
+/// Three servers, one of which leads and has executed a request. So a test's first reply is 2.
 struct Fixture {
     cluster: Cluster,
     servers: Vec<Rsm<Slow>>,
@@ -115,15 +106,15 @@ impl Fixture {
     /// Submits `count` requests together, and returns how many of them entered the log at once.
     fn submit_burst(&self, server: usize, count: usize, millis: u64) -> usize {
         let rsm = &self.servers[server];
-        let last = || rsm.raft().inspect(|node| node.last().index);
-        let before = last();
+        let last_index = || rsm.raft().inspect(|node| node.last().index);
+        let before = last_index();
         for _ in 0..count {
             rsm.submit_for_client(work_for(millis), drop);
         }
-        last().distance_from(before)
+        last_index().distance_from(before)
     }
 
-    /// Waits until no machine is sleeping.
+    /// Ends the test, after a wait that outlasts the largest backlog of any test, which is 4 s.
     fn finish(self) {
         labrt::sleep(5 * SECOND);
         self.cluster.end();
@@ -148,6 +139,25 @@ fn ask(clerk: &Servers, millis: u64) -> Outcome {
     }
 }
 
+// ---- Sustained overload ----
+
+/// A slow machine for a service with sessions. A request is its duration in milliseconds.
+#[derive(Default, Serialize, Deserialize)]
+struct Sleeper(u8);
+
+impl rsm::StateMachine for Sleeper {
+    type Request = u64;
+    type Reply = ();
+
+    fn do_op(&mut self, millis: u64) {
+        labrt::sleep(Duration::from_millis(millis));
+    }
+}
+
+impl Service for Sleeper {
+    const NAME: &'static str = "Sleeper";
+}
+
 #[test]
 fn exactly_once_keeps_answering_under_overload() {
     lab_test!(load::options(), || {
@@ -159,16 +169,22 @@ fn exactly_once_keeps_answering_under_overload() {
         cluster.begin("Test: a slow machine with sessions");
         load::rise_and_fall("exactly_once", &cluster.group(0), 3 * SECOND, |_| {
             let clerk = Clerk::<Sleeper>::new(new_client_ends(&cluster)).unwrap();
-            Box::new(move |deadline| clerk.call_until(deadline, 40).is_ok())
+            Box::new(move |deadline| clerk.call_until(deadline, WORK_MILLIS).is_ok())
         });
         labrt::sleep(SECOND);
         cluster.end();
     });
 }
 
+// ---- The window and the queue ----
+
 /// After an idle period, nothing tells the leader that the next requests are as cheap as the last.
 #[test]
 fn a_window_that_is_not_used_closes() {
+    /// The burst that measures the window. It is well above [`MIN_WINDOW`].
+    const PROBE: usize = 200;
+    const WARM_UP: usize = 500;
+
     lab_test!(load::options(), || {
         if !tester::simulator_can("admit a burst in no time") {
             return;
@@ -176,13 +192,14 @@ fn a_window_that_is_not_used_closes() {
         let fixture = Fixture::new(raft::Tuning::default());
 
         // Many cheap requests open the window.
-        fixture.submit_burst(fixture.leader, 500, 0);
+        fixture.submit_burst(fixture.leader, WARM_UP, 0);
         labrt::sleep(SECOND / 2);
-        assert!(fixture.submit_burst(fixture.leader, 200, 0) == 200, "the window has not opened");
+        let admitted = fixture.submit_burst(fixture.leader, PROBE, 0);
+        assert!(admitted == PROBE, "the window has not opened");
 
-        // After more than two idle timeouts, it is back at its minimum of 64 requests.
+        // Once the server has been idle for more than twice its timeout, the window has closed.
         labrt::sleep(3 * SECOND);
-        assert_eq!(fixture.submit_burst(fixture.leader, 200, 0), 64);
+        assert_eq!(fixture.submit_burst(fixture.leader, PROBE, 0), MIN_WINDOW);
         fixture.finish();
     });
 }
@@ -191,17 +208,20 @@ fn a_window_that_is_not_used_closes() {
 fn a_new_leader_counts_the_backlog_that_it_inherits() {
     lab_test!(load::options(), || {
         let fixture = Fixture::new(raft::Tuning::default());
-        let old = &fixture.servers[fixture.leader];
-        let new = (fixture.leader + 1) % GROUP_SIZE;
+        let old_leader = &fixture.servers[fixture.leader];
+        let successor = (fixture.leader + 1) % GROUP_SIZE;
 
-        // Commit 4 s of work, and move the leadership when 3 s of it are left.
-        for _ in 0..100 {
-            old.submit_then(None, work_for(40), drop);
+        // Commit 4 s of work, which `submit_then` lets past the window. Move the leadership when
+        // 3 s of it are left.
+        for _ in 0..4000 / WORK_MILLIS {
+            old_leader.submit_then(None, work_for(WORK_MILLIS), drop);
         }
         labrt::sleep(SECOND);
-        old.transfer_leadership(Some(raft::ServerId::new(new as u32))).unwrap();
+        old_leader.transfer_leadership(Some(server_id(successor))).unwrap();
+
+        // The backlog fills the window, so only the first request of a burst is admitted.
         assert_eq!(
-            fixture.submit_burst(new, 20, 40),
+            fixture.submit_burst(successor, 20, WORK_MILLIS),
             1,
             "requests that were admitted behind 3 s of work"
         );
@@ -211,6 +231,9 @@ fn a_new_leader_counts_the_backlog_that_it_inherits() {
 
 #[test]
 fn reads_are_skipped_under_overload_and_when_their_caller_has_gone() {
+    const READ_TIME: Duration = Duration::from_millis(100);
+    const BURST: u32 = 50;
+
     lab_test!(load::options(), || {
         if !tester::simulator_can("time reads exactly") {
             return;
@@ -222,7 +245,7 @@ fn reads_are_skipped_under_overload_and_when_their_caller_has_gone() {
             let reads_run = Arc::clone(&reads_run);
             move |_: &Slow| {
                 reads_run.fetch_add(1, Ordering::Relaxed);
-                labrt::sleep(SECOND / 10);
+                labrt::sleep(READ_TIME);
             }
         };
 
@@ -233,15 +256,44 @@ fn reads_are_skipped_under_overload_and_when_their_caller_has_gone() {
         labrt::sleep(SECOND);
         assert_eq!(reads_run.load(Ordering::Relaxed), 0, "reads for a caller who has gone");
 
-        for _ in 0..50 {
+        // Send more reads than the machine can run in time, and wait as long as all would take.
+        for _ in 0..BURST {
             leader.read_then(10 * SECOND, slow_read(), drop);
         }
-        labrt::sleep(6 * SECOND);
-        // The last three keep the machine busy until refused clerks can be back.
+        labrt::sleep(BURST * READ_TIME + SECOND);
+
+        // A read may wait for a third of the timeout, which admits those at 0, 100, 200 and 300 ms.
+        let first_reads = 4;
+        // The last ones run too, to fill the 250 ms until refused clerks can be back.
+        let last_reads = 3;
         assert_eq!(
             reads_run.load(Ordering::Relaxed),
-            4 + 3,
+            first_reads + last_reads,
             "reads that begin in a third of a second"
+        );
+        fixture.finish();
+    });
+}
+
+#[test]
+fn queued_requests_keep_their_order_and_the_rest_is_refused() {
+    lab_test!(load::options(), || {
+        let fixture = Fixture::new(raft::Tuning::default());
+        let leader = &fixture.servers[fixture.leader];
+        leader.set_max_unexecuted(1);
+
+        // The requests begin 200 ms apart, so only three do within the queue's 500 ms.
+        let receivers: Vec<_> = (0..5).map(|_| fixture.submit_at_leader(work_for(200))).collect();
+        let outcomes = receivers.into_iter().map(|receiver| match receiver.recv().unwrap() {
+            Ok(Reply::Work(count)) => Ok(count),
+            Err(failure) => Err((failure.error, failure.may_take_effect)),
+        });
+        let refused = Err((SubmitError::Overloaded, false));
+        assert_eq!(outcomes.collect::<Vec<_>>(), [Ok(2), Ok(3), Ok(4), refused.clone(), refused]);
+        assert_eq!(
+            ask(&fixture.clerk(), 0),
+            Outcome::ProposedOnce(5),
+            "a refused request was executed"
         );
         fixture.finish();
     });
@@ -257,10 +309,13 @@ fn the_queue_gives_way_to_a_slow_log() {
         }
         let fixture = Fixture::new(raft::Tuning::default());
         let leader = &fixture.servers[fixture.leader];
+
+        // One request fills the window. After the pause it is still running, beyond the timeout.
         leader.set_max_unexecuted(1);
         fixture.submit_burst(fixture.leader, 1, 1500);
-        labrt::sleep(SECOND * 6 / 5);
+        labrt::sleep(Duration::from_millis(1200));
 
+        // The next one is refused in less than half the time that it would normally be queued.
         let began = labrt::now();
         let outcome = fixture.submit_at_leader(work_for(0));
         assert!(outcome.recv().unwrap().is_err_and(|failure| !failure.may_take_effect));
@@ -269,11 +324,17 @@ fn the_queue_gives_way_to_a_slow_log() {
     });
 }
 
+// ---- Timeouts ----
+
 #[test]
 fn a_request_may_take_longer_than_the_timeout() {
     lab_test!(load::options(), || {
         let fixture = Fixture::new(raft::Tuning::default());
+
+        // This request outlasts only the server's timeout.
         assert_eq!(ask(&fixture.clerk(), 1100), Outcome::ProposedOnce(2));
+
+        // This one would outlast the clerk's default of 2 s too.
         assert_eq!(ask(&fixture.clerk().with_timeout(10 * SECOND), 4000), Outcome::ProposedOnce(3));
         fixture.finish();
     });
@@ -301,8 +362,10 @@ fn a_longer_timeout_lets_a_slow_commit_finish() {
     });
 }
 
-/// Under the paper's rules, such a leader does not step down. If it called itself busy, its clerks
-/// would stay with it.
+// ---- What errors tell the caller ----
+
+/// Under the paper's rules, a leader that is cut off does not step down, and its window fills up.
+/// It must refuse requests with `NotLeader`, because after `Busy` its clerks would stay with it.
 #[test]
 fn a_full_leader_that_is_cut_off_sends_its_clerks_on() {
     lab_test!(load::options(), || {
@@ -313,33 +376,10 @@ fn a_full_leader_that_is_cut_off_sends_its_clerks_on() {
         let (majority, minority) = fixture.cluster.group(0).make_partition(fixture.leader);
         fixture.cluster.group(0).partition(&majority, &minority);
 
-        // The first request fills the window and times out, so the second one is refused.
+        // The first request fills the window and times out, so the second one is refused. `work`
+        // returns the reply and the refusal, if any.
         assert_eq!(work(), (Ok(None), None));
         assert_eq!(work(), (Ok(None), Some(Refusal::NotLeader)));
-        fixture.finish();
-    });
-}
-
-#[test]
-fn queued_requests_keep_their_order_and_the_rest_is_refused() {
-    lab_test!(load::options(), || {
-        let fixture = Fixture::new(raft::Tuning::default());
-        let leader = &fixture.servers[fixture.leader];
-        leader.set_max_unexecuted(1);
-
-        // The requests begin 200 ms apart, so only three do within the queue's 500 ms.
-        let receivers: Vec<_> = (0..5).map(|_| fixture.submit_at_leader(work_for(200))).collect();
-        let outcomes = receivers.into_iter().map(|receiver| match receiver.recv().unwrap() {
-            Ok(Reply::Work(count)) => Ok(count),
-            Err(failure) => Err((failure.error, failure.may_take_effect)),
-        });
-        let refused = Err((SubmitError::Overloaded, false));
-        assert_eq!(outcomes.collect::<Vec<_>>(), [Ok(2), Ok(3), Ok(4), refused.clone(), refused]);
-        assert_eq!(
-            ask(&fixture.clerk(), 0),
-            Outcome::ProposedOnce(5),
-            "a refused request was executed"
-        );
         fixture.finish();
     });
 }

@@ -33,6 +33,9 @@ impl Service for Tickets {
 /// The length of a period of sessions, in requests.
 const WINDOW: u64 = 10;
 
+/// Enough requests to expire every idle session, which lasts for at most two windows.
+const EXPIRY_REQUESTS: u64 = 3 * WINDOW;
+
 /// Three servers that take no snapshots.
 fn start_cluster() -> Cluster {
     let cluster = Cluster::new(ClusterOptions::new(GROUP_SIZE), |setup: ServerSetup| {
@@ -83,13 +86,13 @@ fn a_session_that_ends_during_a_call_gives_unknown_and_after_a_pause_no_error() 
         let cluster = start_cluster();
         let (client, slow) = client_and_clerk(&cluster);
         let busy = new_clerk(&cluster);
-        // An idle session lasts for at most two windows.
         let expire_idle_sessions = || {
-            for _ in 0..3 * WINDOW {
+            for _ in 0..EXPIRY_REQUESTS {
                 assert!(take_ticket(&busy).is_ok());
             }
         };
-        assert_eq!(take_ticket(&slow), Ok(1));
+        let first_ticket = 1;
+        assert_eq!(take_ticket(&slow), Ok(first_ticket));
 
         // The session expires while a call cannot reach the servers.
         client.disconnect_all();
@@ -98,16 +101,20 @@ fn a_session_that_ends_during_a_call_gives_unknown_and_after_a_pause_no_error() 
         client.connect_all();
         let (outcome, slow) = call.join().unwrap();
         assert_eq!(outcome, Err(CallError::Unknown), "the outcome of a call whose session ends");
+
+        // That call was not executed, so only the busy clerk has taken tickets in between.
+        let second_ticket = first_ticket + EXPIRY_REQUESTS + 1;
         assert_eq!(
             take_ticket(&slow),
-            Ok(3 * WINDOW + 2),
+            Ok(second_ticket),
             "the first call after the session has ended"
         );
 
         // It expires between two calls, so the clerk renews it in time.
         expire_idle_sessions();
         labrt::sleep(Duration::from_secs(1));
-        assert_eq!(take_ticket(&slow), Ok(6 * WINDOW + 3), "the first call after a pause");
+        let third_ticket = second_ticket + EXPIRY_REQUESTS + 1;
+        assert_eq!(take_ticket(&slow), Ok(third_ticket), "the first call after a pause");
         cluster.end();
     });
 }
@@ -161,7 +168,8 @@ fn a_request_whose_reply_is_unreadable_does_not_count_as_rejected() {
     });
 }
 
-/// A server in another process reports its errors as text.
+/// If the arguments cannot be encoded or decoded, nothing was executed, whereas an error about the
+/// reply comes afterwards. A clerk must tell them apart even in a remote server's text.
 #[test]
 fn only_a_refusal_of_the_arguments_counts_as_rejected() {
     use labrpc::CallError::{Decode, Encode, Remote};

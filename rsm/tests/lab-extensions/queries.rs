@@ -1,4 +1,4 @@
-//! Queries and waiting, on a service without time. `services/jobs` tests them under faults.
+//! Queries and waiting, on a service without a clock. `services/jobs` tests them under faults.
 //!
 //! A *query* returns the leader's current answer without a log entry. A *wait* blocks until there
 //! is an answer: the leader holds the call for up to a second, and the clerk then renews it.
@@ -18,6 +18,13 @@ use crate::support::{
     GROUP_SIZE, Servers, cluster_with_handles, new_client_ends, restart_all, server_options,
 };
 
+/// Long enough for the answer to reach a waiter that a request has woken.
+const WAKE_TIME: Duration = Duration::from_millis(20);
+
+/// The size of the Raft state at which a server takes a snapshot.
+const MAX_RAFT_STATE: usize = 2000;
+
+/// Counts its requests.
 #[derive(Default, Serialize, Deserialize)]
 struct Counter(usize);
 
@@ -46,7 +53,7 @@ impl Queries for Counter {
         (self.0 >= query.len()).then_some(self.0)
     }
 
-    /// Clients compete for the answer to a query of ones.
+    /// Clients compete for the answer to a [`contested`] query.
     fn waiters_to_wake(query: &String, _: &usize) -> usize {
         if query.starts_with('1') { 1 } else { usize::MAX }
     }
@@ -81,7 +88,7 @@ impl Fixture {
         let cluster_options = ClusterOptions::new(GROUP_SIZE);
         let (cluster, servers) = cluster_with_handles(cluster_options, move |setup, servers| {
             let me = setup.me;
-            let options = server_options(setup, Some(2000));
+            let options = server_options(setup, Some(MAX_RAFT_STATE));
             let server = Server::start(options, Counter::default()).unwrap();
             servers.insert(me, server.clone());
             vec![hosted(server.services_with_queries(), move || server.kill())]
@@ -99,21 +106,30 @@ impl Fixture {
         Leader { server, log_length }
     }
 
+    /// Queries the counter. The answer is `None` if it has not reached `count` yet.
     fn query(&self, count: usize) -> Result<Option<usize>, CallError> {
         self.clerk.query_until(labrt::now() + Duration::from_secs(10), at_least(count))
     }
 
-    /// Starts a task that waits for up to `timeout_secs` until the counter has reached `count`.
+    /// Waits until a leader answers queries. The counter must still be 0.
+    #[track_caller]
+    fn wait_until_ready(&self) {
+        assert_eq!(self.query(0), Ok(Some(0)));
+    }
+
+    /// Starts a task that waits for up to `timeout` until the counter has reached `count`.
     fn spawn_waiter(
         &self,
         count: usize,
-        timeout_secs: u64,
+        timeout: Duration,
     ) -> labrt::JoinHandle<Result<usize, CallError>> {
         let clerk = Arc::clone(&self.clerk);
-        let deadline = labrt::now() + Duration::from_secs(timeout_secs);
+        let deadline = labrt::now() + timeout;
         labrt::spawn(move || clerk.wait_until(deadline, at_least(count)))
     }
 }
+
+// ---- Queries ----
 
 #[test]
 fn queries_need_one_entry_for_each_leader_also_in_a_new_group() {
@@ -164,99 +180,6 @@ fn a_leader_that_is_cut_off_answers_no_query() {
 }
 
 #[test]
-fn waiters_outlast_a_leader_and_write_nothing() {
-    lab_test!(|| {
-        let fixture = Fixture::new();
-        assert_eq!(fixture.query(0), Ok(Some(0)));
-
-        let for_one = fixture.spawn_waiter(1, 60);
-        let for_two = fixture.spawn_waiter(2, 60);
-        let also_for_two = fixture.spawn_waiter(2, 60);
-        labrt::sleep(Duration::from_secs(5));
-        assert_eq!(fixture.leader().log_length, 1, "entries while clients only wait");
-
-        fixture.cluster.group(0).shutdown_server(fixture.leader().server);
-        labrt::sleep(Duration::from_secs(5));
-
-        fixture.clerk.call(()).unwrap();
-        labrt::sleep(Duration::from_millis(20));
-        assert!(for_one.is_finished() && !for_two.is_finished());
-        fixture.clerk.call(()).unwrap();
-        labrt::sleep(Duration::from_millis(20));
-        assert!(for_two.is_finished() && also_for_two.is_finished(), "all waiters get the answer");
-        assert_eq!(
-            [for_one, for_two, also_for_two].map(|waiter| waiter.join().unwrap()),
-            [Ok(1), Ok(2), Ok(2)]
-        );
-        fixture.cluster.end();
-    });
-}
-
-#[test]
-fn waits_are_bounded_in_time_number_and_size() {
-    lab_test!(|| {
-        let fixture = Fixture::new();
-        assert_eq!(fixture.query(0), Ok(Some(0)));
-
-        let is_rejected = |count| {
-            matches!(fixture.spawn_waiter(count, 1).join(), Ok(Err(CallError::Rejected(_))))
-        };
-        assert!(is_rejected(MAX_WAITING_QUERY_BYTES + 1));
-
-        // Three waiters take all places, until they time out after 3 s.
-        let begun = labrt::now();
-        let waiters = [1, 1, 2].map(|count| fixture.spawn_waiter(count, 3));
-        labrt::sleep(Duration::from_millis(500));
-        assert!(is_rejected(1), "a fourth waiter");
-        assert_eq!(fixture.query(0), Ok(Some(0)), "a query is no waiter");
-
-        for waiter in waiters {
-            assert_eq!(waiter.join().unwrap(), Err(CallError::TimedOut));
-        }
-        assert!((3000..3050).contains(&begun.elapsed().as_millis()), "{:?}", begun.elapsed());
-        labrt::sleep(Duration::from_millis(100));
-        assert_eq!(
-            fixture.spawn_waiter(0, 1).join().unwrap(),
-            Ok(0),
-            "their places are free again"
-        );
-        fixture.cluster.end();
-    });
-}
-
-/// Each wait lasts longer than the leader holds a call, and one request comes at each point of that
-/// second, also while the first client is renewing its call.
-#[test]
-fn a_waiter_keeps_its_place_when_it_renews_its_call() {
-    lab_test!(|| {
-        let fixture = Fixture::new();
-        assert_eq!(fixture.query(0), Ok(Some(0)));
-
-        // The first client renews its call about 400 ms after the second one has begun.
-        let whole_second = (0..1000).step_by(100);
-        let around_renewal = (395..460).step_by(2);
-        for (count, millis) in (1..).zip(whole_second.chain(around_renewal)) {
-            let wait = || {
-                let client = fixture.cluster.make_client();
-                let leader = fixture.cluster.group(0).server_name(fixture.leader().server);
-                let ends = client.ends_to(&[leader]);
-                labrt::spawn(move || Clerk::<Counter>::new(ends).unwrap().wait(contested(count)))
-            };
-            let first = wait();
-            labrt::sleep(Duration::from_millis(600));
-            let second = wait();
-
-            labrt::sleep(Duration::from_millis(millis));
-            fixture.clerk.call(()).unwrap();
-            labrt::sleep(Duration::from_millis(100));
-            assert!(first.is_finished() && !second.is_finished(), "after {millis} ms");
-            assert_eq!(second.join().unwrap(), Ok(count), "the first one has not used its turn");
-        }
-        fixture.cluster.end();
-    });
-}
-
-#[test]
 fn servers_without_queries_reject_them_unless_one_has_been_upgraded() {
     lab_test!(|| {
         // The number of servers, from S0 on, that offer queries when they start.
@@ -273,8 +196,8 @@ fn servers_without_queries_reject_them_unless_one_has_been_upgraded() {
         });
         cluster.begin("Test: servers without queries");
         let group = cluster.group(0);
-        let clerk = Clerk::<Counter>::new(cluster.make_client().ends_to(&group.server_names()));
-        let clerk = clerk.unwrap();
+        let ends = cluster.make_client().ends_to(&group.server_names());
+        let clerk = Clerk::<Counter>::new(ends).unwrap();
         let soon = || labrt::now() + Duration::from_secs(10);
         clerk.call(()).unwrap();
 
@@ -298,17 +221,142 @@ fn servers_without_queries_reject_them_unless_one_has_been_upgraded() {
     });
 }
 
+/// A user's test must not miss a bug in a query. A real server only rejects the call and keeps
+/// running, which the tests of the daemon crate check.
+#[test]
+fn a_query_that_panics_fails_a_simulation() {
+    let outcome = tester::run(tester::Backend::Sim, 1, &Default::default(), || {
+        let fixture = Fixture::new();
+        let _ = fixture.clerk.query("panic".to_owned());
+        fixture.cluster.end();
+    });
+    let report = outcome.verdict.report();
+    assert!(report.contains("a bug in a query"), "{report}");
+}
+
+// ---- Waits ----
+
+#[test]
+fn waiters_outlast_a_leader_and_write_nothing() {
+    lab_test!(|| {
+        let fixture = Fixture::new();
+        fixture.wait_until_ready();
+
+        // The waiters renew their calls several times, first at one leader and then at the next.
+        let for_one = fixture.spawn_waiter(1, Duration::from_secs(60));
+        let for_two = fixture.spawn_waiter(2, Duration::from_secs(60));
+        let also_for_two = fixture.spawn_waiter(2, Duration::from_secs(60));
+        labrt::sleep(Duration::from_secs(5));
+        assert_eq!(fixture.leader().log_length, 1, "entries while clients only wait");
+
+        fixture.cluster.group(0).shutdown_server(fixture.leader().server);
+        labrt::sleep(Duration::from_secs(5));
+
+        // Each request wakes exactly those whose count it reaches.
+        fixture.clerk.call(()).unwrap();
+        labrt::sleep(WAKE_TIME);
+        assert!(for_one.is_finished() && !for_two.is_finished());
+        fixture.clerk.call(()).unwrap();
+        labrt::sleep(WAKE_TIME);
+        assert!(for_two.is_finished() && also_for_two.is_finished(), "all waiters get the answer");
+        assert_eq!(
+            [for_one, for_two, also_for_two].map(|waiter| waiter.join().unwrap()),
+            [Ok(1), Ok(2), Ok(2)]
+        );
+        fixture.cluster.end();
+    });
+}
+
+#[test]
+fn waits_are_bounded_in_time_number_and_size() {
+    /// How often the leader looks for waiters whose time is up.
+    const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+    lab_test!(|| {
+        let fixture = Fixture::new();
+        fixture.wait_until_ready();
+
+        let is_rejected = |count| {
+            matches!(
+                fixture.spawn_waiter(count, Duration::from_secs(1)).join(),
+                Ok(Err(CallError::Rejected(_)))
+            )
+        };
+        assert!(is_rejected(MAX_WAITING_QUERY_BYTES + 1));
+
+        // Three waiters take all `MAX_WAITERS` places, until they time out.
+        let timeout = Duration::from_secs(3);
+        let begun = labrt::now();
+        let waiters = [1, 1, 2].map(|count| fixture.spawn_waiter(count, timeout));
+        labrt::sleep(Duration::from_millis(500));
+        assert!(is_rejected(1), "a fourth waiter");
+        assert_eq!(fixture.query(0), Ok(Some(0)), "a query is no waiter");
+
+        for waiter in waiters {
+            assert_eq!(waiter.join().unwrap(), Err(CallError::TimedOut));
+        }
+        let took = begun.elapsed();
+        assert!((timeout..timeout + CHECK_INTERVAL).contains(&took), "{took:?}");
+
+        labrt::sleep(2 * CHECK_INTERVAL);
+        assert_eq!(
+            fixture.spawn_waiter(0, Duration::from_secs(1)).join().unwrap(),
+            Ok(0),
+            "their places are free again"
+        );
+        fixture.cluster.end();
+    });
+}
+
+/// Two clients compete for an answer, and the one that came first must be woken first. Each round
+/// sends the waking request at another time: before, during or after that client's renewal.
+#[test]
+fn a_waiter_keeps_its_place_when_it_renews_its_call() {
+    const HOLD_MILLIS: u64 = 1000;
+    const HEAD_START_MILLIS: u64 = 600;
+    /// When the first client's call is due to return, counted from the start of the second.
+    const RENEWAL_MILLIS: u64 = HOLD_MILLIS - HEAD_START_MILLIS;
+
+    lab_test!(|| {
+        let fixture = Fixture::new();
+        fixture.wait_until_ready();
+
+        // The leader may return a call up to 50 ms late, so try that whole span in small steps.
+        let whole_second = (0..HOLD_MILLIS).step_by(100);
+        let around_renewal = (RENEWAL_MILLIS - 5..RENEWAL_MILLIS + 60).step_by(2);
+        for (count, millis) in (1..).zip(whole_second.chain(around_renewal)) {
+            let wait = || {
+                let client = fixture.cluster.make_client();
+                let leader = fixture.cluster.group(0).server_name(fixture.leader().server);
+                let ends = client.ends_to(&[leader]);
+                labrt::spawn(move || Clerk::<Counter>::new(ends).unwrap().wait(contested(count)))
+            };
+            let first = wait();
+            labrt::sleep(Duration::from_millis(HEAD_START_MILLIS));
+            let second = wait();
+
+            labrt::sleep(Duration::from_millis(millis));
+            fixture.clerk.call(()).unwrap();
+            labrt::sleep(Duration::from_millis(100));
+            assert!(first.is_finished() && !second.is_finished(), "after {millis} ms");
+            assert_eq!(second.join().unwrap(), Ok(count), "the first one has not used its turn");
+        }
+        fixture.cluster.end();
+    });
+}
+
 /// The server after the leader hangs, so a clerk that moved on would lose its next call there.
 #[test]
 fn a_wait_that_ends_without_an_answer_keeps_the_leader() {
     lab_test!(|| {
         let fixture = Fixture::new();
 
+        // The clerk knows two servers: the leader, and a stand-in that never replies in time.
         let group = labrpc::Group::new(1);
         let hangs = labrpc::LinkFaults { latency: Duration::from_secs(60), ..Default::default() };
         group.hosts()[0].serve([]);
         group.network().set_link("client>S0", hangs).unwrap();
-        assert_eq!(fixture.query(0), Ok(Some(0)));
+        fixture.wait_until_ready();
         let leader = fixture.cluster.group(0).server_name(fixture.leader().server);
         let ends = [fixture.cluster.make_client().ends_to(&[leader]), group.ends()].concat();
         let clerk = Clerk::<Counter>::new(ends).unwrap();
@@ -329,6 +377,8 @@ fn a_wait_that_ends_without_an_answer_keeps_the_leader() {
     });
 }
 
+/// Each wait ends before the clerk's timeout for one server, so no single one shows that the leader
+/// hangs. The clerk must move on all the same.
 #[test]
 fn short_waits_get_past_a_leader_that_hangs() {
     lab_test!(|| {
@@ -337,7 +387,7 @@ fn short_waits_get_past_a_leader_that_hangs() {
         }
         let fixture = Fixture::new();
         let wait = |count| fixture.clerk.wait_within(Duration::from_millis(500), at_least(count));
-        assert_eq!(fixture.query(0), Ok(Some(0)));
+        fixture.wait_until_ready();
         assert_eq!(wait(1), Err(CallError::TimedOut));
 
         let leader = fixture.cluster.group(0).node(fixture.leader().server);
@@ -346,16 +396,4 @@ fn short_waits_get_past_a_leader_that_hangs() {
         leader.resume().unwrap();
         fixture.cluster.end();
     });
-}
-
-/// Real servers only reject the call, which daemon's tests check.
-#[test]
-fn a_query_that_panics_fails_a_simulation() {
-    let outcome = tester::run(tester::Backend::Sim, 1, &Default::default(), || {
-        let fixture = Fixture::new();
-        let _ = fixture.clerk.query("panic".to_owned());
-        fixture.cluster.end();
-    });
-    let report = outcome.verdict.report();
-    assert!(report.contains("a bug in a query"), "{report}");
 }

@@ -16,6 +16,19 @@ use tester::{assert_eq, lab_test};
 use crate::counter::{Counter, Reply, Request};
 use crate::harness::{Fixture, SERVERS};
 
+/// A timeout that no test reaches.
+const LONG_TIMEOUT: Duration = Duration::from_secs(60);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Long enough for the leader to commit a write or to confirm a read.
+const ROUND_TIME: Duration = Duration::from_millis(50);
+
+/// How long a slow machine takes for a request. Its writes are committed long before they are
+/// executed, because this exceeds [`ROUND_TIME`].
+const SLOW_REQUEST: Duration = Duration::from_millis(100);
+
+/// The value of the counter that a read has seen, or its error.
 type Outcome = Result<u64, ReadError>;
 
 /// Reads the counter. The result arrives on the channel.
@@ -29,19 +42,42 @@ fn start_read(server: &Rsm<Counter>, timeout: Duration) -> oneshot::Receiver<Out
     outcome
 }
 
-/// A timeout that no test reaches.
-const LONG_TIMEOUT: Duration = Duration::from_secs(60);
-
 fn servers_except(leader: usize) -> Vec<usize> {
     (0..SERVERS).filter(|&server| server != leader).collect()
 }
 
-/// Makes the machine of a server take `millis` for each request.
-fn slow_down(server: &Rsm<Counter>, millis: u64) {
+/// Makes the machine of a server take this long for each request.
+fn slow_down(server: &Rsm<Counter>, request_time: Duration) {
+    let millis = request_time.as_millis() as u64;
     server.with_machine(|counter| counter.takes_millis.store(millis, Ordering::Relaxed));
 }
 
-/// Many reads at once on the leader see all earlier writes. Other servers reject reads at once.
+/// Waits until one of the `candidates` leads, and returns it.
+fn wait_for_leader_among(fixture: &Fixture, candidates: &[usize]) -> Rsm<Counter> {
+    loop {
+        labrt::sleep(POLL_INTERVAL);
+        for &candidate in candidates {
+            if fixture.server(candidate).raft().state().is_leader() {
+                return fixture.server(candidate);
+            }
+        }
+    }
+}
+
+/// Reads the counter at a new leader. That requires a committed entry of its own term, so this
+/// submits increments until the read is accepted.
+fn read_at_new_leader(leader: &Rsm<Counter>) -> u64 {
+    loop {
+        match start_read(leader, LONG_TIMEOUT).recv().unwrap() {
+            Ok(value) => return value,
+            Err(ReadError::NothingCommitted) => leader.submit_then(None, Request::Inc, drop),
+            Err(error) => panic!("the only leader refuses a read: {error}"),
+        }
+        labrt::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Concurrent reads on the leader see all earlier writes. Followers reject reads immediately.
 #[test]
 fn reads_at_once_see_what_was_executed() {
     lab_test!(|| {
@@ -65,9 +101,12 @@ fn reads_at_once_see_what_was_executed() {
 }
 
 /// On slow links, reads and writes come while the leader still confirms earlier reads. Each read
-/// sees the writes that were answered before it. Catches: reads that join a confirmation under way.
+/// must see the writes that were answered before it, so it cannot join a confirmation under way.
 #[test]
 fn reads_see_writes_that_end_during_a_confirmation() {
+    const WRITERS: usize = 4;
+    const WRITES_EACH: usize = 15;
+
     lab_test!(|| {
         let fixture = Fixture::new("Test reads during a confirmation", None);
         fixture.inc();
@@ -76,13 +115,16 @@ fn reads_see_writes_that_end_during_a_confirmation() {
 
         // The writers record the highest value that any of them has got.
         let answered = Arc::new(AtomicU64::new(0));
-        let writes = Arc::clone(&answered);
-        let writers = fixture.spawn(4, move |fixture| {
-            for _ in 0..15 {
-                writes.fetch_max(fixture.inc(), Ordering::Relaxed);
+        let writers = fixture.spawn(WRITERS, {
+            let answered = Arc::clone(&answered);
+            move |fixture| {
+                for _ in 0..WRITES_EACH {
+                    answered.fetch_max(fixture.inc(), Ordering::Relaxed);
+                }
             }
         });
 
+        // A confirmation takes a round trip of at least 6 ms, so several reads begin during each.
         let mut reads = Vec::new();
         while !writers.iter().all(labrt::JoinHandle::is_finished) {
             reads.push((answered.load(Ordering::Relaxed), start_read(&server, LONG_TIMEOUT)));
@@ -103,6 +145,13 @@ fn reads_see_writes_that_end_during_a_confirmation() {
 /// down after an election timeout, and the remaining reads end then.
 #[test]
 fn reads_of_a_leader_that_is_cut_off_time_out() {
+    /// The earliest time at which the leader may step down. The two timeouts lie on either side.
+    const STEP_DOWN: Duration = Duration::from_millis(350);
+    const SHORTER_TIMEOUT: Duration = Duration::from_millis(300);
+    const LONGER_TIMEOUT: Duration = Duration::from_millis(700);
+    /// How late a read may end, because the leader only checks periodically.
+    const SLACK: Duration = Duration::from_millis(250);
+
     lab_test!(|| {
         let fixture = Fixture::new("Test reads of a leader that is cut off", None);
         fixture.inc();
@@ -110,14 +159,11 @@ fn reads_of_a_leader_that_is_cut_off_time_out() {
         fixture.group().disconnect_all(leader);
 
         let begun = labrt::now();
-        let late = start_read(&fixture.server(leader), Duration::from_millis(700));
-        let soon = start_read(&fixture.server(leader), Duration::from_millis(300));
-
+        let longer_read = start_read(&fixture.server(leader), LONGER_TIMEOUT);
+        let shorter_read = start_read(&fixture.server(leader), SHORTER_TIMEOUT);
         let steps_down = fixture.cluster.tuning().rules.check_quorum;
-        let (late_error, late_millis) =
-            if steps_down { (ReadError::NotLeader, 350) } else { (ReadError::TimedOut, 700) };
-        let expectations = [(soon, ReadError::TimedOut, 300), (late, late_error, late_millis)];
-        for (read, error, timeout) in expectations {
+
+        let check_fails = |read: oneshot::Receiver<Outcome>, error: ReadError, due: Duration| {
             let outcome = read.recv().unwrap();
             let cut_off = begun.elapsed();
             assert_eq!(
@@ -125,8 +171,16 @@ fn reads_of_a_leader_that_is_cut_off_time_out() {
                 Err(error),
                 "a read, {cut_off:?} after its leader has lost its majority"
             );
-            let took = begun.elapsed().as_millis();
-            assert!((timeout..timeout + 250).contains(&took), "{timeout} ms became {took}");
+            let took = begun.elapsed();
+            let is_on_time = (due..due + SLACK).contains(&took);
+            assert!(is_on_time, "{} ms became {}", due.as_millis(), took.as_millis());
+        };
+
+        check_fails(shorter_read, ReadError::TimedOut, SHORTER_TIMEOUT);
+        if steps_down {
+            check_fails(longer_read, ReadError::NotLeader, STEP_DOWN);
+        } else {
+            check_fails(longer_read, ReadError::TimedOut, LONGER_TIMEOUT);
         }
         fixture.finish();
     });
@@ -183,22 +237,25 @@ fn reads_end_with_the_server() {
 }
 
 /// If the machine of a new leader lags behind, a read is answered only when the machine has caught
-/// up. No read is answered before the leader knows which entries are committed. Catches: a machine
-/// that lacks the last of them.
+/// up. It must then reflect every committed entry, including the first one of the leader's term.
 #[test]
 fn reads_wait_for_a_machine_that_is_behind() {
+    const WRITES: u32 = 100;
+    /// How long the followers need to execute the writes. An election takes much less.
+    const BACKLOG: Duration = Duration::from_secs(2);
+
     lab_test!(|| {
         let fixture = Fixture::new("Test reads of a leader whose machine is behind", None);
         fixture.inc();
         let leader = fixture.raft_leader();
         let others = servers_except(leader);
 
-        // The followers fall about 2 s behind the leader.
+        // The machines of the followers fall behind.
         for &follower in &others {
-            slow_down(&fixture.server(follower), 20);
+            slow_down(&fixture.server(follower), BACKLOG / WRITES);
         }
         let mut last = 0;
-        for _ in 0..100 {
+        for _ in 0..WRITES {
             match fixture.one(Request::Inc, &[leader]) {
                 Some(Reply::Inc(value)) => last = value,
                 other => panic!("an increment gave {other:?}"),
@@ -207,61 +264,60 @@ fn reads_wait_for_a_machine_that_is_behind() {
 
         // One of them is elected before its machine has caught up.
         fixture.group().disconnect_all(leader);
-        let new_leader = loop {
-            labrt::sleep(Duration::from_millis(10));
-            let leads = |&&server: &&usize| fixture.server(server).raft().state().is_leader();
-            if let Some(&server) = others.iter().find(leads) {
-                break fixture.server(server);
-            }
-        };
+        let new_leader = wait_for_leader_among(&fixture, &others);
 
-        let seen = loop {
-            match start_read(&new_leader, LONG_TIMEOUT).recv().unwrap() {
-                Ok(value) => break value,
-                // An entry of its own term must be committed first.
-                Err(ReadError::NothingCommitted) => {
-                    new_leader.submit_then(None, Request::Inc, drop)
-                }
-                Err(error) => panic!("the only leader refuses a read: {error}"),
-            }
-            labrt::sleep(Duration::from_millis(10));
-        };
+        let seen = read_at_new_leader(&new_leader);
         assert!(seen > last, "a read sees {seen}, but {} was committed before it", last + 1);
         fixture.finish();
     });
 }
 
-/// A confirmed read waits for a slow machine, and no writer waits any more. It is answered when the
-/// machine has caught up, or gets an error if the server is killed before. Catches: reads that only
-/// writers wake, reads that a kill answers from the old state.
+/// A confirmed read waits for a slow machine. It must be answered when the machine has caught up,
+/// even though no writer is waiting any more. If the server is killed first, the read must get an
+/// error rather than the old state.
 #[test]
 fn a_read_behind_a_slow_machine_ends_with_the_state_or_an_error() {
+    const WRITES: u32 = 5;
+    /// The writers give up before the read begins, but their writes are still executed.
+    const WRITE_TIMEOUT: Duration = Duration::from_millis(20);
+
+    struct Case {
+        /// The time between the writes and the read.
+        read_after: Duration,
+        is_killed: bool,
+    }
+
     lab_test!(|| {
         let fixture = Fixture::new("Test reads behind a slow machine", None);
         let mut value = fixture.inc();
         let server = fixture.server(fixture.raft_leader());
-        slow_down(&server, 100);
+        slow_down(&server, SLOW_REQUEST);
+        let catch_up_time = 2 * WRITES * SLOW_REQUEST; // twice what the machine needs
 
-        // In the first round, the machine has caught up before the read comes.
-        for (pause, is_killed) in [(1000, false), (50, false), (50, true)] {
-            // The machine needs 500 ms for these writes, whose callers give up after 20 ms.
-            for _ in 0..5 {
-                server.submit_then(Some(Duration::from_millis(20)), Request::Inc, drop);
+        for Case { read_after, is_killed } in [
+            Case { read_after: catch_up_time, is_killed: false },
+            Case { read_after: ROUND_TIME, is_killed: false },
+            Case { read_after: ROUND_TIME, is_killed: true },
+        ] {
+            for _ in 0..WRITES {
+                server.submit_then(Some(WRITE_TIMEOUT), Request::Inc, drop);
             }
-            value += 5;
+            value += u64::from(WRITES);
 
-            labrt::sleep(Duration::from_millis(pause));
+            labrt::sleep(read_after);
             let waiting = start_read(&server, LONG_TIMEOUT);
-            labrt::sleep(Duration::from_millis(100));
+            labrt::sleep(2 * ROUND_TIME); // until the read is confirmed
             if is_killed {
                 server.kill();
             }
-            labrt::sleep(Duration::from_secs(1));
+            labrt::sleep(catch_up_time);
 
-            match waiting.try_recv() {
-                Ok(Ok(seen)) => assert_eq!(seen, value, "a read, and what was committed before it"),
-                Ok(Err(error)) => assert!(is_killed, "a read behind a slow machine gets: {error}"),
-                Err(_) => panic!("a read still waits, though the machine has caught up or ended"),
+            let Ok(outcome) = waiting.try_recv() else {
+                panic!("a read still waits, though the machine has caught up or ended")
+            };
+            match outcome {
+                Ok(seen) => assert_eq!(seen, value, "a read, and what was committed before it"),
+                Err(error) => assert!(is_killed, "a read behind a slow machine gets: {error}"),
             }
         }
         fixture.finish();
@@ -270,31 +326,39 @@ fn a_read_behind_a_slow_machine_ends_with_the_state_or_an_error() {
 
 /// The machine of a leader is behind, and callers wait for it. The leader is cut off, and gets a
 /// snapshot when it returns. The snapshot replaces the entries for which the callers wait, so it
-/// ends all waits. Catches: callers who never get an answer.
+/// must end all of their waits, with either a result or an error.
 #[test]
 fn a_snapshot_ends_all_waits() {
+    /// At [`SLOW_REQUEST`] each, these would keep the machine busy beyond the end of the test.
+    const SLOW_WRITES: u64 = 50;
+    const MAX_RAFT_STATE: usize = 1000;
+    /// Enough to exceed that limit, because an entry takes more than 10 bytes.
+    const WRITES_FOR_SNAPSHOT: usize = MAX_RAFT_STATE / 10;
+
     lab_test!(|| {
-        let fixture = Fixture::new("Test callers of a server that gets a snapshot", Some(1000));
+        let fixture =
+            Fixture::new("Test callers of a server that gets a snapshot", Some(MAX_RAFT_STATE));
         fixture.inc();
         let leader = fixture.raft_leader();
         let server = fixture.server(leader);
         let others = [(leader + 1) % SERVERS, (leader + 2) % SERVERS];
-        slow_down(&server, 100);
+        slow_down(&server, SLOW_REQUEST);
 
-        // The machine needs 5 s for the writes, and the reads wait behind them.
+        // The writes are committed, and then the reads are confirmed and wait behind them.
         let ended = Arc::new(AtomicU64::new(0));
-        for _ in 0..50 {
+        for _ in 0..SLOW_WRITES {
             let ended = Arc::clone(&ended);
-            let count = move |_| _ = ended.fetch_add(1, Ordering::Relaxed);
-            server.submit_then(None, Request::Inc, count);
+            server.submit_then(None, Request::Inc, move |_| {
+                ended.fetch_add(1, Ordering::Relaxed);
+            });
         }
-        labrt::sleep(Duration::from_millis(50));
-        let reads = [(); 3].map(|()| start_read(&server, LONG_TIMEOUT));
-        labrt::sleep(Duration::from_millis(50));
+        labrt::sleep(ROUND_TIME);
+        let reads: [_; 3] = std::array::from_fn(|_| start_read(&server, LONG_TIMEOUT));
+        labrt::sleep(ROUND_TIME);
 
-        // The others execute enough requests to take a snapshot.
+        // The others take a snapshot, and send it to the old leader when it returns.
         fixture.group().disconnect_all(leader);
-        for _ in 0..100 {
+        for _ in 0..WRITES_FOR_SNAPSHOT {
             assert!(fixture.one(Request::Inc, &others).is_some(), "the others go on");
         }
         fixture.group().connect_one(leader);
@@ -302,10 +366,11 @@ fn a_snapshot_ends_all_waits() {
 
         let writes = ended.load(Ordering::Relaxed);
         let read_outcomes = reads.map(|read| read.try_recv());
+        let have_reads_ended = read_outcomes.iter().all(Result::is_ok);
         assert!(
-            writes == 50 && read_outcomes.iter().all(Result::is_ok),
+            writes == SLOW_WRITES && have_reads_ended,
             "2 s after a snapshot has replaced their entries, callers still wait or were dropped: \
-             {writes} of 50 writes have an answer, and the reads {read_outcomes:?}"
+             {writes} of {SLOW_WRITES} writes have an answer, and the reads {read_outcomes:?}"
         );
         fixture.finish();
     });

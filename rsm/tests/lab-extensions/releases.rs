@@ -17,13 +17,21 @@ use tester::{Cluster, ClusterOptions, Hosted, ServerSetup, hosted};
 use crate::seeds::for_seeds_or_given;
 use crate::support::{GROUP_SIZE, new_client_ends, server_options};
 
+/// So small that a server that is down for a while needs a snapshot when it returns.
+const MAX_RAFT_STATE: usize = 2000;
+
+/// The longest wait for a release to begin or for the servers to catch up, even on a lossy network.
+const PROGRESS_TIME: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
 /// The state of any build.
 #[derive(Clone, PartialEq, Debug)]
 struct State {
+    /// The number of requests so far. Each gets the next number as its reply, or *ticket*.
     tickets: u64,
     /// The version of each call of `upgraded`, and the number of tickets before it.
     upgrades: Vec<(u32, u64)>,
-    /// The field of each later build.
+    /// The fields that builds 1, 2 and 3 have added, as far as this build has them.
     counters: Vec<u64>,
 }
 
@@ -82,11 +90,11 @@ macro_rules! build {
 }
 
 build!(first, 0, [], []);
-// Other behaviour, and no new request: announced as soon as all servers have it.
+// Build 1 has a new version but no new request, so it is announced once all servers have it.
 build!(second, 1, [], [a]);
-// A new request: announced when it is first sent.
+// Build 2 adds a request, so it is announced when that is first sent.
 build!(third, 2, [Third], [a b]);
-// A new request, and the same version.
+// Build 3 adds another request, and keeps the version.
 build!(fourth, 2, [Third Fourth], [a b c]);
 
 use fourth::Request;
@@ -103,7 +111,7 @@ fn start<M: Service + Default>(
     read_state: fn(&M) -> State,
 ) -> (Running, Vec<Box<dyn Hosted>>) {
     let me = setup.me;
-    let options = server_options(setup, Some(2000));
+    let options = server_options(setup, Some(MAX_RAFT_STATE));
     let server =
         Server::start(options, M::default()).unwrap_or_else(|error| panic!("server {me}: {error}"));
 
@@ -129,7 +137,7 @@ struct Slot {
 struct Group {
     cluster: Cluster,
     servers: Arc<Mutex<Vec<Slot>>>,
-    /// All replies.
+    /// The tickets that all clients together have received.
     tickets: Arc<Mutex<Vec<u64>>>,
 }
 
@@ -235,25 +243,26 @@ impl Group {
         self.start(last, build);
         if random_bool(0.5) {
             // Start two attempts on each server, so that they overlap.
-            let running = [self.running(), self.running()].concat();
-            for server in running {
+            let each_server_twice = [self.running(), self.running()].concat();
+            for server in each_server_twice {
                 drop(labrt::spawn(move || (server.upgrade)()));
             }
         }
 
-        let deadline = labrt::now() + Duration::from_secs(20);
+        let deadline = labrt::now() + PROGRESS_TIME;
         let has_begun = || match &new_request {
             Some(request) => call(request.clone()).is_ok(),
             None => self.upgrade_count() > upgrades_before,
         };
         while !has_begun() {
             assert!(labrt::now() < deadline, "all servers have build {build}, and do not use it");
-            labrt::sleep(Duration::from_millis(100));
+            labrt::sleep(POLL_INTERVAL);
         }
     }
 
-    /// Waits until all servers have executed all tickets. Returns their common state.
-    fn settle(&self) -> State {
+    /// Checks that the tickets have no gap or duplicate, and that all servers reach the same state
+    /// once they have caught up. Returns that state.
+    fn check_agreement(&self) -> State {
         let mut tickets = self.tickets.lock().clone();
         tickets.sort_unstable();
         let count = tickets.len() as u64;
@@ -262,9 +271,9 @@ impl Group {
             "a request was executed twice, or a rejected one"
         );
 
-        let deadline = labrt::now() + Duration::from_secs(20);
+        let deadline = labrt::now() + PROGRESS_TIME;
         while self.states().iter().any(|state| state.tickets < count) && labrt::now() < deadline {
-            labrt::sleep(Duration::from_millis(100));
+            labrt::sleep(POLL_INTERVAL);
         }
         let states = self.states();
         let are_equal = states.iter().all(|state| *state == states[0] && state.tickets == count);
@@ -272,7 +281,7 @@ impl Group {
         states[0].clone()
     }
 
-    /// Sends old requests while `body` runs.
+    /// Sends old requests while `body` runs, and one more after it has returned.
     fn under_load(&self, body: impl FnOnce()) {
         let is_over = Arc::new(AtomicBool::new(false));
         let call = self.client();
@@ -297,6 +306,7 @@ impl Group {
 #[test]
 fn three_releases_in_a_row_begin_once_on_every_server() {
     for_seeds_or_given!(6, |seed| {
+        // Two runs in three have a lossy network.
         let is_reliable = seed.is_multiple_of(3);
         let group = Group::new(is_reliable);
         group.client()(Request::Old).unwrap();
@@ -324,9 +334,10 @@ fn three_releases_in_a_row_begin_once_on_every_server() {
 
             // Each build's field has counted the requests since its reset, which dates the
             // activation.
-            let State { tickets, upgrades, counters } = group.settle();
-            activations.push(tickets - counters[build - 1]);
-            assert!(activations[build - 1] > before, "the field of build {build} was not reset");
+            let State { tickets, upgrades, counters } = group.check_agreement();
+            let activated_at = tickets - counters[build - 1];
+            assert!(activated_at > before, "the field of build {build} was not reset");
+            activations.push(activated_at);
             let counted: Vec<u64> =
                 activations.iter().map(|activation| tickets - activation).collect();
             assert_eq!(counters, counted, "a field was reset again");
@@ -357,6 +368,7 @@ fn a_new_request_that_waits_for_an_absent_member_delays_no_other() {
         }
         old_client(Request::Old).unwrap();
 
+        // The leader waits a second for S2's answer. The old request comes well within that time.
         let waiting_call = labrt::spawn(move || new_client(Request::Third));
         labrt::sleep(Duration::from_millis(300));
         old_client(Request::Old).unwrap();

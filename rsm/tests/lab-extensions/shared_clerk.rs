@@ -29,9 +29,6 @@ const SLOW_LATENCY: Duration = Duration::from_millis(400);
 /// Long enough for every call of these tests.
 const AMPLE_TIME: Duration = Duration::from_secs(10);
 
-/// The length of a journal whose replies are large enough to be released.
-const LARGE_REPLY: usize = 2000;
-
 /// Appends each request to a text, and replies with the text so far.
 #[derive(Default, Serialize, Deserialize)]
 struct Journal(String);
@@ -58,6 +55,13 @@ impl Queries for Journal {
         Some(self.0.clone())
     }
 }
+
+/// Turns off the simulator's random pauses, for tests that measure times.
+fn exact_timing() -> TestOptions {
+    TestOptions::default().without_pauses()
+}
+
+// ---- Taking turns ----
 
 type Outcome = Result<String, CallError>;
 
@@ -97,10 +101,6 @@ impl Fixture {
     }
 }
 
-fn options() -> TestOptions {
-    TestOptions::default().without_pauses() // the tests measure times
-}
-
 #[track_caller]
 fn assert_reply(call: JoinHandle<Outcome>, journal: &str) {
     let rule = "tasks that share a clerk take turns in the order of their arrival";
@@ -110,7 +110,7 @@ fn assert_reply(call: JoinHandle<Outcome>, journal: &str) {
 /// Only the first request is delayed, so the later ones would reach the leader before it.
 #[test]
 fn later_calls_do_not_overtake_a_delayed_one() {
-    lab_test!(options(), || {
+    lab_test!(exact_timing(), || {
         let fixture = Fixture::new("Test: calls behind a delayed one");
         fixture.set_latency(SLOW_LATENCY);
         let delayed = fixture.start_call('b', AMPLE_TIME);
@@ -129,7 +129,7 @@ fn later_calls_do_not_overtake_a_delayed_one() {
 /// turn. It gives up in the queue, which must not affect the tasks before and behind it.
 #[test]
 fn a_task_that_calls_again_keeps_its_deadline() {
-    lab_test!(options(), || {
+    lab_test!(exact_timing(), || {
         let fixture = Fixture::new("Test: a task calls again during another call");
         fixture.set_latency(SLOW_LATENCY);
         let [first, second] = ['b', 'c'].map(|letter| fixture.start_call(letter, AMPLE_TIME));
@@ -156,7 +156,7 @@ fn a_task_that_calls_again_keeps_its_deadline() {
 
 #[test]
 fn a_query_does_not_wait_for_a_call() {
-    lab_test!(options(), || {
+    lab_test!(exact_timing(), || {
         let fixture = Fixture::new("Test: a query during a call");
         fixture.set_latency(SLOW_LATENCY);
         let delayed = fixture.start_call('b', AMPLE_TIME);
@@ -169,13 +169,21 @@ fn a_query_does_not_wait_for_a_call() {
     });
 }
 
+// ---- Releasing replies ----
+
+/// The length of a journal whose replies are large enough to be released.
+const LARGE_REPLY: usize = 2000;
+
+/// The size of the Raft state at which a server takes a snapshot.
+const MAX_RAFT_STATE: usize = 2000;
+
 /// Starts three servers whose journals begin with this many letters. The returned function gives
 /// the server that was started last.
 fn servers_with_journal(letters: usize) -> (Cluster, impl Fn() -> Server<Journal>) {
     let last = Arc::new(Mutex::new(None));
     let started = Arc::clone(&last);
     let cluster = Cluster::new(ClusterOptions::new(GROUP_SIZE), move |setup: ServerSetup| {
-        let options = server_options(setup, Some(2000));
+        let options = server_options(setup, Some(MAX_RAFT_STATE));
         let server = Server::start(options, Journal("-".repeat(letters))).unwrap();
         *started.lock() = Some(server.clone());
         vec![hosted(server.services_with_queries(), move || server.kill())]
@@ -188,44 +196,67 @@ fn new_clerk(cluster: &Cluster) -> Clerk<Journal> {
     Clerk::new(new_client_ends(cluster)).unwrap()
 }
 
+/// Whether the state has any reply of a journal that began with [`LARGE_REPLY`] letters. A reply is
+/// a copy of the journal, so it doubles the size of the snapshot.
+fn keeps_a_reply(server: &Server<Journal>) -> bool {
+    server.rsm().with_machine(|state| state.snapshot().len()) > 2 * LARGE_REPLY
+}
+
 #[test]
 fn a_dropped_clerk_releases_a_large_reply_with_one_entry_and_a_small_one_with_none() {
-    // One clerk makes 2 calls and stays, and 20 make one call each and are dropped. If the replies
-    // are large, that adds 20 releases, and only the first clerk's reply remains.
-    for (letters, entries, replies_kept) in [(10_000, 42, 1), (500, 22, 21)] {
-        lab_test!(options(), move || {
+    /// The calls of the one clerk that stays.
+    const STAYING_CALLS: usize = 2;
+    /// The clerks that make one call each, and are then dropped.
+    const DROPPED: usize = 20;
+    const CALLS: usize = STAYING_CALLS + DROPPED;
+
+    struct Case {
+        /// The initial length of the journal, and so roughly the size of each reply.
+        letters: usize,
+        releases: usize,
+    }
+    let large = Case { letters: 10_000, releases: DROPPED };
+    let small = Case { letters: 500, releases: 0 };
+
+    for Case { letters, releases } in [large, small] {
+        let entries = (CALLS + releases) as u64;
+        let replies_kept = 1 + DROPPED - releases;
+
+        lab_test!(exact_timing(), move || {
             let (cluster, server) = servers_with_journal(letters);
             let staying = new_clerk(&cluster);
-            for _ in 0..2 {
+            for _ in 0..STAYING_CALLS {
                 staying.call('a').unwrap();
             }
-            for _ in 0..20 {
+            for _ in 0..DROPPED {
                 new_clerk(&cluster).call('b').unwrap();
             }
             sleep(Duration::from_secs(1));
 
-            // The snapshot has one copy of the journal for the state, and one for each reply.
+            // The sessions' clock counts entries. The snapshot has one copy of the journal for the
+            // state, and one for each reply.
             let (now, bytes) = server()
                 .rsm()
                 .with_machine(|state| (state.sessions().now(), state.snapshot().len()));
             assert_eq!(now.get(), entries, "the entries for replies of {letters} bytes");
-            assert_eq!(bytes / (letters + 20), 1 + replies_kept, "the copies in {bytes} bytes");
+            let approximate_copy_bytes = letters + DROPPED;
+            assert_eq!(
+                bytes / approximate_copy_bytes,
+                1 + replies_kept,
+                "the copies in {bytes} bytes"
+            );
             cluster.end();
         });
     }
 }
 
-/// Whether the state has any reply of a journal that began with [`LARGE_REPLY`] letters.
-fn keeps_a_reply(server: &Server<Journal>) -> bool {
-    server.rsm().with_machine(|state| state.snapshot().len()) > 2 * LARGE_REPLY
-}
-
-/// Nobody answers, and the clerk would wait 20 s for each server.
+/// Dropping a clerk must not wait for the reply to its release. These clerks have such a long
+/// timeout that a wait for an unreachable server would be obvious.
 #[test]
 fn dropping_a_clerk_takes_no_time_and_starts_no_task() {
-    lab_test!(options(), || {
+    lab_test!(exact_timing(), || {
         let (cluster, server) = servers_with_journal(LARGE_REPLY);
-        let [in_task, in_callback, in_crash] = [(); 3].map(|()| {
+        let [in_task, in_callback, in_crash] = std::array::from_fn(|_| {
             let clerk = new_clerk(&cluster).with_timeout(2 * AMPLE_TIME);
             clerk.call('a').unwrap();
             clerk
@@ -238,10 +269,12 @@ fn dropping_a_clerk_takes_no_time_and_starts_no_task() {
             drop(in_crash);
         });
         labrt::after(SLOW_LATENCY, move || drop(in_callback));
-        if node.crash().is_ok() {
+        let has_crashed = node.crash().is_ok(); // only the simulator can crash a node
+        if has_crashed {
             sleep(2 * SLOW_LATENCY);
             let entries = server().rsm().with_machine(|state| state.sessions().now().get());
-            assert_eq!(entries, 4, "the callback sends a release, and the crash does not");
+            let calls = 3; // one of each clerk
+            assert_eq!(entries, calls + 1, "the callback sends a release, and the crash does not");
         }
 
         // The third is dropped while all servers are down.
@@ -262,7 +295,7 @@ fn assert_send<F: Future + Send>(future: F) -> F {
 
 #[test]
 fn release_replies_waits_for_a_leader_and_leaves_the_clerk_usable() {
-    lab_test!(options(), || {
+    lab_test!(exact_timing(), || {
         let (cluster, server) = servers_with_journal(LARGE_REPLY);
         let group = cluster.group(0);
         let clerk = new_clerk(&cluster);
@@ -356,7 +389,7 @@ fn a_released_request_is_not_executed_again() {
 /// These servers answer as those before 0.1.9 do, whose leader logs each copy of a release.
 #[test]
 fn older_servers_get_one_release_each_which_they_cannot_execute() {
-    lab_test!(options(), || {
+    lab_test!(exact_timing(), || {
         let releases = Arc::new(Mutex::new(Vec::new()));
         let received = Arc::clone(&releases);
         let cluster = Cluster::new(ClusterOptions::new(GROUP_SIZE), move |setup: ServerSetup| {

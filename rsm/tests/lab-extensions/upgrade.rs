@@ -14,6 +14,11 @@ use tester::{Cluster, ClusterOptions, Hosted, ServerSetup, assert_eq, hosted, la
 
 use crate::support::{GROUP_SIZE, server_options};
 
+/// So small that the servers take a snapshot every few requests.
+const MAX_RAFT_STATE: usize = 600;
+
+// ---- The builds ----
+
 /// Defines a module with one build of a machine that sums up numbers. The braces hold the build's
 /// additional requests and fields.
 macro_rules! build {
@@ -99,6 +104,8 @@ impl Count for without_field::Sum {}
 impl Count for with_other_field::Sum {}
 impl Count for with_lower_version::Sum {}
 
+// ---- A cluster whose servers change their builds ----
+
 /// The outcome of starting a server.
 #[derive(Clone)]
 enum Server {
@@ -151,7 +158,7 @@ fn must_not_start<M: StateMachine>(_: Rsm<M>) -> Server {
 /// Starts the build in the server's slot, and records the outcome there.
 fn start_server(setup: ServerSetup, slots: &Slots) -> Vec<Box<dyn Hosted>> {
     let me = setup.me;
-    let options = server_options(setup, Some(600));
+    let options = server_options(setup, Some(MAX_RAFT_STATE));
     let build = slots.lock()[me].build;
     let (server, hosted) = match build {
         Build::First => start_machine::<first::Sum>(options, Server::First),
@@ -176,38 +183,38 @@ fn restart(cluster: &Cluster, slots: &Slots, server: usize, build: Build) {
     group.connect_one(server);
 }
 
-/// Submits to one server after the other until the leader answers. A leader of the first build
-/// cannot even be given a `Read`, which counts as `NotYet`.
+/// Submits the call to the server with this index, in the types of its build. A leader of the first
+/// build cannot even be given a `Read`, which counts as `NotYet`.
+fn submit_at(slots: &Slots, index: usize, call: Call) -> Result<u64, SubmitError> {
+    let server = slots.lock()[index].server.clone().expect("all servers run");
+    match (server, call) {
+        (Server::First(rsm), Call::Add(amount)) => rsm.submit(first::Request::Add(amount)),
+        (Server::First(rsm), Call::Read) if rsm.raft().state().is_leader() => {
+            Err(SubmitError::NotYet { server: index + 1, why: "it leads".to_owned() })
+        }
+        (Server::First(_), Call::Read) => Err(SubmitError::WrongLeader),
+        (Server::Announcing(rsm), Call::Add(amount)) => {
+            rsm.submit(announcing::Request::Add(amount))
+        }
+        (Server::Second(rsm), Call::Add(amount)) => rsm.submit(second::Request::Add(amount)),
+        (Server::Second(rsm), Call::Read) => rsm.submit(second::Request::Read),
+        _ => panic!("all servers run"),
+    }
+}
+
+/// Submits to one server after the other until the leader answers.
 fn submit(slots: &Slots, call: Call) -> Result<u64, SubmitError> {
-    for _ in 0..500 {
+    const PAUSE: Duration = Duration::from_millis(20);
+    const MAX_ROUNDS: usize = 500; // 10 s of pauses
+
+    for _ in 0..MAX_ROUNDS {
         for index in 0..GROUP_SIZE {
-            let server = slots.lock()[index].server.clone();
-            let outcome = match (server, call) {
-                (Some(Server::First(rsm)), Call::Add(amount)) => {
-                    rsm.submit(first::Request::Add(amount))
-                }
-                (Some(Server::First(rsm)), Call::Read) if rsm.raft().state().is_leader() => {
-                    return Err(SubmitError::NotYet {
-                        server: index + 1,
-                        why: "it leads".to_owned(),
-                    });
-                }
-                (Some(Server::First(_)), Call::Read) => continue,
-                (Some(Server::Announcing(rsm)), Call::Add(amount)) => {
-                    rsm.submit(announcing::Request::Add(amount))
-                }
-                (Some(Server::Second(rsm)), Call::Add(amount)) => {
-                    rsm.submit(second::Request::Add(amount))
-                }
-                (Some(Server::Second(rsm)), Call::Read) => rsm.submit(second::Request::Read),
-                _ => panic!("all servers run"),
-            };
-            match outcome {
+            match submit_at(slots, index, call) {
                 Err(SubmitError::WrongLeader) => {}
                 outcome => return outcome,
             }
         }
-        labrt::sleep(Duration::from_millis(20));
+        labrt::sleep(PAUSE);
     }
     panic!("no server leads for 10 s");
 }
@@ -221,6 +228,8 @@ fn additions(slots: &Slots) -> Vec<u64> {
     };
     slots.lock().iter().map(additions).collect()
 }
+
+// ---- Tests ----
 
 #[test]
 fn an_old_group_is_upgraded_and_its_data_is_protected() {
@@ -236,9 +245,12 @@ fn an_old_group_is_upgraded_and_its_data_is_protected() {
                 assert_eq!(submit(&slots, Call::Add(1)), Ok(sum));
             }
             restart(&cluster, &slots, server, Build::Second);
-            if server < 2 && !matches!(submit(&slots, Call::Read), Err(SubmitError::NotYet { .. }))
-            {
-                panic!("server {} does not know the request", server + 1);
+
+            let next_server = server + 1;
+            if next_server < GROUP_SIZE {
+                let outcome = submit(&slots, Call::Read);
+                let is_refused = matches!(outcome, Err(SubmitError::NotYet { .. }));
+                assert!(is_refused, "server {next_server} does not know the request");
             }
         }
 
@@ -280,7 +292,9 @@ fn an_old_group_returns_to_its_build() {
             start_cluster("Test: an old group returns to its build", Build::First);
         assert_eq!(submit(&slots, Call::Add(1)), Ok(1));
 
-        for (sum, build) in (2..=30).zip([Build::Announcing, Build::First].into_iter().cycle()) {
+        // Switch builds after every request, for long enough to pass a snapshot.
+        let alternating_builds = [Build::Announcing, Build::First].into_iter().cycle();
+        for (sum, build) in (2..=30).zip(alternating_builds) {
             for server in 0..GROUP_SIZE {
                 restart(&cluster, &slots, server, build);
             }
@@ -290,7 +304,8 @@ fn an_old_group_returns_to_its_build() {
     });
 }
 
-/// A round trip takes longer than the leader first waits for a member's answer.
+/// The leader first waits 200 ms for a member to say whether it can execute a release. A round trip
+/// to S2 takes 300 ms, so the leader must wait longer when it asks again.
 #[test]
 fn a_distant_member_does_not_prevent_an_upgrade() {
     lab_test!(|| {

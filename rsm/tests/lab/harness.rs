@@ -27,7 +27,8 @@ pub const ALL_SERVERS: [usize; SERVERS] = [0, 1, 2];
 /// How long a test waits for a snapshot that is due, because rsm may take it on a separate task.
 pub const SNAPSHOT_TIME: Duration = Duration::from_secs(1);
 
-/// How often [`Fixture::check_counter`] reads the counters, which takes about 30 s in all.
+/// How often [`Fixture::check_counter`] reads the counters. Its pauses double from 10 ms to 1.28 s,
+/// so that takes about 30 s in all.
 const COUNTER_CHECKS: usize = 30;
 
 /// How long a helper looks for a leader.
@@ -117,6 +118,8 @@ fn rule_against(error: &SubmitError, state: Status) -> Option<&'static str> {
 }
 
 impl Fixture {
+    // ---- The start and end of a test ----
+
     /// Starts the servers under the default conditions. `title` is printed as the test begins.
     pub fn new(title: &str, max_raft_state: Option<usize>) -> Fixture {
         Fixture::with(title, Conditions { max_raft_state, ..Conditions::default() })
@@ -179,6 +182,8 @@ impl Fixture {
         Some(finding)
     }
 
+    // ---- The servers ----
+
     /// The handle with which a test disconnects, stops and restarts servers.
     pub fn group(&self) -> Group {
         self.cluster.group(0)
@@ -199,10 +204,90 @@ impl Fixture {
         self.rsm(server).call(|rsm| rsm.with_machine(|counter| read(counter)))
     }
 
+    /// The counter of each server.
+    pub fn counters(&self) -> [u64; SERVERS] {
+        ALL_SERVERS.map(|server| self.read(server, |counter| counter.value))
+    }
+
     /// The first server that claims to lead, or 0 if none does.
     pub fn raft_leader(&self) -> usize {
         (0..SERVERS).find(|&server| self.state(server).is_leader()).unwrap_or(0)
     }
+
+    /// Cuts off the server that answered last.
+    pub fn disconnect_leader(&self) -> usize {
+        let leader = self.leader.load(Ordering::SeqCst);
+        self.group().disconnect_all(leader);
+        leader
+    }
+
+    // ---- Requests to any server ----
+
+    /// Submits to the servers in `among`, one after the other, until one of them executes the
+    /// request or 10 s have passed.
+    pub fn one(&self, request: Request, among: &[usize]) -> Option<Reply> {
+        let started = labrt::now();
+        while started.elapsed() < SEARCH_TIME {
+            let first = self.leader.load(Ordering::SeqCst);
+            for server in (0..SERVERS).map(|offset| (first + offset) % SERVERS) {
+                if among.contains(&server)
+                    && self.group().is_connected(server)
+                    && let Ok(reply) = self.submit(server, request)
+                {
+                    self.leader.store(server, Ordering::SeqCst);
+                    return Some(reply);
+                }
+            }
+            labrt::sleep(Duration::from_millis(50));
+        }
+        None
+    }
+
+    /// Increments the counter on any server. Returns its new value.
+    pub fn inc(&self) -> u64 {
+        match self.one(Request::Inc, &ALL_SERVERS) {
+            Some(Reply::Inc(value)) => value,
+            _ => fatal!("no `submit` has succeeded in 10 s: {}", self.group().situation()),
+        }
+    }
+
+    /// Increments the counter, and checks that its value is right for the `nth` successful
+    /// increment. Returns that value.
+    #[track_caller]
+    pub fn nth_inc(&self, nth: u64) -> u64 {
+        let value = self.inc();
+        let expected = self.expected(nth);
+        assert!(value == expected, "expected {expected} instead of {value}");
+        value
+    }
+
+    /// The counter after `successes` increments. A request whose caller got an error may have taken
+    /// effect, too, and [`one`](Fixture::one) has then submitted another one.
+    pub fn expected(&self, successes: u64) -> u64 {
+        successes + self.witness.executed_in_spite_of_errors()
+    }
+
+    /// Submits `Null` on any server that answers in time.
+    pub fn null(&self) {
+        let _ = self.one(Request::Null, &ALL_SERVERS);
+    }
+
+    /// Starts `count` tasks that each run `body`.
+    pub fn spawn(
+        &self,
+        count: usize,
+        body: impl Fn(&Fixture) + Clone + Send + 'static,
+    ) -> Vec<labrt::JoinHandle<()>> {
+        let mut tasks = Vec::new();
+        for _ in 0..count {
+            let fixture = self.clone();
+            let body = body.clone();
+            tasks.push(labrt::spawn_named("submitter", move || body(&fixture)));
+        }
+        tasks
+    }
+
+    // ---- Requests to one server, and the checks of their outcomes ----
 
     /// Submits a request to one server. The witness checks increments.
     pub fn submit(&self, server: usize, request: Request) -> Result<Reply, SubmitError> {
@@ -309,59 +394,7 @@ impl Fixture {
         Findings::of_run().fail(self.witness.with_request(finding, number))
     }
 
-    /// Submits to the servers in `among`, one after the other, until one of them executes the
-    /// request or 10 s have passed.
-    pub fn one(&self, request: Request, among: &[usize]) -> Option<Reply> {
-        let started = labrt::now();
-        while started.elapsed() < SEARCH_TIME {
-            let first = self.leader.load(Ordering::SeqCst);
-            for server in (0..SERVERS).map(|offset| (first + offset) % SERVERS) {
-                if among.contains(&server)
-                    && self.group().is_connected(server)
-                    && let Ok(reply) = self.submit(server, request)
-                {
-                    self.leader.store(server, Ordering::SeqCst);
-                    return Some(reply);
-                }
-            }
-            labrt::sleep(Duration::from_millis(50));
-        }
-        None
-    }
-
-    /// Increments the counter on any server. Returns its new value.
-    pub fn inc(&self) -> u64 {
-        match self.one(Request::Inc, &ALL_SERVERS) {
-            Some(Reply::Inc(value)) => value,
-            _ => fatal!("no `submit` has succeeded in 10 s: {}", self.group().situation()),
-        }
-    }
-
-    /// The counter after `successes` increments. A request whose caller got an error may have taken
-    /// effect, too, and [`one`](Fixture::one) has then submitted another one.
-    pub fn expected(&self, successes: u64) -> u64 {
-        successes + self.witness.executed_in_spite_of_errors()
-    }
-
-    /// Increments the counter, and checks that its value is right for the `nth` successful
-    /// increment. Returns that value.
-    #[track_caller]
-    pub fn nth_inc(&self, nth: u64) -> u64 {
-        let value = self.inc();
-        let expected = self.expected(nth);
-        assert!(value == expected, "expected {expected} instead of {value}");
-        value
-    }
-
-    /// The counter of each server.
-    pub fn counters(&self) -> [u64; SERVERS] {
-        ALL_SERVERS.map(|server| self.read(server, |counter| counter.value))
-    }
-
-    /// Submits `Null` on any server that answers in time.
-    pub fn null(&self) {
-        let _ = self.one(Request::Null, &ALL_SERVERS);
-    }
+    // ---- Waiting for the counters ----
 
     /// Waits until the counters of at least `servers` servers have this value.
     pub fn check_counter(&self, value: u64, servers: usize) {
@@ -421,28 +454,6 @@ impl Fixture {
             finding = finding.hint("does a server execute commands whether it leads or not?");
         }
         Findings::of_run().fail(finding)
-    }
-
-    /// Cuts off the server that answered last.
-    pub fn disconnect_leader(&self) -> usize {
-        let leader = self.leader.load(Ordering::SeqCst);
-        self.group().disconnect_all(leader);
-        leader
-    }
-
-    /// Starts `count` tasks that each run `body`.
-    pub fn spawn(
-        &self,
-        count: usize,
-        body: impl Fn(&Fixture) + Clone + Send + 'static,
-    ) -> Vec<labrt::JoinHandle<()>> {
-        let mut tasks = Vec::new();
-        for _ in 0..count {
-            let fixture = self.clone();
-            let body = body.clone();
-            tasks.push(labrt::spawn_named("submitter", move || body(&fixture)));
-        }
-        tasks
     }
 }
 

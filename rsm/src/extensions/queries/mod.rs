@@ -118,17 +118,22 @@ pub trait Queries: Service {
     }
 }
 
-/// The RPC `<NAME>.Query`. Its reply is `Done(None)` if the query has no answer.
+/// The reply to the RPC. [`Answer`] is the envelope of all of a service's replies, and its `Done`
+/// holds what [`Queries::query`] has returned.
+type QueryReply<M> = Answer<Option<<M as Queries>::Answer>>;
+
+/// The RPC `<NAME>.Query`.
 struct Ask<M>(PhantomData<fn(M)>);
 
 impl<M: Queries> Method for Ask<M> {
     const SERVICE: &'static str = M::NAME;
     const METHOD: &'static str = "Query";
     type Args = Question<M::Query>;
-    type Reply = Answer<Option<M::Answer>>;
+    type Reply = QueryReply<M>;
 }
 
-/// The arguments of the RPC. The names of this type and of [`Wait`] are part of the wire format.
+/// The arguments of the RPC. The names of this type, of [`Wait`] and of their fields are part of
+/// the wire format.
 #[derive(Serialize, Deserialize)]
 struct Question<Q> {
     query: Q,
@@ -153,47 +158,67 @@ impl<M: Queries> Server<M> {
     }
 }
 
-/// Adds the method for queries to `service`.
+/// Adds the method for queries to `service`. `H` is the replicated machine, which wraps the user's
+/// machine `M` in sessions, and possibly in a clock.
 pub(crate) fn serve<H: Hosts<Service = M>, M: Queries>(
     rsm: &Rsm<H>,
     service: labrpc::Service,
 ) -> labrpc::Service {
     let rsm = rsm.clone();
     let waiters = Arc::new(Waiters::default());
-    service.deferred_method::<Ask<M>>(move |Question { query, wait }, caller| {
-        let Some(Wait { session, left }) = wait else {
-            let look = move |state: &H| {
-                run_query(|| state.hosted().machine().query(&query))
-                    .map_or_else(Answer::Rejected, Answer::Done)
-            };
-            return read(&rsm, caller, look, |_, caller, answer| caller.respond(&answer));
-        };
-
-        // The task of the waiters runs the query, so this read only confirms the leadership.
-        let waiters = Arc::clone(&waiters);
-        let until = labrt::now() + left.min(HOLD_TIME);
-        let will_renew = left > HOLD_TIME;
-        let hold = move |rsm: &Rsm<H>, caller, ()| {
-            waiters.add(rsm, query, Waiter::new(caller, session, until, will_renew));
-        };
-        read(&rsm, caller, |_| (), hold);
+    service.deferred_method::<Ask<M>>(move |Question { query, wait }, caller| match wait {
+        None => answer_now(&rsm, query, caller),
+        Some(wait) => hold_until_answered(&rsm, Arc::clone(&waiters), query, wait, caller),
     })
 }
 
-/// Calls `then` with the result of `look` once this server has confirmed that it is the leader.
-/// Otherwise it answers the caller with `NotLeader`.
-fn read<H: Hosts, M: Queries, R: 'static>(
+/// Runs the query once, and replies whether or not it has an answer.
+fn answer_now<H: Hosts<Service = M>, M: Queries>(
+    rsm: &Rsm<H>,
+    query: M::Query,
+    caller: Responder<Ask<M>>,
+) {
+    let make_reply = move |state: &H| match run_query(|| state.hosted().machine().query(&query)) {
+        Ok(answer) => Answer::Done(answer),
+        Err(reason) => Answer::Rejected(reason),
+    };
+    read_as_leader(rsm, caller, make_reply, |_, caller, reply| caller.respond(&reply));
+}
+
+/// Hands the call to `waiters`, which reply when the query has an answer or the time is up.
+fn hold_until_answered<H: Hosts<Service = M>, M: Queries>(
+    rsm: &Rsm<H>,
+    waiters: Arc<Waiters<M>>,
+    query: M::Query,
+    wait: Wait,
+    caller: Responder<Ask<M>>,
+) {
+    let Wait { session, left: time_left } = wait;
+    let until = labrt::now() + time_left.min(HOLD_TIME);
+    let will_renew = time_left > HOLD_TIME;
+    let hold = move |rsm: &Rsm<H>, caller, ()| {
+        waiters.add(rsm, query, Waiter::new(caller, session, until, will_renew));
+    };
+
+    // The task of the waiters runs the query, so this read only confirms the leadership.
+    read_as_leader(rsm, caller, |_| (), hold);
+}
+
+/// Confirms that this server is the leader, and runs `read_state` under the machine's lock. After
+/// releasing the lock, it passes the result to `on_success`, which takes over the caller. If the
+/// read fails, the caller gets `NotLeader` instead, so that it tries again.
+fn read_as_leader<H: Hosts, M: Queries, R: 'static>(
     rsm: &Rsm<H>,
     caller: Responder<Ask<M>>,
-    look: impl FnOnce(&H) -> R + Send + 'static,
-    then: impl FnOnce(&Rsm<H>, Responder<Ask<M>>, R) + Send + 'static,
+    read_state: impl FnOnce(&H) -> R + Send + 'static,
+    on_success: impl FnOnce(&Rsm<H>, Responder<Ask<M>>, R) + Send + 'static,
 ) {
     // A strong reference would be a cycle, because `shared` owns Raft, which holds this closure.
     let weak = Arc::downgrade(&rsm.shared);
     let on_outcome = move |caller: Responder<Ask<M>>, outcome| {
         let Some(rsm) = Rsm::upgrade_weak(&weak) else { return };
         match outcome {
-            Ok(Some(result)) => then(&rsm, caller, result),
+            Ok(Some(result)) => on_success(&rsm, caller, result),
             // The read was skipped, because of overload or because the caller has left.
             Ok(None) => caller.refusing(Some(Refusal::Busy)).respond(&Answer::NotLeader),
             Err(ReadError::NothingCommitted) => {
@@ -203,5 +228,5 @@ fn read<H: Hosts, M: Queries, R: 'static>(
             Err(_) => caller.respond(&Answer::NotLeader),
         }
     };
-    rsm.read_for(caller, Responder::is_connected, rsm.shared.timeout(), look, on_outcome);
+    rsm.read_for(caller, Responder::is_connected, rsm.shared.timeout(), read_state, on_outcome);
 }

@@ -8,7 +8,7 @@ use labrpc::{Method, Responder};
 use crate::shared::Shared;
 use crate::{Rsm, StateMachine};
 
-/// Returns the function that runs `look` when it is the turn of a read that has just arrived.
+/// Returns the function that runs `read` when it is the turn of a read that has just arrived.
 ///
 /// That function returns `None` instead once the read has waited behind other reads for a third of
 /// the timeout, so that reads cannot stop the writes. But after one expensive read, that would
@@ -16,7 +16,7 @@ use crate::{Rsm, StateMachine};
 /// the last few may wait for a whole timeout.
 pub(crate) fn prepare_read<M: StateMachine, R, F: FnOnce(&M) -> R>(
     shared: &Shared<M>,
-    look: F,
+    read: F,
 ) -> impl FnOnce(&Shared<M>, &M) -> Option<R> + use<M, R, F> {
     let meter = &shared.hooks.admission.meter;
     let timeout = shared.timeout();
@@ -35,7 +35,7 @@ pub(crate) fn prepare_read<M: StateMachine, R, F: FnOnce(&M) -> R>(
         if !may_run {
             return None;
         }
-        Some(meter.time_read(|| look(machine)))
+        Some(meter.time_read(|| read(machine)))
     }
 }
 

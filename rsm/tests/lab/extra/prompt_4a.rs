@@ -2,6 +2,9 @@
 //!
 //! A follower must refuse a request without waiting, and a leader that is deposed or killed must
 //! release its callers within 500 ms. Only a server that was killed may report `ShutDown`.
+//!
+//! "Catches" lists the mistakes in an rsm that a test is meant to expose. The *reader* is the task
+//! of an rsm that executes committed entries.
 
 use std::time::Duration;
 
@@ -30,6 +33,8 @@ const CALLERS: usize = 8;
 fn relaxed_on_threads(limit: Duration) -> Duration {
     if labrt::is_simulated() { limit } else { PROGRESS_TIME }
 }
+
+// ---- Refusals ----
 
 /// Callers reach the followers of a leader, and then servers that are cut off and campaign in vain.
 /// Catches: a `submit` that waits for its server to become leader, one that waits only at a
@@ -81,6 +86,8 @@ fn check_prompt_refusal(fixture: &Fixture, server: usize) {
         Findings::of_run().fail(finding);
     }
 }
+
+// ---- How soon waiting callers are released ----
 
 /// Starts callers at a leader that cannot commit, and checks that they return soon after `event`.
 /// `cause_event` returns the time at which it has happened, or `None` if it has not.
@@ -211,6 +218,8 @@ fn callers_of_a_killed_leader_return_soon_4a() {
         fixture.finish();
     });
 }
+
+// ---- Which error a caller gets ----
 
 /// Submits an increment on a new task, which returns the outcome and the time of its arrival.
 fn spawn_caller(

@@ -30,10 +30,6 @@ pub const LONG_STALL: Duration = Duration::from_secs(4);
 /// How long a caller may wait after its stall, once its server knows that it no longer leads.
 const RETURN_TIME: Duration = Duration::from_secs(2);
 
-/// What [`depose_and_re_elect`] does, for a report.
-pub const RE_ELECTION_EVENT: &str =
-    "its server was replaced as leader, and then alone could ask for votes";
-
 /// Concurrent callers of one server. Caller `n` stalls at the `n`th point of `submit` at which it
 /// holds no lock, and caller 0 does not stall.
 pub struct StalledCallers {
@@ -146,6 +142,10 @@ fn a_leader_is_deposed_while_its_callers_stall_4a() {
         fixture.finish();
     });
 }
+
+/// What [`depose_and_re_elect`] does, for a report.
+pub const RE_ELECTION_EVENT: &str =
+    "its server was replaced as leader, and then alone could ask for votes";
 
 /// Lets a new leader replace the entries of `leader`, which is cut off. Then only `leader` can ask
 /// for votes, so that it is elected again.

@@ -6,7 +6,10 @@
 //! [`allow_skipped_snapshots`].
 //!
 //! Most tests run a [`Shop`], which stores one [`Item`] for each request. Each type of item has a
-//! different flaw.
+//! different flaw: [`Status`] is misread, [`Any`] cannot be encoded, [`Late`] fails only from the
+//! request [`FIRST_LATE`] on, and [`Order`] hides its flaw from the check at the start.
+
+mod items;
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -26,15 +29,13 @@ use tester::{Cluster, ClusterOptions, hosted};
 use crate::early_builds::{Name, single_entry};
 use crate::seeds::for_seeds;
 use crate::support::new_client_ends;
+use items::{Any, FIRST_LATE, Item, Late, Order, Status};
 
-/// Enough requests to make a snapshot due.
+/// The size of the Raft state at which a snapshot is due, in bytes.
+const MAX_RAFT_STATE: usize = 1000;
+
+/// Enough requests to make a snapshot due, because each takes more than 10 bytes.
 const FULL_LOG: u64 = 100;
-
-/// The number of the first [`Late`] item that cannot be read back. A good snapshot precedes it.
-const FIRST_LATE: u64 = FULL_LOG;
-
-/// A number of links at which a chain exceeds labgob's limit for nested values.
-const TOO_DEEP: usize = 300;
 
 /// More requests than any test sends, so that no session expires.
 const SESSION_WINDOW: u64 = 1000;
@@ -50,77 +51,7 @@ enum Snapshots {
     Off,
 }
 
-/// A value that a [`Shop`] stores.
-trait Item: Clone + PartialEq + Serialize + DeserializeOwned + Send + 'static {
-    /// The item of the request with this number.
-    fn new(number: u64) -> Self;
-}
-
-/// A type that is misread. serde counts the skipped variant when it encodes but not when it
-/// decodes, so `Paid` would come back as `Refunded`.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-enum Status {
-    #[serde(skip)]
-    #[expect(dead_code)]
-    Draft,
-    Paid,
-    Refunded,
-}
-
-impl Item for Status {
-    fn new(_: u64) -> Status {
-        Status::Paid
-    }
-}
-
-/// A type that labgob cannot even encode, because an untagged enum needs a self-describing format.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-#[serde(untagged)]
-enum Any {
-    Number(u64),
-}
-
-impl Item for Any {
-    fn new(number: u64) -> Any {
-        Any::Number(number)
-    }
-}
-
-impl Item for Json<Any> {
-    fn new(number: u64) -> Json<Any> {
-        Json(Any::Number(number))
-    }
-}
-
-/// A type whose flaw shows late. Its second variant cannot be decoded, so no check of the type can
-/// see it, and it appears only from [`FIRST_LATE`] on.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-enum Late {
-    Early,
-    #[serde(skip_deserializing)]
-    Late,
-}
-
-impl Item for Late {
-    fn new(number: u64) -> Late {
-        if number < FIRST_LATE { Late::Early } else { Late::Late }
-    }
-}
-
-/// A type whose flaw, the omitted `memo`, is hidden from the check at the start. That check stops
-/// at `customer`, because a [`Name`] accepts none of its sample values.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-struct Order {
-    customer: Name,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    memo: Option<String>,
-}
-
-impl Item for Order {
-    fn new(_: u64) -> Order {
-        Order { customer: "anna".to_owned().try_into().unwrap(), memo: None }
-    }
-}
+// ---- Machines and servers ----
 
 /// A machine that appends an item for each request. `COPIES` is [`IN_PLACE`] or [`FROM_COPY`].
 #[derive(Clone, Serialize, Deserialize)]
@@ -145,6 +76,27 @@ impl<T: Item, const COPIES: bool> Service for Shop<T, COPIES> {
     const NAME: &'static str = "Shop";
 }
 
+fn empty_shop<T>() -> Shop<T> {
+    Shop(Vec::new())
+}
+
+/// Returns its request.
+#[derive(Serialize, Deserialize)]
+struct Echo<T>(Option<T>);
+
+impl<T: Serialize + DeserializeOwned + Send + 'static> StateMachine for Echo<T> {
+    type Request = T;
+    type Reply = T;
+
+    fn do_op(&mut self, request: T) -> T {
+        request
+    }
+}
+
+impl Service for Echo<Any> {
+    const NAME: &'static str = "Echo";
+}
+
 /// Starts a group of one server, and waits until it leads.
 fn start<M: StateMachine>(
     disk: &Persister,
@@ -154,7 +106,7 @@ fn start<M: StateMachine>(
     let peers = vec![labrpc::Network::new().make_end("me").unwrap()];
     let persister = disk.clone();
     let max_raft_state = match snapshots {
-        Snapshots::On => Some(1000),
+        Snapshots::On => Some(MAX_RAFT_STATE),
         Snapshots::Off => None,
     };
     let options = Options { peers, me: 0, persister, max_raft_state, tuning: Default::default() };
@@ -183,32 +135,17 @@ fn run_service<M: Service<Request = u64, Reply = usize>>(
     rsm.kill();
 }
 
-fn shop<T>() -> Shop<T> {
-    Shop(Vec::new())
-}
+// ---- Flaws that are refused ----
 
-/// Returns its request.
-#[derive(Serialize, Deserialize)]
-struct Echo<T>(Option<T>);
-
-impl<T: Serialize + DeserializeOwned + Send + 'static> StateMachine for Echo<T> {
-    type Request = T;
-    type Reply = T;
-
-    fn do_op(&mut self, request: T) -> T {
-        request
-    }
-}
-
-/// The flaw is in the state, in the state below sessions, and in the request. The error names it,
-/// and nothing is written to the disk.
+/// Whether the flaw is in a plain state, in one with sessions, or in the request, the error names
+/// it, and nothing is written to the disk.
 #[test]
 fn a_new_group_refuses_a_flawed_state_or_request() {
     for_seeds(1, |_| {
         let disk = Persister::new();
         for refusal in [
-            start(&disk, Snapshots::On, shop::<Status>()).map(drop),
-            start(&disk, Snapshots::On, ExactlyOnce::new(shop::<Status>(), 10)).map(drop),
+            start(&disk, Snapshots::On, empty_shop::<Status>()).map(drop),
+            start(&disk, Snapshots::On, ExactlyOnce::new(empty_shop::<Status>(), 10)).map(drop),
             start(&disk, Snapshots::Off, Echo(None::<Status>)).map(drop),
         ] {
             let Err(error @ Error::Type(_)) = refusal else { panic!("{refusal:?}") };
@@ -272,10 +209,6 @@ fn a_refusal_names_the_type_of_the_user_and_no_wrapper() {
     });
 }
 
-impl Service for Echo<Any> {
-    const NAME: &'static str = "Echo";
-}
-
 #[test]
 fn a_clerk_names_the_request_type_that_it_cannot_encode() {
     for_seeds(1, |_| {
@@ -291,6 +224,22 @@ fn a_clerk_names_the_request_type_that_it_cannot_encode() {
         assert!(reason.starts_with("`Any` needs"), "{reason}");
     });
 }
+
+/// The check at the start stops at the map's key, because a [`Name`] accepts none of its sample
+/// values. So the flaw of `Status` must be found when the request is submitted.
+#[test]
+fn a_request_that_would_be_misread_is_rejected() {
+    for_seeds(1, |_| {
+        let rsm =
+            start(&Persister::new(), Snapshots::Off, Echo(None::<BTreeMap<Name, Status>>)).unwrap();
+        let outcome = rsm.submit(single_entry(Status::Paid));
+        assert!(matches!(outcome, Err(SubmitError::Encode(_))), "{outcome:?}");
+        assert_eq!(rsm.submit(BTreeMap::new()), Ok(BTreeMap::new()));
+        rsm.kill();
+    });
+}
+
+// ---- Flaws that make a server skip snapshots ----
 
 /// Real servers only log a skipped snapshot, so a user's test must fail, and name the field.
 #[test]
@@ -312,6 +261,61 @@ fn a_skipped_snapshot_fails_a_simulated_test() {
     check::<IN_PLACE>();
     check::<FROM_COPY>();
 }
+
+/// Refusing to start would make the data inaccessible, so the server runs without snapshots.
+#[test]
+fn existing_data_of_a_flawed_type_opens_and_keeps_its_log() {
+    fn check<T: Item, const COPIES: bool>() {
+        let disk = Persister::new();
+        let shop = || Shop::<T, COPIES>(Vec::new());
+
+        // The group can begin with the flawed type only because it takes no snapshots yet.
+        run_service(&disk, Snapshots::Off, shop(), 0..3);
+        run_service(&disk, Snapshots::On, shop(), 3..FULL_LOG);
+        run_service(&disk, Snapshots::On, shop(), FULL_LOG..FULL_LOG + 1);
+        assert_eq!(disk.snapshot_size(), 0);
+    }
+    for_seeds(1, |_| {
+        allow_skipped_snapshots();
+        check::<Status, IN_PLACE>();
+        check::<Status, FROM_COPY>();
+        check::<Any, IN_PLACE>();
+    });
+}
+
+/// A service reads back its later snapshots too, so it can still restart after a bad item.
+#[test]
+fn a_service_keeps_its_log_when_a_later_state_cannot_be_read_back() {
+    const END: u64 = FIRST_LATE + FULL_LOG;
+
+    for_seeds(1, |_| {
+        allow_skipped_snapshots();
+        let disk = Persister::new();
+        run_service(&disk, Snapshots::On, empty_shop::<Late>(), 0..END);
+        assert!(disk.snapshot_size() > 0, "the early states are fine");
+        run_service(&disk, Snapshots::On, empty_shop::<Late>(), END..END + 1);
+    });
+}
+
+/// A machine without sessions gets only bad items, so its first snapshot must be skipped.
+#[test]
+fn any_machine_reads_back_its_first_snapshot() {
+    for_seeds(1, |_| {
+        allow_skipped_snapshots();
+        let disk = Persister::new();
+        let rsm = start(&disk, Snapshots::On, empty_shop::<Late>()).unwrap();
+        for number in FIRST_LATE..FIRST_LATE + FULL_LOG {
+            assert!(rsm.submit(number).is_ok());
+        }
+        assert_eq!(disk.snapshot_size(), 0);
+        rsm.kill();
+    });
+}
+
+// ---- States that are nested too deeply ----
+
+/// A number of links at which a chain exceeds labgob's limit for nested values.
+const TOO_DEEP: usize = 300;
 
 /// A build of a machine whose state gains a level with each request.
 macro_rules! chain_build {
@@ -385,62 +389,14 @@ fn a_state_that_is_too_deep_can_be_upgraded() {
     });
 }
 
-/// Refusing to start would make the data inaccessible, so the server runs without snapshots.
-#[test]
-fn existing_data_of_a_flawed_type_opens_and_keeps_its_log() {
-    fn check<T: Item, const COPIES: bool>() {
-        let disk = Persister::new();
-        let shop = || Shop::<T, COPIES>(Vec::new());
-
-        // The group can begin with the flawed type only because it takes no snapshots yet.
-        run_service(&disk, Snapshots::Off, shop(), 0..3);
-        run_service(&disk, Snapshots::On, shop(), 3..FULL_LOG);
-        run_service(&disk, Snapshots::On, shop(), FULL_LOG..FULL_LOG + 1);
-        assert_eq!(disk.snapshot_size(), 0);
-    }
-    for_seeds(1, |_| {
-        allow_skipped_snapshots();
-        check::<Status, IN_PLACE>();
-        check::<Status, FROM_COPY>();
-        check::<Any, IN_PLACE>();
-    });
-}
-
-/// A service reads back its later snapshots too, so it can still restart after a bad item.
-#[test]
-fn a_service_keeps_its_log_when_a_later_state_cannot_be_read_back() {
-    const END: u64 = FIRST_LATE + FULL_LOG;
-
-    for_seeds(1, |_| {
-        allow_skipped_snapshots();
-        let disk = Persister::new();
-        run_service(&disk, Snapshots::On, shop::<Late>(), 0..END);
-        assert!(disk.snapshot_size() > 0, "the early states are fine");
-        run_service(&disk, Snapshots::On, shop::<Late>(), END..END + 1);
-    });
-}
-
-/// A machine without sessions gets only bad items, so its first snapshot must be skipped.
-#[test]
-fn any_machine_reads_back_its_first_snapshot() {
-    for_seeds(1, |_| {
-        allow_skipped_snapshots();
-        let disk = Persister::new();
-        let rsm = start(&disk, Snapshots::On, shop::<Late>()).unwrap();
-        for number in FIRST_LATE..FIRST_LATE + FULL_LOG {
-            assert!(rsm.submit(number).is_ok());
-        }
-        assert_eq!(disk.snapshot_size(), 0);
-        rsm.kill();
-    });
-}
+// ---- Repairs ----
 
 #[test]
 fn json_stores_a_type_that_is_refused_without_it() {
     for_seeds(1, |_| {
         let disk = Persister::new();
-        run_service(&disk, Snapshots::On, shop::<Json<Any>>(), 0..FULL_LOG);
-        run_service(&disk, Snapshots::On, shop::<Json<Any>>(), FULL_LOG..FULL_LOG + 1);
+        run_service(&disk, Snapshots::On, empty_shop::<Json<Any>>(), 0..FULL_LOG);
+        run_service(&disk, Snapshots::On, empty_shop::<Json<Any>>(), FULL_LOG..FULL_LOG + 1);
         assert!(disk.snapshot_size() > 0);
     });
 }
@@ -477,35 +433,24 @@ fn a_hand_written_snapshot_repairs_an_existing_group() {
 
     for_seeds(1, |_| {
         let disk = Persister::new();
-        run_service(&disk, Snapshots::Off, shop::<Any>(), 0..10);
-        run_service(&disk, Snapshots::On, Repaired(shop()), 10..FULL_LOG);
+        run_service(&disk, Snapshots::Off, empty_shop::<Any>(), 0..10);
+        run_service(&disk, Snapshots::On, Repaired(empty_shop()), 10..FULL_LOG);
         assert!(disk.snapshot_size() > 0);
-        run_service(&disk, Snapshots::On, Repaired(shop()), FULL_LOG..FULL_LOG + 1);
+        run_service(&disk, Snapshots::On, Repaired(empty_shop()), FULL_LOG..FULL_LOG + 1);
     });
 }
 
-/// The key hides the flaw from the check at the start.
-#[test]
-fn a_request_that_would_be_misread_is_rejected() {
-    for_seeds(1, |_| {
-        let rsm =
-            start(&Persister::new(), Snapshots::Off, Echo(None::<BTreeMap<Name, Status>>)).unwrap();
-        let outcome = rsm.submit(single_entry(Status::Paid));
-        assert!(matches!(outcome, Err(SubmitError::Encode(_))), "{outcome:?}");
-        assert_eq!(rsm.submit(BTreeMap::new()), Ok(BTreeMap::new()));
-        rsm.kill();
-    });
-}
+// ---- Restarts without sessions ----
 
 /// A leader's first entry may repeat the last request, which this machine would execute again.
 #[test]
 fn a_machine_without_announcements_gets_no_first_entry() {
     for_seeds(1, |_| {
         let disk = Persister::new();
-        let rsm = start(&disk, Snapshots::Off, shop::<Late>()).unwrap();
+        let rsm = start(&disk, Snapshots::Off, empty_shop::<Late>()).unwrap();
         assert_eq!(rsm.submit(0), Ok(1));
         rsm.kill();
-        let rsm = start(&disk, Snapshots::Off, shop::<Late>()).unwrap();
+        let rsm = start(&disk, Snapshots::Off, empty_shop::<Late>()).unwrap();
 
         rsm.write_first_entry_of_term();
         assert_eq!(rsm.submit(1), Ok(2), "no request is executed twice");
