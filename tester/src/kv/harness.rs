@@ -3,6 +3,8 @@
 //! A *clerk* is the client library of a service. A [`Harness`] makes clerks, and records each call
 //! through them in a *history*. This file has the part that all services share, and the calls of
 //! the versioned service. The recording itself and the check of the history are in `recorder.rs`.
+//!
+//! A *bare* clerk bypasses the recording. `#Ops` is the count of operations that a test prints.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
@@ -31,43 +33,6 @@ pub trait Api: 'static {
 
     /// Checks a history of this service for linearizability.
     fn judge(ops: &[Op]) -> Legality;
-}
-
-/// The service of the 2025 labs: every key has a version, and a Put names the version that it
-/// replaces.
-#[derive(Debug)]
-pub struct Versioned;
-
-impl Api for Versioned {
-    type Clerk = dyn Clerk + Send + Sync;
-
-    fn judge(ops: &[Op]) -> Legality {
-        judge_history(ops)
-    }
-}
-
-/// The harness of the versioned service.
-pub type KvHarness = Harness<Versioned>;
-
-/// A clerk of the versioned service with its network client.
-///
-/// Calls through [`Clerk`] are neither recorded nor counted. Calls through the [`KvHarness`] are.
-pub type TestClerk = clerk::TestClerk<dyn Clerk + Send + Sync>;
-
-impl Clerk for TestClerk {
-    fn get_until(&self, deadline: Instant, key: &str) -> Result<(String, Version), Error> {
-        self.service_clerk().get_until(deadline, key)
-    }
-
-    fn put_until(
-        &self,
-        deadline: Instant,
-        key: &str,
-        value: &str,
-        version: Version,
-    ) -> Result<(), Error> {
-        self.bare().put_until(deadline, key, value, version)
-    }
 }
 
 /// The test's function that builds a clerk from a client and its ends to the servers.
@@ -113,22 +78,6 @@ impl<A: Api> Clone for Harness<A> {
             budget: self.budget,
         }
     }
-}
-
-/// Writes the history after the run. For a failed run, it also marks the operations that contradict
-/// each other.
-fn write_after_run(log: &Arc<OpLog>) {
-    let log = Arc::clone(log);
-    let budget = current().report_budget();
-    current().artifact("history", "history.jsonl", move |path, failed| {
-        if log.is_empty() {
-            return Ok(None);
-        }
-        log.write_json_lines(path)?;
-
-        let contradiction = if failed { find_contradiction(&log.ops(), &budget) } else { None };
-        Ok(Some(contradiction.map(Highlight::from).unwrap_or_default()))
-    });
 }
 
 impl<A: Api> Harness<A> {
@@ -204,6 +153,7 @@ impl<A: Api> Harness<A> {
     /// Builds a clerk on `client`, with the servers shuffled.
     fn make_clerk_for(&self, client: Client) -> clerk::TestClerk<A::Clerk> {
         let mut servers = self.group.server_names();
+        // A Fisher-Yates shuffle with the runtime's random numbers, so that a seed repeats it.
         for last in (1..servers.len()).rev() {
             servers.swap(last, labrt::random_range(0..=last));
         }
@@ -256,6 +206,45 @@ impl<A: Api> Harness<A> {
         partitioner.stop();
         self.group.connect_all();
         labrt::sleep(ELECTION_TIMEOUT);
+    }
+}
+
+// ---- the versioned service ----
+
+/// The service of the 2025 labs: every key has a version, and a Put names the version that it
+/// replaces.
+#[derive(Debug)]
+pub struct Versioned;
+
+impl Api for Versioned {
+    type Clerk = dyn Clerk + Send + Sync;
+
+    fn judge(ops: &[Op]) -> Legality {
+        judge_history(ops)
+    }
+}
+
+/// The harness of the versioned service.
+pub type KvHarness = Harness<Versioned>;
+
+/// A clerk of the versioned service with its network client.
+///
+/// Calls through [`Clerk`] are neither recorded nor counted. Calls through the [`KvHarness`] are.
+pub type TestClerk = clerk::TestClerk<dyn Clerk + Send + Sync>;
+
+impl Clerk for TestClerk {
+    fn get_until(&self, deadline: Instant, key: &str) -> Result<(String, Version), Error> {
+        self.service_clerk().get_until(deadline, key)
+    }
+
+    fn put_until(
+        &self,
+        deadline: Instant,
+        key: &str,
+        value: &str,
+        version: Version,
+    ) -> Result<(), Error> {
+        self.bare().put_until(deadline, key, value, version)
     }
 }
 
@@ -363,10 +352,12 @@ impl Harness<Versioned> {
             match self.put(clerk, key, value, version) {
                 Ok(()) => return version.next(),
                 Err(Error::Version) if version.get() >= limit => {
-                    let now = self.get(clerk, key);
+                    let present = self.get(clerk, key);
                     // An earlier answer has misled this loop, so check the history first.
                     self.check_porcupine();
-                    fatal!("Put({key}, version {version}) gave ErrVersion, and a Get gave {now:?}")
+                    fatal!(
+                        "Put({key}, version {version}) gave ErrVersion, and a Get gave {present:?}"
+                    )
                 }
                 Err(Error::Maybe | Error::Version) => version = version.next(),
                 Err(error) if version != Version::ZERO => {
@@ -428,4 +419,20 @@ impl Harness<Versioned> {
         }
         version
     }
+}
+
+/// Writes the history after the run. For a failed run, it also marks the operations that contradict
+/// each other.
+fn write_after_run(log: &Arc<OpLog>) {
+    let log = Arc::clone(log);
+    let budget = current().report_budget();
+    current().artifact("history", "history.jsonl", move |path, failed| {
+        if log.is_empty() {
+            return Ok(None);
+        }
+        log.write_json_lines(path)?;
+
+        let contradiction = if failed { find_contradiction(&log.ops(), &budget) } else { None };
+        Ok(Some(contradiction.map(Highlight::from).unwrap_or_default()))
+    });
 }

@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use super::generate::Rng;
+use super::rng::Rng;
 use super::schedule::{Fault, FaultKind, Messages, Schedule, Target};
 
 /// Defines [`Lasting`] and the list of its variants, with a description of each.

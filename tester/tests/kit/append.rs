@@ -36,6 +36,8 @@ fn is_illegal(ops: &[Op]) -> bool {
     matches!(judge_append_history(ops), Legality::Illegal(_))
 }
 
+// ---- hand-written histories ----
+
 #[test]
 fn sequential_operations_take_effect_once_and_in_order() {
     let history = [
@@ -101,6 +103,8 @@ fn the_other_services_operations_are_undecided() {
     assert!(matches!(judge_history(&[append(0, 0..5, "a")]), Legality::Undecided(_)));
 }
 
+// ---- random histories, against a search over all orders ----
+
 /// When an operation has certainly ended. `None` if it may take effect at any time, or never.
 fn certain_end(op: &Op) -> Option<Instant> {
     match op.returned {
@@ -154,7 +158,7 @@ impl Generator {
             .state
             .wrapping_mul(6_364_136_223_846_793_005)
             .wrapping_add(1_442_695_040_888_963_407);
-        (self.state >> 33) % bound
+        (self.state >> 33) % bound // the low bits are the least random
     }
 
     fn one_in(&mut self, cases: u64) -> bool {
@@ -167,21 +171,31 @@ impl Generator {
         // Some values repeat, and some are a prefix of another.
         const WORDS: [&str; 5] = ["a", "b", "ab", "aa", ""];
 
+        const EFFECT_INTERVAL: u64 = 100;
+        // A call extends up to this far on either side of its effect, and so past two others.
+        const MAX_SLACK: u64 = 250;
+        // There are at most four writes, so these numbers are free, and all calls end before this.
+        const FIRST_READER: i64 = 10;
+        const LAST_READER: i64 = 20;
+        const END: u64 = 1000;
+
         let mut ops = Vec::new();
         let mut value = String::new();
         for number in 0..2 + self.below(3) {
             let client = number as i64;
-            let effect = 100 * (number + 1);
-            let call = (effect - 1).saturating_sub(self.below(250));
-            let end = effect + 1 + self.below(250);
-            let word = WORDS[self.below(5) as usize];
+            let effect = EFFECT_INTERVAL * (number + 1);
+            let call = (effect - 1).saturating_sub(self.below(MAX_SLACK));
+            let end = effect + 1 + self.below(MAX_SLACK);
+            let word = WORDS[self.below(WORDS.len() as u64) as usize];
 
+            // An opening Put takes the times 0 and 1, so that it precedes all Appends.
             let mut write = match shape {
                 Shape::PutAppendsGet if number == 0 => put(client, 0..1, word),
                 Shape::Any if self.one_in(3) => put(client, call..end, word),
                 _ => append(client, call.max(2)..end, word),
             };
             value = value_after(&write, &value).expect("a write is always possible");
+            // One write in twelve never returns, and one returns `ErrMaybe`.
             match (shape, self.below(12)) {
                 (Shape::Any, 0) => write.returned = None,
                 (Shape::Any, 1) => {
@@ -192,12 +206,16 @@ impl Generator {
             ops.push(write);
 
             if self.one_in(2) {
-                ops.push(get(10 + client, effect + 2..effect + 3 + self.below(200), &value));
+                ops.push(get(
+                    FIRST_READER + client,
+                    effect + 2..effect + 3 + self.below(200),
+                    &value,
+                ));
             }
         }
 
         if shape == Shape::PutAppendsGet || self.one_in(2) {
-            ops.push(get(20, 1000..1001, &value));
+            ops.push(get(LAST_READER, END..END + 1, &value));
         }
         ops
     }
@@ -250,6 +268,29 @@ fn the_look_ahead_changes_no_verdict() {
     assert!(illegal_with_look_ahead > 500, "only {illegal_with_look_ahead} are illegal");
 }
 
+// ---- histories that the harness records ----
+
+/// A clerk that answers at once, and remembers nothing.
+struct Forgetful;
+
+impl kvapi::append::Clerk for Forgetful {
+    fn get_until(&self, _: Instant, _key: &str) -> Result<String, Error> {
+        Ok(String::new())
+    }
+
+    fn put_until(&self, _: Instant, _key: &str, _value: &str) -> Result<(), Error> {
+        Ok(())
+    }
+
+    fn append_until(&self, _: Instant, _key: &str, _value: &str) -> Result<(), Error> {
+        Ok(())
+    }
+}
+
+fn forgetful_harness() -> AppendHarness {
+    AppendHarness::new(kv_cluster(Delivery::Reliable, Flaw::None), |_, _| Forgetful)
+}
+
 /// If the clock stands still, a nanosecond is added to the next time stamp. Otherwise successive
 /// operations would count as overlapping. For example, a Get that began after the end of a Put, at
 /// the same virtual time, must find its value.
@@ -262,8 +303,7 @@ fn stamps_keep_the_order_of_what_happened_at_one_time() {
     // The test harness creates such time stamps, so it detects a service that forgets a write even
     // if no time passes.
     lab_test!(|| {
-        let harness =
-            AppendHarness::new(kv_cluster(Delivery::Reliable, Flaw::None), |_, _| Forgetful);
+        let harness = forgetful_harness();
         let writer = harness.make_clerk();
         let reader = harness.make_clerk();
 
@@ -281,8 +321,7 @@ fn stamps_keep_the_order_of_what_happened_at_one_time() {
 /// The report of a test that runs `body` on a service that forgets all writes.
 fn report_without_cleanup(body: fn(&AppendHarness)) -> String {
     report_of(move || {
-        let harness =
-            AppendHarness::new(kv_cluster(Delivery::Reliable, Flaw::None), |_, _| Forgetful);
+        let harness = forgetful_harness();
         body(&harness);
         harness.cluster().end();
         harness.cluster().cleanup();
@@ -310,21 +349,4 @@ fn a_history_that_lacks_a_write_is_not_checked_unasked() {
         harness.get(&clerk, "k");
     });
     assert_eq!(report, "");
-}
-
-/// Answers at once, and remembers nothing.
-struct Forgetful;
-
-impl kvapi::append::Clerk for Forgetful {
-    fn get_until(&self, _: Instant, _key: &str) -> Result<String, Error> {
-        Ok(String::new())
-    }
-
-    fn put_until(&self, _: Instant, _key: &str, _value: &str) -> Result<(), Error> {
-        Ok(())
-    }
-
-    fn append_until(&self, _: Instant, _key: &str, _value: &str) -> Result<(), Error> {
-        Ok(())
-    }
 }

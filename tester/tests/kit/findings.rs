@@ -16,6 +16,26 @@ use tester::{
 use crate::service::{Count, Delivery, Flaw, Get, counter, kv_cluster, observed_counter_cluster};
 use crate::support::{assert_contains, idle_cluster, run_test, run_test_with_seed};
 
+/// A register that keeps the largest number.
+struct Largest;
+
+impl porcupine::Model for Largest {
+    type State = u64;
+    type Input = u64;
+    type Output = u64;
+
+    fn init(&self) -> u64 {
+        0
+    }
+
+    fn step(&self, state: &u64, input: &u64, output: Option<&u64>) -> porcupine::Step<u64> {
+        match *state.max(input) {
+            next if output.is_none_or(|output| *output == next) => porcupine::Step::To(next),
+            _ => porcupine::Step::Illegal,
+        }
+    }
+}
+
 /// Runs `body` once, without the random delays of tasks, so that its times are exact.
 fn simulate_without_pauses(body: impl Fn() + Send + Sync + 'static) -> Outcome {
     tester::run(Backend::Sim, 1, &TestOptions::default().without_pauses(), body)
@@ -25,6 +45,8 @@ fn simulate_without_pauses(body: impl Fn() + Send + Sync + 'static) -> Outcome {
 fn failure_of(name: &str, body: impl Fn() + Send + Sync + 'static) -> runner::Failed {
     run_test_with_seed(name, 1, body).failures.remove(0)
 }
+
+// ---- stories ----
 
 #[test]
 fn the_steps_of_a_finding_are_numbered_and_its_scenario_stands_apart() {
@@ -49,30 +71,6 @@ fn the_steps_of_a_finding_are_numbered_and_its_scenario_stands_apart() {
 }
 
 #[test]
-fn a_panic_tells_of_the_task_that_holds_a_lock_and_of_one_that_waits_for_it() {
-    let failed = failure_of("held_lock", || {
-        let lock = std::sync::Arc::new(labrt::Mutex::new(()));
-        for name in ["holder", "waiter", "second waiter"] {
-            let lock = std::sync::Arc::clone(&lock);
-            labrt::spawn_named(name, move || {
-                let _guard = lock.lock();
-                labrt::sleep(Duration::from_secs(60));
-            });
-            labrt::sleep(Duration::from_secs(2));
-        }
-        fatal!("no progress");
-    });
-
-    let [_, holder, waiter, last] = &failed.story[..] else { panic!("{:#?}", failed.story) };
-    assert!(holder.contains("the task holder sleeps at "), "{holder}");
-    assert!(holder.contains("; it holds the lock taken at "), "{holder}");
-    assert!(waiter.contains("the task waiter waits for the lock"), "{waiter}");
-    assert!(last.ends_with("6.0000 s  no progress"), "{last}");
-    assert!(failed.report[0].contains("; the task holder sleeps at "), "{:?}", failed.report);
-    assert_eq!(failed.specificity, runner::Specificity::Lock);
-}
-
-#[test]
 fn the_facts_of_a_check_make_its_story_and_leave_its_message_alone() {
     let failed = failure_of("check_with_facts", || {
         let _cluster = idle_cluster(2);
@@ -89,28 +87,28 @@ fn the_facts_of_a_check_make_its_story_and_leave_its_message_alone() {
 }
 
 #[test]
-fn code_that_is_not_written_has_a_rank_of_its_own_and_no_story() {
-    let failed = failure_of("unwritten", || todo!("3A"));
-    assert_eq!(failed.specificity, runner::Specificity::Unwritten);
-    assert!(failed.story.is_empty(), "{:?}", failed.story);
-}
-
-#[test]
-fn a_failure_that_names_a_rule_or_has_steps_outranks_a_bare_check() {
-    let rank = |name, body: fn()| failure_of(name, body).specificity;
-    let bare = rank("bare_check", || fatal!("1 is not 2"));
-    let history = rank("illegal_history", || {
-        let cluster = idle_cluster(1);
-        let history = History::new(&cluster, Largest);
-        let _ = history.record(history.new_client(), 2, |_| Ok::<u64, ()>(1));
-        history.check();
-    });
-    let steps = rank("finding_with_a_step", || {
-        let finding = Finding::new("order", "1 is not 2").step(Duration::ZERO, ["test"], "begins");
-        Findings::of_run().fail(finding)
+fn a_panic_tells_of_the_task_that_holds_a_lock_and_of_one_that_waits_for_it() {
+    let failed = failure_of("held_lock", || {
+        let lock = std::sync::Arc::new(labrt::Mutex::new(()));
+        for name in ["holder", "waiter", "second waiter"] {
+            let lock = std::sync::Arc::clone(&lock);
+            labrt::spawn_named(name, move || {
+                let _guard = lock.lock();
+                labrt::sleep(Duration::from_secs(60));
+            });
+            labrt::sleep(Duration::from_secs(2));
+        }
+        fatal!("no progress");
     });
 
-    assert!(bare < history && history < steps, "{bare:?}, {history:?}, {steps:?}");
+    // The story has a heading, a step for each of two tasks, and the failure after 3 × 2 s.
+    let [_, holder, waiter, last] = &failed.story[..] else { panic!("{:#?}", failed.story) };
+    assert!(holder.contains("the task holder sleeps at "), "{holder}");
+    assert!(holder.contains("; it holds the lock taken at "), "{holder}");
+    assert!(waiter.contains("the task waiter waits for the lock"), "{waiter}");
+    assert!(last.ends_with("6.0000 s  no progress"), "{last}");
+    assert!(failed.report[0].contains("; the task holder sleeps at "), "{:?}", failed.report);
+    assert_eq!(failed.specificity, runner::Specificity::Lock);
 }
 
 #[test]
@@ -124,26 +122,6 @@ fn a_task_that_outlives_its_server_is_shown_where_it_waits() {
 
     assert!(failed.report[0].contains("the tasks of a killed server end"), "{:?}", failed.report);
     assert!(failed.story.join("\n").contains("S0's task ticker sleeps at "), "{:?}", failed.story);
-}
-
-/// A register that keeps the largest number.
-struct Largest;
-
-impl porcupine::Model for Largest {
-    type State = u64;
-    type Input = u64;
-    type Output = u64;
-
-    fn init(&self) -> u64 {
-        0
-    }
-
-    fn step(&self, state: &u64, input: &u64, output: Option<&u64>) -> porcupine::Step<u64> {
-        match *state.max(input) {
-            next if output.is_none_or(|output| *output == next) => porcupine::Step::To(next),
-            _ => porcupine::Step::Illegal,
-        }
-    }
 }
 
 /// The service returns its input, which is wrong for the 3 that follows the 7.
@@ -217,6 +195,35 @@ fn a_client_that_repeats_a_request_until_the_time_limit_is_shown_with_the_reply(
     assert!(story.iter().any(|step| step.contains("NoKey")), "{story:#?}");
 }
 
+// ---- specificity ----
+
+#[test]
+fn code_that_is_not_written_has_a_rank_of_its_own_and_no_story() {
+    let failed = failure_of("unwritten", || todo!("3A"));
+    assert_eq!(failed.specificity, runner::Specificity::Unwritten);
+    assert!(failed.story.is_empty(), "{:?}", failed.story);
+}
+
+#[test]
+fn a_failure_that_names_a_rule_or_has_steps_outranks_a_bare_check() {
+    let rank = |name, body: fn()| failure_of(name, body).specificity;
+    let bare = rank("bare_check", || fatal!("1 is not 2"));
+    let history = rank("illegal_history", || {
+        let cluster = idle_cluster(1);
+        let history = History::new(&cluster, Largest);
+        let _ = history.record(history.new_client(), 2, |_| Ok::<u64, ()>(1));
+        history.check();
+    });
+    let steps = rank("finding_with_a_step", || {
+        let finding = Finding::new("order", "1 is not 2").step(Duration::ZERO, ["test"], "begins");
+        Findings::of_run().fail(finding)
+    });
+
+    assert!(bare < history && history < steps, "{bare:?}, {history:?}, {steps:?}");
+}
+
+// ---- findings and the verdict ----
+
 #[test]
 fn the_first_finding_leads_the_report_and_the_kind_of_failure_stays() {
     let outcome = simulate_without_pauses(|| {
@@ -274,29 +281,6 @@ fn a_finding_that_ends_the_run_is_reported_once() {
     }
 }
 
-/// Two tasks take two locks each, and a stall lasts 1 to 2 s. There must be only one: the second
-/// lock is taken under the first, and the second task runs after the stalls have ended.
-#[test]
-fn only_tasks_of_the_folder_stall_and_only_without_a_lock() {
-    let seconds_with_stalls_in = |folder| {
-        let outcome = simulate_without_pauses(move || {
-            let stalling = tester::stall_tasks(folder, 1, Duration::from_secs(2));
-            let task = || {
-                let outer = labrt::Mutex::new(());
-                let inner = labrt::Mutex::new(());
-                let _both = (outer.lock(), inner.lock());
-            };
-            let _ = labrt::spawn(task).join();
-            drop(stalling);
-            let _ = labrt::spawn(task).join();
-        });
-        outcome.time.as_secs_f64()
-    };
-
-    assert!((1.0..=2.0).contains(&seconds_with_stalls_in("tests/kit")));
-    assert!(seconds_with_stalls_in("rsm/src") < 0.1);
-}
-
 /// The grader and the tests of other people's Rafts read this from the record of a run.
 #[test]
 fn a_failure_says_whether_it_concerns_safety() {
@@ -323,8 +307,33 @@ fn a_failure_says_whether_it_concerns_safety() {
 #[test]
 fn the_assertion_against_a_second_vote_concerns_safety() {
     let source = include_str!("../../../raft/core/src/consensus/durable.rs");
-    assert!(source.contains("\"second vote in {}\", self.term"), "runner knows it by its words");
+    assert!(source.contains("\"second vote in {}\", self.term"), "the message has changed");
     assert!(
         simulate_without_pauses(|| panic!("second vote in {}", raft::Term::new(3))).broke_safety()
     );
+}
+
+// ---- stalls, which delay tasks at their locks ----
+
+/// Two tasks take two locks each, and a stall lasts 1 to 2 s. There must be only one: the second
+/// lock is taken under the first, and the second task runs after the stalls have ended.
+#[test]
+fn only_tasks_of_the_folder_stall_and_only_without_a_lock() {
+    let seconds_with_stalls_in = |folder| {
+        let outcome = simulate_without_pauses(move || {
+            let stalling = tester::stall_tasks(folder, 1, Duration::from_secs(2));
+            let task = || {
+                let outer = labrt::Mutex::new(());
+                let inner = labrt::Mutex::new(());
+                let _both = (outer.lock(), inner.lock());
+            };
+            let _ = labrt::spawn(task).join();
+            drop(stalling);
+            let _ = labrt::spawn(task).join();
+        });
+        outcome.time.as_secs_f64()
+    };
+
+    assert!((1.0..=2.0).contains(&seconds_with_stalls_in("tests/kit")));
+    assert!(seconds_with_stalls_in("rsm/src") < 0.1);
 }

@@ -48,6 +48,9 @@ impl rsm::Request<Counts> for Increment {
     }
 }
 
+/// The key that [`Diverge`] writes, and reports then name. No test increments it.
+const DIVERGING_KEY: u64 = 77;
+
 /// A bug: it copies a value that differs between the servers into the state.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 struct Diverge;
@@ -56,7 +59,7 @@ impl rsm::Request<Counts> for Diverge {
     type Reply = ();
 
     fn execute(self, machine: &mut Counts) {
-        machine.counts.insert(77, machine.start);
+        machine.counts.insert(DIVERGING_KEY, machine.start);
     }
 }
 
@@ -118,6 +121,8 @@ fn faultless_schedule() -> Schedule {
     schedule_with(Vec::new())
 }
 
+// ---- comparing replicas ----
+
 #[test]
 fn replicas_with_a_hash_map_and_a_cache_are_equal_after_restarts() {
     assert_passes(|| {
@@ -140,6 +145,7 @@ fn replicas_with_a_hash_map_and_a_cache_are_equal_after_restarts() {
 
 #[test]
 fn replicas_that_differ_fail_the_test() {
+    // The servers of group 1 are the fourth to sixth to start.
     let expected = "the states of G1.S0 and G1.S1 differ after the same log entries: `counts[77]` \
                     is 4 on G1.S0, but 5 on G1.S1";
     let report = report_of(|| {
@@ -170,7 +176,7 @@ fn a_difference_after_a_restore_names_it_and_the_field_that_snapshots_lack() {
         group.shutdown_server(1);
         group.start_server(1);
         group.connect_all();
-        labrt::sleep(Duration::from_secs(2));
+        labrt::sleep(Duration::from_secs(2)); // time for S1 to rejoin
 
         clerk.request(Diverge).unwrap();
         harness.end();
@@ -225,6 +231,8 @@ fn a_replica_that_has_stopped_fails_the_test() {
     });
 }
 
+// ---- clients that wait ----
+
 #[test]
 fn a_slow_call_fails_the_test_but_a_long_wait_does_not() {
     let dawdle = |seconds| {
@@ -234,7 +242,7 @@ fn a_slow_call_fails_the_test_but_a_long_wait_does_not() {
             let clerks = harness.clerks();
 
             // Nobody writes key 1, so this waits until its timeout, which is no fault of the
-            // service.
+            // service. In the passing run it takes 10 s, as long as the call that fails the other.
             assert!(clerks[0].wait_within(Duration::from_secs(10) / seconds, 1).is_err());
             clerks[1].request(Dawdle(seconds.into())).unwrap();
             nemesis.finish();
@@ -275,9 +283,12 @@ fn a_flaky_clerk_times_out_only_during_faults_and_its_requests_arrive_late() {
     assert_passes(|| {
         let harness = start_groups(1);
         let clerk = &harness.flaky_clerks()[0];
-        let increments = |key| (0..500).map(|_| clerk.request(Increment(key))).collect::<Vec<_>>();
+        const CALLS: u64 = 500;
+        let increments =
+            |key| (0..CALLS).map(|_| clerk.request(Increment(key))).collect::<Vec<_>>();
         assert!(increments(0).iter().all(Result::is_ok));
 
+        // While a nemesis runs, 1 to 6 percent of the calls time out.
         let nemesis = harness.nemesis(&faultless_schedule());
         let errors: Vec<_> = increments(1).into_iter().filter_map(Result::err).collect();
         assert!((5..30).contains(&errors.len()), "{errors:?}");
@@ -287,7 +298,7 @@ fn a_flaky_clerk_times_out_only_during_faults_and_its_requests_arrive_late() {
         nemesis.finish();
         let late = clerk.query(1).unwrap();
         assert!(early < late, "no request is late: {early:?}");
-        assert!(late < Some(500), "no request is lost");
+        assert!(late < Some(CALLS), "no request is lost");
 
         assert!(increments(2).iter().all(Result::is_ok));
         harness.end();
@@ -334,6 +345,8 @@ fn a_client_that_never_finishes_fails_the_test() {
         });
     });
 }
+
+// ---- faults in several groups ----
 
 /// A fault's start time, modulo the number of groups, selects the group that it hits.
 #[test]
@@ -382,6 +395,7 @@ fn the_report_names_the_group_of_each_fault() {
             start_groups(groups).nemesis(&nemesis::schedule(&Default::default())).finish();
             tester::fatal!("on purpose");
         });
+        // The report has a line for each fault: its start, its duration and its name.
         let faults = judged.text.lines().filter_map(|line| line.split_once(" s + 0.100 s  "));
         faults.map(|(_, fault)| fault).collect::<Vec<_>>().join("; ")
     };
@@ -395,6 +409,8 @@ fn the_report_names_the_group_of_each_fault() {
         "crash S0; pause the leader; partition [0] from the others; unreliable network"
     );
 }
+
+// ---- setting up a harness ----
 
 #[test]
 fn mistakes_in_the_test_are_named() {
@@ -442,7 +458,7 @@ fn a_plain_rsm_with_other_replies_is_tested_too() {
     assert_passes(|| {
         let services = |rsm: &rsm::Rsm<Sum>| rsm.services(labrpc::Service::new("Sum")).into();
         let harness = Harness::custom(3, |_| Sum::default(), rsm::Rsm::start, services);
-        labrt::sleep(Duration::from_secs(2));
+        labrt::sleep(Duration::from_secs(2)); // time for an election
 
         let leader = &harness.servers(0)[harness.leader(0).expect("there is a leader")];
         let reply = leader.submit(Request::Increment(Increment(4))).unwrap();

@@ -20,6 +20,8 @@ fn start_harness(delivery: Delivery) -> KvHarness {
     kv_harness(kv_cluster(delivery, Flaw::None))
 }
 
+// ---- verdicts ----
+
 /// A request and its answer.
 struct Call {
     request: Request,
@@ -122,6 +124,8 @@ fn an_open_put_may_have_taken_effect() {
     }
 }
 
+// ---- history files ----
+
 #[test]
 fn a_history_in_a_file_is_the_same_history() {
     lab_test!(|| {
@@ -148,7 +152,7 @@ fn a_history_in_a_file_is_the_same_history() {
 fn bad_history_files_name_the_line() {
     let temporary = tempfile::tempdir().unwrap();
     let path = temporary.path().join("history.jsonl");
-    let error = |line: &str| {
+    let error_for = |line: &str| {
         // The bad line comes third, after one with an unknown field and a blank one.
         let good = concat!(
             r#"{"client":1,"op":"put","key":"k","value":"v","version":0,"err":"OK","#,
@@ -158,13 +162,15 @@ fn bad_history_files_name_the_line() {
         Op::read_json_lines(&path).unwrap_err().to_string()
     };
 
-    assert!(error("{").starts_with("line 3: "));
-    assert!(error(r#"{"client":1,"op":"add","key":"k","call":1}"#).contains("\"add\""));
+    assert!(error_for("{").starts_with("line 3: "));
+    assert!(error_for(r#"{"client":1,"op":"add","key":"k","call":1}"#).contains("\"add\""));
     assert!(
-        error(r#"{"client":1,"op":"get","key":"k","call":5,"return":4}"#)
+        error_for(r#"{"client":1,"op":"get","key":"k","call":5,"return":4}"#)
             .contains("before its call")
     );
 }
+
+// ---- workloads and their checks ----
 
 /// Runs the course's workload, in which four clients compete for one key. Their counted Puts must
 /// agree with its final version.
@@ -202,9 +208,21 @@ fn the_operations_of_competing_clients_are_counted() {
 }
 
 #[test]
-fn an_entry_has_the_json_form_of_the_course() {
-    let json = serde_json::to_string(&Entry { id: 1, version: 7 }).unwrap();
-    assert_eq!(json, r#"{"Id":1,"V":7}"#);
+fn lists_that_clients_append_to() {
+    lab_test!(|| {
+        let harness = start_harness(Delivery::Reliable);
+        let clerk = harness.make_clerk();
+        harness.put(&clerk, "k", "[]", Version::ZERO).unwrap();
+
+        let results = harness.spawn_clients_and_wait(3, Duration::from_millis(100), {
+            let harness = harness.clone();
+            move |me, clerk, done| harness.one_client_append(me, clerk, done)
+        });
+
+        let (version, list) = harness.get_json::<Vec<_>>(&clerk, "k");
+        harness.check_appends(&list, 3, &results, version);
+        harness.cleanup();
+    });
 }
 
 /// The report of a test that makes `puts` Puts, and then checks a claim of `claimed` successes as
@@ -247,6 +265,8 @@ fn check_get_detects_a_wrong_version() {
     assert_contains(&report, "expected \"a\" at version 2");
 }
 
+// ---- what is recorded ----
+
 /// Each of the ten keys gets a Put and a Get, and only the Gets count as operations.
 #[test]
 fn spread_puts_are_recorded_but_not_counted() {
@@ -254,7 +274,8 @@ fn spread_puts_are_recorded_but_not_counted() {
         let harness = start_harness(Delivery::Reliable);
         let clerk = harness.make_clerk();
         let (keys, values) = harness.spread_puts(&clerk, 10);
-        assert_eq!((keys.len(), values[3].len()), (10, 20));
+        assert_eq!(keys.len(), 10);
+        assert_eq!(values[3].len(), 20, "a value has twenty characters");
         assert_eq!(harness.log().len(), 20);
         harness.cleanup();
     });
@@ -306,23 +327,7 @@ fn a_test_without_cleanup_may_write_through_a_second_harness() {
     });
 }
 
-#[test]
-fn lists_that_clients_append_to() {
-    lab_test!(|| {
-        let harness = start_harness(Delivery::Reliable);
-        let clerk = harness.make_clerk();
-        harness.put(&clerk, "k", "[]", Version::ZERO).unwrap();
-
-        let results = harness.spawn_clients_and_wait(3, Duration::from_millis(100), {
-            let harness = harness.clone();
-            move |me, clerk, done| harness.one_client_append(me, clerk, done)
-        });
-
-        let (version, list) = harness.get_json::<Vec<_>>(&clerk, "k");
-        harness.check_appends(&list, 3, &results, version);
-        harness.cleanup();
-    });
-}
+// ---- titles and test data ----
 
 #[test]
 fn a_title_lists_the_features_of_its_test() {
@@ -346,6 +351,12 @@ fn a_title_lists_the_features_of_its_test() {
         ..GenericTest::new("4C SnapshotsRPC")
     };
     assert_eq!(rpc.title(), "Test: snapshots, one client (4C SnapshotsRPC)");
+}
+
+#[test]
+fn an_entry_has_the_json_form_of_the_course() {
+    let json = serde_json::to_string(&Entry { id: 1, version: 7 }).unwrap();
+    assert_eq!(json, r#"{"Id":1,"V":7}"#);
 }
 
 #[test]

@@ -17,6 +17,14 @@ use tester::{Backend, Cluster, ClusterOptions, ServerName, hosted};
 use crate::service::{Flaw, Get, call_counter, counter_cluster, kv_service};
 use crate::support::{assert_contains, assert_passes, run_test_with};
 
+/// A schedule of 5 s for three servers. `faults` are JSON objects, separated by commas.
+fn schedule_json(faults: &str) -> String {
+    let size = r#""seed":1,"servers":3,"clients":1,"operations":1,"duration_ms":5000"#;
+    format!(r#"{{{size},"faults":[{faults}]}}"#)
+}
+
+// ---- generating ----
+
 #[test]
 fn a_seed_draws_one_schedule_and_json_keeps_it() {
     let limits = Limits::default().client_duplicates(true);
@@ -34,6 +42,43 @@ fn seeds_draw_different_schedules() {
         (0..100).map(|seed| Schedule::generate(seed, &limits).faults.len()).collect();
     assert!(sizes.len() > 10, "seeds differ: {sizes:?}");
 }
+
+/// A stranded leader is added behind the faults that the seed has without it.
+#[test]
+fn about_half_of_the_schedules_strand_a_leader() {
+    let mut stranded = 0;
+    for seed in 0..200 {
+        let plain = Schedule::generate(seed, &Limits::default());
+        let schedule = Schedule::generate(seed, &Limits::default().stranded_leaders(true));
+        assert!(schedule.faults.starts_with(&plain.faults));
+        assert!(schedule.duration_ms <= plain.duration_ms + 4000);
+        if schedule.strandings().last().is_some_and(|at| *at > plain.duration()) {
+            stranded += 1;
+        }
+    }
+    // 100 are expected, and the margin is nearly three standard deviations.
+    assert!((80..120).contains(&stranded));
+}
+
+#[test]
+fn limits_rule_out_failing_writes_and_long_outages() {
+    let faults_of = |limits: &Limits| -> Vec<_> {
+        (1..=100).flat_map(|seed| Schedule::generate(seed, limits).faults).collect()
+    };
+    let mut limits = Limits::default();
+    limits.failing_writes = false;
+    limits.longest_outage_ms = Some(500);
+
+    for (faults, is_limited) in [(faults_of(&Limits::default()), false), (faults_of(&limits), true)]
+    {
+        let fails = faults.iter().any(|fault| matches!(fault.kind, FaultKind::FailingDisk { .. }));
+        let crashes = faults.iter().filter(|fault| matches!(fault.kind, FaultKind::Crash { .. }));
+        assert_eq!(fails, !is_limited);
+        assert_eq!(crashes.map(|fault| fault.lasts_ms).max() == Some(500), is_limited);
+    }
+}
+
+// ---- reading files ----
 
 #[test]
 fn what_no_run_can_follow_is_refused() {
@@ -80,6 +125,28 @@ fn a_missing_schedule_file_fails_the_test() {
     );
 }
 
+/// A file omits `corrupt` and `up_to_us` if they are zero, but they are not unknown.
+#[test]
+fn only_the_unknown_fields_of_a_fault_get_a_warning() {
+    let faults = r#"
+        {"at_ms":1,"lasts_ms":1,"kind":"links","los":40,"corrupt":0,"patience_ms":null},
+        {"at_ms":1,"lasts_ms":1,"kind":"slow-disk","who":"all","write_us":1,"up_to_us":0},
+        {"at_ms":1,"lasts_ms":1,"kind":"slow-disk","who":"all","write_us":1,"up_to_ms":9},
+        {"at_ms":1,"lasts_ms":1,"kind":"chain","who":"all"}"#;
+    let run = tester::run(Backend::Sim, 1, &nemesis::replay(&schedule_json(faults)), || {
+        assert_eq!(nemesis::schedule(&Limits::default()).faults.len(), 4);
+    });
+
+    assert_eq!(run.verdict.report(), "");
+    assert_eq!(run.output.matches("warning: ").count(), 3, "{}", run.output);
+    for (fault, field) in [(0, "los"), (2, "up_to_ms"), (3, "who")] {
+        let warning = format!("fault {fault} of the schedule has the unknown field {field:?}");
+        assert!(run.output.contains(&warning), "{}", run.output);
+    }
+}
+
+// ---- executing ----
+
 /// S1 is down from 100 to 300 ms. From 150 to 250 ms, S0 does not hear from S2, and the requests of
 /// clients are delayed beyond their timeout of 20 ms.
 const THREE_FAULTS: &str = r#"{
@@ -114,7 +181,7 @@ fn faults_begin_and_end_as_written() {
         sleep_until_ms(310);
         assert!(group.is_running(1) && answers(0) && answers(1));
         nemesis.finish();
-        assert!(labrt::now().as_nanos() >= 400_000_000);
+        assert!(labrt::now().as_nanos() >= 400_000_000, "the schedule lasts 400 ms");
     });
     assert!(run.verdict.is_pass(), "{}", run.verdict.report());
 }
@@ -144,22 +211,17 @@ fn a_leader_with_a_slow_disk_does_not_hold_up_the_nemesis() {
 /// `leader` is called for each fault that targets the leader.
 #[track_caller]
 fn assert_ends_on_time(faults: &str, leader: fn() -> Option<usize>) {
-    let options = nemesis::replay(&schedule_with(faults));
+    let options = nemesis::replay(&schedule_json(faults));
     let run = tester::run(Backend::Sim, 1, &options, move || {
         let schedule = nemesis::schedule(&Limits::default());
         let cluster = counter_cluster(schedule.servers);
         Nemesis::start(&cluster, &schedule, leader).finish();
 
-        // The oracle needs up to two polls to stop.
+        // The oracle needs up to two polls of 100 ms to stop.
         let delay = tester::run_time() - schedule.duration();
         assert!(delay <= Duration::from_millis(200), "the schedule ends {delay:?} late");
     });
     assert_eq!(run.verdict.report(), "", "{faults}");
-}
-
-fn schedule_with(faults: &str) -> String {
-    let size = r#""seed":1,"servers":3,"clients":1,"operations":1,"duration_ms":5000"#;
-    format!(r#"{{{size},"faults":[{faults}]}}"#)
 }
 
 /// This is the short form of seed 1110005 of `nemesis_4c`, in which the nemesis stalled at each
@@ -187,26 +249,6 @@ fn a_leader_that_a_fault_blocks_does_not_hold_up_the_nemesis() {
             labrt::sleep(Duration::from_secs(10));
             Some(0)
         });
-    }
-}
-
-/// A file omits `corrupt` and `up_to_us` if they are zero, but they are not unknown.
-#[test]
-fn only_the_unknown_fields_of_a_fault_get_a_warning() {
-    let faults = r#"
-        {"at_ms":1,"lasts_ms":1,"kind":"links","los":40,"corrupt":0,"patience_ms":null},
-        {"at_ms":1,"lasts_ms":1,"kind":"slow-disk","who":"all","write_us":1,"up_to_us":0},
-        {"at_ms":1,"lasts_ms":1,"kind":"slow-disk","who":"all","write_us":1,"up_to_ms":9},
-        {"at_ms":1,"lasts_ms":1,"kind":"chain","who":"all"}"#;
-    let run = tester::run(Backend::Sim, 1, &nemesis::replay(&schedule_with(faults)), || {
-        assert_eq!(nemesis::schedule(&Limits::default()).faults.len(), 4);
-    });
-
-    assert_eq!(run.verdict.report(), "");
-    assert_eq!(run.output.matches("warning: ").count(), 3, "{}", run.output);
-    for (fault, field) in [(0, "los"), (2, "up_to_ms"), (3, "who")] {
-        let warning = format!("fault {fault} of the schedule has the unknown field {field:?}");
-        assert!(run.output.contains(&warning), "{}", run.output);
     }
 }
 
@@ -243,11 +285,11 @@ fn a_server_that_crashes_while_its_fault_ends_is_started_again() {
         let mut schedule = Schedule::generate(1, &Limits::default());
         schedule.duration_ms = 5;
         schedule.latency_ms = 0;
-        for nth in 1..=500 {
-            let kind = FaultKind::CrashAtSwitch { who: Target::Server(0), nth: nth % 10 + 1 };
+        for round in 1..=500 {
+            let kind = FaultKind::CrashAtSwitch { who: Target::Server(0), nth: round % 10 + 1 };
             schedule.faults = vec![Fault { at_ms: 1, lasts_ms: 2, kind }];
             Nemesis::start(&cluster, &schedule, || None).finish();
-            assert!(answers(), "it is down after crash {nth}");
+            assert!(answers(), "it is down after crash {round}");
         }
 
         done.store(true, Ordering::SeqCst);
@@ -256,6 +298,8 @@ fn a_server_that_crashes_while_its_fault_ends_is_started_again() {
         assert!(starts > 50, "{starts} starts are too few for this test");
     });
 }
+
+// ---- shrinking ----
 
 /// The number of crashes that name their server by its index.
 fn crashes_by_index(schedule: &Schedule) -> usize {
@@ -310,7 +354,7 @@ fn a_failing_schedule_is_reduced_written_and_replayed() {
         format!("repeat with: make replay SCHEDULE={path}")
     );
 
-    // The file is not rewritten, and a test with another name is not concerned.
+    // The file is not rewritten, and a test with another name ignores it.
     assert_eq!(Schedule::from_json(&std::fs::read_to_string(path).unwrap()).unwrap(), small);
     let seen: Arc<parking_lot::Mutex<Option<Schedule>>> = Arc::default();
     let other = run_test_with("other", &settings, {
@@ -319,38 +363,4 @@ fn a_failing_schedule_is_reduced_written_and_replayed() {
     });
     assert!(other.passed);
     assert_eq!(seen.lock().take(), Some(Schedule::generate(1, &Limits::default())));
-}
-
-/// A stranded leader is added behind the faults that the seed has without it.
-#[test]
-fn about_half_of_the_schedules_strand_a_leader() {
-    let mut stranded = 0;
-    for seed in 0..200 {
-        let plain = Schedule::generate(seed, &Limits::default());
-        let schedule = Schedule::generate(seed, &Limits::default().stranded_leaders(true));
-        assert!(schedule.faults.starts_with(&plain.faults));
-        assert!(schedule.duration_ms <= plain.duration_ms + 4000);
-        if schedule.strandings().last().is_some_and(|at| *at > plain.duration()) {
-            stranded += 1;
-        }
-    }
-    assert!((80..120).contains(&stranded));
-}
-
-#[test]
-fn limits_rule_out_failing_writes_and_long_outages() {
-    let faults_of = |limits: &Limits| -> Vec<_> {
-        (1..=100).flat_map(|seed| Schedule::generate(seed, limits).faults).collect()
-    };
-    let mut limits = Limits::default();
-    limits.failing_writes = false;
-    limits.longest_outage_ms = Some(500);
-
-    for (faults, is_limited) in [(faults_of(&Limits::default()), false), (faults_of(&limits), true)]
-    {
-        let fails = faults.iter().any(|fault| matches!(fault.kind, FaultKind::FailingDisk { .. }));
-        let crashes = faults.iter().filter(|fault| matches!(fault.kind, FaultKind::Crash { .. }));
-        assert_eq!(fails, !is_limited);
-        assert_eq!(crashes.map(|fault| fault.lasts_ms).max() == Some(500), is_limited);
-    }
 }

@@ -95,10 +95,13 @@ fn running_servers(harness: &Harness<Server<Counts>>, gid: u64) -> usize {
     (0..3).filter(|&i| harness.cluster().group(gid).is_running(i)).count()
 }
 
-/// Starts group 9 without the harness, and without snapshots.
+/// The number of a group that the harness does not manage.
+const FOREIGN_GID: u64 = 9;
+
+/// Starts [`FOREIGN_GID`] without the harness, and without snapshots.
 fn start_foreign(harness: &Harness<Server<Counts>>) {
     harness.cluster().make_group_start(
-        9,
+        FOREIGN_GID,
         3,
         |ServerSetup { peers, me, persister, tuning, .. }| {
             let options = rsm::Options { peers, me, persister, max_raft_state: None, tuning };
@@ -108,7 +111,9 @@ fn start_foreign(harness: &Harness<Server<Counts>>) {
     );
 }
 
-/// Without snapshots, its long log is no fault either.
+// ---- groups of other types ----
+
+/// The added group takes no snapshots, so the limit on the size of a log must not apply to it.
 #[test]
 fn an_added_group_gets_faults_and_has_clerks_of_its_type() {
     assert_passes_without_skips(|| {
@@ -144,7 +149,139 @@ fn the_deadlines_of_an_added_timed_group_expire() {
     });
 }
 
-/// Each server of group 0 hands its ends to the test, which looks which of them reach group 1.
+#[test]
+fn either_handle_compares_the_replicas_of_the_other() {
+    assert_fails("the states of G1.S0 and G1.S1 differ", || {
+        let harness = start_groups(1);
+        harness.add_plain(3, |_| Controller::default()).clerk().call(STORE_RANDOM).unwrap();
+        harness.end();
+    });
+    assert_fails("the states of G0.S0 and G0.S1 differ", || {
+        let harness = start_groups(1);
+        harness.clerk().request(Diverge).unwrap();
+        harness.add_plain(3, |_| Controller::default()).end();
+    });
+}
+
+#[test]
+fn mistakes_with_added_groups_are_named() {
+    assert_fails("add it before `run` or `nemesis`", || {
+        let harness = start_groups(1);
+        let _nemesis = harness.nemesis(&faultless_schedule());
+        harness.add_plain(3, |_| Controller::default());
+    });
+    assert_fails("group 0 has another type", || {
+        start_groups(1).add_plain(3, |_| Controller::default()).servers(0);
+    });
+}
+
+#[test]
+fn a_group_that_the_test_starts_gets_no_faults_and_is_no_full_pass() {
+    assert_skipped("group 9 gets no faults from the harness", || {
+        let harness = start_groups(1);
+        start_foreign(&harness);
+
+        let nemesis = harness.nemesis(&crash_of_the_second_leader());
+        labrt::sleep(DURING_CRASH);
+        assert_eq!([running_servers(&harness, 0), running_servers(&harness, FOREIGN_GID)], [2, 3]);
+        nemesis.finish();
+        harness.end();
+    });
+}
+
+#[test]
+fn a_group_that_is_removed_during_its_crash_stays_down() {
+    assert_passes_without_skips(|| {
+        let harness = start_groups(1);
+        harness.add_plain(3, |_| Controller::default());
+        let nemesis = harness.nemesis(&crash_of_the_second_leader());
+        labrt::sleep(DURING_CRASH);
+
+        let group = harness.cluster().group(1);
+        harness.cluster().exit_group(1);
+        nemesis.finish();
+        assert!((0..3).all(|i| !group.is_running(i)));
+        harness.end();
+    });
+}
+
+// ---- two harnesses ----
+
+#[test]
+fn a_second_harness_without_faults_is_no_full_pass_unless_it_has_ended() {
+    let second_gets_faults = |is_first_ended| {
+        move || {
+            let first = start_groups(1);
+            if is_first_ended {
+                first.end();
+            }
+            let second = start_groups(1);
+            second.nemesis(&Schedule { duration_ms: 100, ..faultless_schedule() }).finish();
+            second.end();
+        }
+    };
+    assert_skipped("do not cover a second one", second_gets_faults(false));
+    assert_passes_without_skips(second_gets_faults(true));
+}
+
+/// The servers of both clusters have the same names. Still, the votes of the busy one must not be
+/// compared with the slow disks of the calm one, nor its elections count against that one's limit.
+#[test]
+fn the_elections_of_one_cluster_are_not_blamed_on_another() {
+    assert_passes_without_skips(|| {
+        let busy = start_groups(1);
+        let calm = start_groups(1);
+        let nemesis = calm.nemesis(&faultless_schedule());
+        for i in 0..3 {
+            let disk = calm.cluster().group(0).persister(i);
+            disk.set_write_times(Duration::from_millis(1)..=Duration::from_millis(2));
+        }
+
+        // The busy cluster loses its leader once a second, throughout the 12 s of the schedule.
+        let crash = |second: u64| {
+            let kind = FaultKind::Crash { who: Target::Leader };
+            Fault { at_ms: 1000 * second, lasts_ms: 100, kind }
+        };
+        busy.nemesis(&schedule_with((1..12).map(crash).collect())).finish();
+        nemesis.finish();
+        busy.end();
+        calm.end();
+    });
+}
+
+#[test]
+#[ignore = "endurance"]
+fn two_harnesses_pass_under_different_schedules() {
+    for seed in 1..=60 {
+        let run = tester::run(Backend::Sim, seed, &TestOptions::default(), move || {
+            let mut limits = Limits::default();
+            limits.servers = vec![3];
+            limits.crowds = false;
+            let schedules = [seed, seed + 1000].map(|seed| Schedule::generate(seed, &limits));
+            let harnesses = schedules
+                .each_ref()
+                .map(|schedule| Harness::with_queries(schedule, |_| Counts::default()));
+
+            let nemesis = harnesses[1].nemesis(&schedules[1]);
+            let clerk = harnesses[1].clerk();
+            harnesses[1].repeat(move |_| clerk.request(Increment(1)));
+
+            harnesses[0].run(&schedules[0], || {
+                let clerk = harnesses[0].clerk();
+                move || _ = clerk.request(Increment(1)).unwrap()
+            });
+            nemesis.finish();
+            for harness in &harnesses {
+                harness.end();
+            }
+        });
+        assert_eq!(run.verdict.report(), "", "seed {seed}");
+    }
+}
+
+// ---- tasks on servers, and their leader ----
+
+/// Each server of group 0 hands its connections to group 1 to the test, which tries them.
 #[test]
 fn the_calls_of_a_server_share_its_faults_and_end_with_it() {
     assert_passes_without_skips(|| {
@@ -218,132 +355,7 @@ fn a_group_knows_the_leader_that_the_tester_has_observed() {
     });
 }
 
-#[test]
-fn either_handle_compares_the_replicas_of_the_other() {
-    assert_fails("the states of G1.S0 and G1.S1 differ", || {
-        let harness = start_groups(1);
-        harness.add_plain(3, |_| Controller::default()).clerk().call(STORE_RANDOM).unwrap();
-        harness.end();
-    });
-    assert_fails("the states of G0.S0 and G0.S1 differ", || {
-        let harness = start_groups(1);
-        harness.clerk().request(Diverge).unwrap();
-        harness.add_plain(3, |_| Controller::default()).end();
-    });
-}
-
-#[test]
-fn mistakes_with_added_groups_are_named() {
-    assert_fails("add it before `run` or `nemesis`", || {
-        let harness = start_groups(1);
-        let _nemesis = harness.nemesis(&faultless_schedule());
-        harness.add_plain(3, |_| Controller::default());
-    });
-    assert_fails("group 0 has another type", || {
-        start_groups(1).add_plain(3, |_| Controller::default()).servers(0);
-    });
-}
-
-#[test]
-fn a_group_that_the_test_starts_gets_no_faults_and_is_no_full_pass() {
-    assert_skipped("group 9 gets no faults from the harness", || {
-        let harness = start_groups(1);
-        start_foreign(&harness);
-
-        let nemesis = harness.nemesis(&crash_of_the_second_leader());
-        labrt::sleep(DURING_CRASH);
-        assert_eq!([running_servers(&harness, 0), running_servers(&harness, 9)], [2, 3]);
-        nemesis.finish();
-        harness.end();
-    });
-}
-
-#[test]
-fn a_group_that_is_removed_during_its_crash_stays_down() {
-    assert_passes_without_skips(|| {
-        let harness = start_groups(1);
-        harness.add_plain(3, |_| Controller::default());
-        let nemesis = harness.nemesis(&crash_of_the_second_leader());
-        labrt::sleep(DURING_CRASH);
-
-        let group = harness.cluster().group(1);
-        harness.cluster().exit_group(1);
-        nemesis.finish();
-        assert!((0..3).all(|i| !group.is_running(i)));
-        harness.end();
-    });
-}
-
-#[test]
-fn a_second_harness_without_faults_is_no_full_pass_unless_it_has_ended() {
-    let second_gets_faults = |is_first_ended| {
-        move || {
-            let first = start_groups(1);
-            if is_first_ended {
-                first.end();
-            }
-            let second = start_groups(1);
-            second.nemesis(&Schedule { duration_ms: 100, ..faultless_schedule() }).finish();
-            second.end();
-        }
-    };
-    assert_skipped("do not cover a second one", second_gets_faults(false));
-    assert_passes_without_skips(second_gets_faults(true));
-}
-
-/// The servers of both clusters have the same names. Still, the votes of the busy one must not be
-/// compared with the slow disks of the calm one, nor its elections count against that one's limit.
-#[test]
-fn the_elections_of_one_cluster_are_not_blamed_on_another() {
-    assert_passes_without_skips(|| {
-        let busy = start_groups(1);
-        let calm = start_groups(1);
-        let nemesis = calm.nemesis(&faultless_schedule());
-        for i in 0..3 {
-            let disk = calm.cluster().group(0).persister(i);
-            disk.set_write_times(Duration::from_millis(1)..=Duration::from_millis(2));
-        }
-
-        let crash = |second: u64| {
-            let kind = FaultKind::Crash { who: Target::Leader };
-            Fault { at_ms: 1000 * second, lasts_ms: 100, kind }
-        };
-        busy.nemesis(&schedule_with((1..12).map(crash).collect())).finish();
-        nemesis.finish();
-        busy.end();
-        calm.end();
-    });
-}
-
-#[test]
-#[ignore = "endurance"]
-fn two_harnesses_pass_under_different_schedules() {
-    for seed in 1..=60 {
-        let run = tester::run(Backend::Sim, seed, &TestOptions::default(), move || {
-            let mut limits = Limits::default();
-            limits.servers = vec![3];
-            limits.crowds = false;
-            let schedules = [seed, seed + 1000].map(|seed| Schedule::generate(seed, &limits));
-            let harnesses = schedules
-                .each_ref()
-                .map(|schedule| Harness::with_queries(schedule, |_| Counts::default()));
-
-            let nemesis = harnesses[1].nemesis(&schedules[1]);
-            let clerk = harnesses[1].clerk();
-            harnesses[1].repeat(move |_| clerk.request(Increment(1)));
-
-            harnesses[0].run(&schedules[0], || {
-                let clerk = harnesses[0].clerk();
-                move || _ = clerk.request(Increment(1)).unwrap()
-            });
-            nemesis.finish();
-            for harness in &harnesses {
-                harness.end();
-            }
-        });
-        assert_eq!(run.verdict.report(), "", "seed {seed}");
-    }
-}
+// ---- direct calls to a server ----
 
 /// Restarts all servers late in the run, so that their clocks are far behind that of the test.
 /// Returns the new leader, which no client has called.
@@ -353,7 +365,7 @@ fn idle_leader(harness: &Harness<Server<Counts>>) -> Server<Counts> {
     let group = harness.cluster().group(0);
     group.shutdown();
     group.start_servers();
-    labrt::sleep(3 * SECOND);
+    labrt::sleep(3 * SECOND); // time for an election
     harness.servers(0).swap_remove(harness.leader(0).expect("there is a leader"))
 }
 

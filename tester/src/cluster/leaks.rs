@@ -1,0 +1,77 @@
+//! Finds tasks that outlive their server, at the end of a simulated test.
+//!
+//! The tasks of a server belong to its [`Node`], which counts those that have not yet ended.
+
+use std::time::Duration;
+
+use labrt::Node;
+
+use super::Cluster;
+use super::annotations::Kind;
+use super::group::Group;
+use crate::{Finding, Findings, fatal};
+
+/// Virtual time after which a task of a killed server counts as a leak. It is longer than any call
+/// in the course's tests.
+const LEAK_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Cluster {
+    /// Checks that the tasks of killed servers have exited. A task that keeps running holds on to
+    /// its memory forever and, on threads, to its OS thread.
+    #[track_caller]
+    pub(super) fn check_leaks(&self, groups: &[Group]) {
+        if !labrt::is_simulated() {
+            return;
+        }
+
+        let killed_at = crate::run_time();
+        let deadline = labrt::now() + LEAK_TIMEOUT;
+        // Most tasks end at once, so the pauses start short, and double up to a second.
+        let mut pause = Duration::from_millis(1);
+        loop {
+            let survivors: Vec<Node> = groups.iter().flat_map(Group::nodes_with_tasks).collect();
+            if survivors.is_empty() {
+                return;
+            }
+            if labrt::now() >= deadline {
+                self.fail_for_leak(&survivors, killed_at);
+            }
+            labrt::sleep(pause);
+            pause = (pause * 2).min(Duration::from_secs(1));
+        }
+    }
+
+    /// Fails the test because `survivors`, which is not empty, still have tasks.
+    #[track_caller]
+    fn fail_for_leak(&self, survivors: &[Node], killed_at: Duration) -> ! {
+        let describe = |node: &Node| format!("{} ({})", node.name(), node.live_tasks());
+        let list = survivors.iter().map(describe).collect::<Vec<String>>().join(", ");
+        let task = survivors[0].oldest_task().unwrap_or_default();
+        self.inner.annotations.point_of(Kind::Failure, "leak", &list, "");
+
+        let name = survivors[0].name();
+        let waited = LEAK_TIMEOUT.as_secs();
+        // This task belongs to the tests of lab 3, and ends when Raft closes the channel.
+        let observed = if task.starts_with("applier-of-test") {
+            Findings::of_run().hint_unless_explained(
+                "is every sender of the apply channel dropped after `kill`?",
+            );
+            format!(
+                "{waited} s after the kill, the task that reads the apply channel of {name} has \
+                 not seen the channel close"
+            )
+        } else {
+            format!("{waited} s after the kill, {name} still has a task: {task}")
+        };
+        let finding = Finding::new("the tasks of a killed server end", observed)
+            .nodes([name])
+            .step(killed_at, [name], "the test is over, and kills all servers")
+            .with_tasks();
+        Findings::of_run().record(finding);
+
+        fatal!(
+            "these servers still have running tasks {waited} s after they were killed: {list}; \
+             the first is {task}"
+        )
+    }
+}
