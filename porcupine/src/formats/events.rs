@@ -15,7 +15,8 @@ use std::collections::BTreeMap;
 
 use super::error::{not_a, wrong_value};
 use super::notes::{Notes, UNUSED_ANSWERS};
-use super::record::{Renames, Scale, client_numbers};
+use super::numbering::{Scale, client_numbers};
+use super::record::{EVENT_ON_LINE_OF_CALL, Renames};
 use super::value::BILLION;
 use super::{Error, Outcome, Problem, Record, Records, Unit, Value};
 
@@ -116,9 +117,8 @@ impl Event {
     fn into_outcome(self, time: u64, call_line: u32) -> Outcome {
         match self.kind {
             Kind::Ok => {
-                // The whole history may be on a single line. Equal line numbers would make the call
-                // and its return look like one JSON object, so record the return's line as 0.
-                let line = if self.line == call_line { 0 } else { self.line };
+                // The whole history may be on a single line.
+                let line = if self.line == call_line { EVENT_ON_LINE_OF_CALL } else { self.line };
                 Outcome::Ok { time, value: self.value, line }
             }
             Kind::Fail => Outcome::Failed { time },
@@ -259,7 +259,7 @@ fn pair_up(
     renames: &Renames,
     notes: &mut Notes,
 ) -> Result<Vec<Record>, Error> {
-    let scale = Scale::of(events.iter().filter_map(|event| event.time));
+    let scale = Scale::for_times(events.iter().filter_map(|event| event.time));
     let mut records: Vec<Record> = Vec::new();
     let mut callers: Vec<Value> = Vec::new();
     // Maps each process to the index of the record whose return it is waiting for.

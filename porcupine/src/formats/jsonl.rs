@@ -25,7 +25,8 @@ use super::jepsen::event_from_map;
 use super::json::{JsonValue, for_each_object, parse_object};
 use super::nearest::is_misspelt;
 use super::notes::{Notes, UNUSED_ANSWERS};
-use super::record::{Renames, Scale, client_numbers};
+use super::numbering::{Scale, client_numbers};
+use super::record::Renames;
 use super::value::BILLION;
 use super::{Error, Outcome, Problem, Record, Records, Unit, Value, events, nearest};
 
@@ -46,7 +47,46 @@ const FIELDS: [&str; 10] = [
 /// The functions that may have a `version` or an `out_version`.
 const VERSIONED_FUNCTIONS: [&str; 3] = ["get", "put", "append"];
 
-/// The fields of one operation. An empty line is the serde visitor that fills itself.
+/// Reads a whole file. Its first object decides whether it holds operations or Jepsen's events.
+pub(super) fn read_records(
+    from: impl BufRead,
+    renames: &Renames,
+    notes: &mut Notes,
+) -> Result<Records, Error> {
+    let mut operations = Operations::default();
+    let mut events = Vec::new();
+    for_each_object(from, |text, number| {
+        let is_first = operations.records.is_empty() && events.is_empty();
+        let holds_events = if is_first { is_jepsen_event(text) } else { !events.is_empty() };
+        if holds_events {
+            let (JsonValue(map), length) = parse_object(text)?;
+            events.push(event_from_map(&map, number, notes)?);
+            Ok(length)
+        } else {
+            let (line, length) = parse_object(text)?;
+            operations.add(line, number, renames, notes)?;
+            Ok(length)
+        }
+    })?;
+
+    if events.is_empty() {
+        operations.into_records(notes)
+    } else {
+        events::into_records(events, renames, notes)
+    }
+}
+
+fn is_jepsen_event(text: &str) -> bool {
+    let Ok((object, _)) = parse_object::<Json>(text) else { return false };
+    let has = |name| object.get(name).is_some();
+    let has_event_fields = has("type") && (has("f") || has("process"));
+    let has_operation_fields = has("op") && has("call");
+    has_event_fields && !has_operation_fields
+}
+
+// ---- from JSON to a line ----
+
+/// The fields of one operation. It is its own serde visitor, which starts from the default.
 #[derive(Default)]
 struct Line {
     /// The standard fields, in the order of [`FIELDS`]. A field that is null counts as present.
@@ -108,41 +148,15 @@ impl Line {
     }
 }
 
-/// Reads a whole file. Its first object decides whether it holds operations or Jepsen's events.
-pub(super) fn read_records(
-    from: impl BufRead,
-    renames: &Renames,
-    notes: &mut Notes,
-) -> Result<Records, Error> {
-    let mut operations = Operations::default();
-    let mut events = Vec::new();
-    for_each_object(from, |text, number| {
-        let is_first = operations.records.is_empty() && events.is_empty();
-        let holds_events = if is_first { is_jepsen_event(text) } else { !events.is_empty() };
-        if holds_events {
-            let (JsonValue(map), length) = parse_object(text)?;
-            events.push(event_from_map(&map, number, notes)?);
-            Ok(length)
-        } else {
-            let (line, length) = parse_object(text)?;
-            operations.add(line, number, renames, notes)?;
-            Ok(length)
-        }
-    })?;
+// ---- from lines to records ----
 
-    if events.is_empty() {
-        operations.into_records(notes)
-    } else {
-        events::into_records(events, renames, notes)
-    }
-}
-
-fn is_jepsen_event(text: &str) -> bool {
-    let Ok((object, _)) = parse_object::<Json>(text) else { return false };
-    let has = |name| object.get(name).is_some();
-    let has_event_fields = has("type") && (has("f") || has("process"));
-    let has_operation_fields = has("op") && has("call");
-    has_event_fields && !has_operation_fields
+/// The times of an operation, in billionths of the file's unit.
+struct Times {
+    call: i128,
+    end: Option<i128>,
+    /// Whether the client was still waiting when the history ended: the call had neither returned
+    /// nor timed out.
+    is_open: bool,
 }
 
 /// The operations that have been read so far, as parallel lists.
@@ -227,13 +241,15 @@ impl Operations {
             record.process = process;
         }
 
-        let scale = Scale::of(times.iter().flat_map(|times| [times.call, times.end.unwrap_or(0)]));
+        let scale =
+            Scale::for_times(times.iter().flat_map(|times| [times.call, times.end.unwrap_or(0)]));
         for (record, times) in records.iter_mut().zip(&times) {
             record.call = scale.convert(times.call).unwrap_or_default();
             match &mut record.outcome {
                 Outcome::Ok { time, .. }
                 | Outcome::Named { time, .. }
                 | Outcome::Failed { time } => {
+                    // A failed call may lack a return time, and then ends after everything else.
                     *time = times.end.and_then(|end| scale.convert(end)).unwrap_or(u64::MAX);
                 }
                 Outcome::Unknown => {}
@@ -261,13 +277,19 @@ fn to_outcome(err: &str, answer: Value, line: u32, notes: &mut Notes) -> Outcome
     }
 }
 
-/// The times of an operation, in billionths of the file's unit.
-struct Times {
-    call: i128,
-    end: Option<i128>,
-    /// Whether the client was still waiting when the history ended: the call had neither returned
-    /// nor timed out.
-    is_open: bool,
+/// Builds the error for a line that has an answer but no `return` field. If one of the custom
+/// fields in `custom` holds a number that could be the return time, the error names that field.
+fn missing_return(custom: &[(String, Json)], call: i128) -> Problem {
+    let is_later = |time: f64| time * BILLION as f64 >= call as f64;
+    match custom.iter().find(|(_, value)| value.as_f64().is_some_and(is_later)) {
+        Some((name, _)) => {
+            let nearest = nearest(name, ["return"]).map(str::to_owned);
+            Problem::UnknownField { name: name.clone(), nearest }
+        }
+        None => Problem::Syntax(
+            "the call has an answer, but no `return`; give its time, or \"err\":\"Info\"".into(),
+        ),
+    }
 }
 
 /// Checks that no client makes another call while an earlier call is still open. A client waits for
@@ -297,34 +319,7 @@ fn check_open_calls(records: &[Record], times: &[Times]) -> Result<(), Error> {
     Ok(())
 }
 
-fn required(value: Option<Value>, name: &'static str) -> Result<Value, Problem> {
-    value.ok_or(Problem::MissingField { name })
-}
-
-/// Treats a field that is null as absent.
-fn non_null(value: Option<Value>) -> Option<Value> {
-    value.filter(|value| *value != Value::Nil)
-}
-
-fn parse_time(value: Value, name: &str) -> Result<i128, Problem> {
-    let time = value.as_time().filter(|time| *time >= 0);
-    time.ok_or_else(|| wrong_value(format!("`{name}`"), &value, "a time as a number"))
-}
-
-fn parse_version(value: Option<Value>, name: &str) -> Result<Option<i64>, Problem> {
-    match non_null(value) {
-        None => Ok(None),
-        Some(Value::Int(version)) => Ok(Some(version)),
-        Some(other) => Err(wrong_value(format!("`{name}`"), &other, "a whole number")),
-    }
-}
-
-fn parse_string(value: Value, name: &str) -> Result<Arc<str>, Problem> {
-    match value {
-        Value::Text(text) => Ok(text),
-        other => Err(wrong_value(format!("`{name}`"), &other, "a string")),
-    }
-}
+// ---- arguments and answers ----
 
 /// The fields of a line that make up its argument and its answer.
 struct Payload {
@@ -369,25 +364,41 @@ impl Payload {
     }
 }
 
-/// Builds the error for a line that has an answer but no `return` field. If one of the custom
-/// fields in `custom` holds a number that could be the return time, the error names that field.
-fn missing_return(custom: &[(String, Json)], call: i128) -> Problem {
-    let is_later = |time: f64| time * BILLION as f64 >= call as f64;
-    match custom.iter().find(|(_, value)| value.as_f64().is_some_and(is_later)) {
-        Some((name, _)) => {
-            let nearest = nearest(name, ["return"]).map(str::to_owned);
-            Problem::UnknownField { name: name.clone(), nearest }
-        }
-        None => Problem::Syntax(
-            "the call has an answer, but no `return`; give its time, or \"err\":\"Info\"".into(),
-        ),
-    }
-}
-
 /// Combines a value and its version into the map `{"value": …, "version": …}`, which is how
 /// Jepsen's clients of versioned stores write them. Without a version, returns the value unchanged.
 fn versioned(value: Value, version: Option<i64>) -> Value {
     let Some(version) = version else { return value };
     let entries = [("value", value), ("version", Value::Int(version))];
     Value::Map(entries.into_iter().map(|(name, value)| (Value::text(name), value)).collect())
+}
+
+// ---- single fields ----
+
+fn required(value: Option<Value>, name: &'static str) -> Result<Value, Problem> {
+    value.ok_or(Problem::MissingField { name })
+}
+
+/// Treats a field that is null as absent.
+fn non_null(value: Option<Value>) -> Option<Value> {
+    value.filter(|value| *value != Value::Nil)
+}
+
+fn parse_time(value: Value, name: &str) -> Result<i128, Problem> {
+    let time = value.as_time().filter(|time| *time >= 0);
+    time.ok_or_else(|| wrong_value(format!("`{name}`"), &value, "a time as a number"))
+}
+
+fn parse_version(value: Option<Value>, name: &str) -> Result<Option<i64>, Problem> {
+    match non_null(value) {
+        None => Ok(None),
+        Some(Value::Int(version)) => Ok(Some(version)),
+        Some(other) => Err(wrong_value(format!("`{name}`"), &other, "a whole number")),
+    }
+}
+
+fn parse_string(value: Value, name: &str) -> Result<Arc<str>, Problem> {
+    match value {
+        Value::Text(text) => Ok(text),
+        other => Err(wrong_value(format!("`{name}`"), &other, "a string")),
+    }
 }

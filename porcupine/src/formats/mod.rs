@@ -31,6 +31,7 @@
 
 mod annotations;
 mod answers;
+mod convert;
 mod decode;
 mod edn;
 mod error;
@@ -41,6 +42,7 @@ mod jsonl;
 mod micro_op;
 mod nearest;
 mod notes;
+mod numbering;
 mod packed;
 mod readable;
 mod record;

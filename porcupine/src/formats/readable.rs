@@ -24,6 +24,8 @@ use crate::workloads::{KeyValue, LeaseWithGaps, key_value};
 type Request<M> = <M as Model>::Input;
 type Answer<M> = <M as Model>::Output;
 
+// ---- helpers for all models ----
+
 /// The error for an unknown function. It suggests no names, because function names are validated
 /// before the model converts a call.
 fn unknown_function(function: &str) -> Problem {
@@ -36,20 +38,6 @@ fn parse_i64(what: &str, value: &Value) -> Result<i64, Problem> {
 
 fn parse_u64(what: &str, value: &Value) -> Result<u64, Problem> {
     u64::try_from(parse_i64(what, value)?).map_err(|_| wrong_value(what, value, "not negative"))
-}
-
-/// The key of an operation on a store.
-fn required_key(call: &Call<'_>) -> Result<Arc<str>, Problem> {
-    Ok(call.key.ok_or(Problem::MissingField { name: "key" })?.plain())
-}
-
-/// The value and the version that a client of a store writes or reads.
-fn text_and_version(value: &Value) -> Result<(Arc<str>, u64), Problem> {
-    match value.unversioned() {
-        (Value::Text(text), version) if version >= 0 => Ok((text.clone(), version as u64)),
-        (Value::Nil, version) if version >= 0 => Ok(("".into(), version as u64)),
-        _ => Err(wrong_value("the value", value, "a string")),
-    }
 }
 
 /// The answer to an update that the object may refuse, which it reports with `false`.
@@ -68,6 +56,20 @@ fn always_done<O>(answer: &Value, done: O) -> Result<O, Problem> {
     }
     Ok(done)
 }
+
+/// The `NAMES` of a model whose only named answer is a refusal.
+const REFUSED: &[(&str, Value)] = &[("Refused", Value::Bool(false))];
+
+fn non_nil(value: &Value) -> Option<Value> {
+    (*value != Value::Nil).then(|| value.clone())
+}
+
+/// The two parts of the argument of a compare-and-set.
+fn old_and_new<'a>(call: &Call<'a>) -> Result<(&'a Value, &'a Value), Problem> {
+    call.value.as_pair().ok_or_else(|| wrong_value("the argument of cas", call.value, "[old new]"))
+}
+
+// ---- registers ----
 
 impl Readable for Register<Value> {
     const FUNCTIONS: &'static [&'static str] = &["read", "write", "cas"];
@@ -118,6 +120,11 @@ impl Readable for Register<Value> {
         differs.then_some(register::Output::Differs)
     }
 }
+
+// ---- key-value stores ----
+
+/// What a store without versions expects, for the error about a value that has one.
+const NO_VERSION: &str = "one without a version, or --model versioned-kv";
 
 /// The fields of a value with a version.
 const VERSIONED_FIELDS: &[(&str, &[&str])] = &[
@@ -206,14 +213,6 @@ impl Readable for AppendKv {
     }
 }
 
-/// The value in a store without versions.
-fn unversioned_text(value: &Value) -> Result<Arc<str>, Problem> {
-    match text_and_version(value)? {
-        (text, 0) => Ok(text),
-        _ => Err(wrong_value("the value", value, NO_VERSION)),
-    }
-}
-
 /// Reads the operations on one key, where nil stands for no value. To read a whole store, use
 /// [`keyed_history`](super::keyed_history).
 impl Readable for KeyValue<Value> {
@@ -271,6 +270,28 @@ impl Readable for KeyValue<Value> {
     }
 }
 
+/// The key of an operation on a store.
+fn required_key(call: &Call<'_>) -> Result<Arc<str>, Problem> {
+    Ok(call.key.ok_or(Problem::MissingField { name: "key" })?.plain())
+}
+
+/// The value and the version that a client of a store writes or reads.
+fn text_and_version(value: &Value) -> Result<(Arc<str>, u64), Problem> {
+    match value.unversioned() {
+        (Value::Text(text), version) if version >= 0 => Ok((text.clone(), version as u64)),
+        (Value::Nil, version) if version >= 0 => Ok(("".into(), version as u64)),
+        _ => Err(wrong_value("the value", value, "a string")),
+    }
+}
+
+/// The value in a store without versions.
+fn unversioned_text(value: &Value) -> Result<Arc<str>, Problem> {
+    match text_and_version(value)? {
+        (text, 0) => Ok(text),
+        _ => Err(wrong_value("the value", value, NO_VERSION)),
+    }
+}
+
 /// Returns the plain value, for a model without versions. Some recorders add the version 0 to every
 /// value, which is removed here. Any other version is an error.
 fn without_version(value: &Value) -> Result<&Value, Problem> {
@@ -283,15 +304,7 @@ fn without_version(value: &Value) -> Result<&Value, Problem> {
     }
 }
 
-const NO_VERSION: &str = "one without a version, or --model versioned-kv";
-
-fn non_nil(value: &Value) -> Option<Value> {
-    (*value != Value::Nil).then(|| value.clone())
-}
-
-fn old_and_new<'a>(call: &Call<'a>) -> Result<(&'a Value, &'a Value), Problem> {
-    call.value.as_pair().ok_or_else(|| wrong_value("the argument of cas", call.value, "[old new]"))
-}
+// ---- counters, sets and queues ----
 
 impl Readable for Counter {
     const FUNCTIONS: &'static [&'static str] = &["add", "add-and-get", "read"];
@@ -416,6 +429,8 @@ impl Readable for PriorityQueue<Value> {
     }
 }
 
+// ---- locks and leases ----
+
 /// The owner in an operation on a lock: the argument if there is one, otherwise the process.
 fn owner(call: &Call<'_>) -> Result<u64, Problem> {
     match call.value {
@@ -423,8 +438,6 @@ fn owner(call: &Call<'_>) -> Result<u64, Problem> {
         value => parse_u64("the owner", value),
     }
 }
-
-const REFUSED: &[(&str, Value)] = &[("Refused", Value::Bool(false))];
 
 fn mutex_input(call: &Call<'_>) -> Result<mutex::Input, Problem> {
     match call.function {
@@ -517,6 +530,8 @@ impl Readable for LeaseWithGaps {
         Lease.output(input, answer)
     }
 }
+
+// ---- banks ----
 
 impl Readable for Bank<Value> {
     const FUNCTIONS: &'static [&'static str] = &["transfer", "read"];

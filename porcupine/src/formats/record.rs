@@ -1,17 +1,24 @@
 //! The content of a file, independent of its format.
 //!
 //! Each parser produces [`Records`], whose values are still untyped. Once the model is known, they
-//! become a [`History`] of its operations. The checker needs whole numbers for times and clients,
-//! so this module also converts those of the file.
+//! become a [`History`] of its operations.
+//!
+//! A file gives an operation either as a *single object* with both call and answer, as JSON lines
+//! do, or as two *events*, as Jepsen does. A value that the file leaves out is [`Value::missing`],
+//! which differs from an explicit nil: a read that returns nil is an answer, and one without a
+//! result is an error.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use porcupine_core::Operation;
 use porcupine_core::models::keyed;
-use porcupine_core::{Operation, unused_clients};
 
-use super::notes::Notes;
-use super::value::{BILLION, Value};
+use super::value::Value;
+
+/// The `line` of an [`Outcome::Ok`] that is a separate event on the line of its call. Its true
+/// number would make the two events look like a single object. Real lines count from 1.
+pub(super) const EVENT_ON_LINE_OF_CALL: u32 = 0;
 
 /// The unit of the times in a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,11 +53,12 @@ pub struct Record {
     /// The argument. It is an empty [`Value::Other`] if a JSON line has unknown fields but neither
     /// an argument nor an answer.
     pub value: Value,
+    /// The time of the call, in the [`Unit`] of the file.
     pub call: u64,
     /// The line of the call, from 1.
     pub line: u32,
     pub outcome: Outcome,
-    /// A note for pictures.
+    /// Free text that the HTML page shows with the operation.
     pub meta: Option<Box<str>>,
 }
 
@@ -58,7 +66,7 @@ impl Record {
     /// The line of the answer if the operation happened, and otherwise the line of the call.
     pub(super) fn answer_line(&self) -> u32 {
         match self.outcome {
-            Outcome::Ok { line: line @ 1.., .. } => line,
+            Outcome::Ok { line, .. } if line != EVENT_ON_LINE_OF_CALL => line,
             _ => self.line,
         }
     }
@@ -69,7 +77,7 @@ impl Record {
     }
 }
 
-/// The outcome of a call, as the client saw it.
+/// The outcome of a call, as the client saw it. `time` is when the call returned.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
     /// The operation happened. If the file has no answer, `value` is an empty [`Value::Other`].
@@ -91,32 +99,6 @@ pub struct Records {
     pub unit: Unit,
 }
 
-/// Turns the times of a file, which are in billionths of an unknown unit, into whole numbers.
-///
-/// If all times are whole numbers, they stay as they are. If any has a fraction, all of them are
-/// scaled up, because a program may write 13 after 12.5. Seconds thus become nanoseconds.
-pub(super) struct Scale {
-    divisor: i128,
-}
-
-impl Scale {
-    pub(super) fn of(mut times: impl Iterator<Item = i128> + Clone) -> Scale {
-        let latest = times.clone().max().unwrap_or(0);
-        if times.all(|time| time % BILLION == 0) {
-            return Scale { divisor: BILLION };
-        }
-
-        // Keep nine, six or three decimal places: as many as fit into 64 bits.
-        let fits = |divisor: &i128| u64::try_from(latest / divisor).is_ok();
-        Scale { divisor: [1, 1_000, 1_000_000].into_iter().find(fits).unwrap_or(BILLION) }
-    }
-
-    /// Converts a time, or returns `None` if it is negative.
-    pub(super) fn convert(&self, time: i128) -> Option<u64> {
-        u64::try_from(time.div_euclid(self.divisor)).ok()
-    }
-}
-
 /// Other names for the functions of a file, such as `write` for `write-set`.
 #[derive(Clone, Debug, Default)]
 pub struct Renames(BTreeMap<String, Arc<str>>);
@@ -128,55 +110,8 @@ impl Renames {
         self.0.insert(name.into(), function.into());
     }
 
+    /// The function that `name` stands for, which is `name` itself unless it was renamed.
     pub(super) fn apply(&self, name: &str) -> Arc<str> {
         self.0.get(name).map_or_else(|| name.into(), Arc::clone)
-    }
-}
-
-/// Assigns a number to each client. A client whose name is an integer keeps it, and all others get
-/// unused numbers.
-pub(super) fn client_numbers(clients: &[Value], notes: &mut Notes) -> Vec<i64> {
-    let used: BTreeSet<i64> = clients.iter().filter_map(Value::as_int).collect();
-    let mut unused = unused_clients(&used);
-    let mut assigned: BTreeMap<&Value, i64> = BTreeMap::new();
-
-    let mut numbers = Vec::with_capacity(clients.len());
-    for client in clients {
-        if let Some(number) = client.as_int().or_else(|| assigned.get(client).copied()) {
-            numbers.push(number);
-        } else {
-            let number = unused.next().unwrap_or_default();
-            assigned.insert(client, number);
-            notes.add_client_name(number, client.to_string());
-            numbers.push(number);
-        }
-    }
-    numbers
-}
-
-/// Gives a client a new number after each of its calls with an unknown outcome, as Jepsen does. The
-/// call with the unknown outcome keeps the old number, so it stays ordered after the client's
-/// earlier calls.
-pub(super) fn renumber<I, O>(operations: &mut [Operation<I, O>], notes: &mut Notes) {
-    if operations.iter().all(|operation| operation.returned.is_some()) {
-        return;
-    }
-    let used: BTreeSet<i64> = operations.iter().map(|operation| operation.client).collect();
-    let mut unused = unused_clients(&used);
-
-    let mut by_client: Vec<&mut Operation<I, O>> = operations.iter_mut().collect();
-    by_client.sort_by_key(|operation| {
-        (operation.client, operation.call, operation.return_time().unwrap_or(operation.call))
-    });
-    for of_client in by_client.chunk_by_mut(|one, other| one.client == other.client) {
-        let client = of_client[0].client;
-        let sessions = of_client.split_inclusive_mut(|operation| operation.returned.is_none());
-        for session in sessions.skip(1) {
-            let successor = unused.next().unwrap_or_default();
-            notes.add_successor(successor, client);
-            for operation in session {
-                operation.client = successor;
-            }
-        }
     }
 }

@@ -119,8 +119,8 @@ impl Value {
         }
     }
 
-    /// A number, which may have a fraction, in billionths. [`Scale`](super::record::Scale) turns
-    /// the times of a file into whole numbers.
+    /// A number, which may have a fraction, in billionths. [`Scale`](super::numbering::Scale)
+    /// turns the times of a file into whole numbers.
     pub(super) fn as_time(&self) -> Option<i128> {
         match self {
             Value::Int(time) => Some(i128::from(*time) * BILLION),

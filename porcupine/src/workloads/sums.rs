@@ -6,6 +6,9 @@
 //! each add that it takes from the reserve. So it takes such an add only if no other ordering of
 //! the recent operations explains a read.
 //!
+//! Times are *positions* in the sorted list of all calls and returns. A [`Frontier`] records which
+//! operations are done, and which are *open*, that is, candidates for the next place in the order.
+//!
 //! Additions commute, so the sum depends only on which operations are done. Partial linearizations
 //! with the same operations are therefore interchangeable, and only one of them is extended.
 //!
@@ -39,7 +42,7 @@ pub(super) fn decide(
     initial: i64,
     partition: &Partition<'_, Input, Output>,
 ) -> Result<(), NotAccepted> {
-    let history = CounterHistory::of(initial.into(), partition)?;
+    let history = CounterHistory::from_partition(initial.into(), partition)?;
     if !history.is_within_bounds(partition.positions() as usize) {
         return Err(Illegal);
     }
@@ -123,7 +126,7 @@ struct Totals {
 }
 
 impl Totals {
-    fn of(amount: i128) -> Totals {
+    fn of_one_add(amount: i128) -> Totals {
         Totals { positive: amount.max(0), negative: amount.min(0) }
     }
 
@@ -153,7 +156,10 @@ struct CounterHistory {
 
 impl CounterHistory {
     /// Fails if an answer is of the wrong kind, and gives up if the sum may wrap around.
-    fn of(initial: i128, partition: &Partition<'_, Input, Output>) -> Result<Self, NotAccepted> {
+    fn from_partition(
+        initial: i128,
+        partition: &Partition<'_, Input, Output>,
+    ) -> Result<Self, NotAccepted> {
         let mut history = CounterHistory { initial, only_grows: true, ..CounterHistory::default() };
         let mut reserve: BTreeMap<i128, Vec<Span>> = BTreeMap::new();
         let mut max_magnitude = initial.abs();
@@ -197,27 +203,6 @@ impl CounterHistory {
         Ok(history)
     }
 
-    /// The same history, except that any fraction of an add in the reserve may take effect. That
-    /// allows more linearizations, so a violation here is also a violation of the real history. It
-    /// is found much sooner, because the many ways to take the same total from the reserve collapse
-    /// into one. Returns `None` if the counter can decrease, or if there is nothing to gain.
-    fn with_divisible_reserve(&self) -> Option<Self> {
-        let total: i128 =
-            self.reserve.iter().map(|adds| adds.amount * adds.spans.len() as i128).sum();
-        if !self.only_grows || self.reserve.len() < 2 || total > MAX_UNITS {
-            return None;
-        }
-
-        let mut units = PendingAdds { amount: 1, spans: Vec::new() };
-        for adds in &self.reserve {
-            for _ in 0..adds.amount {
-                units.spans.extend(&adds.spans);
-            }
-        }
-        units.spans.sort_by_key(|span| span.call);
-        Some(CounterHistory { reserve: vec![units], ..self.clone() })
-    }
-
     /// Whether every observed sum lies between the least and the greatest possible one.
     fn is_within_bounds(&self, positions: usize) -> bool {
         // Note what is called, returned or shown at each position.
@@ -225,15 +210,15 @@ impl CounterHistory {
         let mut returned = called.clone();
         let mut max_shown = vec![i128::MIN; positions];
         for (update, span) in self.updates.iter().zip(&self.spans) {
-            called[span.call as usize] = Totals::of(update.amount);
-            returned[span.end as usize] = Totals::of(update.amount);
+            called[span.call as usize] = Totals::of_one_add(update.amount);
+            returned[span.end as usize] = Totals::of_one_add(update.amount);
             if let Some(observed) = update.observed {
                 max_shown[span.end as usize] = observed + update.amount;
             }
         }
         for adds in &self.reserve {
             for span in &adds.spans {
-                called[span.call as usize] = Totals::of(adds.amount);
+                called[span.call as usize] = Totals::of_one_add(adds.amount);
             }
         }
 
@@ -253,6 +238,29 @@ impl CounterHistory {
             let goes_back = self.only_grows && observed < max_shown[span.call as usize];
             (least..=greatest).contains(&observed) && !goes_back
         })
+    }
+
+    // ---- the search ----
+
+    /// The same history, except that any fraction of an add in the reserve may take effect. That
+    /// allows more linearizations, so a violation here is also a violation of the real history. It
+    /// is found much sooner, because the many ways to take the same total from the reserve collapse
+    /// into one. Returns `None` if the counter can decrease, or if there is nothing to gain.
+    fn with_divisible_reserve(&self) -> Option<Self> {
+        let total: i128 =
+            self.reserve.iter().map(|adds| adds.amount * adds.spans.len() as i128).sum();
+        if !self.only_grows || self.reserve.len() < 2 || total > MAX_UNITS {
+            return None;
+        }
+
+        let mut units = PendingAdds { amount: 1, spans: Vec::new() };
+        for adds in &self.reserve {
+            for _ in 0..adds.amount {
+                units.spans.extend(&adds.spans);
+            }
+        }
+        units.spans.sort_by_key(|span| span.call);
+        Some(CounterHistory { reserve: vec![units], ..self.clone() })
     }
 
     /// Searches best first, and succeeds if it finds a linearization.

@@ -1,6 +1,6 @@
 //! No part of a file is silently dropped or misread.
 //!
-//! The first test mutates every field of an operation, in every format and for every model. Each
+//! The first tests mutate every field of an operation, in every format and for every model. Each
 //! mutation must change the history, cause an error, or be listed in the reader's [`Notes`] as not
 //! used. The other tests run the command on particular fields.
 
@@ -16,6 +16,8 @@ use porcupine::workloads::{KeyValue, LeaseWithGaps};
 use serde_json::{Value as Json, json};
 
 use crate::support::{Exit, check, check_with, json_lines};
+
+// ---- mutating every field ----
 
 /// Every copy of `value` in which one part has another value, or another type.
 fn mutations_of(value: &Json) -> Vec<Json> {
@@ -71,6 +73,7 @@ fn to_edn(value: &Json) -> String {
 /// Writes an array of objects as a file, with one line for each.
 fn render(lines: &Json, format: Format) -> String {
     let line = |object: &Json| {
+        // `mutations_of` may have replaced the type by the number 7.
         let kind = object["type"].as_str().unwrap_or("7");
         let columns = format!(
             "{} :{kind} {} {}",
@@ -89,7 +92,7 @@ fn render(lines: &Json, format: Format) -> String {
 }
 
 /// One operation on the key "k" in every format, with every outcome, as input for [`render`].
-fn forms(op: &str, value: &Json, answer: &Json) -> Vec<(Format, Json)> {
+fn in_all_formats(op: &str, value: &Json, answer: &Json) -> Vec<(Format, Json)> {
     let event =
         |kind: &str, value: &Json| json!({"process": 1, "type": kind, "f": op, "value": value});
     let mut forms = Vec::new();
@@ -134,7 +137,7 @@ struct Reading {
 }
 
 impl Reading {
-    fn of<M: Readable>(
+    fn parse<M: Readable>(
         model: &M,
         text: &str,
         format: Format,
@@ -161,6 +164,7 @@ impl Reading {
 
     /// Whether a mutation affects a field that has no meaning, or is already listed as not used.
     fn may_ignore(&self, original: &Json, mutant: &Json) -> bool {
+        // Line 0 has the call, and in a format with events, line 1 has the return.
         let call_differs_in = |name| mutant[0][name] != original[0][name];
         let is_end_of_timeout =
             original[1]["type"] == "info" && mutant[1]["time"] != original[1]["time"];
@@ -174,7 +178,7 @@ impl Reading {
 fn assert_every_field_counts<M: Readable>(model: &M, operations: Json) {
     let operations: Vec<(String, Json, Json)> = serde_json::from_value(operations).unwrap();
     for (name, argument, answer) in operations {
-        for (format, lines) in forms(&name, &argument, &answer) {
+        for (format, lines) in in_all_formats(&name, &argument, &answer) {
             assert_mutations_are_noticed(model, format, &lines);
         }
     }
@@ -182,7 +186,7 @@ fn assert_every_field_counts<M: Readable>(model: &M, operations: Json) {
 
 fn assert_mutations_are_noticed<M: Readable>(model: &M, format: Format, lines: &Json) {
     let text = render(lines, format);
-    let original = Reading::of(model, &text, format, Objects::Keyed).expect(&text);
+    let original = Reading::parse(model, &text, format, Objects::Keyed).expect(&text);
     if original.lists_as_unused("operations that did not happen") {
         return;
     }
@@ -190,7 +194,7 @@ fn assert_mutations_are_noticed<M: Readable>(model: &M, format: Format, lines: &
     for mutant in mutations_of(lines).iter().filter(|mutant| !original.may_ignore(lines, mutant)) {
         let mutant = render(mutant, format);
         if mutant != text
-            && let Ok(reading) = Reading::of(model, &mutant, format, Objects::Keyed)
+            && let Ok(reading) = Reading::parse(model, &mutant, format, Objects::Keyed)
         {
             assert!(reading != original, "{text}is read like\n{mutant}");
         }
@@ -198,13 +202,13 @@ fn assert_mutations_are_noticed<M: Readable>(model: &M, format: Format, lines: &
 
     // The model of a single object must either use the key, or list it as not used.
     let [with_a, with_b] = ["\"a\"", "\"b\""].map(|key| {
-        Reading::of(model, &text.replace("\"k\"", key), format, Objects::Single).unwrap()
+        Reading::parse(model, &text.replace("\"k\"", key), format, Objects::Single).unwrap()
     });
     assert!(with_a != with_b || with_a.notes.to_string().contains("keys"), "{text}");
 }
 
 #[test]
-fn every_field_of_every_format_and_model_counts() {
+fn every_field_counts_for_registers_and_stores() {
     let cas = json!(["cas", [1, 2], false]);
     assert_every_field_counts(
         &Register::new(),
@@ -223,6 +227,10 @@ fn every_field_of_every_format_and_model_counts() {
         &VersionedKv,
         json!([["get", null, versioned], ["put", versioned, null]]),
     );
+}
+
+#[test]
+fn every_field_counts_for_counters_sets_and_queues() {
     assert_every_field_counts(
         &Counter::new(),
         json!([["read", null, 1], ["add", 1, null], ["add-and-get", 1, 2]]),
@@ -237,6 +245,10 @@ fn every_field_of_every_format_and_model_counts() {
     let queues = json!([["enqueue", 1, null], ["dequeue", null, 1]]);
     assert_every_field_counts(&Queue::new(), queues.clone());
     assert_every_field_counts(&PriorityQueue::new(), queues);
+}
+
+#[test]
+fn every_field_counts_for_transactions() {
     let txn = |write, found| {
         json!([["txn", [["r", 1, null], [write, 2, 3]], [["r", 1, found], [write, 2, 3]]]])
     };
@@ -247,6 +259,10 @@ fn every_field_of_every_format_and_model_counts() {
     let transfer = json!({"from": "a", "to": "b", "amount": 1});
     let bank = json!([["transfer", transfer, null], ["read", null, {"a": 1}]]);
     assert_every_field_counts(&Bank::new(Default::default()), bank);
+}
+
+#[test]
+fn every_field_counts_for_locks_and_leases() {
     let locks = json!([["acquire", null, null], ["acquire", 5, false], ["release", 5, null]]);
     assert_every_field_counts(&Mutex::new(), locks.clone());
     assert_every_field_counts(&Lock, locks.clone());
@@ -255,6 +271,8 @@ fn every_field_of_every_format_and_model_counts() {
     assert_every_field_counts(&Lease, leases.clone());
     assert_every_field_counts(&LeaseWithGaps::new(), leases);
 }
+
+// ---- answers ----
 
 #[test]
 fn an_answer_needs_its_return() {
@@ -292,7 +310,16 @@ fn an_echo_of_the_argument_false_is_no_refusal() {
 }
 
 #[test]
-fn owners_count() {
+fn a_timeout_is_no_answer() {
+    let text = r#"{"client":0,"op":"write","value":1,"call":1,"err":"timeout"}
+{"client":1,"op":"read","out_value":1,"call":2,"return":3}"#;
+    check(text).passes().prints("linearizable (2 operations");
+}
+
+// ---- arguments and keys ----
+
+#[test]
+fn only_its_owner_may_release_a_lock() {
     for (one, other) in [("1", "2"), ("\"ada\"", "\"bob\"")] {
         let call = |op: &str, owner: &str| format!(r#""op":"{op}","value":{owner}"#);
         let own =
@@ -308,13 +335,6 @@ fn owners_count() {
             .passes()
             .prints("not used: arguments of acquire");
     }
-}
-
-#[test]
-fn a_timeout_is_no_answer() {
-    let text = r#"{"client":0,"op":"write","value":1,"call":1,"err":"timeout"}
-{"client":1,"op":"read","out_value":1,"call":2,"return":3}"#;
-    check(text).passes().prints("linearizable (2 operations");
 }
 
 #[test]
@@ -365,8 +385,10 @@ fn an_account_is_the_same_whatever_the_type_of_its_name() {
     check_with(&bank, &["--init", "{0 1, :a 0}"]).passes().prints("linearizable (1 operations");
 }
 
+// ---- custom fields and layouts ----
+
 #[test]
-fn fields_of_the_test_are_listed() {
+fn custom_fields_are_listed_as_unused() {
     for name in ["name", "size", "file", "line", "tid", "node", "end"] {
         let message = format!("not used: field {name} (1, first in line 2)");
         let edn = format!(
@@ -395,7 +417,7 @@ fn a_custom_field_may_not_replace_a_standard_one() {
 }
 
 #[test]
-fn events_in_one_line_are_events() {
+fn two_events_on_one_line_are_not_taken_for_a_single_object() {
     let event = |kind, f, value| format!("{{:process 0, :type :{kind}, :f :{f}, :value {value}}} ");
     let write = event("invoke", "write", "[:x 1]") + &event("ok", "write", "[:x 1]");
     let read = |answer| {

@@ -2,12 +2,13 @@
 //!
 //! [`check`] runs the command on a text, and the methods that follow it are assertions. Most tests
 //! start from a valid file, and then damage it in one place at a time.
+//!
+//! Jepsen records two events for an operation: `:invoke`, and then `:ok`, `:fail` (it did not
+//! happen) or `:info` (it may have happened). The process `:nemesis` injects faults.
 
-use std::io::Read;
+use crate::support::{check, check_with, porcupine, sequential_txt, write_file};
 
-use porcupine::formats::{Value, unpack};
-
-use crate::support::{check, check_with, gzipped, porcupine, write_file, zstd_compressed};
+// ---- jepsen.log and history.txt ----
 
 /// A write of 3 times out, but a later compare-and-set shows that it took effect.
 const OLD_LOG: &str = "INFO  jepsen.core - Worker 1 starting\n\
@@ -34,8 +35,8 @@ fn events_that_do_not_pair_up_are_errors() {
     let message = "line 3: process 0 invokes while its operation of line 2 is open";
     check(&twice).rejects(message);
 
-    let other = OLD_LOG.replace(":ok\t:read", ":ok\t:write");
-    check(&other).rejects("line 5: process 0 invoked \"read\", not \"write\"");
+    let other_function = OLD_LOG.replace(":ok\t:read", ":ok\t:write");
+    check(&other_function).rejects("line 5: process 0 invoked \"read\", not \"write\"");
 
     let misspelt = OLD_LOG.replace(":ok\t:read", ":okk\t:read");
     check(&misspelt).rejects("line 5: type \"okk\", did you mean \"ok\"?");
@@ -67,6 +68,29 @@ fn history_txt_is_read() {
     check(&txt.replace(":ok\t:read\t\"a b\"", ":ok\t:read\t\"a\"")).finds_violation();
     check(&txt.replace("1\t:ok", "1\tok")).rejects("line 5: not a type of an event");
 }
+
+#[test]
+fn an_error_may_span_several_lines() {
+    let error = "0\t:invoke\t:write\t4\n0\t:info\t:write\t4\tthe node was sent:\n\n\
+                 {:key 1, :value 4}\n\n3 times, and gave no answer\n";
+    let followed_by = |rest: &str| check(&format!("{error}{rest}"));
+    let read = sequential_txt(&[(1, "read", 4)]);
+    followed_by(&read).passes().prints("further lines of errors (2, first in line 4)");
+    followed_by(&sequential_txt(&[(1, "read", 5)])).finds_violation();
+
+    // A damaged event is not taken for a part of the error, and the next event ends the error.
+    followed_by(&read.replace(":invoke", "invoke")).rejects("line 7:");
+    followed_by(&format!("{read}text\n")).rejects("line 9:");
+}
+
+#[test]
+fn lines_with_more_or_less_than_a_value_are_errors() {
+    let text = "0 :invoke :write 1 2\n0 :ok :write 1\n";
+    check(text).rejects("line 1: unexpected \"2\" after the value");
+    check("0 :invoke :read nil\n0 :ok :read\n").rejects("line 2: missing field `value`");
+}
+
+// ---- history.edn ----
 
 /// A write with a concurrent read, and then a compare-and-set.
 const EDN: &str = "; a comment
@@ -104,46 +128,73 @@ fn edn_that_ends_too_early_or_too_late_is_an_error() {
 }
 
 #[test]
-fn what_is_misspelt_in_edn_is_an_error() {
-    let fields = [
-        (
-            ":process 1, :type :invoke, :f :read",
-            ":proces 1, :type :invoke, :f :read",
-            "line 3: unknown field `proces`",
-        ),
-        (
-            ":f :write, :value 1, :time 30",
-            ":f :write, :vlaue 1, :time 30",
-            "line 5: unknown field `vlaue`, did you mean \"value\"?",
-        ),
-        (":f :write, :value 1, :time 30", ":value 1, :time 30", "line 5: missing field `f`"),
-        (
-            ":f :write, :value 1, :time 30",
-            ":f :write, :f :read, :time 30",
-            "line 5: duplicate field",
-        ),
-        (
-            ":type :ok, :f :read",
-            ":type :fial, :f :read",
-            "line 6: type \"fial\", did you mean \"fail\"?",
-        ),
-        (
-            ":f :cas, :value [1 2], :time 50",
-            ":f :caz, :value [1 2], :time 50",
-            "line 8: process 1 invoked \"caz\", not \"cas\"",
-        ),
-    ];
-    for (right, wrong, message) in fields {
-        check(&EDN.replace(right, wrong)).rejects(message);
-    }
+fn a_malformed_edn_event_is_an_error() {
+    let call = "{:process 0, :type :invoke, :f :write, :value 1, :time 10}";
+    let after_call = |event: &str| check(&format!("; a comment\n[{call}\n {event}]\n"));
 
-    let caz = EDN.replace(":cas", ":caz");
-    let message = "line 7: op \"caz\", did you mean \"cas\"?";
-    check_with(&caz, &["--model", "register"]).rejects(message);
-
-    let pair = EDN.replace("[1 2]", "[1 2 3]");
-    check(&pair).rejects("line 7: the argument of cas is [1 2 3]; expected [old new]");
+    after_call("#jepsen.history.Op{:proces 1, :type :invoke, :f :read, :value nil, :time 20}")
+        .rejects("line 3: unknown field `proces`");
+    after_call("{:process 0, :type :ok, :f :write, :vlaue 1, :time 30}")
+        .rejects("line 3: unknown field `vlaue`, did you mean \"value\"?");
+    after_call("{:process 0, :type :ok, :value 1, :time 30}").rejects("line 3: missing field `f`");
+    after_call("{:process 0, :type :ok, :f :write, :f :read, :time 30}")
+        .rejects("line 3: duplicate field");
+    after_call("{:process 0, :type :fial, :f :write, :value 1, :time 30}")
+        .rejects("line 3: type \"fial\", did you mean \"fail\"?");
 }
+
+/// In [`EDN`], the compare-and-set is called in line 7 and returns in line 8.
+#[test]
+fn a_malformed_cas_is_an_error() {
+    let misspelt_call = EDN.replace(":invoke, :f :cas", ":invoke, :f :caz");
+    check(&misspelt_call).rejects("line 8: process 1 invoked \"caz\", not \"cas\"");
+
+    let both_misspelt = EDN.replace(":cas", ":caz");
+    check_with(&both_misspelt, &["--model", "register"])
+        .rejects("line 7: op \"caz\", did you mean \"cas\"?");
+
+    let three_values = EDN.replace("[1 2]", "[1 2 3]");
+    check(&three_values).rejects("line 7: the argument of cas is [1 2 3]; expected [old new]");
+}
+
+#[test]
+fn keys_inside_values_are_independent() {
+    let edn = "{:process 0 :type :invoke :f :write :value [:x 1]}
+        {:process 1 :type :invoke :f :write :value [:y 2]}
+        {:process 0 :type :ok :f :write :value [:x 1]}
+        {:process 1 :type :ok :f :write :value [:y 2]}
+        {:process 0 :type :invoke :f :read :value [:x nil]}
+        {:process 1 :type :invoke :f :cas :value [:y [2 3]]}
+        {:process 0 :type :ok :f :read :value [:x 1]}
+        {:process 1 :type :ok :f :cas :value [:y [2 3]]}";
+    check(edn).passes().prints("linearizable (4 operations of register");
+
+    let wrong_answer = edn.replace(":ok :f :read :value [:x 1]", ":ok :f :read :value [:x 2]");
+    check(&wrong_answer).finds_violation().prints(":x: no order up to");
+
+    // If the values contain no keys, they are plain pairs, and there is no compare-and-set for such
+    // values here.
+    check_with(edn, &["--keys", "field"]).finds_violation();
+
+    let keyless_read = edn.replace(":value [:x nil]", ":value nil");
+    check_with(&keyless_read, &["--keys", "inside"]).rejects("line 5: the value nil has no key");
+}
+
+/// The key-value logs of the original Porcupine.
+#[test]
+fn key_value_logs_are_read() {
+    let log = "{:process 0, :type :invoke, :f :append, :key \"0\", :value \"a\"}
+{:process 0, :type :ok, :f :append, :key \"0\", :value \"a\"}
+{:process 1, :type :invoke, :f :get, :key \"0\", :value nil}
+{:process 1, :type :ok, :f :get, :key \"0\", :value \"a\"}
+{:process 2, :type :invoke, :f :get, :key \"1\", :value nil}
+{:process 2, :type :ok, :f :get, :key \"1\", :value \"\"}
+";
+    check(log).passes().prints("linearizable (3 operations of append-kv");
+    check(&log.replace(":value \"\"", ":value \"b\"")).finds_violation().prints("(line 5)");
+}
+
+// ---- the meaning of Jepsen's events ----
 
 /// An old `jepsen.log` with these events.
 fn log_of(events: &[&str]) -> String {
@@ -197,42 +248,7 @@ fn a_register_starts_as_nil_unless_init_says_otherwise() {
     check_with(&finds_zero, &["--init", "0"]).passes();
 }
 
-#[test]
-fn keys_inside_values_are_independent() {
-    let edn = "{:process 0 :type :invoke :f :write :value [:x 1]}
-        {:process 1 :type :invoke :f :write :value [:y 2]}
-        {:process 0 :type :ok :f :write :value [:x 1]}
-        {:process 1 :type :ok :f :write :value [:y 2]}
-        {:process 0 :type :invoke :f :read :value [:x nil]}
-        {:process 1 :type :invoke :f :cas :value [:y [2 3]]}
-        {:process 0 :type :ok :f :read :value [:x 1]}
-        {:process 1 :type :ok :f :cas :value [:y [2 3]]}";
-    check(edn).passes().prints("linearizable (4 operations of register");
-
-    let bad = edn.replace(":ok :f :read :value [:x 1]", ":ok :f :read :value [:x 2]");
-    check(&bad).finds_violation().prints(":x: no order up to");
-
-    // If the values contain no keys, they are plain pairs, and there is no compare-and-set for such
-    // values here.
-    check_with(edn, &["--keys", "field"]).finds_violation();
-
-    let one = edn.replace(":value [:x nil]", ":value nil");
-    check_with(&one, &["--keys", "inside"]).rejects("line 5: the value nil has no key");
-}
-
-/// The key-value logs of the original Porcupine.
-#[test]
-fn key_value_logs_are_read() {
-    let log = "{:process 0, :type :invoke, :f :append, :key \"0\", :value \"a\"}
-{:process 0, :type :ok, :f :append, :key \"0\", :value \"a\"}
-{:process 1, :type :invoke, :f :get, :key \"0\", :value nil}
-{:process 1, :type :ok, :f :get, :key \"0\", :value \"a\"}
-{:process 2, :type :invoke, :f :get, :key \"1\", :value nil}
-{:process 2, :type :ok, :f :get, :key \"1\", :value \"\"}
-";
-    check(log).passes().prints("linearizable (3 operations of append-kv");
-    check(&log.replace(":value \"\"", ":value \"b\"")).finds_violation().prints("(line 5)");
-}
+// ---- JSON lines ----
 
 /// Both stores have the same gets and puts. Only an append shows which store it is.
 #[test]
@@ -245,9 +261,30 @@ fn a_store_with_appends_is_recognised() {
     check(&lines.replace("\"ab\"", "\"ba\"")).finds_violation().prints("NOT linearizable");
 }
 
+/// Objects with keys, and an unknown result.
+#[test]
+fn json_lines_have_keys_and_unknown_outcomes() {
+    let lines = r#"{"client":1,"op":"enqueue","key":"a","value":1,"call":1,"return":2}
+{"client":1,"op":"enqueue","key":"b","value":2,"err":"Info","call":3,"return":4}
+{"client":1,"op":"dequeue","key":"b","out_value":2,"call":5,"return":6}
+{"client":1,"op":"dequeue","key":"a","out_value":1,"call":7,"return":8}
+"#;
+    check(lines).passes().prints("linearizable (4 operations of queue");
+
+    let wrong_answer =
+        lines.replace("\"key\":\"a\",\"out_value\":1", "\"key\":\"a\",\"out_value\":2");
+    check(&wrong_answer).finds_violation().prints("a: no order up to");
+
+    let misspelt = lines.replace("out_value", "out_valeu");
+    let message = "line 3: unknown field `out_valeu`, did you mean \"out_value\"?";
+    check(&misspelt).rejects(message);
+}
+
+// ---- finding the history ----
+
 /// The files that a run of Jepsen or Maelstrom creates.
 #[test]
-fn folders_and_results() {
+fn a_folder_stands_for_its_history_and_results_are_refused() {
     let folder = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("store/latest");
     std::fs::create_dir_all(&folder).unwrap();
     let folder = folder.display().to_string();
@@ -260,99 +297,11 @@ fn folders_and_results() {
     porcupine(&["check", &format!("{folder}/results.edn")]).rejects("line 1: these are results");
 }
 
-/// Old Mac programs end lines with a carriage return. If these line ends were ignored, all events
-/// after the first one would be lost, and with them the violation.
 #[test]
-fn carriage_returns_end_lines() {
-    let text = "0 :invoke :write 1\n0 :ok :write 1\n1 :invoke :read nil\n1 :ok :read 2\n";
-    let log = text.lines().map(|line| format!("INFO  jepsen.util - {line}\n")).collect::<String>();
-    for text in [text, &log] {
-        for end in ["\r", "\r\n"] {
-            check(&text.replace('\n', end)).finds_violation().prints("(2 operations of register");
-        }
-    }
-}
-
-#[test]
-fn lines_with_more_or_less_than_a_value_are_errors() {
-    let text = "0 :invoke :write 1 2\n0 :ok :write 1\n";
-    check(text).rejects("line 1: unexpected \"2\" after the value");
-    check("0 :invoke :read nil\n0 :ok :read\n").rejects("line 2: missing field `value`");
-}
-
-#[test]
-fn what_is_no_history_is_an_error() {
+fn a_file_of_another_kind_is_an_error() {
     check("Dear all,\n").rejects("line 1: cannot detect the format");
 
     // A file of a different kind must not count as an empty history.
     check_with("INFO  other - 1 :invoke :read nil\n", &["--format", "log"])
         .rejects("nothing to check");
-}
-
-/// Objects with keys, and an unknown result.
-#[test]
-fn json_lines_have_keys_and_unknown_outcomes() {
-    let lines = r#"{"client":1,"op":"enqueue","key":"a","value":1,"call":1,"return":2}
-{"client":1,"op":"enqueue","key":"b","value":2,"err":"Info","call":3,"return":4}
-{"client":1,"op":"dequeue","key":"b","out_value":2,"call":5,"return":6}
-{"client":1,"op":"dequeue","key":"a","out_value":1,"call":7,"return":8}
-"#;
-    check(lines).passes().prints("linearizable (4 operations of queue");
-
-    let bad = lines.replace("\"key\":\"a\",\"out_value\":1", "\"key\":\"a\",\"out_value\":2");
-    check(&bad).finds_violation().prints("a: no order up to");
-
-    let wrong = lines.replace("out_value", "out_valeu");
-    let message = "line 3: unknown field `out_valeu`, did you mean \"out_value\"?";
-    check(&wrong).rejects(message);
-}
-
-fn unpacked(bytes: &[u8]) -> std::io::Result<String> {
-    let mut text = String::new();
-    unpack(bytes)?.read_to_string(&mut text).map(|_| text)
-}
-
-#[test]
-fn all_ways_to_pack_are_unpacked() {
-    let text = "a history\n".repeat(10_000);
-    let gzip = gzipped(&text);
-    let zstd = zstd_compressed(&text);
-    let padded = [&gzip[..], &[0; 700]].concat();
-    let wide: Vec<u8> =
-        "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(u16::to_be_bytes).collect();
-    let marked = format!("\u{feff}{text}").into_bytes();
-    for bytes in [text.clone().into_bytes(), gzip.clone(), zstd.clone(), padded, wide, marked] {
-        assert!(unpacked(&bytes).unwrap() == text);
-    }
-
-    // Compressed in pieces, as if several programs had written to one file. A skippable frame of
-    // zstd has a magic number and a length of four bytes each, and then its content.
-    let skippable = [0x5a, 0x2a, 0x4d, 0x18, 2, 0, 0, 0, 9, 9];
-    let pieces = [&skippable[..], &zstd, &skippable, &zstd, &gzip].concat();
-    assert!(unpacked(&pieces).unwrap() == text.repeat(3));
-
-    // Cut off, or followed by something else.
-    assert!(unpacked(&zstd[..zstd.len() / 2]).is_err());
-    assert!(unpacked(&gzip[..gzip.len() / 2]).is_err());
-    assert!(unpacked(&[&gzip[..], b"more"].concat()).is_err());
-}
-
-#[test]
-fn edn_is_read_and_printed_alike() {
-    // The entries of a map are in the order of their keys.
-    for text in ["nil", "true", "-5", "\"a\\n\"", ":k", "[1 [2 3] nil]", "#{1 2}", "{2 3, :a 1}"] {
-        assert_eq!(Value::from_edn(text).unwrap().to_string(), text);
-    }
-    assert_eq!(Value::from_edn("(1 2)"), Value::from_edn("[1 2]"));
-    assert_eq!(Value::from_edn("#a.Record{:k 1}"), Value::from_edn("{:k 1}"));
-    assert_eq!(Value::from_edn("1.5").unwrap().to_string(), "1.5");
-}
-
-#[test]
-fn what_is_nested_too_deeply_is_an_error() {
-    // The limit is 64 levels. Without it, the last value would overflow the stack.
-    let nested = |depth: usize| "[".repeat(depth) + &"]".repeat(depth);
-    assert!(Value::from_edn(&nested(60)).is_ok());
-    assert!(Value::from_edn(&nested(70)).unwrap_err().contains("nested deeper"));
-    assert!(Value::from_edn(&nested(200_000)).unwrap_err().contains("nested deeper"));
 }

@@ -8,7 +8,7 @@ use porcupine::formats::{Format, Records, Rules, Value, history};
 use porcupine::models::Register;
 use porcupine::{Options, Verdict, check_operations};
 
-use crate::support::{Exit, check, check_with, gzipped, json_lines, porcupine, write_file};
+use crate::support::{Exit, check, check_with, json_lines, porcupine, write_file};
 
 /// A write and a later read, as four lines of EDN.
 struct WriteThenRead<'a> {
@@ -49,6 +49,8 @@ fn edn_operation(function: &str, argument: &str, answer: &str) -> String {
     )
 }
 
+// ---- clients and keys ----
+
 #[test]
 fn a_process_in_edn_may_be_any_value_but_nil() {
     let with_writer = |writer| check(&WriteThenRead { writer, ..LOST_WRITE }.to_edn());
@@ -79,6 +81,34 @@ fn a_process_in_history_txt_may_have_a_name() {
         ":writer :invoke :write 1\n:writer :ok :write 1\n0 :invoke :read nil\n0 :ok :read 2\n";
     check(txt).finds_violation().prints("(2 operations of register");
 }
+
+#[test]
+fn different_keys_stay_apart() {
+    let lines = r#"{"client":1,"op":"write","key":1,"value":1,"call":0,"return":10}
+{"client":1,"op":"write","key":"1","value":2,"call":20,"return":30}
+{"client":1,"op":"read","key":1,"out_value":1,"call":40,"return":50}
+"#;
+    check(lines).passes().prints("linearizable (3 operations");
+
+    let keyless = lines.replace("\"key\":\"1\",", "");
+    check(&keyless).rejects("line 2: missing field `key`");
+}
+
+/// Keys inside values and pairs as values look alike if the answers are in the values.
+#[test]
+fn pairs_that_may_be_keys_need_an_option() {
+    let lines = r#"{"client":1,"op":"write","value":["x",1],"call":0,"return":10}
+{"client":1,"op":"write","value":["y",2],"call":20,"return":30}
+{"client":2,"op":"read","value":["x",1],"call":40,"return":50}
+"#;
+    check(lines).rejects("all values are pairs: pass --keys inside");
+    check_with(lines, &["--keys", "inside"]).passes().prints("linearizable (3 operations");
+    check_with(lines, &["--keys", "field"])
+        .finds_violation()
+        .prints("NOT linearizable (3 operations");
+}
+
+// ---- where the answer is ----
 
 #[test]
 fn a_read_may_have_its_answer_in_the_value() {
@@ -125,6 +155,30 @@ fn an_answer_of_null_is_no_argument() {
     after_write(r#""op":"read","value":0"#).passes().prints("(2 operations");
 }
 
+/// A recorder may write the answer to a field that the format does not have.
+#[test]
+fn a_read_needs_its_answer() {
+    let text = WriteThenRead { read_result: ":out 1", ..LOST_WRITE }.to_edn();
+    check(&text).rejects("line 4: missing field `value`");
+
+    // A write may be answered without a value.
+    let text = WriteThenRead { write_result: "", ..LOST_WRITE }.to_edn();
+    check(&text).finds_violation().prints("(2 operations of register");
+}
+
+#[test]
+fn a_history_without_answers_is_nothing_to_check() {
+    let lines: String = (0..5)
+        .map(|client| {
+            format!("{{\"client\":{client},\"op\":\"write\",\"value\":1,\"call\":{client}}}\n")
+        })
+        .collect();
+    check(&lines).rejects("nothing to check: none of 5 operations was answered");
+    check_with(&lines, &["--allow-empty"]).passes().prints("linearizable (5 operations");
+}
+
+// ---- what an answer means ----
+
 /// Redis returns "1" for 1, and Clojure's drivers return "a" for :a.
 #[test]
 fn an_answer_of_another_type_is_named() {
@@ -148,65 +202,6 @@ fn a_list_element_of_another_type_is_named() {
     after_append(r#""op":"txn","value":[["r","x",null]],"out_value":[["r","x",["1"]]]"#)
         .rejects(error);
     after_append(r#""op":"txn","value":[["r","x",["1"]]]"#).rejects(error);
-}
-
-/// Some JSON libraries for Clojure leave the names of fields as strings.
-#[test]
-fn names_of_fields_may_be_strings() {
-    let text = r#"{"process" 0, "type" :invoke, "f" :write, "value" 1}
-{"process" 0, "type" :ok, "f" :write, "value" 1}
-{"process" 1, "type" :invoke, "f" :read, "value" nil}
-{"process" 1, "type" :ok, "f" :read, "value" nil}
-"#;
-    check(text).finds_violation().prints("(2 operations of register");
-    check(&format!("[{text}]")).finds_violation().prints("(2 operations of register");
-}
-
-#[test]
-fn adds_and_reads_are_told_apart_by_the_answers() {
-    let text = |answer| edn_operation("add", "7", "7") + &edn_operation("read", "nil", answer);
-    check(&text("#{7}")).passes().prints("(2 operations of set");
-    check(&text("7")).passes().prints("(2 operations of counter");
-    check(&text("[7]")).rejects("--model counter or --model set");
-}
-
-/// A store answers nil for a key that does not exist yet.
-#[test]
-fn a_counter_is_nil_before_its_first_add() {
-    let read_nil = edn_operation("read", "nil", "nil");
-    let add = edn_operation("add", "2", "2");
-    let read_two = edn_operation("read", "nil", "2");
-    let nil_first = format!("{read_nil}{add}{read_two}");
-    let nil_last = format!("{add}{read_two}{read_nil}");
-    for init in [&[][..], &["--init", "nil"], &["--init", "0"]] {
-        check_with(&nil_first, init).passes().prints("(3 operations of counter");
-        check_with(&nil_last, init).finds_violation().prints("NOT linearizable");
-    }
-    check_with(&read_nil, &["--model", "counter", "--init", "5"])
-        .finds_violation()
-        .prints("NOT linearizable");
-}
-
-#[test]
-fn only_an_explicit_read_of_nil_counts_as_zero() {
-    check(&edn_operation("add-and-get", "2", "nil")).rejects("a whole number");
-
-    let misnamed = r#"{"client":1,"op":"read","total":3,"call":0,"return":10}"#;
-    check_with(misnamed, &["--model", "counter"]).rejects("line 1");
-}
-
-/// Keys inside values and pairs as values look alike if the answers are in the values.
-#[test]
-fn pairs_that_may_be_keys_need_an_option() {
-    let lines = r#"{"client":1,"op":"write","value":["x",1],"call":0,"return":10}
-{"client":1,"op":"write","value":["y",2],"call":20,"return":30}
-{"client":2,"op":"read","value":["x",1],"call":40,"return":50}
-"#;
-    check(lines).rejects("all values are pairs: pass --keys inside");
-    check_with(lines, &["--keys", "inside"]).passes().prints("linearizable (3 operations");
-    check_with(lines, &["--keys", "field"])
-        .finds_violation()
-        .prints("NOT linearizable (3 operations");
 }
 
 /// `false` as the answer to a change means that the object refused it.
@@ -249,16 +244,75 @@ fn the_answer_of_a_write_may_not_echo_another_value() {
         .prints("not used: answers of writes (1, first in line 2)");
 }
 
+/// A store answers nil for a key that does not exist yet.
 #[test]
-fn a_history_without_answers_is_nothing_to_check() {
-    let lines: String = (0..5)
-        .map(|client| {
-            format!("{{\"client\":{client},\"op\":\"write\",\"value\":1,\"call\":{client}}}\n")
-        })
-        .collect();
-    check(&lines).rejects("nothing to check: none of 5 operations was answered");
-    check_with(&lines, &["--allow-empty"]).passes().prints("linearizable (5 operations");
+fn a_counter_is_nil_before_its_first_add() {
+    let read_nil = edn_operation("read", "nil", "nil");
+    let add = edn_operation("add", "2", "2");
+    let read_two = edn_operation("read", "nil", "2");
+    let nil_first = format!("{read_nil}{add}{read_two}");
+    let nil_last = format!("{add}{read_two}{read_nil}");
+    for init in [&[][..], &["--init", "nil"], &["--init", "0"]] {
+        check_with(&nil_first, init).passes().prints("(3 operations of counter");
+        check_with(&nil_last, init).finds_violation().prints("NOT linearizable");
+    }
+    check_with(&read_nil, &["--model", "counter", "--init", "5"])
+        .finds_violation()
+        .prints("NOT linearizable");
 }
+
+#[test]
+fn only_an_explicit_read_of_nil_counts_as_zero() {
+    check(&edn_operation("add-and-get", "2", "nil")).rejects("a whole number");
+
+    let misnamed = r#"{"client":1,"op":"read","total":3,"call":0,"return":10}"#;
+    check_with(misnamed, &["--model", "counter"]).rejects("line 1");
+}
+
+/// A register that holds nothing answers nil, whichever way its model was made.
+#[test]
+fn an_empty_register_answers_nil() {
+    let log = "0 :invoke :read nil\n0 :ok :read nil\n0 :invoke :write 1\n0 :ok :write 1\n\
+               1 :invoke :read nil\n1 :ok :read 1\n";
+    let records = |log: &str| Records::read(log.as_bytes(), Format::Txt).unwrap();
+    for model in [Register::new(), Register::starting_at(Value::Nil)] {
+        for (log, expected) in
+            [(log.to_owned(), Verdict::Ok), (log.replace(":read 1", ":read nil"), Verdict::Illegal)]
+        {
+            let read = history(&model, &records(&log), &Rules::default()).unwrap();
+            let report = check_operations(&model, &read.operations, &Options::default()).unwrap();
+            assert_eq!(report.verdict(), expected, "{model:?}: {log}");
+        }
+    }
+
+    // Only one of the two models can hold nil as a value.
+    let cas = records("0 :invoke :cas [nil 1]\n0 :ok :cas [nil 1]\n");
+    let error = history(&Register::new(), &cas, &Rules::default()).unwrap_err().to_string();
+    assert!(error.starts_with("line 1: a value of cas is nil"), "{error}");
+    assert!(history(&Register::starting_at(Value::Nil), &cas, &Rules::default()).is_ok());
+}
+
+// ---- which model a file is for ----
+
+#[test]
+fn adds_and_reads_are_told_apart_by_the_answers() {
+    let text = |answer| edn_operation("add", "7", "7") + &edn_operation("read", "nil", answer);
+    check(&text("#{7}")).passes().prints("(2 operations of set");
+    check(&text("7")).passes().prints("(2 operations of counter");
+    check(&text("[7]")).rejects("--model counter or --model set");
+}
+
+/// A store without versions need not have an append.
+#[test]
+fn a_store_without_versions_is_recognised() {
+    let lines = r#"{"client":1,"op":"put","key":"k","value":"a","err":"OK","call":0,"return":10}
+{"client":1,"op":"put","key":"k","value":"b","err":"OK","call":20,"return":30}
+{"client":2,"op":"get","key":"k","out_value":"b","err":"OK","call":40,"return":50}
+"#;
+    check(lines).passes().prints("linearizable (3 operations of append-kv");
+}
+
+// ---- times and order ----
 
 /// The read began before the write had returned, but the lines are in another order.
 #[test]
@@ -282,6 +336,19 @@ fn index_and_time_give_the_order() {
 
     let twice = lines.replace(":index 3", ":index 0");
     check(&twice).rejects("line 3: the :index 0 is also in line 2");
+}
+
+#[test]
+fn an_index_that_some_lines_lack_may_not_contradict_the_lines() {
+    let lines = "{:type :invoke, :f :write, :value 1, :process 0, :index 0}
+{:type :ok, :f :write, :value 1, :process 0}
+{:type :invoke, :f :read, :value nil, :process 1, :index 2}
+{:type :ok, :f :read, :value nil, :process 1, :index 3}
+";
+    check(lines).finds_violation().prints("client 1's read: nil (line 3)");
+
+    let moved = lines.replace(":index 3", ":index 1");
+    check(&moved).rejects("line 4: :index is out of order");
 }
 
 /// A program may write 13 after 12.5, or 15.0 after 14. All times of a file have one unit.
@@ -322,46 +389,32 @@ fn times_in_edn_may_have_fractions() {
     check(&endless).rejects("line 4: `time` is 1e300; expected a number");
 }
 
-#[test]
-fn an_index_that_some_lines_lack_may_not_contradict_the_lines() {
-    let lines = "{:type :invoke, :f :write, :value 1, :process 0, :index 0}
-{:type :ok, :f :write, :value 1, :process 0}
-{:type :invoke, :f :read, :value nil, :process 1, :index 2}
-{:type :ok, :f :read, :value nil, :process 1, :index 3}
-";
-    check(lines).finds_violation().prints("client 1's read: nil (line 3)");
+// ---- the output of other programs ----
 
-    let moved = lines.replace(":index 3", ":index 1");
-    check(&moved).rejects("line 4: :index is out of order");
+/// Some JSON libraries for Clojure leave the names of fields as strings.
+#[test]
+fn names_of_fields_may_be_strings() {
+    let text = r#"{"process" 0, "type" :invoke, "f" :write, "value" 1}
+{"process" 0, "type" :ok, "f" :write, "value" 1}
+{"process" 1, "type" :invoke, "f" :read, "value" nil}
+{"process" 1, "type" :ok, "f" :read, "value" nil}
+"#;
+    check(text).finds_violation().prints("(2 operations of register");
+    check(&format!("[{text}]")).finds_violation().prints("(2 operations of register");
 }
 
+/// Histories for `elle` and `knossos`.
 #[test]
-fn numbers_of_all_kinds_are_read() {
-    let edn = |value: &str| {
-        format!(
-            "{{:process 0, :type :invoke, :f :write, :value 42}}
-{{:process 0, :type :ok, :f :write, :value 42}}
-{{:process :nemesis, :type :info, :f :check, :value nil, :offsets {{\"n1\" -0.0955M, \"n2\" ##NaN}}}}
-{{:process 0, :type :invoke, :f :read, :value nil}}
-{{:process 0, :type :ok, :f :read, :value {value}}}
-"
-        )
-    };
-    check(&edn("42N")).passes().prints("not used: events of the nemesis (1, first in line 3)");
-    for (value, shown) in [
-        ("42.0", "read: 42.0"),
-        ("42.0M", "read: 42.0M"),
-        ("42424242424242424242N", "read: 42424242424242424242"),
-        ("##Inf", "read: Inf"),
-    ] {
-        check(&edn(value)).finds_violation().prints(shown);
-    }
-}
-
-#[test]
-fn a_json_number_that_would_be_rounded_is_an_error() {
-    let long = r#"{"client":1,"op":"write","value":42424242424242424242,"call":0,"return":1}"#;
-    check(long).rejects("does not fit into 64 bits; write it as a string");
+fn events_in_json_are_read() {
+    let json = r#"[{"index":0,"type":"invoke","f":"write","value":1,"process":0,"time":5},
+{"index":1,"type":"ok","f":"write","value":1,"process":0,"time":7},
+{"index":2,"type":"info","f":"start","value":null,"process":"nemesis","time":8},
+{"index":3,"type":"invoke","f":"read","value":null,"process":1,"time":9},
+{"index":4,"type":"ok","f":"read","value":1,"process":1,"time":11}]"#;
+    check(json).passes().prints("linearizable (2 operations of register");
+    check(&json.replace(":1,\"process\":1", ":2,\"process\":1"))
+        .finds_violation()
+        .prints("(line 4)");
 }
 
 /// The log of Jepsen 0.3.12, and the console of all versions.
@@ -389,84 +442,14 @@ fn operations_are_found_in_every_log() {
     }
 }
 
-/// A write and a read of a value that has a non-ASCII character and a closing brace.
-const AWKWARD_VALUE: &str = r#"{"client":1,"op":"write","value":"é}","call":0,"return":10}
-{"client":2,"op":"read","out_value":"é}","call":20,"return":30}
-"#;
-
+/// The console has the output of a whole installation before the first operation.
 #[test]
-fn json_is_read_in_any_layout() {
-    let lines = AWKWARD_VALUE;
-    let objects: Vec<&str> = lines.lines().collect();
-    let pretty = lines.replace("{\"", "{\n  \"").replace(",\"", ",\n  \"");
-    for text in [
-        lines.to_owned(),
-        format!("\u{feff}{lines}"),
-        format!("# made by hand\n{}\n\n// the read\n{}\n", objects[0], objects[1]),
-        format!("[{}]", objects.join(",")),
-        format!("[\n{}\n]\n", objects.join(",\n")),
-        pretty,
-    ] {
-        check(&text).passes().prints("linearizable (2 operations of register");
-
-        let bad = text.replacen("é", "e", 1);
-        check(&bad).finds_violation().prints("NOT linearizable (2 operations of register");
-    }
-
-    let cut = format!("[\n{}", objects[0]);
-    check(&cut).rejects("the file ends without the closing ']'");
-}
-
-#[test]
-fn utf16_is_read_with_or_without_a_byte_order_mark() {
-    for text in [AWKWARD_VALUE.to_owned(), format!("\u{feff}{AWKWARD_VALUE}")] {
-        for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
-            let bytes: Vec<u8> = text.encode_utf16().flat_map(to_bytes).collect();
-            porcupine(&["check", &write_file("wide.jsonl", &bytes)]).passes();
-        }
-    }
-}
-
-#[test]
-fn gzip_may_be_padded_with_zeros() {
-    let padded = [gzipped(AWKWARD_VALUE), vec![0; 512]].concat();
-    porcupine(&["check", &write_file("padded.jsonl", &padded)]).passes();
-}
-
-/// Histories for `elle` and `knossos`.
-#[test]
-fn events_in_json_are_read() {
-    let json = r#"[{"index":0,"type":"invoke","f":"write","value":1,"process":0,"time":5},
-{"index":1,"type":"ok","f":"write","value":1,"process":0,"time":7},
-{"index":2,"type":"info","f":"start","value":null,"process":"nemesis","time":8},
-{"index":3,"type":"invoke","f":"read","value":null,"process":1,"time":9},
-{"index":4,"type":"ok","f":"read","value":1,"process":1,"time":11}]"#;
-    check(json).passes().prints("linearizable (2 operations of register");
-    check(&json.replace(":1,\"process\":1", ":2,\"process\":1"))
+fn a_log_may_begin_with_other_lines() {
+    let log = "INFO  jepsen.os - installing\n\n".repeat(5_000)
+        + "INFO  jepsen.util - 0 :invoke :read nil\nINFO  jepsen.util - 0 :ok :read 1\n";
+    check(&log)
         .finds_violation()
-        .prints("(line 4)");
-}
-
-/// A store without versions need not have an append.
-#[test]
-fn a_store_without_versions_is_recognised() {
-    let lines = r#"{"client":1,"op":"put","key":"k","value":"a","err":"OK","call":0,"return":10}
-{"client":1,"op":"put","key":"k","value":"b","err":"OK","call":20,"return":30}
-{"client":2,"op":"get","key":"k","out_value":"b","err":"OK","call":40,"return":50}
-"#;
-    check(lines).passes().prints("linearizable (3 operations of append-kv");
-}
-
-#[test]
-fn different_keys_stay_apart() {
-    let lines = r#"{"client":1,"op":"write","key":1,"value":1,"call":0,"return":10}
-{"client":1,"op":"write","key":"1","value":2,"call":20,"return":30}
-{"client":1,"op":"read","key":1,"out_value":1,"call":40,"return":50}
-"#;
-    check(lines).passes().prints("linearizable (3 operations");
-
-    let cut_at = lines.replace("\"key\":\"1\",", "");
-    check(&cut_at).rejects("line 2: missing field `key`");
+        .prints("not used: lines about other things (5000, first in line 1)");
 }
 
 /// A value cannot write lines of its own, or commands for the terminal.
@@ -485,88 +468,4 @@ fn control_characters_are_escaped() {
     let page = std::fs::read_to_string(html).unwrap();
     assert!(page.contains(r"put('a\\nb.jsonl: linearizable', 'x\\u{1b}[2K', '0')"), "{page}");
     assert!(!page.contains(r"\u001b") && !page.contains('\x1b'));
-}
-
-/// A register that holds nothing answers nil, whichever way its model was made.
-#[test]
-fn an_empty_register_answers_nil() {
-    let log = "0 :invoke :read nil\n0 :ok :read nil\n0 :invoke :write 1\n0 :ok :write 1\n\
-               1 :invoke :read nil\n1 :ok :read 1\n";
-    let records = |log: &str| Records::read(log.as_bytes(), Format::Txt).unwrap();
-    for model in [Register::new(), Register::starting_at(Value::Nil)] {
-        for (log, expected) in
-            [(log.to_owned(), Verdict::Ok), (log.replace(":read 1", ":read nil"), Verdict::Illegal)]
-        {
-            let read = history(&model, &records(&log), &Rules::default()).unwrap();
-            let report = check_operations(&model, &read.operations, &Options::default()).unwrap();
-            assert_eq!(report.verdict(), expected, "{model:?}: {log}");
-        }
-    }
-
-    // Only one of the two models can hold nil as a value.
-    let cas = records("0 :invoke :cas [nil 1]\n0 :ok :cas [nil 1]\n");
-    let error = history(&Register::new(), &cas, &Rules::default()).unwrap_err().to_string();
-    assert!(error.starts_with("line 1: a value of cas is nil"), "{error}");
-    assert!(history(&Register::starting_at(Value::Nil), &cas, &Rules::default()).is_ok());
-}
-
-/// A recorder may write the answer to a field that the format does not have.
-#[test]
-fn a_read_needs_its_answer() {
-    let text = WriteThenRead { read_result: ":out 1", ..LOST_WRITE }.to_edn();
-    check(&text).rejects("line 4: missing field `value`");
-
-    // A write may be answered without a value.
-    let text = WriteThenRead { write_result: "", ..LOST_WRITE }.to_edn();
-    check(&text).finds_violation().prints("(2 operations of register");
-}
-
-/// The console has the output of a whole installation before the first operation.
-#[test]
-fn a_log_may_begin_with_other_lines() {
-    let log = "INFO  jepsen.os - installing\n\n".repeat(5_000)
-        + "INFO  jepsen.util - 0 :invoke :read nil\nINFO  jepsen.util - 0 :ok :read 1\n";
-    check(&log)
-        .finds_violation()
-        .prints("not used: lines about other things (5000, first in line 1)");
-}
-
-/// An event of a write, between a discarded value and a comment.
-fn write_event(kind: &str, value: &str) -> String {
-    format!("#_{{:a 1}} {{:process 0, :type :{kind}, :f :write, :value {value}}} ; done\n")
-}
-
-#[test]
-fn edn_of_all_programs_is_read() {
-    for value in [
-        r#""a \"b\" \\ \t\r\n\b\f; }""#,
-        "#inst \"2026-01-01\"",
-        "#object[java.lang.Object 0x1f3 \"a\"]",
-        "[1/2 +5 1.5e3 -2.50M \\( \\space #{} () a/b #_ 7]",
-    ] {
-        let text = write_event("invoke", value) + &write_event("ok", value);
-        check(&text).passes().prints("linearizable (1 operations of register");
-    }
-}
-
-#[test]
-fn a_unicode_escape_equals_its_character() {
-    let read = "{:process 0, :type :invoke, :f :read}\n\
-                {:process 0, :type :ok, :f :read, :value \"a\"}\n";
-    let written = r#""\u0061""#;
-    let text = write_event("invoke", written) + &write_event("ok", written) + read;
-    check(&text).passes().prints("linearizable (2 operations of register");
-}
-
-#[test]
-fn malformed_edn_values_are_named() {
-    for (value, message) in [
-        ("12x", "line 1: not a number: \"12x\""),
-        ("{:a}", "line 1: the key :a has no value"),
-        ("#{1 1}", "line 1: a set has the member 1 twice"),
-        ("\"\\q\"", "line 1: a string has the unknown escape \\q"),
-        ("1]", "line 1: unmatched ']'"),
-    ] {
-        check(&write_event("invoke", value)).rejects(message);
-    }
 }

@@ -12,6 +12,16 @@ use ruzstd::encoding::{CompressionLevel, compress_to_vec};
 
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_porcupine");
 
+/// A linearizable history of six lines, of which lines 1 and 3 are blank. It puts "x" and then "y",
+/// and gets each. The get of "y" in line 6 sees a put that never returned.
+pub(crate) const VALID_HISTORY: &str = r#"
+{"client":1,"op":"put","key":"k","value":"x","version":0,"err":"OK","call":0,"return":10}
+
+{"client":2,"op":"get","key":"k","out_value":"x","out_version":1,"err":"OK","call":5,"return":15,"meta":{"a":1}}
+{"client":3,"op":"put","key":"k","value":"y","version":1,"call":20}
+{"client":1,"op":"get","key":"k","out_value":"y","out_version":2,"err":"OK","call":30,"return":40}
+"#;
+
 /// The documented exit statuses of the command.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Exit {
@@ -106,10 +116,25 @@ pub(crate) fn write_file(name: &str, content: &(impl AsRef<[u8]> + ?Sized)) -> S
 /// JSON lines in which client 1 runs operations one after the other. Each is given by its fields
 /// apart from the client and the times, as in `"op":"write","value":1`.
 pub(crate) fn json_lines(operations: &[&str]) -> String {
-    let line = |(number, fields)| {
-        format!(r#"{{"client":1,{fields},"call":{number}0,"return":{number}5}}"#) + "\n"
-    };
-    (1..).zip(operations).map(line).collect()
+    let mut lines = String::new();
+    for (number, fields) in (1..).zip(operations) {
+        let call = 10 * number;
+        let returned = call + 5;
+        lines += &format!(r#"{{"client":1,{fields},"call":{call},"return":{returned}}}"#);
+        lines.push('\n');
+    }
+    lines
+}
+
+/// A history.txt in which no operations overlap. Each is a process, a function and a value.
+pub(crate) fn sequential_txt(operations: &[(u32, &str, u32)]) -> String {
+    let lines = operations.iter().map(|(process, function, value)| {
+        let argument = if *function == "read" { "nil".to_owned() } else { value.to_string() };
+        format!(
+            "{process}\t:invoke\t:{function}\t{argument}\n{process}\t:ok\t:{function}\t{value}\n"
+        )
+    });
+    lines.collect()
 }
 
 pub(crate) fn gzipped(text: &str) -> Vec<u8> {

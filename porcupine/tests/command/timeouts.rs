@@ -1,5 +1,8 @@
 //! Compares the command with a search over all orders, on files in which calls fail and time out,
 //! clients go on, and times touch.
+//!
+//! Two times *touch* if a call is made at the instant of a return. Those operations count as
+//! concurrent, unless they belong to the same client. Hand-written cases follow at the end.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +16,14 @@ use serde_json::{Value, json};
 
 use crate::support::{case_count, check, check_with, porcupine, write_file};
 
+// ---- reference objects ----
+
 /// An object, written without the models of the crate. Its state is a value in JSON.
 struct Object {
     /// The value of `--model`.
     model: &'static str,
     /// A random call: its name and its argument. It gets a number that no other call has.
-    call: fn(&mut Rng, i64) -> (&'static str, Value),
+    random_call: fn(&mut Rng, i64) -> (&'static str, Value),
     /// The next state and the answer, for a state, a name, an argument and a client.
     step: fn(&Value, &str, &Value, i64) -> (Value, Value),
 }
@@ -80,7 +85,7 @@ fn step_transaction(state: &Value, _op: &str, steps: &Value, _client: i64) -> (V
 const OBJECTS: [Object; 7] = [
     Object {
         model: "register",
-        call: |rng, new| {
+        random_call: |rng, new| {
             let calls =
                 [("read", Value::Null), ("write", json!(new)), ("cas", json!([new - 1, new]))];
             calls.choose(rng).unwrap().clone()
@@ -89,7 +94,8 @@ const OBJECTS: [Object; 7] = [
     },
     Object {
         model: "kv",
-        call: |rng, new| {
+        random_call: |rng, new| {
+            // Every other compare-and-set expects the key to be absent.
             let cas = json!([(new % 2 == 0).then_some(new - 1), new]);
             let calls =
                 [("get", Value::Null), ("put", json!(new)), ("delete", Value::Null), ("cas", cas)];
@@ -99,7 +105,7 @@ const OBJECTS: [Object; 7] = [
     },
     Object {
         model: "lock",
-        call: |rng, _| (["acquire", "release"][rng.random_range(0..2)], Value::Null),
+        random_call: |rng, _| (["acquire", "release"][rng.random_range(0..2)], Value::Null),
         step: |holder, op, _, client| match op {
             "acquire" if holder.is_null() => (json!(client), json!(true)),
             "release" if *holder == client => (Value::Null, json!(true)),
@@ -108,7 +114,7 @@ const OBJECTS: [Object; 7] = [
     },
     Object {
         model: "counter",
-        call: |rng, _| match rng.random_range(0..5) {
+        random_call: |rng, _| match rng.random_range(0..5) {
             0 | 1 => ("read", Value::Null),
             kind => (if kind == 2 { "add-and-get" } else { "add" }, json!(rng.random_range(-1..4))),
         },
@@ -119,7 +125,7 @@ const OBJECTS: [Object; 7] = [
     },
     Object {
         model: "queue",
-        call: |rng, new| {
+        random_call: |rng, new| {
             if rng.random_bool(0.5) { ("enqueue", json!(new)) } else { ("dequeue", Value::Null) }
         },
         step: |queue, op, value, _| match op {
@@ -129,15 +135,17 @@ const OBJECTS: [Object; 7] = [
     },
     Object {
         model: "list-append",
-        call: |rng, new| random_transaction(rng, new, "append"),
+        random_call: |rng, new| random_transaction(rng, new, "append"),
         step: step_transaction,
     },
     Object {
         model: "multi-register",
-        call: |rng, new| random_transaction(rng, new, "w"),
+        random_call: |rng, new| random_transaction(rng, new, "w"),
         step: step_transaction,
     },
 ];
+
+// ---- random histories ----
 
 /// How a call ended for its client.
 #[derive(Clone, Copy, PartialEq)]
@@ -172,16 +180,16 @@ struct Call {
 
 /// Two to eight calls of up to three clients, without answers.
 fn random_calls(object: &Object, rng: &mut Rng) -> Vec<Call> {
-    let mut idle_from = vec![0; rng.random_range(1..=3)];
+    let mut idle_from = vec![0_u64; rng.random_range(1..=3)];
     let mut calls = Vec::new();
     for unique in 1..=rng.random_range(2..=8) {
         // Three in four calls are made at the instant at which the client's last one ended.
         let client = rng.random_range(0..idle_from.len());
-        let call = idle_from[client] + rng.random_range(0..4) / 3;
+        let call = idle_from[client] + u64::from(rng.random_range(0..4_u64) == 3);
         let end = call + rng.random_range(1..=2);
         idle_from[client] = end;
 
-        let (op, value) = (object.call)(rng, unique);
+        let (op, value) = (object.random_call)(rng, unique);
         let outcome = *OUTCOMES.choose(rng).unwrap();
         calls.push(Call {
             client: client as i64,
@@ -218,12 +226,15 @@ fn random_history(object: &Object, rng: &mut Rng) -> Vec<Call> {
         }
     }
 
+    // Answer two calls from a random state, which often makes the history illegal.
     calls.shuffle(rng);
     for call in calls.iter_mut().take(2) {
         (_, call.answer) = object.execute(states.choose(rng).unwrap(), call);
     }
     calls
 }
+
+// ---- the comparison ----
 
 /// Says whether the first call must be ordered before the second.
 type Precedence = fn(&Call, &Call) -> bool;
@@ -258,7 +269,7 @@ fn has_order(object: &Object, remaining: &[&Call], state: &Value, precedes: Prec
     })
 }
 
-fn to_text(calls: &[Call]) -> String {
+fn to_json_lines(calls: &[Call]) -> String {
     let line = |call: &Call| {
         let (err, answer) = match call.outcome {
             Answered => ("OK", &call.answer),
@@ -291,7 +302,8 @@ fn compare_with_all_orders(cases: u64) {
         let mut files = BTreeMap::new();
         for seed in 0..cases {
             let calls = random_history(object, &mut Rng::seed_from_u64(seed));
-            let path = write_file(&format!("orders-{seed}-of-{cases}.jsonl"), &to_text(&calls));
+            let path =
+                write_file(&format!("orders-{seed}-of-{cases}.jsonl"), &to_json_lines(&calls));
             files.insert(path, calls);
         }
 
@@ -303,7 +315,7 @@ fn compare_with_all_orders(cases: u64) {
         let mut illegal = 0;
         for (line, calls) in output.lines().zip(files.values()) {
             let report: Value = serde_json::from_str(line).unwrap();
-            let context = format!("{line}\n{}", to_text(calls));
+            let context = format!("{line}\n{}", to_json_lines(calls));
             let calls: Vec<&Call> = calls.iter().collect();
             if has_order(object, &calls, &Value::Null, real_time_order) {
                 assert_eq!(report["verdict"], "linearizable", "{context}");
@@ -326,6 +338,8 @@ fn compare_with_all_orders(cases: u64) {
         );
     }
 }
+
+// ---- hand-written cases ----
 
 #[test]
 fn a_process_keeps_its_lock_after_a_timeout() {
@@ -383,6 +397,6 @@ fn fencing_tokens_may_have_gaps() {
     let expired = text.replace("1 :invoke :release 17\n1 :ok :release 17\n", "");
     check(&expired).passes().prints("linearizable (2 operations of lease-with-gaps");
 
-    let old = format!("{text}1 :invoke :renew 17\n1 :ok :renew 17\n");
-    check(&old).finds_violation().prints("client 1's renew 17: ok (line 7)");
+    let stale_renewal = format!("{text}1 :invoke :renew 17\n1 :ok :renew 17\n");
+    check(&stale_renewal).finds_violation().prints("client 1's renew 17: ok (line 7)");
 }

@@ -58,7 +58,7 @@ pub(crate) fn read_and_check(
     if settings.init.is_some() && !MODELS_WITH_INIT.contains(&name) {
         bail!("--init: this model always starts empty");
     }
-    ParsedFile { name, records, settings, notes, check }.check()
+    ParsedFile { model_name: name, records, settings, notes, check }.check()
 }
 
 /// Parses a file, in the format that the user has named or else in the one that it appears to have.
@@ -104,7 +104,7 @@ type Failed<M> = Vec<Operation<keyed::Input<<M as Model>::Input>, <M as Model>::
 
 /// The parsed input, and the options for checking it.
 struct ParsedFile<'a> {
-    name: ModelName,
+    model_name: ModelName,
     records: Records,
     settings: &'a Settings,
     notes: Notes,
@@ -116,7 +116,7 @@ impl ParsedFile<'_> {
     fn check(mut self) -> Result<Exit> {
         let records = &self.records;
         let init = self.settings.init.as_ref();
-        match self.name {
+        match self.model_name {
             ModelName::VersionedKv => self.check_store(VersionedKv),
             ModelName::AppendKv => self.check_store(AppendKv::new()),
             ModelName::Kv => self.check_keyed(KeyValue::new()),
@@ -129,7 +129,7 @@ impl ParsedFile<'_> {
                     Some(Value::Map(entries)) => entries.iter().cloned().collect(),
                     Some(other) => bail!("--init {other}: expected a map, such as {{:x 0 :y 0}}"),
                 };
-                check_spelling(&initial, records)?;
+                check_register_names(&initial, records)?;
                 self.check_direct(MultiRegister::starting_at(initial))
             }
             ModelName::Counter => {
@@ -233,7 +233,7 @@ impl ParsedFile<'_> {
             .map(|keyed| Operation::pending(keyed.client, keyed.call, keyed.input.input))
             .collect();
         let history = self.finish_reading(history);
-        self.check.run(model, self.name, &history, &failed, &self.notes)
+        self.check.run(model, self.model_name, &history, &failed, &self.notes)
     }
 
     /// Checks a history of one or more independent objects, each of which behaves like `model` and
@@ -244,7 +244,7 @@ impl ParsedFile<'_> {
     ) -> Result<Exit> {
         let failed = self.read_failed(&model)?;
         let history = self.read_keyed(&model)?;
-        self.check.run(Keyed(model), self.name, &history, &failed, &self.notes)
+        self.check.run(Keyed(model), self.model_name, &history, &failed, &self.notes)
     }
 
     /// Like [`ParsedFile::check_keyed`], but wraps the model in [`Direct`], whose specialised
@@ -258,7 +258,7 @@ impl ParsedFile<'_> {
     {
         let failed = self.read_failed(&model)?;
         let history = self.read_keyed(&model)?;
-        self.check.run(Keyed(Direct(model)), self.name, &history, &failed, &self.notes)
+        self.check.run(Keyed(Direct(model)), self.model_name, &history, &failed, &self.notes)
     }
 
     /// Checks the history of a lease. The model `lease` expects the tokens 1, 2, 3, while
@@ -279,7 +279,7 @@ impl ParsedFile<'_> {
                  with --model lease-with-gaps, the history is linearizable"
             );
         }
-        self.check.run(Keyed(Lease), self.name, &history, &[], &self.notes)
+        self.check.run(Keyed(Lease), self.model_name, &history, &[], &self.notes)
     }
 
     /// The lock models identify owners by number, so this replaces each name, such as `"alice"`,
@@ -327,6 +327,7 @@ fn replace_owner(record: &mut Record, owner: &Value, number: i64, keys_inside: b
     let answer = without_key(value, keys_inside);
     let is_other_name = discriminant(answer) == discriminant(owner) && answer.as_name() != Some("");
     if is_other_name && *line != record.line {
+        // The answer's line is 0 if it shares the line of the call.
         let line = record.line.max(*line);
         bail!("line {line}: the owner of this answer is {answer}; its call has {owner}");
     }
@@ -335,8 +336,9 @@ fn replace_owner(record: &mut Record, owner: &Value, number: i64, keys_inside: b
 
 /// Rejects a register that `--init` and the file name with different types, such as `:x` and `"x"`.
 /// They would count as two registers, so the initial value would be silently ignored.
-fn check_spelling(initial: &BTreeMap<Value, Value>, records: &Records) -> Result<()> {
+fn check_register_names(initial: &BTreeMap<Value, Value>, records: &Records) -> Result<()> {
     let spelling = |key: &Value| key.as_name().map_or_else(|| key.to_string(), str::to_owned);
+    // The value of a transaction is a list of steps `[function key value]`.
     let steps = records.records.iter().filter_map(|record| record.value.as_seq()).flatten();
     let keys: BTreeSet<&Value> = steps.filter_map(|step| step.as_seq()?.get(1)).collect();
     let by_spelling: BTreeMap<String, &Value> =
