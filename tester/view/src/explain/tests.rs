@@ -127,6 +127,19 @@ impl Report {
         assert!(self.texts().contains(&text), "no step {text:?} in {:#?}", self.lines);
     }
 
+    /// Asserts how the text of the step at `position`, counted from 0, ends.
+    #[track_caller]
+    fn assert_step_ends_with(&self, position: usize, ending: &str) {
+        let text = self.texts()[position];
+        assert!(text.ends_with(ending), "{text:?} does not end with {ending:?}");
+    }
+
+    #[track_caller]
+    fn assert_line_starts_with(&self, prefix: &str) {
+        let is_found = self.lines.iter().any(|line| line.starts_with(prefix));
+        assert!(is_found, "no line starts with {prefix:?} in {:#?}", self.lines);
+    }
+
     #[track_caller]
     fn assert_mentions(&self, words: &str) {
         assert!(self.count(words) > 0, "no {words:?} in {:#?}", self.lines);

@@ -7,7 +7,7 @@
 use events::raft::Role::{Follower, Leader};
 use events::raft::{Position, State, What};
 
-use super::{NOT_RECORDED, Picture, with_inferred_entries};
+use super::{Picture, with_inferred_entries};
 use crate::Timeline;
 use crate::synthetic::{S0, S1, S2, SECOND, Trace, follower, leader};
 
@@ -114,7 +114,8 @@ fn a_server_without_a_recorded_state_is_not_said_to_hide_its_log() {
     let mut trace = Trace::with_servers(2);
     trace.show(SECOND, S0, leader(1).log(&[1]).commit(1));
 
-    assert_eq!(table(&picture_at(&trace, 1)).pop().unwrap(), format!("S1 {NOT_RECORDED}"));
+    let last_row = table(&picture_at(&trace, 1)).pop().unwrap();
+    assert_eq!(last_row, "S1 log unknown: it is not in the trace");
 }
 
 #[test]

@@ -52,10 +52,14 @@ fn a_stale_read_names_the_old_leader_and_the_faults() {
     let report = explain(&trace, run, Evidence::default());
 
     assert_eq!(report.seconds(), [3, 5, 6, 7]);
-    report.assert_step("S1 becomes leader of T2; at the end, S0 still acts as leader of T1");
-    report.assert_step("clerk 0: Add, called at 4.0000 s, returns 1");
-    report.assert_mentions("without a message from another server meanwhile");
-    report.assert_step(
+    assert_eq!(
+        report.texts()[0],
+        "S1 becomes leader of T2; at the end, S0 still acts as leader of T1"
+    );
+    assert_eq!(report.texts()[1], "clerk 0: Add, called at 4.0000 s, returns 1");
+    report.assert_step_ends_with(2, "without a message from another server meanwhile");
+    assert_eq!(
+        report.texts()[3],
         "clerk 1: Read, called at 6.0000 s, returns 0 after a reply from S0; this is one of 2 \
          operations that contradict each other",
     );

@@ -73,8 +73,8 @@ fn a_repeated_request_with_another_reply_comes_with_the_first_one() {
     trace.send(3 * SECOND, CLIENT, S0, "Freeze {shard: 1}").reply("nothing");
 
     let report = explain_move(&trace, &[calls_about_shard_1()]);
-    report.assert_step("mover sends S0 (leader) Freeze {shard: 1}; the reply is data");
-    report.assert_mentions("the reply is nothing; the same request was sent at 2.0000 s");
+    assert_eq!(report.texts()[1], "mover sends S0 (leader) Freeze {shard: 1}; the reply is data");
+    report.assert_step_ends_with(2, "the reply is nothing; the same request was sent at 2.0000 s");
 }
 
 #[test]
@@ -163,12 +163,13 @@ fn a_controller_shows_its_updates_or_else_its_last_gets() {
     };
 
     let with_update = with_first_method("Put");
-    with_update.assert_mentions("éé … version: 7}; the reply is ok");
+    with_update.assert_step_ends_with(1, "éé … version: 7}; the reply is ok");
     assert_eq!(with_update.seconds(), [1, 2, 10]);
+    assert_eq!(with_update.texts()[0], "it begins");
 
     let only_gets = with_first_method("Get");
-    only_gets.assert_mentions("Get {key: k, ");
-    only_gets.assert_step("mover sends S0 Get {j}; the reply is ok");
+    assert!(only_gets.texts()[1].contains("Get {key: k, "), "{:#?}", only_gets.lines);
+    assert_eq!(only_gets.texts()[2], "mover sends S0 Get {j}; the reply is ok");
 }
 
 /// The trace's account has the text of the reply, so it replaces the check's.

@@ -32,7 +32,7 @@ fn a_lost_entry_is_followed_from_its_creation() {
         (10, "the rule \"leader completeness\" breaks on S1, at index 1"),
     ];
     assert_eq!(report.timed_texts(), expected);
-    report.assert_mentions("logs at 10.000 s");
+    report.assert_line_starts_with("logs at 10.000 s");
 
     // The restart is only a suspect: a correct server may lose what it has not acknowledged.
     assert_eq!(report.cause(), None);
@@ -129,7 +129,7 @@ fn a_server_that_fails_to_restart_has_no_role() {
     trace.show(SECOND, S0, leader(1).log(&[1]));
     trace.restart(2 * SECOND, S0);
 
-    explain_violation(trace, S0, "log matching", Some(1)).assert_mentions("  S0 down ");
+    explain_violation(trace, S0, "log matching", Some(1)).assert_line_starts_with("  S0 down ");
 }
 
 #[test]
