@@ -100,14 +100,14 @@ impl Silence {
 
     /// Says how long the silence has lasted, and what each server last did.
     fn describe(&self, ends: &[ClientEnd]) -> String {
-        // Asking for an id may let the simulator switch tasks.
-        let id = |end: &ClientEnd| if labrt::is_simulated() { None } else { end.server_id() };
-        let has_ids = ends.iter().any(|end| id(end).is_some());
+        // Asking for an id may let the simulator switch tasks, so a simulation uses positions.
+        let id_of = |end: &ClientEnd| if labrt::is_simulated() { None } else { end.server_id() };
+        let has_ids = ends.iter().any(|end| id_of(end).is_some());
 
         let seconds = (self.until - self.since).as_secs();
         let mut text = format!("a clerk has had no answer for {seconds} s");
         for (server, end) in ends.iter().enumerate() {
-            let name = match id(end) {
+            let name = match id_of(end) {
                 Some(id) => format!("server {id}"),
                 None if has_ids => continue, // a spare end for a future member
                 None => format!("S{server}"),

@@ -27,9 +27,16 @@ pub(super) struct Call {
     /// The server that the request was sent to.
     pub(super) to: Recipient,
     /// Whether a check of the server is already scheduled.
-    pub(super) poll_due: bool,
+    pub(super) is_poll_scheduled: bool,
     /// The refusal that the server has attached to its reply.
     pub(super) refusal: Option<Refusal>,
+}
+
+impl Call {
+    /// Whether the call waits for a server in the network's slot `server`.
+    pub(super) fn is_to(&self, server: usize) -> bool {
+        matches!(self.to, Recipient::Server { index, .. } if index == server)
+    }
 }
 
 /// The server that a call is waiting for. If it crashes or is removed, the call fails.

@@ -11,6 +11,15 @@ use labrt::{now, spawn};
 use crate::junk::{Fixture, SlowNegate, junk_method, record_number};
 use crate::{happens_within, in_simulator, ms, on_both_backends, thread_slack};
 
+/// The longest time that a call over a cut link waits before it fails.
+const MAX_FAILURE_DELAY: Duration = Duration::from_millis(100);
+
+/// Without faults, a simulated request and its reply take up to 0.5 ms each.
+const MAX_ROUND_TRIP: Duration = Duration::from_millis(1);
+
+/// Enough time for a duplicate, which arrives up to 26 ms after its original.
+const TIME_FOR_DUPLICATE: Duration = Duration::from_millis(30);
+
 /// A test server, and an end named `end` whose link to it has these faults.
 fn faulty_link(faults: LinkFaults) -> (Fixture, ClientEnd) {
     let fixture = Fixture::new("server");
@@ -18,6 +27,8 @@ fn faulty_link(faults: LinkFaults) -> (Fixture, ClientEnd) {
     fixture.network.set_link("end", faults).unwrap();
     (fixture, end)
 }
+
+// ---- cut links ---------------------------------------------------------------------------------
 
 /// Requests are cut: no handler runs, other ends are not affected, and after the cut everything
 /// works again.
@@ -32,7 +43,11 @@ fn cut_requests() {
 
         let start = now();
         assert_eq!(record_number(&cut, 1), Err(CallError::NoReply));
-        assert!(start.elapsed() <= ms(100) + thread_slack(), "took {:?}", start.elapsed());
+        assert!(
+            start.elapsed() <= MAX_FAILURE_DELAY + thread_slack(),
+            "took {:?}",
+            start.elapsed()
+        );
         assert!(record_number(&intact, 2).is_ok());
 
         fixture.network.set_link("cut", LinkFaults::default()).unwrap();
@@ -49,7 +64,8 @@ fn cut_replies() {
 
         let start = now();
         assert_eq!(record_number(&end, 1), Err(CallError::NoReply));
-        assert!(start.elapsed() <= ms(101) + thread_slack(), "took {:?}", start.elapsed());
+        let limit = MAX_ROUND_TRIP + MAX_FAILURE_DELAY + thread_slack();
+        assert!(start.elapsed() <= limit, "took {:?}", start.elapsed());
         assert_eq!(
             (fixture.junk.recorded_numbers(), fixture.network.count("server")),
             (vec![1], Ok(1))
@@ -71,6 +87,8 @@ fn a_cut_of_requests_lets_replies_pass() {
         assert_eq!(call.join().unwrap(), Ok(-1));
     });
 }
+
+// ---- damaged, lost and duplicated messages -----------------------------------------------------
 
 /// The receiver drops a damaged message. No handler gets a wrong argument, and no caller gets a
 /// wrong reply.
@@ -102,41 +120,6 @@ fn a_corrupted_request_runs_no_handler() {
     });
 }
 
-/// Checks that a call takes the `expected` time, and at most 1 ms more for the usual latency.
-#[track_caller]
-fn check_round_trip(end: &ClientEnd, expected: Duration) {
-    let start = now();
-    record_number(end, 1).unwrap();
-    let took = start.elapsed();
-    assert!(took >= expected, "took {took:?}, less than {expected:?}");
-    assert!(took <= expected + ms(1) + thread_slack(), "took {took:?}, not {expected:?}");
-}
-
-/// Additional latency in both directions, and a slow server, which affects all of its ends.
-#[test]
-fn latency_and_a_slow_server() {
-    on_both_backends(|| {
-        let fixture = Fixture::new("server");
-        let far = fixture.end("far");
-        let near = fixture.end("near");
-
-        let faults = LinkFaults { latency: ms(30), ..LinkFaults::default() };
-        fixture.network.set_link("far", faults).unwrap();
-        check_round_trip(&far, 2 * ms(30));
-        check_round_trip(&near, Duration::ZERO);
-
-        fixture.network.set_server_delay("server", ms(20));
-        check_round_trip(&far, 2 * ms(30 + 20));
-        check_round_trip(&near, 2 * ms(20));
-
-        fixture.network.set_server_delay("server", Duration::ZERO);
-        check_round_trip(&near, Duration::ZERO);
-
-        fixture.network.set_latency(ms(5)..=ms(5));
-        check_round_trip(&near, 2 * ms(5));
-    });
-}
-
 /// Each message is lost with the given probability.
 #[test]
 fn loss() {
@@ -165,8 +148,7 @@ fn duplicates() {
             assert_eq!(record_number(&end, number).unwrap(), format!("handler2-{number}"));
         }
 
-        // A copy arrives up to 26 ms after its original.
-        happens_within(ms(30), || fixture.junk.recorded_numbers().len() >= 20);
+        happens_within(TIME_FOR_DUPLICATE, || fixture.junk.recorded_numbers().len() >= 20);
         let mut log = fixture.junk.recorded_numbers();
         log.sort_unstable();
         assert_eq!(log, (0..10).flat_map(|number| [number, number]).collect::<Vec<_>>());
@@ -185,9 +167,46 @@ fn duplicates_and_loss() {
         assert!((150..=250).contains(&succeeded), "{succeeded} of 400 succeeded, 200 expected");
 
         // Wait for the last copies. All copies arrive, and half of the originals.
-        labrt::sleep(ms(30));
+        labrt::sleep(TIME_FOR_DUPLICATE);
         let ran = fixture.junk.recorded_numbers().len();
         assert!((540..=660).contains(&ran), "400 calls ran {ran} times, 600 expected");
+    });
+}
+
+// ---- delays ------------------------------------------------------------------------------------
+
+/// Checks that a call takes the `expected` time, and at most 1 ms more for the usual latency.
+#[track_caller]
+fn check_round_trip(end: &ClientEnd, expected: Duration) {
+    let start = now();
+    record_number(end, 1).unwrap();
+    let took = start.elapsed();
+    assert!(took >= expected, "took {took:?}, less than {expected:?}");
+    assert!(took <= expected + MAX_ROUND_TRIP + thread_slack(), "took {took:?}, not {expected:?}");
+}
+
+/// Additional latency in both directions, and a slow server, which affects all of its ends.
+#[test]
+fn latency_and_a_slow_server() {
+    on_both_backends(|| {
+        let fixture = Fixture::new("server");
+        let far = fixture.end("far");
+        let near = fixture.end("near");
+
+        let faults = LinkFaults { latency: ms(30), ..LinkFaults::default() };
+        fixture.network.set_link("far", faults).unwrap();
+        check_round_trip(&far, 2 * ms(30));
+        check_round_trip(&near, Duration::ZERO);
+
+        fixture.network.set_server_delay("server", ms(20));
+        check_round_trip(&far, 2 * ms(30 + 20));
+        check_round_trip(&near, 2 * ms(20));
+
+        fixture.network.set_server_delay("server", Duration::ZERO);
+        check_round_trip(&near, Duration::ZERO);
+
+        fixture.network.set_latency(ms(5)..=ms(5));
+        check_round_trip(&near, 2 * ms(5));
     });
 }
 
@@ -255,6 +274,8 @@ fn settings_out_of_range() {
     });
 }
 
+// ---- bandwidth ---------------------------------------------------------------------------------
+
 junk_method!(Echo = "Echo": String => String);
 
 /// Makes concurrent calls with texts of these sizes, and returns the milliseconds that each took.
@@ -293,6 +314,8 @@ fn a_link_with_a_bandwidth_is_shared() {
         // A chunk of 64 KiB takes 66 ms.
         let both = echo_millis(&end, &[MEGABYTE, 1]);
         assert!(both[0] == 2000 && both[1] <= 66, "{both:?}");
+
+        // Of two long requests, the second waits a second for the first.
         assert_eq!(echo_millis(&end, &[MEGABYTE; 2]).iter().sum::<u128>(), 2000 + 3000);
 
         fixture.network.set_bandwidth(node.name(), "server", None);

@@ -13,6 +13,10 @@ use labrpc::{
 
 use crate::{enabled_end, in_simulator, ms};
 
+/// An allowance for the latency of messages, on top of the waits that a test expects.
+const SLACK: Duration = Duration::from_millis(100);
+
+/// The only method of the fake servers.
 struct Ask;
 
 impl Method for Ask {
@@ -57,6 +61,8 @@ fn start_fakes(network: &Network, kinds: &[Fake]) -> (Servers, Vec<Arc<AtomicU64
     (Servers::new(ends).unwrap(), counts)
 }
 
+// ---- finding the leader ------------------------------------------------------------------------
+
 /// If a server does not decide, the next one is asked. Later calls begin with the server that
 /// decided.
 #[test]
@@ -84,7 +90,7 @@ fn a_server_that_hangs_keeps_nobody() {
         let began = labrt::now();
         let answer = servers.ask_until::<Ask, _>(NEVER, &7, |reply| reply);
         assert_eq!(answer, Ok(Answered { answer: 7, first_try: false }));
-        assert!(began.elapsed() < TRY_TIME + ms(100), "{:?}", began.elapsed());
+        assert!(began.elapsed() < TRY_TIME + SLACK, "{:?}", began.elapsed());
     });
 }
 
@@ -101,7 +107,7 @@ fn pauses_grow_and_a_deadline_ends_the_call() {
         let answer = servers.ask_until::<Ask, _>(began + timeout, &7, |reply| reply);
         assert_eq!(answer, Err(Unanswered::TimedOut));
         let took = began.elapsed();
-        assert!(took >= timeout && took < timeout + ms(100), "{took:?}");
+        assert!(took >= timeout && took < timeout + SLACK, "{took:?}");
 
         // After the first few rounds, each pause lasts at least half of the longest one.
         let rounds = counts[0].load(Ordering::SeqCst) as u128;
@@ -110,11 +116,43 @@ fn pauses_grow_and_a_deadline_ends_the_call() {
     });
 }
 
+#[test]
+fn the_timeout_of_an_attempt_can_be_set() {
+    in_simulator(|| {
+        let network = Network::new();
+        let (servers, _) = start_fakes(&network, &[Fake::Hanging, Fake::Leader]);
+        let timeout = ms(5000);
+        let servers = servers.with_timeout(timeout);
+
+        let began = labrt::now();
+        let answer = servers.ask_until::<Ask, _>(NEVER, &7, |reply| reply);
+        assert_eq!(answer, Ok(Answered { answer: 7, first_try: false }));
+        assert!((timeout..timeout + SLACK).contains(&began.elapsed()), "{:?}", began.elapsed());
+    });
+}
+
+/// The search uses up part of the first call's time. If the second call began with the next server,
+/// it would fail in the same way, and so would all later ones.
+#[test]
+fn a_call_continues_where_the_deadline_ended_the_search() {
+    in_simulator(|| {
+        let network = Network::new();
+        network.set_latency(ms(100)..=ms(100));
+        let (servers, _) = start_fakes(&network, &[Fake::Follower, Fake::Leader]);
+
+        // A call has time for one round trip of 200 ms, but not for two.
+        let ask = || servers.ask_until::<Ask, _>(labrt::now() + ms(300), &7, |reply| reply).is_ok();
+        assert_eq!([ask(), ask()], [false, true]);
+    });
+}
+
+// ---- errors that no retry can cure -------------------------------------------------------------
+
 /// A request that cannot be encoded or decoded is not repeated.
 #[test]
 fn a_request_that_nobody_can_read_ends_the_call() {
-    struct Other;
-    impl Method for Other {
+    struct AskWithText;
+    impl Method for AskWithText {
         const SERVICE: &'static str = "Clerk";
         const METHOD: &'static str = "Ask";
         type Args = String;
@@ -125,7 +163,7 @@ fn a_request_that_nobody_can_read_ends_the_call() {
         let network = Network::new();
         let (servers, counts) = start_fakes(&network, &[Fake::Leader, Fake::Leader]);
 
-        let answer = servers.ask_until::<Other, _>(NEVER, &"seven".to_owned(), |reply| reply);
+        let answer = servers.ask_until::<AskWithText, _>(NEVER, &"seven".to_owned(), |reply| reply);
         let rejected = matches!(answer, Err(Unanswered::Rejected(CallError::Decode { .. })));
         assert!(rejected, "{answer:?}");
         assert_eq!(counts[1].load(Ordering::SeqCst), 0);
@@ -159,6 +197,8 @@ fn a_reply_that_another_process_cannot_encode_ends_the_search() {
     let outcome = Servers::new(vec![end]).unwrap().ask_until::<Large, _>(deadline, &(), Some);
     assert!(matches!(outcome, Err(Unanswered::Rejected(_))), "{outcome:?}");
 }
+
+// ---- refusals, which promise that the request had no effect ------------------------------------
 
 /// Starts two servers, and returns the ends to them. The first refuses every request as a follower.
 /// The second says `busy_replies` times that it is busy, each time after `busy_delay`, and then
@@ -195,8 +235,12 @@ fn a_clerk_backs_off_and_stays_with_a_busy_server() {
         let answer = servers.ask_until::<Ask, _>(NEVER, &7, |reply| reply);
         assert_eq!(answer, Ok(Answered { answer: 7, first_try: true }));
         assert_eq!((network.count("follower"), network.count("leader")), (Ok(1), Ok(11)));
-        // Between half and all of 10 + 20 + 40 + 80 + 160 + 5 × 320 ms.
-        assert!((ms(955)..ms(1930)).contains(&began.elapsed()), "{:?}", began.elapsed());
+
+        // The limit of the ten pauses doubles up to 320 ms, and each lasts at least half of it. The
+        // twelve round trips add less than 20 ms.
+        let longest_pauses = ms(10 + 20 + 40 + 80 + 160 + 5 * 320);
+        let expected = longest_pauses / 2..longest_pauses + ms(20);
+        assert!(expected.contains(&began.elapsed()), "{:?}", began.elapsed());
     });
 }
 
@@ -238,21 +282,6 @@ fn a_clerk_waits_longer_for_a_server_that_has_been_busy() {
     });
 }
 
-/// The search uses up part of the first call's time. If the second call began with the next server,
-/// it would fail in the same way, and so would all later ones.
-#[test]
-fn a_call_continues_where_the_deadline_ended_the_search() {
-    in_simulator(|| {
-        let network = Network::new();
-        network.set_latency(ms(100)..=ms(100));
-        let (servers, _) = start_fakes(&network, &[Fake::Follower, Fake::Leader]);
-
-        // A call has time for one round trip of 200 ms, but not for two.
-        let ask = || servers.ask_until::<Ask, _>(labrt::now() + ms(300), &7, |reply| reply).is_ok();
-        assert_eq!([ask(), ask()], [false, true]);
-    });
-}
-
 /// If the network has duplicated a request, the other copy may take effect.
 #[test]
 fn the_refusal_of_a_duplicated_request_promises_nothing() {
@@ -264,19 +293,5 @@ fn the_refusal_of_a_duplicated_request_promises_nothing() {
         let faults = LinkFaults { duplicate: 1.0, ..LinkFaults::default() };
         network.set_link("follower", faults).unwrap();
         assert_eq!(follower.attempt::<Ask>(ms(500), &7), (Ok(None), None));
-    });
-}
-
-#[test]
-fn the_timeout_of_an_attempt_can_be_set() {
-    in_simulator(|| {
-        let network = Network::new();
-        let (servers, _) = start_fakes(&network, &[Fake::Hanging, Fake::Leader]);
-        let servers = servers.with_timeout(ms(5000));
-
-        let began = labrt::now();
-        let answer = servers.ask_until::<Ask, _>(NEVER, &7, |reply| reply);
-        assert_eq!(answer, Ok(Answered { answer: 7, first_try: false }));
-        assert!((ms(5000)..ms(5100)).contains(&began.elapsed()), "{:?}", began.elapsed());
     });
 }

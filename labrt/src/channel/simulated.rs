@@ -20,6 +20,7 @@ use crate::sim::{self, FirstSend, RunId, Waiter};
 use crate::time::Instant;
 use crate::wait::Wait;
 
+/// The position of a value among all that were ever queued in its channel.
 type Ticket = u64;
 
 const FIRST_TICKET: Ticket = 0;
@@ -107,6 +108,8 @@ impl<T> Channel<T> {
         }
     }
 
+    // ---- sending -------------------------------------------------------------------------------
+
     /// Sends a value, and waits while the channel is full. The task may be delayed first.
     pub(super) fn send(&self, value: T, at: Line) -> Result<(), SendError<T>> {
         self.check_thread(at);
@@ -140,53 +143,6 @@ impl<T> Channel<T> {
             }
             self.wait_to_send(at);
         }
-    }
-
-    /// Records the first send, so that a failure report can point out a channel that nobody reads.
-    #[cold]
-    fn record_first_send(&self, at: Line, outcome: FirstSend) {
-        let address = std::ptr::from_ref(self).addr();
-        sim::if_simulated(|world| world.record_first_send(address, self.created, at, outcome));
-    }
-
-    /// Keeps the channel out of such reports, because it is read or has no receiver any more.
-    #[cold]
-    fn forget_first_send(&self) {
-        let address = std::ptr::from_ref(self).addr();
-        sim::if_simulated(|world| world.forget_first_send(address));
-    }
-
-    /// The result of a send without receivers. It is an error, except that a task that is being
-    /// killed gets `Ok`, because its destructors may unwrap the result.
-    fn refuse(&self, value: T) -> Result<(), SendError<T>> {
-        if sim::is_unwinding() {
-            return Ok(());
-        }
-        Err(SendError(value))
-    }
-
-    /// Blocks until a value has been received, or the last receiver has been dropped.
-    fn wait_to_send(&self, at: Line) {
-        let waiter = sim::with_world(|world| world.begin_wait());
-        self.state.lock().waiting_senders.push(waiter);
-        let forward = ForwardWakeUp { channel: self, side: Side::Sender };
-        sim::block(waiter, Wait::Send, at, None);
-        std::mem::forget(forward);
-    }
-
-    /// Wakes a sender, because the queue has space again or, in a rendezvous channel, because its
-    /// value was received.
-    fn wake_sender(&self, state: &mut State<T>) {
-        if state.waiting_senders.is_empty() || !is_simulated() {
-            return;
-        }
-        sim::with_world(|world| {
-            if self.is_rendezvous() {
-                world.wake_all(&mut state.waiting_senders);
-            } else {
-                world.wake_one(&mut state.waiting_senders);
-            }
-        });
     }
 
     /// Queues a value, and waits until it has been received.
@@ -258,6 +214,41 @@ impl<T> Channel<T> {
         Ok(())
     }
 
+    /// The result of a send without receivers. It is an error, except that a task that is being
+    /// killed gets `Ok`, because its destructors may unwrap the result.
+    fn refuse(&self, value: T) -> Result<(), SendError<T>> {
+        if sim::is_unwinding() {
+            return Ok(());
+        }
+        Err(SendError(value))
+    }
+
+    /// Blocks until a value has been received, or the last receiver has been dropped.
+    fn wait_to_send(&self, at: Line) {
+        let waiter = sim::with_world(|world| world.begin_wait());
+        self.state.lock().waiting_senders.push(waiter);
+        let forward = ForwardWakeUp { channel: self, side: Side::Sender };
+        sim::block(waiter, Wait::Send, at, None);
+        std::mem::forget(forward);
+    }
+
+    /// Wakes a sender, because the queue has space again or, in a rendezvous channel, because its
+    /// value was received.
+    fn wake_sender(&self, state: &mut State<T>) {
+        if state.waiting_senders.is_empty() || !is_simulated() {
+            return;
+        }
+        sim::with_world(|world| {
+            if self.is_rendezvous() {
+                world.wake_all(&mut state.waiting_senders);
+            } else {
+                world.wake_one(&mut state.waiting_senders);
+            }
+        });
+    }
+
+    // ---- receiving -----------------------------------------------------------------------------
+
     pub(super) fn try_recv(&self, at: Line) -> Result<T, TryRecvError> {
         self.check_thread(at);
         let mut state = self.state.lock();
@@ -307,11 +298,30 @@ impl<T> Channel<T> {
         if self.is_rendezvous() { 0 } else { self.state.lock().queue.len() }
     }
 
+    // ---- information for reports ---------------------------------------------------------------
+
+    /// Records the first send, so that a failure report can point out a channel that nobody reads.
+    #[cold]
+    fn record_first_send(&self, at: Line, outcome: FirstSend) {
+        let address = std::ptr::from_ref(self).addr();
+        sim::if_simulated(|world| world.record_first_send(address, self.created, at, outcome));
+    }
+
+    /// Keeps the channel out of such reports, because it is read or has no receiver any more.
+    #[cold]
+    fn forget_first_send(&self) {
+        let address = std::ptr::from_ref(self).addr();
+        sim::if_simulated(|world| world.forget_first_send(address));
+    }
+
+    /// Tells a test that watches this channel how to get the number of a received value.
     pub(super) fn number_by(&self, number: fn(&T) -> u64) {
         if let Some(watch) = &mut self.state.lock().watch {
             watch.number_of = Some(number);
         }
     }
+
+    // ---- counting handles ----------------------------------------------------------------------
 
     pub(super) fn add_sender(&self) {
         self.state.lock().sender_count += 1;

@@ -47,6 +47,14 @@ pub enum CallFault {
     CrashAfter,
 }
 
+/// The kinds of calls. All but reads are switch points.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CallKind {
+    Read,
+    Change,
+    Sync,
+}
+
 /// The kinds of calls that count towards a planned fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum CountedCalls {
@@ -63,45 +71,26 @@ struct PlannedFault {
     fault: CallFault,
 }
 
-/// An index into [`State::files`].
-type FileNumber = usize;
-
-/// The entries of a directory.
-type Names = BTreeMap<String, FileNumber>;
-
-/// The directory behind all handles, including those of its files and locks.
-#[derive(Clone, Default)]
-struct State {
-    /// Indexed by file number, which acts as an inode. Unlinked files keep their slots.
-    files: Vec<FileContent>,
-    names: Names,
-    /// The names that are durable.
-    durable_names: Names,
-    /// The changes from `durable_names` to `names`.
-    unsynced_changes: Vec<Change>,
-    /// The names of the locks that are held.
-    locks: BTreeSet<String>,
-    calls: u64,
-    opens_for_writing: u64,
-    planned: Option<PlannedFault>,
-    /// The maximum total size of all linked files, in bytes. `None` means no limit.
-    capacity: Option<u64>,
-}
-
-/// A change to the directory's entries. There are no hard links, so a removed file has no other
-/// name.
-#[derive(Clone)]
-enum Change {
-    Create { name: String, file: FileNumber },
-    Rename { from: String, to: String, file: FileNumber },
-    Remove { name: String, file: FileNumber },
-}
-
 impl SimFolder {
     /// An empty directory.
     pub fn new() -> SimFolder {
         SimFolder::default()
     }
+
+    fn from_state(state: State) -> SimFolder {
+        SimFolder { state: Arc::new(Mutex::new(state)), opened: None }
+    }
+
+    /// This handle, as one that was opened by a path.
+    pub(super) fn with_path(self, opened: OpenedPath) -> SimFolder {
+        SimFolder { opened: Some(Arc::new(opened)), ..self }
+    }
+
+    pub(super) fn is_same(&self, other: &SimFolder) -> bool {
+        Arc::ptr_eq(&self.state, &other.state)
+    }
+
+    // ---- injecting faults ----------------------------------------------------------------------
 
     /// Returns a copy of the directory as a power cut would leave it now: everything that was
     /// synced, and as much of the rest as the seed chooses.
@@ -142,19 +131,6 @@ impl SimFolder {
         SimFolder::from_state(State { locks: BTreeSet::new(), planned: None, calls: 0, ..state })
     }
 
-    fn from_state(state: State) -> SimFolder {
-        SimFolder { state: Arc::new(Mutex::new(state)), opened: None }
-    }
-
-    /// This handle, as one that was opened by a path.
-    pub(super) fn with_path(self, opened: OpenedPath) -> SimFolder {
-        SimFolder { opened: Some(Arc::new(opened)), ..self }
-    }
-
-    pub(super) fn is_same(&self, other: &SimFolder) -> bool {
-        Arc::ptr_eq(&self.state, &other.state)
-    }
-
     /// Deletes all files behind the back of the program, like `rm DIR/*` followed by `sync`. Open
     /// files can still be read and written. To delete the directory itself, also
     /// [unmount](super::unmount) it.
@@ -183,6 +159,17 @@ impl SimFolder {
         state.capacity = (bytes < u64::MAX).then(|| state.used_bytes().saturating_add(bytes));
     }
 
+    /// Inverts a byte of a file on the device, as a failing disk does. The page cache hides that
+    /// until a power cut or [`File::evict`]. Returns `false`, and changes nothing, if the file has
+    /// no such byte or if its sector has unsynced changes.
+    pub fn damage_device(&self, name: &str, offset: usize) -> bool {
+        let mut state = self.state.lock();
+        let Ok(file) = state.find(name) else { return false };
+        state.files[file].damage(offset)
+    }
+
+    // ---- direct access for tests, which does not count as a call -------------------------------
+
     /// The bytes by which the files can still grow. `u64::MAX` without a capacity.
     pub fn free_bytes(&self) -> u64 {
         self.state.lock().free_bytes()
@@ -199,15 +186,6 @@ impl SimFolder {
         self.state.lock().opens_for_writing
     }
 
-    /// Inverts a byte of a file on the device, as a failing disk does. The page cache hides that
-    /// until a power cut or [`File::evict`]. Returns `false`, and changes nothing, if the file has
-    /// no such byte or if its sector has unsynced changes.
-    pub fn damage_device(&self, name: &str, offset: usize) -> bool {
-        let mut state = self.state.lock();
-        let Ok(file) = state.find(name) else { return false };
-        state.files[file].damage(offset)
-    }
-
     /// The current bytes of a file.
     pub fn read(&self, name: &str) -> Option<Vec<u8>> {
         let state = self.state.lock();
@@ -222,6 +200,8 @@ impl SimFolder {
         state.names.insert(name.to_owned(), file);
         state.durable_names.insert(name.to_owned(), file);
     }
+
+    // ---- executing calls -----------------------------------------------------------------------
 
     fn file_handle(&self, name: &str, file: FileNumber, access: Access) -> Box<dyn File> {
         Box::new(SimFile { folder: self.clone(), name: name.to_owned(), file, access })
@@ -264,87 +244,6 @@ impl SimFolder {
             let _ = Node::current().crash();
         }
         result
-    }
-}
-
-fn os_error(number: i32) -> io::Error {
-    io::Error::from_raw_os_error(number)
-}
-
-/// The kinds of calls. All but reads are switch points.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum CallKind {
-    Read,
-    Change,
-    Sync,
-}
-
-impl State {
-    fn plan(&mut self, counted: CountedCalls, nth: u64, fault: CallFault) {
-        self.planned = (nth > 0).then_some(PlannedFault { counted, calls_left: nth, fault });
-    }
-
-    /// Counts a call, and returns the planned fault if it is due at this call.
-    fn take_fault(&mut self, kind: CallKind) -> Option<CallFault> {
-        let planned = self.planned.as_mut()?;
-        if planned.counted == CountedCalls::Syncs && kind != CallKind::Sync {
-            return None;
-        }
-
-        planned.calls_left -= 1;
-        if planned.calls_left > 0 {
-            return None;
-        }
-        self.planned.take().map(|planned| planned.fault)
-    }
-
-    fn used_bytes(&self) -> u64 {
-        self.names.values().map(|&file| self.files[file].bytes().len() as u64).sum()
-    }
-
-    fn free_bytes(&self) -> u64 {
-        self.capacity.map_or(u64::MAX, |capacity| capacity.saturating_sub(self.used_bytes()))
-    }
-
-    fn find(&self, name: &str) -> io::Result<FileNumber> {
-        self.names.get(name).copied().ok_or_else(|| io::ErrorKind::NotFound.into())
-    }
-
-    /// Makes the names durable, and frees the files whose removal can no longer be undone.
-    fn sync_names(&mut self) {
-        self.durable_names.clone_from(&self.names);
-        for change in self.unsynced_changes.drain(..) {
-            if let Change::Remove { file, .. } = change {
-                self.files[file] = FileContent::default();
-            }
-        }
-    }
-
-    /// Changes the names. The change is visible immediately, but not yet durable.
-    fn change_names(&mut self, change: Change) {
-        change.clone().apply(&mut self.names);
-        self.unsynced_changes.push(change);
-    }
-}
-
-impl Change {
-    fn apply(self, names: &mut Names) {
-        // If a power cut has lost an earlier change, the name may belong to another file.
-        let mut remove = |name: &str, file| {
-            if names.get(name) == Some(&file) {
-                names.remove(name);
-            }
-        };
-        match self {
-            Change::Remove { name, file } => remove(&name, file),
-            Change::Create { name, file } => {
-                names.insert(name, file);
-            }
-            Change::Rename { from, to, file } => {
-                remove(&from, file);
-                names.insert(to, file);
-            }
-        }
     }
 }
 
@@ -442,6 +341,119 @@ impl Folder for SimFolder {
     }
 }
 
+fn os_error(number: i32) -> io::Error {
+    io::Error::from_raw_os_error(number)
+}
+
+// ---- the state of the directory ----------------------------------------------------------------
+
+/// An index into [`State::files`].
+type FileNumber = usize;
+
+/// The entries of a directory.
+type Names = BTreeMap<String, FileNumber>;
+
+/// The directory behind all handles, including those of its files and locks.
+#[derive(Clone, Default)]
+struct State {
+    /// Indexed by file number, which acts as an inode. Unlinked files keep their slots.
+    files: Vec<FileContent>,
+    names: Names,
+    /// The names that are durable.
+    durable_names: Names,
+    /// The changes from `durable_names` to `names`.
+    unsynced_changes: Vec<Change>,
+    /// The names of the locks that are held.
+    locks: BTreeSet<String>,
+    /// The number of calls to the directory and its files so far.
+    calls: u64,
+    opens_for_writing: u64,
+    planned: Option<PlannedFault>,
+    /// The maximum total size of all linked files, in bytes. `None` means no limit.
+    capacity: Option<u64>,
+}
+
+impl State {
+    fn plan(&mut self, counted: CountedCalls, nth: u64, fault: CallFault) {
+        self.planned = (nth > 0).then_some(PlannedFault { counted, calls_left: nth, fault });
+    }
+
+    /// Counts a call, and returns the planned fault if it is due at this call.
+    fn take_fault(&mut self, kind: CallKind) -> Option<CallFault> {
+        let planned = self.planned.as_mut()?;
+        if planned.counted == CountedCalls::Syncs && kind != CallKind::Sync {
+            return None;
+        }
+
+        planned.calls_left -= 1;
+        if planned.calls_left > 0 {
+            return None;
+        }
+        self.planned.take().map(|planned| planned.fault)
+    }
+
+    fn used_bytes(&self) -> u64 {
+        self.names.values().map(|&file| self.files[file].bytes().len() as u64).sum()
+    }
+
+    fn free_bytes(&self) -> u64 {
+        self.capacity.map_or(u64::MAX, |capacity| capacity.saturating_sub(self.used_bytes()))
+    }
+
+    fn find(&self, name: &str) -> io::Result<FileNumber> {
+        self.names.get(name).copied().ok_or_else(|| io::ErrorKind::NotFound.into())
+    }
+
+    /// Makes the names durable, and frees the files whose removal can no longer be undone.
+    fn sync_names(&mut self) {
+        self.durable_names.clone_from(&self.names);
+        for change in self.unsynced_changes.drain(..) {
+            if let Change::Remove { file, .. } = change {
+                self.files[file] = FileContent::default();
+            }
+        }
+    }
+
+    /// Changes the names. The change is visible immediately, but not yet durable.
+    fn change_names(&mut self, change: Change) {
+        change.clone().apply(&mut self.names);
+        self.unsynced_changes.push(change);
+    }
+}
+
+/// A change to the directory's entries. There are no hard links, so a removed file has no other
+/// name.
+#[derive(Clone)]
+enum Change {
+    Create { name: String, file: FileNumber },
+    Rename { from: String, to: String, file: FileNumber },
+    Remove { name: String, file: FileNumber },
+}
+
+impl Change {
+    fn apply(self, names: &mut Names) {
+        // If a power cut has lost an earlier change, the name may belong to another file.
+        let mut remove = |name: &str, file| {
+            if names.get(name) == Some(&file) {
+                names.remove(name);
+            }
+        };
+        match self {
+            Change::Remove { name, file } => remove(&name, file),
+            Change::Create { name, file } => {
+                names.insert(name, file);
+            }
+            Change::Rename { from, to, file } => {
+                remove(&from, file);
+                names.insert(to, file);
+            }
+        }
+    }
+}
+
+// ---- locks and open files ----------------------------------------------------------------------
+
+/// Holds a named lock of the directory until it is dropped.
 struct SimLock {
     folder: SimFolder,
     name: String,

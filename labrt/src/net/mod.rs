@@ -159,13 +159,11 @@ impl Acceptor {
         };
 
         while !self.stopped.load(Ordering::Acquire) {
-            match listener.accept() {
-                // On some systems, a connection inherits the mode of its listener.
-                Ok((stream, _)) if stream.set_nonblocking(false).is_ok() => {
-                    return Some(stream.into());
-                }
-                // No connection is waiting, or there is no file descriptor for it.
-                _ => crate::sleep(ACCEPT_POLL_INTERVAL),
+            match accept_as_blocking(listener) {
+                Ok(stream) => return Some(stream.into()),
+                // Usually no connection is waiting. Other errors, such as a lack of file
+                // descriptors, can pass too, and must not end the server.
+                Err(_) => crate::sleep(ACCEPT_POLL_INTERVAL),
             }
         }
         None
@@ -179,6 +177,14 @@ impl Acceptor {
             socket.wake();
         }
     }
+}
+
+/// Accepts a connection and puts it into blocking mode, because on some systems it inherits the
+/// mode of its listener.
+fn accept_as_blocking(listener: &TcpListener) -> io::Result<TcpStream> {
+    let (stream, _) = listener.accept()?;
+    stream.set_nonblocking(false)?;
+    Ok(stream)
 }
 
 /// A handle to a connection. The connection is closed when its last handle is dropped.

@@ -43,6 +43,8 @@ struct Killed;
 /// The payload that unwinds a task in which the run has failed.
 struct Stopped;
 
+// ---- the main loop -----------------------------------------------------------------------------
+
 /// Runs tasks until the root task has returned or the run has failed.
 pub(super) fn drive() {
     let mut next = with_world(World::next);
@@ -85,13 +87,13 @@ fn resume(slot: TaskSlot, coroutine: Box<Coroutine>) {
     resume_then(slot, coroutine, |_| ());
 }
 
-/// Like [`resume`], but also calls `then` on the updated world. This saves the main loop a second
-/// borrow for each switch.
+/// Like [`resume`], but also calls `follow_up` on the updated world. This saves the main loop a
+/// second borrow for each switch.
 #[inline]
 fn resume_then<R>(
     slot: TaskSlot,
     mut coroutine: Box<Coroutine>,
-    then: impl FnOnce(&mut World) -> R,
+    follow_up: impl FnOnce(&mut World) -> R,
 ) -> R {
     context::set_context(Context::Task);
     let outcome = coroutine.resume();
@@ -102,12 +104,12 @@ fn resume_then<R>(
             if let Some(coroutine) = world.on_suspended(slot, coroutine) {
                 leak(world, slot, *coroutine);
             }
-            then(world)
+            follow_up(world)
         }),
         Outcome::Finished => {
             let result = with_world(|world| {
                 world.on_finished(slot);
-                then(world)
+                follow_up(world)
             });
             coroutine.recycle();
             result
@@ -184,40 +186,7 @@ fn task_entry(body: Box<dyn FnOnce() + Send>) {
     drop_payload(payload);
 }
 
-// ---- yielding to the scheduler -----------------------------------------------------------------
-
-/// Whether the running code may block. A task that is unwinding may not, and the blocking call must
-/// then return immediately.
-///
-/// # Panics
-/// In a timer callback, because it has no stack on which to wait. In a task that was killed, this
-/// starts the unwinding.
-#[inline]
-#[track_caller]
-pub(crate) fn may_block() -> bool {
-    match context() {
-        Context::Task => {
-            if is_unwinding() {
-                if with_world(World::count_blocking_call) > MAX_BLOCKING_CALLS_IN_UNWIND {
-                    leak_current_task();
-                }
-                return false;
-            }
-            if with_world(|world| world.is_dying()) {
-                die();
-            }
-            true
-        }
-        Context::Scheduler => {
-            inspection::abort_if_running();
-            if with_world(|world| world.is_ending || world.is_inspecting) {
-                return false; // destructors after a run, or in an aborted inspection callback
-            }
-            panic!("a timer callback may not block");
-        }
-        Context::Threads => false, // an object that has outlived its simulation
-    }
-}
+// ---- unwinding ---------------------------------------------------------------------------------
 
 /// Whether the running task is unwinding, because it was killed or panicked. Calls from its
 /// destructors must then not fail.
@@ -257,6 +226,41 @@ pub(crate) fn leak_current_task() -> ! {
     unreachable!("a leaked stack is never resumed");
 }
 
+// ---- blocking ----------------------------------------------------------------------------------
+
+/// Whether the running code may block. A task that is unwinding may not, and the blocking call must
+/// then return immediately.
+///
+/// # Panics
+/// In a timer callback, because it has no stack on which to wait. In a task that was killed, this
+/// starts the unwinding.
+#[inline]
+#[track_caller]
+pub(crate) fn may_block() -> bool {
+    match context() {
+        Context::Task => {
+            if is_unwinding() {
+                if with_world(World::count_blocking_call) > MAX_BLOCKING_CALLS_IN_UNWIND {
+                    leak_current_task();
+                }
+                return false;
+            }
+            if with_world(|world| world.is_dying()) {
+                die();
+            }
+            true
+        }
+        Context::Scheduler => {
+            inspection::abort_if_running();
+            if with_world(|world| world.is_ending || world.inspections.is_running) {
+                return false; // destructors after a run, or in an aborted inspection callback
+            }
+            panic!("a timer callback may not block");
+        }
+        Context::Threads => false, // an object that has outlived its simulation
+    }
+}
+
 /// Suspends the running task until `waiter` is woken or its clock shows `deadline`. Returns
 /// whether the deadline was reached.
 ///
@@ -293,6 +297,8 @@ pub(crate) fn block_on_lock(waiter: Waiter, address: usize, created: Line, at: L
     }
 }
 
+// ---- switch points -----------------------------------------------------------------------------
+
 /// The decision at a point where a task can let others run.
 enum Decision {
     Continue,
@@ -323,7 +329,7 @@ fn maybe_yield(at: Line, odds: impl FnOnce(&World) -> YieldOdds, proceed: impl F
         let odds = odds(world);
         let wants_to_yield = odds != NEVER && world.choose_to_yield(odds);
         // Every point counts towards a planned crash. After one, the task yields to be killed.
-        let has_crashed = world.count_switch_point();
+        let has_crashed = world.count_down_to_crash();
 
         if world.is_dying() {
             Decision::Die
@@ -441,6 +447,8 @@ fn suspend_ready() {
         die();
     }
 }
+
+// ---- faults of nodes ---------------------------------------------------------------------------
 
 /// Crashes a node. Its tasks are unwound before anything else runs, including the caller if it
 /// belongs to the node.

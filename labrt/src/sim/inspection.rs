@@ -35,6 +35,16 @@ pub enum Moment {
     AtEnd,
 }
 
+/// The inspection callbacks of a run.
+#[derive(Default)]
+pub(super) struct Inspections {
+    pub(super) inspectors: Vec<Inspector>,
+    /// Whether the run has had a callback, even if it has been removed since.
+    pub(super) was_any_registered: bool,
+    /// Whether a callback is running now.
+    pub(super) is_running: bool,
+}
+
 /// A registered inspection callback.
 pub(super) struct Inspector {
     node: NodeId,
@@ -56,8 +66,12 @@ pub fn look_between_steps(look: impl FnMut(Moment) -> bool + Send + 'static) {
     if takes_looks() {
         with_world(|world| {
             let node = world.current_node();
-            world.has_looked = true;
-            world.inspectors.push(Inspector { node, aborts_in_a_row: 0, callback: Box::new(look) });
+            world.inspections.was_any_registered = true;
+            world.inspections.inspectors.push(Inspector {
+                node,
+                aborts_in_a_row: 0,
+                callback: Box::new(look),
+            });
         });
     }
 }
@@ -77,9 +91,9 @@ pub(super) fn inspect_at_end() {
 /// Visits all inspectors, and removes those for which `visit` returns false. They are taken out of
 /// the world meanwhile, because user code must not run while the world is borrowed.
 fn retain_inspectors(visit: impl FnMut(&mut Inspector) -> bool) {
-    let mut inspectors = with_world(|world| std::mem::take(&mut world.inspectors));
+    let mut inspectors = with_world(|world| std::mem::take(&mut world.inspections.inspectors));
     inspectors.retain_mut(visit);
-    with_world(|world| world.inspectors.append(&mut inspectors));
+    with_world(|world| world.inspections.inspectors.append(&mut inspectors));
 }
 
 impl Inspector {
@@ -98,12 +112,12 @@ impl Inspector {
         }
 
         let previous_node = with_world(|world| {
-            world.is_inspecting = true;
+            world.inspections.is_running = true;
             world.set_current_node(node)
         });
         let stays_registered = self.invoke(moment);
         with_world(|world| {
-            world.is_inspecting = false;
+            world.inspections.is_running = false;
             world.set_current_node(previous_node);
         });
         stays_registered
@@ -141,7 +155,7 @@ fn log_panic(text: &str) {
 /// Whether the calling code runs inside an inspection callback.
 #[inline]
 pub(crate) fn is_inspecting() -> bool {
-    context() == Context::Scheduler && with_world(|world| world.is_inspecting)
+    context() == Context::Scheduler && with_world(|world| world.inspections.is_running)
 }
 
 /// Aborts the inspection callback that is running, if there is one and it is not already unwinding.

@@ -18,8 +18,9 @@ use super::executor::{drive, drive_with_inspection, kill_tasks, run_callback, sp
 use super::failure::{Failure, FailureKind};
 use super::inspection::takes_looks;
 use super::panics::{install_hook, take_panic};
+use super::progress::{LiveRun, Progress};
 use super::trace::{Divergence, Event};
-use super::watchdog::{LiveRun, Progress, Verdict, Watchdog};
+use super::watchdog::{Verdict, Watchdog};
 use super::world::{self, World, with_world};
 use crate::line::Line;
 use crate::threads::start_os_thread;
@@ -237,7 +238,7 @@ fn shut_down() {
     with_world(|world| world.is_ending = true);
     kill_tasks(None);
 
-    let inspectors = with_world(|world| std::mem::take(&mut world.inspectors));
+    let inspectors = with_world(|world| std::mem::take(&mut world.inspections.inspectors));
     run_callback(Box::new(move || drop(inspectors)));
 
     // Callbacks and run-local values may create further ones when they are dropped, hence the loop.
@@ -261,7 +262,7 @@ fn take_outcome(world: &mut World) -> Run<()> {
         messages: world.trace.messages,
         leaked: std::mem::take(&mut world.leaked),
         events: world.trace.events.take().unwrap_or_default(),
-        has_looked: world.has_looked,
+        has_looked: world.inspections.was_any_registered,
     };
     let result = match world.failure.take() {
         Some(failure) => Err(failure),

@@ -19,6 +19,9 @@ use crate::sim::{self, Context, NO_RUN, RunId, Waiter};
 use crate::threads;
 use crate::wait::Wait;
 
+/// The interval at which a thread that waits for a lock records the holder of the lock.
+const HOLDER_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
 /// A lock around a value.
 ///
 /// A task that is killed or panics releases the lock without poisoning it. In a simulation, `lock`
@@ -28,48 +31,6 @@ pub struct Mutex<T: ?Sized> {
     state: State,
     value: parking_lot::Mutex<T>,
 }
-
-/// The part of a lock that does not depend on the value. Its code is compiled once, not for each
-/// type of value.
-struct State {
-    created: Line,
-    /// False only if `waiters` is empty, in which case unlocking need not take the lock on that
-    /// list.
-    has_waiters: AtomicBool,
-    /// Simulated tasks that wait.
-    waiters: parking_lot::Mutex<Vec<Waiter>>,
-    /// The [encoded](Holder::encode) holder that took the lock last.
-    holder: AtomicU64,
-}
-
-/// Who has taken a lock. It is stored in one atomic word, whose lowest bit selects the variant.
-#[derive(Clone, Copy)]
-enum Holder {
-    /// Some task of this simulation.
-    Simulation(RunId),
-    /// The task with this number, on threads.
-    ThreadTask(u64),
-}
-
-impl Holder {
-    const NOBODY: Holder = Holder::Simulation(NO_RUN);
-
-    #[inline]
-    const fn encode(self) -> u64 {
-        match self {
-            Holder::Simulation(run) => run << 1,
-            Holder::ThreadTask(number) => (number << 1) | 1,
-        }
-    }
-
-    #[inline]
-    fn decode(word: u64) -> Holder {
-        if word & 1 == 0 { Holder::Simulation(word >> 1) } else { Holder::ThreadTask(word >> 1) }
-    }
-}
-
-/// The interval at which a thread that waits for a lock records the holder of the lock.
-const HOLDER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 impl<T> Mutex<T> {
     /// An unlocked lock around `value`. Reports name the lock by the calling line.
@@ -111,55 +72,6 @@ impl<T: ?Sized> Mutex<T> {
         }
     }
 
-    /// Waits for a lock that another thread holds.
-    #[cold]
-    fn lock_on_threads(&self, at: Line) -> parking_lot::MutexGuard<'_, T> {
-        let mut guard = None;
-        self.state.wait_on_threads(at, &mut || {
-            guard = self.value.try_lock_for(HOLDER_POLL_INTERVAL);
-            guard.is_some()
-        });
-        guard.expect("the wait ends with the lock")
-    }
-
-    /// Takes the lock in a simulation if it is free.
-    #[inline]
-    fn try_acquire(
-        &self,
-        world: &mut sim::World,
-        at: Line,
-    ) -> Option<parking_lot::MutexGuard<'_, T>> {
-        let guard = self.value.try_lock()?;
-        world.tasks.record_lock(self.state.address(), self.state.created, at);
-        Some(guard)
-    }
-
-    /// Passes the switch point before a lock. Takes the lock if the task does not yield there, and
-    /// the lock is free.
-    #[inline]
-    fn acquire_or_yield(&self, at: Line) -> Option<parking_lot::MutexGuard<'_, T>> {
-        let is_free = !self.value.is_locked();
-        let is_holder = sim::lock_point(at, self.state.address(), self.state.created, is_free);
-        // No other task has run since the lock was free.
-        if is_holder { self.value.try_lock() } else { None }
-    }
-
-    fn lock_simulated(&self, at: Line) -> MutexGuard<'_, T> {
-        let guard = self.acquire_or_yield(at).unwrap_or_else(|| self.acquire(at));
-        self.state.record_holder(at);
-        MutexGuard { mutex: self, guard: Some(guard) }
-    }
-
-    /// Takes the lock in a simulation. Waits until it is free.
-    fn acquire(&self, at: Line) -> parking_lot::MutexGuard<'_, T> {
-        loop {
-            if let Some(guard) = sim::with_world(|world| self.try_acquire(world, at)) {
-                return guard;
-            }
-            self.state.wait_simulated(at, &|| self.value.is_locked());
-        }
-    }
-
     /// Takes the lock if it is free.
     #[track_caller]
     pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
@@ -178,6 +90,86 @@ impl<T: ?Sized> Mutex<T> {
     pub fn get_mut(&mut self) -> &mut T {
         self.value.get_mut()
     }
+
+    /// Waits for a lock that another thread holds.
+    #[cold]
+    fn lock_on_threads(&self, at: Line) -> parking_lot::MutexGuard<'_, T> {
+        let mut guard = None;
+        self.state.wait_on_threads(at, &mut || {
+            guard = self.value.try_lock_for(HOLDER_POLL_INTERVAL);
+            guard.is_some()
+        });
+        guard.expect("the wait ends with the lock")
+    }
+
+    fn lock_simulated(&self, at: Line) -> MutexGuard<'_, T> {
+        let guard = self.acquire_or_yield(at).unwrap_or_else(|| self.acquire(at));
+        self.state.record_holder(at);
+        MutexGuard { mutex: self, guard: Some(guard) }
+    }
+
+    /// Passes the switch point before a lock. Takes the lock if the task does not yield there, and
+    /// the lock is free.
+    #[inline]
+    fn acquire_or_yield(&self, at: Line) -> Option<parking_lot::MutexGuard<'_, T>> {
+        let is_free = !self.value.is_locked();
+        let is_holder = sim::lock_point(at, self.state.address(), self.state.created, is_free);
+        // No other task has run since the lock was free.
+        if is_holder { self.value.try_lock() } else { None }
+    }
+
+    /// Takes the lock in a simulation. Waits until it is free.
+    fn acquire(&self, at: Line) -> parking_lot::MutexGuard<'_, T> {
+        loop {
+            if let Some(guard) = sim::with_world(|world| self.try_acquire(world, at)) {
+                return guard;
+            }
+            self.state.wait_simulated(at, &|| self.value.is_locked());
+        }
+    }
+
+    /// Takes the lock in a simulation if it is free.
+    #[inline]
+    fn try_acquire(
+        &self,
+        world: &mut sim::World,
+        at: Line,
+    ) -> Option<parking_lot::MutexGuard<'_, T>> {
+        let guard = self.value.try_lock()?;
+        world.tasks.record_lock(self.state.address(), self.state.created, at);
+        Some(guard)
+    }
+}
+
+impl<T: Default> Default for Mutex<T> {
+    #[track_caller]
+    fn default() -> Mutex<T> {
+        Mutex::new(T::default())
+    }
+}
+
+impl<T: ?Sized + fmt::Debug> fmt::Debug for Mutex<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.value.try_lock() {
+            Some(value) => f.debug_tuple("Mutex").field(&&*value).finish(),
+            None => f.write_str("Mutex(<locked>)"),
+        }
+    }
+}
+
+// ---- holders and waiters -----------------------------------------------------------------------
+
+/// The part of a lock that does not depend on the value. Its code is compiled once, not for each
+/// type of value.
+struct State {
+    created: Line,
+    /// False only if `waiters` is empty, in which case unlocking need not take the lock on that
+    /// list.
+    has_waiters: AtomicBool,
+    /// Simulated tasks that wait.
+    waiters: parking_lot::Mutex<Vec<Waiter>>,
+    /// The [encoded](Holder::encode) holder that took the lock last.
+    holder: AtomicU64,
 }
 
 impl State {
@@ -259,6 +251,32 @@ impl State {
     }
 }
 
+/// Who has taken a lock. It is stored in one atomic word, whose lowest bit selects the variant.
+#[derive(Clone, Copy)]
+enum Holder {
+    /// Some task of this simulation.
+    Simulation(RunId),
+    /// The task with this number, on threads.
+    ThreadTask(u64),
+}
+
+impl Holder {
+    const NOBODY: Holder = Holder::Simulation(NO_RUN);
+
+    #[inline]
+    const fn encode(self) -> u64 {
+        match self {
+            Holder::Simulation(run) => run << 1,
+            Holder::ThreadTask(number) => (number << 1) | 1,
+        }
+    }
+
+    #[inline]
+    fn decode(word: u64) -> Holder {
+        if word & 1 == 0 { Holder::Simulation(word >> 1) } else { Holder::ThreadTask(word >> 1) }
+    }
+}
+
 /// Passes a wake-up on to the next waiter if the task that received it is killed before it can take
 /// the lock.
 struct ForwardWakeUp<'a> {
@@ -275,21 +293,7 @@ impl Drop for ForwardWakeUp<'_> {
     }
 }
 
-impl<T: Default> Default for Mutex<T> {
-    #[track_caller]
-    fn default() -> Mutex<T> {
-        Mutex::new(T::default())
-    }
-}
-
-impl<T: ?Sized + fmt::Debug> fmt::Debug for Mutex<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.value.try_lock() {
-            Some(value) => f.debug_tuple("Mutex").field(&&*value).finish(),
-            None => f.write_str("Mutex(<locked>)"),
-        }
-    }
-}
+// ---- the guard ---------------------------------------------------------------------------------
 
 /// Gives access to the value. Releases the lock when it is dropped.
 #[must_use = "the lock is released as soon as the guard is dropped"]

@@ -57,6 +57,8 @@ fn error_kind<T: std::fmt::Debug>(result: io::Result<T>) -> ErrorKind {
     result.unwrap_err().kind()
 }
 
+// ---- on both back ends -------------------------------------------------------------------------
+
 #[test]
 fn bytes_arrive_in_order_and_then_the_end() {
     on_both(|| {
@@ -148,6 +150,8 @@ fn a_stopped_acceptor_leaves_its_port_to_other_handles() {
         assert!(Acceptor::new(listener).unwrap().accept().is_some());
     });
 }
+
+// ---- between simulated machines ----------------------------------------------------------------
 
 /// A simulated network with the test on machine 1, and a server on port 80 of machine 2.
 struct TwoMachines {

@@ -17,6 +17,9 @@ use crate::{OnDrop, failure_of, ms, value_of, virtual_time};
 /// A sleep that is still in progress when the test crashes the sleeper.
 const LONG_SLEEP: Duration = Duration::from_secs(9);
 
+/// The length of the timed waits that [`assert_crash_ends_wait`] interrupts and then outlasts.
+const INTERRUPTED_WAIT: Duration = Duration::from_secs(60);
+
 /// Shows the test how far a task has got. Clones share their state.
 #[derive(Clone, Default)]
 struct Flag(Arc<AtomicBool>);
@@ -36,6 +39,8 @@ impl Flag {
         OnDrop(move || flag.set())
     }
 }
+
+// ---- when a crash can come ---------------------------------------------------------------------
 
 /// Runs `wait` in a task of a node, and crashes the node during the wait. Checks that the task's
 /// destructors have run and that the code after the wait has not.
@@ -86,7 +91,7 @@ fn a_task_can_be_crashed_at_every_kind_of_wait() {
     });
     assert_crash_ends_wait("receive", || {
         let (_sender, receiver) = channel::unbounded::<()>();
-        let _ = receiver.recv_timeout(ms(60_000));
+        let _ = receiver.recv_timeout(INTERRUPTED_WAIT);
     });
     assert_crash_ends_wait("rendezvous", || {
         let (sender, _receiver) = channel::bounded(0);
@@ -105,14 +110,14 @@ fn a_task_can_be_crashed_at_every_kind_of_wait() {
         Condvar::new().wait(&mut lock.lock());
     });
     assert_crash_ends_wait("join", || {
-        let _ = Node::new("other").spawn("slow", || labrt::sleep(ms(60_000))).join();
+        let _ = Node::new("other").spawn("slow", || labrt::sleep(INTERRUPTED_WAIT)).join();
     });
     assert_crash_ends_wait("lock", || {
         let lock = Arc::new(Mutex::new(()));
         let other = Arc::clone(&lock);
         Node::new("other").spawn_detached("holder", move || {
             let _guard = other.lock();
-            labrt::sleep(ms(60_000));
+            labrt::sleep(INTERRUPTED_WAIT);
         });
         labrt::sleep(ms(1));
         drop(lock.lock());
@@ -160,34 +165,6 @@ fn a_node_can_be_crashed_after_any_number_of_switches() {
     }
 }
 
-#[test]
-fn a_crash_closes_the_channel_ends_of_the_node() {
-    value_of(1, || {
-        let node = Node::new("victim");
-        let (to_test, from_node) = channel::unbounded::<()>();
-        let (to_node, from_test) = channel::bounded(1);
-        let (reply_sender, reply) = oneshot::channel::<()>();
-        node.spawn_detached("victim", move || {
-            let _ends = (to_test, reply_sender);
-            labrt::sleep(LONG_SLEEP);
-            drop(from_test);
-        });
-
-        // Two tasks of the test block on the other ends. Only the first send fits.
-        let waiting = labrt::spawn(move || (from_node.recv(), reply.recv()));
-        let sending = labrt::spawn(move || {
-            (to_node.send(1).is_ok(), to_node.send(2).is_ok(), to_node.send(3).is_ok())
-        });
-
-        labrt::sleep(ms(1));
-        node.crash().unwrap();
-
-        assert_eq!(waiting.join().unwrap(), (Err(RecvError), Err(RecvError)));
-        assert_eq!(sending.join().unwrap(), (true, false, false));
-        assert_eq!(virtual_time(), ms(1));
-    });
-}
-
 /// The captured values of a task are dropped even if the task never ran.
 #[test]
 fn a_task_crashed_before_its_first_turn_drops_what_it_captured() {
@@ -216,6 +193,8 @@ fn a_task_crashed_before_its_first_turn_drops_what_it_captured() {
         assert_eq!(node.live_tasks(), 0);
     });
 }
+
+// ---- who can cause a crash ---------------------------------------------------------------------
 
 #[test]
 fn a_task_that_crashes_its_own_node_ends_there() {
@@ -289,6 +268,36 @@ fn crashing_the_node_of_the_root_task_ends_the_run() {
         unreachable!("the root task is dead");
     });
     assert_eq!((failure.kind, failure.at), (FailureKind::RootKilled, ms(2)));
+}
+
+// ---- what a crash leaves behind ----------------------------------------------------------------
+
+#[test]
+fn a_crash_closes_the_channel_ends_of_the_node() {
+    value_of(1, || {
+        let node = Node::new("victim");
+        let (to_test, from_node) = channel::unbounded::<()>();
+        let (to_node, from_test) = channel::bounded(1);
+        let (reply_sender, reply) = oneshot::channel::<()>();
+        node.spawn_detached("victim", move || {
+            let _ends = (to_test, reply_sender);
+            labrt::sleep(LONG_SLEEP);
+            drop(from_test);
+        });
+
+        // Two tasks of the test block on the other ends. Only the first send fits.
+        let waiting = labrt::spawn(move || (from_node.recv(), reply.recv()));
+        let sending = labrt::spawn(move || {
+            (to_node.send(1).is_ok(), to_node.send(2).is_ok(), to_node.send(3).is_ok())
+        });
+
+        labrt::sleep(ms(1));
+        node.crash().unwrap();
+
+        assert_eq!(waiting.join().unwrap(), (Err(RecvError), Err(RecvError)));
+        assert_eq!(sending.join().unwrap(), (true, false, false));
+        assert_eq!(virtual_time(), ms(1));
+    });
 }
 
 /// If a task is killed just after it was woken, the next waiter is woken instead. This holds for a
@@ -394,6 +403,8 @@ fn a_crash_can_come_before_between_and_after_two_writes() {
     }
     assert!(runs.iter().all(|count| *count >= 5), "before, between, after: {runs:?}");
 }
+
+// ---- the end of a run --------------------------------------------------------------------------
 
 /// When the root task returns, the other tasks are killed. Their locks are released and their
 /// destructors run, but no other code does.

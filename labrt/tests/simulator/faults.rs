@@ -1,5 +1,5 @@
-//! Crashes at chosen points, disks that are slow or tear writes, and clocks that run at the wrong
-//! speed.
+//! Crashes at chosen points, disks that are slow or tear writes, clocks that run at the wrong speed,
+//! and paused nodes. A *switch point* is a call at which the simulator may run another task.
 //!
 //! All times are virtual, so the tests can expect them exactly. [`virtual_time`] is the time since
 //! the start of the run.
@@ -26,6 +26,8 @@ fn append(records: &[&str]) -> Write {
     let append = records.iter().map(|record| record.as_bytes().into()).collect();
     Write { append, ..Write::default() }
 }
+
+// ---- planned crashes ---------------------------------------------------------------------------
 
 /// How a node has ended, with the number of steps that it has taken.
 #[derive(PartialEq, Debug)]
@@ -95,6 +97,8 @@ fn a_cancelled_crash_does_not_happen() {
         assert!(other.is_crashed());
     });
 }
+
+// ---- torn writes -------------------------------------------------------------------------------
 
 /// Writes a header, then three records that replace another one, and crashes in the second write.
 /// Returns what is then on the disk, as `header: record record …`.
@@ -173,6 +177,8 @@ fn a_save_is_atomic() {
     }
 }
 
+// ---- slow disks --------------------------------------------------------------------------------
+
 /// If a crash interrupts a slow write, no part of the write is on the disk. A copy of the disk has
 /// the normal speed.
 #[test]
@@ -220,23 +226,81 @@ fn a_slow_write_ends_soon_after_the_disk_is_faster() {
     });
 }
 
+/// Writes to a hanging disk return only when it no longer hangs. Other tasks are not delayed.
+#[test]
+fn a_hanging_disk_blocks_its_writers() {
+    simulate(|| {
+        let disk = Persister::new();
+        let node = Node::new("writer");
+        disk.set_hanging(true);
+        let writers_disk = disk.clone();
+        let written = node.spawn("write", move || {
+            writers_disk.write(append(&["a"])).unwrap();
+            virtual_time()
+        });
+
+        sleep(ms(5000));
+        assert!(!written.is_finished() && disk.record_count() == 0);
+        Persister::new().write(append(&["b"])).unwrap();
+
+        disk.set_hanging(false);
+        let written_at = written.join().unwrap();
+        assert!((5000..=5001).contains(&written_at.as_millis()), "{written_at:?}");
+        assert_eq!(disk.record_count(), 1);
+
+        // A server that crashes while its disk hangs has written nothing.
+        disk.set_hanging(true);
+        let writers_disk = disk.clone();
+        node.spawn_detached("write", move || writers_disk.write(append(&["c"])).unwrap());
+        sleep(ms(5));
+        node.crash().unwrap();
+        disk.set_hanging(false);
+        sleep(ms(5));
+        assert_eq!(disk.record_count(), 1);
+    });
+}
+
+#[test]
+fn writes_take_times_from_the_whole_range() {
+    // 200 writes of up to 5 s each need more than the default time limit.
+    let run = sim::run(Config::new(1).time_limit(Duration::from_secs(3600)), || {
+        let disk = Persister::new();
+        disk.set_write_times(ms(5)..=ms(5000));
+        let mut durations = Vec::new();
+        for _ in 0..200 {
+            let start = now();
+            disk.write(append(&["a"])).unwrap();
+            durations.push(start.elapsed());
+        }
+
+        // Of 200 draws, some fall into the lowest and the highest 6 % of the range.
+        assert!(durations.iter().all(|time| (ms(5)..=ms(5000)).contains(time)));
+        assert!(durations.iter().any(|time| *time < ms(300)));
+        assert!(durations.iter().any(|time| *time > ms(4700)));
+    });
+    run.result.unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+// ---- clocks ------------------------------------------------------------------------------------
+
 /// A clock at half speed: when 100 ms have passed on the node's clock, 200 ms have really passed.
 /// The same holds for faster clocks.
 #[test]
 fn a_node_uses_its_own_clock() {
     simulate(|| {
+        // The expected time is 100 ms divided by the rate, and rounded up.
         for (percent, expected_ms) in [(50, 200), (200, 50), (100, 100), (33, 304)] {
             let node = Node::new("node");
             node.set_clock_rate(percent);
             let start = now();
 
-            let local_duration = node.spawn("sleeper", || {
+            let sleeper = node.spawn("sleeper", || {
                 let start = now();
                 sleep(ms(100));
                 start.elapsed()
             });
 
-            let local_duration = local_duration.join().unwrap();
+            let local_duration = sleeper.join().unwrap();
             assert!((ms(100)..ms(101)).contains(&local_duration), "{percent}%: {local_duration:?}");
             let virtual_duration = start.elapsed();
             assert!(
@@ -262,7 +326,7 @@ fn a_clock_that_slows_down_makes_sleepers_wait() {
         sleep(ms(60));
         node.set_clock_rate(50);
         let woken = sleeper.join().unwrap();
-        assert_eq!(start.elapsed(), ms(140), "40 ms at half speed were left");
+        assert_eq!(start.elapsed(), ms(60 + 2 * 40), "40 ms at half speed were left");
         assert_eq!(woken.duration_since(start), ms(100));
 
         node.set_clock_rate(100);
@@ -282,6 +346,45 @@ fn a_clock_that_slows_down_makes_sleepers_wait() {
         assert_eq!(sent.elapsed(), ms(10));
     });
 }
+
+#[test]
+fn a_clock_jumps_forward_for_its_node_alone() {
+    simulate(|| {
+        let node = Node::new("worker");
+        let asleep = node.spawn("asleep", || {
+            sleep(ms(20));
+            now()
+        });
+
+        sleep(ms(5));
+        node.jump_clock(ms(1000));
+        assert_eq!(node.spawn("looks", now).join().unwrap(), now() + ms(1000));
+
+        // The sleep that was in progress still takes 20 ms of virtual time.
+        assert_eq!(asleep.join().unwrap(), Instant::default() + ms(1000 + 20));
+        assert_eq!(virtual_time(), ms(20));
+
+        // A jump keeps the rate, whether that is the normal one or twice as much.
+        node.spawn("sleeps", || sleep(ms(7))).join().unwrap();
+        assert_eq!(virtual_time(), ms(20 + 7));
+        node.set_clock_rate(200);
+        node.jump_clock(ms(500));
+        node.spawn("sleeps", || sleep(ms(10))).join().unwrap();
+        assert_eq!(virtual_time(), ms(20 + 7 + 10 / 2));
+
+        // A callback that acts for the node reads the same clock as the node's tasks.
+        let (sender, receiver) = labrt::oneshot::channel();
+        labrt::after(ms(1), {
+            let node = node.clone();
+            move || sender.send(node.enter(now)).unwrap()
+        });
+        let time_in_callback = receiver.recv().unwrap();
+        let time_in_task = node.spawn("looks", now).join().unwrap();
+        assert_eq!(time_in_callback, time_in_task);
+    });
+}
+
+// ---- paused nodes ------------------------------------------------------------------------------
 
 /// A paused node makes no progress, whatever messages reach it, until it is resumed.
 #[test]
@@ -355,95 +458,4 @@ fn a_deadlock_on_a_paused_node_is_reported_as_such() {
 
     assert_eq!(failure.kind, sim::FailureKind::Deadlock);
     assert!(failure.to_string().contains("ready to run, on a paused node"), "{failure}");
-}
-
-#[test]
-fn a_clock_jumps_forward_for_its_node_alone() {
-    simulate(|| {
-        let node = Node::new("worker");
-        let asleep = node.spawn("asleep", || {
-            sleep(ms(20));
-            now()
-        });
-
-        sleep(ms(5));
-        node.jump_clock(ms(1000));
-        assert_eq!(node.spawn("looks", now).join().unwrap(), now() + ms(1000));
-
-        // The sleep that was in progress still takes 20 ms of virtual time.
-        assert_eq!(asleep.join().unwrap(), Instant::default() + ms(1020));
-        assert_eq!(virtual_time(), ms(20));
-
-        // A jump keeps the rate, whether that is the normal one or twice as much.
-        node.spawn("sleeps", || sleep(ms(7))).join().unwrap();
-        assert_eq!(virtual_time(), ms(27));
-        node.set_clock_rate(200);
-        node.jump_clock(ms(500));
-        node.spawn("sleeps", || sleep(ms(10))).join().unwrap();
-        assert_eq!(virtual_time(), ms(32));
-
-        // A callback that acts for the node reads the same clock as the node's tasks.
-        let (sender, receiver) = labrt::oneshot::channel();
-        labrt::after(ms(1), {
-            let node = node.clone();
-            move || sender.send(node.enter(now)).unwrap()
-        });
-        let time_in_callback = receiver.recv().unwrap();
-        let time_in_task = node.spawn("looks", now).join().unwrap();
-        assert_eq!(time_in_callback, time_in_task);
-    });
-}
-
-/// Writes to a hanging disk return only when it no longer hangs. Other tasks are not delayed.
-#[test]
-fn a_hanging_disk_blocks_its_writers() {
-    simulate(|| {
-        let disk = Persister::new();
-        let node = Node::new("writer");
-        disk.set_hanging(true);
-        let writers_disk = disk.clone();
-        let written = node.spawn("write", move || {
-            writers_disk.write(append(&["a"])).unwrap();
-            virtual_time()
-        });
-
-        sleep(ms(5000));
-        assert!(!written.is_finished() && disk.record_count() == 0);
-        Persister::new().write(append(&["b"])).unwrap();
-
-        disk.set_hanging(false);
-        let written_at = written.join().unwrap();
-        assert!((5000..=5001).contains(&written_at.as_millis()), "{written_at:?}");
-        assert_eq!(disk.record_count(), 1);
-
-        // A server that crashes while its disk hangs has written nothing.
-        disk.set_hanging(true);
-        let writers_disk = disk.clone();
-        node.spawn_detached("write", move || writers_disk.write(append(&["c"])).unwrap());
-        sleep(ms(5));
-        node.crash().unwrap();
-        disk.set_hanging(false);
-        sleep(ms(5));
-        assert_eq!(disk.record_count(), 1);
-    });
-}
-
-#[test]
-fn writes_take_times_from_the_whole_range() {
-    let run = sim::run(Config::new(1).time_limit(Duration::from_secs(3600)), || {
-        let disk = Persister::new();
-        disk.set_write_times(ms(5)..=ms(5000));
-        let mut durations = Vec::new();
-        for _ in 0..200 {
-            let start = now();
-            disk.write(append(&["a"])).unwrap();
-            durations.push(start.elapsed());
-        }
-
-        // Of 200 draws, some fall into the lowest and the highest 6 % of the range.
-        assert!(durations.iter().all(|time| (ms(5)..=ms(5000)).contains(time)));
-        assert!(durations.iter().any(|time| *time < ms(300)));
-        assert!(durations.iter().any(|time| *time > ms(4700)));
-    });
-    run.result.unwrap_or_else(|failure| panic!("{failure}"));
 }

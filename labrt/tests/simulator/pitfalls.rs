@@ -21,8 +21,8 @@ const LONG_SLEEP: Duration = Duration::from_secs(9);
 /// Runs a task with `in_drop` in a destructor on a node, and crashes the node. Returns the run and
 /// the number of destructors that have finished.
 fn crash_with_destructor(mut in_drop: impl FnMut() + Send + 'static) -> (Run<()>, u64) {
-    let ended = Arc::new(AtomicU64::new(0));
-    let count = Arc::clone(&ended);
+    let finished_drops = Arc::new(AtomicU64::new(0));
+    let count = Arc::clone(&finished_drops);
     let run = sim::run(Config::new(1), move || {
         let node = Node::new("victim");
         node.spawn_detached("victim", move || {
@@ -46,19 +46,21 @@ fn crash_with_destructor(mut in_drop: impl FnMut() + Send + 'static) -> (Run<()>
         });
         assert_eq!(task.join(), Ok(5));
     });
-    (run, ended.load(Ordering::Relaxed))
+    (run, finished_drops.load(Ordering::Relaxed))
 }
 
 /// Checks that a killed task can call `in_drop` in a destructor, and still unwinds completely.
 #[track_caller]
 fn assert_unwinds(in_drop: impl FnMut() + Send + 'static) {
-    let (run, ended) = crash_with_destructor(in_drop);
+    let (run, finished_drops) = crash_with_destructor(in_drop);
     if let Err(failure) = run.result {
         panic!("{failure}");
     }
     assert_eq!(run.report.leaked, Vec::<String>::new());
-    assert_eq!(ended, 1);
+    assert_eq!(finished_drops, 1);
 }
+
+// ---- unwinding a killed task -------------------------------------------------------------------
 
 /// Unwinding a killed task poisons std's locks. Locks of labrt are released and usable,
 /// and no panic hook is called.
@@ -159,6 +161,8 @@ fn a_destructor_that_panics_during_a_kill_is_named_before_the_process_ends() {
     }
 }
 
+// ---- tasks that cannot be unwound, and whose stacks are leaked ---------------------------------
+
 /// A loop around `catch_unwind` catches every kill. After a hundred attempts the task is
 /// leaked and reported.
 #[test]
@@ -187,7 +191,7 @@ fn a_catch_unwind_loop_is_leaked_and_named() {
 /// A destructor that waits in a loop for an event that cannot happen any more.
 #[test]
 fn an_endless_wait_in_a_destructor_is_leaked_and_named() {
-    let (run, ended) = crash_with_destructor(|| {
+    let (run, finished_drops) = crash_with_destructor(|| {
         loop {
             labrt::sleep(ms(1));
         }
@@ -195,7 +199,7 @@ fn an_endless_wait_in_a_destructor_is_leaked_and_named() {
 
     // The result is not checked. The leak leaves `panicking` true, so an assertion in
     // `crash_with_destructor` fails the run.
-    assert_eq!((run.report.leaked.len(), ended), (1, 0));
+    assert_eq!((run.report.leaked.len(), finished_drops), (1, 0));
     assert!(run.report.leaked[0].contains("victim/victim resisted"));
 }
 
@@ -260,6 +264,8 @@ fn a_real_panic_after_a_leak_is_still_recognised() {
     assert_eq!(failure.at, ms(2), "no time has passed in its destructors");
 }
 
+// ---- sharing one OS thread ---------------------------------------------------------------------
+
 /// There must be no switch while a task unwinds from its own panic, because the next
 /// task would see `panicking()`.
 #[test]
@@ -320,6 +326,8 @@ fn a_foreign_lock_held_across_a_switch_is_a_runaway_that_names_the_blocked_task(
     assert!(text.contains("a lock that is not labrt's held by another task"), "{text}");
 }
 
+// ---- stacks and build settings -----------------------------------------------------------------
+
 /// The guard page alone would cause a SIGSEGV without a message. labrt reports task,
 /// node, seed and stack size before the process ends.
 #[test]
@@ -348,6 +356,19 @@ fn a_stack_overflow_names_task_and_node() {
     );
 }
 
+/// The stacks are large enough for ordinary work: formatting, a panic with its report, and some
+/// hundred levels of recursion.
+#[test]
+fn the_default_stack_is_deep_enough_for_ordinary_work() {
+    fn sum(depth: u64) -> u64 {
+        let text = std::hint::black_box(format!("{depth:>100}"));
+        if depth == 0 { text.len() as u64 } else { text.len() as u64 + sum(depth - 1) }
+    }
+
+    // Each level from 500 down to 0 formats 100 characters.
+    assert_eq!(value_of(1, || sum(500)), 501 * 100);
+}
+
 /// If panics abort, killing a task would end the process. labrt rejects such a build.
 #[test]
 fn a_build_that_aborts_on_panic_is_refused() {
@@ -373,15 +394,4 @@ fn a_build_that_aborts_on_panic_is_refused() {
 
     let accepted = compile("unwind");
     assert!(accepted.status.success(), "{}", String::from_utf8_lossy(&accepted.stderr));
-}
-
-/// The stacks are large enough for ordinary work: formatting, a panic with its report, and some
-/// hundred levels of recursion.
-#[test]
-fn the_default_stack_is_deep_enough_for_ordinary_work() {
-    fn sum(depth: u64) -> u64 {
-        let text = std::hint::black_box(format!("{depth:>100}"));
-        if depth == 0 { text.len() as u64 } else { text.len() as u64 + sum(depth - 1) }
-    }
-    assert_eq!(value_of(1, || sum(500)), 50_100);
 }

@@ -40,6 +40,8 @@ fn await_answer_forever() {
     let _ = receiver.recv();
 }
 
+// ---- deadlocks ---------------------------------------------------------------------------------
+
 /// Two tasks each take one lock, and then request the other's. The cycle closes after 20 ms.
 fn take_locks_in_opposite_orders() {
     let first = Arc::new(Mutex::new("first")); // the lock of forth
@@ -149,6 +151,44 @@ fn nothing_runnable_lists_every_task_and_its_wait() {
     assert!(text.contains("since 0.000000 s") && text.contains("since 0.004000 s"), "{text}");
 }
 
+/// A consumer checks for an item, finds none, and only then begins to wait. A notification in
+/// between is lost. Some seed below 1,000 shows the bug, and shows it again when repeated.
+#[test]
+fn a_lost_wake_up_is_found_by_some_seed_and_again_by_the_same() {
+    fn buggy() {
+        let items = Arc::new(Mutex::new(0_u32));
+        let added = Arc::new(Condvar::new());
+        let consumer = labrt::spawn_named("consumer", {
+            let items = Arc::clone(&items);
+            let added = Arc::clone(&added);
+            move || {
+                if *items.lock() == 0 {
+                    // The lock is free for a moment here, which is the bug.
+                    added.wait(&mut items.lock());
+                }
+                *items.lock() -= 1;
+            }
+        });
+
+        *items.lock() += 1;
+        added.notify_one();
+        consumer.join().unwrap();
+    }
+
+    let failure_under = |seed| sim::run(Config::new(seed), buggy).result.err();
+    let seeds: Vec<u64> = (0..1000).filter(|seed| failure_under(*seed).is_some()).collect();
+    let seed = *seeds.first().expect("some seed below 1,000 finds it");
+    assert!(seeds.len() < 900, "and not nearly every one does: {}", seeds.len());
+
+    for _ in 0..3 {
+        let failure = failure_under(seed).expect("the seed that found it finds it again");
+        assert_eq!(failure.kind, FailureKind::Deadlock);
+        assert!(failure.to_string().contains("test/consumer: waits to be notified"), "{failure}");
+    }
+}
+
+// ---- the likely cause of a stuck run -----------------------------------------------------------
+
 /// The message of a run that gets stuck, which begins with the most likely cause. The time limit
 /// leaves room for a wait to become suspicious, which takes 5 s.
 fn diagnosis_of(body: impl FnOnce() + Send + 'static) -> String {
@@ -246,6 +286,8 @@ fn a_channel_that_is_read_is_not_blamed() {
     assert!(!message.contains("channel"), "{message}");
 }
 
+// ---- runs that never end -----------------------------------------------------------------------
+
 /// Each task starts the next one before it ends.
 #[test]
 fn tasks_that_multiply_are_counted_and_named() {
@@ -335,6 +377,24 @@ fn a_task_that_never_yields_is_a_runaway_and_named() {
     assert!(text.contains("task #1 server-2/endless (spawned at") && text.contains("200ms"));
 }
 
+#[test]
+fn the_time_limit_ends_a_run() {
+    let config = Config::new(1).time_limit(Duration::from_secs(2));
+    let failure = failure_of(config, || tick_forever(ms(300)));
+    assert_eq!((failure.kind, failure.at), (FailureKind::TimeLimit, Duration::from_secs(2)));
+    assert!(failure.to_string().contains("after 2 s"), "{failure}");
+
+    // The default is the course's limit of 120 s. It can also be turned off.
+    let default = failure_of(Config::new(1), || labrt::sleep(Duration::from_secs(121)));
+    assert_eq!(default.at, Duration::from_secs(120));
+    let endless = sim::run(Config::new(1).time_limit(Duration::MAX), || {
+        labrt::sleep(Duration::from_secs(1_000_000));
+    });
+    assert!(endless.result.is_ok());
+}
+
+// ---- panics ------------------------------------------------------------------------------------
+
 /// The report gives the node, the task, the virtual time, the message and the source line.
 #[test]
 fn a_panicking_task_stops_the_run() {
@@ -355,6 +415,29 @@ fn a_panicking_task_stops_the_run() {
     assert_eq!(failure.observation.text, "index 5 is not there");
     let place = failure.observation.place.unwrap();
     assert!(place.starts_with("labrt/tests/simulator/reports.rs:"), "{place}");
+}
+
+/// The first failure is reported. Failures that its unwinding causes are not.
+#[test]
+fn the_first_failure_counts() {
+    struct BusyOnDrop;
+    impl Drop for BusyOnDrop {
+        fn drop(&mut self) {
+            labrt::sleep(ms(1));
+            sim::message("late", b"");
+        }
+    }
+
+    let failure = failure_of(Config::new(1), || {
+        labrt::spawn(|| {
+            let _guard = BusyOnDrop;
+            labrt::sleep(ms(50));
+        });
+        let _guard = BusyOnDrop;
+        labrt::sleep(ms(1));
+        panic!("first");
+    });
+    assert!(failure.message.starts_with("first"), "{failure}");
 }
 
 /// The log of a server that has saved a snapshot does not begin at index 1.
@@ -429,21 +512,7 @@ fn a_callback_that_waits_is_told_that_it_may_not() {
     assert!(failure.message.contains("simulator/reports.rs"), "{failure}");
 }
 
-#[test]
-fn the_time_limit_ends_a_run() {
-    let config = Config::new(1).time_limit(Duration::from_secs(2));
-    let failure = failure_of(config, || tick_forever(ms(300)));
-    assert_eq!((failure.kind, failure.at), (FailureKind::TimeLimit, Duration::from_secs(2)));
-    assert!(failure.to_string().contains("after 2 s"), "{failure}");
-
-    // The default is the course's limit of 120 s. It can also be turned off.
-    let default = failure_of(Config::new(1), || labrt::sleep(Duration::from_secs(121)));
-    assert_eq!(default.at, Duration::from_secs(120));
-    let endless = sim::run(Config::new(1).time_limit(Duration::MAX), || {
-        labrt::sleep(Duration::from_secs(1_000_000));
-    });
-    assert!(endless.result.is_ok());
-}
+// ---- broken invariants and misuse --------------------------------------------------------------
 
 /// A monitor stops the run at the point where an invariant is violated, in a task or in a callback.
 #[test]
@@ -478,63 +547,4 @@ fn on_threads_a_breach_panics() {
 fn a_simulation_inside_another_one_is_refused() {
     let inner = value_of(1, || sim::run(Config::new(2), || 5).result.map_err(|error| error.kind));
     assert_eq!(inner, Err(FailureKind::Setup));
-}
-
-/// The first failure is reported. Failures that its unwinding causes are not.
-#[test]
-fn the_first_failure_counts() {
-    struct BusyOnDrop;
-    impl Drop for BusyOnDrop {
-        fn drop(&mut self) {
-            labrt::sleep(ms(1));
-            sim::message("late", b"");
-        }
-    }
-
-    let failure = failure_of(Config::new(1), || {
-        labrt::spawn(|| {
-            let _guard = BusyOnDrop;
-            labrt::sleep(ms(50));
-        });
-        let _guard = BusyOnDrop;
-        labrt::sleep(ms(1));
-        panic!("first");
-    });
-    assert!(failure.message.starts_with("first"), "{failure}");
-}
-
-/// A consumer checks for an item, finds none, and only then begins to wait. A notification in
-/// between is lost. Some seed below 1,000 shows the bug, and shows it again when repeated.
-#[test]
-fn a_lost_wake_up_is_found_by_some_seed_and_again_by_the_same() {
-    fn buggy() {
-        let items = Arc::new(Mutex::new(0_u32));
-        let added = Arc::new(Condvar::new());
-        let consumer = labrt::spawn_named("consumer", {
-            let items = Arc::clone(&items);
-            let added = Arc::clone(&added);
-            move || {
-                if *items.lock() == 0 {
-                    // The lock is free for a moment here, which is the bug.
-                    added.wait(&mut items.lock());
-                }
-                *items.lock() -= 1;
-            }
-        });
-
-        *items.lock() += 1;
-        added.notify_one();
-        consumer.join().unwrap();
-    }
-
-    let failure_under = |seed| sim::run(Config::new(seed), buggy).result.err();
-    let seeds: Vec<u64> = (0..1000).filter(|seed| failure_under(*seed).is_some()).collect();
-    let seed = *seeds.first().expect("some seed below 1,000 finds it");
-    assert!(seeds.len() < 900, "and not nearly every one does: {}", seeds.len());
-
-    for _ in 0..3 {
-        let failure = failure_under(seed).expect("the seed that found it finds it again");
-        assert_eq!(failure.kind, FailureKind::Deadlock);
-        assert!(failure.to_string().contains("test/consumer: waits to be notified"), "{failure}");
-    }
 }

@@ -20,6 +20,14 @@ const UNREAD_AFTER: Duration = Duration::from_millis(500);
 /// The holder of a lock is reported as slow if another task has waited this long for the lock.
 const SLOW_LOCK_WAIT: Duration = Duration::from_millis(100);
 
+/// What a run has to remember in case it gets stuck later.
+#[derive(Default)]
+pub(super) struct Clues {
+    /// The last task that kept another waiting for its lock for a long time.
+    slow_holder: Option<BlockedHolder>,
+    unread_channels: Vec<UnreadChannel>,
+}
+
 /// A task that waits while it holds a lock.
 #[derive(Clone, Copy)]
 pub(in crate::sim) struct BlockedHolder {
@@ -38,7 +46,7 @@ pub(crate) enum FirstSend {
 }
 
 /// A channel to which a server has sent a value, and from which no task has received one.
-pub(super) struct UnreadChannel {
+struct UnreadChannel {
     address: usize,
     created: Line,
     sender: NodeId,
@@ -155,25 +163,26 @@ impl World {
         // Refused sends are never removed from the list, so keep only one of each origin.
         let has_same_origin =
             |other: &UnreadChannel| other.created == created && other.sender == sender;
-        if outcome == FirstSend::Refused && self.unread_channels.iter().any(has_same_origin) {
+        if outcome == FirstSend::Refused && self.clues.unread_channels.iter().any(has_same_origin) {
             return;
         }
 
         let send_time = self.now;
         let channel = UnreadChannel { address, created, sender, send_line, send_time, outcome };
-        self.unread_channels.push(channel);
+        self.clues.unread_channels.push(channel);
     }
 
     /// Forgets a channel's queued first value, because it has been received or never will be.
     #[cold]
     pub(crate) fn forget_first_send(&mut self, address: usize) {
-        self.unread_channels
+        self.clues
+            .unread_channels
             .retain(|channel| channel.address != address || channel.outcome == FirstSend::Refused);
     }
 
     /// Describes the first channel of a running server from which no task has ever received.
     pub(in crate::sim) fn describe_unread_channel(&self) -> Option<String> {
-        let channel = self.unread_channels.iter().find(|channel| {
+        let channel = self.clues.unread_channels.iter().find(|channel| {
             let sender_has_tasks = self.tasks.iter().any(|(_, task)| task.node == channel.sender);
             let is_overdue = self.time_since(channel.send_time) >= UNREAD_AFTER;
             sender_has_tasks && (channel.outcome == FirstSend::Refused || is_overdue)
@@ -204,14 +213,14 @@ impl World {
     /// Records that the running task has waited for `holder`'s lock from `since` until now.
     pub(in crate::sim) fn record_lock_wait(&mut self, holder: BlockedHolder, since: VirtualTime) {
         if self.time_since(since) >= SLOW_LOCK_WAIT {
-            self.slow_holder = Some(holder);
+            self.clues.slow_holder = Some(holder);
         }
     }
 
     /// Describes the last task that kept another waiting for [`SLOW_LOCK_WAIT`], and what it was
     /// waiting for itself.
     pub(in crate::sim) fn describe_slow_holder(&self) -> Option<String> {
-        let BlockedHolder { node, name, wait, at } = self.slow_holder?;
+        let BlockedHolder { node, name, wait, at } = self.clues.slow_holder?;
         Some(format!("{}/{name} {wait} at {at}", self.nodes.name(node)))
     }
 }
