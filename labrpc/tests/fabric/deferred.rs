@@ -94,11 +94,8 @@ fn a_dropped_responder_is_no_reply() {
         drop(server.take_calls());
         let (reply, ended_at) = call.join().unwrap();
         assert_eq!(reply, Err(CallError::NoReply));
-        assert!(
-            ended_at - dropped_at < ms(100) + thread_slack(),
-            "took {:?}",
-            ended_at - dropped_at
-        );
+        let took = ended_at - dropped_at;
+        assert!(took < ms(100) + thread_slack(), "took {took:?}");
     });
 }
 
@@ -142,8 +139,8 @@ fn a_crash_frees_what_was_kept_for_later() {
 /// Arguments of the wrong type are rejected before the handler sees them.
 #[test]
 fn junk_is_refused() {
-    struct Other;
-    impl Method for Other {
+    struct WaitWithTexts;
+    impl Method for WaitWithTexts {
         const SERVICE: &'static str = Wait::SERVICE;
         const METHOD: &'static str = Wait::METHOD;
         type Args = Vec<String>;
@@ -152,7 +149,7 @@ fn junk_is_refused() {
 
     on_both_backends(|| {
         let server = HoldingServer::new(&Node::new("bell"));
-        let reply = server.end().call::<Other>(&vec!["one".to_owned(), "two".to_owned()]);
+        let reply = server.end().call::<WaitWithTexts>(&vec!["one".to_owned(), "two".to_owned()]);
         assert!(matches!(reply, Err(CallError::Decode { .. })), "{reply:?}");
         assert_eq!(server.waiting_count(), 0);
     });

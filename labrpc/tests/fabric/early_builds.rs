@@ -37,6 +37,7 @@ struct Payment {
 
 type Ledgers = BTreeMap<Name, (Vec<Payment>, Vec<u8>)>;
 
+/// With this fee, the encoded ledgers can be read in only one way.
 const PLAIN_FEE: u8 = 0;
 
 /// With this fee, the bytes could also be a payment without a fee, and the list `[0]`.
@@ -54,6 +55,8 @@ impl Method for Echo {
     type Args = Ledgers;
     type Reply = Ledgers;
 }
+
+// ---- calling a server that may be early --------------------------------------------------------
 
 /// Answers as a process of release 0.1.4 does.
 struct EarlyServer;
@@ -87,17 +90,55 @@ fn every_kind_of_call_reaches_an_early_server() {
     });
 }
 
-/// A client in another process, as a server sees it. It hands the encoded reply to the test.
-struct RemoteCaller {
-    release: Release,
-    sender: oneshot::Sender<Vec<u8>>,
+/// Takes 600 ms for each reply, and for each rejection.
+struct Distant(ClientEnd);
+
+impl labrpc::Transport for Distant {
+    fn send(&self, request: Request, answer: Answer) {
+        let end = self.0.clone();
+        labrt::after(ms(600), move || end.forward(request, answer));
+    }
 }
+
+/// The server rejects the first try, so the caller repeats it with the shallow fingerprint. The two
+/// tries take 1200 ms together, but the timeout applies to each of them.
+#[test]
+fn the_second_try_at_an_early_server_has_a_timeout_of_its_own() {
+    in_simulator(|| {
+        let end = ClientEnd::new(Arc::new(Distant(ClientEnd::new(Arc::new(EarlyServer)))));
+        assert_eq!(end.call_within::<Echo>(ms(1000), &ledgers(PLAIN_FEE)), Ok(ledgers(PLAIN_FEE)));
+        assert_eq!(end.call_within::<Echo>(ms(500), &ledgers(PLAIN_FEE)), Err(CallError::NoReply));
+    });
+}
+
+/// A server notices a timeout even if the arguments have a shallow fingerprint too.
+#[test]
+fn a_server_sees_that_a_caller_has_timed_out() {
+    in_simulator(|| {
+        let group = labrpc::Group::new(1);
+        let (sender, callers) = labrt::channel::unbounded();
+        let hold = move |_, caller| sender.send(caller).unwrap();
+        group.hosts()[0].serve([Service::new("Ledgers").deferred_method::<Echo>(hold)]);
+
+        let reply = group.ends()[0].call_within::<Echo>(ms(100), &ledgers(PLAIN_FEE));
+        assert_eq!(reply, Err(CallError::NoReply));
+        assert!(!callers.recv().unwrap().is_awaited());
+    });
+}
+
+// ---- answering a caller that may be early ------------------------------------------------------
 
 /// What a server knows about the release of its caller.
 #[derive(PartialEq)]
 enum Release {
     Unknown,
     Current,
+}
+
+/// A client in another process, as a server sees it. It hands the encoded reply to the test.
+struct RemoteCaller {
+    release: Release,
+    sender: oneshot::Sender<Vec<u8>>,
 }
 
 impl Caller for RemoteCaller {
@@ -140,6 +181,8 @@ fn a_caller_of_unknown_release_gets_a_shallow_reply_unless_that_is_ambiguous() {
     });
 }
 
+// ---- errors of other processes -----------------------------------------------------------------
+
 /// Fails if somebody rewords a message that other processes parse.
 #[test]
 fn an_error_means_the_same_when_another_process_reports_it() {
@@ -166,39 +209,4 @@ fn an_error_means_the_same_when_another_process_reports_it() {
         assert_eq!(error.failure(), failure, "{error}");
         assert_eq!(Remote(error.to_string()).failure(), failure, "{error}");
     }
-}
-
-/// Takes 600 ms for each reply, and for each rejection.
-struct Distant(ClientEnd);
-
-impl labrpc::Transport for Distant {
-    fn send(&self, request: Request, answer: Answer) {
-        let end = self.0.clone();
-        labrt::after(ms(600), move || end.forward(request, answer));
-    }
-}
-
-/// The two tries take 1200 ms together, but the timeout applies to each of them.
-#[test]
-fn the_second_try_at_an_early_server_has_a_timeout_of_its_own() {
-    in_simulator(|| {
-        let end = ClientEnd::new(Arc::new(Distant(ClientEnd::new(Arc::new(EarlyServer)))));
-        assert_eq!(end.call_within::<Echo>(ms(1000), &ledgers(PLAIN_FEE)), Ok(ledgers(PLAIN_FEE)));
-        assert_eq!(end.call_within::<Echo>(ms(500), &ledgers(PLAIN_FEE)), Err(CallError::NoReply));
-    });
-}
-
-/// Arguments with a shallow fingerprint are no exception.
-#[test]
-fn a_server_sees_that_a_caller_has_timed_out() {
-    in_simulator(|| {
-        let group = labrpc::Group::new(1);
-        let (sender, callers) = labrt::channel::unbounded();
-        let hold = move |_, caller| sender.send(caller).unwrap();
-        group.hosts()[0].serve([Service::new("Ledgers").deferred_method::<Echo>(hold)]);
-
-        let reply = group.ends()[0].call_within::<Echo>(ms(100), &ledgers(PLAIN_FEE));
-        assert_eq!(reply, Err(CallError::NoReply));
-        assert!(!callers.recv().unwrap().is_awaited());
-    });
 }

@@ -10,6 +10,12 @@ use labrt::{now, spawn};
 use crate::junk::{Fixture, SlowNegate, record_number};
 use crate::{enabled_end, in_simulator, ms, on_both_backends, thread_slack};
 
+const SERVER: &str = "server99";
+const END: &str = "end1-99";
+
+/// The time within which a caller notices that its server has become unreachable.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
 type Reply = Result<i32, CallError>;
 
 /// Calls [`SlowNegate`] in a new task, and returns the channel on which the result arrives.
@@ -24,30 +30,31 @@ fn call_in_background(end: ClientEnd) -> Receiver<Reply> {
 /// Calls a handler that takes 20 s, runs `kill` after one second, and checks that the call ends in
 /// time.
 fn check_call_is_ended_by(kill: impl FnOnce(&Fixture)) {
-    let fixture = Fixture::new("server99");
-    let finished = call_in_background(fixture.end("end1-99"));
+    let fixture = Fixture::new(SERVER);
+    let finished = call_in_background(fixture.end(END));
     labrt::sleep(ms(1000));
-    assert!(finished.recv_timeout(ms(100)).is_err(), "the call returned while its handler runs");
+    assert!(
+        finished.recv_timeout(POLL_INTERVAL).is_err(),
+        "the call returned while its handler runs"
+    );
 
     let start = now();
     kill(&fixture);
-    let reply = finished.recv_timeout(ms(100) + thread_slack());
+    let reply = finished.recv_timeout(POLL_INTERVAL + thread_slack());
     assert_eq!(reply, Ok(Err(CallError::NoReply)), "after {:?}", start.elapsed());
 }
 
 /// TestKilled: the server is deleted.
 #[test]
 fn deleted_server() {
-    on_both_backends(|| {
-        check_call_is_ended_by(|fixture| fixture.network.delete_server("server99"))
-    });
+    on_both_backends(|| check_call_is_ended_by(|fixture| fixture.network.delete_server(SERVER)));
 }
 
 /// A new server under the same name does not take over the old one's calls.
 #[test]
 fn replaced_server() {
     on_both_backends(|| {
-        check_call_is_ended_by(|fixture| fixture.network.add_server("server99", Server::new()))
+        check_call_is_ended_by(|fixture| fixture.network.add_server(SERVER, Server::new()))
     });
 }
 
@@ -55,35 +62,33 @@ fn replaced_server() {
 #[test]
 fn disabled_end() {
     on_both_backends(|| {
-        check_call_is_ended_by(|fixture| fixture.network.enable("end1-99", false).unwrap())
+        check_call_is_ended_by(|fixture| fixture.network.enable(END, false).unwrap())
     });
 }
 
 /// A deleted end behaves like a disabled one.
 #[test]
 fn deleted_end() {
-    on_both_backends(|| {
-        check_call_is_ended_by(|fixture| fixture.network.delete_end("end1-99").unwrap())
-    });
+    on_both_backends(|| check_call_is_ended_by(|fixture| fixture.network.delete_end(END).unwrap()));
 }
 
 /// A call goes on if its end is enabled again before the caller's next check.
 #[test]
 fn a_short_interruption_goes_unnoticed() {
-    // On threads, the test can stall between its two switches, so that the caller checks there.
+    // On threads, the test can stall while the end is disabled, and the caller would notice.
     in_simulator(|| {
-        let fixture = Fixture::new("server99");
-        let end = fixture.end("end1-99");
+        let fixture = Fixture::new(SERVER);
+        let end = fixture.end(END);
         let finished = call_in_background(end.clone());
         labrt::sleep(ms(50));
 
-        fixture.network.enable("end1-99", false).unwrap();
-        fixture.network.enable("end1-99", true).unwrap();
-        assert!(finished.recv_timeout(ms(300)).is_err());
+        fixture.network.enable(END, false).unwrap();
+        fixture.network.enable(END, true).unwrap();
+        assert!(finished.recv_timeout(3 * POLL_INTERVAL).is_err());
 
         // The next interruption is still noticed.
-        fixture.network.enable("end1-99", false).unwrap();
-        assert_eq!(finished.recv_timeout(ms(100)), Ok(Err(CallError::NoReply)));
+        fixture.network.enable(END, false).unwrap();
+        assert_eq!(finished.recv_timeout(POLL_INTERVAL), Ok(Err(CallError::NoReply)));
     });
 }
 
@@ -117,22 +122,22 @@ fn the_reply_of_a_dead_server_is_refused() {
 #[test]
 fn a_poll_leaves_held_replies_alone() {
     in_simulator(|| {
-        let fixture = Fixture::new("server99");
+        let fixture = Fixture::new(SERVER);
         fixture.network.set_long_reordering(true);
-        let end = fixture.end("end1-99");
+        let end = fixture.end(END);
         let call = |number| {
             let end = end.clone();
             spawn(move || record_number(&end, number).is_ok())
         };
         let calls: Vec<_> = (0..20).map(call).collect();
 
-        // Disable and enable the ends while the requests are in flight. The callers check their
-        // servers within 100 ms, when all replies have been sent.
+        // Disable and enable the end while the requests are in flight, which takes at least 100 µs.
+        // The callers check their servers within 100 ms, when all replies have been sent.
         labrt::sleep(Duration::from_micros(50));
-        fixture.network.enable("end1-99", false).unwrap();
-        fixture.network.enable("end1-99", true).unwrap();
+        fixture.network.enable(END, false).unwrap();
+        fixture.network.enable(END, true).unwrap();
         labrt::sleep(ms(1));
-        fixture.network.delete_server("server99");
+        fixture.network.delete_server(SERVER);
 
         let succeeded = calls.into_iter().map(|call| call.join().unwrap());
         assert_eq!(succeeded.filter(|succeeded| *succeeded).count(), 20);

@@ -11,6 +11,9 @@ use labrt::{now, spawn};
 use crate::junk::{Fixture, ParseNumber, record_number};
 use crate::{in_simulator, ms, on_both_backends};
 
+/// Without faults, a simulated request and its reply take up to 0.5 ms each.
+const MAX_ROUND_TRIP: Duration = Duration::from_millis(1);
+
 /// How long `action` takes.
 fn time_of(action: impl FnOnce()) -> Duration {
     let start = now();
@@ -21,8 +24,9 @@ fn time_of(action: impl FnOnce()) -> Duration {
 /// TestUnreliable: some of 300 calls succeed with the correct reply, and some fail.
 #[test]
 fn unreliable() {
+    const SERVER_NAME: i32 = 1000;
     on_both_backends(|| {
-        let fixture = Arc::new(Fixture::new(1000));
+        let fixture = Arc::new(Fixture::new(SERVER_NAME));
         fixture.network.set_reliable(false);
 
         let spawn_call = |caller: i32| {
@@ -38,10 +42,10 @@ fn unreliable() {
             }
         }
 
-        // The limits are far from the expected values, which are 243 successes and 270 executions
-        // with standard deviations of 7 and 5.
+        // Nine messages in ten arrive, so 270 executions and 243 successes are expected, with
+        // standard deviations of 5 and 7. The limits are far from those values.
         assert!((190..=290).contains(&succeeded), "{succeeded} of 300 calls succeeded");
-        let executed = fixture.network.count(1000).unwrap();
+        let executed = fixture.network.count(SERVER_NAME).unwrap();
         assert!((230..=298).contains(&executed), "{executed} of 300 calls were executed");
         assert!(executed > succeeded, "some replies are lost after the call was executed");
     });
@@ -60,7 +64,7 @@ fn short_delays() {
 
         // The usual latency adds up to 1 ms, so the mean should be near 13.5 ms.
         let longest = *times.iter().max().unwrap();
-        assert!(longest <= ms(27), "took {longest:?}");
+        assert!(longest <= ms(26) + MAX_ROUND_TRIP, "took {longest:?}");
         assert!(longest > ms(20), "took no longer than {longest:?}");
         let mean = times.iter().sum::<Duration>() / 200;
         assert!(mean > ms(10) && mean < ms(17), "took {mean:?} in the mean");
@@ -130,9 +134,10 @@ fn long_reordering() {
         let times: Vec<_> = calls.into_iter().map(|call| call.join().unwrap()).collect();
 
         // About 200 replies should be held back, for 700 ms on average.
-        let held: Vec<_> = times.iter().filter(|time| **time > ms(1)).collect();
+        let held: Vec<_> = times.iter().filter(|time| **time > MAX_ROUND_TRIP).collect();
         assert!((160..=240).contains(&held.len()), "{} of 300 were held back", held.len());
-        assert!(held.iter().all(|time| **time >= ms(200) && **time <= ms(2200)), "{held:?}");
+        let allowed = ms(200)..=ms(2199) + MAX_ROUND_TRIP;
+        assert!(held.iter().all(|&time| allowed.contains(time)), "{held:?}");
         let mean = held.iter().copied().sum::<Duration>() / held.len() as u32;
         assert!(mean > ms(600) && mean < ms(800), "held back for {mean:?} in the mean");
     });

@@ -11,7 +11,7 @@
 //! The page also draws the logs if it gets [`What::Entries`]. In lab tests, the crate `tester`
 //! emits that event.
 
-use std::fmt;
+mod text;
 
 use serde::{Deserialize, Serialize};
 
@@ -62,6 +62,46 @@ pub enum What {
     Violation { rule: String, index: Option<u64> },
 }
 
+impl Raft {
+    pub(crate) fn topic(&self) -> Topic {
+        match &self.what {
+            What::State { change, .. } => match change {
+                Change::Started | Change::Role | Change::Term | Change::Vote => Topic::Election,
+                Change::Snapshot => Topic::Snapshot,
+                Change::Commit | Change::Log { .. } => Topic::Append,
+            },
+            What::Reported { .. } => Topic::Election,
+            What::SavedSnapshot { .. } | What::InstalledSnapshot { .. } => Topic::Snapshot,
+            What::Saved { .. } | What::Applied { .. } | What::DroppedTornRecord => Topic::Append,
+            What::Entries { .. } | What::Violation { index: Some(_), .. } => Topic::Append,
+            What::Violation { index: None, .. } => Topic::Election,
+            What::Sent { message, .. } => message.topic(),
+            What::Received { reply, .. } => reply.topic(),
+            What::Members { .. } | What::Killed => Topic::Election,
+        }
+    }
+
+    /// The level of the log line. The more frequent an event is in a healthy run, the lower it is.
+    pub(crate) fn level(&self) -> Level {
+        match &self.what {
+            What::State { change: Change::Started | Change::Role, .. } => Level::Info,
+            What::State { change: Change::Commit | Change::Log { .. }, .. } => Level::Trace,
+            What::Reported { role: Role::Leader, .. } => Level::Info,
+            What::State { .. } | What::Reported { .. } => Level::Debug,
+            What::InstalledSnapshot { .. } | What::Members { .. } | What::Killed => Level::Info,
+            What::SavedSnapshot { .. } => Level::Debug,
+            What::Saved { .. } | What::Applied { .. } | What::Entries { .. } => Level::Trace,
+            What::Violation { .. } => Level::Error,
+            What::Sent { message, .. } if message.topic() == Topic::Append => Level::Trace,
+            What::Received { reply, .. } if reply.topic() == Topic::Append => Level::Trace,
+            What::Sent { .. } | What::Received { .. } => Level::Debug,
+            What::DroppedTornRecord => Level::Warn,
+        }
+    }
+}
+
+// ---- the state of a server ---------------------------------------------------------------------
+
 /// A log entry, as a picture of the log shows it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -97,6 +137,28 @@ pub struct State {
     pub base: Position,
 }
 
+impl State {
+    /// The most important difference from `before`; `None` if the states are equal.
+    pub fn change_since(&self, before: &State) -> Option<Change> {
+        let has_new_campaign = self.term != before.term && self.role != Role::Follower;
+        if self == before {
+            None
+        } else if self.role != before.role || has_new_campaign {
+            Some(Change::Role)
+        } else if self.term != before.term {
+            Some(Change::Term)
+        } else if self.vote != before.vote {
+            Some(Change::Vote)
+        } else if self.base != before.base {
+            Some(Change::Snapshot)
+        } else if self.commit != before.commit {
+            Some(Change::Commit)
+        } else {
+            Some(Change::Log { before: before.last })
+        }
+    }
+}
+
 /// The role of a server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -130,12 +192,6 @@ pub struct Position {
     pub term: u64,
 }
 
-impl fmt::Display for Position {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}@T{}", self.index, self.term)
-    }
-}
-
 /// The most important difference between two [`State`]s. The variants are listed in descending
 /// order of importance.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -156,28 +212,6 @@ pub enum Change {
     Commit,
     /// The log. `before` was its last entry.
     Log { before: Position },
-}
-
-impl State {
-    /// The most important difference from `before`; `None` if the states are equal.
-    pub fn change_since(&self, before: &State) -> Option<Change> {
-        let has_new_campaign = self.term != before.term && self.role != Role::Follower;
-        if self == before {
-            None
-        } else if self.role != before.role || has_new_campaign {
-            Some(Change::Role)
-        } else if self.term != before.term {
-            Some(Change::Term)
-        } else if self.vote != before.vote {
-            Some(Change::Vote)
-        } else if self.base != before.base {
-            Some(Change::Snapshot)
-        } else if self.commit != before.commit {
-            Some(Change::Commit)
-        } else {
-            Some(Change::Log { before: before.last })
-        }
-    }
 }
 
 /// Turns states into events, for a Raft that does not track its own changes.
@@ -214,6 +248,8 @@ impl Reporter {
         Some(Raft { server: self.server, what: What::State { state, change } })
     }
 }
+
+// ---- requests and replies ----------------------------------------------------------------------
 
 /// What a request contains. Entries are counted, not listed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -292,6 +328,16 @@ pub enum Reply {
     Other { text: String },
 }
 
+impl Reply {
+    fn topic(&self) -> Topic {
+        match self {
+            Reply::Vote { .. } | Reply::TimeoutNow { .. } => Topic::Election,
+            Reply::Append { .. } | Reply::Other { .. } => Topic::Append,
+            Reply::Snapshot { .. } => Topic::Snapshot,
+        }
+    }
+}
+
 /// Whether a follower's log now contains the entries of an AppendEntries request, and if not, why.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -308,203 +354,4 @@ pub enum Outcome {
     StaleTerm,
     /// The request was rejected, and no reason was given.
     Rejected,
-}
-
-impl Reply {
-    fn topic(&self) -> Topic {
-        match self {
-            Reply::Vote { .. } | Reply::TimeoutNow { .. } => Topic::Election,
-            Reply::Append { .. } | Reply::Other { .. } => Topic::Append,
-            Reply::Snapshot { .. } => Topic::Snapshot,
-        }
-    }
-}
-
-impl Raft {
-    pub(crate) fn topic(&self) -> Topic {
-        match &self.what {
-            What::State { change, .. } => match change {
-                Change::Started | Change::Role | Change::Term | Change::Vote => Topic::Election,
-                Change::Snapshot => Topic::Snapshot,
-                Change::Commit | Change::Log { .. } => Topic::Append,
-            },
-            What::Reported { .. } => Topic::Election,
-            What::SavedSnapshot { .. } | What::InstalledSnapshot { .. } => Topic::Snapshot,
-            What::Saved { .. } | What::Applied { .. } | What::DroppedTornRecord => Topic::Append,
-            What::Entries { .. } | What::Violation { index: Some(_), .. } => Topic::Append,
-            What::Violation { index: None, .. } => Topic::Election,
-            What::Sent { message, .. } => message.topic(),
-            What::Received { reply, .. } => reply.topic(),
-            What::Members { .. } | What::Killed => Topic::Election,
-        }
-    }
-
-    /// The level of the log line. The more frequent an event is in a healthy run, the lower it is.
-    pub(crate) fn level(&self) -> Level {
-        match &self.what {
-            What::State { change: Change::Started | Change::Role, .. } => Level::Info,
-            What::State { change: Change::Commit | Change::Log { .. }, .. } => Level::Trace,
-            What::Reported { role: Role::Leader, .. } => Level::Info,
-            What::State { .. } | What::Reported { .. } => Level::Debug,
-            What::InstalledSnapshot { .. } | What::Members { .. } | What::Killed => Level::Info,
-            What::SavedSnapshot { .. } => Level::Debug,
-            What::Saved { .. } | What::Applied { .. } | What::Entries { .. } => Level::Trace,
-            What::Violation { .. } => Level::Error,
-            What::Sent { message, .. } if message.topic() == Topic::Append => Level::Trace,
-            What::Received { reply, .. } if reply.topic() == Topic::Append => Level::Trace,
-            What::Sent { .. } | What::Received { .. } => Level::Debug,
-            What::DroppedTornRecord => Level::Warn,
-        }
-    }
-}
-
-impl fmt::Display for Raft {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "S{} {}", self.server, self.what)
-    }
-}
-
-/// The text without the name of the server.
-impl fmt::Display for What {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            What::State { state, change } => write_change(f, state, *change),
-            What::Reported { term, role } => {
-                write!(f, "T{term} reports that it is a {}", role.word())
-            }
-            What::Saved { term_and_vote, entries, bytes } => {
-                let what = match (*term_and_vote, *entries) {
-                    (true, 0) => return f.write_str("saves term and vote"),
-                    (true, count) => format!("term, vote and {}", entry_count(count)),
-                    (false, count) => entry_count(count),
-                };
-                write!(f, "saves {what} ({bytes} bytes)")
-            }
-            What::SavedSnapshot { last, bytes } => {
-                write!(f, "saves a snapshot up to {last} ({bytes} bytes)")
-            }
-            What::InstalledSnapshot { last, bytes } => {
-                write!(f, "installs a snapshot up to {last} ({bytes} bytes)")
-            }
-            What::Sent { to, message } => write!(f, "-> S{to}: {message}"),
-            What::Received { from, reply } => write!(f, "<- S{from}: {reply}"),
-            What::Applied { index } => write!(f, "has applied up to {index}"),
-            What::Members { voters, learners } => {
-                write!(f, "has the voters{}", server_names(voters))?;
-                if !learners.is_empty() {
-                    write!(f, ", learners{}", server_names(learners))?;
-                }
-                Ok(())
-            }
-            What::DroppedTornRecord => {
-                f.write_str("drops a log record that a power cut has left unfinished")
-            }
-            What::Killed => f.write_str("is killed"),
-            What::Entries { first, entries } => match &entries[..] {
-                [] => write!(f, "has no entries from {first} on"),
-                [Entry { term, command, .. }] => write!(f, "entry {first}@T{term} is {command}"),
-                _ => write!(f, "has {} from {first} on", entry_count(entries.len() as u64)),
-            },
-            What::Violation { rule, index } => {
-                write!(f, "violates the rule \"{rule}\"")?;
-                if let Some(index) = index {
-                    write!(f, " at index {index}")?;
-                }
-                Ok(())
-            }
-        }
-    }
-}
-
-/// Writes the term, and those parts of the new `state` that `change` concerns.
-fn write_change(f: &mut fmt::Formatter<'_>, state: &State, change: Change) -> fmt::Result {
-    let State { term, role, vote, last, commit, base } = state;
-    write!(f, "T{term} ")?;
-    match change {
-        Change::Started => {
-            write!(f, "starts as a follower: log up to {last}, snapshot up to {base}")
-        }
-        Change::Role => write!(f, "becomes {role:?}"),
-        Change::Term => {
-            write!(f, "is a {} in a new term", role.word())?;
-            if let Some(vote) = vote {
-                write!(f, ", votes for S{vote}")?;
-            }
-            Ok(())
-        }
-        Change::Vote => match vote {
-            Some(vote) => write!(f, "votes for S{vote}"),
-            None => f.write_str("has no vote any more"),
-        },
-        Change::Snapshot => write!(f, "compacts its log up to {base}"),
-        Change::Commit => write!(f, "commits up to {commit}; log up to {last}"),
-        Change::Log { before } => write!(f, "log up to {last}, was {before}"),
-    }
-}
-
-/// Lists servers, with a space before each: `" S0 S2"`.
-fn server_names(servers: &[u32]) -> String {
-    servers.iter().map(|server| format!(" S{server}")).collect()
-}
-
-/// Formats a number of entries, in the singular or the plural.
-fn entry_count(entries: u64) -> String {
-    match entries {
-        0 => "no entries".to_owned(),
-        1 => "1 entry".to_owned(),
-        count => format!("{count} entries"),
-    }
-}
-
-impl fmt::Display for Message {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Message::RequestVote { term, last, kind } => {
-                let kind = match kind {
-                    VoteKind::Vote => "",
-                    VoteKind::PreVote => " (pre-vote)",
-                    VoteKind::Transfer => " (leadership transfer)",
-                };
-                write!(f, "RequestVote T{term}{kind}, log up to {last}")
-            }
-            Message::AppendEntries { term, prev, entries, terms, commit } => {
-                write!(f, "AppendEntries T{term}, after {prev}: {}", entry_count(*entries))?;
-                match terms {
-                    Some((first, last)) if first == last => write!(f, " of T{first}")?,
-                    Some((first, last)) => write!(f, " of T{first} to T{last}")?,
-                    None => {}
-                }
-                write!(f, ", commit {commit}")
-            }
-            Message::InstallSnapshot { term, last, bytes } => {
-                write!(f, "InstallSnapshot T{term}, up to {last} ({bytes} bytes)")
-            }
-            Message::TimeoutNow { term } => write!(f, "TimeoutNow T{term}"),
-            Message::Other { text } => f.write_str(text),
-        }
-    }
-}
-
-impl fmt::Display for Reply {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Reply::Vote { term, granted: true } => write!(f, "T{term}: vote granted"),
-            Reply::Vote { term, granted: false } => write!(f, "T{term}: vote rejected"),
-            Reply::Append { term, outcome } => {
-                write!(f, "T{term}: ")?;
-                match outcome {
-                    Outcome::Matched => f.write_str("entries matched"),
-                    Outcome::TooShort { last } => write!(f, "rejected, log ends at {last}"),
-                    Outcome::Conflict { term, first } => {
-                        write!(f, "rejected, conflict with T{term} from {first} on")
-                    }
-                    Outcome::StaleTerm => f.write_str("rejected, stale term"),
-                    Outcome::Rejected => f.write_str("rejected"),
-                }
-            }
-            Reply::Snapshot { term } => write!(f, "T{term}: snapshot received"),
-            Reply::TimeoutNow { term } => write!(f, "T{term}"),
-            Reply::Other { text } => f.write_str(text),
-        }
-    }
 }

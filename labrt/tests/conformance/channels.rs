@@ -10,6 +10,8 @@ use labrt::channel::{self, RecvError, RecvTimeoutError, SendError, TryRecvError,
 
 use crate::{join_all, ms, on_both};
 
+// ---- delivery ----------------------------------------------------------------------------------
+
 #[test]
 fn values_arrive_in_order_through_every_capacity() {
     on_both(|| {
@@ -64,6 +66,8 @@ fn many_senders_and_receivers_lose_and_duplicate_nothing() {
         }
     });
 }
+
+// ---- senders that must wait --------------------------------------------------------------------
 
 /// A rendezvous channel: `send` returns only when the value was received.
 #[test]
@@ -132,9 +136,11 @@ fn try_send_on_a_rendezvous_needs_a_receiver_that_waits() {
 
         assert_eq!(sender.try_send(3), Err(TrySendError::Full(3)));
         let sum: i32 = join_all(tasks).iter().sum();
-        assert_eq!(sum, 3);
+        assert_eq!(sum, 1 + 2);
     });
 }
+
+// ---- one side is dropped -----------------------------------------------------------------------
 
 #[test]
 fn without_senders_a_receiver_drains_the_channel_and_then_sees_the_end() {
@@ -196,6 +202,25 @@ fn sending_to_nobody_gives_the_value_back() {
     });
 }
 
+/// Values that were not received are dropped with the last receiver, even if a sender remains.
+#[test]
+fn undelivered_values_are_dropped() {
+    on_both(|| {
+        // The value is itself a sender, so its own channel shows whether it has been dropped.
+        let (probe, probe_receiver) = channel::unbounded::<()>();
+        let (sender, receiver) = channel::unbounded();
+        sender.send(probe.clone()).unwrap();
+        drop(probe);
+        assert_eq!(probe_receiver.try_recv(), Err(TryRecvError::Empty));
+
+        drop(receiver);
+        assert_eq!(probe_receiver.try_recv(), Err(TryRecvError::Disconnected));
+        drop(sender);
+    });
+}
+
+// ---- timeouts ----------------------------------------------------------------------------------
+
 #[test]
 fn recv_timeout_expires_and_the_channel_stays_usable() {
     on_both(|| {
@@ -239,22 +264,5 @@ fn a_receiver_that_times_out_takes_no_value_with_it() {
             }
             Err(_) => assert_eq!(patient.join().unwrap(), 1),
         }
-    });
-}
-
-/// Values that were not received are dropped with the channel, including those of waiting senders.
-#[test]
-fn undelivered_values_are_dropped() {
-    on_both(|| {
-        // The value is itself a sender, so its own channel shows whether it has been dropped.
-        let (probe, probe_receiver) = channel::unbounded::<()>();
-        let (sender, receiver) = channel::unbounded();
-        sender.send(probe.clone()).unwrap();
-        drop(probe);
-        assert_eq!(probe_receiver.try_recv(), Err(TryRecvError::Empty));
-
-        drop(receiver);
-        assert_eq!(probe_receiver.try_recv(), Err(TryRecvError::Disconnected));
-        drop(sender);
     });
 }

@@ -19,6 +19,8 @@ fn append(texts: &[&str]) -> Write {
     Write { append, ..Write::default() }
 }
 
+// ---- what a write changes ----------------------------------------------------------------------
+
 #[test]
 fn save_and_read_through_the_course_api() {
     on_both(|| {
@@ -92,6 +94,8 @@ fn a_course_save_replaces_header_and_records() {
         assert_eq!(disk.header(), b"xy");
     });
 }
+
+// ---- copies ------------------------------------------------------------------------------------
 
 #[test]
 fn a_clone_is_the_same_disk_and_a_copy_is_another() {
@@ -178,12 +182,15 @@ fn a_copy_with_a_released_snapshot_is_consistent() {
     });
 }
 
+// ---- failed writes -----------------------------------------------------------------------------
+
 /// After an error the content of the disk is unknown, so the disk accepts no more writes.
 #[test]
 fn a_failed_write_poisons_the_disk() {
     on_both(|| {
         for (surviving, expected) in [
             (TornWrite::Nothing, vec![record("a")]),
+            // 500 thousandths are the first two of the four appended bytes.
             (TornWrite::Part(500), vec![record("a"), record("bb")]),
             (TornWrite::Everything, vec![record("a"), record("bb"), record("cc")]),
         ] {

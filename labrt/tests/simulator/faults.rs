@@ -1,5 +1,5 @@
-//! Crashes at chosen points, disks that are slow or tear writes, clocks that run at the wrong speed,
-//! and paused nodes. A *switch point* is a call at which the simulator may run another task.
+//! Crashes at chosen points, disks that are slow or tear writes, clocks that run at the wrong
+//! speed, and paused nodes. A *switch point* is a call at which the simulator may run another task.
 //!
 //! All times are virtual, so the tests can expect them exactly. [`virtual_time`] is the time since
 //! the start of the run.

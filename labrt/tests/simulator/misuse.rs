@@ -19,16 +19,12 @@ fn place_of(marker: &str) -> String {
     format!("misuse.rs:{}", marked_line(include_str!("misuse.rs"), marker))
 }
 
+// ---- using real time ---------------------------------------------------------------------------
+
 /// A real sleep, which tested code must not use.
 #[expect(clippy::disallowed_methods, reason = "the misuse under test")]
 fn really_sleep(duration: Duration) {
     std::thread::sleep(duration);
-}
-
-/// Runs `body` on an OS thread that the simulation does not know, and waits for it.
-#[expect(clippy::disallowed_methods, reason = "the misuse under test")]
-fn on_os_thread(body: impl FnOnce() + Send + 'static) {
-    std::thread::spawn(body).join().expect("the thread ends");
 }
 
 /// Each loop computes for a moment, takes a free lock, and yields to another task. So neither the
@@ -155,10 +151,18 @@ fn cpu_time() -> Duration {
     let (_, after_name) = stat.rsplit_once(')').expect("a name");
     let fields: Vec<&str> = after_name.split_whitespace().collect();
 
-    // See proc(5). A tick is 10 ms.
+    // These are fields 14 and 15 of proc(5), since `fields` begins with field 3. A tick is 10 ms.
     let user_ticks: u32 = fields[11].parse().expect("a number");
     let system_ticks: u32 = fields[12].parse().expect("a number");
     ms(10) * (user_ticks + system_ticks)
+}
+
+// ---- using real threads ------------------------------------------------------------------------
+
+/// Runs `body` on an OS thread that the simulation does not know, and waits for it.
+#[expect(clippy::disallowed_methods, reason = "the misuse under test")]
+fn on_os_thread(body: impl FnOnce() + Send + 'static) {
+    std::thread::spawn(body).join().expect("the thread ends");
 }
 
 /// Checks that a run fails because `body` lets an OS thread use an `object` of the simulation, on

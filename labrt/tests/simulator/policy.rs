@@ -1,8 +1,9 @@
 //! Scheduling policies, which choose the next task when several can run.
 //!
-//! Besides the random policy, there is one that follows a script, and PCT. That gives each task a
-//! random priority, always runs the highest, and demotes the running task at a few *change points*.
-//! `Policy::pct(3, 200)` has three of those within the first 200 steps.
+//! Besides the random policy, there is one that follows a script, and PCT (probabilistic
+//! concurrency testing). PCT gives each task a random priority, always runs the highest, and
+//! demotes the running task at a few *change points*. `Policy::pct(3, 200)` has three of those
+//! within the first 200 steps.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -34,15 +35,6 @@ fn contend() -> Vec<u32> {
     order.lock().clone()
 }
 
-/// The switches of a run, in order.
-fn switches(events: &[Event]) -> Vec<u64> {
-    let switch = |event: &Event| match event {
-        Event::Switch(task) => Some(*task),
-        _ => None,
-    };
-    events.iter().filter_map(switch).collect()
-}
-
 #[test]
 fn every_policy_is_a_function_of_the_seed() {
     for policy in [Policy::random(), Policy::pct(3, 200), Policy::scripted(vec![3, 2, 1])] {
@@ -53,6 +45,8 @@ fn every_policy_is_a_function_of_the_seed() {
         assert!((1..8).all(|seed| hashes[seed] != hashes[0]), "{policy:?} ignores the seed");
     }
 }
+
+// ---- PCT ---------------------------------------------------------------------------------------
 
 /// Lets four tasks append their numbers to a list, without ever waiting. Returns the number of
 /// turns, which are the stretches in which one task appends without interruption.
@@ -149,11 +143,22 @@ fn pct_finds_a_bug_that_needs_a_task_to_be_slow_for_long() {
     assert!(pct >= 50, "priorities found it under {pct} of 200 seeds");
 }
 
+// ---- scripted and custom policies --------------------------------------------------------------
+
+/// The numbers of the tasks that a run has switched to, in order.
+fn scheduled_tasks(events: &[Event]) -> Vec<u64> {
+    let switch = |event: &Event| match event {
+        Event::Switch(task) => Some(*task),
+        _ => None,
+    };
+    events.iter().filter_map(switch).collect()
+}
+
 /// A recorded order is enough to repeat the run; the rest of the policy is not needed.
 #[test]
 fn a_recorded_order_repeats_the_run() {
     let recorded = sim::run(Config::new(5).record(true), contend);
-    let order = switches(&recorded.report.events);
+    let order = scheduled_tasks(&recorded.report.events);
 
     let again = sim::run(Config::new(5).policy(Policy::scripted(order)), contend);
     assert_eq!(recorded.report.trace_hash, again.report.trace_hash);
@@ -188,5 +193,5 @@ fn a_custom_scheduler_is_used() {
 
     run.result.unwrap();
     // Task 0 is the root, which waits for task 1.
-    assert_eq!(switches(&run.report.events), [0, 4, 3, 2, 1, 0]);
+    assert_eq!(scheduled_tasks(&run.report.events), [0, 4, 3, 2, 1, 0]);
 }

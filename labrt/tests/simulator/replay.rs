@@ -62,6 +62,8 @@ fn workload_report(seed: u64) -> Report {
     run.report
 }
 
+// ---- trace hashes ------------------------------------------------------------------------------
+
 #[test]
 fn the_same_seed_gives_the_same_trace() {
     for seed in 0..20 {
@@ -131,6 +133,8 @@ fn payload_kind_and_draws_are_part_of_the_trace() {
     assert_ne!(base, hash("ab", b"xyz", 1), "one more draw");
 }
 
+// ---- finding where two runs diverge ------------------------------------------------------------
+
 #[test]
 fn check_determinism_passes_what_repeats() {
     let report = check_determinism(&Config::new(3), workload).unwrap();
@@ -179,6 +183,8 @@ fn a_run_that_ends_earlier_is_a_divergence_too() {
     assert_eq!(divergence.expected, None);
     assert!(divergence.to_string().contains("was the end of the run and then clock moves"));
 }
+
+// ---- the settings and the state of a run -------------------------------------------------------
 
 /// The number of switches in a run in which two tasks each take a lock of their own 800 times.
 fn switches_at_free_locks(yield_one_in: u32) -> u64 {
