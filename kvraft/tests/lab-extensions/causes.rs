@@ -94,6 +94,7 @@ fn get_does_not_turn_an_error_into_the_empty_string() {
     let script = vec![Err(Error::TooLarge), Ok("a".to_owned()), Err(Error::TooLarge)];
     let clerk = Scripted { results: labrt::Mutex::new(script) };
 
+    // The first call retries after its error. The second accepts it, because its key is too long.
     assert_eq!(clerk.get("k"), "a");
     assert_eq!(clerk.get(&"k".repeat(kvapi::MAX_KEY_BYTES + 1)), "");
 }

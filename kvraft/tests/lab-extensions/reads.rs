@@ -17,15 +17,15 @@ use crate::harness::{MAX_RAFT_STATE, Servers};
 const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs the course's common scenario on the append service, with Gets that bypass the log.
-fn generic(test: &GenericTest) {
+fn run_with_read_index(test: &GenericTest) {
     let (harness, _replicas) = Servers::of(test).set_up_reading(Reads::ReadIndex);
     test.run_append(&harness);
 }
 
-/// Five clients, with leaders that are cut off, and restarted.
+/// Five clients work while the servers are partitioned and restarted.
 #[test]
 fn read_index_with_restarts_and_partitions() {
-    lab_test!(|| generic(&GenericTest {
+    lab_test!(|| run_with_read_index(&GenericTest {
         clients: 5,
         crash: true,
         partitions: true,
@@ -38,7 +38,7 @@ fn read_index_with_restarts_and_partitions() {
 /// messages.
 #[test]
 fn read_index_with_everything_and_shared_keys() {
-    lab_test!(|| generic(&GenericTest {
+    lab_test!(|| run_with_read_index(&GenericTest {
         clients: 15,
         servers: 7,
         crash: true,
@@ -48,6 +48,28 @@ fn read_index_with_everything_and_shared_keys() {
         max_raft_state: Some(MAX_RAFT_STATE),
         ..GenericTest::new("ReadIndex")
     }));
+}
+
+/// The versioned service has the option, too.
+#[test]
+fn read_index_in_the_versioned_service() {
+    lab_test!(|| {
+        let test = GenericTest {
+            clients: 5,
+            crash: true,
+            partitions: true,
+            max_raft_state: Some(MAX_RAFT_STATE),
+            ..GenericTest::new("ReadIndex")
+        };
+        let (harness, _) =
+            Servers::of(&test).set_up_versioned_with(&test.title(), test.random_keys, |server| {
+                server.with_reads(Reads::ReadIndex)
+            });
+
+        let clerk = harness.make_clerk();
+        assert_eq!(clerk.get("nothing"), Err(kvapi::Error::NoKey));
+        test.run(&harness);
+    });
 }
 
 /// A thousand Gets do not make the log longer.
@@ -133,8 +155,8 @@ fn a_deposed_leader_serves_no_stale_read() {
         );
 
         // The old leader must answer neither a direct read nor an RPC.
-        let look = |machine: &append::Machine| machine.get("k");
-        let answer = replicas.server(leader).rsm().read(Duration::from_millis(200), look);
+        let get_value = |machine: &append::Machine| machine.get("k");
+        let answer = replicas.server(leader).rsm().read(Duration::from_millis(200), get_value);
         assert_eq!(answer, Err(rsm::ReadError::TimedOut));
         let client = harness.cluster().make_client();
         let args = append::GetArgs { key: "k".to_owned() };
@@ -206,31 +228,9 @@ fn a_pending_read_ends_with_the_leader() {
             let raft = raft.clone();
             tester::spawn(move || raft.read_index(LONG_TIMEOUT))
         };
-        labrt::sleep(Duration::from_millis(50));
+        labrt::sleep(Duration::from_millis(50)); // let the read begin to wait
         raft.kill();
         assert!(waiting.join().unwrap().is_err());
         harness.cleanup();
-    });
-}
-
-/// The versioned service has the option, too.
-#[test]
-fn read_index_in_the_versioned_service() {
-    lab_test!(|| {
-        let test = GenericTest {
-            clients: 5,
-            crash: true,
-            partitions: true,
-            max_raft_state: Some(MAX_RAFT_STATE),
-            ..GenericTest::new("ReadIndex")
-        };
-        let (harness, _) =
-            Servers::of(&test).set_up_versioned_with(&test.title(), test.random_keys, |server| {
-                server.with_reads(Reads::ReadIndex)
-            });
-
-        let clerk = harness.make_clerk();
-        assert_eq!(clerk.get("nothing"), Err(kvapi::Error::NoKey));
-        test.run(&harness);
     });
 }

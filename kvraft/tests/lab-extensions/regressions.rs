@@ -2,7 +2,7 @@
 //! and fails if the append service makes it too.
 //!
 //! Clients append `element(client, number)`, a unique text, so a value shows which Appends were
-//! executed and how often. A `max_raft_state` of 1 causes a snapshot after every command.
+//! executed and how often. `replicas` gives direct access to the servers, without the network.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,6 +20,9 @@ use tester::{Group, assert_eq, lab_test};
 
 use crate::harness::{Running, Servers};
 
+/// A `max_raft_state` of one byte, which every command exceeds.
+const SNAPSHOT_AFTER_EVERY_COMMAND: Option<usize> = Some(1);
+
 /// The value that the first `count` Appends of a client leave.
 fn elements(client: usize, count: usize) -> String {
     (0..count).map(|number| element(client, number)).collect()
@@ -31,6 +34,8 @@ fn append_request(session: u64, number: u64, key: &str, text: String) -> Request
     Request::Write(PutAppendArgs { write, key: key.to_owned(), change: Change::Append(text) })
 }
 
+// ---- Retries and timeouts ----
+
 /// The last Append before a restart was in the value twice. The servers had executed it but had not
 /// recorded its number, or had lost the record with the snapshot. So the clerk's repetition after
 /// the restart was new to them.
@@ -38,11 +43,11 @@ fn append_request(session: u64, number: u64, key: &str, text: String) -> Request
 fn the_last_append_before_a_restart_is_not_doubled() {
     const CLIENTS: usize = 3;
     const APPENDS_PER_CLIENT: usize = 40;
-    /// These two spread the restarts over the 120 Appends.
     const RESTARTS: usize = 8;
-    const APPENDS_PER_RESTART: usize = 13;
+    /// The restarts divide the Appends into equal parts.
+    const APPENDS_PER_RESTART: usize = CLIENTS * APPENDS_PER_CLIENT / (RESTARTS + 1);
 
-    for max_raft_state in [None, Some(1)] {
+    for max_raft_state in [None, SNAPSHOT_AFTER_EVERY_COMMAND] {
         lab_test!(move || {
             let (harness, _) = Servers { max_raft_state, ..Servers::new(3) }.set_up();
             let group = harness.cluster().group(0);
@@ -61,7 +66,7 @@ fn the_last_append_before_a_restart_is_not_doubled() {
             });
 
             // The replies to the requests in progress are lost, and their clerks repeat the
-            // requests after the restart.
+            // requests after the restart. Polling at random intervals varies how far they have got.
             for restart in 1..=RESTARTS {
                 while started.load(Ordering::SeqCst) < restart * APPENDS_PER_RESTART {
                     labrt::sleep(Duration::from_micros(labrt::random_range(50..2000)));
@@ -179,6 +184,8 @@ fn append_with_racing_timeouts(server: &KvServer, session: u64, calls: u64) -> u
     executed
 }
 
+// ---- Snapshots ----
+
 /// The service took a snapshot while it held the lock under which it applied commands, and waited
 /// for itself. Or it waited for Raft, while Raft waited for the service to receive the next
 /// command. Here there is a snapshot after every command, with many clients and readers, and all of
@@ -188,7 +195,9 @@ fn taking_snapshots_and_applying_do_not_wait_for_each_other() {
     lab_test!(|| {
         const CLIENTS: usize = 8;
         const APPENDS: usize = 25;
-        let (harness, replicas) = Servers { max_raft_state: Some(1), ..Servers::new(3) }.set_up();
+        const INSPECTIONS: usize = 50;
+        let (harness, replicas) =
+            Servers { max_raft_state: SNAPSHOT_AFTER_EVERY_COMMAND, ..Servers::new(3) }.set_up();
         harness.cluster().begin("Test: snapshots while applying");
         let clerk = harness.make_clerk();
         harness.put(&clerk, "k", "");
@@ -203,7 +212,7 @@ fn taking_snapshots_and_applying_do_not_wait_for_each_other() {
         });
 
         // Meanwhile, compete for the locks of the machine and of Raft on every server.
-        for _ in 0..50 {
+        for _ in 0..INSPECTIONS {
             for server in 0..3 {
                 let _ = replicas.server(server).rsm().with_machine(|machine| machine.get("k"));
                 let _ = replicas.server(server).rsm().raft().persist_bytes();
@@ -222,28 +231,35 @@ fn taking_snapshots_and_applying_do_not_wait_for_each_other() {
 
 /// Index arithmetic ignored the trimmed part of the log. The result was an index out of range in
 /// AppendEntries, or a wrong entry in a message. Here followers lag behind by different amounts,
-/// the log is trimmed after every command, and leaders change.
+/// the log is trimmed every few commands, and leaders change.
 #[test]
 fn indexes_are_right_after_the_log_was_trimmed() {
+    /// This many bytes hold only a few Appends.
+    const MAX_RAFT_STATE: usize = 200;
+    const ROUNDS_PER_LEADER: usize = 3;
+    const ROUNDS: usize = 3 * ROUNDS_PER_LEADER;
+
     lab_test!(|| {
-        let (harness, replicas) = Servers { max_raft_state: Some(200), ..Servers::new(3) }.set_up();
+        let (harness, replicas) =
+            Servers { max_raft_state: Some(MAX_RAFT_STATE), ..Servers::new(3) }.set_up();
         let group = harness.cluster().group(0);
         harness.cluster().begin("Test: followers that lag behind a trimmed log");
         let clerk = harness.make_clerk();
 
         let mut written = 0;
-        for round in 1..=9 {
+        for round in 1..=ROUNDS {
             // The two followers take turns at being cut off.
             let follower = (replicas.leader() + 1 + round % 2) % 3;
             group.disconnect_all(follower);
-            // Fewer commands than there are between two snapshots, about as many, or more.
+            // The lag grows with each round, from less than the distance between two snapshots to
+            // more than that.
             for _ in 0..round * 2 {
                 harness.append(&clerk, "k", &element(0, written));
                 written += 1;
             }
             group.connect_one(follower);
 
-            if round % 3 == 0 {
+            if round % ROUNDS_PER_LEADER == 0 {
                 // The next leader has a trimmed log, too.
                 let leader = replicas.leader();
                 group.disconnect_all(leader);
@@ -264,9 +280,8 @@ fn indexes_are_right_after_the_log_was_trimmed() {
     });
 }
 
-/// A crash after the new snapshot was saved and before the trimmed log was. At the next start the
-/// log overlaps the snapshot, and commands that are in both must be executed only once. (The author
-/// could have used one atomic save but did not want to.)
+/// A server saved its snapshot and its trimmed log in two steps, and crashed in between. At the
+/// next start the log overlaps the snapshot, and commands in both must be executed only once.
 ///
 /// Power cuts strike while a command is saved, executed and included in a snapshot. All of this
 /// takes no virtual time. It is not enough to check that an append is in the value once, because
@@ -278,7 +293,8 @@ fn a_crash_between_snapshot_and_trimmed_log_repeats_nothing() {
         const MIN_ROUNDS: usize = 30;
         /// After this many rounds there was a crash between the two writes under every seed.
         const MAX_ROUNDS: usize = 300;
-        let (harness, replicas) = Servers { max_raft_state: Some(1), ..Servers::new(1) }.set_up();
+        let (harness, replicas) =
+            Servers { max_raft_state: SNAPSHOT_AFTER_EVERY_COMMAND, ..Servers::new(1) }.set_up();
         let group = harness.cluster().group(0);
         harness.cluster().begin("Test: crash between the snapshot and the trimmed log");
 
@@ -289,17 +305,18 @@ fn a_crash_between_snapshot_and_trimmed_log_repeats_nothing() {
             || replicas.server(0).rsm().with_machine(|machine| machine.sessions().now().get());
 
         let mut has_crashed_between = false;
-        for round in 0..MAX_ROUNDS {
+        let crash_points = [CrashPoint::BetweenSaves, CrashPoint::Random].into_iter().cycle();
+        for (round, crash_point) in crash_points.take(MAX_ROUNDS).enumerate() {
             if round >= MIN_ROUNDS && (has_crashed_between || !labrt::is_simulated()) {
                 break;
             }
             labrt::sleep(Duration::from_millis(10));
-            let disk_before = DiskSizes::of(&group);
+            let disk_before = DiskSizes::measure(&group);
             let writes_before = count_writes();
 
             let request = || append_request(1, round as u64 + 1, "k", element(0, round));
-            crash_during(request(), round, &group, &replicas, &disk_before);
-            let disk = DiskSizes::of(&group);
+            crash_during(request(), crash_point, &group, &replicas, &disk_before);
+            let disk = DiskSizes::measure(&group);
             let is_in_log = disk.log > disk_before.log;
             let is_in_snapshot = disk.snapshot > disk_before.snapshot;
             has_crashed_between |= is_in_log && is_in_snapshot;
@@ -331,23 +348,31 @@ struct DiskSizes {
 }
 
 impl DiskSizes {
-    fn of(group: &Group) -> DiskSizes {
+    fn measure(group: &Group) -> DiskSizes {
         DiskSizes { log: group.log_size(), snapshot: group.snapshot_size() }
     }
 }
 
-/// Submits a request, and crashes the server while it works on it. An odd round picks a random
-/// step. An even one waits for the moment at which both the log and the snapshot have grown.
+/// When a server crashes while it works on a request.
+#[derive(Clone, Copy)]
+enum CrashPoint {
+    /// When the request is in the new snapshot, and has not yet been trimmed from the log.
+    BetweenSaves,
+    /// After a random number of task switches.
+    Random,
+}
+
+/// Submits a request to the group's only server, and crashes that server at `crash_point`.
 fn crash_during(
     request: Request,
-    round: usize,
+    crash_point: CrashPoint,
     group: &Group,
     replicas: &Running<Machine>,
     disk_before: &DiskSizes,
 ) {
-    /// This task may miss that moment, so it waits only for this many task switches.
-    const MAX_AIMED_STEPS: i32 = 60;
-    const MAX_RANDOM_STEPS: i32 = 25;
+    /// This task may miss the moment between the saves, so its wait needs a bound.
+    const MAX_SWITCHES_UNTIL_SAVED: i32 = 60;
+    const MAX_RANDOM_SWITCHES: i32 = 25;
 
     // Run on the server's node, so that the request ends with the power cut.
     let server = replicas.server(0);
@@ -355,16 +380,22 @@ fn crash_during(
         let _ = server.rsm().submit(request);
     });
 
-    let is_aimed = round.is_multiple_of(2);
-    let steps = if is_aimed { MAX_AIMED_STEPS } else { labrt::random_range(0..MAX_RANDOM_STEPS) };
-    for _ in 0..steps {
-        if is_aimed
-            && group.log_size() > disk_before.log
-            && group.snapshot_size() > disk_before.snapshot
-        {
-            break;
+    match crash_point {
+        CrashPoint::BetweenSaves => {
+            for _ in 0..MAX_SWITCHES_UNTIL_SAVED {
+                if group.log_size() > disk_before.log
+                    && group.snapshot_size() > disk_before.snapshot
+                {
+                    break;
+                }
+                labrt::yield_now();
+            }
         }
-        labrt::yield_now();
+        CrashPoint::Random => {
+            for _ in 0..labrt::random_range(0..MAX_RANDOM_SWITCHES) {
+                labrt::yield_now();
+            }
+        }
     }
 
     if group.crash_server(0).is_err() {
@@ -377,14 +408,20 @@ fn crash_during(
 /// deliver the commands in between again.
 #[test]
 fn a_late_snapshot_does_not_take_the_service_back() {
+    const EARLY_APPENDS: usize = 5;
+    const APPENDS: usize = 20;
+    /// Long enough for a snapshot that Raft has accepted to reach the service.
+    const INSTALL_TIME: Duration = Duration::from_millis(50);
+
     lab_test!(|| {
-        let (harness, replicas) = Servers { max_raft_state: Some(1), ..Servers::new(3) }.set_up();
+        let (harness, replicas) =
+            Servers { max_raft_state: SNAPSHOT_AFTER_EVERY_COMMAND, ..Servers::new(3) }.set_up();
         let group = harness.cluster().group(0);
         harness.cluster().begin("Test: a snapshot that comes late");
         let clerk = harness.make_clerk();
 
         // Keep an early snapshot, and let all servers get well beyond it.
-        for number in 0..5 {
+        for number in 0..EARLY_APPENDS {
             harness.append(&clerk, "k", &element(0, number));
         }
         let leader = replicas.leader();
@@ -392,10 +429,10 @@ fn a_late_snapshot_does_not_take_the_service_back() {
         let old_snapshot = raft
             .inspect(|node| node.snapshot().cloned())
             .expect("Raft has a snapshot after 5 commands");
-        for number in 5..20 {
+        for number in EARLY_APPENDS..APPENDS {
             harness.append(&clerk, "k", &element(0, number));
         }
-        let expected = elements(0, 20);
+        let expected = elements(0, APPENDS);
         labrt::sleep(ELECTION_TIMEOUT);
 
         // Deliver it to each follower, as if the leader's message had been delayed.
@@ -407,27 +444,28 @@ fn a_late_snapshot_does_not_take_the_service_back() {
             client
                 .call::<InstallSnapshot>(group.server_name(follower), &args)
                 .expect("a reliable network");
-            labrt::sleep(Duration::from_millis(50));
+            labrt::sleep(INSTALL_TIME);
             let value = replicas.server(follower).rsm().with_machine(|machine| machine.get("k"));
             assert_eq!(value.as_deref(), Some(&expected), "server {follower} went back");
         }
 
         // The service continues from its present state.
         group.disconnect_all(leader);
-        harness.append(&clerk, "k", &element(0, 20));
-        harness.check(&clerk, "k", &(expected + &element(0, 20)));
+        harness.append(&clerk, "k", &element(0, APPENDS));
+        harness.check(&clerk, "k", &(expected + &element(0, APPENDS)));
         harness.cleanup();
     });
 }
 
-/// `portion := 2 / 3` is zero. The threshold was therefore zero bytes, and there was a snapshot for
-/// every command, whatever the limit. There must be several commands between two snapshots, and no
-/// more state than the limit allows.
+/// The threshold for snapshots was meant to be two thirds of the limit, but the integer division
+/// `2 / 3` made it zero, so every command caused a snapshot. There must be several commands between
+/// two snapshots, and no more state than the limit allows.
 #[test]
 fn the_snapshot_threshold_is_not_zero() {
     lab_test!(|| {
         const LIMIT: usize = 2000;
         const APPENDS: usize = 200;
+        const MIN_APPENDS_PER_SNAPSHOT: usize = 10;
         let (harness, replicas) =
             Servers { max_raft_state: Some(LIMIT), ..Servers::new(1) }.set_up();
         harness.cluster().begin("Test: commands to a snapshot");
@@ -446,7 +484,12 @@ fn the_snapshot_threshold_is_not_zero() {
 
         let snapshots = log_bases.len() - 1;
         assert!(snapshots >= 1, "no snapshot was taken");
-        assert!(snapshots * 10 <= APPENDS, "{snapshots} snapshots of {APPENDS} commands");
+        assert!(
+            snapshots * MIN_APPENDS_PER_SNAPSHOT <= APPENDS,
+            "{snapshots} snapshots of {APPENDS} commands"
+        );
+
+        // The exact threshold is up to the service, and the log passes it before it is trimmed.
         assert!(largest_log >= LIMIT / 4, "snapshots at {largest_log} of {LIMIT} bytes");
         assert!(largest_log <= LIMIT + LIMIT / 4, "{largest_log} bytes, the limit is {LIMIT}");
         harness.cleanup();

@@ -29,6 +29,8 @@ fn append_args(session: u64, number: u64, key: &str, value: &str) -> PutAppendAr
     PutAppendArgs { write, key: key.to_owned(), change: Change::Append(value.to_owned()) }
 }
 
+// ---- A whole cluster ----
+
 /// Sends a write to all three servers without a clerk, and returns the answer of the only leader.
 fn send_to_leader(
     harness: &AppendHarness,
@@ -65,7 +67,8 @@ fn a_late_duplicate_of_an_ended_session_is_refused() {
             harness.append(&clerk, "k", "");
 
             // A third client writes once, and repeats its request.
-            let late = append_args(77, 1, "late", "once");
+            let unused_session = 77;
+            let late = append_args(unused_session, 1, "late", "once");
             let send_copy = || send_to_leader(&harness, &group, &late);
             assert_eq!(send_copy(), Ok(()));
             assert_eq!(send_copy(), Ok(()), "a repetition while the session lives");
@@ -156,6 +159,61 @@ fn appends_are_executed_once_while_sessions_end() {
     });
 }
 
+/// A client was idle for a long time, and the group has a new leader. The client's write reaches
+/// the wrong server first, but its result must still be certain.
+#[test]
+fn a_client_that_was_idle_writes_with_certainty() {
+    lab_test!(|| {
+        const ROUNDS: usize = 3;
+        const WINDOW: u64 = 5;
+        let (harness, replicas) = Servers::new(3).set_up_with(Reads::Logged, WINDOW);
+        let group = harness.cluster().group(0);
+        harness.cluster().begin("Test: a client that was idle");
+        let clerk = harness.make_clerk();
+        let idle_clerk = harness.make_clerk();
+
+        for round in 0..ROUNDS {
+            harness.append(&idle_clerk, "idle", &element(0, round));
+
+            // The server that the idle clerk knows becomes a follower, and its session ends.
+            let old_leader = replicas.leader();
+            group.disconnect_all(old_leader);
+            replicas.leader_besides(old_leader);
+            group.connect_one(old_leader);
+            for number in 0..3 * WINDOW {
+                harness.append(&clerk, "k", &number.to_string());
+            }
+            labrt::sleep(Duration::from_millis(200));
+        }
+
+        let expected: String = (0..ROUNDS).map(|round| element(0, round)).collect();
+        harness.check(&idle_clerk, "idle", &expected);
+        harness.cleanup();
+    });
+}
+
+/// After a restart, the leader has executed nothing of a log that spans several session windows.
+#[test]
+fn the_first_append_after_a_restart_has_a_known_result() {
+    lab_test!(|| {
+        const WINDOW: u64 = 5;
+        let (harness, _) = Servers::new(3).set_up_with(Reads::Logged, WINDOW);
+        let group = harness.cluster().group(0);
+        harness.cluster().begin("Test: the first append after a restart");
+        let clerk = harness.make_clerk();
+        for _ in 0..4 * WINDOW {
+            harness.append(&clerk, "old", "x");
+        }
+
+        group.shutdown();
+        group.start_servers();
+        assert_eq!(harness.make_clerk().bare().append("new", "x"), Ok(()));
+        harness.cleanup();
+    });
+}
+
+// ---- The clerk, against fake servers ----
+
 /// The network duplicates a message. One copy is executed, but its answer is lost. The other copy
 /// arrives after the session has ended, and the clerk receives only its rejection. Or the clerk
 /// first asked a server that does not lead. In both cases the rejection does not prove that the
@@ -188,6 +246,7 @@ fn a_refusal_is_not_taken_for_a_promise() {
     }
 }
 
+/// The server that comes first in the clerk's list.
 #[derive(Clone, Copy)]
 enum FirstAsked {
     Leader,
@@ -219,40 +278,7 @@ fn serve(network: &Network, name: &str, service: Service) -> ClientEnd {
     end
 }
 
-/// A client was idle for a long time, and the group has a new leader. The client's write reaches
-/// the wrong server first, but its result must still be certain.
-#[test]
-fn a_client_that_was_idle_writes_with_certainty() {
-    lab_test!(|| {
-        const WINDOW: u64 = 5;
-        let (harness, replicas) = Servers::new(3).set_up_with(Reads::Logged, WINDOW);
-        let group = harness.cluster().group(0);
-        harness.cluster().begin("Test: a client that was idle");
-        let clerk = harness.make_clerk();
-        let idle_clerk = harness.make_clerk();
-
-        for round in 0..3 {
-            harness.append(&idle_clerk, "idle", &element(0, round));
-
-            // The server that the idle clerk knows becomes a follower, and its session ends.
-            let old_leader = replicas.leader();
-            group.disconnect_all(old_leader);
-            replicas.leader_besides(old_leader);
-            group.connect_one(old_leader);
-            for number in 0..3 * WINDOW {
-                harness.append(&clerk, "k", &number.to_string());
-            }
-            labrt::sleep(Duration::from_millis(200));
-        }
-
-        harness.check(
-            &idle_clerk,
-            "idle",
-            &(0..3).map(|round| element(0, round)).collect::<String>(),
-        );
-        harness.cleanup();
-    });
-}
+// ---- The state machine alone ----
 
 /// A repeated write gets the answer of the first one, also if that was a rejection. A snapshot
 /// changes no answer.
@@ -266,7 +292,8 @@ fn a_snapshot_has_all_answers() {
         let too_large = "x".repeat(kvapi::MAX_VALUE_BYTES + 1);
         let mut numbers = [0; SESSIONS];
         let draw_write = |position: usize| {
-            // Half of the writes keep their session's number, so repetitions come late, too.
+            // Half of the writes repeat their session's last number, often after writes of other
+            // sessions. Numbers begin at 1. The write in the middle is too large.
             let session = labrt::random_range(0..SESSIONS);
             numbers[session] += labrt::random_range(0..2);
             let value =
@@ -296,24 +323,4 @@ fn execute_twice(machine: &mut Machine, args: PutAppendArgs) -> Result<(), PutAp
     let is_same = first == again || matches!(first, Err(PutAppendError::SessionEnded { .. }));
     assert!(is_same, "a write gets {first:?}, and its repetition {again:?}");
     first
-}
-
-/// After a restart, the leader has executed nothing of a log that spans several session windows.
-#[test]
-fn the_first_append_after_a_restart_has_a_known_result() {
-    lab_test!(|| {
-        const WINDOW: u64 = 5;
-        let (harness, _) = Servers::new(3).set_up_with(Reads::Logged, WINDOW);
-        let group = harness.cluster().group(0);
-        harness.cluster().begin("Test: the first append after a restart");
-        let clerk = harness.make_clerk();
-        for _ in 0..4 * WINDOW {
-            harness.append(&clerk, "old", "x");
-        }
-
-        group.shutdown();
-        group.start_servers();
-        assert_eq!(harness.make_clerk().bare().append("new", "x"), Ok(()));
-        harness.cleanup();
-    });
 }

@@ -25,6 +25,8 @@ fn finish(cluster: &Cluster) {
     cluster.cleanup();
 }
 
+// ---- Throughput ----
+
 /// The number of Puts per second. Each client writes to its own key without a pause, for two
 /// seconds. `disks` contains the time that a write takes on each server, beginning with the leader.
 fn puts_per_second(clients: usize, disks: [Duration; 3]) -> u64 {
@@ -66,11 +68,6 @@ fn puts_per_second(clients: usize, disks: [Duration; 3]) -> u64 {
     completed.load(Ordering::Relaxed) / SECONDS
 }
 
-/// The options for tests that watch a cluster for a minute or more.
-fn long_run_options() -> TestOptions {
-    TestOptions::default().time_limit(Duration::from_secs(300))
-}
-
 /// Three disks that all take this long for a write.
 fn equal_disks(millis: u64) -> [Duration; 3] {
     [Duration::from_millis(millis); 3]
@@ -80,6 +77,7 @@ fn equal_disks(millis: u64) -> [Duration; 3] {
 /// Without that, disks that take 4 ms would allow at most 250 Puts per second.
 #[test]
 fn throughput_grows_with_the_clients() {
+    // One client must come near those 250. Many must reach 6 times, and almost 20 times, as much.
     for (clients, min_puts) in [(1, 180), (16, 1_500), (64, 4_900)] {
         lab_test!(TestOptions::default().without_pauses(), move || {
             let puts = puts_per_second(clients, equal_disks(4));
@@ -89,15 +87,19 @@ fn throughput_grows_with_the_clients() {
     }
 }
 
-/// Group commit must cost nothing if the disk writes without delay. Without it, 64 clients make
-/// 46,781 Puts per second, and the bound allows for the 1 % by which seeds differ.
+/// Group commit must cost nothing if the disk writes without delay.
 #[test]
 #[ignore = "endurance"]
 fn instant_writes_are_as_fast_as_ever() {
+    /// The Puts per second that 64 clients make without group commit.
+    const BASELINE: u64 = 46_781;
+    /// Seeds differ by 1 %.
+    const MIN_PUTS: u64 = BASELINE * 99 / 100;
+
     lab_test!(TestOptions::default().without_pauses(), || {
         let puts = puts_per_second(64, equal_disks(0));
         println!("64 clients, instant writes: {puts} Puts a second");
-        assert!(puts >= 46_313, "{puts} Puts a second");
+        assert!(puts >= MIN_PUTS, "{puts} Puts a second");
     });
 }
 
@@ -162,6 +164,13 @@ fn four_hundred_clients_share_the_writes_of_a_slow_disk() {
     });
 }
 
+// ---- Elections, traffic and log size ----
+
+/// The options for tests that watch a cluster for a minute or more.
+fn long_run_options() -> TestOptions {
+    TestOptions::default().time_limit(Duration::from_secs(300))
+}
+
 /// A leader whose disk takes half a second is slow but not dead. Replacing it repeatedly would cost
 /// more than keeping it.
 #[test]
@@ -195,8 +204,11 @@ fn a_leader_with_a_slow_disk_is_replaced_once_at_most() {
 #[test]
 fn a_dead_follower_costs_little() {
     const VALUES: usize = 100;
+    const VALUE_BYTES: usize = 10_000;
+    const MISSED_BYTES: usize = VALUES * VALUE_BYTES;
+
     lab_test!(long_run_options(), || {
-        let servers = Servers { max_raft_state: Some(10_000), ..Servers::new(3) };
+        let servers = Servers { max_raft_state: Some(VALUE_BYTES), ..Servers::new(3) };
         let (harness, replicas) = start(servers, "a dead follower");
         let clerk = harness.make_clerk();
         assert_eq!(clerk.put("k", "v", Version::ZERO), Ok(()));
@@ -204,19 +216,19 @@ fn a_dead_follower_costs_little() {
         // The follower misses a megabyte, nearly all of which ends up in the snapshot.
         let follower = (replicas.leader() + 1) % 3;
         harness.cluster().group(0).shutdown_server(follower);
-        let value = "v".repeat(10_000);
+        let value = "v".repeat(VALUE_BYTES);
         for number in 0..VALUES {
             assert_eq!(clerk.put(&format!("key {number}"), &value, Version::ZERO), Ok(()));
         }
         labrt::sleep(Duration::from_secs(20));
-        assert!(harness.cluster().group(0).snapshot_size() >= VALUES * value.len() * 9 / 10);
+        assert!(harness.cluster().group(0).snapshot_size() >= MISSED_BYTES * 9 / 10);
 
         // An idle minute must cost less than two transfers of that snapshot.
         let before = harness.cluster().bytes_total();
         labrt::sleep(Duration::from_secs(60));
         let bytes = harness.cluster().bytes_total() - before;
         println!("{bytes} bytes in an idle minute with a dead follower");
-        assert!(bytes < 2_000_000, "{bytes} bytes in an idle minute");
+        assert!(bytes < 2 * MISSED_BYTES as u64, "{bytes} bytes in an idle minute");
         finish(harness.cluster());
     });
 }

@@ -14,6 +14,7 @@ use tester::{Backend, TestOptions};
 use crate::harness::Servers;
 
 const SERVERS: usize = 3;
+/// The shortest timeout of a clerk that the guides allow.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Attempts are counted from 0, so a correct clerk regards this one as its first retry.

@@ -17,21 +17,11 @@ use tester::{Cluster, assert_eq, lab_test};
 
 use crate::harness::{Servers, set_up};
 
+// ---- Leaders that are cut off ----
+
 /// The maximum time of a call while a minority is cut off: an election, and the time for which the
 /// old leader keeps a request.
 const MAX_FAILOVER: Duration = Duration::from_secs(4);
-
-/// The deadline for a call that is meant to time out.
-fn short_deadline() -> Instant {
-    labrt::now() + Duration::from_millis(500)
-}
-
-/// Checks that two calls with a [`short_deadline`] have ended neither early nor much too late.
-#[track_caller]
-fn check_two_timeouts_since(began: Instant) {
-    let took = began.elapsed().as_millis();
-    assert!((990..1300).contains(&took), "two calls of 500 ms took {took} ms");
-}
 
 /// The leader that the clerk used last is cut off from its group. It knows no other leader, but the
 /// clerk can still reach it. The majority must answer before the network heals, for both kinds of
@@ -106,6 +96,27 @@ fn call_with_leader_cut_off<T: Send + 'static>(
     }
     assert!(task.is_finished(), "the client still waits for the old leader");
     task.join().expect("it has finished")
+}
+
+// ---- Deadlines and lost messages ----
+
+/// The time limit of a call that is meant to time out.
+const SHORT_TIMEOUT: Duration = Duration::from_millis(500);
+
+fn short_deadline() -> Instant {
+    labrt::now() + SHORT_TIMEOUT
+}
+
+/// Checks that two calls with a [`short_deadline`] have ended neither early nor much too late.
+#[track_caller]
+fn check_two_timeouts_since(began: Instant) {
+    const MAX_EARLY_MS: u128 = 10;
+    const MAX_LATE_MS: u128 = 300;
+
+    let took = began.elapsed().as_millis();
+    let timeout = SHORT_TIMEOUT.as_millis();
+    let allowed = (2 * timeout - MAX_EARLY_MS)..(2 * timeout + MAX_LATE_MS);
+    assert!(allowed.contains(&took), "two calls of {timeout} ms took {took} ms");
 }
 
 /// Without a majority, calls end at their deadlines, and report that the result is unknown.
@@ -188,30 +199,40 @@ fn a_clerk_goes_on_after_lost_answers() {
 /// write that overtakes an earlier one of its clerk, which then counts as a copy.
 #[test]
 fn tasks_that_share_a_clerk_lose_no_append() {
+    const TASKS: usize = 4;
+    const APPENDS_PER_TASK: usize = 5;
+    const APPENDS: usize = TASKS * APPENDS_PER_TASK;
+
     lab_test!(|| {
         let (harness, _) = Servers::new(3).set_up();
         let clerk = harness.make_clerk();
         harness.cluster().set_reliable(false);
 
-        // Four tasks append five digits each.
-        let append = |task: usize| {
+        // Each Append adds one digit, so the length of the value counts them.
+        let spawn_appender = |task: usize| {
             let clerk = clerk.clone();
             tester::spawn(move || {
-                for _ in 0..5 {
+                for _ in 0..APPENDS_PER_TASK {
                     clerk.bare().append("k", &task.to_string())?;
                 }
                 Ok::<(), Error>(())
             })
         };
-        for task in (0..4).map(append).collect::<Vec<_>>() {
+        let tasks: Vec<_> = (0..TASKS).map(spawn_appender).collect();
+        for task in tasks {
             assert_eq!(task.join().unwrap(), Ok(()));
         }
 
         let value = clerk.bare().get("k");
-        assert!(value.len() == 20, "of 20 Appends through one clerk, some are lost: {value:?}");
+        assert!(
+            value.len() == APPENDS,
+            "of {APPENDS} Appends through one clerk, some are lost: {value:?}"
+        );
         harness.cluster().cleanup();
     });
 }
+
+// ---- Size limits ----
 
 /// Keys and values that are too long are rejected at once and change nothing.
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! A linearizability check cannot blame a clerk that is merely too cautious. So [`CheckedClerk`]
 //! wraps the solution's clerk, and an [`ObservedEnd`] on each connection notes what it sent and
-//! got.
+//! got. A *rejection* is `ErrNoKey` or `ErrVersion`: a final answer, which must end the call.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -40,6 +40,88 @@ pub struct CheckedClerk {
     call: Arc<parking_lot::Mutex<Call>>,
 }
 
+impl CheckedClerk {
+    /// Creates the solution's clerk for these `servers`, which `client` reaches.
+    pub fn new(client: &Client, servers: Vec<ClientEnd>) -> CheckedClerk {
+        let node = format!("client-{}", client.number());
+        let call = Arc::default();
+        let observe = |end| {
+            ClientEnd::new(Arc::new(ObservedEnd {
+                end,
+                node: node.clone(),
+                call: Arc::clone(&call),
+                findings: Findings::of_run(),
+            }))
+        };
+
+        let clerk = versioned::Clerk::new(servers.into_iter().map(observe).collect());
+        CheckedClerk { clerk: clerk.expect("there are servers"), node, call }
+    }
+
+    /// Makes a call, and fails the test unless its requests and its duration justify its result.
+    fn call_and_check<T>(
+        &self,
+        method: &str,
+        key: &str,
+        deadline: Instant,
+        call: impl FnOnce() -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let began = run_time();
+        let is_endless = deadline == labrpc::NEVER;
+        let this_call = Call { key: key.to_owned(), began, is_endless, ..Call::default() };
+        let previous_call = std::mem::replace(&mut *self.call.lock(), this_call);
+
+        let result = call();
+        let timed_out = matches!(result, Err(Error::TimedOut));
+        self.call.lock().is_answered = !timed_out;
+
+        // A clerk that does not know the leader may be about to ask all servers concurrently.
+        let knows_leader = previous_call.is_answered;
+        if knows_leader && matches!(result, Err(Error::Maybe)) {
+            let finding = self.call.lock().needless_maybe_finding(&self.node);
+            if let Some(finding) = finding {
+                Findings::of_run().fail(finding);
+            }
+        }
+        if timed_out && deadline - labrt::now() > DEADLINE_SLACK {
+            Findings::of_run().fail(early_timeout_finding(&self.node, method, began));
+        }
+        result
+    }
+}
+
+impl kvapi::Clerk for CheckedClerk {
+    fn get_until(&self, deadline: Instant, key: &str) -> Found {
+        self.call_and_check("get_until", key, deadline, || self.clerk.get_until(deadline, key))
+    }
+
+    fn put_until(
+        &self,
+        deadline: Instant,
+        key: &str,
+        value: &str,
+        version: Version,
+    ) -> Result<(), Error> {
+        let put = || self.clerk.put_until(deadline, key, value, version);
+        self.call_and_check("put_until", key, deadline, put)
+    }
+}
+
+/// The finding for a call that has just timed out, although it had time left.
+fn early_timeout_finding(node: &str, method: &str, began: Duration) -> Finding {
+    let took = (run_time() - began).as_millis();
+    let observed = format!(
+        "`{method}` returns ErrTimedOut after {took} ms, more than {} ms before its deadline",
+        DEADLINE_SLACK.as_millis()
+    );
+    Finding::new("a clerk retries until its deadline", observed)
+        .not_safety()
+        .nodes([node])
+        .step(began, [node], format!("{node} calls `{method}`"))
+        .step(run_time(), [node], "the call returns ErrTimedOut, although it has time left")
+        .hint("does the clerk limit its attempts, or pass on the timeout of a server?")
+}
+
 /// The latest call of a clerk.
 #[derive(Default)]
 struct Call {
@@ -54,8 +136,49 @@ struct Call {
     first_rejected_at: Arc<OnceLock<Duration>>,
     /// The times at which the state machine's rejection has reached the clerk.
     rejections: Vec<Duration>,
-    /// The finding, once there have been too many of these.
+    /// The finding, once there have been too many rejections.
     finding: Option<Finding>,
+}
+
+impl Call {
+    /// The finding for a call that keeps sending `method` although the answer is `error`.
+    fn ignored_answer_finding(&self, node: &str, method: &str, error: Error) -> Finding {
+        let call_text = format!("{method}({:?})", self.key);
+        let times = self.rejections.len();
+        let observed = format!(
+            "servers have answered {call_text} with {error} at least {times} times, but the clerk \
+             keeps sending it"
+        );
+        Finding::new("a clerk returns the answer of the state machine", observed)
+            .not_safety()
+            .nodes([node])
+            .step(self.began, [node], format!("{node} calls {call_text}"))
+            .step(self.rejections[0], [node], format!("it gets {error}, and asks again"))
+            .step(run_time(), [node], format!("it has sent {} requests", self.requests))
+            .hint("only `WrongLeader` and a missing reply are reasons to retry")
+    }
+
+    /// The finding for a Put that has returned `ErrMaybe`, if its only request was rejected.
+    fn needless_maybe_finding(&self, node: &str) -> Option<Finding> {
+        if self.requests != 1 {
+            return None;
+        }
+        let rejected_at = *self.first_rejected_at.get()?;
+
+        let call_text = format!("Put({:?})", self.key);
+        let observed = format!(
+            "{call_text} returns ErrMaybe, although the clerk sent one request, and its reply was \
+             ErrVersion"
+        );
+        let finding = Finding::new("only a repeated Put returns ErrMaybe", observed)
+            .not_safety()
+            .nodes([node])
+            .step(self.began, [node], format!("{node} calls {call_text}"))
+            .step(rejected_at, [node], "its only request is answered with ErrVersion")
+            .step(run_time(), [node], "the call returns ErrMaybe")
+            .hint("how does the clerk know whether this call has sent its Put before?");
+        Some(finding)
+    }
 }
 
 /// The client end from a [`CheckedClerk`] to one server.
@@ -147,128 +270,5 @@ fn error_in_reply(method: &str, reply: &[u8]) -> Option<Error> {
         Get::METHOD => labgob::decode::<GetReply>(reply).ok()?.outcome.err(),
         Put::METHOD => labgob::decode::<PutReply>(reply).ok()?.outcome.err(),
         _ => None,
-    }
-}
-
-impl Call {
-    /// The finding for a call that keeps sending `method` although the answer is `error`.
-    fn ignored_answer_finding(&self, node: &str, method: &str, error: Error) -> Finding {
-        let call_text = format!("{method}({:?})", self.key);
-        let times = self.rejections.len();
-        let observed = format!(
-            "servers have answered {call_text} with {error} at least {times} times, but the clerk \
-             keeps sending it"
-        );
-        Finding::new("a clerk returns the answer of the state machine", observed)
-            .not_safety()
-            .nodes([node])
-            .step(self.began, [node], format!("{node} calls {call_text}"))
-            .step(self.rejections[0], [node], format!("it gets {error}, and asks again"))
-            .step(run_time(), [node], format!("it has sent {} requests", self.requests))
-            .hint("only `WrongLeader` and a missing reply are reasons to retry")
-    }
-
-    /// The finding for a Put that has returned `ErrMaybe`, if its only request was rejected.
-    fn needless_maybe_finding(&self, node: &str) -> Option<Finding> {
-        if self.requests != 1 {
-            return None;
-        }
-        let rejected_at = *self.first_rejected_at.get()?;
-
-        let call_text = format!("Put({:?})", self.key);
-        let observed = format!(
-            "{call_text} returns ErrMaybe, although the clerk sent one request, and its reply was \
-             ErrVersion"
-        );
-        let finding = Finding::new("only a repeated Put returns ErrMaybe", observed)
-            .not_safety()
-            .nodes([node])
-            .step(self.began, [node], format!("{node} calls {call_text}"))
-            .step(rejected_at, [node], "its only request is answered with ErrVersion")
-            .step(run_time(), [node], "the call returns ErrMaybe")
-            .hint("how does the clerk know whether this call has sent its Put before?");
-        Some(finding)
-    }
-}
-
-impl CheckedClerk {
-    /// Creates the solution's clerk for these `servers`, which `client` reaches.
-    pub fn new(client: &Client, servers: Vec<ClientEnd>) -> CheckedClerk {
-        let node = format!("client-{}", client.number());
-        let call = Arc::default();
-        let observe = |end| {
-            ClientEnd::new(Arc::new(ObservedEnd {
-                end,
-                node: node.clone(),
-                call: Arc::clone(&call),
-                findings: Findings::of_run(),
-            }))
-        };
-
-        let clerk = versioned::Clerk::new(servers.into_iter().map(observe).collect());
-        CheckedClerk { clerk: clerk.expect("there are servers"), node, call }
-    }
-
-    /// Makes a call, and fails the test unless its requests and its duration justify its result.
-    fn call_and_check<T>(
-        &self,
-        method: &str,
-        key: &str,
-        deadline: Instant,
-        call: impl FnOnce() -> Result<T, Error>,
-    ) -> Result<T, Error> {
-        let began = run_time();
-        let is_endless = deadline == labrpc::NEVER;
-        let this_call = Call { key: key.to_owned(), began, is_endless, ..Call::default() };
-        let previous_call = std::mem::replace(&mut *self.call.lock(), this_call);
-
-        let result = call();
-        let timed_out = matches!(result, Err(Error::TimedOut));
-        self.call.lock().is_answered = !timed_out;
-
-        // A clerk that does not know the leader may be about to ask all servers concurrently.
-        let knows_leader = previous_call.is_answered;
-        if knows_leader && matches!(result, Err(Error::Maybe)) {
-            let finding = self.call.lock().needless_maybe_finding(&self.node);
-            if let Some(finding) = finding {
-                Findings::of_run().fail(finding);
-            }
-        }
-        if timed_out && deadline - labrt::now() > DEADLINE_SLACK {
-            Findings::of_run().fail(early_timeout_finding(&self.node, method, began));
-        }
-        result
-    }
-}
-
-/// The finding for a call that has just timed out, although it had time left.
-fn early_timeout_finding(node: &str, method: &str, began: Duration) -> Finding {
-    let took = (run_time() - began).as_millis();
-    let observed = format!(
-        "`{method}` returns ErrTimedOut after {took} ms, more than {} ms before its deadline",
-        DEADLINE_SLACK.as_millis()
-    );
-    Finding::new("a clerk retries until its deadline", observed)
-        .not_safety()
-        .nodes([node])
-        .step(began, [node], format!("{node} calls `{method}`"))
-        .step(run_time(), [node], "the call returns ErrTimedOut, although it has time left")
-        .hint("does the clerk limit its attempts, or pass on the timeout of a server?")
-}
-
-impl kvapi::Clerk for CheckedClerk {
-    fn get_until(&self, deadline: Instant, key: &str) -> Found {
-        self.call_and_check("get_until", key, deadline, || self.clerk.get_until(deadline, key))
-    }
-
-    fn put_until(
-        &self,
-        deadline: Instant,
-        key: &str,
-        value: &str,
-        version: Version,
-    ) -> Result<(), Error> {
-        let put = || self.clerk.put_until(deadline, key, value, version);
-        self.call_and_check("put_until", key, deadline, put)
     }
 }

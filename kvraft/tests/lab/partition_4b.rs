@@ -11,6 +11,12 @@ use tester::lab_test;
 
 use crate::harness::{generic, many_clients, set_up};
 
+/// How long the calls in the minority are watched, during which they must not return.
+const MINORITY_WAIT: Duration = Duration::from_secs(1);
+
+/// The time that they get to return, after the partition has healed and an election has passed.
+const COMPLETION_TIME: Duration = Duration::from_secs(3);
+
 /// The majority makes progress, and the minority does not. Its requests complete after the
 /// partition has healed.
 #[test]
@@ -58,7 +64,7 @@ fn one_partition_4b() {
                 let _ = get_done.send(harness.get(&clerk, "1"));
             }
         });
-        let early = put_result.recv_timeout(Duration::from_secs(1));
+        let early = put_result.recv_timeout(MINORITY_WAIT);
         assert!(early.is_err(), "a Put in the minority completed");
         assert!(get_result.try_recv().is_err(), "a Get in the minority completed");
 
@@ -74,11 +80,11 @@ fn one_partition_4b() {
         minority_writer.client().connect_all();
         minority_reader.client().connect_all();
         labrt::sleep(ELECTION_TIMEOUT);
-        let Ok(healed_version) = put_result.recv_timeout(Duration::from_secs(3)) else {
+        let Ok(healed_version) = put_result.recv_timeout(COMPLETION_TIME) else {
             panic!("the Put did not complete within 3 s after the partition healed");
         };
         // The course's test checks the Get only once and continues. This one also gives it 3 s.
-        let got = get_result.recv_timeout(Duration::from_secs(3));
+        let got = get_result.recv_timeout(COMPLETION_TIME);
         assert!(got.is_ok(), "the Get did not complete within 3 s after the partition healed");
 
         // The delayed Put takes effect after the one that overtook it.

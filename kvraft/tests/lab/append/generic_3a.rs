@@ -126,6 +126,12 @@ fn one_key(test: &GenericTest) {
     harness.cleanup();
 }
 
+/// How long the calls in the minority are watched, during which they must not return.
+const MINORITY_WAIT: Duration = Duration::from_secs(1);
+
+/// The time that they get to return, after the partition has healed and an election has passed.
+const COMPLETION_TIME: Duration = Duration::from_secs(3);
+
 /// Puts the leader into a minority, and makes calls on both sides before the partition heals.
 fn one_partition(test: &GenericTest) {
     let (harness, replicas) = Servers::of(test).set_up();
@@ -161,7 +167,7 @@ fn one_partition(test: &GenericTest) {
             let _ = get_done.send(harness.get(&clerk, "1"));
         }
     });
-    let early = put_result.recv_timeout(Duration::from_secs(1));
+    let early = put_result.recv_timeout(MINORITY_WAIT);
     assert!(early.is_err(), "a Put in the minority completed");
     assert!(get_result.try_recv().is_err(), "a Get in the minority completed");
 
@@ -175,10 +181,10 @@ fn one_partition(test: &GenericTest) {
     minority_writer.client().connect_all();
     minority_reader.client().connect_all();
     labrt::sleep(ELECTION_TIMEOUT);
-    let put = put_result.recv_timeout(Duration::from_secs(3));
+    let put = put_result.recv_timeout(COMPLETION_TIME);
     assert!(put.is_ok(), "the Put did not complete within 3 s after the partition healed");
     // The course's test checks the Get only once and continues. This one also gives it 3 s.
-    let got = get_result.recv_timeout(Duration::from_secs(3));
+    let got = get_result.recv_timeout(COMPLETION_TIME);
     assert!(got.is_ok(), "the Get did not complete within 3 s after the partition healed");
     // The delayed Put is executed after the one that overtook it, and only once.
     harness.check(&clerk, "1", "15");

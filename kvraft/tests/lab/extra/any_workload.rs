@@ -18,6 +18,23 @@ pub fn random_servers(max_raft_state: Option<usize>) -> Servers {
     Servers { reliable, max_raft_state, ..Servers::new(labrt::random_range(3..=7)) }
 }
 
+/// The ways in which a group loses its leader.
+enum Outage {
+    AllServersStop,
+    LeaderStops,
+    LeaderInMinority,
+}
+
+impl Outage {
+    fn random() -> Outage {
+        match labrt::random_range(0..3) {
+            0 => Outage::AllServersStop,
+            1 => Outage::LeaderStops,
+            _ => Outage::LeaderInMinority,
+        }
+    }
+}
+
 /// Causes four outages, of which one is long. Each comes after a second without faults, so a call
 /// may run into several of them.
 pub fn cause_random_outages<M: StateMachine>(cluster: &Cluster, replicas: &Running<M>) {
@@ -35,20 +52,19 @@ pub fn cause_random_outages<M: StateMachine>(cluster: &Cluster, replicas: &Runni
         let millis = labrt::random_range(if is_long { LONG_MS } else { SHORT_MS });
         let wait = || labrt::sleep(Duration::from_millis(millis));
 
-        // Stop all servers, stop the leader, or leave the leader in a minority.
-        match labrt::random_range(0..3) {
-            0 => {
+        match Outage::random() {
+            Outage::AllServersStop => {
                 group.shutdown();
                 wait();
                 group.start_servers();
             }
-            1 => {
+            Outage::LeaderStops => {
                 let leader = replicas.leader();
                 group.shutdown_server(leader);
                 wait();
                 group.start_server(leader);
             }
-            _ => {
+            Outage::LeaderInMinority => {
                 let (majority, minority) = group.make_partition(replicas.leader());
                 group.partition(&majority, &minority);
                 wait();

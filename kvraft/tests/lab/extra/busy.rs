@@ -33,6 +33,8 @@ const CLIENTS: usize = 5;
 const KEYS: usize = 3;
 /// The operations that are completed during one partition or crash.
 const OPS_PER_FAULT: u64 = 60;
+/// The operations that are completed between two faults.
+const OPS_BETWEEN_FAULTS: u64 = 10;
 /// The clients that join the minority during a partition, for one operation each.
 const LATE_CLIENTS: u64 = 5;
 /// The latency of the calls to a server that has returned, so that it takes a while to catch up.
@@ -144,16 +146,40 @@ impl BusyCluster {
         }
     }
 
+    /// Stops the clients, checks the history, and counts the operations that have overlapped each
+    /// fault.
+    fn finish(self) {
+        self.workload.is_over.store(true, Ordering::SeqCst);
+        for client in self.clients {
+            KvHarness::join(client);
+        }
+        self.harness.check_porcupine();
+
+        let ops = self.harness.log().ops();
+        for &kind in Overlap::ALL {
+            let mut count = 0;
+            for op in &ops {
+                if self.faults.iter().any(|fault| fault.kind == kind && fault.overlaps(op)) {
+                    kind.reach();
+                    count += 1;
+                }
+            }
+            if count > 0 {
+                runner::current().line(&format!("  {}: {count} times", kind.text()));
+            }
+        }
+        self.harness.cleanup();
+    }
+}
+
+/// The faults. Each is undone before its method returns.
+impl BusyCluster {
     /// Separates `server` and one other server from the rest, with clients on both sides.
     fn partition(&mut self, server: usize) {
         let (majority, minority) = self.group.make_partition(server);
         let begin = labrt::now();
         self.group.partition(&majority, &minority);
-        for (number, clerk) in self.clerks.iter().enumerate() {
-            let side = if number == 0 { &minority } else { &majority };
-            clerk.client().disconnect_all();
-            clerk.client().connect_to(&self.group.server_names_of(side));
-        }
+        self.divide_clerks(&majority, &minority);
 
         // A client of the minority waits in its first operation, which may be linearized before
         // anything that the majority does. So further clients arrive there during the partition.
@@ -177,6 +203,15 @@ impl BusyCluster {
         self.catch_up(&minority);
         for client in late_clients {
             KvHarness::join(client);
+        }
+    }
+
+    /// Confines the first clerk to the minority, and all others to the majority.
+    fn divide_clerks(&self, majority: &[usize], minority: &[usize]) {
+        for (number, clerk) in self.clerks.iter().enumerate() {
+            let side = if number == 0 { minority } else { majority };
+            clerk.client().disconnect_all();
+            clerk.client().connect_to(&self.group.server_names_of(side));
         }
     }
 
@@ -215,17 +250,27 @@ impl BusyCluster {
 
     /// Reconnects servers that have fallen behind, over slow links.
     fn catch_up(&mut self, behind: &[usize]) {
-        const OPS_PER_POLL: u64 = 5;
-        const MIN_POLLS: u64 = 4;
-        const MAX_POLLS: u64 = 2 * OPS_PER_FAULT / OPS_PER_POLL;
-
         let begin = labrt::now();
-        let mut installed = self.count_snapshot_receivers(behind);
-        let mut last_installed_at = None;
+        let installed = self.count_snapshot_receivers(behind);
         self.set_latency_to(behind, CATCH_UP_LATENCY);
         self.group.connect_all();
 
-        // Keep the links slow for a while, and for longer if a snapshot is still to come.
+        let last_installed_at = self.wait_for_catch_up(behind, installed);
+        self.set_latency_to(behind, Duration::ZERO);
+        if let Some(end) = last_installed_at {
+            self.faults.push(FaultPeriod { kind: Overlap::Snapshot, time: begin..end });
+        }
+    }
+
+    /// Lets the clients work for a while, and for longer if one of `behind` still expects a
+    /// snapshot. `installed` of them have one already. Returns the time of the last new one.
+    fn wait_for_catch_up(&self, behind: &[usize], mut installed: usize) -> Option<Instant> {
+        const OPS_PER_POLL: u64 = 5;
+        const MIN_POLLS: u64 = 4;
+        /// A server may catch up without a snapshot, so give up after the length of two faults.
+        const MAX_POLLS: u64 = 2 * OPS_PER_FAULT / OPS_PER_POLL;
+
+        let mut last_installed_at = None;
         for poll in 0..MAX_POLLS {
             let expects_snapshot = self.has_snapshots && installed < behind.len();
             if poll >= MIN_POLLS && !expects_snapshot {
@@ -237,11 +282,7 @@ impl BusyCluster {
                 last_installed_at = Some(labrt::now());
             }
         }
-
-        self.set_latency_to(behind, Duration::ZERO);
-        if let Some(end) = last_installed_at {
-            self.faults.push(FaultPeriod { kind: Overlap::Snapshot, time: begin..end });
-        }
+        last_installed_at
     }
 
     /// How many of `servers` have received a snapshot since they started. The simulator does not
@@ -257,31 +298,6 @@ impl BusyCluster {
             }
         }
     }
-
-    /// Stops the clients, checks the history, and counts the operations that have overlapped each
-    /// fault.
-    fn finish(self) {
-        self.workload.is_over.store(true, Ordering::SeqCst);
-        for client in self.clients {
-            KvHarness::join(client);
-        }
-        self.harness.check_porcupine();
-
-        let ops = self.harness.log().ops();
-        for &kind in Overlap::ALL {
-            let mut count = 0;
-            for op in &ops {
-                if self.faults.iter().any(|fault| fault.kind == kind && fault.overlaps(op)) {
-                    kind.reach();
-                    count += 1;
-                }
-            }
-            if count > 0 {
-                runner::current().line(&format!("  {}: {count} times", kind.text()));
-            }
-        }
-        self.harness.cleanup();
-    }
 }
 
 /// Lets a partition and a crash hit the leader first, and then a random server. Finally all servers
@@ -291,7 +307,7 @@ fn run_through_faults(title: &str, max_raft_state: Option<usize>, tuning: Option
         BusyCluster::start(title, Servers { max_raft_state, tuning, ..Servers::new(SERVERS) });
     for hits_leader in [true, false] {
         for fault in [BusyCluster::partition, BusyCluster::crash_minority] {
-            busy.wait_for_ops(10);
+            busy.wait_for_ops(OPS_BETWEEN_FAULTS);
             let server =
                 if hits_leader { busy.replicas.leader() } else { labrt::random_range(0..SERVERS) };
             fault(&mut busy, server);
@@ -299,7 +315,7 @@ fn run_through_faults(title: &str, max_raft_state: Option<usize>, tuning: Option
     }
 
     busy.crash_all();
-    busy.wait_for_ops(20);
+    busy.wait_for_ops(2 * OPS_BETWEEN_FAULTS);
     busy.finish();
 }
 

@@ -41,7 +41,8 @@ fn a_large_state_causes_no_extra_snapshots_4c() {
         if longest_log < MAX_RAFT_STATE / 5 {
             fatal!(
                 "the limit is {MAX_RAFT_STATE} bytes, but the saved log never had more than \
-                 {longest_log} after any of 100 Puts, while the snapshot has {} bytes\n\
+                 {longest_log} after any of {MEASURED_PUTS} Puts, while the snapshot has {} \
+                 bytes\n\
                  hint: do snapshots come too early? The limit applies to `persist_bytes` alone",
                 group.persister(0).snapshot_size()
             );

@@ -26,12 +26,8 @@ fn a_few_large_puts_cause_a_snapshot_4c() {
         for _ in 0..2 {
             let began_at = run_time();
             for _ in 0..PUTS {
-                version = harness.put_at_least_once(
-                    &clerk,
-                    "k",
-                    &tester::randstring(VALUE_BYTES),
-                    version,
-                );
+                let value = tester::randstring(VALUE_BYTES);
+                version = harness.put_at_least_once(&clerk, "k", &value, version);
             }
             let ended_at = run_time();
 

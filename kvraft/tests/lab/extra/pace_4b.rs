@@ -20,6 +20,71 @@ use crate::harness::{CheckedClerk, Servers};
 /// and is still well below the 500 ms for which a clerk waits for one server.
 const SLACK: Duration = Duration::from_millis(200);
 
+/// Every reply takes ten seconds. Catches: a clerk that checks its deadline only between RPCs.
+#[test]
+fn a_call_returns_at_its_deadline_4b() {
+    lab_test!(TestOptions::default().without_pauses(), || {
+        let (harness, _) = Servers::new(3).start_versioned("Test: silent servers (4B)");
+        let clerk = harness.make_clerk();
+        let _ = harness.get(&clerk, "k"); // the clerk now knows the leader
+
+        let latency = Duration::from_secs(5);
+        clerk.client().set_links(&LinkFaults { latency, ..LinkFaults::default() });
+        // A loaded machine can delay a thread for much longer.
+        let slack = if labrt::is_simulated() { SLACK } else { latency };
+        // One deadline is shorter than a clerk's usual timeout for a server, and one is longer.
+        for limit in [100, 1100].map(Duration::from_millis) {
+            check_calls_time_out(&clerk, limit, |name, took| {
+                if took.abs_diff(limit) > slack {
+                    fail_at_deadline(clerk.client(), name, limit, took);
+                }
+            });
+        }
+        harness.cleanup();
+    });
+}
+
+/// No server can be elected, so all of them reply `WrongLeader` immediately. Catches: a clerk that
+/// floods them with requests, and one that pauses for so long that it would miss a new leader.
+#[test]
+fn a_clerk_pauses_between_rounds_4b() {
+    /// This is generous: a round needs three, or four if the last leader is asked out of turn.
+    const MAX_REQUESTS_PER_ROUND: usize = 10;
+
+    lab_test!(TestOptions::default().without_pauses(), || {
+        let (harness, _) = Servers::new(3).start_versioned("Test: a group without a leader (4B)");
+        let group = harness.cluster().group(0);
+
+        // Isolate all servers before the first election.
+        for server in 0..3 {
+            group.disconnect_all(server);
+        }
+
+        let (clerk, pace) = metered_clerk(&harness.cluster().make_client(), &group.server_names());
+        check_calls_time_out(&clerk, Duration::from_secs(2), |name, took| {
+            let Pace { sent, pauses, .. } = std::mem::take(&mut *pace.lock());
+            let requests = sent.len();
+            if requests > MAX_REQUESTS_PER_ROUND * (pauses.len() + 1) {
+                fatal!(
+                    "`{name}` sent {requests} requests to 3 servers in {} ms, and paused {} \
+                     times; this breaks the rule \"a clerk pauses after trying every server\"",
+                    took.as_millis(),
+                    pauses.len()
+                );
+            }
+
+            let longest = pauses.into_iter().max().unwrap_or_default();
+            if tester::simulator_can("measure short times") && longest > SLACK {
+                fatal!(
+                    "`{name}` was idle for {} ms, but a clerk pauses for at most 100 ms",
+                    longest.as_millis()
+                );
+            }
+        });
+        harness.cleanup();
+    });
+}
+
 /// Makes a Get and a Put that get no answer, and calls `check` after each with the method's name
 /// and the time that it took.
 pub fn check_calls_time_out(
@@ -57,29 +122,7 @@ fn fail_at_deadline(client: &Client, name: &str, limit: Duration, took: Duration
     Findings::of_run().fail(finding)
 }
 
-/// Every reply takes ten seconds. Catches: a clerk that checks its deadline only between RPCs.
-#[test]
-fn a_call_returns_at_its_deadline_4b() {
-    lab_test!(TestOptions::default().without_pauses(), || {
-        let (harness, _) = Servers::new(3).start_versioned("Test: silent servers (4B)");
-        let clerk = harness.make_clerk();
-        let _ = harness.get(&clerk, "k"); // the clerk now knows the leader
-
-        let latency = Duration::from_secs(5);
-        clerk.client().set_links(&LinkFaults { latency, ..LinkFaults::default() });
-        // A loaded machine can delay a thread for much longer.
-        let slack = if labrt::is_simulated() { SLACK } else { latency };
-        // One deadline is shorter than a clerk's usual timeout for a server, and one is longer.
-        for limit in [100, 1100].map(Duration::from_millis) {
-            check_calls_time_out(&clerk, limit, |name, took| {
-                if took.abs_diff(limit) > slack {
-                    fail_at_deadline(clerk.client(), name, limit, took);
-                }
-            });
-        }
-        harness.cleanup();
-    });
-}
+// ---- Recording a clerk's requests ----
 
 /// When a clerk sent a request, and to which server.
 #[derive(Clone, Copy)]
@@ -149,44 +192,4 @@ pub fn metered_clerk(client: &Client, servers: &[ServerName]) -> (CheckedClerk, 
         ClientEnd::new(Arc::new(MeteredEnd { end, server, pace }))
     };
     (CheckedClerk::new(client, servers.iter().map(metered).collect()), pace)
-}
-
-/// No server can be elected, so all of them reply `WrongLeader` immediately. Catches: a clerk that
-/// floods them with requests, and one that pauses for so long that it would miss a new leader.
-#[test]
-fn a_clerk_pauses_between_rounds_4b() {
-    lab_test!(TestOptions::default().without_pauses(), || {
-        let (harness, _) = Servers::new(3).start_versioned("Test: a group without a leader (4B)");
-        let group = harness.cluster().group(0);
-
-        // Isolate all servers before the first election.
-        for server in 0..3 {
-            group.disconnect_all(server);
-        }
-
-        let (clerk, pace) = metered_clerk(&harness.cluster().make_client(), &group.server_names());
-        check_calls_time_out(&clerk, Duration::from_secs(2), |name, took| {
-            let Pace { sent, pauses, .. } = std::mem::take(&mut *pace.lock());
-            let requests = sent.len();
-            // A round has three requests, or four if the last leader is also asked out of turn, so
-            // ten between two pauses are clearly too many.
-            if requests > 10 * (pauses.len() + 1) {
-                fatal!(
-                    "`{name}` sent {requests} requests to 3 servers in {} ms, and paused {} \
-                     times; this breaks the rule \"a clerk pauses after trying every server\"",
-                    took.as_millis(),
-                    pauses.len()
-                );
-            }
-
-            let longest = pauses.into_iter().max().unwrap_or_default();
-            if tester::simulator_can("measure short times") && longest > SLACK {
-                fatal!(
-                    "`{name}` was idle for {} ms, but a clerk pauses for at most 100 ms",
-                    longest.as_millis()
-                );
-            }
-        });
-        harness.cleanup();
-    });
 }

@@ -110,7 +110,8 @@ fn a_snapshot_has_all_keys_and_versions_4c() {
             write_round(&harness, &[0, 1, 2], round, &mut written);
             harness.cluster().group(0).shutdown();
             harness.cluster().group(0).start_servers();
-            check_state_of(&harness, round, &written, "has restarted");
+            let server = round; // a different one each time
+            check_state_of(&harness, server, &written, "has restarted");
         }
         harness.cleanup();
     });
@@ -147,7 +148,7 @@ fn boundary_values_survive_a_snapshot_4c() {
         let group = harness.cluster().group(0);
         group.partition(&[1, 2], &[0]);
 
-        // The filler exceeds the limit of the log, so that only snapshots have the other Puts.
+        // Five fillers exceed twice the limit of the log, so only snapshots have the other Puts.
         let filler = ("filler".to_owned(), ".".repeat(MAX_RAFT_STATE / 2));
         let clerk = harness.make_clerk_to(&[1, 2]);
         let mut written = Written::new();

@@ -71,7 +71,7 @@ fn check_clerk_remembers_leader(
     let leader = harness.cluster().group(0).server_name(replicas.leader());
 
     let mut sent = call_and_take_requests();
-    for nth in 2..=4 {
+    for call_number in 2..=4 {
         let knew_leader = sent.iter().any(|request| request.to == leader);
         let answered_at = run_time();
         sent = call_and_take_requests();
@@ -93,8 +93,8 @@ fn check_clerk_remembers_leader(
             Finding::new("a clerk starts with the server that last answered it", observed)
                 .not_safety()
                 .nodes([leader, first.to])
-                .step(answered_at, [leader], format!("{method:?} {} returns", nth - 1))
-                .step(first.at, [first.to], format!("{method:?} {nth} goes to S{asked}"))
+                .step(answered_at, [leader], format!("{method:?} {} returns", call_number - 1))
+                .step(first.at, [first.to], format!("{method:?} {call_number} goes to S{asked}"))
                 .step(run_time(), [leader], format!("it took {} requests", sent.len()))
                 .scenario(format!("the clerk's list of servers begins with S{first_server}"));
         Findings::of_run().fail(finding);
@@ -106,7 +106,9 @@ fn check_clerk_remembers_leader(
 /// Gets, which look harmless to repeat.
 #[test]
 fn a_clerk_waits_for_a_slow_reply_4b() {
+    /// One way. The round trip stays below the 500 ms for which a clerk must wait.
     const LATENCY: Duration = Duration::from_millis(200);
+
     lab_test!(TestOptions::default().without_pauses(), || {
         let (harness, replicas) = Servers::new(3).start_versioned("Test: a slow reply (4B)");
         let client = harness.cluster().make_client();
@@ -177,6 +179,7 @@ fn a_clerk_retries_until_a_distant_deadline_4b() {
         let _ = harness.get(&clerk, "k");
 
         group.shutdown();
+        // Only in the simulation can the test afford to outlast a clerk's own limit.
         let limit = Duration::from_secs(if labrt::is_simulated() { 40 } else { 1 });
         // The harness fails a call that returns too early.
         check_calls_time_out(&clerk, limit, |_, _| {});

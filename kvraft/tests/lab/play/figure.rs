@@ -53,7 +53,8 @@ fn lose_a_reply(recorder: &Recorder) {
     let client = harness.cluster().make_client();
     let clerk = Clerk::new(client.ends_to(&[ServerName::new(tester::GROUP_0, leader)])).unwrap();
     let put = tester::spawn(move || clerk.put("x", "a", Version::ZERO));
-    let frame = |command, awaited, caption| recorder.frame(&replicas, command, awaited, caption);
+    let frame =
+        |command, awaited, caption| recorder.await_frame(&replicas, command, awaited, caption);
 
     frame(
         "frame key",
@@ -187,7 +188,7 @@ impl Sink for Recorder {
 impl Recorder {
     /// Waits for a message whose line starts with `awaited`, and writes a frame. The test's time
     /// limit ends the wait if there is none.
-    fn frame(&self, replicas: &Versioned, command: &str, awaited: &str, caption: &str) {
+    fn await_frame(&self, replicas: &Versioned, command: &str, awaited: &str, caption: &str) {
         loop {
             self.recording.lock().messages.clear();
             labrt::sleep(POLL);

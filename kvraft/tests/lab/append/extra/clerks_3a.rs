@@ -2,6 +2,7 @@
 //!
 //! Clerk A suffers the faults, while clerk B, the [`Stage`]'s reader, observes the effects. The
 //! stage collects the steps of each scenario, and lists them in the report if a check fails.
+//! "Catches" introduces the mistakes in a solution that a test is meant to expose.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -20,6 +21,8 @@ use crate::harness::Servers;
 
 /// The one-way latency of a link that is so slow that its server seems silent to a clerk.
 const SILENT_LATENCY: Duration = Duration::from_secs(5);
+
+// ---- Writes that are not duplicates ----
 
 /// A clerk appends the same letter twice. Catches: duplicates that are recognised by their content,
 /// and a clerk's first write being lost.
@@ -72,11 +75,10 @@ fn each_clerk_has_its_own_id_kv3a() {
                 earlier_writes.push(first_write);
             }
 
-            let hint = match number {
-                0 => "",
-                _ => "an earlier clerk's first write took effect: can two clerks have the same id?",
-            };
-            stage.expect_value(&key, "a", &write.describe(&key), Hints::if_lost(hint));
+            let hint =
+                "an earlier clerk's first write took effect: can two clerks have the same id?";
+            let hints = if number == 0 { Hints::default() } else { Hints::if_lost(hint) };
+            stage.expect_value(&key, "a", &write.describe(&key), hints);
         }
         stage.finish();
     });
@@ -102,9 +104,10 @@ fn note_equal_id(stage: &mut Stage, write: &FirstWrite, earlier_writes: &[FirstW
 }
 
 /// One write times out although it was executed, and another without having reached a server. Then
-/// a Get times out. Catches: a number that is used again after a timeout, even if only after that
-/// of a numbered Get, a server that tolerates no gaps, and one that counts a clerk's writes instead
-/// of keeping the last number.
+/// a Get times out. Catches:
+/// - a clerk that reuses the request number of a write or a Get that has timed out;
+/// - a server that tolerates no gaps in a clerk's request numbers;
+/// - a server that counts a clerk's writes instead of keeping the last number.
 #[test]
 fn a_write_follows_one_that_timed_out_kv3a() {
     lab_test!(|| {
@@ -172,41 +175,7 @@ fn time_out_on_another_key(stage: &mut Stage, clerk_a: &TappedClerk, call: Call,
     clerk_a.reconnect();
 }
 
-/// Fails the test if `caller` has sent no request for longer than the guide allows, during a call
-/// that took this `time`.
-#[track_caller]
-fn check_retries(
-    stage: &mut Stage,
-    caller: &TappedClerk,
-    time: Range<Duration>,
-    hint: &'static str,
-) {
-    /// 2 s for one server, 100 ms for a pause, and some slack.
-    const MAX_GAP: Duration = Duration::from_millis(2500);
-
-    let mut sent = caller.sent_since(time.start);
-    sent.retain(|request| request.at <= time.end);
-
-    for (position, request) in sent.iter().enumerate() {
-        let gap_end = sent.get(position + 1).map_or(time.end, |next| next.at);
-        let gap = gap_end - request.at;
-        if gap <= MAX_GAP {
-            continue;
-        }
-
-        let server = short_name(request.to);
-        let text = format!("{} sends a request to {server}", caller.name);
-        stage.add_step(request.at, &[&caller.node(), &request.to], text);
-        stage.add_step(gap_end, &[&caller.node()], "it has sent nothing since");
-
-        let seconds = gap.as_secs_f64();
-        let observed =
-            format!("after a request to {server}, the clerk sends nothing for {seconds:.1} s");
-        stage.fail(
-            Finding::new("a clerk tries again within 2.1 s", observed).not_safety().hint(hint),
-        );
-    }
-}
+// ---- Clerks that get no answer ----
 
 /// No server replies for a while, and the deadline is centuries away. Catches: a timeout that is
 /// too long, even if only that of Gets, or that is a share of the time left.
@@ -271,54 +240,6 @@ fn a_call_returns_at_its_deadline_kv3a() {
         }
         stage.finish();
     });
-}
-
-/// What a report needs to know about a call that has returned at the wrong time.
-struct ReturnedCall<'a> {
-    caller: &'a TappedClerk,
-    call: Call,
-    /// The time from the start of the call to its deadline.
-    limit: Duration,
-    time: Range<Duration>,
-    result: Result<(), Error>,
-}
-
-impl ReturnedCall<'_> {
-    #[track_caller]
-    fn fail_for_missed_deadline(&self, stage: &mut Stage) -> ! {
-        let result = self.result.map_or_else(|error| error.to_string(), |()| "OK".to_owned());
-        let took = self.time.end - self.time.start;
-        let outcome = format!("returns {result} after {} ms", took.as_millis());
-        self.add_steps(stage, &outcome);
-
-        let call_text = self.call.describe("key");
-        let observed =
-            format!("{call_text} had {:?} while no server replied, and {outcome}", self.limit);
-        stage
-            .fail(Finding::new("a call returns ErrTimedOut at its deadline", observed).not_safety())
-    }
-
-    #[track_caller]
-    fn fail_for_giving_up(&self, stage: &mut Stage) -> ! {
-        let seconds = (self.time.end - self.time.start).as_secs_f64();
-        let requests = self.caller.sent_since(self.time.start).len();
-        let outcome =
-            format!("returns {:?} after {seconds:.1} s and {requests} requests", self.result);
-        self.add_steps(stage, &outcome);
-
-        let call_text = self.call.describe("key");
-        let observed =
-            format!("{call_text} had {:?} while no server was up, and {outcome}", self.limit);
-        stage.fail(Finding::new("a call retries until its deadline", observed).not_safety())
-    }
-
-    fn add_steps(&self, stage: &mut Stage, outcome: &str) {
-        let ReturnedCall { caller, call, limit, time, .. } = self;
-        let text =
-            format!("{} calls {}, with a deadline in {limit:?}", caller.name, call.describe("key"));
-        stage.add_step(time.start, &[&caller.node()], text);
-        stage.add_step(time.end, &[&caller.node()], format!("the call {outcome}"));
-    }
 }
 
 /// All servers are down for most of a test's time limit, during an Append and a Get. Catches: a
@@ -389,7 +310,7 @@ fn a_clerk_leaves_a_silent_server_kv3a() {
             // With this write, the clerk learns who leads.
             stage.next_scenario();
             stage.group.connect_all();
-            let leader = stage.leader();
+            let leader = stage.wait_for_leader();
             stage.write(&clerk_a, Write::Append("a"), key);
             stage.expect_value(key, "a", &Write::Append("a").describe(key), Hints::default());
 
@@ -421,7 +342,7 @@ fn a_deposed_leader_answers_nothing_kv3a() {
         stage.write(&clerk_a, Write::Put("a"), "key");
 
         // Isolate the leader together with clerk A, and change the value in the majority.
-        let old_leader = stage.leader();
+        let old_leader = stage.wait_for_leader();
         stage.group.disconnect_all(old_leader.index);
         let text = format!(
             "the leader {} is cut off, and clerk A reaches only it",
@@ -466,4 +387,90 @@ fn a_deposed_leader_answers_nothing_kv3a() {
         }
         stage.finish();
     });
+}
+
+// ---- Checks and reports of timing ----
+
+/// Fails the test if `caller` has sent no request for longer than the guide allows, during a call
+/// that took this `time`.
+#[track_caller]
+fn check_retries(
+    stage: &mut Stage,
+    caller: &TappedClerk,
+    time: Range<Duration>,
+    hint: &'static str,
+) {
+    /// 2 s for one server, 100 ms for a pause, and some slack.
+    const MAX_GAP: Duration = Duration::from_millis(2500);
+
+    let mut sent = caller.sent_since(time.start);
+    sent.retain(|request| request.at <= time.end);
+
+    for (position, request) in sent.iter().enumerate() {
+        let gap_end = sent.get(position + 1).map_or(time.end, |next| next.at);
+        let gap = gap_end - request.at;
+        if gap <= MAX_GAP {
+            continue;
+        }
+
+        let server = short_name(request.to);
+        let text = format!("{} sends a request to {server}", caller.name);
+        stage.add_step(request.at, &[&caller.node(), &request.to], text);
+        stage.add_step(gap_end, &[&caller.node()], "it has sent nothing since");
+
+        let seconds = gap.as_secs_f64();
+        let observed =
+            format!("after a request to {server}, the clerk sends nothing for {seconds:.1} s");
+        stage.fail(
+            Finding::new("a clerk tries again within 2.1 s", observed).not_safety().hint(hint),
+        );
+    }
+}
+
+/// What a report needs to know about a call that has returned at the wrong time.
+struct ReturnedCall<'a> {
+    caller: &'a TappedClerk,
+    call: Call,
+    /// The time from the start of the call to its deadline.
+    limit: Duration,
+    time: Range<Duration>,
+    result: Result<(), Error>,
+}
+
+impl ReturnedCall<'_> {
+    #[track_caller]
+    fn fail_for_missed_deadline(&self, stage: &mut Stage) -> ! {
+        let result = self.result.map_or_else(|error| error.to_string(), |()| "OK".to_owned());
+        let took = self.time.end - self.time.start;
+        let outcome = format!("returns {result} after {} ms", took.as_millis());
+        self.add_steps(stage, &outcome);
+
+        let call_text = self.call.describe("key");
+        let observed =
+            format!("{call_text} had {:?} while no server replied, and {outcome}", self.limit);
+        stage
+            .fail(Finding::new("a call returns ErrTimedOut at its deadline", observed).not_safety())
+    }
+
+    #[track_caller]
+    fn fail_for_giving_up(&self, stage: &mut Stage) -> ! {
+        let seconds = (self.time.end - self.time.start).as_secs_f64();
+        let requests = self.caller.sent_since(self.time.start).len();
+        let outcome =
+            format!("returns {:?} after {seconds:.1} s and {requests} requests", self.result);
+        self.add_steps(stage, &outcome);
+
+        let call_text = self.call.describe("key");
+        let observed =
+            format!("{call_text} had {:?} while no server was up, and {outcome}", self.limit);
+        stage.fail(Finding::new("a call retries until its deadline", observed).not_safety())
+    }
+
+    fn add_steps(&self, stage: &mut Stage, outcome: &str) {
+        let ReturnedCall { caller, call, limit, time, .. } = self;
+        let text =
+            format!("{} calls {}, with a deadline in {limit:?}", caller.name, call.describe("key"));
+        stage.add_step(time.start, &[&caller.node()], text);
+        stage.add_step(time.end, &[&caller.node()], format!("the call {outcome}"));
+    }
 }

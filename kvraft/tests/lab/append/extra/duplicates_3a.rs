@@ -14,6 +14,8 @@ use tester::{ServerName, lab_test, run_time};
 use super::stage::{ANSWER_TIME, DUPLICATE_GET, Hints, PendingWrite, Stage, Write, short_name};
 use super::tap::{SentRequest, TappedClerk};
 
+// ---- The second copy follows the execution of the first ----
+
 /// The reply is lost, and the same leader gets the retry. Catches: no duplicate detection, a new
 /// number for each retry, and a table that remembers only the last write of any clerk.
 #[test]
@@ -95,7 +97,7 @@ fn a_retry_reaches_the_next_leader_kv3a() {
                 &[&old_leader],
                 format!("{} is shut down", short_name(old_leader)),
             );
-            stage.leader();
+            stage.wait_for_leader();
         });
         stage.finish();
     });
@@ -119,12 +121,35 @@ fn a_retry_arrives_after_a_restart_kv3a() {
     });
 }
 
+/// Many other clerks write before the retry arrives. Catches: a table that keeps only the latest
+/// clerks or requests.
+#[test]
+fn a_retry_arrives_after_many_other_writes_kv3a() {
+    const CLERKS: usize = 150;
+    lab_test!(|| {
+        let mut stage = Stage::new("Test: a retry after many other writes (3A)");
+        let clerk_a = stage.clerk("clerk A");
+        stage.check_plain_retry(&clerk_a);
+
+        let hint = "a prompt retry was recognised: does the state machine forget clerks?";
+        stage.retry_write(&clerk_a, Write::Append, "key2", hint, |stage, leader| {
+            for _ in 0..CLERKS {
+                stage.write_quietly(&stage.clerk("another clerk"), Write::Put("-"), "other");
+            }
+            stage.add_step(run_time(), &[&leader], format!("{CLERKS} other clerks have written"));
+        });
+        stage.finish();
+    });
+}
+
+// ---- Both copies are in the log before either is executed ----
+
 /// The hint for a solution that executes both of two copies that are in the log together.
 const CHECKED_TOO_EARLY: &str = "a second copy can arrive before the first is executed: are \
                           duplicates detected before `submit`, or in `do_op`?";
 
 /// Sets the faults of the leader's calls to its followers.
-fn set_links_of(stage: &Stage, leader: ServerName, faults: &LinkFaults) {
+fn set_links_to_followers(stage: &Stage, leader: ServerName, faults: &LinkFaults) {
     for follower in (0..stage.group.n()).filter(|&index| index != leader.index) {
         stage.group.set_link(leader.index, follower, faults.clone());
     }
@@ -141,9 +166,13 @@ fn a_retry_follows_its_first_copy_into_the_log_kv3a() {
         stage.check_plain_retry(&clerk_a);
 
         // Let the clerk find the leader, and then keep the leader from committing anything.
-        let leader = stage.leader();
+        let leader = stage.wait_for_leader();
         stage.write_quietly(&clerk_a, Write::Put("-"), "other");
-        set_links_of(&stage, leader, &LinkFaults { cut_replies: true, ..LinkFaults::default() });
+        set_links_to_followers(
+            &stage,
+            leader,
+            &LinkFaults { cut_replies: true, ..LinkFaults::default() },
+        );
 
         // Stop the leader when it has replicated the write, but before the clerk's timeout.
         let write = Write::Append("a");
@@ -175,9 +204,9 @@ fn two_copies_arrive_together_kv3a() {
         stage.check_plain_retry(&clerk_a);
 
         // Slow followers leave time to deliver a second copy before the first is committed.
-        let leader = stage.leader();
+        let leader = stage.wait_for_leader();
         let latency = Duration::from_millis(40);
-        set_links_of(&stage, leader, &LinkFaults { latency, ..LinkFaults::default() });
+        set_links_to_followers(&stage, leader, &LinkFaults { latency, ..LinkFaults::default() });
 
         let write = Write::Append("a");
         let call_text = write.describe("key2");
@@ -202,6 +231,8 @@ fn two_copies_arrive_together_kv3a() {
         stage.finish();
     });
 }
+
+// ---- The second copy follows later requests of its clerk ----
 
 /// A request to `key2` that has been answered, and that the network will deliver again.
 struct LateCopy {
@@ -236,7 +267,7 @@ fn check_copies_are_ignored(
     hint: &'static str,
 ) {
     for LateCopy { call_text, sent } in copies {
-        let leader = stage.leader();
+        let leader = stage.wait_for_leader();
         let text =
             format!("a delayed copy of {call_text} reaches the leader {}", short_name(leader));
         stage.add_step(run_time(), &[&leader], text);
@@ -295,33 +326,12 @@ fn a_late_copy_is_ignored_kv3a() {
             &[&clerk_a.node()],
             "clerk A has appended \"a\" and \"b\" to key2",
         );
-        let leader = stage.leader();
+        let leader = stage.wait_for_leader();
         stage.add_step(run_time(), &[&leader], "all servers restart");
         stage.group.shutdown();
         stage.group.start_servers();
         let hint = "the same copy was recognised before the restart: is that decided in `do_op`?";
         check_copies_are_ignored(&mut stage, &clerk_a, &copies, hint);
-        stage.finish();
-    });
-}
-
-/// Many other clerks write before the retry arrives. Catches: a table that keeps only the latest
-/// clerks or requests.
-#[test]
-fn a_retry_arrives_after_many_other_writes_kv3a() {
-    const CLERKS: usize = 150;
-    lab_test!(|| {
-        let mut stage = Stage::new("Test: a retry after many other writes (3A)");
-        let clerk_a = stage.clerk("clerk A");
-        stage.check_plain_retry(&clerk_a);
-
-        let hint = "a prompt retry was recognised: does the state machine forget clerks?";
-        stage.retry_write(&clerk_a, Write::Append, "key2", hint, |stage, leader| {
-            for _ in 0..CLERKS {
-                stage.write_quietly(&stage.clerk("another clerk"), Write::Put("-"), "other");
-            }
-            stage.add_step(run_time(), &[&leader], format!("{CLERKS} other clerks have written"));
-        });
         stage.finish();
     });
 }

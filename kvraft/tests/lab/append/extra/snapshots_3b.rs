@@ -18,6 +18,7 @@ fn with_snapshots(title: &str) -> Stage {
 
 /// Fills the log several times, so that only snapshots reflect the earlier writes.
 fn fill_log(stage: &mut Stage) {
+    // The values alone add up to more than three times `MAX_RAFT_STATE`.
     for _ in 0..60 {
         let filler = Write::Put("a value that fills the log, so that the servers take snapshots");
         stage.write_quietly(&stage.reader.clone(), filler, "filler");
@@ -28,7 +29,7 @@ fn fill_log(stage: &mut Stage) {
 /// Fills the log, and restarts all servers from their snapshots.
 fn restart_from_snapshots(stage: &mut Stage) {
     fill_log(stage);
-    let leader = stage.leader();
+    let leader = stage.wait_for_leader();
     stage.add_step(run_time(), &[&leader], "all servers restart, after filling their logs");
     stage.group.shutdown();
     stage.group.start_servers();
@@ -69,7 +70,7 @@ fn a_retry_reaches_a_server_that_installed_a_snapshot_kv3b() {
         let clerk_b = stage.reader.clone();
         stage.write_quietly(&clerk_b, Write::Put("a"), "emptied");
         labrt::sleep(Duration::from_millis(500)); // until the followers have executed all this
-        let leader = stage.leader().index;
+        let leader = stage.wait_for_leader().index;
         let lagging = (leader + 1) % 3;
         let third = (leader + 2) % 3;
         stage.group.disconnect_all(lagging);
@@ -91,7 +92,7 @@ fn a_retry_reaches_a_server_that_installed_a_snapshot_kv3b() {
             stage.group.connect_all();
             others_muted_at = run_time();
             stage.add_step(others_muted_at, &[&stage.group.server_name(lagging)], &sole_candidate);
-            stage.leader();
+            stage.wait_for_leader();
         });
 
         // The new leader must also have forgotten the old value of the emptied key.
@@ -149,18 +150,22 @@ fn any_text_survives_a_snapshot_kv3b() {
 /// table with an entry, or an old value, for each Append.
 #[test]
 fn snapshots_do_not_grow_with_appends_kv3b() {
+    /// The course's bound.
+    const MAX_SNAPSHOT_BYTES: usize = 500;
+    /// These make 300 Appends, so keeping even two bytes for each would exceed the bound.
+    const ROUNDS: usize = 150;
+
     lab_test!(|| {
         let mut stage = with_snapshots("Test: the size of a snapshot after Appends (3B)");
         let clerk_a = stage.clerk("clerk A");
 
-        for _ in 0..150 {
+        for _ in 0..ROUNDS {
             for write in [Write::Put("a"), Write::Append("b"), Write::Append("c")] {
                 stage.write_quietly(&clerk_a, write, "key");
             }
         }
 
-        // This is the course's bound, which two bytes for each of the 300 Appends would exceed.
-        stage.group.check_snapshot_size(500);
+        stage.group.check_snapshot_size(MAX_SNAPSHOT_BYTES);
         stage.finish();
     });
 }

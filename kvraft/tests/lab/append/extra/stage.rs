@@ -23,6 +23,9 @@ use crate::harness::{Running, Servers};
 /// the clerk's timeout at each server.
 pub const ANSWER_TIME: Duration = Duration::from_secs(20);
 
+/// How often a scenario checks whether a request has been sent or executed.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+
 /// The rule that a Get at a deposed leader breaks.
 pub const NO_STALE_GET: &str = "a server without a majority answers no Get";
 /// The hint for a solution that breaks [`NO_STALE_GET`].
@@ -32,6 +35,8 @@ pub const NO_DETECTION: &str =
     "how does the state machine recognise a write that it has already executed?";
 /// The hint for a solution that answers a plain retry of a Get wrongly.
 pub const DUPLICATE_GET: &str = "what does the state machine reply to a duplicate Get?";
+
+// ---- Calls ----
 
 /// A write, with its letter.
 #[derive(Clone, Copy)]
@@ -138,7 +143,7 @@ impl PendingWrite {
             if copy.is_some() || self.task.is_finished() {
                 return copy;
             }
-            labrt::sleep(Duration::from_millis(1));
+            labrt::sleep(POLL_INTERVAL);
         }
     }
 }
@@ -148,10 +153,7 @@ fn copies(caller: &TappedClerk, key: &str, since: Duration) -> Vec<SentRequest> 
     caller.sent_since(since).into_iter().filter(|sent| sent.mentions(key)).collect()
 }
 
-/// The short name of a server, such as `S1`.
-pub fn short_name(server: ServerName) -> String {
-    format!("S{}", server.index)
-}
+// ---- The stage ----
 
 /// One step of a story.
 struct Step {
@@ -170,6 +172,7 @@ pub struct Stage {
     story: Vec<Step>,
 }
 
+/// Setting up, and keeping the story.
 impl Stage {
     /// Three servers without snapshots.
     pub fn new(title: &str) -> Stage {
@@ -214,10 +217,13 @@ impl Stage {
         }
         Findings::of_run().fail(finding)
     }
+}
 
-    /// The server that leads in the latest term, once a Get has succeeded.
+/// Calls and checks. They fail the test if a call gets no answer.
+impl Stage {
+    /// Makes a Get, which must succeed, and returns the server that then leads in the latest term.
     #[track_caller]
-    pub fn leader(&mut self) -> ServerName {
+    pub fn wait_for_leader(&mut self) -> ServerName {
         self.read("unused");
         let states = self.replicas.rafts().into_iter().map(|(index, raft)| (index, raft.state()));
         let leader = states.max_by_key(|(_, state)| (state.is_leader(), state.term));
@@ -348,7 +354,10 @@ impl Stage {
         self.add_step(run_time(), &[&self.reader.node()], format!("clerk B: {get}"));
         self.fail(mismatch.finding(call_text, &get, hints))
     }
+}
 
+/// The scenarios that several tests share.
+impl Stage {
     /// Plays the central scenario. The leader executes a write of clerk A, but the reply is lost.
     /// Clerk B writes the same key, `meanwhile` happens to the old leader, and only then does a
     /// retry of A get through. `hint` is given if that retry is executed.
@@ -362,7 +371,7 @@ impl Stage {
         meanwhile: impl FnOnce(&mut Stage, ServerName),
     ) {
         self.next_scenario();
-        let leader = self.leader();
+        let leader = self.wait_for_leader();
         // Now the clerk knows the leader, and the servers know the clerk.
         self.write_quietly(clerk_a, Write::Put("-"), "other");
         let pending = self.write_without_reply(clerk_a, write("a"), key, leader);
@@ -404,9 +413,11 @@ impl Stage {
         let first_copy = pending.first_copy_to(leader);
 
         // Wait for the execution. If the solution loses the write, the check below reports it.
-        let deadline = run_time() + Duration::from_secs(if labrt::is_simulated() { 5 } else { 40 });
+        // On threads, which a loaded machine can delay, wait as long as the call may take.
+        let max_wait = if labrt::is_simulated() { Duration::from_secs(5) } else { 2 * ANSWER_TIME };
+        let deadline = run_time() + max_wait;
         while self.read(key).is_empty() && !pending.task.is_finished() && run_time() < deadline {
-            labrt::sleep(Duration::from_millis(1));
+            labrt::sleep(POLL_INTERVAL);
         }
         clerk_a.cut_off();
 
@@ -482,6 +493,13 @@ impl Stage {
     }
 }
 
+// ---- Reports ----
+
+/// The short name of a server, such as `S1`.
+pub fn short_name(server: ServerName) -> String {
+    format!("S{}", server.index)
+}
+
 /// Says for each server that was asked how many of these requests it got, and how many it answered.
 fn describe_requests_by_server(sent: &[SentRequest]) -> Vec<String> {
     let mut by_server: BTreeMap<String, Vec<&SentRequest>> = BTreeMap::new();
@@ -517,9 +535,9 @@ impl Mismatch {
     fn finding(self, write: &str, get: &str, hints: Hints) -> Finding {
         let (rule, hint) = match self {
             Mismatch::Repeated => ("a write is executed only once", hints.if_twice),
-            Mismatch::Reordered => ("writes take effect in their order", ""),
+            Mismatch::Reordered => ("writes take effect in their order", None),
             Mismatch::Missing(_) if hints.is_unacknowledged => {
-                ("a write takes effect even if its reply is lost", "")
+                ("a write takes effect even if its reply is lost", None)
             }
             Mismatch::Missing(_) => ("an acknowledged write is not lost", hints.if_lost),
         };
@@ -532,7 +550,10 @@ impl Mismatch {
             _ => write.to_owned(),
         };
         let finding = Finding::new(rule, format!("after {write}, {get}"));
-        if hint.is_empty() { finding } else { finding.hint(hint) }
+        match hint {
+            Some(hint) => finding.hint(hint),
+            None => finding,
+        }
     }
 }
 
@@ -541,24 +562,24 @@ fn surplus_letter(value: &str, other: &str) -> Option<char> {
     value.chars().find(|&letter| value.matches(letter).count() > other.matches(letter).count())
 }
 
-/// Guesses at the cause of a wrong value. An empty one is not shown.
+/// Guesses at the cause of a wrong value.
 #[derive(Clone, Copy, Default)]
 pub struct Hints {
     /// Shown if a write was executed twice.
-    pub if_twice: &'static str,
+    pub if_twice: Option<&'static str>,
     /// Shown if an acknowledged write has had no effect.
-    pub if_lost: &'static str,
+    pub if_lost: Option<&'static str>,
     /// Whether the write in question has had no reply, so that it cannot be called lost.
     pub is_unacknowledged: bool,
 }
 
 impl Hints {
-    pub fn if_twice(if_twice: &'static str) -> Hints {
-        Hints { if_twice, ..Hints::default() }
+    pub fn if_twice(hint: &'static str) -> Hints {
+        Hints { if_twice: Some(hint), ..Hints::default() }
     }
 
-    pub fn if_lost(if_lost: &'static str) -> Hints {
-        Hints { if_lost, ..Hints::default() }
+    pub fn if_lost(hint: &'static str) -> Hints {
+        Hints { if_lost: Some(hint), ..Hints::default() }
     }
 
     /// For a retry that is executed: `hint`, unless the clerk has changed its request.
