@@ -39,33 +39,45 @@ pub(super) struct Connection {
     pub(super) stream: Stream,
     /// Counts the accepted connections, so a lower number means an older one.
     pub(super) serial: u64,
-    protocol: Protocol,
+
+    // What the client may do.
     /// Only GET over HTTP is allowed.
     monitoring: bool,
     /// A Redis client has authenticated itself.
     knows_token: bool,
-    /// The client has had its last answer. Further input is dropped: if the connection were closed
-    /// with unread input, it would be reset, and the client would not receive the answer.
-    pub(super) draining: bool,
     /// This client exceeds the connection limit, so it may only make one monitoring request.
     pub(super) is_over_limit: bool,
+
+    // Receiving and parsing.
+    protocol: Protocol,
+    /// How much of an incomplete HTTP request has been parsed.
     progress: http::Progress,
+    /// The state that a Redis client keeps between commands, such as a queued transaction.
     session: Session,
     input: Vec<u8>,
-    output: Vec<u8>,
-    /// The number of bytes of `output` that have been sent.
-    sent: usize,
     /// Whether the socket may have unread input.
     pub(super) readable: bool,
     /// The client has closed its side of the connection.
     pub(super) is_read_closed: bool,
+
+    // Answering.
     /// A request is in progress.
     pub(super) awaits_answer: bool,
+    output: Vec<u8>,
+    /// The number of bytes of `output` that have been sent.
+    sent: usize,
     /// The connection is closed once `output` has been sent.
     closes_after_output: bool,
+    /// The client has had its last answer. Further input is dropped: if the connection were closed
+    /// with unread input, it would be reset, and the client would not receive the answer.
+    pub(super) draining: bool,
+
+    // The memory budget.
     pub(super) share: Share,
     /// The size of the share that the connection is waiting for.
     needed_share: Option<usize>,
+
+    // Timeouts.
     /// How long the first request in `input` has waited while others were served.
     waited: Duration,
     /// When this connection's last turn ended.
@@ -87,6 +99,7 @@ enum Protocol {
     Http,
 }
 
+/// What the event loop should do with a connection after its turn.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum NextStep {
     /// The connection waits for a socket event or an answer.
@@ -98,9 +111,11 @@ pub(super) enum NextStep {
     Close,
     /// The connection comes from another server, and is passed to wire.
     Peer,
+    /// The connection speaks HTTP/2, and is passed to the gRPC server.
     Grpc,
 }
 
+/// What the event loop calls.
 impl Connection {
     pub(super) fn new(
         stream: TcpStream,
@@ -174,11 +189,22 @@ impl Connection {
         if !self.awaits_answer {
             // Count the input only once, because an incomplete request has not been copied into a
             // transaction yet.
-            self.share.set(self.held() - self.input.capacity() + self.progress.held());
+            self.share.set(self.held_bytes() - self.input.capacity() + self.progress.held());
         }
         next_step
     }
 
+    /// Takes the answer to the request that was in progress.
+    pub(super) fn finish(&mut self, output: Output) {
+        self.awaits_answer = false;
+        self.consume_input(output.used);
+        self.queue_output(output);
+        self.share.set(self.held_bytes());
+    }
+}
+
+/// The steps of a turn.
+impl Connection {
     fn take_turn(&mut self, context: &Context<'_>) -> NextStep {
         for _ in 0..STEPS_PER_TURN {
             if self.draining {
@@ -225,6 +251,31 @@ impl Connection {
         }
     }
 
+    /// Peeks at the first bytes to decide who handles the connection, and starts TLS if needed.
+    fn detect_type(&mut self, context: &Context<'_>) -> io::Result<NextStep> {
+        if !self.readable {
+            return Ok(NextStep::AwaitEvent);
+        }
+        let access = context.service.access.as_ref().filter(|_| !self.monitoring);
+        let Some(connection_type) = self.stream.connection_type(access.is_some())? else {
+            self.readable = false; // until more comes
+            return Ok(NextStep::AwaitEvent);
+        };
+
+        match connection_type {
+            ConnectionType::Peer | ConnectionType::Grpc if self.monitoring => Ok(NextStep::Close),
+            ConnectionType::Peer => Ok(NextStep::Peer),
+            ConnectionType::Grpc => Ok(NextStep::Grpc),
+            ConnectionType::Text | ConnectionType::SecureText => {
+                if let (ConnectionType::SecureText, Some(access)) = (connection_type, access) {
+                    self.stream.secure(&access.text)?;
+                }
+                self.protocol = Protocol::Text;
+                Ok(NextStep::Continue)
+            }
+        }
+    }
+
     /// Grows the connection's share of the memory budget, if it needs more. If that fails, the turn
     /// ends, and a request that has waited too long is refused.
     fn wait_for_memory(&mut self, context: &Context<'_>) -> ControlFlow<NextStep> {
@@ -250,13 +301,13 @@ impl Connection {
 
     /// Serves the next request, or receives more of it. Ends the turn if there is no more input.
     fn serve_next(&mut self, context: &Context<'_>) -> ControlFlow<NextStep> {
-        context.held.set(self.held());
+        context.held.set(self.held_bytes());
         context.waited.set(self.waited);
         context.deadline.set(self.deadline);
 
         // A queued transaction grows with each command, even if that command is already in the
         // input buffer.
-        let next_share = self.held() + resp::STEP_BYTES;
+        let next_share = self.held_bytes() + resp::STEP_BYTES;
         let is_full =
             self.session.held() > 0 && !self.input.is_empty() && !self.share.grow_to(next_share);
         let parsed = if is_full { Parsed::Needs(next_share) } else { self.parse(context) };
@@ -288,69 +339,57 @@ impl Connection {
         ControlFlow::Continue(())
     }
 
-    /// Closes a connection that has failed. After a TLS error, the client is first told the reason.
-    fn fail(&mut self, problem: &io::Error) -> NextStep {
-        if self.stream.is_secure() && problem.kind() == ErrorKind::InvalidData {
-            info!(target: "kvd", "refused a client: {problem}");
-            return self.begin_draining();
+    /// Passes the input to the parser of its protocol, if the client may use that protocol.
+    fn parse(&mut self, context: &Context<'_>) -> Parsed {
+        if self.protocol == Protocol::Text {
+            // Empty lines before a request are ignored (RFC 9112, 2.2).
+            let blank = self.input.iter().take_while(|byte| b"\r\n".contains(byte)).count();
+            self.input.drain(..blank);
+            let Some(protocol) = text_protocol_of(&self.input) else { return Parsed::Incomplete };
+            self.protocol = protocol;
         }
 
-        // It is no error if a client leaves between two requests.
-        let has_left =
-            matches!(problem.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset);
-        if self.is_busy() || !self.input.is_empty() || !has_left {
-            let input = self.input.len();
-            let output = self.output.len() - self.sent;
-            info!(
-                target: "kvd",
-                "closed a client's connection with {input} bytes of requests and {output} bytes \
-                 of answers left: {problem}"
-            );
+        let needs_tls = context.service.access.is_some() && !self.monitoring;
+        if needs_tls && !self.stream.is_secure() {
+            let text = "this port accepts TLS only, and this is plain text";
+            let is_http = self.protocol == Protocol::Http;
+            let output =
+                if is_http { http::refuse("400 Bad Request", text) } else { refusal(text) };
+            return Parsed::Done(self.input.len(), output);
         }
-        NextStep::Close
-    }
 
-    /// Shuts down the sending side, and waits until the client closes the connection.
-    fn begin_draining(&mut self) -> NextStep {
-        self.stream.finish();
-        self.draining = true;
-        self.input = Vec::new();
-        self.progress = http::Progress::default();
-        self.session = Session::default();
-        self.waits_since = Some(labrt::now());
-        self.drain()
-    }
-
-    /// Reads and discards input until the client closes the connection.
-    fn drain(&mut self) -> NextStep {
-        let mut bytes = [0; 4096];
-        for _ in 0..STEPS_PER_TURN {
-            match self.stream.tcp.read(&mut bytes) {
-                Ok(1..) => {}
-                Err(error) if error.kind() == ErrorKind::WouldBlock => return NextStep::AwaitEvent,
-                _ => return NextStep::Close,
+        context.trusted.set(!needs_tls || self.knows_token || self.stream.is_certified());
+        match self.protocol {
+            Protocol::Http => {
+                let monitoring = self.monitoring || self.is_over_limit;
+                http::parse(&self.input, monitoring, &mut self.progress, context)
+            }
+            _ if self.monitoring => {
+                Parsed::Done(self.input.len(), refusal("this port is for monitoring over HTTP"))
+            }
+            _ if self.is_over_limit => {
+                Parsed::Done(self.input.len(), refusal("max number of clients reached"))
+            }
+            _ => {
+                let parsed = resp::parse(&self.input, &mut self.session, context);
+                self.knows_token = context.trusted.get();
+                parsed
             }
         }
-        NextStep::Continue
     }
+}
 
+/// The buffers and the socket.
+impl Connection {
     /// The memory that this connection's buffers and state use, in bytes.
-    fn held(&self) -> usize {
-        self.held_with(self.input.capacity())
+    fn held_bytes(&self) -> usize {
+        self.held_bytes_with(self.input.capacity())
     }
 
-    /// Like `held`, with an input buffer of this size. The input counts twice, because a request is
-    /// also held in memory as a transaction.
-    fn held_with(&self, input: usize) -> usize {
+    /// Like `held_bytes`, with an input buffer of this size. The input counts twice, because a
+    /// request is also held in memory as a transaction.
+    fn held_bytes_with(&self, input: usize) -> usize {
         2 * input + self.output.capacity() + self.session.held()
-    }
-
-    /// Takes the answer to the request that was in progress.
-    pub(super) fn finish(&mut self, output: Output) {
-        self.awaits_answer = false;
-        self.consume_input(output.used);
-        self.queue_output(output);
-        self.share.set(self.held());
     }
 
     /// Removes served requests from the input, so that the clock starts anew for the next one.
@@ -410,11 +449,7 @@ impl Connection {
     /// nothing to read.
     fn receive(&mut self, context: &Context<'_>) -> io::Result<bool> {
         if !self.readable {
-            if self.input.is_empty() {
-                self.input = Vec::new(); // an idle connection holds no buffer
-            }
-            let is_waiting = !self.input.is_empty() || self.stream.is_handshaking();
-            self.waits_since = is_waiting.then(|| self.waits_since.unwrap_or_else(labrt::now));
+            self.pause_reading();
             return Ok(false);
         }
 
@@ -423,12 +458,12 @@ impl Connection {
         let has_space = length + READ_BYTES <= self.input.capacity();
         let capacity =
             if has_space { self.input.capacity() } else { length + length / 2 + READ_BYTES };
-        let max_read = if self.share.grow_to(self.held_with(capacity)) {
+        let max_read = if self.share.grow_to(self.held_bytes_with(capacity)) {
             READ_BYTES
         } else if length < ALWAYS_READ_BYTES {
             ALWAYS_READ_BYTES - length
         } else {
-            self.needed_share = Some(self.held_with(capacity));
+            self.needed_share = Some(self.held_bytes_with(capacity));
             return Ok(true);
         };
 
@@ -436,15 +471,14 @@ impl Connection {
         match self.stream.read(&mut received[..max_read]) {
             Ok(0) => Err(ErrorKind::UnexpectedEof.into()),
             Ok(bytes) => {
-                self.input.reserve_exact(if length < READ_BYTES {
-                    bytes
-                } else {
-                    capacity - length
-                });
+                // Most requests are short, so only a long one gets spare capacity.
+                let additional = if length < READ_BYTES { bytes } else { capacity - length };
+                self.input.reserve_exact(additional);
                 self.input.extend_from_slice(&received[..bytes]);
-                self.share.set(self.held());
-                // All input has been read. Further bytes, or the end of the stream, cause a new
-                // event.
+                self.share.set(self.held_bytes());
+
+                // Without TLS, a short read means that the socket is empty. Further bytes, or the
+                // end of the stream, cause a new event.
                 if bytes < max_read && !self.is_read_closed && !self.stream.is_secure() {
                     self.readable = false;
                 }
@@ -454,75 +488,73 @@ impl Connection {
             Err(error) if error.kind() == ErrorKind::Interrupted => Ok(true),
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
                 self.readable = false;
-                drop(received);
-                self.receive(context)
+                self.pause_reading();
+                Ok(false)
             }
             Err(error) => Err(error),
         }
     }
 
-    /// Peeks at the first bytes to decide who handles the connection, and starts TLS if needed.
-    fn detect_type(&mut self, context: &Context<'_>) -> io::Result<NextStep> {
-        if !self.readable {
-            return Ok(NextStep::AwaitEvent);
+    /// Prepares to wait for more input. The client's timeout runs only if it has left a request or
+    /// a handshake incomplete.
+    fn pause_reading(&mut self) {
+        if self.input.is_empty() {
+            self.input = Vec::new(); // an idle connection holds no buffer
         }
-        let access = context.service.access.as_ref().filter(|_| !self.monitoring);
-        let Some(connection_type) = self.stream.connection_type(access.is_some())? else {
-            self.readable = false; // until more comes
-            return Ok(NextStep::AwaitEvent);
-        };
-
-        match connection_type {
-            ConnectionType::Peer | ConnectionType::Grpc if self.monitoring => Ok(NextStep::Close),
-            ConnectionType::Peer => Ok(NextStep::Peer),
-            ConnectionType::Grpc => Ok(NextStep::Grpc),
-            ConnectionType::Text | ConnectionType::SecureText => {
-                if let (ConnectionType::SecureText, Some(access)) = (connection_type, access) {
-                    self.stream.secure(&access.text)?;
-                }
-                self.protocol = Protocol::Text;
-                Ok(NextStep::Continue)
-            }
+        if !self.input.is_empty() || self.stream.is_handshaking() {
+            self.waits_since.get_or_insert_with(labrt::now);
+        } else {
+            self.waits_since = None;
         }
     }
+}
 
-    /// Passes the input to the parser of its protocol, if the client may use that protocol.
-    fn parse(&mut self, context: &Context<'_>) -> Parsed {
-        if self.protocol == Protocol::Text {
-            // Empty lines before a request are ignored (RFC 9112, 2.2).
-            let blank = self.input.iter().take_while(|byte| b"\r\n".contains(byte)).count();
-            self.input.drain(..blank);
-            let Some(protocol) = text_protocol_of(&self.input) else { return Parsed::Incomplete };
-            self.protocol = protocol;
+/// Closing.
+impl Connection {
+    /// Closes a connection that has failed. After a TLS error, the client is first told the reason.
+    fn fail(&mut self, problem: &io::Error) -> NextStep {
+        if self.stream.is_secure() && problem.kind() == ErrorKind::InvalidData {
+            info!(target: "kvd", "refused a client: {problem}");
+            return self.begin_draining();
         }
 
-        let needs_tls = context.service.access.is_some() && !self.monitoring;
-        if needs_tls && !self.stream.is_secure() {
-            let text = "this port accepts TLS only, and this is plain text";
-            let is_http = self.protocol == Protocol::Http;
-            let output =
-                if is_http { http::refuse("400 Bad Request", text) } else { refusal(text) };
-            return Parsed::Done(self.input.len(), output);
+        // It is no error if a client leaves between two requests.
+        let has_left =
+            matches!(problem.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset);
+        if self.is_busy() || !self.input.is_empty() || !has_left {
+            let input = self.input.len();
+            let output = self.output.len() - self.sent;
+            info!(
+                target: "kvd",
+                "closed a client's connection with {input} bytes of requests and {output} bytes \
+                 of answers left: {problem}"
+            );
         }
+        NextStep::Close
+    }
 
-        context.trusted.set(!needs_tls || self.knows_token || self.stream.is_certified());
-        match self.protocol {
-            Protocol::Http => {
-                let monitoring = self.monitoring || self.is_over_limit;
-                http::parse(&self.input, monitoring, &mut self.progress, context)
-            }
-            _ if self.monitoring => {
-                Parsed::Done(self.input.len(), refusal("this port is for monitoring over HTTP"))
-            }
-            _ if self.is_over_limit => {
-                Parsed::Done(self.input.len(), refusal("max number of clients reached"))
-            }
-            _ => {
-                let parsed = resp::parse(&self.input, &mut self.session, context);
-                self.knows_token = context.trusted.get();
-                parsed
+    /// Shuts down the sending side, and waits until the client closes the connection.
+    fn begin_draining(&mut self) -> NextStep {
+        self.stream.finish();
+        self.draining = true;
+        self.input = Vec::new();
+        self.progress = http::Progress::default();
+        self.session = Session::default();
+        self.waits_since = Some(labrt::now());
+        self.drain()
+    }
+
+    /// Reads and discards input until the client closes the connection.
+    fn drain(&mut self) -> NextStep {
+        let mut bytes = [0; 4096];
+        for _ in 0..STEPS_PER_TURN {
+            match self.stream.tcp.read(&mut bytes) {
+                Ok(1..) => {}
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return NextStep::AwaitEvent,
+                _ => return NextStep::Close,
             }
         }
+        NextStep::Continue
     }
 }
 

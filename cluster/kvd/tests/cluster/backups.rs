@@ -40,7 +40,7 @@ fn start_with_follower() -> (Servers, usize) {
     for id in 1..=3 {
         rig::wait_until_ready(servers.addresses[id], TIMEOUT);
     }
-    let follower = servers.leader() % 3 + 1;
+    let follower = servers.wait_for_follower();
     (servers, follower)
 }
 
@@ -56,7 +56,7 @@ fn a_follower_does_not_forward_requests_for_a_backup() {
     // Other calls are forwarded from the second one on. A round starts over after an election.
     let backups_made = servers.wait_for("a round of requests in one term", || {
         let term = servers.term();
-        let follower = servers.leader() % 3 + 1;
+        let follower = servers.wait_for_follower();
         let ask = |_| endpoint.end(follower as u32).call::<Part>(&Wanted { backup: None, from: 0 });
         let replies = (0..3).map(ask).collect::<Result<Vec<_>, _>>().ok()?;
         (servers.term() == term).then(|| replies.iter().flatten().count())

@@ -24,20 +24,48 @@ const HEARTBEAT: Duration = Duration::from_millis(100);
 /// The size of the values with which the tests fill disks.
 const VALUE_BYTES: usize = 100_000;
 
+#[track_caller]
+fn wait_until(what: &str, holds: impl FnMut() -> bool) {
+    rig::wait_until(what, Duration::from_secs(20), holds);
+}
+
+/// Copies the files of a directory, without its subdirectories, into an existing one.
+pub fn copy_files(from: &Path, to: &Path) {
+    for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
+        if entry.file_type().unwrap().is_file() {
+            std::fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
+        }
+    }
+}
+
+/// Whether a server's metric currently has this value.
+fn has_metric(cluster: &Cluster, server: usize, name: &str, value: u64) -> bool {
+    get(cluster.address(server), "/metrics").contains(&format!("\n{name} {value}\n"))
+}
+
+// ---- Slow and replaced disks ----
+
 /// Every flush takes 500 ms on all servers, and one is always in progress. No heartbeat may be
 /// late.
 #[test]
 fn heartbeats_continue_while_a_flush_takes_500_ms() {
+    const WRITERS: u32 = 4;
+    /// Two flushes a second allow each writer two writes. This is almost twice their total.
+    const MAX_WRITES_PER_SECOND: f64 = 15.0;
+    /// The length of one measurement, which spans eight flushes.
+    const PERIOD: Duration = Duration::from_secs(4);
+    const MAX_PERIODS: u32 = 10;
+
     let cluster = Cluster::running(Program::Disturbed(None), 3);
     let leader = cluster.wait_for_leader();
     for server in 0..3 {
         cluster.disturb(server, Disturbance::Slow { min_micros: 500_000, max_micros: 500_000 });
     }
 
-    // Four writers keep the disks busy.
+    // The writers keep the disks busy.
     let stop = Arc::new(AtomicBool::new(false));
     let written = Arc::new(AtomicU32::new(0));
-    let writers: Vec<_> = (0..4)
+    let writers: Vec<_> = (0..WRITERS)
         .map(|number| {
             let stop = Arc::clone(&stop);
             let written = Arc::clone(&written);
@@ -55,19 +83,19 @@ fn heartbeats_continue_while_a_flush_takes_500_ms() {
         .collect();
 
     let followers = [(leader + 1) % 3, (leader + 2) % 3];
-    let silence = || followers.map(|to| cluster.link(leader, to).longest_silence());
+    let take_silences = || followers.map(|to| cluster.link(leader, to).longest_silence());
     labrt::sleep(Duration::from_millis(500));
-    silence(); // starts a new period of measurement
+    take_silences(); // starts a new period of measurement
 
     // A busy machine delays a heartbeat now and then, but a leader that waited for its disk would
     // be late in every period. Each writer succeeds about once a second.
     let began = labrt::now();
     let is_punctual = |longest: [Duration; 2]| longest.iter().all(|gap| *gap < 2 * HEARTBEAT);
     let longest = loop {
-        labrt::sleep(Duration::from_secs(4));
-        let longest = silence();
-        let is_done = is_punctual(longest) && written.load(Ordering::Acquire) >= 4;
-        if is_done || began.elapsed() > Duration::from_secs(40) {
+        labrt::sleep(PERIOD);
+        let longest = take_silences();
+        let is_done = is_punctual(longest) && written.load(Ordering::Acquire) >= WRITERS;
+        if is_done || began.elapsed() > MAX_PERIODS * PERIOD {
             break longest;
         }
     };
@@ -81,15 +109,21 @@ fn heartbeats_continue_while_a_flush_takes_500_ms() {
     println!("{written} writes; the leader was silent for {longest:?} at most");
     assert!(is_punctual(longest), "missed: {longest:?}");
     assert_eq!(cluster.leader(), Some(leader), "there was an election");
-    assert!(written >= 4, "{written} writes in {seconds:.0} s: the servers write nothing");
+    assert!(written >= WRITERS, "{written} writes in {seconds:.0} s: the servers write nothing");
     let per_second = f64::from(written) / seconds;
-    assert!(per_second <= 15.0, "{per_second:.0} writes a second: the disks are not slow");
+    assert!(
+        per_second <= MAX_WRITES_PER_SECOND,
+        "{per_second:.0} writes a second: the disks are not slow"
+    );
 }
 
 /// A server starts with an empty disk while the others run. Once it has recovered from the leader,
 /// the cluster can lose the leader without losing the earlier writes.
 #[test]
 fn a_server_with_a_new_disk_recovers_while_the_others_serve() {
+    const KEYS: u32 = 20;
+    const LARGE_VALUE_BYTES: usize = 1_000_000;
+
     let cluster = Cluster::running(Program::Kvd, 3);
     let leader = cluster.wait_for_leader();
     let new = (leader + 1) % 3;
@@ -98,25 +132,60 @@ fn a_server_with_a_new_disk_recovers_while_the_others_serve() {
     let mut client = cluster.client_of(&[leader]);
 
     // Write more than fits into one message of a snapshot.
-    for number in 0..20 {
-        let put = json!({ "key": key(number), "value": base64(vec![b'x'; 1_000_000]) });
+    for number in 0..KEYS {
+        let put = json!({ "key": key(number), "value": base64(vec![b'x'; LARGE_VALUE_BYTES]) });
         client.call("/v3/kv/put", &put).unwrap();
     }
 
     cluster.kill(new);
     std::fs::remove_dir_all(cluster.data_dir(new)).unwrap();
     cluster.start_server(new);
-    wait_until("the server's recovery", || {
-        get(cluster.address(new), "/metrics").contains("\nkvd_refilling 0\n")
-    });
+    wait_until("the server's recovery", || has_metric(&cluster, new, "kvd_refilling", 0));
 
     cluster.kill(leader);
     let mut client = cluster.client_of(&[new, other]);
-    for number in 0..20 {
+    for number in 0..KEYS {
         let found = client.call("/v3/kv/range", &json!({ "key": key(number) })).unwrap();
-        assert_eq!(bytes(&found["kvs"][0]["value"]).len(), 1_000_000);
+        assert_eq!(bytes(&found["kvs"][0]["value"]).len(), LARGE_VALUE_BYTES);
     }
 }
+
+/// A copy of one server's data directory serves as a backup. Restored on all servers, it brings
+/// back the earlier writes.
+#[test]
+fn a_backup_is_restored_on_all_servers() {
+    let cluster = Cluster::running(Program::Kvd, 3);
+    let saved = (cluster.wait_for_leader() + 1) % 3;
+    let put = |key| json!({ "key": base64(key), "value": base64("x") });
+    cluster.client().call("/v3/kv/put", &put("before")).unwrap();
+    let has_entry = || has_metric(&cluster, saved, "kvd_keys", 1);
+    rig::wait_until("the entry on the server", Duration::from_secs(10), has_entry);
+
+    cluster.stop(saved);
+    let backup = cluster.file("backup");
+    std::fs::create_dir_all(&backup).unwrap();
+    copy_files(&cluster.data_dir(saved), &backup);
+    cluster.start_server(saved);
+    cluster.client().call("/v3/kv/put", &put("after")).unwrap();
+
+    cluster.kill_all();
+    for server in 0..3 {
+        std::fs::remove_dir_all(cluster.data_dir(server)).unwrap();
+        cluster.restore(server, &backup);
+        cluster.start_server(server);
+    }
+
+    // The restored cluster accepts writes, and lacks the one that came after the backup.
+    let mut client = cluster.client();
+    client.call("/v3/kv/put", &put("again")).unwrap();
+    let all = json!({ "key": base64("a"), "range_end": base64("c") });
+    let found = client.call("/v3/kv/range", &all).unwrap();
+    let keys: Vec<_> =
+        found["kvs"].as_array().unwrap().iter().map(|entry| bytes(&entry["key"])).collect();
+    assert_eq!(keys, [b"again".to_vec(), b"before".to_vec()]);
+}
+
+// ---- Full disks ----
 
 /// A mounted disk of 16 MiB. It is unmounted when the value is dropped.
 struct SmallDisk {
@@ -148,15 +217,6 @@ impl Drop for SmallDisk {
     }
 }
 
-/// Copies the files of a directory, without its subdirectories, into an existing one.
-pub fn copy_files(from: &Path, to: &Path) {
-    for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
-        if entry.file_type().unwrap().is_file() {
-            std::fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
-        }
-    }
-}
-
 /// Restarts these servers with their data on small disks, which it returns by server. Returns
 /// `None` if this machine cannot mount any.
 fn give_small_disks(cluster: &Cluster, servers: &[usize]) -> Option<BTreeMap<usize, SmallDisk>> {
@@ -182,7 +242,7 @@ fn give_small_disks(cluster: &Cluster, servers: &[usize]) -> Option<BTreeMap<usi
 
 /// Writes a file that leaves about this many bytes free, and returns its path. The server may write
 /// at the same time.
-fn fill(disk: &SmallDisk, free_bytes: u64) -> PathBuf {
+fn fill_leaving(disk: &SmallDisk, free_bytes: u64) -> PathBuf {
     const BLOCK_BYTES: u64 = 4096;
     let folder = &disk.mount_point;
     let mut file = std::fs::File::create(folder.join("other-file")).unwrap();
@@ -192,11 +252,6 @@ fn fill(disk: &SmallDisk, free_bytes: u64) -> PathBuf {
         file.sync_all().unwrap(); // until then, the bytes count as free
     }
     folder.join("other-file")
-}
-
-#[track_caller]
-fn wait_until(what: &str, holds: impl FnMut() -> bool) {
-    rig::wait_until(what, Duration::from_secs(20), holds);
 }
 
 /// A key that sorts by its number.
@@ -226,39 +281,43 @@ fn wait_for_write(client: &mut Client, number: u32) {
 /// free space, it catches up.
 #[test]
 fn a_server_waits_for_free_disk_space() {
+    const KEYS: u32 = 20;
+    const KEY_WHILE_FULL: u32 = KEYS;
+    const LAST_KEY: u32 = KEYS + 1;
+
     let cluster = Cluster::running(Program::Kvd, 3);
     let leader = cluster.wait_for_leader();
     let [full, other] = [1, 2].map(|after| (leader + after) % 3);
     let Some(disks) = give_small_disks(&cluster, &[full]) else { return };
-    let filler = fill(&disks[&full], 3 << 20);
+    let filler = fill_leaving(&disks[&full], 3 << 20);
 
     // 3 MiB are too little for 2 MB of data and the snapshots of it.
     let mut others = cluster.client_of(&[leader, other]);
-    for number in 0..80 {
-        others.call("/v3/kv/put", &put(number % 20)).unwrap();
+    for number in 0..4 * KEYS {
+        others.call("/v3/kv/put", &put(number % KEYS)).unwrap();
     }
 
     // A slow follower may receive just one snapshot, which fits, so keep writing.
-    let mut has_paused = |times| {
-        others.call("/v3/kv/put", &put(20)).unwrap();
+    let mut write_and_check_pauses = |times| {
+        others.call("/v3/kv/put", &put(KEY_WHILE_FULL)).unwrap();
         cluster.rig.log(full + 1).matches("writes are paused").count() >= times
-            && get(cluster.address(full), "/metrics").contains("\nkvd_disk_full 1\n")
+            && has_metric(&cluster, full, "kvd_disk_full", 1)
     };
-    wait_until("a warning about the full disk", || has_paused(1));
+    wait_until("a warning about the full disk", || write_and_check_pauses(1));
     cluster.stop(full);
     cluster.start_server(full);
-    wait_until("another warning after the restart", || has_paused(2));
+    wait_until("another warning after the restart", || write_and_check_pauses(2));
 
     // Without the leader, a write succeeds only if the full server has caught up.
     std::fs::remove_file(filler).unwrap();
     cluster.kill(leader);
     let mut survivors = cluster.client_of(&[full, other]);
-    survivors.call("/v3/kv/put", &put(21)).unwrap();
-    for number in 0..22 {
+    survivors.call("/v3/kv/put", &put(LAST_KEY)).unwrap();
+    for number in 0..=LAST_KEY {
         let found = survivors.call("/v3/kv/range", &json!({ "key": number_key(number) })).unwrap();
         assert_eq!(bytes(&found["kvs"][0]["value"]).len(), VALUE_BYTES);
     }
-    let has_space = || get(cluster.address(full), "/metrics").contains("\nkvd_disk_full 0\n");
+    let has_space = || has_metric(&cluster, full, "kvd_disk_full", 0);
     wait_until("a report of free disk space", has_space);
 }
 
@@ -271,21 +330,20 @@ fn a_server_without_space_to_catch_up_reports_a_full_disk() {
 
     // Server 2 misses 3 MB of writes, and has space for 1 MiB.
     cluster.kill(2);
-    let filler = fill(&disks[&2], 1 << 20);
+    let filler = fill_leaving(&disks[&2], 1 << 20);
     let mut client = cluster.client_of(&[0, 1]);
     for number in 0..30 {
         wait_for_write(&mut client, number);
     }
 
     cluster.start_server(2);
-    let shows = |line: &str| get(cluster.address(2), "/metrics").contains(line);
-    wait_until("a report of the full disk", || shows("\nkvd_disk_full 1\n"));
+    wait_until("a report of the full disk", || has_metric(&cluster, 2, "kvd_disk_full", 1));
     let ready = get(cluster.address(2), "/readyz");
     assert!(ready.contains("503 Service Unavailable"), "{ready}");
 
     std::fs::remove_file(filler).unwrap();
     wait_until("the server catches up", || {
-        shows("\nkvd_disk_full 0\n") && shows("\nkvd_keys 30\n")
+        has_metric(&cluster, 2, "kvd_disk_full", 0) && has_metric(&cluster, 2, "kvd_keys", 30)
     });
 }
 
@@ -301,7 +359,7 @@ fn a_full_leader_hands_over_to_servers_with_free_space() {
 
     // Leave space for half of the store.
     let full = cluster.wait_for_leader();
-    fill(&disks[&full], 5 * VALUE_BYTES as u64);
+    fill_leaving(&disks[&full], 5 * VALUE_BYTES as u64);
     wait_until("a different leader", || cluster.leader().is_some_and(|leader| leader != full));
     wait_for_write(&mut client, 10);
 }
@@ -366,7 +424,7 @@ fn full_disks_are_reported(full: &[usize]) {
     let leader = cluster.wait_for_leader();
     let mut full: Vec<usize> = full.iter().map(|after| (leader + after) % 3).collect();
     full.sort_unstable();
-    let fillers: Vec<_> = full.iter().map(|server| fill(&disks[server], 100_000)).collect();
+    let fillers: Vec<_> = full.iter().map(|server| fill_leaving(&disks[server], 100_000)).collect();
 
     let expected_error = format!("the disk is full on server {}, {}: ", full[0] + 1, full[1] + 1);
     wait_until(&expected_error, || {
@@ -388,39 +446,4 @@ fn full_disks_are_reported(full: &[usize]) {
     wait_until("a successful delete", || client.call("/v3/kv/deleterange", &delete).is_ok());
     wait_for_write(&mut client, 1);
     assert!((0..3).all(|server| cluster.is_running(server)));
-}
-
-/// A copy of one server's data directory serves as a backup. Restored on all servers, it brings
-/// back the earlier writes.
-#[test]
-fn a_backup_is_restored_on_all_servers() {
-    let cluster = Cluster::running(Program::Kvd, 3);
-    let saved = (cluster.wait_for_leader() + 1) % 3;
-    let put = |key| json!({ "key": base64(key), "value": base64("x") });
-    cluster.client().call("/v3/kv/put", &put("before")).unwrap();
-    let has_entry = || get(cluster.address(saved), "/metrics").contains("\nkvd_keys 1\n");
-    rig::wait_until("the entry on the server", Duration::from_secs(10), has_entry);
-
-    cluster.stop(saved);
-    let backup = cluster.file("backup");
-    std::fs::create_dir_all(&backup).unwrap();
-    copy_files(&cluster.data_dir(saved), &backup);
-    cluster.start_server(saved);
-    cluster.client().call("/v3/kv/put", &put("after")).unwrap();
-
-    cluster.kill_all();
-    for server in 0..3 {
-        std::fs::remove_dir_all(cluster.data_dir(server)).unwrap();
-        cluster.restore(server, &backup);
-        cluster.start_server(server);
-    }
-
-    // The restored cluster accepts writes, and lacks the one that came after the backup.
-    let mut client = cluster.client();
-    client.call("/v3/kv/put", &put("again")).unwrap();
-    let all = json!({ "key": base64("a"), "range_end": base64("c") });
-    let found = client.call("/v3/kv/range", &all).unwrap();
-    let keys: Vec<_> =
-        found["kvs"].as_array().unwrap().iter().map(|entry| bytes(&entry["key"])).collect();
-    assert_eq!(keys, [b"again".to_vec(), b"before".to_vec()]);
 }

@@ -45,7 +45,7 @@ impl Servers {
                 run_as(rig, id, id, &["--cluster", &rig.members(1..=3)]);
             }
         }));
-        servers.leader();
+        servers.wait_for_leader();
         servers
     }
 
@@ -102,12 +102,17 @@ impl Servers {
         self.running_ids().map(|id| self.addresses[id].to_string()).collect()
     }
 
-    /// The id of the server that leads in the highest term.
-    pub fn leader(&self) -> usize {
+    /// Waits for a leader, and returns the id of the server that leads in the highest term.
+    pub fn wait_for_leader(&self) -> usize {
         self.wait_for("a leader", || {
             let claims = self.running_ids().filter_map(|id| Some((self.term_as_leader(id)?, id)));
             claims.max().map(|(_, id)| id)
         })
+    }
+
+    /// Waits for a leader, and returns the id of another one of the servers 1 to 3.
+    pub fn wait_for_follower(&self) -> usize {
+        self.wait_for_leader() % 3 + 1
     }
 
     /// The term of a server, if it answers promptly that it leads.
@@ -121,7 +126,8 @@ impl Servers {
 
     /// The leader's term.
     pub fn term(&self) -> u64 {
-        let mut client = Client::new(vec![self.addresses[self.leader()].to_string()], TIMEOUT);
+        let mut client =
+            Client::new(vec![self.addresses[self.wait_for_leader()].to_string()], TIMEOUT);
         number(&client.call_here("/v3/maintenance/status", &json!({})).unwrap()["raftTerm"])
     }
 

@@ -18,6 +18,9 @@ use crate::disks::copy_files;
 use crate::processes::{Cluster, Program};
 use crate::protocols::get;
 
+/// The exit code of a server that refuses its data directory.
+const EXIT_MISMATCH: i32 = 2;
+
 /// Writes a key, and returns it once it is acknowledged.
 fn put_random_key(cluster: &Cluster) -> String {
     let key = format!("{:x}", random_u64());
@@ -41,9 +44,14 @@ fn replace_files(folder: &Path, source: &Path) {
     copy_files(source, folder);
 }
 
+// ---- What a server learns from the others ----
+
 /// Waits until a server exits because of a data directory mismatch. Returns its log.
 fn wait_for_mismatch_exit(cluster: &Cluster, server: usize) -> String {
-    assert_eq!(cluster.rig.process(server + 1).exit_code(Duration::from_secs(20)), Some(2));
+    assert_eq!(
+        cluster.rig.process(server + 1).exit_code(Duration::from_secs(20)),
+        Some(EXIT_MISMATCH)
+    );
     cluster.rig.log(server + 1)
 }
 
@@ -103,6 +111,33 @@ fn a_stale_data_directory_is_refused() {
     assert_has(&cluster, other, &keys);
 }
 
+/// A server that has lost its disk must not report that it has recovered before it really has.
+#[test]
+fn a_server_with_a_new_disk_does_not_report_recovery_too_early() {
+    let cluster = Cluster::running(Program::Kvd, 3);
+    let empty = (cluster.wait_for_leader() + 1) % 3;
+    let keys = [put_random_key(&cluster)];
+
+    cluster.kill(empty);
+    std::fs::remove_dir_all(cluster.data_dir(empty)).unwrap();
+    cluster.start_server(empty);
+
+    // Poll without a pause, so that even a brief wrong report is noticed.
+    let began = labrt::now();
+    loop {
+        let refilling = !get(cluster.address(empty), "/metrics").contains("\nkvd_refilling 0\n");
+        let has_recovered = cluster.rig.log(empty + 1).contains("has recovered the log");
+        if !refilling {
+            assert!(has_recovered, "the server reported its recovery too early");
+            break;
+        }
+        assert!(began.elapsed() < Duration::from_secs(30), "the server did not recover");
+    }
+    assert_has(&cluster, empty, &keys);
+}
+
+// ---- What a server or a command detects on its own ----
+
 /// The options of server 1, for a command that opens no port.
 const SERVER_1_OPTIONS: [&str; 4] =
     ["--id", "1", "--cluster", "1=127.0.0.1:0,2=127.0.0.1:0,3=127.0.0.1:0"];
@@ -134,7 +169,7 @@ fn restore_error(backup: &Path, data_dir: &Path) -> String {
 /// Starts a server with options that do not match its data directory. Returns its error message.
 fn start_error(folder: &Path, options: &[&str]) -> String {
     let Failure { code, text } = run_failing(&["--data".as_ref(), folder.as_ref()], options);
-    assert_eq!(code, Some(2), "{text}");
+    assert_eq!(code, Some(EXIT_MISMATCH), "{text}");
     text
 }
 
@@ -179,6 +214,8 @@ fn an_empty_directory_above_or_below_the_data_is_refused() {
 /// file is incomplete.
 #[test]
 fn an_incomplete_copy_is_refused() {
+    const SECTOR_BYTES: u64 = 512;
+
     let cluster = Cluster::start(3);
     for _ in 0..20 {
         put_random_key(&cluster);
@@ -189,7 +226,8 @@ fn an_incomplete_copy_is_refused() {
     let files = std::fs::read_dir(cluster.data_dir(0)).unwrap().map(|entry| entry.unwrap().path());
     let last = files.filter(|path| path.to_str().unwrap().contains("/log-")).max().unwrap();
     let file = std::fs::File::options().write(true).open(&last).unwrap();
-    file.set_len(file.metadata().unwrap().len() / 1024 * 512).unwrap();
+    let sectors = file.metadata().unwrap().len() / SECTOR_BYTES;
+    file.set_len(sectors / 2 * SECTOR_BYTES).unwrap();
 
     let incomplete = "was copied incompletely: its log ends with entry";
     let text = start_error(&cluster.data_dir(0), &SERVER_1_OPTIONS);
@@ -260,6 +298,7 @@ fn files_of_another_user_are_reported() {
     put_random_key(&cluster);
     cluster.stop(0);
 
+    let root = 0;
     let nobody = 65534;
     let folder = cluster.data_dir(0);
     if chown(&folder, Some(nobody), None).is_err() {
@@ -268,7 +307,7 @@ fn files_of_another_user_are_reported() {
     }
     for entry in std::fs::read_dir(&folder).unwrap().map(Result::unwrap) {
         let is_log = entry.file_name().to_str().unwrap().starts_with("log-");
-        chown(entry.path(), Some(if is_log { 0 } else { nobody }), None).unwrap();
+        chown(entry.path(), Some(if is_log { root } else { nobody }), None).unwrap();
     }
 
     let output = Command::new("timeout")
@@ -280,29 +319,4 @@ fn files_of_another_user_are_reported() {
         .unwrap();
     let text = String::from_utf8_lossy(&output.stderr);
     assert!(text.contains("to the user of the server (chown -R)"), "{text}");
-}
-
-/// A server that has lost its disk must not report that it has recovered before it really has.
-#[test]
-fn a_server_with_a_new_disk_does_not_report_recovery_too_early() {
-    let cluster = Cluster::running(Program::Kvd, 3);
-    let empty = (cluster.wait_for_leader() + 1) % 3;
-    let keys = [put_random_key(&cluster)];
-
-    cluster.kill(empty);
-    std::fs::remove_dir_all(cluster.data_dir(empty)).unwrap();
-    cluster.start_server(empty);
-
-    // Poll without a pause, so that even a brief wrong report is noticed.
-    let began = labrt::now();
-    loop {
-        let refilling = !get(cluster.address(empty), "/metrics").contains("\nkvd_refilling 0\n");
-        let has_recovered = cluster.rig.log(empty + 1).contains("has recovered the log");
-        if !refilling {
-            assert!(has_recovered, "the server reported its recovery too early");
-            break;
-        }
-        assert!(began.elapsed() < Duration::from_secs(30), "the server did not recover");
-    }
-    assert_has(&cluster, empty, &keys);
 }

@@ -6,6 +6,7 @@
 //! | the text ends with | commands |
 //! |---|---|
 //! | "On server 3:" | on this one |
+//! | "folder `certs`:" | on the operator's own machine |
 //! | "one after the other:" | all of them on each machine in turn |
 //! | "on all machines before the next one:" | line by line |
 //! | anything else | all of them on each machine |
@@ -14,7 +15,7 @@
 //! each procedure, every acknowledged write must be there.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,8 +26,8 @@ use labrt::{JoinHandle, Mutex};
 use rig::{Folder, Ports};
 use serde_json::json;
 
-/// The pages as one text. That on members comes first, because its `join` is the one to use.
-const PAGE: &str = concat!(
+/// The pages as one text. The tests use the first `join` option in it, so members.md comes first.
+const MANUAL: &str = concat!(
     include_str!("../../../../docs/servers/members.md"),
     include_str!("../../../../docs/servers/operate.md"),
     include_str!("../../../../docs/servers/backup.md"),
@@ -39,6 +40,9 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// The id of the operator's own machine, which runs no server.
 const OPERATOR: u32 = 0;
 
+/// The manual moves server 3 to 10.0.0.9.
+const MOVED_HOST: usize = 9;
+
 /// Whether a random server crashes during a procedure.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Crashes {
@@ -46,7 +50,8 @@ enum Crashes {
     Random,
 }
 
-/// Stand-ins for the machine's own programs. `R` is the machine's directory.
+/// Stand-ins for the machine's own programs. `R` is the machine's directory. As under systemd, a
+/// server is restarted after a second, unless it was stopped or has exited with code 2 or 3.
 const PRELUDE: &str = r#"
 set -eu
 export R PATH="$R/bin:$PATH"
@@ -90,15 +95,15 @@ systemctl() {
 }
 "#;
 
-/// Commands of the page, and the text before them.
+/// Commands of the manual, and the text before them.
 struct Block {
     text: String,
     commands: Vec<String>,
 }
 
-/// The commands in a section of the page.
+/// The commands in a section of the manual.
 fn blocks(heading: &str) -> Vec<Block> {
-    let section = PAGE.split("\n## ").find(|section| section.starts_with(heading));
+    let section = MANUAL.split("\n## ").find(|section| section.starts_with(heading));
     let section = section.unwrap_or_else(|| panic!("the page has no section {heading:?}"));
     // Text and code alternate between the fences.
     let parts: Vec<&str> = section.split("```").collect();
@@ -118,6 +123,16 @@ fn parse_block(prose: &str, code: &str) -> Option<Block> {
     Some(Block { text, commands: commands.collect() })
 }
 
+/// The directory with `kvd` and `kv`.
+fn programs_dir() -> &'static Path {
+    Path::new(env!("CARGO_BIN_EXE_kvd")).parent().unwrap()
+}
+
+/// `PATH`, preceded by [`programs_dir`].
+fn search_path() -> String {
+    format!("{}:{}", programs_dir().display(), std::env::var("PATH").unwrap_or_default())
+}
+
 /// The imitated machines. Dropping this value stops their servers.
 struct Machines {
     folder: Folder,
@@ -135,8 +150,8 @@ impl Machines {
     fn new() -> Machines {
         let machines = Machines {
             folder: Folder::new("kvd-manual"),
-            addresses: Ports::reserve(10),
-            metrics: Ports::reserve(10),
+            addresses: Ports::reserve(MOVED_HOST + 1),
+            metrics: Ports::reserve(MOVED_HOST + 1),
             ids: Vec::new(),
             servers: Arc::default(),
         };
@@ -174,7 +189,7 @@ impl Machines {
         let output = Command::new("timeout")
             .args(["90", "bash", "-c", &format!("{PRELUDE}\n{script}")])
             .env("R", self.root(id))
-            .env("PATH", self.path())
+            .env("PATH", search_path())
             .current_dir(self.root(id))
             .stdin(Stdio::null())
             .output()
@@ -182,13 +197,7 @@ impl Machines {
         assert!(output.status.success(), "machine {id}: {script}\n{}", rig::text(&output));
     }
 
-    /// `PATH`, preceded by the directory with `kvd` and `kv`.
-    fn path(&self) -> String {
-        let programs = std::path::Path::new(env!("CARGO_BIN_EXE_kvd")).parent().unwrap();
-        format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default())
-    }
-
-    /// Follows a section of the page on these machines.
+    /// Follows a section of the manual on these machines.
     fn follow(&self, heading: &str, ids: &[u32]) {
         for Block { text, commands } in blocks(heading) {
             println!("{heading}: {text}");
@@ -212,13 +221,13 @@ impl Machines {
 
     /// Writes a server's configuration file. Without `members`, the server joins the others.
     fn configure(&self, id: u32, members: &[u32]) {
-        let section = PAGE.split("```toml").nth(1).unwrap().split("```").next().unwrap();
+        let section = MANUAL.split("```toml").nth(1).unwrap().split("```").next().unwrap();
         let (options, _) = section.split_once("[cluster]").unwrap();
         let options = options.replace("id = 1", &format!("id = {id}"));
 
         let lines: String =
             members.iter().map(|id| format!("{id} = \"10.0.0.{id}:7001\"\n")).collect();
-        let join = PAGE.split('`').find(|code| code.starts_with("join = ")).unwrap();
+        let join = MANUAL.split('`').find(|code| code.starts_with("join = ")).unwrap();
         let cluster = if members.is_empty() { join } else { &format!("[cluster]\n{lines}") };
         let file = self.localise(id, &format!("{options}{cluster}"));
         std::fs::write(self.root(id).join("kvd.toml"), file).unwrap();
@@ -228,7 +237,7 @@ impl Machines {
     fn set_up(&mut self, id: u32, members: &[u32]) {
         let root = self.root(id);
         std::fs::create_dir_all(root.join("data")).unwrap();
-        let programs = std::path::Path::new(env!("CARGO_BIN_EXE_kvd")).parent().unwrap();
+        let programs = programs_dir();
         let certs = self.root(OPERATOR).join("certs");
         let name = format!("server-{id}");
         let mut files = vec![programs.join("kvd"), programs.join("kv"), certs.join("ca.pem")];
@@ -250,7 +259,10 @@ impl Machines {
         self.ids.remove(position);
         self.servers.lock().remove(position);
     }
+}
 
+/// Clients and crashes during a procedure.
+impl Machines {
     fn credentials(&self) -> Credentials {
         Credentials::load(&self.root(OPERATOR).join("certs"), None).unwrap()
     }
@@ -284,10 +296,10 @@ impl Machines {
         labrt::spawn(move || {
             labrt::sleep(Duration::from_millis(labrt::random_range(0..4000)));
             let file = &files[labrt::random_range(0..files.len())];
-            let id = std::fs::read_to_string(file).unwrap_or_default();
-            if !stop.load(Ordering::Acquire) && !id.trim().is_empty() {
+            let pid = std::fs::read_to_string(file).unwrap_or_default();
+            if !stop.load(Ordering::Acquire) && !pid.trim().is_empty() {
                 // The process may have exited already.
-                let _ = Command::new("kill").args(["-KILL", id.trim()]).output();
+                let _ = Command::new("kill").args(["-KILL", pid.trim()]).output();
             }
         })
     }
@@ -337,7 +349,7 @@ impl Drop for Machines {
     }
 }
 
-/// Follows the whole page.
+/// Follows the whole manual.
 fn follow_all(crashes: Crashes) {
     let mut machines = Machines::new();
     let mut keys = Vec::new();
@@ -358,7 +370,7 @@ fn follow_all(crashes: Crashes) {
     machines.follow("Certificates and tokens", &[]);
     machines.follow_under_load("Restart, and roll out a new build", &[3], crashes, &mut keys);
     machines.follow_under_load("Change an address", &three, crashes, &mut keys);
-    machines.servers.lock()[2] = machines.addresses[9].to_string();
+    machines.servers.lock()[2] = machines.addresses[MOVED_HOST].to_string();
 
     // Server 4 replaces server 3. Server 5 is added, and removed again.
     let new = "4=10.0.0.4:7001,5=10.0.0.5:7001";
@@ -371,6 +383,11 @@ fn follow_all(crashes: Crashes) {
     machines.follow_under_load("Remove a server", &three, crashes, &mut keys);
     machines.forget(5);
 
+    back_up_and_restore(&machines, crashes, &keys);
+}
+
+/// Takes a backup on server 1, and restores it on servers 1, 2 and 4. It must have all `keys`.
+fn back_up_and_restore(machines: &Machines, crashes: Crashes, keys: &[String]) {
     // Writes from here on may be missing from the backup, so they are not added to `keys`.
     machines.follow_under_load("Back up", &[], crashes, &mut Vec::new());
     machines.follow_under_load("Look into a backup", &[], Crashes::None, &mut Vec::new());
@@ -382,11 +399,11 @@ fn follow_all(crashes: Crashes) {
         machines.configure(id, &[1, 2, 4]);
     }
     machines.follow("Restore", &[1, 2, 4]);
-    machines.assert_has_keys("Restore", &keys);
+    machines.assert_has_keys("Restore", keys);
     assert!(machines.root(1).join("data/backup-after-restore").exists());
 }
 
-/// `CLUSTER_RUNS=20` follows the page 20 times.
+/// `CLUSTER_RUNS=20` follows the manual 20 times.
 fn runs() -> u64 {
     crate::number_from_env("CLUSTER_RUNS").unwrap_or(1)
 }
@@ -416,6 +433,7 @@ fn a_single_server_becomes_three() {
     let writer = machines.spawn_writer(&stop);
     machines.run(1, &blocks("Restart, and roll out a new build")[0].commands[2..]);
 
+    // The manual adds server 5 through servers 1 and 2, so adapt its commands.
     let add = blocks("Add servers");
     for id in [2, 3] {
         machines.set_up(id, &[]);

@@ -38,6 +38,8 @@ fn assert_serves_marker(servers: &Servers, situation: &str) {
     assert_eq!(number(&servers.wait_for(situation, ask)["count"]), 1, "{situation}");
 }
 
+// ---- The commands ----
+
 /// Members are added, promoted, moved and removed. Then all servers start again with their old
 /// options.
 #[test]
@@ -71,7 +73,7 @@ fn add_and_promote_server_4(servers: &Servers) {
 
 /// Removes the leader, which hands its leadership over first, and cannot come back. Returns its id.
 fn remove_leader(servers: &Servers) -> usize {
-    let leader = servers.leader();
+    let leader = servers.wait_for_leader();
     servers.member(&["remove", &leader.to_string()]);
     assert_eq!(servers.exit_code(leader), Some(EXIT_REMOVED));
     let reason = format!("server {leader} was removed from this cluster");
@@ -107,14 +109,14 @@ fn restart_with_old_options(servers: &Servers, removed: usize) {
     for id in members {
         servers.run(id);
     }
-    servers.leader();
+    servers.wait_for_leader();
 
     // Stop each of the three in turn, to check that the other two are both voters.
     for down in members {
         servers.kill(down);
         assert_serves_marker(servers, &format!("two servers answer without server {down}"));
         servers.run(down);
-        servers.leader();
+        servers.wait_for_leader();
     }
 }
 
@@ -145,87 +147,6 @@ fn mistaken_replacements_change_nothing() {
     assert!(text.contains("server 1 is the only voter"), "{text}");
 }
 
-/// An operator moves a server's data directory to another disk, but copies only its log.
-#[test]
-fn a_directory_without_its_identity_is_refused_after_changes() {
-    let servers = Servers::start();
-    servers.run(4);
-    servers.member(&["replace", "1", &servers.member_entry(4)]);
-    servers.wait_for_log(2, &servers.member_entry(4));
-
-    servers.kill(2);
-    let folder = servers.folder.join("2");
-    std::fs::remove_file(folder.join("identity.json")).unwrap();
-
-    let members = [2, 3, 4].map(|id| servers.member_entry(id)).join(",");
-    let output = Command::new("timeout")
-        .args(["10", env!("CARGO_BIN_EXE_kvd"), "--id", "2", "--cluster", &members, "--data"])
-        .arg(folder)
-        .output()
-        .unwrap();
-    let text = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(EXIT_REFUSED), "{text}");
-    assert!(text.contains("has lost its file identity.json"), "{text}");
-}
-
-/// What became of one client's writes.
-#[derive(Debug, Default)]
-struct WriteCounts {
-    written: u32,
-    /// Counted only from the start of the removal.
-    unknown: u64,
-}
-
-/// Clients are using a server while it is removed. Once the others refuse that server, its clients
-/// are told that their requests had no effect, so they can retry elsewhere. An outcome may be
-/// unknown only for requests that are in progress during the removal or an election.
-#[test]
-fn a_removed_server_tells_its_clients_to_retry_elsewhere() {
-    let servers = Servers::start();
-    let old = servers.leader() % 3 + 1;
-    let term = servers.term();
-    servers.run(4);
-
-    let [is_removed, is_over] = [(); 2].map(|()| Arc::new(AtomicBool::new(false)));
-    let writers: Vec<_> = (0..8)
-        .map(|writer| {
-            let mut client = Client::new(vec![servers.addresses[old].to_string()], TIMEOUT);
-            let put = json!({ "key": base64(writer.to_string()), "value": base64("1") });
-            let is_removed = Arc::clone(&is_removed);
-            let is_over = Arc::clone(&is_over);
-            labrt::spawn(move || {
-                let mut counts = WriteCounts::default();
-                while !is_over.load(Ordering::Relaxed) {
-                    match client.call_here("/v3/kv/put", &put) {
-                        Ok(_) => counts.written += 1,
-                        Err(problem) if problem.to_string().contains("may or may not") => {
-                            if is_removed.load(Ordering::Relaxed) {
-                                counts.unknown += 1;
-                            }
-                        }
-                        Err(_) => labrt::sleep(Duration::from_millis(1)),
-                    }
-                }
-                counts
-            })
-        })
-        .collect();
-
-    servers.member(&["add", &servers.member_entry(4)]);
-    servers.member(&["promote", "4"]);
-    is_removed.store(true, Ordering::Relaxed);
-    servers.member(&["remove", &old.to_string()]);
-    assert_eq!(servers.exit_code(old), Some(EXIT_REMOVED));
-    is_over.store(true, Ordering::Relaxed);
-
-    // Each client may lose one outcome to the removal, and one to each election.
-    let counts: Vec<WriteCounts> =
-        writers.into_iter().map(|writer| writer.join().unwrap()).collect();
-    let max_unknown = 1 + servers.term() - term;
-    let is_right = |counts: &WriteCounts| counts.written > 0 && counts.unknown <= max_unknown;
-    assert!(counts.iter().all(is_right), "written and unknown: {counts:?}, at most {max_unknown}");
-}
-
 /// Two operators replace the same server. The second new server must not go unnoticed.
 #[test]
 fn a_server_is_replaced_by_two_concurrent_commands() {
@@ -250,6 +171,53 @@ fn a_server_is_replaced_by_two_concurrent_commands() {
     assert_eq!(second.wait().unwrap().code(), Some(EXIT_REFUSED));
     let text = std::fs::read_to_string(servers.folder.join("replace-5.log")).unwrap();
     assert!(text.contains("server 5 is still a learner: promote or"), "{text}");
+}
+
+/// A server of an older build would not understand the entry with the members.
+#[test]
+fn a_membership_change_reports_an_older_build() {
+    let servers = Servers::start();
+    // Before the first write, an older build would have to lead.
+    put_marker(&servers);
+
+    // Replace a follower by a stand-in that knows none of Raft's RPCs, and thus none for members.
+    let old = servers.wait_for_follower();
+    servers.kill(old);
+    let members = (1..=3).map(|id| (id as u32, servers.addresses[id].to_string())).collect();
+    let endpoint = wire::Endpoint::start(wire::Options::new("kvd", old as u32, members)).unwrap();
+    endpoint.serve(labrpc::Server::new().add(labrpc::Service::new("Raft")));
+    endpoint.listen(TcpListener::bind(servers.addresses[old]).unwrap()).unwrap();
+
+    let refused = servers.wait_for("a refusal that names the build", || {
+        let text = servers.member_error(&["add", &servers.member_entry(4)]);
+        text.contains("older build").then_some(text)
+    });
+    assert!(refused.contains(&format!("server {old} runs an older build")), "{refused}");
+}
+
+// ---- Restarts and restores after a change ----
+
+/// An operator moves a server's data directory to another disk, but copies only its log.
+#[test]
+fn a_directory_without_its_identity_is_refused_after_changes() {
+    let servers = Servers::start();
+    servers.run(4);
+    servers.member(&["replace", "1", &servers.member_entry(4)]);
+    servers.wait_for_log(2, &servers.member_entry(4));
+
+    servers.kill(2);
+    let folder = servers.folder.join("2");
+    std::fs::remove_file(folder.join("identity.json")).unwrap();
+
+    let members = [2, 3, 4].map(|id| servers.member_entry(id)).join(",");
+    let output = Command::new("timeout")
+        .args(["10", env!("CARGO_BIN_EXE_kvd"), "--id", "2", "--cluster", &members, "--data"])
+        .arg(folder)
+        .output()
+        .unwrap();
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(EXIT_REFUSED), "{text}");
+    assert!(text.contains("has lost its file identity.json"), "{text}");
 }
 
 /// A server is down while its address changes. Then all servers restart, and this one starts first,
@@ -337,6 +305,75 @@ fn a_new_cluster_starts_from_a_remaining_directory() {
     assert_eq!(servers.member_ids(), ["1", "6", "7"]);
 }
 
+// ---- Changes under load ----
+
+/// What became of one client's writes.
+#[derive(Debug, Default)]
+struct WriteCounts {
+    written: u32,
+    /// Counted only from the start of the removal.
+    unknown: u64,
+}
+
+/// Writes the key of this `writer` until `is_over`, without turning to another server.
+fn count_writes(
+    mut client: Client,
+    writer: usize,
+    is_removed: &AtomicBool,
+    is_over: &AtomicBool,
+) -> WriteCounts {
+    let put = json!({ "key": base64(writer.to_string()), "value": base64("1") });
+    let mut counts = WriteCounts::default();
+    while !is_over.load(Ordering::Relaxed) {
+        match client.call_here("/v3/kv/put", &put) {
+            Ok(_) => counts.written += 1,
+            Err(problem) if problem.to_string().contains("may or may not") => {
+                if is_removed.load(Ordering::Relaxed) {
+                    counts.unknown += 1;
+                }
+            }
+            Err(_) => labrt::sleep(Duration::from_millis(1)),
+        }
+    }
+    counts
+}
+
+/// Clients are using a server while it is removed. Once the others refuse that server, its clients
+/// are told that their requests had no effect, so they can retry elsewhere. An outcome may be
+/// unknown only for requests that are in progress during the removal or an election.
+#[test]
+fn a_removed_server_tells_its_clients_to_retry_elsewhere() {
+    let servers = Servers::start();
+    let old = servers.wait_for_follower();
+    let term = servers.term();
+    servers.run(4);
+
+    let is_removed = Arc::new(AtomicBool::new(false));
+    let is_over = Arc::new(AtomicBool::new(false));
+    let writers: Vec<_> = (0..8)
+        .map(|writer| {
+            let client = Client::new(vec![servers.addresses[old].to_string()], TIMEOUT);
+            let is_removed = Arc::clone(&is_removed);
+            let is_over = Arc::clone(&is_over);
+            labrt::spawn(move || count_writes(client, writer, &is_removed, &is_over))
+        })
+        .collect();
+
+    servers.member(&["add", &servers.member_entry(4)]);
+    servers.member(&["promote", "4"]);
+    is_removed.store(true, Ordering::Relaxed);
+    servers.member(&["remove", &old.to_string()]);
+    assert_eq!(servers.exit_code(old), Some(EXIT_REMOVED));
+    is_over.store(true, Ordering::Relaxed);
+
+    // Each client may lose one outcome to the removal, and one to each election.
+    let counts: Vec<WriteCounts> =
+        writers.into_iter().map(|writer| writer.join().unwrap()).collect();
+    let max_unknown = 1 + servers.term() - term;
+    let is_right = |counts: &WriteCounts| counts.written > 0 && counts.unknown <= max_unknown;
+    assert!(counts.iter().all(is_right), "written and unknown: {counts:?}, at most {max_unknown}");
+}
+
 /// The longest time between two acknowledged writes.
 struct Gap {
     last: Instant,
@@ -393,7 +430,7 @@ fn a_dead_server_is_replaced_under_load() {
         rig::wait_until_ready(servers.addresses[id], TIMEOUT);
     }
     servers.kill(3);
-    servers.leader();
+    servers.wait_for_leader();
 
     // Start the load, and measure gaps only once all clients are connected.
     let gap = Arc::new(Mutex::new(Gap { last: labrt::now(), longest: Duration::ZERO }));
@@ -401,6 +438,7 @@ fn a_dead_server_is_replaced_under_load() {
     let writers: Vec<_> =
         (0..64).map(|writer| spawn_writer(&servers, writer, &gap, &is_over)).collect();
     let mut reader = Client::new(servers.running_addresses(), TIMEOUT);
+    // `!` follows the space in ASCII, so this range has the keys of all writers.
     let keys = json!({ "key": base64("writer "), "range_end": base64("writer!") });
     servers.wait_until("every writer has written", || {
         let found = reader.call("/v3/kv/range", &keys);
@@ -428,14 +466,14 @@ fn a_dead_server_is_replaced_under_load() {
     // If it is repeated once more, the command has nothing to do. The cluster now tolerates the
     // failure of another server.
     servers.member(&["replace", "3", &new]);
-    servers.kill(servers.leader());
-    servers.leader();
+    servers.kill(servers.wait_for_leader());
+    servers.wait_for_leader();
 }
 
 /// Runs a `kv member` command while the leader is killed and restarted at random moments. If the
 /// command fails, its outcome is unknown, so it is repeated.
 fn change_while_leader_crashes(servers: &Servers, step: [&str; 2], run: u64) {
-    let leader = servers.leader();
+    let leader = servers.wait_for_leader();
     let mut command = servers.member_command(&step);
     let change = labrt::spawn(move || command.output().unwrap());
     labrt::sleep(Duration::from_millis(random_range(0..150)));
@@ -448,8 +486,8 @@ fn change_while_leader_crashes(servers: &Servers, step: [&str; 2], run: u64) {
         let text = String::from_utf8_lossy(&stderr).into_owned();
         let again = servers.member_command(&step).output().unwrap();
         let reason = String::from_utf8_lossy(&again.stderr).into_owned();
-        let is_done = ["a voter already", "a member already", "is not a member"];
-        let is_done = is_done.iter().any(|end| reason.contains(end));
+        let signs_of_success = ["a voter already", "a member already", "is not a member"];
+        let is_done = signs_of_success.iter().any(|sign| reason.contains(sign));
         assert!(again.status.success() || is_done, "run {run}, {step:?}: {text}, {reason}");
     }
 }
@@ -488,7 +526,7 @@ fn acknowledged_writes_survive_changes_of_members() {
             assert_eq!(servers.exit_code(id), Some(EXIT_REMOVED), "run {run}: {}", servers.log(id));
         }
         assert_eq!(servers.member_ids().len(), 3, "run {run}");
-        servers.leader();
+        servers.wait_for_leader();
 
         let has_enough_answers = load.wait_for_answers();
         let history = load.finish();
@@ -502,27 +540,7 @@ fn acknowledged_writes_survive_changes_of_members() {
     println!("{runs} runs, {operations} operations, {unknown} with an unknown outcome");
 }
 
-/// A server of an older build would not understand the entry with the members.
-#[test]
-fn a_membership_change_reports_an_older_build() {
-    let servers = Servers::start();
-    // Before the first write, an older build would have to lead.
-    put_marker(&servers);
-
-    // Replace a follower by a stand-in that knows none of Raft's RPCs, and thus none for members.
-    let old = servers.leader() % 3 + 1;
-    servers.kill(old);
-    let members = (1..=3).map(|id| (id as u32, servers.addresses[id].to_string())).collect();
-    let endpoint = wire::Endpoint::start(wire::Options::new("kvd", old as u32, members)).unwrap();
-    endpoint.serve(labrpc::Server::new().add(labrpc::Service::new("Raft")));
-    endpoint.listen(TcpListener::bind(servers.addresses[old]).unwrap()).unwrap();
-
-    let refused = servers.wait_for("a refusal that names the build", || {
-        let text = servers.member_error(&["add", &servers.member_entry(4)]);
-        text.contains("older build").then_some(text)
-    });
-    assert!(refused.contains(&format!("server {old} runs an older build")), "{refused}");
-}
+// ---- etcd's interface ----
 
 /// `etcdctl member …`, and the errors by which other clients of etcd recognise a problem.
 #[test]

@@ -118,7 +118,7 @@ fn no_revision_is_used_again_after_a_restore() {
     let mut backup = Command::new(env!("CARGO_BIN_EXE_kv"));
     backup.args(["--servers", &servers.running_addresses().join(","), "backup"]).arg(&file);
     assert!(backup.output().unwrap().status.success());
-    let leader = servers.leader();
+    let leader = servers.wait_for_leader();
     for id in 1..=3 {
         servers.kill(id);
     }

@@ -37,6 +37,8 @@ pub fn get(address: SocketAddr, path: &str) -> String {
     rig::get(address, path).expect("the server responds")
 }
 
+// ---- Clients ----
+
 #[test]
 fn redis_clients_are_answered() {
     let cluster = Cluster::start(3);
@@ -109,6 +111,7 @@ fn etcds_json_gateway_is_answered() {
     let refused = client.call("/v3/lease/grant", &json!({})).unwrap_err().to_string();
     assert_eq!(refused, "kvd does not support /v3/lease/grant");
 
+    // In base64, "Zm9w" is "fop" and "YmFy" is "bar".
     let url = format!("http://{follower}/v3/kv/range");
     let Some(output) =
         run_if_installed("curl", &["-sL", &url, "-X", "POST", "-d", r#"{"key": "Zm9w"}"#])
@@ -156,17 +159,7 @@ fn etcdctl_is_answered() {
     assert_prints(&["compaction", "1"], "does not support etcdserverpb.KV/Compact");
     assert_prints(&["get", "foo", "--rev", "1"], "required revision has been compacted");
 
-    // `etcdctl txn` reads the comparisons and the two branches, each ending with an empty line.
-    let script = "val(\"foo\") = \"new\"\n\nput foo newest\nget foo\n\nget foo\n\n";
-    let mut txn = Command::new("etcdctl")
-        .args(["--endpoints", &follower, "txn"])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    txn.stdin.take().unwrap().write_all(script.as_bytes()).unwrap();
-    let answer = txn.wait_with_output().unwrap().stdout;
-    assert_eq!(String::from_utf8_lossy(&answer).trim(), "SUCCESS\n\nOK\n\nfoo\nnewest");
+    check_etcdctl_txn(&follower);
 
     // Fetch the leader's backup through another server, and open it with a separate server.
     let backup = cluster.file("etcd-backup");
@@ -178,6 +171,57 @@ fn etcdctl_is_answered() {
     let has_value = data.windows(b"newest".len()).any(|part| part == b"newest");
     assert!(has_value, "the backup has no values");
 }
+
+/// Changes the value of `foo` from "new" to "newest" with a transaction.
+fn check_etcdctl_txn(endpoint: &str) {
+    // `etcdctl txn` reads the comparisons and the two branches, each ending with an empty line.
+    let script = "val(\"foo\") = \"new\"\n\nput foo newest\nget foo\n\nget foo\n\n";
+    let mut txn = Command::new("etcdctl")
+        .args(["--endpoints", endpoint, "txn"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    txn.stdin.take().unwrap().write_all(script.as_bytes()).unwrap();
+    let answer = txn.wait_with_output().unwrap().stdout;
+    assert_eq!(String::from_utf8_lossy(&answer).trim(), "SUCCESS\n\nOK\n\nfoo\nnewest");
+}
+
+/// There are thousands of idle connections and damaged requests. Other clients are still served.
+#[test]
+fn bad_clients_do_not_disturb_good_ones() {
+    let cluster = Cluster::start(3);
+    let address = cluster.address(cluster.wait_for_leader());
+    let idle: Vec<TcpStream> = (0..5000).map(|_| connect(address)).collect();
+
+    // Each damaged request gets an error, and its connection is closed.
+    for damaged in [
+        "*9999999\r\n",
+        "*1\r\n$-5\r\n",
+        "POST /v3/kv/put HTTP/1.1\r\nContent-Length: 99999999999\r\n\r\n",
+    ] {
+        let mut stream = connect(address);
+        stream.write_all(damaged.as_bytes()).unwrap();
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).unwrap();
+        assert!(answer.starts_with("-ERR") || answer.starts_with("HTTP/1.1 413"), "{answer}");
+    }
+
+    // A client that requests much data and never reads it.
+    let mut greedy = connect(address);
+    exchange(&mut greedy, &format!("SET big {}\r\n", "x".repeat(60_000)), "+OK\r\n");
+    greedy.set_write_timeout(Some(Duration::from_millis(200))).unwrap();
+    while greedy.write_all("GET big\r\n".repeat(1000).as_bytes()).is_ok() {}
+
+    let mut stream = connect(address);
+    exchange(&mut stream, "SET a 1\r\nGET a\r\n", "+OK\r\n$1\r\n1\r\n");
+    let metrics = get(address, "/metrics");
+    // The 5,000 idle connections are still open, with a few others.
+    assert!(metrics.contains("kvd_clients 5"), "{metrics}");
+    drop(idle);
+}
+
+// ---- Monitoring and operating a server ----
 
 /// Each server records its own part of a call. The page combines them.
 #[test]
@@ -234,40 +278,6 @@ fn a_server_that_is_asked_to_stop_hands_over() {
     assert_eq!(bytes(&found["kvs"][0]["value"]), b"v");
 }
 
-/// There are thousands of idle connections and damaged requests. Other clients are still served.
-#[test]
-fn bad_clients_do_not_disturb_good_ones() {
-    let cluster = Cluster::start(3);
-    let address = cluster.address(cluster.wait_for_leader());
-    let idle: Vec<TcpStream> = (0..5000).map(|_| connect(address)).collect();
-
-    // Each damaged request gets an error, and its connection is closed.
-    for damaged in [
-        "*9999999\r\n",
-        "*1\r\n$-5\r\n",
-        "POST /v3/kv/put HTTP/1.1\r\nContent-Length: 99999999999\r\n\r\n",
-    ] {
-        let mut stream = connect(address);
-        stream.write_all(damaged.as_bytes()).unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        assert!(answer.starts_with("-ERR") || answer.starts_with("HTTP/1.1 413"), "{answer}");
-    }
-
-    // A client that requests much data and never reads it.
-    let mut greedy = connect(address);
-    exchange(&mut greedy, &format!("SET big {}\r\n", "x".repeat(60_000)), "+OK\r\n");
-    greedy.set_write_timeout(Some(Duration::from_millis(200))).unwrap();
-    while greedy.write_all("GET big\r\n".repeat(1000).as_bytes()).is_ok() {}
-
-    let mut stream = connect(address);
-    exchange(&mut stream, "SET a 1\r\nGET a\r\n", "+OK\r\n$1\r\n1\r\n");
-    let metrics = get(address, "/metrics");
-    // The 5,000 idle connections are still open, with a few others.
-    assert!(metrics.contains("kvd_clients 5"), "{metrics}");
-    drop(idle);
-}
-
 /// Only one process can use a data directory. Once it has exited, `kvd check` can read the
 /// directory.
 #[test]
@@ -276,17 +286,16 @@ fn a_data_directory_belongs_to_one_server() {
     let mut client = Client::new(vec![cluster.address(0).to_string()], Duration::from_secs(5));
     client.call("/v3/kv/put", &json!({ "key": base64("k"), "value": base64("v") })).unwrap();
     let folder = cluster.data_dir(0);
+    let folder = folder.to_str().unwrap();
     let kvd = |arguments: &[&str]| {
-        let folder = folder.to_str().unwrap();
-        let arguments = arguments.iter().map(|word| if *word == "DIR" { folder } else { word });
         let output = Command::new(env!("CARGO_BIN_EXE_kvd")).args(arguments).output().unwrap();
         (output.status.code(), rig::text(&output))
     };
 
-    let (code, text) = kvd(&["--id", "1", "--cluster", "1=127.0.0.1:0", "--data", "DIR"]);
+    let (code, text) = kvd(&["--id", "1", "--cluster", "1=127.0.0.1:0", "--data", folder]);
     assert!(code == Some(1) && text.contains("in use"), "{code:?}: {text}");
 
     cluster.stop(0);
-    let (code, text) = kvd(&["check", "DIR"]);
+    let (code, text) = kvd(&["check", folder]);
     assert!(code == Some(0) && text.contains(" entries ("), "{code:?}: {text}");
 }

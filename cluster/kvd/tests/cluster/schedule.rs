@@ -36,6 +36,12 @@ pub const KINDS: [&str; 16] = [
 /// The time without a fault before each fault and after the last one.
 const QUIET_MS: u64 = 500;
 
+const FAULTS_PER_RUN: u64 = 2;
+
+/// A generated fault lasts for this time, and for a random part of [`MAX_EXTRA_FAULT_MS`].
+const MIN_FAULT_MS: u64 = 700;
+const MAX_EXTRA_FAULT_MS: u64 = 1500;
+
 /// The multiplier of Fibonacci hashing, which scatters consecutive numbers.
 const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
 
@@ -43,17 +49,22 @@ const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
 /// the connections, and is switched on and off with this period.
 const RESET_PERIOD_MS: u64 = 300;
 
+// ---- Generating a schedule ----
+
 /// The schedule of this seed. Successive seeds use different kinds of faults, so that each kind
 /// occurs soon. Every fifth run has five servers.
 pub fn generate(seed: u64, kinds: &[&str]) -> Schedule {
     let servers = if seed.is_multiple_of(5) { 5 } else { 3 };
     let mut faults = Vec::new();
     let mut at_ms = QUIET_MS;
-    for number in 0..2 {
-        let turn = seed * 2 + number;
+    for number in 0..FAULTS_PER_RUN {
+        let turn = seed * FAULTS_PER_RUN + number;
+        let kind_name = kinds[(turn % kinds.len() as u64) as usize];
+        // The upper half of the product is the well-mixed one.
         let random_bits = turn.wrapping_mul(GOLDEN_RATIO) >> 32;
-        let kind = fault_named(kinds[(turn % kinds.len() as u64) as usize], random_bits, servers);
-        let lasts_ms = 700 + random_bits / 8 % 1500;
+        let kind = fault_named(kind_name, random_bits, servers);
+        // Skip the lowest bits, which have already chosen the target.
+        let lasts_ms = MIN_FAULT_MS + (random_bits >> 3) % MAX_EXTRA_FAULT_MS;
         faults.push(Fault { at_ms, lasts_ms, kind });
         at_ms += lasts_ms + QUIET_MS;
     }
@@ -74,7 +85,8 @@ pub fn generate(seed: u64, kinds: &[&str]) -> Schedule {
 
 /// A fault of one of the [`KINDS`], whose target and details are derived from `random_bits`.
 fn fault_named(name: &str, random_bits: u64, servers: usize) -> FaultKind {
-    let server = (random_bits / 2 % servers as u64) as usize;
+    // The lowest bit decides whether the fault hits the leader. The others choose a server.
+    let server = ((random_bits >> 1) % servers as u64) as usize;
     let next = (server + 1) % servers;
     let any = Target::Server(server);
     let who = if random_bits.is_multiple_of(2) { Target::Leader } else { any };
@@ -83,7 +95,9 @@ fn fault_named(name: &str, random_bits: u64, servers: usize) -> FaultKind {
         "slow-disk" => FaultKind::SlowDisk { who, write_us: 20_000, up_to_us: 500_000 },
         "pause" => FaultKind::Pause { who },
         "isolate" => FaultKind::Isolate { who },
-        "failing-disk" => FaultKind::FailingDisk { who, nth: 1 + random_bits / 8 % 50, written: 0 },
+        "failing-disk" => {
+            FaultKind::FailingDisk { who, nth: 1 + (random_bits >> 3) % 50, written: 0 }
+        }
         "mute" => FaultKind::Mute { who },
         "majority" => FaultKind::Crash { who: Target::All },
         "deaf" => FaultKind::Deaf { who },
@@ -112,6 +126,8 @@ pub fn needs_disks(schedule: &Schedule) -> bool {
     schedule.faults.iter().any(|fault| name(&fault.kind).ends_with("-disk"))
 }
 
+// ---- Executing a schedule ----
+
 /// A fault in progress, and the affected servers.
 struct ActiveFault {
     /// The fault's position in the schedule.
@@ -135,15 +151,17 @@ fn moments(schedule: &Schedule) -> Vec<Moment> {
     let mut moments = Vec::new();
     for (number, fault) in schedule.faults.iter().enumerate() {
         let begin = fault.at_ms;
-        let end = fault.at_ms.saturating_add(fault.lasts_ms);
+        let end = fault.at_ms.saturating_add(fault.lasts_ms).min(schedule.duration_ms);
         let period = match fault.kind {
             FaultKind::Flap { period_ms, .. } => period_ms.max(50),
             FaultKind::Links { .. } => RESET_PERIOD_MS,
-            _ => u64::MAX,
+            _ => fault.lasts_ms,
         };
+
+        // The fault is on for one period, and off for the next.
         let mut at_ms = begin;
-        while at_ms < end.min(schedule.duration_ms) {
-            let until = at_ms.saturating_add(period).min(end).min(schedule.duration_ms);
+        while at_ms < end {
+            let until = at_ms.saturating_add(period).min(end);
             moments.push(Moment { at_ms, begins: true, number });
             moments.push(Moment { at_ms: until, begins: false, number });
             at_ms = until.saturating_add(period);
@@ -282,6 +300,8 @@ fn end_fault(fault: &ActiveFault, others: &[ActiveFault], cluster: &Cluster) {
     }
 }
 
+// ---- The effects of faults on links ----
+
 /// Cuts a server off in both directions, or heals all links.
 pub fn isolate(cluster: &Cluster, server: Option<usize>) {
     let fault = |server| {
@@ -301,7 +321,7 @@ fn set_links(active: &[ActiveFault], cluster: &Cluster) {
                 cut_from_caller: cut(from, to),
                 cut_to_caller: cut(to, from),
                 delay: active.iter().map(|fault| delay(fault, from, to)).sum(),
-                per_kib: active.iter().map(|fault| per_kib(fault, from, to)).sum(),
+                per_kib: active.iter().map(|fault| time_per_kib(fault, from, to)).sum(),
                 ..Conditions::default()
             });
         }
@@ -339,7 +359,7 @@ fn delay(fault: &ActiveFault, from: usize, to: usize) -> Duration {
 }
 
 /// A slow link has a low bandwidth here: a KiB takes as long as a message does in the simulation.
-fn per_kib(fault: &ActiveFault, from: usize, to: usize) -> Duration {
+fn time_per_kib(fault: &ActiveFault, from: usize, to: usize) -> Duration {
     match fault.kind {
         FaultKind::SlowLink { from: one, to: other, latency_ms }
             if (from, to) == (one, other) || (to, from) == (one, other) =>

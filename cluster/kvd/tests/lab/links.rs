@@ -17,7 +17,7 @@ use rsm::Rsm;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// The slowest supported link, in bytes per second.
-const NARROW: usize = 1_000_000;
+const MIN_BANDWIDTH: usize = 1_000_000;
 
 /// The options with which the server or client `me` reaches a cluster of `count` servers.
 fn options(count: u8, me: u32) -> wire::Options {
@@ -80,6 +80,8 @@ fn put(router: &Router, key: usize, bytes: usize) -> Outcome {
     outcome.recv().unwrap()
 }
 
+// ---- Writes that followers forward ----
+
 /// The bytes per second that are acknowledged to clients who write one value after the other.
 fn throughput(routers: &[Router], clients: usize, bytes: usize) -> usize {
     // The clients hold only weak references, so they stop when this function returns.
@@ -107,16 +109,16 @@ fn throughput(routers: &[Router], clients: usize, bytes: usize) -> usize {
 /// Followers must not forward for so long that the leader works only for callers who have left.
 ///
 /// A simulated link sends in the order of the writes, so acknowledgements wait behind the data of
-/// the other direction. Two followers can therefore reach only two thirds of it here.
+/// the other direction. Two followers can therefore reach only two thirds of its bandwidth here.
 #[test]
 fn overloaded_followers_forward_what_a_narrow_link_carries() {
     for (servers, clients, bytes) in [(3, 120, 100_000), (5, 300, 40_000)] {
         let rate = simulate(servers, Duration::ZERO, move |net, routers| {
             net.set_delay(SECOND / 50..SECOND / 50);
-            net.set_bandwidth(Some(NARROW as u64));
+            net.set_bandwidth(Some(MIN_BANDWIDTH as u64));
             throughput(&routers[1..], clients, bytes)
         });
-        assert!(rate >= NARROW * 55 / 100, "{rate} bytes a second in values of {bytes}");
+        assert!(rate >= MIN_BANDWIDTH * 55 / 100, "{rate} bytes a second in values of {bytes}");
     }
 }
 
@@ -131,29 +133,21 @@ fn slow_disks_hold_back_no_more_at_a_follower_than_at_the_leader() {
     assert!(follower >= leader * 9 / 10, "{follower} bytes a second instead of {leader}");
 }
 
-/// Each backup has two parts, and must not be replaced by another one between them.
-#[test]
-fn simultaneous_backups_take_turns() {
-    simulate(1, Duration::ZERO, |net, routers| {
-        for key in 0..5 {
-            put(&routers[0], key, 1 << 20).unwrap();
-        }
-        net.set_delay(SECOND / 4..SECOND / 4);
-        net.set_bandwidth(Some(NARROW as u64));
+// ---- Backups ----
 
-        let fetch = || labrt::spawn(|| backup::fetch_bytes(options(1, wire::CLIENT)).unwrap());
-        for backup in [fetch(), fetch(), fetch()] {
-            assert!(backup.join().unwrap().len() > 5 << 20);
-        }
-    });
+/// A backup is fetched in parts of 4 MiB, so this much data needs two parts.
+const STORED_MIB: usize = 5;
+
+fn fill_store(leader: &Router) {
+    for key in 0..STORED_MIB {
+        put(leader, key, 1 << 20).unwrap();
+    }
 }
 
 /// Stores enough for a backup of two parts, the first of which then takes about 4 s.
 fn fill_and_slow_down(net: &SimNet, leader: &Router) {
-    for key in 0..5 {
-        put(leader, key, 1 << 20).unwrap();
-    }
-    net.set_bandwidth(Some(NARROW as u64));
+    fill_store(leader);
+    net.set_bandwidth(Some(MIN_BANDWIDTH as u64));
 }
 
 /// Starts a backup on a machine of its own, and kills its process after a second.
@@ -164,6 +158,21 @@ fn interrupt_backup(net: &SimNet, servers: u8, client: u8) {
     labrt::sleep(SECOND);
     node.crash().unwrap();
     net.close(&node);
+}
+
+/// Each backup has two parts, and must not be replaced by another one between them.
+#[test]
+fn simultaneous_backups_take_turns() {
+    simulate(1, Duration::ZERO, |net, routers| {
+        fill_store(&routers[0]);
+        net.set_delay(SECOND / 4..SECOND / 4);
+        net.set_bandwidth(Some(MIN_BANDWIDTH as u64));
+
+        let fetch = || labrt::spawn(|| backup::fetch_bytes(options(1, wire::CLIENT)).unwrap());
+        for backup in [fetch(), fetch(), fetch()] {
+            assert!(backup.join().unwrap().len() > STORED_MIB << 20);
+        }
+    });
 }
 
 /// The first backup is interrupted during its turn, and the others while they wait for theirs.
@@ -180,6 +189,7 @@ fn interrupted_backups_delay_the_next_by_one_turn_at_most() {
         for _ in 0..2 {
             backup::fetch_bytes(options(1, wire::CLIENT)).unwrap();
         }
+        // The turn of a client that has left ends 30 s after its last request.
         assert!(began.elapsed() < 30 * SECOND, "two backups took {:?}", began.elapsed());
     });
 }

@@ -72,7 +72,8 @@ fn requests_are_answered_when_a_sync_takes_a_second() {
     lab_test!(load::options(), || {
         let (cluster, routers) = start(raft::Tuning::default(), Duration::from_secs(1), None);
 
-        let client = |number: usize| {
+        // Each server has four clients, which alternate between writes and reads.
+        let spawn_client = |number: usize| {
             let router = routers[number % 3].clone();
             tester::spawn(move || {
                 let get = Txn::of(Op::Range(Range::one("k".into())));
@@ -83,7 +84,7 @@ fn requests_are_answered_when_a_sync_takes_a_second() {
                 }
             })
         };
-        let clients: Vec<_> = (0..12).map(client).collect();
+        let clients: Vec<_> = (0..12).map(spawn_client).collect();
         for client in clients {
             client.join().unwrap();
         }
@@ -95,22 +96,26 @@ fn requests_are_answered_when_a_sync_takes_a_second() {
 /// long the slowest one took.
 fn burst(routers: &[Router], count: usize) -> (Vec<Outcome>, Duration) {
     let (sender, outcomes) = labrt::channel::unbounded();
-    let begun = labrt::now();
+    let began = labrt::now();
     for number in 0..count {
         let sender = sender.clone();
         routers[number % 3]
             .anywhere(put(number), Box::new(move |outcome| _ = sender.try_send(outcome)));
     }
     let outcomes = (0..count).map(|_| outcomes.recv().unwrap()).collect();
-    (outcomes, begun.elapsed())
+    (outcomes, began.elapsed())
 }
 
 /// A client that has given up may send its write again, so a late reply executes it twice.
 #[test]
 fn a_burst_on_slow_disks_is_executed_or_refused_before_clients_give_up() {
+    const WRITES_PER_SYNC: usize = 8;
+    /// These would need twelve syncs, but only five fit into a client's timeout.
+    const BURST_WRITES: usize = 90;
+
     lab_test!(load::options(), || {
-        // The log takes 8 writes for each slow sync, so most of a burst of 90 cannot get in.
-        let tuning = raft::Tuning { max_uncommitted_entries: 8, ..raft::Tuning::default() };
+        let tuning =
+            raft::Tuning { max_uncommitted_entries: WRITES_PER_SYNC, ..raft::Tuning::default() };
         let (cluster, routers) = start(tuning, Duration::from_millis(900), None);
         labrt::sleep(TWO_HEARTBEATS);
 
@@ -118,12 +123,15 @@ fn a_burst_on_slow_disks_is_executed_or_refused_before_clients_give_up() {
             || execute(&routers[0], Txn::default(), labrt::now() + TIMEOUT).unwrap().revision;
         let before = revision();
 
-        let (outcomes, slowest) = burst(&routers, 90);
+        let (outcomes, slowest) = burst(&routers, BURST_WRITES);
         assert!(slowest < Duration::from_secs(4), "{slowest:?}");
         let executed = outcomes.iter().flatten().count();
         let refused =
             outcomes.iter().filter(|outcome| **outcome == Err(Failure::Unavailable)).count();
-        assert!(executed >= 8 && refused > 0 && executed + refused == 90, "{outcomes:?}");
+        assert!(
+            executed >= WRITES_PER_SYNC && refused > 0 && executed + refused == BURST_WRITES,
+            "{outcomes:?}"
+        );
 
         labrt::sleep(TIMEOUT);
         assert_eq!(revision() - before, executed as u64, "a refused write was executed");
@@ -139,13 +147,13 @@ fn a_write_whose_reply_is_late_ends_before_clients_give_up() {
         let leader = find_leader(&routers);
         labrt::sleep(TWO_HEARTBEATS);
         let follower = (leader + 1) % 3;
-        let latency = Duration::from_secs(20);
+        let latency = 4 * TIMEOUT;
         cluster.group(0).set_link(follower, leader, LinkFaults { latency, ..Default::default() });
 
-        let begun = labrt::now();
-        assert_eq!(execute(&routers[follower], put(1), begun + 2 * TIMEOUT), Err(Failure::Unknown));
+        let began = labrt::now();
+        assert_eq!(execute(&routers[follower], put(1), began + 2 * TIMEOUT), Err(Failure::Unknown));
         // The router's deadline is 4.5 s, and it is checked every 100 ms.
-        assert!(begun.elapsed() < Duration::from_millis(4700), "{:?}", begun.elapsed());
+        assert!(began.elapsed() < Duration::from_millis(4700), "{:?}", began.elapsed());
         cluster.end();
     });
 }
@@ -158,9 +166,10 @@ fn a_leader_that_is_cut_off_gives_up_its_writes_early() {
         let leader = find_leader(&routers);
         cluster.group(0).disconnect_all(leader);
 
-        let begun = labrt::now();
-        assert_eq!(execute(&routers[leader], put(1), begun + TIMEOUT), Err(Failure::Unknown));
-        assert!(begun.elapsed() < Duration::from_millis(1500), "{:?}", begun.elapsed());
+        let began = labrt::now();
+        assert_eq!(execute(&routers[leader], put(1), began + TIMEOUT), Err(Failure::Unknown));
+        // This is half of the time for which a write may wait for slow disks.
+        assert!(began.elapsed() < Duration::from_millis(1500), "{:?}", began.elapsed());
         cluster.end();
     });
 }
@@ -173,16 +182,16 @@ fn a_leader_that_hangs_does_not_keep_a_forwarded_write() {
         labrt::sleep(TWO_HEARTBEATS);
         let group = cluster.group(0);
         let follower = (leader + 1) % 3;
-        let latency = Duration::from_secs(20);
+        let latency = 4 * TIMEOUT;
         for other in [follower, (leader + 2) % 3] {
             group.set_link(other, leader, LinkFaults { latency, ..LinkFaults::default() });
             group.set_link(leader, other, LinkFaults { latency, ..LinkFaults::default() });
         }
 
-        let begun = labrt::now();
-        assert_eq!(execute(&routers[follower], put(1), begun + TIMEOUT), Err(Failure::Unknown));
+        let began = labrt::now();
+        assert_eq!(execute(&routers[follower], put(1), began + TIMEOUT), Err(Failure::Unknown));
         // The follower gives up once the old leader is replaced and has been silent for 1.2 s.
-        assert!(begun.elapsed() < Duration::from_secs(2), "{:?}", begun.elapsed());
+        assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
         cluster.end();
     });
 }

@@ -34,6 +34,8 @@ fn with_options(mut request: Value, options: &Value) -> Value {
     request
 }
 
+// ---- Ranges ----
+
 /// The number of 1 MB values in the large range, and how many of them fit into an answer of 8 MiB.
 const BULK_KEYS: u64 = 12;
 const KEYS_PER_ANSWER: usize = 8;
@@ -97,10 +99,8 @@ fn a_write_whose_answer_is_too_large_says_that_it_has_taken_effect() {
     let all = put_large_range(&mut client);
 
     let write = json!({ "request_put": { "key": base64("k"), "value": base64("v") } });
-    let two_steps = json!({ "success": [write, { "request_range": all }] });
-    let Err(Error::Unknown(text)) = client.call("/v3/kv/txn", &two_steps) else {
-        panic!("not refused")
-    };
+    let txn = json!({ "success": [write, { "request_range": all }] });
+    let Err(Error::Unknown(text)) = client.call("/v3/kv/txn", &txn) else { panic!("not refused") };
     assert!(text.contains("has taken effect"), "{text}");
 
     let found = client.call("/v3/kv/range", &json!({ "key": base64("k") })).unwrap();
@@ -121,83 +121,6 @@ fn kv_reads_a_large_range_in_parts() {
     let lines = output.stdout.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
     assert_eq!(lines.count() as u64, BULK_KEYS);
     assert_eq!(output.status.code(), Some(0));
-}
-
-/// A script whose variable is empty must not lose the whole store.
-#[test]
-fn an_empty_key_is_refused() {
-    let server = Server::start(Limits::default());
-    let mut client = connect(&server);
-    client.call("/v3/kv/put", &json!({ "key": base64("k") })).unwrap();
-
-    let end = json!({ "range_end": base64([0]) });
-    for (path, body) in [
-        ("/v3/kv/deleterange", end.clone()),
-        ("/v3/kv/range", end.clone()),
-        ("/v3/kv/put", json!({ "value": base64("v") })),
-        ("/v3/kv/txn", json!({ "success": [{ "request_delete_range": end }] })),
-        ("/v3/kv/txn", json!({ "compare": [{ "target": "VERSION" }] })),
-    ] {
-        assert_eq!(
-            rejection(client.call(path, &body)),
-            "etcdserver: key is not provided",
-            "{path}"
-        );
-    }
-
-    // The key has survived, and the explicit form of "all keys" does delete it.
-    let all = json!({ "key": base64([0]), "range_end": base64([0]), "prev_kv": true });
-    let deleted = client.call("/v3/kv/deleterange", &all).unwrap();
-    assert_eq!(bytes(&deleted["prev_kvs"][0]["key"]), b"k");
-}
-
-/// Go programs read the header of each response without checking that it is present.
-#[test]
-fn each_answer_within_a_transaction_has_the_revision_at_its_step() {
-    let server = Server::start(Limits::default());
-    let mut client = connect(&server);
-    let key = json!({ "key": base64("k") });
-    let steps = json!([
-        { "request_range": key },
-        { "request_delete_range": key },
-        { "request_put": { "key": base64("l") } },
-        { "request_range": key },
-    ]);
-    let answer = client.call("/v3/kv/txn", &json!({ "success": steps })).unwrap();
-
-    let after = number(&answer["header"]["revision"]);
-    let answers = answer["responses"].as_array().unwrap().iter();
-    let revisions: Vec<_> = answers
-        .flat_map(|answer| answer.as_object().unwrap().values())
-        .map(|answer| number(&answer["header"]["revision"]))
-        .collect();
-    // The deletion finds nothing, so the put is the first step that changes the revision.
-    assert_eq!(revisions, [after - 1, after - 1, after, after]);
-}
-
-/// A transaction that puts a key must not also put or delete it in another step.
-#[test]
-fn a_key_is_written_once_in_a_transaction() {
-    let server = Server::start(Limits::default());
-    let mut client = connect(&server);
-    let mut two_steps = |other: Value| {
-        let put = json!({ "request_put": { "key": base64("k") } });
-        client.call("/v3/kv/txn", &json!({ "success": [put, other] }))
-    };
-
-    let key = base64("k");
-    let next = base64("l");
-    for other in [
-        json!({ "request_put": { "key": key } }),
-        json!({ "request_delete_range": { "key": key } }),
-        json!({ "request_delete_range": { "key": key, "range_end": next } }),
-    ] {
-        assert_eq!(rejection(two_steps(other)), "etcdserver: duplicate key given in txn request");
-    }
-
-    // Like etcd, kvd does not check an open-ended deletion.
-    let all = json!({ "key": base64([0]), "range_end": base64([0]) });
-    two_steps(json!({ "request_delete_range": all })).unwrap();
 }
 
 #[test]
@@ -227,9 +150,39 @@ fn ranges_are_sorted_and_filtered() {
         // A transaction that writes takes a different code path.
         let write = json!({ "request_delete_range": { "key": base64("none"), "prev_kv": true } });
         let txn = json!({ "success": [write, { "request_range": range }] });
-        let two_steps = client.call("/v3/kv/txn", &txn).unwrap();
-        assert_eq!(two_steps["responses"][1]["response_range"]["kvs"], answer["kvs"], "{options}");
+        let txn_answer = client.call("/v3/kv/txn", &txn).unwrap();
+        assert_eq!(txn_answer["responses"][1]["response_range"]["kvs"], answer["kvs"], "{options}");
     }
+}
+
+// ---- Requests that are refused ----
+
+/// A script whose variable is empty must not lose the whole store.
+#[test]
+fn an_empty_key_is_refused() {
+    let server = Server::start(Limits::default());
+    let mut client = connect(&server);
+    client.call("/v3/kv/put", &json!({ "key": base64("k") })).unwrap();
+
+    let end = json!({ "range_end": base64([0]) });
+    for (path, body) in [
+        ("/v3/kv/deleterange", end.clone()),
+        ("/v3/kv/range", end.clone()),
+        ("/v3/kv/put", json!({ "value": base64("v") })),
+        ("/v3/kv/txn", json!({ "success": [{ "request_delete_range": end }] })),
+        ("/v3/kv/txn", json!({ "compare": [{ "target": "VERSION" }] })),
+    ] {
+        assert_eq!(
+            rejection(client.call(path, &body)),
+            "etcdserver: key is not provided",
+            "{path}"
+        );
+    }
+
+    // The key has survived, and the explicit form of "all keys" does delete it.
+    let all = json!({ "key": base64([0]), "range_end": base64([0]), "prev_kv": true });
+    let deleted = client.call("/v3/kv/deleterange", &all).unwrap();
+    assert_eq!(bytes(&deleted["prev_kvs"][0]["key"]), b"k");
 }
 
 /// A client must not be led to believe that an unsupported feature works.
@@ -263,6 +216,7 @@ fn only_the_current_revision_is_served() {
     let now = number(&client.call("/v3/kv/put", &put).unwrap()["header"]["revision"]) as i64;
     let range_at = |revision: i64| json!({ "key": base64("k"), "revision": revision });
 
+    // Zero and negative numbers also mean the current revision.
     for revision in [now, 0, -1] {
         assert_eq!(keys(&client.call("/v3beta/kv/range", &range_at(revision)).unwrap()), ["k"]);
     }
@@ -274,9 +228,8 @@ fn only_the_current_revision_is_served() {
     }
 
     // A transaction that writes may not name any revision.
-    let two_steps =
-        json!({ "success": [{ "request_put": put }, { "request_range": range_at(now) }] });
-    assert!(rejection(client.call("/v3/kv/txn", &two_steps)).contains("the field revision"));
+    let txn = json!({ "success": [{ "request_put": put }, { "request_range": range_at(now) }] });
+    assert!(rejection(client.call("/v3/kv/txn", &txn)).contains("the field revision"));
     assert_eq!(
         keys(&client.call("/v3/kv/range", &range_at(now)).unwrap()),
         ["k"],
@@ -284,6 +237,61 @@ fn only_the_current_revision_is_served() {
     );
 }
 
+// ---- Transactions ----
+
+/// Go programs read the header of each response without checking that it is present.
+#[test]
+fn each_answer_within_a_transaction_has_the_revision_at_its_step() {
+    let server = Server::start(Limits::default());
+    let mut client = connect(&server);
+    let key = json!({ "key": base64("k") });
+    let steps = json!([
+        { "request_range": key },
+        { "request_delete_range": key },
+        { "request_put": { "key": base64("l") } },
+        { "request_range": key },
+    ]);
+    let answer = client.call("/v3/kv/txn", &json!({ "success": steps })).unwrap();
+
+    let after = number(&answer["header"]["revision"]);
+    let answers = answer["responses"].as_array().unwrap().iter();
+    let revisions: Vec<_> = answers
+        .flat_map(|answer| answer.as_object().unwrap().values())
+        .map(|answer| number(&answer["header"]["revision"]))
+        .collect();
+    // The deletion finds nothing, so the put is the first step that changes the revision.
+    assert_eq!(revisions, [after - 1, after - 1, after, after]);
+}
+
+/// A transaction that puts a key must not also put or delete it in another step.
+#[test]
+fn a_key_is_written_once_in_a_transaction() {
+    let server = Server::start(Limits::default());
+    let mut client = connect(&server);
+    let mut put_together_with = |other: Value| {
+        let put = json!({ "request_put": { "key": base64("k") } });
+        client.call("/v3/kv/txn", &json!({ "success": [put, other] }))
+    };
+
+    let key = base64("k");
+    let next = base64("l");
+    for other in [
+        json!({ "request_put": { "key": key } }),
+        json!({ "request_delete_range": { "key": key } }),
+        json!({ "request_delete_range": { "key": key, "range_end": next } }),
+    ] {
+        assert_eq!(
+            rejection(put_together_with(other)),
+            "etcdserver: duplicate key given in txn request"
+        );
+    }
+
+    // Like etcd, kvd does not check an open-ended deletion.
+    let all = json!({ "key": base64([0]), "range_end": base64([0]) });
+    put_together_with(json!({ "request_delete_range": all })).unwrap();
+}
+
+/// etcd's numbers are signed, so a client may compare a version with -1.
 #[test]
 fn each_number_of_a_key_is_above_a_negative_one() {
     let server = Server::start(Limits::default());

@@ -18,6 +18,8 @@ fn set_command(key: &str, value_bytes: usize) -> String {
     format!("*3\r\n$3\r\nSET\r\n${}\r\n{key}\r\n${value_bytes}\r\n{value}\r\n", key.len())
 }
 
+// ---- Connections ----
+
 #[test]
 fn connections_are_limited() {
     let server = Server::start(Limits { connections: 3, ..Limits::default() });
@@ -59,6 +61,31 @@ fn silent_connections_are_closed_in_favour_of_new_ones() {
     assert_eq!(until_closed(&mut silent[0]), "", "the oldest connection has made way");
 }
 
+/// Otherwise the connections of machines that lost their power would stay for ever.
+#[test]
+#[cfg(target_os = "linux")]
+fn silent_clients_get_tcp_keepalive_probes() {
+    let server = Server::start(Limits::default());
+    let mut stream = server.connect();
+    stream.write_all(b"PING\r\n").unwrap();
+    stream.read_exact(&mut [0; "+PONG\r\n".len()]).unwrap();
+
+    // Find the server's end of the connection in the kernel's table.
+    // Its columns 1 and 2 are the local and the remote address, and column 5 is the timer.
+    let ends = [server.address.port(), stream.local_addr().unwrap().port()];
+    let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
+    let [from, to] = ends.map(|port| format!(":{port:04X}"));
+    let is_ours = |columns: &Vec<&str>| columns[1].ends_with(&from) && columns[2].ends_with(&to);
+    let mut lines = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+    let columns = lines.find(is_ours).expect("the connection is there");
+
+    // Timer 02 is the keepalive timer. It counts down from 300 s, in ticks of 10 ms.
+    let ticks = columns[5].strip_prefix("02:").map(|time| u64::from_str_radix(time, 16).unwrap());
+    assert!(ticks.is_some_and(|ticks| (28_000..=30_000).contains(&ticks)), "{columns:?}");
+}
+
+// ---- Slow clients ----
+
 /// A request must be complete in time, even if its bytes arrive steadily. Idle clients may stay
 /// connected.
 #[test]
@@ -80,6 +107,40 @@ fn a_slow_request_closes_its_connection() {
     idle.read_exact(&mut answer).unwrap();
     assert_eq!(&answer, b"+PONG\r\n");
 }
+
+/// The client never opens its HTTP/2 window, so its answers would otherwise hold their memory
+/// forever.
+#[test]
+fn a_grpc_client_that_does_not_read_is_disconnected() {
+    let server = Server::start(Limits { patience: Duration::from_secs(1), ..Limits::default() });
+    // The value is larger than the initial window of 64 KiB.
+    assert_eq!(server.ask(set_command("k", 99_999) + "QUIT\r\n"), "+OK\r\n+OK\r\n");
+
+    let mut stream = server.connect();
+    stream.write_all(&http2::calls("KV/Range", &http2::field(1, b"k"), 1)).unwrap();
+    assert_eq!(http2::answers(stream.try_clone().unwrap(), 1), [true]);
+    until_closed(&mut stream);
+}
+
+/// The answer takes several times the timeout, but it keeps moving.
+#[test]
+fn a_grpc_client_that_reads_slowly_gets_its_answer() {
+    let server = Server::start(Limits { patience: Duration::from_secs(1), ..Limits::default() });
+    assert_eq!(server.ask(set_command("k", 999_999) + "QUIT\r\n"), "+OK\r\n+OK\r\n");
+
+    // Send the call, and then accept 20 kB every 50 ms, so that the answer takes over 2 s.
+    let mut stream = server.connect();
+    let mut next_frames = http2::calls("KV/Range", &http2::field(1, b"k"), 1);
+    let copy = stream.try_clone().unwrap();
+    let sizes = labrt::spawn(move || http2::sizes(copy, 1));
+    while !sizes.is_finished() && stream.write_all(&next_frames).is_ok() {
+        next_frames = http2::open_windows(20_000, 1);
+        labrt::sleep(Duration::from_millis(50));
+    }
+    assert!(sizes.join().unwrap()[0] > 999_999);
+}
+
+// ---- The size of requests ----
 
 /// The client gets the reason, even if it is still sending when the server has decided.
 #[test]
@@ -119,27 +180,7 @@ fn a_request_that_is_slightly_too_long_is_refused() {
     assert!(server.ask(trailer).starts_with("HTTP/1.1 413"));
 }
 
-/// Otherwise the connections of machines that lost their power would stay for ever.
-#[test]
-#[cfg(target_os = "linux")]
-fn silent_clients_get_tcp_keepalive_probes() {
-    let server = Server::start(Limits::default());
-    let mut stream = server.connect();
-    stream.write_all(b"PING\r\n").unwrap();
-    stream.read_exact(&mut [0; "+PONG\r\n".len()]).unwrap();
-
-    // Find the server's end of the connection in the kernel's table.
-    let ends = [server.address.port(), stream.local_addr().unwrap().port()];
-    let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
-    let [from, to] = ends.map(|port| format!(":{port:04X}"));
-    let is_ours = |columns: &Vec<&str>| columns[1].ends_with(&from) && columns[2].ends_with(&to);
-    let mut lines = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-    let columns = lines.find(is_ours).expect("the connection is there");
-
-    // Timer 02 is the keepalive timer. It counts down from 300 s, in ticks of 10 ms.
-    let ticks = columns[5].strip_prefix("02:").map(|time| u64::from_str_radix(time, 16).unwrap());
-    assert!(ticks.is_some_and(|ticks| (28_000..=30_000).contains(&ticks)), "{columns:?}");
-}
+// ---- The memory budget ----
 
 /// The memory budget fits only one of these requests at a time, so the others wait.
 #[test]
@@ -169,7 +210,8 @@ fn a_request_beyond_the_memory_budget_is_refused() {
     let server = Server::start(Limits { buffered_bytes: 8000, ..Limits::default() });
     let set = set_command("k", 5000);
 
-    // Their connections are closed too, so these two must not simply send the command again.
+    // These two clients will lose a transaction with their connection, so they must not be told
+    // to simply send the command again.
     let in_transactions = ["MULTI\r\n", "WATCH k\r\n"].map(|command| {
         let mut stream = server.connect();
         stream.write_all(command.as_bytes()).unwrap();
@@ -197,38 +239,6 @@ fn a_request_beyond_the_memory_budget_is_refused() {
         let answer = until_closed(&mut stream);
         assert!(answer.starts_with(kind) && answer.contains("is used up"), "{answer}");
     }
-}
-
-/// The client never opens its HTTP/2 window, so its answers would otherwise hold their memory
-/// forever.
-#[test]
-fn a_grpc_client_that_does_not_read_is_disconnected() {
-    let server = Server::start(Limits { patience: Duration::from_secs(1), ..Limits::default() });
-    // The value is larger than the initial window of 64 KiB.
-    assert_eq!(server.ask(set_command("k", 99_999) + "QUIT\r\n"), "+OK\r\n+OK\r\n");
-
-    let mut stream = server.connect();
-    stream.write_all(&http2::calls("KV/Range", &http2::field(1, b"k"), 1)).unwrap();
-    assert_eq!(http2::answers(stream.try_clone().unwrap(), 1), [true]);
-    until_closed(&mut stream);
-}
-
-/// The answer takes several times the timeout, but it keeps moving.
-#[test]
-fn a_grpc_client_that_reads_slowly_gets_its_answer() {
-    let server = Server::start(Limits { patience: Duration::from_secs(1), ..Limits::default() });
-    assert_eq!(server.ask(set_command("k", 999_999) + "QUIT\r\n"), "+OK\r\n+OK\r\n");
-
-    // Send the call, and then accept 20 kB every 50 ms, so that the answer takes over 2 s.
-    let mut stream = server.connect();
-    let mut next_frames = http2::calls("KV/Range", &http2::field(1, b"k"), 1);
-    let copy = stream.try_clone().unwrap();
-    let sizes = labrt::spawn(move || http2::sizes(copy, 1));
-    while !sizes.is_finished() && stream.write_all(&next_frames).is_ok() {
-        next_frames = http2::open_windows(20_000, 1);
-        labrt::sleep(Duration::from_millis(50));
-    }
-    assert!(sizes.join().unwrap()[0] > 999_999);
 }
 
 /// Many clients request much data and do not read it. The answers in memory must stay below the

@@ -18,27 +18,7 @@ fn exchange(stream: &mut TcpStream, request: &str, expected: &str) {
     assert_eq!(String::from_utf8_lossy(&answer), expected, "{request:?}");
 }
 
-/// Writes the keys `key:0`, `key:1` and so on. `count` must be a multiple of 100.
-fn fill(stream: &mut TcpStream, count: usize) {
-    for first in (0..count).step_by(100) {
-        let pairs: String = (first..first + 100).map(|n| format!(" key:{n} v")).collect();
-        exchange(stream, &format!("MSET{pairs}\r\n"), "+OK\r\n");
-    }
-}
-
-/// The answer to one SCAN.
-struct Page {
-    /// The next cursor, or the error if there was one.
-    cursor: String,
-    keys: Vec<String>,
-}
-
-fn scan(server: &Server, arguments: &str) -> Page {
-    let answer = server.ask(format!("SCAN {arguments}\r\nQUIT\r\n"));
-    let mut words = answer.lines().filter(|line| !line.starts_with(['$', '*', '+']));
-    let cursor = words.next().unwrap().to_owned();
-    Page { cursor, keys: words.map(str::to_owned).collect() }
-}
+// ---- Single commands and pipelines ----
 
 /// Libraries send the requests of a whole program over one connection.
 #[test]
@@ -64,13 +44,13 @@ fn large_values_can_be_read_together() {
     exchange(&mut stream, &format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n{bulk}"), "+OK\r\n");
     exchange(&mut stream, &"GET k\r\n".repeat(30), &bulk.repeat(30));
 
-    // One command has a limit. Its answer names it, and the next command is answered.
+    // The reply to a single command is limited. After the error, the next command is answered.
     let many = format!("MGET{}\r\nPING\r\n", " k".repeat(9));
     let error =
         "-ERR the reply would be too large: ask for fewer keys at once, or use SCAN\r\n+PONG\r\n";
     exchange(&mut stream, &many, error);
 
-    // So has one value.
+    // A value with one more byte is refused in the same way.
     let long = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1048577\r\n{value}x\r\nPING\r\n");
     exchange(
         &mut stream,
@@ -80,64 +60,6 @@ fn large_values_can_be_read_together() {
 
     // The number of keys in a read is not limited like the steps of a write.
     exchange(&mut stream, &format!("MGET{}\r\n", " n".repeat(1100)), "*1100\r\n$-1\r\n");
-}
-
-/// A transaction takes effect as a whole. If a command of it is refused, nothing has happened.
-#[test]
-fn transactions_are_atomic() {
-    let server = Server::start(Limits::default());
-    let stream = &mut server.connect();
-    exchange(stream, "MSET alice 100 bob 0\r\n", "+OK\r\n");
-
-    let queued = "+QUEUED\r\n";
-    let transfer = "MULTI\r\nDECRBY alice 60\r\nINCRBY bob 60\r\nGET bob\r\nEXEC\r\nGET bob\r\n";
-    let answers = "*3\r\n:40\r\n:60\r\n$2\r\n60\r\n$2\r\n60\r\n";
-    exchange(stream, transfer, &format!("+OK\r\n{}{answers}", queued.repeat(3)));
-
-    // An unknown command aborts the transaction before it is executed.
-    let refused = "MULTI\r\nDECRBY alice 40\r\nINCRBYFLOAT bob 40\r\nEXEC\r\nMGET alice bob\r\n";
-    let error = "-ERR unknown command 'INCRBYFLOAT': docs/servers/clients.md lists the commands of \
-         this server\r\n";
-    let abort = "-EXECABORT Transaction discarded because of previous errors.\r\n";
-    let same = "*2\r\n$2\r\n40\r\n$2\r\n60\r\n";
-    exchange(stream, refused, &format!("+OK\r\n{queued}{error}{abort}{same}"));
-
-    // DISCARD drops the queued commands, and ends the transaction.
-    exchange(
-        stream,
-        "MULTI\r\nSET bob 1\r\nDISCARD\r\nGET bob\r\n",
-        "+OK\r\n+QUEUED\r\n+OK\r\n$2\r\n60\r\n",
-    );
-    exchange(stream, "EXEC\r\n", "-ERR EXEC without MULTI\r\n");
-
-    // If a command fails at the end, nothing takes effect.
-    let failing = "MULTI\r\nSET t text\r\nINCR t\r\nEXEC\r\nGET t\r\n";
-    let reason = "the value is not a decimal number of 64 bits, or would not be one";
-    let abort = format!("-EXECABORT nothing took effect: {reason}\r\n$-1\r\n");
-    exchange(stream, failing, &format!("+OK\r\n{}{abort}", queued.repeat(2)));
-}
-
-#[test]
-fn a_watched_key_stops_a_transaction() {
-    let server = Server::start(Limits::default());
-    let watcher = &mut server.connect();
-    let other = &mut server.connect();
-
-    // EXEC succeeds if the other client leaves the key alone, and returns nil if it writes it.
-    for (change, changed, answer) in
-        [("PING\r\n", "+PONG\r\n", "*1\r\n+OK\r\n"), ("SET k 2\r\n", "+OK\r\n", "*-1\r\n")]
-    {
-        exchange(watcher, "WATCH none k\r\n", "+OK\r\n");
-        exchange(other, change, changed);
-        exchange(watcher, "MULTI\r\nSET k 1\r\nEXEC\r\n", &format!("+OK\r\n+QUEUED\r\n{answer}"));
-    }
-
-    // EXEC ends the watch.
-    exchange(
-        watcher,
-        "MULTI\r\nSET k 3\r\nEXEC\r\nGET k\r\n",
-        "+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n$1\r\n3\r\n",
-    );
 }
 
 /// Current clients begin with version 3, which adds maps (`%`), sets (`~`), text (`=`) and nil
@@ -237,6 +159,104 @@ fn variants_of_set_increment_and_flush_work_as_in_redis() {
     }
 }
 
+// ---- Transactions ----
+
+/// A transaction takes effect as a whole. If a command of it is refused, nothing has happened.
+#[test]
+fn transactions_are_atomic() {
+    let server = Server::start(Limits::default());
+    let stream = &mut server.connect();
+    exchange(stream, "MSET alice 100 bob 0\r\n", "+OK\r\n");
+
+    let queued = "+QUEUED\r\n";
+    let transfer = "MULTI\r\nDECRBY alice 60\r\nINCRBY bob 60\r\nGET bob\r\nEXEC\r\nGET bob\r\n";
+    let answers = "*3\r\n:40\r\n:60\r\n$2\r\n60\r\n$2\r\n60\r\n";
+    exchange(stream, transfer, &format!("+OK\r\n{}{answers}", queued.repeat(3)));
+
+    // An unknown command aborts the transaction before it is executed.
+    let refused = "MULTI\r\nDECRBY alice 40\r\nINCRBYFLOAT bob 40\r\nEXEC\r\nMGET alice bob\r\n";
+    let error = "-ERR unknown command 'INCRBYFLOAT': docs/servers/clients.md lists the commands of \
+         this server\r\n";
+    let abort = "-EXECABORT Transaction discarded because of previous errors.\r\n";
+    let same = "*2\r\n$2\r\n40\r\n$2\r\n60\r\n";
+    exchange(stream, refused, &format!("+OK\r\n{queued}{error}{abort}{same}"));
+
+    // DISCARD drops the queued commands, and ends the transaction.
+    exchange(
+        stream,
+        "MULTI\r\nSET bob 1\r\nDISCARD\r\nGET bob\r\n",
+        "+OK\r\n+QUEUED\r\n+OK\r\n$2\r\n60\r\n",
+    );
+    exchange(stream, "EXEC\r\n", "-ERR EXEC without MULTI\r\n");
+
+    // If a command fails at the end, nothing takes effect.
+    let failing = "MULTI\r\nSET t text\r\nINCR t\r\nEXEC\r\nGET t\r\n";
+    let reason = "the value is not a decimal number of 64 bits, or would not be one";
+    let abort = format!("-EXECABORT nothing took effect: {reason}\r\n$-1\r\n");
+    exchange(stream, failing, &format!("+OK\r\n{}{abort}", queued.repeat(2)));
+}
+
+#[test]
+fn a_watched_key_stops_a_transaction() {
+    let server = Server::start(Limits::default());
+    let watcher = &mut server.connect();
+    let other = &mut server.connect();
+
+    // EXEC succeeds if the other client leaves the key alone, and returns nil if it writes it.
+    for (change, changed, answer) in
+        [("PING\r\n", "+PONG\r\n", "*1\r\n+OK\r\n"), ("SET k 2\r\n", "+OK\r\n", "*-1\r\n")]
+    {
+        exchange(watcher, "WATCH none k\r\n", "+OK\r\n");
+        exchange(other, change, changed);
+        exchange(watcher, "MULTI\r\nSET k 1\r\nEXEC\r\n", &format!("+OK\r\n+QUEUED\r\n{answer}"));
+    }
+
+    // EXEC ends the watch.
+    exchange(
+        watcher,
+        "MULTI\r\nSET k 3\r\nEXEC\r\nGET k\r\n",
+        "+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n$1\r\n3\r\n",
+    );
+}
+
+/// Watched keys and queued commands stay in the connection's memory, so the store's limits do not
+/// cover them.
+#[test]
+fn watches_and_transactions_are_limited() {
+    let server = Server::start(Limits { request_bytes: 100_000, ..Limits::default() });
+    // Each key or command counts as at least 400 bytes, so 300 of them exceed the limit.
+    for (commands, problem) in [
+        ("WATCH k\r\n".repeat(300), "-ERR the watched keys would need more than 100000 bytes"),
+        (format!("MULTI\r\n{}", "PING\r\n".repeat(300)), "-ERR a transaction has at most"),
+    ] {
+        assert!(server.ask(format!("{commands}QUIT\r\n")).contains(problem), "{problem}");
+    }
+}
+
+// ---- Scanning and deleting many keys ----
+
+/// Writes the keys `key:0`, `key:1` and so on. `count` must be a multiple of 100.
+fn fill(stream: &mut TcpStream, count: usize) {
+    for first in (0..count).step_by(100) {
+        let pairs: String = (first..first + 100).map(|n| format!(" key:{n} v")).collect();
+        exchange(stream, &format!("MSET{pairs}\r\n"), "+OK\r\n");
+    }
+}
+
+/// The answer to one SCAN.
+struct Page {
+    /// The next cursor, or the error if there was one.
+    cursor: String,
+    keys: Vec<String>,
+}
+
+fn scan(server: &Server, arguments: &str) -> Page {
+    let answer = server.ask(format!("SCAN {arguments}\r\nQUIT\r\n"));
+    let mut words = answer.lines().filter(|line| !line.starts_with(['$', '*', '+']));
+    let cursor = words.next().unwrap().to_owned();
+    Page { cursor, keys: words.map(str::to_owned).collect() }
+}
+
 /// SCAN returns every key that exists during the whole iteration, while other keys come and go.
 #[test]
 fn a_scan_is_complete() {
@@ -288,6 +308,7 @@ fn a_long_deletion_is_refused_before_its_first_part() {
     // A transaction has at most 128 steps, so the invalid key is in the second part.
     fill(stream, 200);
 
+    // The command has 202 words: its name, the 200 keys, and the invalid one.
     let keys = (0..200).map(|n| format!("key:{n}")).chain(["k".repeat(70_000)]);
     let words: String = keys.map(|key| format!("${}\r\n{key}\r\n", key.len())).collect();
     let answers = "-ERR a key has 70000 bytes: 1 to 65536 are allowed\r\n:200\r\n";
@@ -305,18 +326,4 @@ fn the_cursor_of_another_server_is_refused() {
     // JavaScript's numbers are exact only below 2^53.
     assert!(cursor.parse::<u64>().is_ok_and(|cursor| (1..1 << 53).contains(&cursor)), "{cursor}");
     assert!(scan(&servers[1], &cursor).cursor.contains("begin again with 0"));
-}
-
-/// Watched keys and queued commands stay in the connection's memory, so the store's limits do not
-/// cover them.
-#[test]
-fn watches_and_transactions_are_limited() {
-    let server = Server::start(Limits { request_bytes: 100_000, ..Limits::default() });
-    // Each key or command counts as at least 400 bytes, so 300 of them exceed the limit.
-    for (commands, problem) in [
-        ("WATCH k\r\n".repeat(300), "-ERR the watched keys would need more than 100000 bytes"),
-        (format!("MULTI\r\n{}", "PING\r\n".repeat(300)), "-ERR a transaction has at most"),
-    ] {
-        assert!(server.ask(format!("{commands}QUIT\r\n")).contains(problem), "{problem}");
-    }
 }

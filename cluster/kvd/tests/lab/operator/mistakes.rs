@@ -29,14 +29,15 @@ const STALE_AGE: Duration = Duration::from_secs(11);
 const HANDSHAKE_TIME: Duration = Duration::from_secs(4);
 
 /// A server's data directory records a commit after this time, as the manual promises.
-const COMMIT_SAVED: Duration = Duration::from_secs(2);
+const COMMIT_SAVE_TIME: Duration = Duration::from_secs(2);
 
 /// The free space that the log always leaves unused. A disk with no more than this is full.
-const RESERVE: u64 = 64 << 10;
+const LOG_RESERVE_BYTES: u64 = 64 << 10;
 
 /// With any program, this many writes make a simulated server take a snapshot.
 const WRITES_PER_SNAPSHOT: u64 = 100;
 
+/// The course of a mistake: making it, checking the cluster, and undoing it.
 impl World {
     /// Makes a mistake, leaves it in place for `lasts`, and undoes it. If `obeys`, the operator
     /// first follows the servers' advice.
@@ -137,7 +138,7 @@ impl World {
         let is_ready = self.readiness(index).is_ok();
         let name = self.machines[index].name.clone();
         let machine = &self.machines[index];
-        let is_about_it = |(from, advice): &(usize, Advice)| match advice {
+        let concerns_machine = |(from, advice): &(usize, Advice)| match advice {
             Advice::Choose(one, other) => [one.server, other.server].contains(&machine.id),
             _ => *from == index,
         };
@@ -145,7 +146,7 @@ impl World {
         let keeps_exiting =
             machine.exited_at.is_some_and(|time| time.elapsed() < Duration::from_secs(2));
         let has_exited = machine.exit.is_some() || keeps_exiting;
-        let is_reported = self.pending_advice.iter().any(is_about_it) || has_exited;
+        let is_reported = self.pending_advice.iter().any(concerns_machine) || has_exited;
         let is_silent = !is_reported && lasted > 2 * HANDSHAKE_TIME;
 
         if is_ready || is_silent {
@@ -157,13 +158,17 @@ impl World {
             );
         }
     }
+}
 
+/// Members with wrong data directories.
+impl World {
     /// Gives the server the `wrong` directory, and keeps its own for later. The server is stopped
     /// afterwards.
     fn set_aside(&mut self, index: usize, wrong: SimFolder) {
         self.machines[index].aside = Some(self.swap_directory(index, wrong));
     }
 
+    /// Restarts a server on `dir` instead of its own data directory.
     fn start_with_wrong(&mut self, index: usize, dir: SimFolder) {
         self.set_aside(index, dir);
         // The server from the other cluster may be that cluster's only member.
@@ -236,9 +241,9 @@ impl World {
         self.pass_time(STALE_AGE);
         self.end_clients();
         self.await_readiness(third);
-        self.pass_time(COMMIT_SAVED);
+        self.pass_time(COMMIT_SAVE_TIME);
 
-        // Let these two form a majority.
+        // Let the stale server and the absent one form a majority.
         for other in [third, index] {
             self.stop(other);
         }
@@ -258,7 +263,7 @@ impl World {
         self.start(third);
         self.pass_time(HANDSHAKE_TIME);
         self.stop(third);
-        self.start(third); // a restart must not erase them either
+        self.start(third); // a restart must not erase its writes either
         self.pass_time(HANDSHAKE_TIME);
         self.restore_from_directory_of(third);
     }
@@ -276,56 +281,6 @@ impl World {
             }
         });
         self.wait_for(&job.result, 2 * STALE_AGE);
-    }
-
-    /// A new machine gets a copy of a member's options, and calls the others while that member is
-    /// down.
-    fn copy_id(&mut self, index: usize) {
-        let listed = self.addresses_of(&self.others(index));
-        let new = self.add_machine(self.machines[index].id);
-        let machine = &mut self.machines[new];
-        machine.set_join(listed);
-        machine.listens = true;
-        machine.correct_since = None;
-
-        self.start(new);
-        self.pass_time(HANDSHAKE_TIME / 2);
-        self.stop(index);
-        self.pass_time(2 * HANDSHAKE_TIME); // until connections to a dead machine have timed out
-        self.start(index);
-    }
-
-    /// Starts copies of all members on other machines, as for the rehearsal of an upgrade.
-    fn start_copies(&mut self) {
-        self.pass_time(STALE_AGE); // until the epochs of an idle cluster have stopped changing
-        let mut copies = Vec::new();
-        for original in self.members() {
-            let index = self.add_machine(self.machines[original].id);
-            self.machines[index].dir = self.machines[original].dir.after_power_cut();
-            self.machines[index].listens = random_bool(0.5);
-            self.machines[index].correct_since = None;
-            copies.push(index);
-        }
-        self.start_as_cluster(&copies);
-        self.pass_time(2 * HANDSHAKE_TIME);
-    }
-
-    /// Starts all machines that are no longer members.
-    fn boot_retired(&mut self) {
-        for index in 0..self.machines.len() {
-            if !self.machines[index].is_member {
-                self.start(index);
-            }
-        }
-    }
-
-    /// Whether one of these machines lists several servers, all of which are among them. Such
-    /// servers bootstrap a cluster without waiting for calls from others.
-    fn list_only_each_other(&self, machines: &[usize]) -> bool {
-        let is_among_them =
-            |id: &u32| self.member_with(*id).is_some_and(|index| machines.contains(&index));
-        let mut lists = machines.iter().map(|index| &self.machines[*index].listed);
-        lists.any(|listed| listed.len() > 1 && listed.keys().all(is_among_them))
     }
 
     /// After a power cut, `count` servers start with empty directories, because their volumes are
@@ -382,6 +337,62 @@ impl World {
         }
     }
 
+    /// Whether one of these machines lists several servers, all of which are among them. Such
+    /// servers bootstrap a cluster without waiting for calls from others.
+    fn list_only_each_other(&self, machines: &[usize]) -> bool {
+        let is_among_them =
+            |id: &u32| self.member_with(*id).is_some_and(|index| machines.contains(&index));
+        let mut lists = machines.iter().map(|index| &self.machines[*index].listed);
+        lists.any(|listed| listed.len() > 1 && listed.keys().all(is_among_them))
+    }
+}
+
+/// Servers on machines that are not members.
+impl World {
+    /// A new machine gets a copy of a member's options, and calls the others while that member is
+    /// down.
+    fn copy_id(&mut self, index: usize) {
+        let listed = self.addresses_of(&self.others(index));
+        let new = self.add_machine(self.machines[index].id);
+        let machine = &mut self.machines[new];
+        machine.set_join(listed);
+        machine.listens = true;
+        machine.correct_since = None;
+
+        self.start(new);
+        self.pass_time(HANDSHAKE_TIME / 2);
+        self.stop(index);
+        self.pass_time(2 * HANDSHAKE_TIME); // until connections to a dead machine have timed out
+        self.start(index);
+    }
+
+    /// Starts copies of all members on other machines, as for the rehearsal of an upgrade.
+    fn start_copies(&mut self) {
+        self.pass_time(STALE_AGE); // until the epochs of an idle cluster have stopped changing
+        let mut copies = Vec::new();
+        for original in self.members() {
+            let index = self.add_machine(self.machines[original].id);
+            self.machines[index].dir = self.machines[original].dir.after_power_cut();
+            self.machines[index].listens = random_bool(0.5);
+            self.machines[index].correct_since = None;
+            copies.push(index);
+        }
+        self.start_as_cluster(&copies);
+        self.pass_time(2 * HANDSHAKE_TIME);
+    }
+
+    /// Starts all machines that are no longer members.
+    fn boot_retired(&mut self) {
+        for index in 0..self.machines.len() {
+            if !self.machines[index].is_member {
+                self.start(index);
+            }
+        }
+    }
+}
+
+/// Full and slow disks.
+impl World {
     /// Leaves only `free` bytes on one disk. Its server must not be ready, and the others serve.
     fn fill_disk(&mut self, index: usize, free: u64, restarts: bool, lasts: Duration) {
         self.machines[index].dir.set_free_bytes(free);
@@ -393,7 +404,9 @@ impl World {
         self.await_end_of_faults();
 
         // A snapshot that was being written may have freed disk space.
-        if self.readiness(index).is_ok() && self.machines[index].dir.free_bytes() <= RESERVE {
+        if self.readiness(index).is_ok()
+            && self.machines[index].dir.free_bytes() <= LOG_RESERVE_BYTES
+        {
             let name = self.machines[index].name.clone();
             breach(
                 "problems are reported",
@@ -407,6 +420,7 @@ impl World {
         self.undo_mistake();
     }
 
+    /// Restarts a server while all disks are slow. The cluster must still accept a write.
     fn restart_on_slow_disks(&mut self, index: usize) {
         self.await_end_of_faults();
         slow_down_disks();
@@ -415,7 +429,10 @@ impl World {
         self.must_accept_write("after a restart on slow disks");
         labrt::sim::set_stalls(None);
     }
+}
 
+/// Membership changes that go wrong.
+impl World {
     /// Moves a member to an address that no machine has, and then back. The server restarts after
     /// each move.
     fn mistype_move(&mut self, index: usize, lasts: Duration) {

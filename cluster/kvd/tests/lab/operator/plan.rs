@@ -11,6 +11,7 @@ use std::fmt;
 use labrt::{random_bool, random_range};
 use serde::{Deserialize, Serialize};
 
+/// The cluster with which a run begins, and the steps that the operator takes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
@@ -145,6 +146,7 @@ pub enum Lost {
     Replaced,
 }
 
+/// Something that the manual does not intend, and that the cluster must withstand.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Mistake {
@@ -163,14 +165,9 @@ pub enum Mistake {
     StaleMajority,
     /// After a power cut, `count` servers start without their volumes. If `first`, they start
     /// before the others.
-    LateVolumes {
-        count: usize,
-        first: bool,
-    },
+    LateVolumes { count: usize, first: bool },
     /// `restore` is run on one machine instead of all.
-    RestoreOnOne {
-        from_file: bool,
-    },
+    RestoreOnOne { from_file: bool },
     /// The machines of former members boot.
     RetiredBoot,
     /// A member is moved to an address that no machine has.
@@ -178,18 +175,14 @@ pub enum Mistake {
     /// A server is added with such an address.
     MistypedAdd,
     /// The disk has only `free` bytes left. If `restarts`, the server is restarted meanwhile.
-    FullDisk {
-        free: u64,
-        restarts: bool,
-    },
+    FullDisk { free: u64, restarts: bool },
     /// The operator removes a healthy server while another one is dead, or has a full disk.
     #[serde(rename = "remove_beside_broken")]
-    RemoveWhileDegraded {
-        is_full: bool,
-    },
+    RemoveWhileDegraded { is_full: bool },
     /// A server is added through a leader that is cut off, so the change is lost, and the other
     /// servers add a different one in its place.
     LostChange,
+    /// A data directory disappears while its server runs.
     Remove(Removal),
     /// A new machine has the id of a member, which then restarts.
     CopiedId,
@@ -200,6 +193,40 @@ pub enum Mistake {
     Cleanup,
     /// All disks are throttled, and the operator restarts a server in the hope that it helps.
     RestartOnSlowDisks,
+}
+
+impl Mistake {
+    /// The size of the smallest cluster in which the operator makes this mistake.
+    pub fn min_members(self) -> usize {
+        match self {
+            Mistake::RetiredBoot
+            | Mistake::LateVolumes { .. }
+            | Mistake::FullDisk { .. }
+            | Mistake::MistypedAdd
+            | Mistake::Remove(_)
+            | Mistake::Cleanup
+            | Mistake::RestartOnSlowDisks => 1,
+            // A single server cannot know that its data directory is the wrong one.
+            Mistake::PeersDirectory
+            | Mistake::ForeignDirectory
+            | Mistake::StaleCopy
+            | Mistake::RestoreOnOne { .. }
+            | Mistake::CopiedId
+            | Mistake::Rehearsal => 2,
+            // These need a majority without one of the servers.
+            Mistake::StaleMajority
+            | Mistake::MistypedMove
+            | Mistake::RemoveWhileDegraded { .. }
+            | Mistake::LostChange => 3,
+        }
+    }
+
+    /// Whether the step may also have a fault: the mistake can be repaired in spite of one, and
+    /// does not depend on a particular order of events.
+    pub fn tolerates_faults(self) -> bool {
+        use Mistake::{Cleanup, LateVolumes, LostChange, Rehearsal, StaleMajority};
+        !matches!(self, Cleanup | LateVolumes { .. } | LostChange | Rehearsal | StaleMajority)
+    }
 }
 
 /// Something that goes wrong during a step, through no fault of the operator.
@@ -231,34 +258,25 @@ pub enum FaultKind {
     InNextStart(u64),
 }
 
+// ---- Generating plans ----
+
+/// A random element. Repeating an element makes it more likely.
+fn one_of<T: Copy>(choices: &[T]) -> T {
+    choices[random_range(0..choices.len())]
+}
+
 impl Plan {
     /// Generates a plan from the run's random numbers.
     pub fn generate(seed: u64) -> Plan {
         let servers = one_of(&[1, 1, 2, 3, 3, 3, 3, 5]);
-
-        // Most past bugs appeared only in a cluster whose members had changed.
-        let edits_options = random_bool(0.3);
-        let is_dead = random_bool(0.5);
-        let opening = match servers {
-            _ if random_bool(0.3) => vec![],
-            // Replace every machine. The new servers have only `join` in their options, and the
-            // membership has never changed, so neither their options nor their logs list the
-            // members.
-            3.. if random_bool(0.2) => vec![Action::ReplaceInPlace { count: servers as usize }],
-            1 => vec![
-                Action::Add { edits_options },
-                Action::Add { edits_options },
-                Action::ReplaceDisk,
-            ],
-            _ => vec![Action::ReplaceMachine { is_dead }],
-        };
+        let opening = Plan::generate_opening(servers);
         let later = (0..random_range(3..=6)).map(|_| Action::generate());
 
         Plan {
             waits_for_all: random_bool(0.5),
             load: one_of(&[Load::None, Load::Readers, Load::ReadersAndWriters]),
             at_first: random_bool(0.3).then(Fault::generate),
-            ..Plan::of(
+            ..Plan::with_steps(
                 seed,
                 servers,
                 opening.into_iter().chain(later).map(Step::generate).collect(),
@@ -266,8 +284,27 @@ impl Plan {
         }
     }
 
+    /// Chooses the first actions. They usually change the members, because most past bugs appeared
+    /// only after such a change.
+    fn generate_opening(servers: u32) -> Vec<Action> {
+        let edits_options = random_bool(0.3);
+        let is_dead = random_bool(0.5);
+        if random_bool(0.3) {
+            Vec::new()
+        } else if servers >= 3 && random_bool(0.2) {
+            // Replace every machine. The new servers have only `join` in their options, and the
+            // membership has never changed, so neither their options nor their logs list the
+            // members.
+            vec![Action::ReplaceInPlace { count: servers as usize }]
+        } else if servers == 1 {
+            vec![Action::Add { edits_options }, Action::Add { edits_options }, Action::ReplaceDisk]
+        } else {
+            vec![Action::ReplaceMachine { is_dead }]
+        }
+    }
+
     /// A plan with these steps, during which readers and writers run.
-    pub fn of(seed: u64, servers: u32, steps: Vec<Step>) -> Plan {
+    pub fn with_steps(seed: u64, servers: u32, steps: Vec<Step>) -> Plan {
         Plan {
             package: String::new(),
             test: String::new(),
@@ -302,49 +339,10 @@ impl Step {
     }
 }
 
-/// A random element. Repeating an element makes it more likely.
-fn one_of<T: Copy>(choices: &[T]) -> T {
-    choices[random_range(0..choices.len())]
-}
-
 impl Who {
     fn generate() -> Who {
         // Every size of a cluster divides 60, so all members are equally likely.
         one_of(&[Who::Leader, Who::Nth(0), Who::Nth(random_range(0..60))])
-    }
-}
-
-impl Mistake {
-    /// The size of the smallest cluster in which the operator makes this mistake.
-    pub fn min_members(self) -> usize {
-        match self {
-            Mistake::RetiredBoot
-            | Mistake::LateVolumes { .. }
-            | Mistake::FullDisk { .. }
-            | Mistake::MistypedAdd
-            | Mistake::Remove(_)
-            | Mistake::Cleanup
-            | Mistake::RestartOnSlowDisks => 1,
-            // A single server cannot know that its data directory is the wrong one.
-            Mistake::PeersDirectory
-            | Mistake::ForeignDirectory
-            | Mistake::StaleCopy
-            | Mistake::RestoreOnOne { .. }
-            | Mistake::CopiedId
-            | Mistake::Rehearsal => 2,
-            // These need a majority without one of the servers.
-            Mistake::StaleMajority
-            | Mistake::MistypedMove
-            | Mistake::RemoveWhileDegraded { .. }
-            | Mistake::LostChange => 3,
-        }
-    }
-
-    /// Whether the step may also have a fault: the mistake can be repaired in spite of one, and
-    /// does not depend on a particular order of events.
-    pub fn tolerates_faults(self) -> bool {
-        use Mistake::{Cleanup, LateVolumes, LostChange, Rehearsal, StaleMajority};
-        !matches!(self, Cleanup | LateVolumes { .. } | LostChange | Rehearsal | StaleMajority)
     }
 }
 
@@ -402,6 +400,7 @@ impl Fault {
         use FaultKind::{
             CutOff, InNextStart, Kill, Pause, PowerCut, SlowDisks, SlowNetwork, SlowTasks,
         };
+        // Each range gets one of two upper bounds, so that small values are frequent.
         let crash_in_start = InNextStart(random_range(1..one_of(&[40, 400])));
         Fault {
             kind: one_of(&[
@@ -420,6 +419,8 @@ impl Fault {
         }
     }
 }
+
+// ---- Plans in reports ----
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -27,6 +27,13 @@ const FIRST_ENTRIES_TIME: Duration = Duration::from_secs(2);
 /// The longest time until a removed server has exited.
 const REMOVAL_LIMIT: Duration = Duration::from_secs(20);
 
+/// The time within which a new server has joined and caught up.
+const CATCH_UP_TIME: Duration = Duration::from_secs(3);
+
+/// The time within which the connections that a fault has broken have timed out.
+const RECONNECT_TIME: Duration = Duration::from_secs(6);
+
+/// Starting and restarting the cluster.
 impl World {
     /// "Set up three machines", with any number of servers. They start within a few seconds of each
     /// other.
@@ -103,7 +110,10 @@ impl World {
             self.start(straggler);
         }
     }
+}
 
+/// Replacing, adding and removing servers.
+impl World {
     /// "Replace a machine", where the new one takes over the address and the id of the dead one.
     pub fn replace_in_place(&mut self, step: &Step, count: usize) {
         let first = self.choose(step.who);
@@ -141,11 +151,8 @@ impl World {
             let present =
                 founders().filter(|founder| machine.listed.contains_key(&founder.id)).count();
             let listed = machine.listed.len();
-            if self.waits_for_all {
-                present == listed
-            } else {
-                present == listed || present > listed / 2
-            }
+            let is_majority = present > listed / 2;
+            present == listed || (is_majority && !self.waits_for_all)
         })
     }
 
@@ -211,7 +218,7 @@ impl World {
         self.change_members(asked, &format!("add {server}"), &|list| is_listed(list, id));
 
         if labrt::random_bool(0.5) {
-            self.pass_time(Duration::from_secs(3)); // enough to join and to catch up
+            self.pass_time(CATCH_UP_TIME);
         }
         if self.readiness(new).is_ok() {
             let name = &self.machines[new].name;
@@ -248,7 +255,10 @@ impl World {
             self.pass_time(Duration::from_millis(100));
         }
     }
+}
 
+/// Changing addresses.
+impl World {
     /// "Change an address".
     pub fn change_address(&mut self, step: &Step, to_other_host: bool) {
         let index = self.choose(step.who);
@@ -256,6 +266,7 @@ impl World {
         let Machine { id, host, port, .. } = self.machines[index];
         // Change the host only with three or more servers: the others must commit the change on
         // their own, because this machine does not have the new address yet.
+        // Each machine has two host numbers, which differ in the bit `MOVED`.
         let host = if to_other_host && members.len() > 2 { host ^ MOVED } else { host };
         let address = format!("{}:{}", ip(host), port + 1);
         let server = format!("{id}={address}");
@@ -350,7 +361,10 @@ impl World {
         }
         self.start_as_cluster(&members);
     }
+}
 
+/// Running commands.
+impl World {
     /// Starts the command `member` with these servers in its options.
     pub fn start_member_command(&self, asked: &[usize], command: &str) -> Job<Exit> {
         log::info!(target: "operator", "member {command}");
@@ -395,7 +409,7 @@ impl World {
 
         log::info!(target: "operator", "`{command}` has failed: {text}");
         self.await_end_of_faults();
-        self.pass_time(Duration::from_secs(6)); // until broken connections have timed out
+        self.pass_time(RECONNECT_TIME);
         self.commands_may_fail = false;
         false
     }

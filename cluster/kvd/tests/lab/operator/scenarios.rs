@@ -1,7 +1,7 @@
 //! Fixed plans, which together cover every procedure and every mistake, in orders that have exposed
 //! bugs. The seed still decides the timing.
 //!
-//! `Plan::of` takes the seed, the initial number of servers, and the steps. The tests have no
+//! `Plan::with_steps` takes the seed, the initial cluster size, and the steps. The tests have no
 //! assertions of their own, because [`run`] checks the rules of the parent module at every step.
 
 use tester::lab_test;
@@ -39,7 +39,11 @@ fn directories_change_under_running_servers() {
             Mistake::Remove(Removal::Deleted),
             Mistake::Remove(Removal::Emptied),
         ];
-        Plan::of(seed, 3, mistakes.map(|mistake| roughly(mistake_on(Who::Leader, mistake))).into())
+        Plan::with_steps(
+            seed,
+            3,
+            mistakes.map(|mistake| roughly(mistake_on(Who::Leader, mistake))).into(),
+        )
     }));
 }
 
@@ -47,7 +51,7 @@ fn directories_change_under_running_servers() {
 fn slow_disks_and_a_cleanup_job_lose_no_data() {
     lab_test!(options(), || run(Program::Kvd, |seed| {
         let slow = mistake_on(Who::Leader, Mistake::RestartOnSlowDisks);
-        Plan::of(seed, 3, vec![roughly(slow), slow, mistake_on(FIRST, Mistake::Cleanup)])
+        Plan::with_steps(seed, 3, vec![roughly(slow), slow, mistake_on(FIRST, Mistake::Cleanup)])
     }));
 }
 
@@ -60,7 +64,7 @@ fn machines_replaced_in_place_survive_a_power_cut_and_a_restore() {
             Step { outage: Some(Outage::WhenReady), ..replace },
             roughly(action_on(FIRST, Restore { from_file: false, lost: Lost::None })),
         ];
-        Plan::of(seed, 3, steps)
+        Plan::with_steps(seed, 3, steps)
     }));
 }
 
@@ -68,7 +72,11 @@ fn machines_replaced_in_place_survive_a_power_cut_and_a_restore() {
 fn crashes_and_a_copied_id_lose_no_data() {
     lab_test!(options(), || run(Program::Jobs, |seed| {
         let mistakes = [Mistake::CopiedId, Mistake::StaleMajority];
-        Plan::of(seed, 3, mistakes.map(|mistake| roughly(mistake_on(Who::Leader, mistake))).into())
+        Plan::with_steps(
+            seed,
+            3,
+            mistakes.map(|mistake| roughly(mistake_on(Who::Leader, mistake))).into(),
+        )
     }));
 }
 
@@ -83,7 +91,7 @@ fn foreign_servers_make_no_healthy_server_exit() {
             mistake_on(Who::Leader, Mistake::PeersDirectory),
             mistake_on(FIRST, Mistake::RetiredBoot),
         ];
-        Plan::of(seed, 3, steps)
+        Plan::with_steps(seed, 3, steps)
     }));
 }
 
@@ -96,7 +104,7 @@ fn copies_of_an_idle_cluster_make_no_original_exit() {
             mistake_on(FIRST, Mistake::Rehearsal),
             action_on(FIRST, RollOut),
         ];
-        Plan { load: Load::None, ..Plan::of(seed, 3, steps) }
+        Plan { load: Load::None, ..Plan::with_steps(seed, 3, steps) }
     }));
 }
 
@@ -105,7 +113,7 @@ fn the_last_copy_of_a_write_is_kept() {
     lab_test!(options(), || run(Program::Kvd, |seed| {
         let late = Mistake::LateVolumes { count: 2, first: true };
         let mistakes = [late, Mistake::StaleCopy, Mistake::StaleMajority];
-        Plan::of(seed, 3, mistakes.map(|mistake| mistake_on(FIRST, mistake)).into())
+        Plan::with_steps(seed, 3, mistakes.map(|mistake| mistake_on(FIRST, mistake)).into())
     }));
 }
 
@@ -116,7 +124,7 @@ fn no_snapshot_replaces_the_last_copy_of_a_write() {
     lab_test!(options(), || run(Program::Tally, |seed| {
         let step = |who| roughly(mistake_on(who, Mistake::StaleMajority));
         let steps = [Who::Leader, FIRST, Who::Nth(1)].map(step).into();
-        Plan { load: Load::None, ..Plan::of(seed, 3, steps) }
+        Plan { load: Load::None, ..Plan::with_steps(seed, 3, steps) }
     }));
 }
 
@@ -128,7 +136,7 @@ fn a_service_grows_from_one_server_and_shrinks_again() {
         let actions = [grow, grow, ReplaceDisk, ReplaceDisk, RollOut, Remove, ReplaceDisk, Remove];
         Plan {
             load: Load::Readers,
-            ..Plan::of(seed, 1, actions.map(|action| action_on(FIRST, action)).into())
+            ..Plan::with_steps(seed, 1, actions.map(|action| action_on(FIRST, action)).into())
         }
     }));
 }
@@ -149,7 +157,7 @@ fn mistaken_changes_of_an_idle_cluster_are_undone() {
             action_on(FIRST, Remove),
             mistake_on(FIRST, Mistake::RemoveWhileDegraded { is_full: true }),
         ];
-        Plan { load: Load::None, ..Plan::of(seed, 3, steps) }
+        Plan { load: Load::None, ..Plan::with_steps(seed, 3, steps) }
     }));
 }
 
@@ -165,7 +173,7 @@ fn all_addresses_change_twice_in_a_row() {
             change,
             change,
         ];
-        Plan { load: Load::None, ..Plan::of(seed, 3, steps) }
+        Plan { load: Load::None, ..Plan::with_steps(seed, 3, steps) }
     }));
 }
 
@@ -176,7 +184,7 @@ fn two_servers_wait_for_disk_space() {
         let mistake = Mistake::FullDisk { free: 0, restarts: true };
         let full =
             action_on(Who::Leader, Action::Mistake { mistake, lasts_ms: 20_000, obeys: false });
-        Plan::of(seed, 2, vec![full])
+        Plan::with_steps(seed, 2, vec![full])
     }));
 }
 
@@ -187,6 +195,6 @@ fn a_single_server_crashes_with_a_full_disk() {
     lab_test!(options(), || run(Program::Service, |seed| {
         let kill = Fault { kind: FaultKind::Kill, who: FIRST, at_ms: 1_500, lasts_ms: 100 };
         let full = mistake_on(FIRST, Mistake::FullDisk { free: 0, restarts: true });
-        Plan::of(seed, 1, vec![Step { meanwhile: Some(kill), ..full }])
+        Plan::with_steps(seed, 1, vec![Step { meanwhile: Some(kill), ..full }])
     }));
 }

@@ -66,7 +66,9 @@ pub struct World {
     pub net: SimNet,
     pub program: Program,
     pub load: Load,
+    /// See [`Plan::waits_for_all`].
     pub waits_for_all: bool,
+
     /// All machines that the run has had. None is ever removed, so their indices are stable.
     pub machines: Vec<Machine>,
     /// The state that the operator shares with the clients.
@@ -79,6 +81,7 @@ pub struct World {
     pub former_dirs: Vec<(u32, SimFolder)>,
     /// The advice that the operator has not followed yet, with the machine that gave it.
     pub pending_advice: Vec<(usize, Advice)>,
+
     /// Whether the current step has a fault, so that commands may fail.
     pub commands_may_fail: bool,
     /// See [`Step::is_rough`].
@@ -87,6 +90,8 @@ pub struct World {
     /// crashed before the others learned that the change was committed, this machine's server
     /// cannot listen at its new address until they have elected a new leader.
     pub may_lack_address: Option<usize>,
+
+    /// The future events of faults, each with the time at which it is due.
     planned: Vec<(Instant, Planned)>,
     /// See [`FaultKind::InNextStart`].
     crash_in_next_start: Option<u64>,
@@ -96,6 +101,7 @@ pub struct World {
     monitor: Node,
 }
 
+/// The machines, and which of them are members.
 impl World {
     pub fn new(cluster: Cluster, inspector: Inspector, program: Program, plan: &Plan) -> World {
         let net = SimNet::new();
@@ -131,7 +137,7 @@ impl World {
         self.machines.len() - 1
     }
 
-    /// The positions of the current members, in the order of their ids.
+    /// The indices of the current members, in the order of their ids.
     pub fn members(&self) -> Vec<usize> {
         let mut members: Vec<usize> = (0..self.machines.len()).collect();
         members.retain(|index| self.machines[*index].is_member);
@@ -139,6 +145,7 @@ impl World {
         members
     }
 
+    /// The index of the member with this server id.
     pub fn member_with(&self, id: u32) -> Option<usize> {
         self.members().into_iter().find(|index| self.machines[*index].id == id)
     }
@@ -150,6 +157,7 @@ impl World {
             .collect()
     }
 
+    /// The addresses of the current members.
     pub fn addresses(&self) -> Addresses {
         self.addresses_of(&self.members())
     }
@@ -172,6 +180,29 @@ impl World {
         self.members().into_iter().filter(|other| *other != index).collect()
     }
 
+    /// Whether most members have had their correct data directories for so long that no server
+    /// remembers another one.
+    pub fn is_majority_established(&self) -> bool {
+        let members = self.members();
+        members.iter().filter(|index| self.machines[**index].is_established()).count()
+            > members.len() / 2
+    }
+
+    /// Whether a second cluster may currently exist and answer clients.
+    pub fn may_have_forked(&self) -> bool {
+        // The epoch counts both the beginnings and the ends of such periods.
+        self.board.lock().fork_epoch % 2 == 1
+    }
+
+    pub fn set_may_fork(&mut self, may_fork: bool) {
+        if may_fork != self.may_have_forked() {
+            self.board.lock().fork_epoch += 1;
+        }
+    }
+}
+
+/// Steps and their faults.
+impl World {
     /// Shows a step on the timeline, and schedules its fault.
     pub fn begin(&mut self, step: &Step) {
         self.note(&step.to_string());
@@ -211,6 +242,79 @@ impl World {
         self.crash_in_next_start = None;
     }
 
+    fn run_planned_events(&mut self, now: Instant) {
+        let due: Vec<_> = self.planned.extract_if(.., |(time, _)| *time <= now).collect();
+        for (_, planned) in due {
+            match planned {
+                Planned::Begin(fault) => self.inject(fault),
+                Planned::Heal => {
+                    self.net.heal_all();
+                    self.net.set_delay(USUAL_DELAY);
+                    labrt::sim::set_stalls(None);
+                }
+                Planned::Over => self.cluster.annotations().continuous_end(FAULT_ROW),
+                Planned::Resume(node) => node.resume().expect("the run is simulated"),
+            }
+        }
+    }
+
+    /// Begins a fault, and schedules its end.
+    fn inject(&mut self, Fault { kind, who, lasts_ms, .. }: Fault) {
+        let index = self.choose(who);
+        let lasts = Duration::from_millis(lasts_ms);
+        let text = format!("{kind:?} of {}", self.machines[index].name);
+        log::info!(target: "operator", "fault: {text}");
+        self.cluster.annotations().continuous(Kind::Fault, FAULT_ROW, &text, "");
+        self.plan_at(lasts_ms, Planned::Over);
+
+        let machine = &mut self.machines[index];
+        match (kind, machine.running.as_ref().map(|running| running.job.node.clone())) {
+            (FaultKind::CutOff, _) => {
+                self.cut_off(&[index]);
+                self.plan_at(lasts_ms, Planned::Heal);
+            }
+            (FaultKind::SlowNetwork, _) => {
+                self.net.set_delay(USUAL_DELAY.start..SLOW_DELAY);
+                self.plan_at(lasts_ms, Planned::Heal);
+            }
+            (FaultKind::SlowTasks, _) => {
+                labrt::sim::set_stalls(Some(Stalls::new("cluster/", 30, SLOW_DELAY)));
+                self.plan_at(lasts_ms, Planned::Heal);
+            }
+            (FaultKind::SlowDisks, _) => {
+                slow_down_disks();
+                self.plan_at(lasts_ms, Planned::Heal);
+            }
+            (FaultKind::Pause, Some(node)) => {
+                node.pause().expect("the run is simulated");
+                self.plan_at(lasts_ms, Planned::Resume(node));
+            }
+            (FaultKind::Kill | FaultKind::PowerCut, Some(_)) => {
+                match kind {
+                    FaultKind::Kill => machine.kill(&self.net),
+                    _ => machine.cut_power(&self.net),
+                };
+                machine.starts_at = Some(labrt::now() + lasts);
+            }
+            _ => {} // the server does not run
+        }
+    }
+
+    /// Cuts the links between these machines and all others.
+    pub fn cut_off(&self, side: &[usize]) {
+        let hosts: Vec<u8> = side.iter().map(|index| self.machines[*index].host).collect();
+        // Include two more hosts, because machines may be added while the links are cut.
+        let all = (1..=self.machines.len() as u8 + 2).flat_map(|host| [host, host + MOVED]);
+        for other in all.filter(|other| !hosts.contains(other)) {
+            for &host in &hosts {
+                self.net.cut(ip(host), ip(other));
+            }
+        }
+    }
+}
+
+/// Starting, stopping and querying processes.
+impl World {
     /// A node for a process of a machine, which the planned fault may crash.
     pub fn node_of(&mut self, index: usize) -> Node {
         let node = self.machines[index].node();
@@ -268,7 +372,7 @@ impl World {
             }
             self.tick();
         }
-        self.machines[index].kill(&self.net); // systemd may have been quick
+        self.machines[index].kill(&self.net); // systemd may already have restarted it
         self.machines[index].starts_at = None;
     }
 
@@ -278,18 +382,30 @@ impl World {
         self.machines[index].starts_at = None;
     }
 
-    /// Cuts the links between these machines and all others.
-    pub fn cut_off(&self, side: &[usize]) {
-        let hosts: Vec<u8> = side.iter().map(|index| self.machines[*index].host).collect();
-        // Include two more hosts, because machines may be added while the links are cut.
-        let all = (1..=self.machines.len() as u8 + 2).flat_map(|host| [host, host + MOVED]);
-        for other in all.filter(|other| !hosts.contains(other)) {
-            for &host in &hosts {
-                self.net.cut(ip(host), ip(other));
-            }
-        }
+    /// Starts a command on the operator's machine.
+    pub fn command<T: Send + 'static>(&self, run: impl FnOnce() -> T + Send + 'static) -> Job<T> {
+        Job::start(Node::new("operator"), &self.net, OPERATOR, run)
     }
 
+    /// What `/readyz` of a server answers.
+    pub fn readiness(&mut self, index: usize) -> Result<(), String> {
+        let machine = &self.machines[index];
+        if machine.running.is_none() {
+            let end = machine.exit.as_ref().map(|exit| format!("it has exited: {}", exit.text));
+            return Err(end.unwrap_or_else(|| "it is not running".to_owned()));
+        }
+
+        let (answer, answered) = channel::bounded(1);
+        let address = machine.metrics();
+        self.monitor.spawn_detached("readyz", move || {
+            let _ = answer.try_send(ask_readiness(address)); // the wait may have timed out
+        });
+        self.wait_for(&answered, READY_LIMIT).unwrap_or_else(|| Err("no answer".to_owned()))
+    }
+}
+
+/// The passing of time.
+impl World {
     /// Lets time pass, during which systemd and the planned faults act.
     pub fn pass_time(&mut self, time: Duration) {
         let until = labrt::now() + time;
@@ -310,78 +426,12 @@ impl World {
         }
     }
 
-    /// Starts a command on the operator's machine.
-    pub fn command<T: Send + 'static>(&self, run: impl FnOnce() -> T + Send + 'static) -> Job<T> {
-        Job::start(Node::new("operator"), &self.net, OPERATOR, run)
-    }
-
-    /// What `/readyz` of a server answers.
-    pub fn readiness(&mut self, index: usize) -> Result<(), String> {
-        let machine = &self.machines[index];
-        if machine.running.is_none() {
-            let end = machine.exit.as_ref().map(|exit| format!("it has exited: {}", exit.text));
-            return Err(end.unwrap_or_else(|| "it is not running".to_owned()));
-        }
-
-        let (answer, answered) = channel::bounded(1);
-        let address = machine.metrics();
-        self.monitor.spawn_detached("readyz", move || {
-            let _ = answer.try_send(ask_readiness(address)); // it may be too late
-        });
-        self.wait_for(&answered, READY_LIMIT).unwrap_or_else(|| Err("no answer".to_owned()))
-    }
-
-    /// Whether most members have had their correct data directories for so long that no server
-    /// remembers another one.
-    pub fn is_majority_established(&self) -> bool {
-        let members = self.members();
-        members.iter().filter(|index| self.machines[**index].is_established()).count()
-            > members.len() / 2
-    }
-
-    /// Whether a second cluster may currently exist and answer clients.
-    pub fn may_have_forked(&self) -> bool {
-        self.board.lock().fork_epoch % 2 == 1
-    }
-
-    pub fn set_may_fork(&mut self, may_fork: bool) {
-        if may_fork != self.may_have_forked() {
-            self.board.lock().fork_epoch += 1;
-        }
-    }
-
+    /// Does everything that happens without the operator and is due by now.
     fn tick(&mut self) {
         let now = labrt::now();
         self.run_planned_events(now);
         self.collect_advice();
         self.supervise_servers(now);
-    }
-
-    fn run_planned_events(&mut self, now: Instant) {
-        let due: Vec<_> = self.planned.extract_if(.., |(time, _)| *time <= now).collect();
-        for (_, planned) in due {
-            match planned {
-                Planned::Begin(fault) => self.inject(fault),
-                Planned::Heal => {
-                    self.net.heal_all();
-                    self.net.set_delay(USUAL_DELAY);
-                    labrt::sim::set_stalls(None);
-                }
-                Planned::Over => self.cluster.annotations().continuous_end(FAULT_ROW),
-                Planned::Resume(node) => node.resume().expect("the run is simulated"),
-            }
-        }
-    }
-
-    fn collect_advice(&mut self) {
-        for (node, advice) in self.inspector.take_advice() {
-            let home = self.machine_of_node.iter().rfind(|(other, _)| *other == node);
-            if let Some(&(_, index)) = home
-                && advice != Advice::Wait
-            {
-                self.record_advice(index, advice);
-            }
-        }
     }
 
     /// Plays systemd: notices the servers that have exited, and starts those that are due.
@@ -395,46 +445,19 @@ impl World {
             }
         }
     }
+}
 
-    /// Begins a fault, and schedules its end.
-    fn inject(&mut self, Fault { kind, who, lasts_ms, .. }: Fault) {
-        let index = self.choose(who);
-        let lasts = Duration::from_millis(lasts_ms);
-        let text = format!("{kind:?} of {}", self.machines[index].name);
-        log::info!(target: "operator", "fault: {text}");
-        self.cluster.annotations().continuous(Kind::Fault, FAULT_ROW, &text, "");
-        self.plan_at(lasts_ms, Planned::Over);
-
-        let machine = &mut self.machines[index];
-        match (kind, machine.running.as_ref().map(|running| running.job.node.clone())) {
-            (FaultKind::CutOff, _) => {
-                self.cut_off(&[index]);
-                self.plan_at(lasts_ms, Planned::Heal);
+/// The rules that hold at every moment: advice is harmless, and healthy servers keep running.
+impl World {
+    /// Records the advice that servers have logged since the last tick.
+    fn collect_advice(&mut self) {
+        for (node, advice) in self.inspector.take_advice() {
+            let adviser = self.machine_of_node.iter().rfind(|(other, _)| *other == node);
+            if let Some(&(_, index)) = adviser
+                && advice != Advice::Wait
+            {
+                self.record_advice(index, advice);
             }
-            (FaultKind::SlowNetwork, _) => {
-                self.net.set_delay(USUAL_DELAY.start..SLOW_DELAY);
-                self.plan_at(lasts_ms, Planned::Heal);
-            }
-            (FaultKind::SlowTasks, _) => {
-                labrt::sim::set_stalls(Some(Stalls::new("cluster/", 30, SLOW_DELAY)));
-                self.plan_at(lasts_ms, Planned::Heal);
-            }
-            (FaultKind::SlowDisks, _) => {
-                slow_down_disks();
-                self.plan_at(lasts_ms, Planned::Heal);
-            }
-            (FaultKind::Pause, Some(node)) => {
-                node.pause().expect("the run is simulated");
-                self.plan_at(lasts_ms, Planned::Resume(node));
-            }
-            (FaultKind::Kill | FaultKind::PowerCut, Some(_)) => {
-                match kind {
-                    FaultKind::Kill => machine.kill(&self.net),
-                    _ => machine.cut_power(&self.net),
-                };
-                machine.starts_at = Some(labrt::now() + lasts);
-            }
-            _ => {} // the server does not run
         }
     }
 

@@ -1,0 +1,161 @@
+//! Backup files: their format, and how they are checked and saved.
+//!
+//! | part | content | size |
+//! |---|---|---|
+//! | header | the *title*, "kvd backup 1, … bytes, …", padded with spaces | 512 bytes |
+//! | store | its labgob encoding, padded with zeros | a multiple of 512 bytes |
+//! | checksum | the SHA-256 of the header and the store | 32 bytes |
+//!
+//! The padding is for `etcdctl snapshot save`, which expects a multiple of 512 bytes plus 32.
+
+use std::fs::{File, Permissions};
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::path::Path;
+
+use anyhow::{Context as _, ensure};
+use daemon::identity;
+use rsm::Snapshot as _;
+use sha2::{Digest as _, Sha256};
+
+use crate::store::Store;
+
+/// The size of the header, and the unit to which the store is padded.
+const SECTOR_BYTES: usize = 512;
+
+const CHECKSUM_BYTES: usize = 32;
+
+/// The start of a backup's title, which identifies the format.
+const TITLE_PREFIX: &str = "kvd backup 1, ";
+
+/// The permissions of a backup: its owner can read and write it.
+const OWNER_ONLY_MODE: u32 = 0o600;
+
+/// Builds the content of a backup file.
+pub(super) fn encode(store: &Store, cluster: &str) -> Vec<u8> {
+    let size = usize::try_from(store.bytes()).unwrap_or(0);
+    let mut file = Vec::with_capacity(size + 4 * SECTOR_BYTES);
+    file.resize(SECTOR_BYTES, b' ');
+    labgob::encode_into(store, labgob::NO_LIMIT, &mut file).expect("a store can be encoded");
+
+    let length = file.len() - SECTOR_BYTES;
+    let keys = store.len();
+    let revision = store.revision();
+    let title = format!(
+        "{TITLE_PREFIX}{length} bytes, {keys} keys, revision {revision}, cluster {cluster}"
+    );
+    file[..title.len()].copy_from_slice(title.as_bytes());
+    file[SECTOR_BYTES - 1] = b'\n';
+
+    file.resize(file.len().next_multiple_of(SECTOR_BYTES), 0);
+    let checksum = Sha256::digest(&file);
+    file.extend_from_slice(&checksum);
+    file
+}
+
+/// Reads a backup file, and returns its title and the encoded store.
+///
+/// # Errors
+/// If the file is damaged, incomplete or not a backup, or if this build cannot read its store.
+pub fn read(path: &Path) -> anyhow::Result<(String, Vec<u8>)> {
+    let (title, store) = read_without_decoding(path)?;
+    let checked = Store::default().restore(&store);
+    checked.with_context(|| format!("{} is undamaged", path.display()))?;
+    Ok((title, store))
+}
+
+/// Like [`read`], but accepts a store that any build has written.
+fn read_without_decoding(path: &Path) -> anyhow::Result<(String, Vec<u8>)> {
+    let mut file =
+        labrt::files::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let name = path.display();
+    ensure!(
+        file.starts_with(TITLE_PREFIX.as_bytes()),
+        "{name} is not a backup, or has a format that this build cannot read"
+    );
+    let length = file.len().saturating_sub(CHECKSUM_BYTES);
+    let (content, checksum) = file.split_at(length);
+    ensure!(Sha256::digest(content)[..] == *checksum, "{name} is damaged or incomplete");
+
+    let title = String::from_utf8_lossy(&content[..SECTOR_BYTES]).trim().to_owned();
+    let first_word = title.strip_prefix(TITLE_PREFIX).and_then(|rest| rest.split(' ').next());
+    let store_bytes: usize =
+        first_word.unwrap_or_default().parse().context("the header of the backup is invalid")?;
+    file.truncate(SECTOR_BYTES + store_bytes);
+    file.drain(..SECTOR_BYTES);
+    Ok((title, file))
+}
+
+/// Checks a backup, or the directory of a stopped server. Returns a summary.
+///
+/// # Errors
+/// The first problem, as the server would report it.
+pub fn check(path: &Path) -> anyhow::Result<String> {
+    if path.is_file() {
+        let (title, _store) = read(path)?;
+        return Ok(title);
+    }
+    let description = identity::describe(path)?;
+    let disk = wal::read(path)?;
+    identity::check_end(path, &disk)?;
+
+    let summary = match wal::leftovers(path)?.len() {
+        0 => wal::check(path)?.to_string(),
+        count => {
+            format!("a complete log, and {count} files of an earlier copy that `restore` ignores")
+        }
+    };
+    let warning = if identity::has_data(&disk) {
+        ""
+    } else {
+        ". It lacks data: the server was new, or was still recovering from the leader"
+    };
+
+    rsm::check(&disk, &mut Store::default())?;
+    Ok(format!("{description}{summary}{warning}"))
+}
+
+/// Lets `write` fill a temporary file next to `path`, verifies the backup in it, and renames the
+/// file. Returns the backup's title. After a failure the file is removed, because it may have
+/// filled a server's disk.
+pub(super) fn save(
+    path: &Path,
+    write: impl FnOnce(&mut File) -> anyhow::Result<()>,
+) -> anyhow::Result<String> {
+    let partial = path.with_added_extension("part");
+    let mut file = create_locked(&partial)?;
+    let saved = write(&mut file).and_then(|()| {
+        file.sync_all().with_context(|| cannot("sync", &partial))?;
+        let (title, _) = read_without_decoding(&partial)?;
+        std::fs::rename(&partial, path).with_context(|| cannot("rename", &partial))?;
+        Ok(title)
+    });
+    if saved.is_err() {
+        let _ = std::fs::remove_file(&partial); // the first error is the one to report
+    }
+    let title = saved?;
+
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
+    let dir = dir.unwrap_or(Path::new("."));
+    let synced = File::open(dir).and_then(|dir| dir.sync_all());
+    synced.with_context(|| cannot("sync the directory", dir))?;
+    Ok(title)
+}
+
+/// Creates an empty, private file, unless another backup is using it.
+fn create_locked(path: &Path) -> anyhow::Result<File> {
+    let opened =
+        File::options().write(true).create(true).truncate(false).mode(OWNER_ONLY_MODE).open(path);
+    let file = opened.with_context(|| cannot("create", path))?;
+    file.try_lock()
+        .with_context(|| format!("another backup is being written to {}", path.display()))?;
+
+    // An interrupted backup may have left the file. Some file systems have no permissions.
+    let _ = file.set_permissions(Permissions::from_mode(OWNER_ONLY_MODE));
+    file.set_len(0).with_context(|| cannot("truncate", path))?;
+    Ok(file)
+}
+
+/// The context for the error of a file operation.
+pub(super) fn cannot(action: &str, path: &Path) -> String {
+    format!("cannot {action} {}", path.display())
+}
