@@ -128,7 +128,7 @@ impl Store {
         let steps = if succeeded { txn.then } else { txn.otherwise };
         let mut results = Vec::with_capacity(steps.len());
         let mut undo = Undo::new();
-        let mut budget = ReplyBudget::new(usize::MAX);
+        let mut budget = ReplyBudget::without_weight_limit();
         let revision = self.revision + 1;
         for step in steps {
             match self.execute_step(step, revision, &mut undo, &mut budget) {
@@ -281,7 +281,7 @@ impl Store {
         before
     }
 
-    /// Whether the store is larger than before the changes in `undo`.
+    /// Whether the store is larger than before the changes in `undo`, ignoring the length of keys.
     fn has_grown(&self, undo: &Undo) -> bool {
         // The first change of each key records the entry as it was before the transaction.
         let mut before = BTreeMap::new();

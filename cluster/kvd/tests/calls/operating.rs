@@ -32,6 +32,8 @@ fn kv(servers: &Servers, words: &[&str]) -> String {
     rig::succeeds(kv.args(["--servers", &servers.addresses.join(",")]).args(words))
 }
 
+// ---- The log ----
+
 #[test]
 fn the_log_names_the_version_and_each_leader() {
     let servers = Servers::start(3);
@@ -71,6 +73,7 @@ fn a_server_whose_log_is_not_read_keeps_serving() {
     let address = address(&kvd);
     let options = wire::Options::new("x".repeat(64), wire::CLIENT, [(1, address.clone())].into());
 
+    // Make the thousand connections fifty at a time.
     for _ in 0..20 {
         let start = |_| wire::Endpoint::start(options.clone()).unwrap();
         for foreign in (0..50).map(start).collect::<Vec<_>>() {
@@ -83,6 +86,17 @@ fn a_server_whose_log_is_not_read_keeps_serving() {
     kvd.signal("TERM");
     assert_eq!(kvd.exit_code(TIMEOUT), Some(0));
 }
+
+/// The client sends 30 MB before it reads any of its 30 MB of replies.
+#[test]
+fn the_log_explains_why_a_long_pipeline_was_cut_off() {
+    let servers = Servers::start(1);
+    let echo = format!("*2\r\n$4\r\nECHO\r\n$100000\r\n{}\r\n", "x".repeat(100_000));
+    let _unread = servers.send(0, echo.repeat(300));
+    servers.rig.wait_until("the reason", || servers.rig.log(1).contains("a long pipeline"));
+}
+
+// ---- The probes ----
 
 #[test]
 fn a_server_that_waits_to_join_is_alive_and_not_ready() {
@@ -100,19 +114,6 @@ fn a_server_that_waits_to_join_is_alive_and_not_ready() {
     wait_for("a learner", || get(metrics, "/readyz")?.find("has no vote"));
     kv(&servers, &["member", "promote", "2"]);
     wait_for("a voter", || get(metrics, "/readyz")?.find("200 OK"));
-}
-
-#[test]
-fn the_command_snapshot_leaves_a_snapshot_on_every_disk() {
-    let servers = Servers::start(3);
-    let has_snapshot = |id: usize| {
-        let mut files = std::fs::read_dir(servers.rig.data(id)).unwrap();
-        files.any(|file| file.unwrap().file_name().to_string_lossy().starts_with("snapshot-"))
-    };
-
-    assert!(!has_snapshot(servers.leader() + 1));
-    assert_eq!(kv(&servers, &["snapshot"]).lines().count(), 3);
-    assert!((1..=3).all(has_snapshot));
 }
 
 /// Each of the two servers is a cluster of its own, so both have a leader.
@@ -140,6 +141,21 @@ fn an_expired_certificate_takes_only_its_server_out_of_service() {
     let credentials = Credentials::load(&folder, None).ok();
     let mut client = Client::new(addresses, Duration::from_secs(10)).with_credentials(credentials);
     wait_for("a write", || client.call("/v3/kv/put", &json!({ "key": base64("k") })).ok());
+}
+
+// ---- Commands and signals ----
+
+#[test]
+fn the_command_snapshot_leaves_a_snapshot_on_every_disk() {
+    let servers = Servers::start(3);
+    let has_snapshot = |id: usize| {
+        let mut files = std::fs::read_dir(servers.rig.data(id)).unwrap();
+        files.any(|file| file.unwrap().file_name().to_string_lossy().starts_with("snapshot-"))
+    };
+
+    assert!(!has_snapshot(servers.leader() + 1));
+    assert_eq!(kv(&servers, &["snapshot"]).lines().count(), 3);
+    assert!((1..=3).all(has_snapshot));
 }
 
 /// Only the first server is running, so the last address merely refuses connections.
@@ -186,13 +202,4 @@ fn process_1_obeys_sigterm_before_and_after_it_has_started() {
         assert_eq!(servers.exit_code(id), Some(0), "server {id}");
     }
     assert!(servers.log(1).contains("stopping: transferring leadership"));
-}
-
-/// The client sends 30 MB before it reads any of its 30 MB of replies.
-#[test]
-fn the_log_explains_why_a_long_pipeline_was_cut_off() {
-    let servers = Servers::start(1);
-    let echo = format!("*2\r\n$4\r\nECHO\r\n$100000\r\n{}\r\n", "x".repeat(100_000));
-    let _unread = servers.send(0, echo.repeat(300));
-    servers.rig.wait_until("the reason", || servers.rig.log(1).contains("a long pipeline"));
 }

@@ -1,8 +1,7 @@
 //! Data directories that change under a running server, and crashes at points where the manual
 //! assumes a clean stop. Renaming a directory stands in for mounting a volume, which needs root.
 //!
-//! A server exits with code 1 if systemd should restart it, and with code 2 if an operator must
-//! look first. `servers.put` and `servers.has` write and read a key through the given server.
+//! `servers.put` and `servers.has` write and read a key through the given server.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,6 +10,12 @@ use serde_json::Value;
 
 use crate::disks::copy_files;
 use crate::fixed_ports::{Servers, TIMEOUT, run_as};
+
+/// The exit code after which systemd restarts a server.
+const EXIT_RESTART: i32 = 1;
+
+/// The exit code after which a server stays down until an operator has looked at it.
+const EXIT_NEEDS_OPERATOR: i32 = 2;
 
 impl Servers {
     /// Puts `volume` at the path of a server's data directory, without stopping the server. The
@@ -71,7 +76,7 @@ fn servers_exit_when_their_volumes_arrive_and_restart_on_them() {
         let identity = |path: &Path| std::fs::read(path.join("identity.json")).unwrap();
         let before = identity(Path::new(volume));
         servers.mount(id, volume);
-        assert_eq!(servers.exit_code(id), Some(1));
+        assert_eq!(servers.exit_code(id), Some(EXIT_RESTART));
         servers.wait_for_log(id, "the path now leads to another directory. Restart the server");
         assert_eq!(identity(&servers.data(id)), before);
     }
@@ -99,7 +104,7 @@ fn servers_whose_data_vanishes_exit_and_stay_down() {
 
     for id in 1..=3 {
         servers.signal(id, "CONT");
-        assert_eq!(servers.exit_code(id), Some(2), "{}", servers.log(id));
+        assert_eq!(servers.exit_code(id), Some(EXIT_NEEDS_OPERATOR), "{}", servers.log(id));
         servers.wait_for_log(id, "changed while the server ran");
     }
 }
@@ -199,7 +204,7 @@ fn a_crashed_server_keeps_the_last_copy_of_a_write() {
 
     // Server 1 exits instead of letting the new leader overwrite its committed entries.
     servers.run(1);
-    assert_eq!(servers.exit_code(1), Some(2));
+    assert_eq!(servers.exit_code(1), Some(EXIT_NEEDS_OPERATOR));
     servers.wait_for_log(1, "a leader has contradicted entry");
 }
 

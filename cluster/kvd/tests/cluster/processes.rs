@@ -64,6 +64,7 @@ fn create_credentials(rig: &rig::Servers, count: usize) -> Credentials {
     Credentials::load(&certs, None).unwrap()
 }
 
+/// Starting a cluster, and reaching its parts.
 impl Cluster {
     /// Starts `count` servers and waits until one leads.
     pub fn start(count: usize) -> Cluster {
@@ -140,7 +141,10 @@ impl Cluster {
     pub fn link(&self, from: usize, to: usize) -> &Proxy {
         self.links[from][to].as_ref().expect("a server has no link to itself")
     }
+}
 
+/// Controlling single servers.
+impl Cluster {
     /// The command that runs a server. Its options name the proxies in place of the other servers.
     fn server_command(&self, server: usize) -> Command {
         let member = |other: usize| match &self.links[server][other] {
@@ -239,7 +243,10 @@ impl Cluster {
         self.signal(server, "TERM");
         assert_eq!(self.rig.exit_code(server + 1), Some(0));
     }
+}
 
+/// Finding the leader.
+impl Cluster {
     /// The server that claims to lead in the highest term.
     pub fn leader(&self) -> Option<usize> {
         let claims =

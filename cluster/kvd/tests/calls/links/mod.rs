@@ -1,5 +1,5 @@
 //! What the manual teaches, over encrypted, distant and narrow links: every command that uses the
-//! network, and every client protocol. The tests check results, and no times.
+//! network, and every client protocol. The tests check only results, not how long they take.
 
 mod commands;
 mod protocols;
@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const DELAY: Duration = Duration::from_millis(250);
 const PER_KIB: Duration = Duration::from_micros(1024);
 
-/// Long enough for a server to fill its socket.
+/// How long a reader pauses. This is long enough for a server to fill its socket's buffer.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Three servers run from the start, and two more may join.

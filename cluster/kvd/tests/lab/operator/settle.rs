@@ -30,6 +30,7 @@ const MAX_TASKS: usize = 70;
 /// The interval at which the operator polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
+/// Waiting until the members are ready.
 impl World {
     /// Waits until all members are ready, and checks that they are one cluster.
     pub fn settle(&mut self) {
@@ -89,7 +90,10 @@ impl World {
             }
         }
     }
+}
 
+/// Following advice, and repairing the cluster.
+impl World {
     /// Follows the advice that the servers have logged since the last call.
     pub fn follow_advice(&mut self) {
         for (from, advice) in std::mem::take(&mut self.pending_advice) {
@@ -226,7 +230,10 @@ impl World {
             self.start(index);
         }
     }
+}
 
+/// Checking that the cluster answers clients.
+impl World {
     /// The cluster must answer a request of the operator. `rule` and `when` are for the report.
     pub fn must_answer(&mut self, request: Request, rule: &'static str, when: &str) {
         self.must_answer_with(List::Current, request, rule, when);
