@@ -129,18 +129,18 @@ fn edn_that_ends_too_early_or_too_late_is_an_error() {
 
 #[test]
 fn a_malformed_edn_event_is_an_error() {
-    let call = "{:process 0, :type :invoke, :f :write, :value 1, :time 10}";
-    let after_call = |event: &str| check(&format!("; a comment\n[{call}\n {event}]\n"));
+    let with_mistake = |right: &str, wrong: &str| check(&EDN.replace(right, wrong));
 
-    after_call("#jepsen.history.Op{:proces 1, :type :invoke, :f :read, :value nil, :time 20}")
+    with_mistake(":process 1, :type :invoke, :f :read", ":proces 1, :type :invoke, :f :read")
         .rejects("line 3: unknown field `proces`");
-    after_call("{:process 0, :type :ok, :f :write, :vlaue 1, :time 30}")
-        .rejects("line 3: unknown field `vlaue`, did you mean \"value\"?");
-    after_call("{:process 0, :type :ok, :value 1, :time 30}").rejects("line 3: missing field `f`");
-    after_call("{:process 0, :type :ok, :f :write, :f :read, :time 30}")
-        .rejects("line 3: duplicate field");
-    after_call("{:process 0, :type :fial, :f :write, :value 1, :time 30}")
-        .rejects("line 3: type \"fial\", did you mean \"fail\"?");
+    with_mistake(":type :ok, :f :read", ":type :fial, :f :read")
+        .rejects("line 6: type \"fial\", did you mean \"fail\"?");
+
+    let end_of_write = ":f :write, :value 1, :time 30";
+    with_mistake(end_of_write, ":f :write, :vlaue 1, :time 30")
+        .rejects("line 5: unknown field `vlaue`, did you mean \"value\"?");
+    with_mistake(end_of_write, ":value 1, :time 30").rejects("line 5: missing field `f`");
+    with_mistake(end_of_write, ":f :write, :f :read, :time 30").rejects("line 5: duplicate field");
 }
 
 /// In [`EDN`], the compare-and-set is called in line 7 and returns in line 8.

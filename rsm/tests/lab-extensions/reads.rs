@@ -145,11 +145,12 @@ fn reads_see_writes_that_end_during_a_confirmation() {
 /// down after an election timeout, and the remaining reads end then.
 #[test]
 fn reads_of_a_leader_that_is_cut_off_time_out() {
-    /// The earliest time at which the leader may step down. The two timeouts lie on either side.
+    /// A generous lower bound. The leader steps down 600 ms after it last heard from a majority,
+    /// which is before `STEP_DOWN + SLACK`, and between the two timeouts.
     const STEP_DOWN: Duration = Duration::from_millis(350);
     const SHORTER_TIMEOUT: Duration = Duration::from_millis(300);
     const LONGER_TIMEOUT: Duration = Duration::from_millis(700);
-    /// How late a read may end, because the leader only checks periodically.
+    /// How late a read may end. The leader checks timeouts only at each heartbeat.
     const SLACK: Duration = Duration::from_millis(250);
 
     lab_test!(|| {
