@@ -72,7 +72,7 @@ impl Settings {
     /// # Errors
     /// If the options are invalid. The message names the option or the file.
     pub fn client(self) -> anyhow::Result<wire::Options> {
-        let server = self.with_file()?.server;
+        let server = self.merged_with_file()?.server;
         let members = known_members(&server)?;
         let tls = server.tls.map(|dir| certs::load(&dir, &certificate_name(&dir, server.id)));
 
@@ -111,12 +111,43 @@ impl Settings {
         Ok((options, token_file))
     }
 
+    /// Like [`complete`](Settings::complete), for a server that is starting: uses the current
+    /// members of its cluster, which may have changed. A joining server waits here until it is a
+    /// member.
+    ///
+    /// # Errors
+    /// Those of [`complete`](Settings::complete), and [`daemon::identity::Removed`].
+    pub fn complete_to_serve(self) -> anyhow::Result<Config> {
+        let mut settings = self.merged_with_file()?;
+        let lookup =
+            settings.join.as_deref().map(|address| join::lookup(&settings.server, address));
+        find_members(&mut settings.server, NAME, lookup.transpose()?.as_deref())?;
+        settings.complete()
+    }
+
+    /// Reads the file, if one is given, and checks the options.
+    ///
+    /// # Errors
+    /// If the options are invalid. The message names the option or the file.
+    pub fn complete(self) -> anyhow::Result<Config> {
+        let Settings { server, metrics, token_file: token, .. } = self.merged_with_file()?;
+        let server = server.complete(NAME)?;
+        Ok(Config {
+            access: access(&server, token.as_deref())?,
+            server,
+            metrics: metrics.map(|address| resolve(&address, "--metrics")).transpose()?,
+        })
+    }
+}
+
+/// Combining the command line with the file.
+impl Settings {
     /// Reads the file in `--config`. Without that option, the result is empty.
     fn read_file(&self) -> anyhow::Result<File> {
         Ok(self.server.config.as_deref().map(read).transpose()?.unwrap_or_default())
     }
 
-    fn with_file(self) -> anyhow::Result<Settings> {
+    fn merged_with_file(self) -> anyhow::Result<Settings> {
         let file = self.read_file()?;
         self.merge(file)
     }
@@ -130,34 +161,6 @@ impl Settings {
             metrics: self.metrics.or(file.metrics),
             token_file,
             join: self.join.or(file.join),
-        })
-    }
-
-    /// Like [`complete`](Settings::complete), for a server that is starting: uses the current
-    /// members of its cluster, which may have changed. A joining server waits here until it is a
-    /// member.
-    ///
-    /// # Errors
-    /// Those of [`complete`](Settings::complete), and [`daemon::identity::Removed`].
-    pub fn complete_to_serve(self) -> anyhow::Result<Config> {
-        let mut settings = self.with_file()?;
-        let lookup =
-            settings.join.as_deref().map(|address| join::lookup(&settings.server, address));
-        find_members(&mut settings.server, NAME, lookup.transpose()?.as_deref())?;
-        settings.complete()
-    }
-
-    /// Reads the file, if one is given, and checks the options.
-    ///
-    /// # Errors
-    /// If the options are invalid. The message names the option or the file.
-    pub fn complete(self) -> anyhow::Result<Config> {
-        let Settings { server, metrics, token_file: token, .. } = self.with_file()?;
-        let server = server.complete(NAME)?;
-        Ok(Config {
-            access: access(&server, token.as_deref())?,
-            server,
-            metrics: metrics.map(|address| resolve(&address, "--metrics")).transpose()?,
         })
     }
 }

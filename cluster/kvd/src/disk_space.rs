@@ -23,12 +23,28 @@ use log::warn;
 use raft::Index;
 
 use crate::limit::{AskCapacity, Limit};
-use crate::router::Leader;
+use crate::router::{Leader, Router};
 use crate::service::Service;
 use crate::store::{Bytes, Keys, Op, Store, Txn};
 
+/// The shortest time between two warnings about a full disk.
+const WARNING_INTERVAL: Duration = Duration::from_secs(600);
+
+/// The interval at which a leader asks the other servers for their free space. If a disk may soon
+/// be full, it asks at every poll.
+const ASK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// An entry that is not committed after this time is assumed to be waiting for disk space.
+const STUCK_AFTER: Duration = Duration::from_secs(1);
+
+/// Stands in for the capacity of a server that does not reply, and so cannot store anything.
+const NO_REPLY: u64 = 0;
+
+/// Stands in for a capacity that is not known, and so must not restrict writes.
+const UNKNOWN_CAPACITY: u64 = u64::MAX;
+
 /// The size in bytes to which the store may grow on a disk that holds its last `snapshot` and has
-/// `free` bytes left. At least 1.
+/// `free` bytes left. It is at least 1, to differ from [`NO_REPLY`].
 ///
 /// There are two limits. The next snapshot must fit on the disk together with the last one, and the
 /// snapshot after that must fit together with the next. The second limit stays the same however far
@@ -40,16 +56,6 @@ fn capacity(free: u64, snapshot: u64) -> u64 {
     next_snapshot_limit.min(lasting_limit).max(1)
 }
 
-/// The shortest time between two warnings about a full disk.
-const WARNING_INTERVAL: Duration = Duration::from_secs(600);
-
-/// The interval at which a leader asks the other servers for their free space. If a disk may soon
-/// be full, it asks at every poll.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
-
-/// An entry that is not committed after this time is assumed to be waiting for disk space.
-const STUCK_AFTER: Duration = Duration::from_secs(1);
-
 /// Watches the disks. A server whose disk is full pauses its writes, and once a majority has, not
 /// even deletes can be committed. So the leader restricts writes to deletes before that.
 #[derive(Debug)]
@@ -59,14 +65,14 @@ pub(crate) struct Disks {
     data: Option<PathBuf>,
     /// The size of the log at which a snapshot is taken.
     log_bytes: usize,
-    /// The size of the store at the last snapshot that was taken to free space.
-    snapshotted_bytes: u64,
+    /// The largest size of the store since the disk became full, or since the last snapshot that
+    /// was taken to free space.
+    peak_bytes: u64,
     warned_at: Option<Instant>,
     asked_at: Option<Instant>,
     /// Whether the store has reached half of its limit.
     may_fill_soon: bool,
-    /// The latest capacity that each other server has reported to this leader, by index, or 0 if it
-    /// did not reply.
+    /// The latest capacity that each other server has reported to this leader, by index.
     others: Arc<Mutex<BTreeMap<usize, u64>>>,
     /// Only a leader tracks this.
     commit: Option<CommitProgress>,
@@ -81,7 +87,7 @@ struct CommitProgress {
 
 struct VoterCapacity {
     id: u32,
-    /// 0 if the voter does not reply, and `u64::MAX` if its capacity is unknown.
+    /// May be [`NO_REPLY`] or [`UNKNOWN_CAPACITY`], which sort below and above real capacities.
     bytes: u64,
 }
 
@@ -91,7 +97,7 @@ impl Disks {
             disk,
             data: config.data.clone(),
             log_bytes: config.log_bytes,
-            snapshotted_bytes: 0,
+            peak_bytes: 0,
             warned_at: None,
             asked_at: None,
             may_fill_soon: false,
@@ -103,7 +109,8 @@ impl Disks {
     /// The free bytes that a snapshot could use. The log knows whether there are inodes for one.
     fn free_bytes(&self) -> u64 {
         let dir = self.data.as_deref().and_then(|dir| labrt::files::open(dir).ok());
-        if self.disk.has_room(0) { dir.map_or(u64::MAX, |dir| dir.free_bytes()) } else { 0 }
+        let can_create_file = self.disk.has_room(0);
+        if can_create_file { dir.map_or(u64::MAX, |dir| dir.free_bytes()) } else { 0 }
     }
 
     /// The bytes by which the log may grow before the next snapshot, with a margin of a quarter.
@@ -113,8 +120,7 @@ impl Disks {
     }
 
     /// Measures the disks, and restricts writes to deletes while one lacks space for the next
-    /// snapshot and for the log up to it. Deleted keys still occupy the last snapshot, so a new one
-    /// is taken once the store has shrunk.
+    /// snapshot and for the log up to it.
     pub(crate) fn poll(&mut self, service: &Service) {
         let Service { router, stats, .. } = service;
         let rsm = router.rsm();
@@ -125,7 +131,12 @@ impl Disks {
         router.space.capacity.store(capacity, Ordering::Relaxed);
 
         if self.data.is_some() {
-            self.request_capacities(service);
+            if router.leader() == Leader::Me {
+                self.track_commit(router);
+                self.request_capacities(router);
+            } else {
+                self.forget_leader_state();
+            }
             let limit = self.limit(service, bytes, capacity);
             self.may_fill_soon = limit.bytes < 2 * bytes;
             *router.space.limit.lock() = Some(limit);
@@ -133,17 +144,31 @@ impl Disks {
 
         let is_full = bytes >= capacity || rsm.raft().lacks_room();
         let was_full = stats.is_full.swap(is_full, Ordering::Relaxed);
-        if is_full && self.warned_at.is_none_or(|time| time.elapsed() > WARNING_INTERVAL) {
+        if is_full {
+            self.warn_now_and_then();
+        }
+        if is_full || was_full {
+            self.snapshot_if_shrunk(router, bytes, free);
+        } else {
+            self.peak_bytes = bytes;
+        }
+    }
+
+    fn warn_now_and_then(&mut self) {
+        if self.warned_at.is_none_or(|time| time.elapsed() > WARNING_INTERVAL) {
             self.warned_at = Some(labrt::now());
             warn!(target: "kvd", "the disk is nearly full: delete keys, or free some disk space");
         }
+    }
 
-        self.snapshotted_bytes =
-            if is_full || was_full { self.snapshotted_bytes.max(bytes) } else { bytes };
-        let has_shrunk_by_an_eighth = bytes < self.snapshotted_bytes - self.snapshotted_bytes / 8;
-        if bytes < free && has_shrunk_by_an_eighth {
-            self.snapshotted_bytes = bytes;
-            rsm.take_snapshot();
+    /// Deleted keys still occupy the last snapshot. So on a full disk, take a new one once the
+    /// store has shrunk noticeably, provided that it fits.
+    fn snapshot_if_shrunk(&mut self, router: &Router, store_bytes: u64, free_bytes: u64) {
+        self.peak_bytes = self.peak_bytes.max(store_bytes);
+        let has_shrunk_by_an_eighth = store_bytes < self.peak_bytes - self.peak_bytes / 8;
+        if store_bytes < free_bytes && has_shrunk_by_an_eighth {
+            self.peak_bytes = store_bytes;
+            router.rsm().take_snapshot();
             // The snapshot is taken at the next entry, so submit a delete that deletes nothing.
             let nothing = Keys::Span(Bytes::default(), Bytes::default());
             router.anywhere(Txn::of(Op::Delete(nothing)), Box::new(|_| ()));
@@ -160,22 +185,23 @@ impl Disks {
         with_spare_capacity(&self.others.lock(), bytes)
     }
 
-    /// On a leader: asks the other servers for their capacity, without waiting for the answers.
-    fn request_capacities(&mut self, service: &Service) {
-        let router = &service.router;
-        if router.leader() != Leader::Me {
-            self.others.lock().clear();
-            self.asked_at = None;
-            self.commit = None;
-            return;
-        }
+    fn forget_leader_state(&mut self) {
+        self.others.lock().clear();
+        self.asked_at = None;
+        self.commit = None;
+    }
 
+    /// Restarts the clock for stuck entries if the commit index has advanced, or no entry waits.
+    fn track_commit(&mut self, router: &Router) {
         let (commit, last) = router.rsm().raft().inspect(|node| (node.commit(), node.last().index));
         if commit == last || self.commit.is_none_or(|progress| progress.index != commit) {
             self.commit = Some(CommitProgress { index: commit, since: labrt::now() });
         }
+    }
 
-        if !self.may_fill_soon && self.asked_at.is_some_and(|time| time.elapsed() < POLL_INTERVAL) {
+    /// Asks the other servers for their capacity if that is due, without waiting for the answers.
+    fn request_capacities(&mut self, router: &Router) {
+        if !self.may_fill_soon && self.asked_at.is_some_and(|time| time.elapsed() < ASK_INTERVAL) {
             return;
         }
         self.asked_at = Some(labrt::now());
@@ -184,8 +210,8 @@ impl Disks {
             end.call_then::<AskCapacity>(&(), move |answer| {
                 let capacity = match answer {
                     Ok(capacity) => capacity,
-                    Err(CallError::NoReply) => 0,
-                    Err(_) => u64::MAX, // an older build cannot answer
+                    Err(CallError::NoReply) => NO_REPLY,
+                    Err(_) => UNKNOWN_CAPACITY, // an older build cannot answer
                 };
                 others.lock().insert(server, capacity);
             });
@@ -198,11 +224,12 @@ impl Disks {
         let others = self.others.lock();
         let mut voters = Vec::new();
         for peer in peers.iter().filter(|peer| peer.role == Role::Voter) {
-            let reported = others.get(&(peer.number as usize)).copied().unwrap_or(u64::MAX);
+            let reported = others.get(&(peer.number as usize)).copied().unwrap_or(UNKNOWN_CAPACITY);
             let bytes = if peer.id == service.id { own_capacity } else { reported };
             voters.push(VoterCapacity { id: peer.id, bytes });
         }
 
+        // In descending order, the voter in the middle is the one that completes a majority.
         voters.sort_unstable_by_key(|voter| Reverse(voter.bytes));
         let majority_capacity =
             voters.get(voters.len() / 2).map_or(own_capacity, |voter| voter.bytes);
@@ -217,10 +244,9 @@ impl Disks {
         };
 
         // A server that does not reply is not blamed for a full disk.
-        let limiting_capacities = 1..=capacity.max(store_bytes);
         let servers: BTreeSet<u32> = voters
             .iter()
-            .filter(|voter| limiting_capacities.contains(&voter.bytes))
+            .filter(|voter| voter.bytes != NO_REPLY && voter.bytes <= capacity.max(store_bytes))
             .map(|voter| voter.id)
             .collect();
 
@@ -244,7 +270,7 @@ mod tests {
     #[test]
     fn a_server_that_is_nearly_full_or_silent_is_no_successor() {
         assert_eq!(
-            with_spare_capacity(&[(1, 2000), (2, 810), (3, 0)].into(), 800),
+            with_spare_capacity(&[(1, 2000), (2, 810), (3, NO_REPLY)].into(), 800),
             [(1, 2000)].into()
         );
     }

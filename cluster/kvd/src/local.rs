@@ -58,6 +58,33 @@ impl Servers {
         Ok(servers)
     }
 
+    /// Returns the address of the first leader, or `None` if the user stops the servers earlier.
+    fn wait_for_leader<'a>(
+        &mut self,
+        addresses: &'a [String],
+        dir: &Path,
+        should_stop: &AtomicBool,
+    ) -> anyhow::Result<Option<&'a str>> {
+        loop {
+            if let Some(leader) = addresses.iter().find(|address| leads(address)) {
+                return Ok(Some(leader));
+            }
+            self.ensure_all_running(dir)?;
+            if should_stop.load(Ordering::Acquire) {
+                return Ok(None);
+            }
+            labrt::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// Waits until all servers have exited, but at most for [`STOP_TIMEOUT`].
+    fn wait_for_exit(&mut self) {
+        let began = labrt::now();
+        while self.count_running() > 0 && began.elapsed() < STOP_TIMEOUT {
+            labrt::sleep(POLL_INTERVAL);
+        }
+    }
+
     fn count_running(&mut self) -> usize {
         self.processes
             .iter_mut()
@@ -102,15 +129,8 @@ pub(crate) fn run_recording(options: &Local, record: Option<&Path>) -> anyhow::R
     let should_stop = install_signal_handler()?;
     let mut servers = Servers::start(&addresses, dir, record)?;
 
-    let leader = loop {
-        if let Some(leader) = addresses.iter().find(|address| leads(address)) {
-            break leader;
-        }
-        servers.ensure_all_running(dir)?;
-        if should_stop.load(Ordering::Acquire) {
-            return Ok(());
-        }
-        labrt::sleep(POLL_INTERVAL);
+    let Some(leader) = servers.wait_for_leader(&addresses, dir, &should_stop)? else {
+        return Ok(());
     };
     print_instructions(options, &addresses, leader);
 
@@ -124,10 +144,7 @@ pub(crate) fn run_recording(options: &Local, record: Option<&Path>) -> anyhow::R
     }
 
     // Ctrl-C on a terminal has reached the servers, too.
-    let began = labrt::now();
-    while servers.count_running() > 0 && began.elapsed() < STOP_TIMEOUT {
-        labrt::sleep(POLL_INTERVAL);
-    }
+    servers.wait_for_exit();
     Ok(())
 }
 

@@ -10,7 +10,7 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 /// The maximum length of a line in the head of a response, in bytes.
-const MAX_LINE: u64 = 64 << 10;
+const MAX_LINE_BYTES: u64 = 64 << 10;
 
 /// A connection to one server, which carries one request at a time.
 #[derive(Debug)]
@@ -30,6 +30,14 @@ pub(super) struct Response {
     pub(super) body: Vec<u8>,
     /// Whether the server closes the connection after this response.
     pub(super) closes: bool,
+}
+
+/// What the headers of a response say about its body and its connection.
+#[derive(Default)]
+struct Headers {
+    length: Option<u64>,
+    closes: bool,
+    is_chunked: bool,
 }
 
 impl Connection {
@@ -64,17 +72,7 @@ impl Connection {
         self.stream.get_mut().flush()?;
 
         let status = self.read_status()?;
-        let mut length = None;
-        let mut closes = false;
-        let mut is_chunked = false;
-        while let Some((name, value)) = self.read_line()?.split_once(':') {
-            match (name, value.trim()) {
-                ("content-length", value) => length = value.parse().ok(),
-                ("connection", value) => closes = value == "close",
-                ("transfer-encoding", value) => is_chunked = value == "chunked",
-                _ => {}
-            }
-        }
+        let Headers { length, closes, is_chunked } = self.read_headers()?;
 
         let mut body = Vec::new();
         if is_chunked {
@@ -90,8 +88,24 @@ impl Connection {
     /// Reads a line such as `HTTP/1.1 200 OK`, and returns its status code.
     fn read_status(&mut self) -> io::Result<u16> {
         let line = self.read_line()?;
+        // The three digits follow the minor version and a space.
         let status = line.strip_prefix("http/1.").and_then(|rest| rest.get(2..5)?.parse().ok());
         status.ok_or_else(|| invalid_data("the response is not HTTP"))
+    }
+
+    /// Reads the headers, and the empty line that ends them.
+    fn read_headers(&mut self) -> io::Result<Headers> {
+        let mut headers = Headers::default();
+        while let Some((name, value)) = self.read_line()?.split_once(':') {
+            let value = value.trim();
+            match name {
+                "content-length" => headers.length = value.parse().ok(),
+                "connection" => headers.closes = value == "close",
+                "transfer-encoding" => headers.is_chunked = value == "chunked",
+                _ => {}
+            }
+        }
+        Ok(headers)
     }
 
     /// Reads a body in chunks, each preceded by its length. Servers written in Go send long
@@ -102,7 +116,7 @@ impl Connection {
             let length =
                 length.map_err(|_| invalid_data("the response has an invalid chunk length"))?;
             self.read_exactly(length, body)?;
-            self.read_line()?;
+            self.read_line()?; // the line ending after the chunk
             if length == 0 {
                 return Ok(());
             }
@@ -112,7 +126,7 @@ impl Connection {
     /// Reads a line of the response head, and returns it in lower case without the line ending.
     fn read_line(&mut self) -> io::Result<String> {
         let mut line = Vec::new();
-        (&mut self.stream).take(MAX_LINE).read_until(b'\n', &mut line)?;
+        (&mut self.stream).take(MAX_LINE_BYTES).read_until(b'\n', &mut line)?;
         match line.pop() {
             Some(b'\n') => Ok(String::from_utf8_lossy(line.trim_ascii()).to_ascii_lowercase()),
             _ => Err(io::ErrorKind::UnexpectedEof.into()),

@@ -34,6 +34,7 @@ pub enum Error {
     /// The server has rejected the request. Nothing has changed. Do not repeat the request.
     #[error("{0}")]
     Rejected(String),
+    /// The request may have taken effect, or may still do so. Only a read is safe to repeat.
     #[error("the outcome is unknown: {0}")]
     Unknown(String),
 }
@@ -46,7 +47,8 @@ impl Error {
 }
 
 /// Precedes the servers' reasons if none of them has passed the health check.
-const OUTAGE: &str = "no server is ready, so check that a majority is running and connected: ";
+const OUTAGE_ADVICE: &str =
+    "no server is ready, so check that a majority is running and connected: ";
 
 /// How long a server has to pass the health check that precedes a request. This is longer than an
 /// election, and than the four round trips that the check can take on the longest supported links.
@@ -57,21 +59,6 @@ const BYTE_TIME: Duration = Duration::from_micros(1);
 
 /// A longer request gets [`BYTE_TIME`] for each byte, in addition to the client's timeout.
 const LARGE_REQUEST_BYTES: usize = 64 << 10;
-
-/// Calls one server after the other until one answers. It stays with the cluster that it has
-/// reached first, as a [`daemon::Client`] does.
-#[derive(Debug)]
-pub struct Client {
-    servers: Vec<String>,
-    /// The index of the server that gets the next request.
-    current: usize,
-    /// The connection to that server, if one is open.
-    connection: Option<Connection>,
-    timeout: Duration,
-    credentials: Option<Credentials>,
-    /// Remembers the cluster that was reached first.
-    affinity: Affinity,
-}
 
 /// The certificates or the token of a client, for a cluster with TLS.
 #[derive(Clone, Debug)]
@@ -111,6 +98,21 @@ fn read_token(path: &Path) -> anyhow::Result<String> {
         "{name}: the token must be one line of text, because it is sent in an HTTP header"
     );
     Ok(text.trim().to_owned())
+}
+
+/// Calls one server after the other until one answers. It stays with the cluster that it has
+/// reached first, as a [`daemon::Client`] does.
+#[derive(Debug)]
+pub struct Client {
+    servers: Vec<String>,
+    /// The index of the server that gets the next request.
+    current: usize,
+    /// The connection to that server, if one is open.
+    connection: Option<Connection>,
+    timeout: Duration,
+    credentials: Option<Credentials>,
+    /// Remembers the cluster that was reached first.
+    affinity: Affinity,
 }
 
 impl Client {
@@ -160,68 +162,7 @@ impl Client {
             self.connection = None;
         }
 
-        // A server without a leader answers the health check too late to give this advice itself.
-        let is_outage =
-            !is_any_ready && errors.iter().all(|error| matches!(error, Error::Unavailable(_)));
-        let advice = if is_outage { OUTAGE } else { "" };
-        let reasons = errors.iter().map(Error::reason).collect::<Vec<_>>().join("; ");
-        Err(match errors.last() {
-            None => Error::Unavailable("no server is given".to_owned()),
-            Some(Error::Unavailable(_)) => Error::Unavailable(format!("{advice}{reasons}")),
-            Some(Error::Rejected(_)) => Error::Rejected(reasons),
-            Some(Error::Unknown(_)) => Error::Unknown(reasons),
-        })
-    }
-
-    /// If there are several servers, connects to this one and checks that it is healthy. The check
-    /// comes first because, if a server hangs after receiving a write, the outcome is unknown and
-    /// the write must not be sent to another server.
-    fn probe(&mut self) -> Result<(), Error> {
-        if self.connection.is_some() || self.servers.len() == 1 {
-            return Ok(());
-        }
-
-        let server = self.server().to_owned();
-        let (connection, health) =
-            self.fetch_health().map_err(|error| match rustls_error(&error) {
-                Some(problem) => Error::Rejected(format!("{server}: {problem}")),
-                None => Error::Unavailable(describe(&server, &error)),
-            })?;
-
-        if health.status == 400 {
-            // For example, the port accepts only TLS.
-            let text = String::from_utf8_lossy(&health.body);
-            return Err(Error::Rejected(format!("{server}: {}", text.trim_end())));
-        }
-        if !self.admits(&health) {
-            return Err(Error::Unavailable(format!("{server}: {FOREIGN}")));
-        }
-        let is_out_of_service = health.status == 503 && !still_serves(&unready_reason(&health));
-        if health.closes || is_out_of_service {
-            let reason = unready_reason(&health);
-            return Err(Error::Unavailable(format!("{server} is not ready: {reason}")));
-        }
-
-        self.connection = Some(connection);
-        Ok(())
-    }
-
-    /// Connects to the current server, and requests `/health`.
-    fn fetch_health(&self) -> io::Result<(Connection, Response)> {
-        let mut connection = self.connect()?;
-        connection.set_read_timeout(PROBE_TIMEOUT.min(self.timeout))?;
-        let health = connection.request("GET /health HTTP/1.1\r\nHost: kvd\r\n\r\n")?;
-        connection.set_read_timeout(self.timeout)?;
-        Ok((connection, health))
-    }
-
-    /// Whether the current server, which has given this answer to `/health`, belongs to the
-    /// client's cluster. etcd and earlier releases do not say.
-    fn admits(&mut self, health: &Response) -> bool {
-        let mut json = serde_json::from_slice::<Value>(&health.body).unwrap_or_default();
-        let Some(field) = json.get_mut("cluster") else { return true };
-        let Ok(cluster) = serde_json::from_value::<ClusterId>(field.take()) else { return true };
-        self.affinity.admits(self.current as u32, self.servers.len(), cluster, health.status == 200)
+        Err(combine_errors(&errors, is_any_ready))
     }
 
     /// Like [`call`](Client::call), but tries only the current server.
@@ -276,6 +217,72 @@ impl Client {
     }
 }
 
+/// The health check.
+impl Client {
+    /// If there are several servers, connects to this one and checks that it is healthy. The check
+    /// comes first because, if a server hangs after receiving a write, the outcome is unknown and
+    /// the write must not be sent to another server.
+    fn probe(&mut self) -> Result<(), Error> {
+        if self.connection.is_some() || self.servers.len() == 1 {
+            return Ok(());
+        }
+
+        let server = self.server().to_owned();
+        let (connection, health) =
+            self.fetch_health().map_err(|error| match rustls_error(&error) {
+                Some(problem) => Error::Rejected(format!("{server}: {problem}")),
+                None => Error::Unavailable(describe(&server, &error)),
+            })?;
+
+        if health.status == 400 {
+            // For example, the port accepts only TLS.
+            let text = String::from_utf8_lossy(&health.body);
+            return Err(Error::Rejected(format!("{server}: {}", text.trim_end())));
+        }
+        if !self.admits(&health) {
+            return Err(Error::Unavailable(format!("{server}: {FOREIGN}")));
+        }
+        let is_out_of_service = health.status == 503 && !still_serves(&unready_reason(&health));
+        if health.closes || is_out_of_service {
+            let reason = unready_reason(&health);
+            return Err(Error::Unavailable(format!("{server} is not ready: {reason}")));
+        }
+
+        self.connection = Some(connection);
+        Ok(())
+    }
+
+    /// Connects to the current server, and requests `/health`.
+    fn fetch_health(&self) -> io::Result<(Connection, Response)> {
+        let mut connection = self.connect()?;
+        connection.set_read_timeout(PROBE_TIMEOUT.min(self.timeout))?;
+        let health = connection.request("GET /health HTTP/1.1\r\nHost: kvd\r\n\r\n")?;
+        connection.set_read_timeout(self.timeout)?;
+        Ok((connection, health))
+    }
+
+    /// Whether the current server, which has given this answer to `/health`, belongs to the
+    /// client's cluster. etcd and earlier releases do not say.
+    fn admits(&mut self, health: &Response) -> bool {
+        let mut json = serde_json::from_slice::<Value>(&health.body).unwrap_or_default();
+        let Some(field) = json.get_mut("cluster") else { return true };
+        let Ok(cluster) = serde_json::from_value::<ClusterId>(field.take()) else { return true };
+        self.affinity.admits(self.current as u32, self.servers.len(), cluster, health.status == 200)
+    }
+}
+
+/// Why `/health` has failed, in the server's own words.
+fn unready_reason(health: &Response) -> String {
+    let json = serde_json::from_slice::<Value>(&health.body).unwrap_or_default();
+    match ["reason", "error"].iter().find_map(|field| json[field].as_str()) {
+        Some("") => "it is closing the connection".to_owned(),
+        Some(reason) => reason.to_owned(),
+        None => String::from_utf8_lossy(&health.body).trim_end().to_owned(),
+    }
+}
+
+// ---- Responses and errors ----
+
 /// Extracts the JSON of a successful response, or decides what a failed one says about the effect
 /// of the request.
 fn interpret_response(server: &str, response: Response) -> Result<Value, Error> {
@@ -288,12 +295,29 @@ fn interpret_response(server: &str, response: Response) -> Result<Value, Error> 
 
     match (status, value) {
         (200, Some(value)) => Ok(value),
-        // etcd also returns this status for writes that may still take effect.
+        // Only from kvd does this mean "no effect". etcd also returns it for pending writes.
         (503, _) if text.starts_with("kvd: ") => {
             Err(Error::Unavailable(format!("{server}: {text}")))
         }
         (400..=499 | 501, _) => Err(Error::Rejected(text)),
         _ => Err(Error::Unknown(format!("{server}: {text}"))),
+    }
+}
+
+/// The error of a call that every server has failed: the kind of the last error, with the reasons
+/// of all. `is_any_ready` says whether a server has passed the health check.
+fn combine_errors(errors: &[Error], is_any_ready: bool) -> Error {
+    // A server without a leader answers the health check too late to give this advice itself.
+    let is_outage =
+        !is_any_ready && errors.iter().all(|error| matches!(error, Error::Unavailable(_)));
+    let advice = if is_outage { OUTAGE_ADVICE } else { "" };
+
+    let reasons = errors.iter().map(Error::reason).collect::<Vec<_>>().join("; ");
+    match errors.last() {
+        None => Error::Unavailable("no server is given".to_owned()),
+        Some(Error::Unavailable(_)) => Error::Unavailable(format!("{advice}{reasons}")),
+        Some(Error::Rejected(_)) => Error::Rejected(reasons),
+        Some(Error::Unknown(_)) => Error::Unknown(reasons),
     }
 }
 
@@ -312,15 +336,7 @@ fn rustls_error(error: &io::Error) -> Option<&rustls::Error> {
     error.get_ref()?.downcast_ref()
 }
 
-/// Why `/health` has failed, in the server's own words.
-fn unready_reason(health: &Response) -> String {
-    let json = serde_json::from_slice::<Value>(&health.body).unwrap_or_default();
-    match ["reason", "error"].iter().find_map(|field| json[field].as_str()) {
-        Some("") => "it is closing the connection".to_owned(),
-        Some(reason) => reason.to_owned(),
-        None => String::from_utf8_lossy(&health.body).trim_end().to_owned(),
-    }
-}
+// ---- The gateway's JSON ----
 
 /// Encodes bytes as the gateway expects them.
 pub fn base64(bytes: impl AsRef<[u8]>) -> Value {

@@ -47,11 +47,18 @@ impl Positions {
             self.bytes -= oldest.len();
         }
     }
+
+    fn remove(&mut self, cursor: u64) -> Option<Bytes> {
+        let key = self.keys.remove(&cursor)?;
+        self.bytes -= key.len();
+        Some(key)
+    }
 }
 
 impl Default for Cursors {
     fn default() -> Cursors {
-        // Keep cursors below 2^53, the limit up to which JavaScript's numbers are exact.
+        // With 52 random bits, cursors stay below 2^53, up to which JavaScript's numbers are exact.
+        // The offset ensures that no small number is a valid cursor.
         let last = (1 << 32) + (labrt::random_u64() >> 12);
         let state = State { last, fresh: Positions::default(), used: Positions::default() };
         Cursors { state: Mutex::new(state) }
@@ -70,10 +77,9 @@ impl Cursors {
     /// The key at which an iteration continues, unless it has been forgotten. Marks it as used.
     pub(super) fn get(&self, cursor: u64) -> Option<Bytes> {
         let state = &mut *self.state.lock();
-        let Some(key) = state.fresh.keys.remove(&cursor) else {
+        let Some(key) = state.fresh.remove(cursor) else {
             return state.used.keys.get(&cursor).cloned();
         };
-        state.fresh.bytes -= key.len();
         state.used.insert(cursor, key.clone());
         Some(key)
     }

@@ -150,27 +150,29 @@ impl Router {
         }
     }
 
-    /// Ends the overdue attempts soon, and again for as long as any are left.
     fn poll_later(self) {
-        labrt::later(POLL_INTERVAL, move || {
-            let now = labrt::now();
-            let leader = self.leader();
+        labrt::later(POLL_INTERVAL, move || self.end_overdue_attempts());
+    }
 
-            // The callbacks run without the lock, because they may begin new attempts.
-            let mut list = std::mem::take(&mut self.attempts.lock().list);
-            list.retain(|attempt| attempt.caller.strong_count() > 0);
-            let overdue = list.extract_if(.., |attempt| attempt.is_overdue(now, leader));
-            for caller in overdue.filter_map(|attempt| attempt.caller.upgrade()) {
-                caller.give_up();
-            }
+    /// Gives overdue attempts their fallback results, and restarts the timer if others remain.
+    fn end_overdue_attempts(&self) {
+        let now = labrt::now();
+        let leader = self.leader();
 
-            let mut attempts = self.attempts.lock();
-            attempts.list.append(&mut list);
-            attempts.is_polled = !attempts.list.is_empty();
-            if attempts.is_polled {
-                drop(attempts);
-                self.clone().poll_later();
-            }
-        });
+        // The callbacks run without the lock, because they may begin new attempts.
+        let mut list = std::mem::take(&mut self.attempts.lock().list);
+        list.retain(|attempt| attempt.caller.strong_count() > 0);
+        let overdue = list.extract_if(.., |attempt| attempt.is_overdue(now, leader));
+        for caller in overdue.filter_map(|attempt| attempt.caller.upgrade()) {
+            caller.give_up();
+        }
+
+        let mut attempts = self.attempts.lock();
+        attempts.list.append(&mut list);
+        attempts.is_polled = !attempts.list.is_empty();
+        if attempts.is_polled {
+            drop(attempts);
+            self.clone().poll_later();
+        }
     }
 }

@@ -21,6 +21,12 @@ use super::{Bytes, Entry};
 /// chunk fills its allocation exactly.
 const MAX_CHUNK_ENTRIES: usize = 255;
 
+/// A chunk that shrinks below this size is merged into its predecessor, if it fits.
+const SMALL_CHUNK_ENTRIES: usize = MAX_CHUNK_ENTRIES / 4;
+
+/// Merging fills a chunk only halfway, so that it is not split again soon.
+const MAX_MERGED_ENTRIES: usize = MAX_CHUNK_ENTRIES / 2;
+
 /// A full chunk's allocation doubles, but grows by at least this many entries.
 const MIN_CHUNK_GROWTH: usize = 4;
 
@@ -39,6 +45,20 @@ pub(super) struct Entries {
 /// The position of a key, or the position at which it belongs.
 fn find(chunk: &Chunk, key: &[u8]) -> Result<usize, usize> {
     chunk.binary_search_by(|(other, _)| other.as_slice().cmp(key))
+}
+
+/// Makes room for another entry, without ever allocating more than a chunk can use.
+fn reserve_one(chunk: &mut Chunk) {
+    if chunk.len() == chunk.capacity() {
+        let growth = chunk.len().max(MIN_CHUNK_GROWTH);
+        chunk.reserve_exact(growth.min(MAX_CHUNK_ENTRIES + 1 - chunk.len()));
+    }
+}
+
+/// Where to split a chunk that an insertion has made too long. If keys are inserted in order,
+/// splitting at the end keeps the chunks full.
+fn split_position(inserted_at: usize) -> usize {
+    if inserted_at == MAX_CHUNK_ENTRIES { MAX_CHUNK_ENTRIES } else { MAX_CHUNK_ENTRIES / 2 }
 }
 
 impl Entries {
@@ -71,21 +91,12 @@ impl Entries {
             Err(position) => position,
         };
 
-        if chunk.len() == chunk.capacity() {
-            let growth = chunk.len().max(MIN_CHUNK_GROWTH);
-            chunk.reserve_exact(growth.min(MAX_CHUNK_ENTRIES + 1 - chunk.len()));
-        }
+        reserve_one(chunk);
         chunk.insert(position, (key, entry));
         self.len += 1;
 
         if chunk.len() > MAX_CHUNK_ENTRIES {
-            // If keys are inserted in order, split at the end, so that the chunks stay full.
-            let split_position = if position == MAX_CHUNK_ENTRIES {
-                MAX_CHUNK_ENTRIES
-            } else {
-                MAX_CHUNK_ENTRIES / 2
-            };
-            let rest = chunk.split_off(split_position);
+            let rest = chunk.split_off(split_position(position));
             let (first_key, _) = &rest[0];
             self.chunks.insert(first_key.clone(), Arc::new(rest));
         }
@@ -101,7 +112,7 @@ impl Entries {
         self.len -= 1;
 
         // The first chunk, whose bound is empty, has no predecessor to merge with.
-        if chunk.len() < MAX_CHUNK_ENTRIES / 4 && !bound.is_empty() {
+        if chunk.len() < SMALL_CHUNK_ENTRIES && !bound.is_empty() {
             let bound = bound.clone();
             self.merge(bound);
         }
@@ -112,7 +123,7 @@ impl Entries {
     fn merge(&mut self, bound: Bytes) {
         let Some(small) = self.chunks.remove(&bound) else { return };
         if let Some((_, previous)) = self.chunks.range_mut::<Bytes, _>(..&bound).next_back()
-            && (small.is_empty() || previous.len() + small.len() <= MAX_CHUNK_ENTRIES / 2)
+            && (small.is_empty() || previous.len() + small.len() <= MAX_MERGED_ENTRIES)
         {
             Arc::make_mut(previous).extend(Arc::unwrap_or_clone(small));
         } else {

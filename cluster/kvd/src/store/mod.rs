@@ -13,6 +13,7 @@
 //! The fields and operations under `#[cfg(test)]` let the unit tests play a later release of kvd,
 //! for the rolling upgrade in `tests/next_release.rs`.
 
+mod bytes;
 mod entries;
 mod query;
 mod txn;
@@ -23,12 +24,12 @@ use std::ops::Bound;
 use rsm::StateMachine;
 use serde::{Deserialize, Serialize};
 
+pub use bytes::Bytes;
 use entries::Entries;
 use query::ReplyBudget;
 pub(crate) use query::{Choice, Choices, Order, Query};
 pub use txn::{
-    Bytes, Compare, Entry, Found, Keys, Op, OpResult, Operand, Range, Rejected, Relation, Reply,
-    Txn,
+    Compare, Entry, Found, Keys, Op, OpResult, Operand, Range, Rejected, Relation, Reply, Txn,
 };
 
 /// The longest key, in bytes. The shortest has one byte.

@@ -23,13 +23,13 @@ use crate::server;
 use crate::store::{Op, OpResult, Range, Txn};
 
 /// The environment variable that holds the options of a server process.
-const SERVER: &str = "KVD_NEXT_RELEASE";
+const OPTIONS_VARIABLE: &str = "KVD_NEXT_RELEASE";
 
 /// The longest time for an election, a start or a refusal.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A write that takes longer than this shows that the machine is overloaded.
-const STALL: Duration = Duration::from_millis(100);
+const STALL_TIME: Duration = Duration::from_millis(100);
 
 #[derive(Parser)]
 struct Options {
@@ -40,7 +40,7 @@ struct Options {
 /// Not a test, but the process of a server of the next release, which this file starts.
 #[test]
 fn server_process() {
-    let Ok(options) = std::env::var(SERVER) else { return };
+    let Ok(options) = std::env::var(OPTIONS_VARIABLE) else { return };
     let options = Options::parse_from(["kvd"].into_iter().chain(options.split(' ')));
     daemon::logs::start(daemon::logs::Form::Text);
     let config = options.settings.complete().unwrap();
@@ -76,7 +76,7 @@ fn spawn_server(servers: &Servers, id: usize, build: Build) {
         }
         Build::Next => {
             let mut next = rig::this_test("tests::next_release::server_process");
-            servers.spawn(id, next.env(SERVER, options));
+            servers.spawn(id, next.env(OPTIONS_VARIABLE, options));
         }
     }
 }
@@ -137,39 +137,57 @@ impl Cluster {
         let mut servers = self.addresses();
         servers.rotate_left(first);
         labrt::spawn(move || {
-            let mut client = Client::new(servers, STEP_TIMEOUT);
-            let mut written = 0;
-            let mut is_first_loss = true;
+            let client = Client::new(servers, STEP_TIMEOUT);
+            let mut writer = Writer { client, id: first, written: 0, has_lost_outcome: false };
             while !is_over.load(Ordering::Relaxed) {
-                let put = json!({
-                    "key": base64(format!("client {first}/{written}")),
-                    "value": base64("v".repeat(50)),
-                });
-                let began = labrt::now();
-                loop {
-                    let sent = labrt::now();
-                    let outcome = client.call("/v3/kv/put", &put);
-                    let has_stalled = sent.elapsed() > STALL && began.elapsed() < STEP_TIMEOUT;
-                    match outcome {
-                        Ok(_) => break,
-                        Err(Error::Unavailable(_)) if began.elapsed() < STEP_TIMEOUT => {}
-                        // On a busy machine, there may be elections in addition to the leadership
-                        // transfers. A server that exits without a transfer fails calls quickly.
-                        Err(Error::Unknown(_)) if has_stalled => {}
-                        Err(Error::Unknown(_)) if is_first_loss => is_first_loss = false,
-                        Err(problem) => panic!("client {first}, write {written}: {problem}"),
-                    }
-                }
-                written += 1;
+                writer.write_next_key();
             }
-            written
+            writer.written
         })
     }
 }
 
+/// A client that writes the keys `client ID/0`, `client ID/1` and so on.
+struct Writer {
+    client: Client,
+    id: usize,
+    written: u64,
+    /// Whether an outcome was unknown without a stall to explain it. That is tolerated once.
+    has_lost_outcome: bool,
+}
+
+impl Writer {
+    /// Repeats a write until it is acknowledged. Fails the test if restarts disturb it too much.
+    fn write_next_key(&mut self) {
+        let Writer { id, written, .. } = *self;
+        let key = format!("client {id}/{written}");
+        let put = json!({ "key": base64(key), "value": base64("v".repeat(50)) });
+
+        let began = labrt::now();
+        loop {
+            let sent = labrt::now();
+            let outcome = self.client.call("/v3/kv/put", &put);
+            let has_stalled = sent.elapsed() > STALL_TIME && began.elapsed() < STEP_TIMEOUT;
+            match outcome {
+                Ok(_) => break,
+                Err(Error::Unavailable(_)) if began.elapsed() < STEP_TIMEOUT => {}
+                // On a busy machine, there may be elections in addition to the leadership
+                // transfers. A server that exits without a transfer fails calls quickly.
+                Err(Error::Unknown(_)) if has_stalled => {}
+                Err(Error::Unknown(_)) if !self.has_lost_outcome => self.has_lost_outcome = true,
+                Err(problem) => panic!("client {id}, write {written}: {problem}"),
+            }
+        }
+        self.written += 1;
+    }
+}
+
+/// The lease that the new operation attaches to the first key of the first writer.
+const LEASE_ID: u64 = 7;
+
 /// An operation that only the next release knows.
 fn lease() -> Op {
-    Op::Lease { key: "client 0/0".into(), lease: 7 }
+    Op::Lease { key: "client 0/0".into(), lease: LEASE_ID }
 }
 
 /// Checks that the new operation is rejected, and that the error names a server that lacks it.
@@ -178,6 +196,18 @@ fn check_rejected(cluster: &Cluster) {
     let text = outcome.as_ref().map_or_else(ToString::to_string, |reply| format!("{reply:?}"));
     let names_a_server = (1..=3).any(|id| text.contains(&format!("server {id} ")));
     assert!(matches!(outcome, Err(Failure::NotYet(_))) && names_a_server, "{text}");
+}
+
+/// Checks that the store has as many keys of each writer as that writer has `written`.
+fn check_key_counts(cluster: &Cluster, written: &[u64]) {
+    let mut reader = Client::new(cluster.addresses(), STEP_TIMEOUT);
+    for (client, written) in written.iter().enumerate() {
+        // `0` follows `/` in ASCII, so this range has exactly the keys of one writer.
+        let [from, to] = ["/", "0"].map(|end| base64(format!("client {client}{end}")));
+        let range = json!({ "key": from, "range_end": to, "count_only": true });
+        let found = reader.call("/v3/kv/range", &range).unwrap();
+        assert_eq!(number(&found["count"]), *written, "client {client}");
+    }
 }
 
 #[test]
@@ -206,14 +236,7 @@ fn servers_get_the_next_release_while_clients_write() {
 
     // No data is lost, and all servers began to count the new field at the same entry.
     let writes = cluster.call(Op::Writes).unwrap().results;
-    let mut readers = Client::new(cluster.addresses(), STEP_TIMEOUT);
-    for (client, written) in written.iter().enumerate() {
-        let [from, to] = ["/", "0"].map(|end| base64(format!("client {client}{end}")));
-        let range = json!({ "key": from, "range_end": to, "count_only": true });
-        let found = readers.call("/v3/kv/range", &range).unwrap();
-        assert_eq!(number(&found["count"]), *written, "client {client}");
-    }
-
+    check_key_counts(&cluster, &written);
     for server in 1..=3 {
         cluster.restart_as(server, Build::Next);
         assert_eq!(cluster.call(Op::Writes).unwrap().results, writes, "after server {server}");
@@ -221,5 +244,6 @@ fn servers_get_the_next_release_while_clients_write() {
 
     let read = cluster.call(Op::Range(Range::one("client 0/0".into()))).unwrap();
     let OpResult::Range(found) = &read.results[0] else { panic!("{read:?}") };
-    assert_eq!(found.entries[0].1.lease, 7);
+    let (_, entry) = &found.entries[0];
+    assert_eq!(entry.lease, LEASE_ID);
 }

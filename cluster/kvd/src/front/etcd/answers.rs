@@ -77,7 +77,7 @@ impl Form {
             }
 
             // Within a transaction, each response's header contains only the revision after its own
-            // step.
+            // step. The whole transaction raises the revision by one, with its first change.
             let step_header = if self.is_txn {
                 let revision =
                     if is_before_first_change { header.revision - 1 } else { header.revision };
@@ -93,16 +93,25 @@ impl Form {
         }
 
         if self.is_txn {
-            let responses = responses.into_iter().map(|kind| ResponseOp { response: Some(kind) });
-            let responses = responses.collect();
-            return Ok(Response::Txn(TxnResponse { header: Some(header), succeeded, responses }));
+            Ok(txn_response(header, succeeded, responses))
+        } else {
+            single_response(responses.pop())
         }
-        match responses.pop() {
-            Some(ResponseKind::Range(answer)) => Ok(Response::Range(answer)),
-            Some(ResponseKind::Put(answer)) => Ok(Response::Put(answer)),
-            Some(ResponseKind::DeleteRange(answer)) => Ok(Response::DeleteRange(answer)),
-            None => Err(Status::internal("the store returned no result for this call")),
-        }
+    }
+}
+
+fn txn_response(header: ResponseHeader, succeeded: bool, responses: Vec<ResponseKind>) -> Response {
+    let responses = responses.into_iter().map(|kind| ResponseOp { response: Some(kind) }).collect();
+    Response::Txn(TxnResponse { header: Some(header), succeeded, responses })
+}
+
+/// The response to a call that is a single range, put or deletion.
+fn single_response(response: Option<ResponseKind>) -> Result<Response, Status> {
+    match response {
+        Some(ResponseKind::Range(answer)) => Ok(Response::Range(answer)),
+        Some(ResponseKind::Put(answer)) => Ok(Response::Put(answer)),
+        Some(ResponseKind::DeleteRange(answer)) => Ok(Response::DeleteRange(answer)),
+        None => Err(Status::internal("the store returned no result for this call")),
     }
 }
 

@@ -189,8 +189,9 @@ fn error_status(failure: &Failure, is_grpc: bool) -> Status {
     }
 }
 
+/// The header with which every response begins.
 fn header(service: &Service, revision: u64) -> ResponseHeader {
-    // Any number that identifies this cluster.
+    // etcd identifies a cluster by a number, so derive one from its name.
     let cluster_id = daemon::identity::digest(service.cluster.as_bytes());
     let member_id = service.id.into();
     let raft_term = service.term();

@@ -101,6 +101,8 @@ fn translate_keys(from: Vec<u8>, end: Vec<u8>) -> Result<Keys, Status> {
     })
 }
 
+// ---- Ranges, puts and deletions ----
+
 impl Branch {
     fn add(&mut self, request: RequestKind) -> Result<(), Status> {
         match request {
@@ -180,10 +182,13 @@ fn translate_choice(request: &RangeRequest) -> Result<Option<Choice>, Status> {
         keys_only: request.keys_only,
     };
 
-    let is_filtered = [choice.modified, choice.created] != [span(0, 0); 2];
+    let any_revision = (0, i64::MAX);
+    let is_filtered = choice.modified != any_revision || choice.created != any_revision;
     let is_needed = is_filtered || choice.is_descending || order != Order::Key;
     Ok((is_needed && !request.count_only).then_some(choice))
 }
+
+// ---- Transactions ----
 
 /// Returns the comparisons, the branch for their success, and the branch for their failure.
 fn translate_txn(request: TxnRequest) -> Result<(Vec<Compare>, Branch, Branch), Status> {
@@ -233,13 +238,24 @@ fn translate_compare(message: CompareMessage) -> Result<Compare, Status> {
         Err(_) => return Err(Status::invalid_argument("compare has an unknown result")),
     };
 
+    let (is, to) = translate_operand(is, message.target, message.operand)?;
+    Ok(Compare { key: non_empty_key(message.key)?, is, to })
+}
+
+/// The store's form of "`target` `is` `operand`". If the store cannot express the operand, the
+/// result is the same for every key, and a constant comparison takes its place.
+fn translate_operand(
+    is: Relation,
+    target: i32,
+    operand: Option<CompareOperand>,
+) -> Result<(Relation, Operand), Status> {
     // A key's numbers are unsigned, so they are greater than any negative operand.
     let numeric = |operand: fn(u64) -> Operand, number: i64| match u64::try_from(number) {
         Ok(number) => (is, operand(number)),
         Err(_) => constant_comparison(matches!(is, Relation::Greater | Relation::NotEqual)),
     };
     // An absent operand is 0 or empty, depending on the target.
-    let (is, to) = match (message.target, message.operand) {
+    Ok(match (target, operand) {
         (TARGET_VERSION, None) => (is, Operand::Version(0)),
         (TARGET_CREATE, None) => (is, Operand::CreateRevision(0)),
         (TARGET_MOD, None) => (is, Operand::ModRevision(0)),
@@ -262,8 +278,7 @@ fn translate_compare(message: CompareMessage) -> Result<Compare, Status> {
             return Err(Status::unimplemented("kvd does not support leases in compare"));
         }
         _ => return Err(Status::invalid_argument("target and operand of compare do not match")),
-    };
-    Ok(Compare { key: non_empty_key(message.key)?, is, to })
+    })
 }
 
 /// A comparison that is always true or always false, because it uses a version that no key reaches.

@@ -3,6 +3,8 @@
 //! Cluster clients use COMMAND to find out which arguments of a command are keys.
 
 use super::writer::Writer;
+use Arity::{AtLeast, Exactly};
+use KeyArguments::{AllKeys, NoKey, OneKey, Pairs};
 
 /// What a command does with the store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -17,54 +19,93 @@ pub(super) enum Kind {
 #[derive(Clone, Copy)]
 struct Shape {
     kind: Kind,
-    /// The number of words, including the name. As in Redis, -n means at least n.
-    arity: i64,
-    /// The position of the last key, as Redis reports it: [`NO_KEY`], [`ONE_KEY`] or [`ALL_KEYS`].
-    last_key: i64,
+    arity: Arity,
+    keys: KeyArguments,
 }
 
-const NO_KEY: i64 = 0;
-/// The first argument is the only key.
-const ONE_KEY: i64 = 1;
-/// All arguments are keys, or in MSET every second one.
-const ALL_KEYS: i64 = -1;
-
-const fn exactly(words: i64) -> i64 {
-    words
+/// The number of words in a command, including its name.
+#[derive(Clone, Copy)]
+enum Arity {
+    Exactly(usize),
+    AtLeast(usize),
 }
 
-const fn at_least(words: i64) -> i64 {
-    -words
+impl Arity {
+    fn accepts(self, words: usize) -> bool {
+        match self {
+            Exactly(count) => words == count,
+            AtLeast(min) => words >= min,
+        }
+    }
+
+    /// The arity as Redis reports it.
+    fn to_number(self) -> i64 {
+        match self {
+            Exactly(count) => count as i64,
+            AtLeast(min) => -(min as i64),
+        }
+    }
+}
+
+/// Which arguments of a command are keys.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum KeyArguments {
+    NoKey,
+    /// Only the first argument.
+    OneKey,
+    AllKeys,
+    /// Keys and values alternate.
+    Pairs,
+}
+
+/// Where the keys are among a command's words, as Redis reports it. All are 0 if there is no key.
+struct KeyPositions {
+    first: i64,
+    /// -1 means the last word.
+    last: i64,
+    /// The distance between two keys.
+    step: i64,
+}
+
+impl KeyArguments {
+    fn positions(self) -> KeyPositions {
+        match self {
+            NoKey => KeyPositions { first: 0, last: 0, step: 0 },
+            OneKey => KeyPositions { first: 1, last: 1, step: 1 },
+            AllKeys => KeyPositions { first: 1, last: -1, step: 1 },
+            Pairs => KeyPositions { first: 1, last: -1, step: 2 },
+        }
+    }
 }
 
 /// All commands, grouped by the fields of their [`Shape`].
-const SHAPES: [(Kind, i64, i64, &[&str]); 16] = [
-    (Kind::Read, exactly(2), ONE_KEY, &["GET", "STRLEN", "TYPE"]),
-    (Kind::Write, at_least(3), ONE_KEY, &["SET"]),
-    (Kind::Write, exactly(2), ONE_KEY, &["INCR", "DECR", "GETDEL"]),
-    (Kind::Write, exactly(3), ONE_KEY, &["APPEND", "DECRBY", "GETSET", "INCRBY", "SETNX"]),
-    (Kind::Read, at_least(2), ALL_KEYS, &["MGET", "EXISTS"]),
-    (Kind::Write, at_least(2), ALL_KEYS, &["DEL", "UNLINK"]),
-    (Kind::Write, at_least(3), ALL_KEYS, &["MSET", "MSETNX"]),
-    (Kind::Read, at_least(2), NO_KEY, &["SCAN"]),
-    (Kind::Read, exactly(2), NO_KEY, &["KEYS"]),
-    (Kind::Read, exactly(1), NO_KEY, &["DBSIZE"]),
-    (Kind::Write, at_least(1), NO_KEY, &["FLUSHALL", "FLUSHDB"]),
+const SHAPES: [(Kind, Arity, KeyArguments, &[&str]); 16] = [
+    (Kind::Read, Exactly(2), OneKey, &["GET", "STRLEN", "TYPE"]),
+    (Kind::Write, AtLeast(3), OneKey, &["SET"]),
+    (Kind::Write, Exactly(2), OneKey, &["INCR", "DECR", "GETDEL"]),
+    (Kind::Write, Exactly(3), OneKey, &["APPEND", "DECRBY", "GETSET", "INCRBY", "SETNX"]),
+    (Kind::Read, AtLeast(2), AllKeys, &["MGET", "EXISTS"]),
+    (Kind::Write, AtLeast(2), AllKeys, &["DEL", "UNLINK"]),
+    (Kind::Write, AtLeast(3), Pairs, &["MSET", "MSETNX"]),
+    (Kind::Read, AtLeast(2), NoKey, &["SCAN"]),
+    (Kind::Read, Exactly(2), NoKey, &["KEYS"]),
+    (Kind::Read, Exactly(1), NoKey, &["DBSIZE"]),
+    (Kind::Write, AtLeast(1), NoKey, &["FLUSHALL", "FLUSHDB"]),
     (
         Kind::Connection,
-        exactly(1),
-        NO_KEY,
+        Exactly(1),
+        NoKey,
         &["DISCARD", "EXEC", "MULTI", "READONLY", "READWRITE", "UNWATCH"],
     ),
-    (Kind::Connection, exactly(2), NO_KEY, &["ECHO", "SELECT"]),
-    (Kind::Connection, at_least(1), NO_KEY, &["COMMAND", "HELLO", "INFO", "PING", "QUIT"]),
-    (Kind::Connection, at_least(2), NO_KEY, &["AUTH", "CLIENT", "CLUSTER", "CONFIG"]),
-    (Kind::Connection, at_least(2), ALL_KEYS, &["WATCH"]),
+    (Kind::Connection, Exactly(2), NoKey, &["ECHO", "SELECT"]),
+    (Kind::Connection, AtLeast(1), NoKey, &["COMMAND", "HELLO", "INFO", "PING", "QUIT"]),
+    (Kind::Connection, AtLeast(2), NoKey, &["AUTH", "CLIENT", "CLUSTER", "CONFIG"]),
+    (Kind::Connection, AtLeast(2), AllKeys, &["WATCH"]),
 ];
 
 fn commands() -> impl Iterator<Item = (&'static str, Shape)> {
-    SHAPES.iter().flat_map(|&(kind, arity, last_key, names)| {
-        names.iter().map(move |name| (*name, Shape { kind, arity, last_key }))
+    SHAPES.iter().flat_map(|&(kind, arity, keys, names)| {
+        names.iter().map(move |name| (*name, Shape { kind, arity, keys }))
     })
 }
 
@@ -79,7 +120,7 @@ fn find(name: &[u8]) -> Option<(&'static str, Shape)> {
 /// If the number of words is wrong. The error is a message for the client.
 pub(super) fn check(name: &str, words: usize) -> Result<Option<Kind>, String> {
     match find(name.as_bytes()) {
-        Some((_, shape)) if !shape.accepts_word_count(words) => Err(wrong_number(name)),
+        Some((_, shape)) if !shape.arity.accepts(words) => Err(wrong_number(name)),
         found => Ok(found.map(|(_, shape)| shape.kind)),
     }
 }
@@ -88,6 +129,8 @@ pub(super) fn check(name: &str, words: usize) -> Result<Option<Kind>, String> {
 pub(super) fn wrong_number(name: &str) -> String {
     format!("wrong number of arguments for '{}' command", name.to_lowercase())
 }
+
+// ---- The command COMMAND ----
 
 /// The maximum number of names in COMMAND INFO. Each adds a few hundred bytes to the answer.
 const MAX_NAMES: usize = 256;
@@ -128,16 +171,16 @@ pub(super) fn command(output: &mut Writer, words: &[&[u8]]) -> Result<(), String
 
 /// Answers COMMAND GETKEYS with those `arguments` of the command `name` that are keys.
 fn write_keys(output: &mut Writer, name: &[u8], arguments: &[&[u8]]) -> Result<(), String> {
-    let (name, shape) = find(name).ok_or("Invalid command specified")?;
-    if shape.last_key == NO_KEY {
+    let (_, shape) = find(name).ok_or("Invalid command specified")?;
+    if shape.keys == NoKey {
         return Err("The command has no key arguments".to_owned());
     }
-    if !shape.accepts_word_count(arguments.len() + 1) {
+    if !shape.arity.accepts(arguments.len() + 1) {
         return Err("Invalid number of arguments specified for command".to_owned());
     }
 
-    let count = if shape.last_key == ONE_KEY { 1 } else { arguments.len() };
-    let keys = arguments[..count].iter().step_by(shape.key_step(name) as usize);
+    let count = if shape.keys == OneKey { 1 } else { arguments.len() };
+    let keys = arguments[..count].iter().step_by(shape.keys.positions().step as usize);
     output.list(keys.len());
     for key in keys {
         output.bulk(key);
@@ -146,17 +189,6 @@ fn write_keys(output: &mut Writer, name: &[u8], arguments: &[&[u8]]) -> Result<(
 }
 
 impl Shape {
-    /// Whether the command may have this many words, including its name.
-    fn accepts_word_count(self, words: usize) -> bool {
-        let words = words as i64;
-        if self.arity < 0 { words >= -self.arity } else { words == self.arity }
-    }
-
-    /// The distance between two keys among the arguments, or 0 if there is no key.
-    fn key_step(self, name: &str) -> i64 {
-        if name.starts_with("MSET") { 2 } else { self.last_key.abs() }
-    }
-
     /// Writes the ten fields with which Redis 7 describes a command.
     fn describe(self, name: &str, output: &mut Writer) {
         let (flag, category, access) = match self.kind {
@@ -165,38 +197,43 @@ impl Shape {
             Kind::Write => ("+write", "+@write", "+RW"),
         };
 
+        let positions = self.keys.positions();
+
         output.list(10);
         output.bulk(name.to_lowercase().as_bytes());
-        output.number(self.arity);
+        output.number(self.arity.to_number());
         output.set(1);
         output.line(flag);
-        output.number(self.last_key.abs()); // the position of the first key
-        output.number(self.last_key);
-        output.number(self.key_step(name));
+        output.number(positions.first);
+        output.number(positions.last);
+        output.number(positions.step);
         output.set(1);
         output.line(category);
         output.set(0); // tips for clients that split a command among shards
 
         // Redis 7 describes the keys a second time, as a set of key specifications.
-        let has_keys = self.last_key != NO_KEY;
-        output.set(has_keys.into());
-        if has_keys {
-            output.map(3);
-            output.bulk(b"flags");
+        if self.keys == NoKey {
+            output.set(0);
+        } else {
             output.set(1);
-            output.line(access);
-            write_key_search(output, "begin_search", "index", &[("index", 1)]);
-            let last = self.last_key.min(0); // relative to the first key
-            let step = self.key_step(name);
-            write_key_search(
-                output,
-                "find_keys",
-                "range",
-                &[("lastkey", last), ("keystep", step), ("limit", 0)],
-            );
+            write_key_specification(output, access, &positions);
         }
         output.set(0); // subcommands
     }
+}
+
+/// Writes how a command accesses its keys, where the first one is, and how to find the others.
+fn write_key_specification(output: &mut Writer, access: &str, positions: &KeyPositions) {
+    output.map(3);
+    output.bulk(b"flags");
+    output.set(1);
+    output.line(access);
+    write_key_search(output, "begin_search", "index", &[("index", positions.first)]);
+
+    // Here the last key is counted from the first one, unless it is counted from the end.
+    let last = if positions.last < 0 { positions.last } else { positions.last - positions.first };
+    let range = [("lastkey", last), ("keystep", positions.step), ("limit", 0)];
+    write_key_search(output, "find_keys", "range", &range);
 }
 
 /// Writes a field of a key specification.

@@ -57,14 +57,7 @@ impl Form {
     }
 }
 
-/// The number of keys that SCAN examines without the option COUNT.
-const SCAN_COUNT: u64 = 100;
-
-/// A key to read or delete. The store has no empty key, so an empty `key` becomes an empty range.
-fn single_key(key: &[u8]) -> Keys {
-    let key = Bytes::from(key);
-    if key.is_empty() { Keys::Span(key.clone(), key) } else { Keys::One(key) }
-}
+// ---- From commands to transactions ----
 
 /// Translates a command that needs the store. `words` are its arguments, whose number the command
 /// table has already checked. The error is a message for the client.
@@ -105,6 +98,12 @@ pub(super) fn translate(
         _ => (vec![increment(name, words)?], Form::Number),
     };
     Ok(Step::unconditional(ops, form))
+}
+
+/// A key to read or delete. The store has no empty key, so an empty `key` becomes an empty range.
+fn single_key(key: &[u8]) -> Keys {
+    let key = Bytes::from(key);
+    if key.is_empty() { Keys::Span(key.clone(), key) } else { Keys::One(key) }
 }
 
 fn read_values(keys: &[&[u8]]) -> Vec<Op> {
@@ -192,10 +191,13 @@ fn set(words: &[&[u8]]) -> Result<Step, String> {
     Ok(Step { txn, form: if returns_previous { Form::Value } else { Form::Ok } })
 }
 
+/// The number of keys that SCAN examines without the option COUNT.
+const DEFAULT_SCAN_COUNT: u64 = 100;
+
 /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
 fn scan(words: &[&[u8]], cursors: &Arc<Cursors>) -> Result<Step, String> {
     let mut pattern = b"*".to_vec();
-    let mut count = SCAN_COUNT;
+    let mut count = DEFAULT_SCAN_COUNT;
     for option in words[1..].chunks(2) {
         let [name, value] = option else { return Err("syntax error".to_owned()) };
         match name.to_ascii_uppercase().as_slice() {
@@ -206,36 +208,43 @@ fn scan(words: &[&[u8]], cursors: &Arc<Cursors>) -> Result<Step, String> {
                 None => return Err("value is not an integer or out of range".to_owned()),
             },
             b"TYPE" if value.eq_ignore_ascii_case(b"string") => {}
-            // All values are strings.
-            b"TYPE" => {
-                let mut empty_page = Writer::default();
-                empty_page.list(2);
-                empty_page.bulk(b"0");
-                empty_page.list(0);
-                return Ok(Step { txn: Txn::default(), form: Form::Known(empty_page.bytes) });
-            }
+            b"TYPE" => return Ok(empty_scan()), // all values are strings
             _ => return Err("syntax error".to_owned()),
         }
     }
 
-    let keys = Keys::prefix(&glob::prefix(&pattern));
-    let cursor = std::str::from_utf8(words[0]).ok().and_then(|digits| digits.parse().ok());
-    let keys = match cursor.ok_or("invalid cursor")? {
-        0 => keys,
-        number => {
-            let next =
-                cursors.get(number).ok_or("the cursor is unknown here: begin again with 0")?;
-            match keys {
-                Keys::Span(_, end) => Keys::Span(next, end),
-                _ => Keys::From(next),
-            }
-        }
-    };
-
+    let keys = keys_to_scan(&pattern, words[0], cursors)?;
     let range = Range { keys, limit: count, keys_only: true, count_only: false };
     let form = Form::Scan { pattern, cursors: Arc::clone(cursors) };
     Ok(Step { txn: Txn::of(Op::Range(range)), form })
 }
+
+/// The keys that may match `pattern`, from the position of `cursor` on.
+fn keys_to_scan(pattern: &[u8], cursor: &[u8], cursors: &Cursors) -> Result<Keys, String> {
+    let candidates = Keys::prefix(&glob::prefix(pattern));
+    let cursor = std::str::from_utf8(cursor).ok().and_then(|digits| digits.parse().ok());
+    let cursor: u64 = cursor.ok_or("invalid cursor")?;
+    if cursor == 0 {
+        return Ok(candidates);
+    }
+
+    let next = cursors.get(cursor).ok_or("the cursor is unknown here: begin again with 0")?;
+    Ok(match candidates {
+        Keys::Span(_, end) => Keys::Span(next, end),
+        _ => Keys::From(next),
+    })
+}
+
+/// A SCAN whose answer is the final cursor, 0, and no keys.
+fn empty_scan() -> Step {
+    let mut page = Writer::default();
+    page.list(2);
+    page.bulk(b"0");
+    page.list(0);
+    Step { txn: Txn::default(), form: Form::Known(page.bytes) }
+}
+
+// ---- From results to answers ----
 
 const TOO_LARGE: &str = "the reply would be too large: ask for fewer keys at once, or use SCAN";
 
@@ -251,23 +260,23 @@ pub(super) fn answer(output: &mut Writer, form: Form, succeeded: bool, results: 
         Form::Ok if succeeded => output.line("+OK"),
         Form::Ok => output.value(None),
         Form::Value => {
-            let entry = results.into_iter().next().and_then(entry);
+            let entry = first_entry(results);
             output.value(entry.as_ref().map(|entry| entry.value.as_slice()));
         }
         Form::Values => {
             output.list(results.len());
-            for entry in results.into_iter().map(entry) {
+            for entry in results.into_iter().map(into_entry) {
                 output.value(entry.as_ref().map(|entry| entry.value.as_slice()));
             }
         }
         Form::Length => {
-            let entry = results.into_iter().next().and_then(entry);
+            let entry = first_entry(results);
             output.number(entry.map_or(0, |entry| entry.value.len()) as i64);
         }
         Form::Number => output.number(results.iter().map(as_number).sum()),
         Form::Condition => output.number(succeeded.into()),
         Form::Type => {
-            let exists = results.into_iter().next().and_then(entry).is_some();
+            let exists = first_entry(results).is_some();
             output.line(if exists { "+string" } else { "+none" });
         }
         Form::Keys(pattern) => write_keys(output, &first_range(results), &pattern),
@@ -276,7 +285,7 @@ pub(super) fn answer(output: &mut Writer, form: Form, succeeded: bool, results: 
         }
         Form::Watch { keys, watched } => {
             for (key, result) in keys.into_iter().zip(results) {
-                watched.add(key, entry(result).map_or(0, |entry| entry.mod_revision));
+                watched.add(key, into_entry(result).map_or(0, |entry| entry.mod_revision));
             }
             output.line("+OK");
         }
@@ -294,13 +303,17 @@ fn as_number(result: &OpResult) -> i64 {
     }
 }
 
-/// The first entry of a result.
-fn entry(result: OpResult) -> Option<Entry> {
+/// The entry that a put has replaced, or the first one that a range has found.
+fn into_entry(result: OpResult) -> Option<Entry> {
     match result {
         OpResult::Put(before) => before,
         OpResult::Range(found) => found.entries.into_iter().next().map(|(_, entry)| entry),
         _ => None,
     }
+}
+
+fn first_entry(results: Vec<OpResult>) -> Option<Entry> {
+    results.into_iter().next().and_then(into_entry)
 }
 
 fn first_range(results: Vec<OpResult>) -> Found {

@@ -17,6 +17,40 @@ const VERSION: &str = "7.0.0";
 /// Redis Cluster hashes each key to one of this many slots.
 const SLOTS: i64 = 16384;
 
+/// A member, as this server sees it.
+struct Node {
+    member: Member,
+    leads: bool,
+    /// Whether the member is this server, or this server has a connection to it.
+    is_up: bool,
+}
+
+/// All members, the leader first.
+fn nodes(service: &Service) -> Vec<Node> {
+    let leader = service.leader().map(|leader| leader.id);
+    let node = |member: Member| Node {
+        leads: Some(member.id) == leader,
+        is_up: member.id == service.id || service.router.is_connected_to(member.id),
+        member,
+    };
+    let mut nodes: Vec<Node> = service.members().into_iter().map(node).collect();
+    nodes.sort_by_key(|node| !node.leads);
+    nodes
+}
+
+/// The ids of Redis' nodes have 40 digits.
+fn node_id(id: u32) -> String {
+    format!("{id:040x}")
+}
+
+/// The parts of an address. Redis writes IPv6 addresses without brackets.
+fn host_and_port(address: &str) -> (&str, &str) {
+    let (host, port) = address.rsplit_once(':').unwrap_or((address, "0"));
+    (host.trim_matches(['[', ']']), port)
+}
+
+// ---- HELLO, INFO and CONFIG ----
+
 /// Answers HELLO.
 pub(super) fn hello(output: &mut Writer, context: &Context<'_>) {
     output.map(7);
@@ -32,6 +66,17 @@ pub(super) fn hello(output: &mut Writer, context: &Context<'_>) {
 
 /// The sections of INFO with these names, or all of them.
 pub(super) fn info(wanted: &[&[u8]], context: &Context<'_>) -> String {
+    let is_named =
+        |name: &str| wanted.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
+    let wants_all = wanted.is_empty() || ["all", "default", "everything"].into_iter().any(is_named);
+
+    let chosen = info_sections(context).into_iter().filter(|(name, _)| wants_all || is_named(name));
+    let texts: Vec<String> = chosen.map(|(name, fields)| format!("# {name}\n{fields}")).collect();
+    texts.join("\n").replace('\n', "\r\n")
+}
+
+/// The name of each section of INFO, and its fields, one on each line.
+fn info_sections(context: &Context<'_>) -> [(&'static str, String); 8] {
     let service = context.service;
     let (keys, bytes) = service.router.rsm().with_machine(|store| (store.len(), store.bytes()));
     let server = format!(
@@ -51,7 +96,7 @@ pub(super) fn info(wanted: &[&[u8]], context: &Context<'_>) -> String {
         format!("total_connections_received:{accepted}\ntotal_commands_processed:{commands}\n");
     let keyspace = (keys > 0).then(|| format!("db0:keys={keys},expires=0,avg_ttl=0\n"));
 
-    let sections = [
+    [
         ("Server", server),
         ("Clients", format!("connected_clients:{clients}\nmaxclients:{max_clients}\n")),
         ("Memory", memory),
@@ -60,14 +105,7 @@ pub(super) fn info(wanted: &[&[u8]], context: &Context<'_>) -> String {
         ("Replication", replication(service)),
         ("Cluster", "cluster_enabled:1\n".to_owned()),
         ("Keyspace", keyspace.unwrap_or_default()),
-    ];
-
-    let is_named =
-        |name: &str| wanted.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
-    let is_all = wanted.is_empty() || ["all", "default", "everything"].into_iter().any(is_named);
-    let chosen = sections.into_iter().filter(|(name, _)| is_all || is_named(name));
-    let texts: Vec<String> = chosen.map(|(name, fields)| format!("# {name}\n{fields}")).collect();
-    texts.join("\n").replace('\n', "\r\n")
+    ]
 }
 
 /// The section `Replication` of INFO.
@@ -127,31 +165,7 @@ pub(super) fn config(
     Ok(())
 }
 
-/// A member, as this server sees it.
-struct Node {
-    member: Member,
-    leads: bool,
-    /// Whether the member is this server, or this server has a connection to it.
-    is_up: bool,
-}
-
-/// All members, the leader first.
-fn nodes(service: &Service) -> Vec<Node> {
-    let leader = service.leader().map(|leader| leader.id);
-    let node = |member: Member| Node {
-        leads: Some(member.id) == leader,
-        is_up: member.id == service.id || service.router.is_connected_to(member.id),
-        member,
-    };
-    let mut nodes: Vec<Node> = service.members().into_iter().map(node).collect();
-    nodes.sort_by_key(|node| !node.leads);
-    nodes
-}
-
-/// The ids of Redis' nodes have 40 digits.
-fn node_id(id: u32) -> String {
-    format!("{id:040x}")
-}
+// ---- CLUSTER ----
 
 /// Answers CLUSTER. `words` begin with the subcommand.
 pub(super) fn cluster(
@@ -249,28 +263,32 @@ fn write_shards(output: &mut Writer, nodes: &[&Node]) {
     }
 }
 
-/// The parts of an address. Redis writes IPv6 addresses without brackets.
-fn host_and_port(address: &str) -> (&str, &str) {
-    let (host, port) = address.rsplit_once(':').unwrap_or((address, "0"));
-    (host.trim_matches(['[', ']']), port)
+/// The slot of a key, as Redis Cluster computes it.
+fn slot(key: &[u8]) -> u16 {
+    crc16(hash_tag(key).unwrap_or(key)) % SLOTS as u16
 }
 
-/// The slot of a key: CRC-16 (XMODEM) modulo 16384, of the part in braces if there is one.
-fn slot(key: &[u8]) -> u16 {
-    let tag = key.iter().position(|byte| *byte == b'{').and_then(|open| {
-        let rest = &key[open + 1..];
-        let close = rest.iter().position(|byte| *byte == b'}')?;
-        (close > 0).then(|| &rest[..close])
-    });
+/// The part of a key in its first braces, unless that is empty. Keys with equal tags share a slot.
+fn hash_tag(key: &[u8]) -> Option<&[u8]> {
+    let open = key.iter().position(|byte| *byte == b'{')?;
+    let rest = &key[open + 1..];
+    let close = rest.iter().position(|byte| *byte == b'}')?;
+    (close > 0).then(|| &rest[..close])
+}
 
-    let mut crc = 0_u16;
-    for byte in tag.unwrap_or(key) {
+/// The checksum CRC-16/XMODEM.
+fn crc16(bytes: &[u8]) -> u16 {
+    const POLYNOMIAL: u16 = 0x1021;
+    const TOP_BIT: u16 = 0x8000;
+
+    let mut crc = 0;
+    for byte in bytes {
         crc ^= u16::from(*byte) << 8;
-        for _ in 0..8 {
-            crc = if crc & 0x8000 == 0 { crc << 1 } else { crc << 1 ^ 0x1021 };
+        for _ in 0..u8::BITS {
+            crc = if crc & TOP_BIT == 0 { crc << 1 } else { (crc << 1) ^ POLYNOMIAL };
         }
     }
-    crc % SLOTS as u16
+    crc
 }
 
 #[cfg(test)]

@@ -9,7 +9,8 @@ use grpc::Share;
 
 use super::batch::{LastSetback, Refusal, STEP_BYTES, Setback};
 use super::commands::{Form, Step, answer};
-use super::writer::{Writer, out_of_memory};
+use super::failures::out_of_memory;
+use super::writer::Writer;
 use crate::front::protocol::Context;
 use crate::front::reading::{ReadFailure, Reading};
 use crate::router::{Ending, Failure, Outcome, outcome_of};
@@ -83,6 +84,7 @@ impl Queue {
         let router = &context.service.router;
         let commands = self.commands;
 
+        // A refusal is recorded as a setback, so that the commands after EXEC cannot overtake it.
         let finish = move |mut output: Writer, ending: Ending| match Refusal::of(&ending) {
             Some(refusal) => {
                 *setback.lock() = Some(Setback::Refused(refusal));
@@ -103,9 +105,11 @@ impl Queue {
                 output.bytes.extend(out_of_memory(has_watches).bytes);
                 client.give(output.into_last());
             }
-            read => {
-                let outcome = read.ok().and_then(|mut outcomes| outcomes.pop());
-                let outcome = outcome.unwrap_or(Err(Failure::Unavailable));
+            Err(ReadFailure::NoLeader) => {
+                client.give(finish(output, Ok(Err(Failure::Unavailable))))
+            }
+            Ok(mut outcomes) => {
+                let outcome = outcomes.pop().unwrap_or(Err(Failure::Unavailable));
                 client.give(finish(output, Ok(outcome)));
             }
         };
@@ -133,7 +137,7 @@ fn write_exec_answer(
                 answer(&mut output, form, reply.succeeded, own_results);
             }
         }
-        Ok(_) => output.null_list(),
+        Ok(_) => output.null_list(), // a watched key has changed
         Err(problem @ (Failure::Rejected(_) | Failure::NotYet(_))) => {
             output.line(format_args!("-EXECABORT nothing took effect: {problem}"));
         }

@@ -22,7 +22,7 @@ struct Watches {
     /// Comparisons with the revisions that the keys had at WATCH.
     compares: Vec<Compare>,
     /// The keys whose WATCH is in progress or has failed, so that their revisions are unknown.
-    missing: BTreeSet<Bytes>,
+    unread: BTreeSet<Bytes>,
     /// The memory that both use, in bytes.
     bytes: usize,
 }
@@ -41,7 +41,7 @@ impl Watched {
     /// The memory that would be used with these keys too.
     pub(super) fn bytes_with(&self, keys: &[Bytes]) -> usize {
         let watches = self.state.lock();
-        let new = keys.iter().filter(|key| !watches.missing.contains(*key));
+        let new = keys.iter().filter(|key| !watches.unread.contains(*key));
         watches.bytes + new.map(|key| Watched::bytes_of(key.as_slice())).sum::<usize>()
     }
 
@@ -49,7 +49,7 @@ impl Watched {
     pub(super) fn begin(&self, keys: &[Bytes]) {
         let watches = &mut *self.state.lock();
         for key in keys {
-            if watches.missing.insert(key.clone()) {
+            if watches.unread.insert(key.clone()) {
                 watches.bytes += Watched::bytes_of(key.as_slice());
             }
         }
@@ -58,7 +58,7 @@ impl Watched {
     /// Records the revision that WATCH has read for a key, which is 0 if the key is absent.
     pub(super) fn add(&self, key: Bytes, revision: u64) {
         let watches = &mut *self.state.lock();
-        if !watches.missing.remove(&key) {
+        if !watches.unread.remove(&key) {
             watches.bytes += Watched::bytes_of(key.as_slice());
         }
         let to = Operand::ModRevision(revision);
@@ -67,7 +67,7 @@ impl Watched {
 
     /// Stops watching the keys, and returns their comparisons. `None` if a WATCH has failed.
     pub(super) fn take(&self) -> Option<Vec<Compare>> {
-        let Watches { compares, missing, .. } = std::mem::take(&mut *self.state.lock());
-        missing.is_empty().then_some(compares)
+        let Watches { compares, unread, .. } = std::mem::take(&mut *self.state.lock());
+        unread.is_empty().then_some(compares)
     }
 }

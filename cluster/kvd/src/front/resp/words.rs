@@ -14,56 +14,61 @@ pub(super) const MAX_LINE: usize = 64 << 10;
 /// The words of a command. Only words with quotes are copied.
 pub(super) type Words<'a> = Vec<Cow<'a, [u8]>>;
 
-/// The words of the next command and its size in bytes, or `None` if it is incomplete. `max_word`
-/// is the maximum length of a word, in bytes.
+/// An item and the position at which it ends in the input, or `None` if more input must arrive.
+/// The error is a message for the client.
+type ParseResult<T> = Result<Option<(T, usize)>, String>;
+
+/// The words of the first command. `max_word` is the maximum length of a word, in bytes.
 ///
 /// # Errors
 /// If the input is not a command. The next one cannot be found either.
-pub(super) fn parse_command(
-    input: &[u8],
-    max_word: usize,
-) -> Result<Option<(Words<'_>, usize)>, String> {
+pub(super) fn parse_command(input: &[u8], max_word: usize) -> ParseResult<Words<'_>> {
     let Some((line, mut used)) = line_at(input, 0)? else { return Ok(None) };
     let Some(count) = line.strip_prefix(b"*") else { return Ok(Some((split_inline(line)?, used))) };
     let count = match parse_number(count).ok_or("invalid multibulk length")? {
         ..=0 => return Ok(Some((Vec::new(), used))), // Redis ignores it, too
-        count => check_length(count, MAX_WORDS, "a command has at most", "words")?,
+        count => at_most(count, MAX_WORDS)
+            .ok_or_else(|| format!("a command has at most {MAX_WORDS} words"))?,
     };
 
     // The count is only the client's claim, so allocate little in advance.
     let mut words = Vec::with_capacity(count.min(64));
     for _ in 0..count {
-        let Some((header, start)) = line_at(input, used)? else { return Ok(None) };
-        let size = header.strip_prefix(b"$").ok_or("expected '$'")?;
-        let size = parse_number(size).filter(|size| *size >= 0).ok_or("invalid bulk length")?;
-        let size =
-            check_length(size, max_word, "invalid bulk length: a command has at most", "bytes")?;
-
-        let end = start + size;
-        let Some(word) = input.get(start..end) else { return Ok(None) };
-        used = end + b"\r\n".len();
-        match input.get(end..used) {
-            None => return Ok(None),
-            Some(b"\r\n") => {}
-            Some(_) => return Err("a bulk string does not end after its length".to_owned()),
-        }
+        let Some((word, end)) = bulk_string_at(input, used, max_word)? else { return Ok(None) };
         words.push(word.into());
+        used = end;
     }
     Ok(Some((words, used)))
+}
+
+/// The content of the bulk string that begins at `from`, such as `$3\r\nGET\r\n`.
+fn bulk_string_at(input: &[u8], from: usize, max_bytes: usize) -> ParseResult<&[u8]> {
+    let Some((header, start)) = line_at(input, from)? else { return Ok(None) };
+    let size = header.strip_prefix(b"$").ok_or("expected '$'")?;
+    let size = parse_number(size).filter(|size| *size >= 0).ok_or("invalid bulk length")?;
+    let size = at_most(size, max_bytes)
+        .ok_or_else(|| format!("invalid bulk length: a command has at most {max_bytes} bytes"))?;
+
+    let content_end = start + size;
+    let Some(content) = input.get(start..content_end) else { return Ok(None) };
+    let end = content_end + b"\r\n".len();
+    match input.get(content_end..end) {
+        None => Ok(None),
+        Some(b"\r\n") => Ok(Some((content, end))),
+        Some(_) => Err("a bulk string does not end after its length".to_owned()),
+    }
 }
 
 fn parse_number(digits: &[u8]) -> Option<i64> {
     std::str::from_utf8(digits).ok()?.parse().ok()
 }
 
-/// Checks that a length is at most `max`. The error has `limit` before and `unit` after that bound.
-fn check_length(number: i64, max: usize, limit: &str, unit: &str) -> Result<usize, String> {
-    let number = usize::try_from(number).ok().filter(|number| *number <= max);
-    number.ok_or_else(|| format!("{limit} {max} {unit}"))
+fn at_most(length: i64, max: usize) -> Option<usize> {
+    usize::try_from(length).ok().filter(|length| *length <= max)
 }
 
-/// The line that begins at `from`, without its line end, and the start of the next line.
-fn line_at(input: &[u8], from: usize) -> Result<Option<(&[u8], usize)>, String> {
+/// The line that begins at `from`, without its line ending.
+fn line_at(input: &[u8], from: usize) -> ParseResult<&[u8]> {
     let rest = input.get(from..).unwrap_or_default();
     let Some(end) = rest.iter().take(MAX_LINE).position(|byte| *byte == b'\n') else {
         let too_long = rest.len() >= MAX_LINE;
@@ -113,17 +118,7 @@ fn read_quoted<'a>(quote: u8, mut rest: &'a [u8], word: &mut Vec<u8>) -> Option<
                 let digits = [*high, *low];
                 (u8::from_str_radix(std::str::from_utf8(&digits).ok()?, 16).ok()?, 4)
             }
-            (b'"', [b'\\', letter, ..]) => {
-                let byte = match letter {
-                    b'n' => b'\n',
-                    b'r' => b'\r',
-                    b't' => b'\t',
-                    b'b' => 0x08, // backspace
-                    b'a' => 0x07, // bell
-                    other => *other,
-                };
-                (byte, 2)
-            }
+            (b'"', [b'\\', letter, ..]) => (unescape(*letter), 2),
             (_, [b'\\', b'\'', ..]) => (b'\'', 2),
             (_, [byte, after @ ..]) if *byte == quote => {
                 let ends = after.first().is_none_or(u8::is_ascii_whitespace);
@@ -134,6 +129,18 @@ fn read_quoted<'a>(quote: u8, mut rest: &'a [u8], word: &mut Vec<u8>) -> Option<
         };
         word.push(byte);
         rest = &rest[used..];
+    }
+}
+
+/// The byte for which a backslash and this letter stand.
+fn unescape(letter: u8) -> u8 {
+    match letter {
+        b'n' => b'\n',
+        b'r' => b'\r',
+        b't' => b'\t',
+        b'b' => 0x08, // backspace
+        b'a' => 0x07, // bell
+        other => other,
     }
 }
 
