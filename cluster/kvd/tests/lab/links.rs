@@ -84,6 +84,10 @@ fn put(router: &Router, key: usize, bytes: usize) -> Outcome {
 
 /// The bytes per second that are acknowledged to clients who write one value after the other.
 fn throughput(routers: &[Router], clients: usize, bytes: usize) -> usize {
+    /// The time for the queues to fill, before the measurement begins.
+    const WARM_UP: Duration = Duration::from_secs(5);
+    const MEASUREMENT: Duration = Duration::from_secs(8);
+
     // The clients hold only weak references, so they stop when this function returns.
     let acknowledged = Arc::new(AtomicUsize::new(0));
     for router in routers.iter().cycle().take(clients) {
@@ -99,11 +103,10 @@ fn throughput(routers: &[Router], clients: usize, bytes: usize) -> usize {
         });
     }
 
-    // Let the queues fill, and then measure for 8 s.
-    labrt::sleep(5 * SECOND);
+    labrt::sleep(WARM_UP);
     acknowledged.store(0, Relaxed);
-    labrt::sleep(8 * SECOND);
-    acknowledged.load(Relaxed) / 8
+    labrt::sleep(MEASUREMENT);
+    acknowledged.load(Relaxed) / MEASUREMENT.as_secs() as usize
 }
 
 /// Followers must not forward for so long that the leader works only for callers who have left.
@@ -112,6 +115,7 @@ fn throughput(routers: &[Router], clients: usize, bytes: usize) -> usize {
 /// the other direction. Two followers can therefore reach only two thirds of its bandwidth here.
 #[test]
 fn overloaded_followers_forward_what_a_narrow_link_carries() {
+    // In both cases the clients offer 12 MB at a time, which would occupy a link for 12 s.
     for (servers, clients, bytes) in [(3, 120, 100_000), (5, 300, 40_000)] {
         let rate = simulate(servers, Duration::ZERO, move |net, routers| {
             net.set_delay(SECOND / 50..SECOND / 50);
@@ -134,6 +138,10 @@ fn slow_disks_hold_back_no_more_at_a_follower_than_at_the_leader() {
 }
 
 // ---- Backups ----
+
+/// The leader serves one backup at a time, which is called that client's *turn*. If the client
+/// leaves, its turn ends this long after its last request.
+const TURN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A backup is fetched in parts of 4 MiB, so this much data needs two parts.
 const STORED_MIB: usize = 5;
@@ -189,8 +197,7 @@ fn interrupted_backups_delay_the_next_by_one_turn_at_most() {
         for _ in 0..2 {
             backup::fetch_bytes(options(1, wire::CLIENT)).unwrap();
         }
-        // The turn of a client that has left ends 30 s after its last request.
-        assert!(began.elapsed() < 30 * SECOND, "two backups took {:?}", began.elapsed());
+        assert!(began.elapsed() < TURN_TIMEOUT, "two backups took {:?}", began.elapsed());
     });
 }
 
@@ -204,8 +211,8 @@ fn the_wait_for_a_turn_does_not_use_up_the_search_for_a_leader() {
         let direct = labrt::spawn(|| backup::fetch_bytes(options(3, wire::CLIENT)));
         let follower = Backups::new(&routers[1], "kvd");
         let passed_on = labrt::spawn(move || follower.pass_on(|_, _| true));
-        // This is longer than the search for a leader (10 s), and shorter than a turn (30 s).
-        labrt::sleep(15 * SECOND);
+        // This is longer than the search for a leader, which gives up after 10 s.
+        labrt::sleep(TURN_TIMEOUT / 2);
         assert!(!direct.is_finished() && !passed_on.is_finished());
 
         routers[0].rsm().kill();

@@ -15,10 +15,12 @@ use labrt::sim::breach;
 use super::clients::{Caller, Counts, KEYS, List, Request};
 use super::machines::{Job, empty_volume};
 use super::plan::{Lost, Step, Who};
-use super::program::{BACKUP, BACKUP_FILE, Program};
+use super::procedures::MIN_FAULT_TOLERANT;
+use super::program::{BACKUP, BACKUP_FILE, EXIT_FAILURE, Program};
 use super::settle::SERVE_LIMIT;
 use super::world::World;
 
+/// A backup of either kind, and what a cluster that is restored from it must contain.
 pub struct Backup {
     /// A copy of a data directory, or a directory with a backup file.
     dir: SimFolder,
@@ -32,15 +34,22 @@ impl World {
     /// server whose directory is copied.
     pub fn back_up(&mut self, index: usize, from_file: bool) -> Backup {
         let min_counts = self.board.lock().acknowledged;
-        if !from_file || self.program != Program::Kvd {
-            self.await_readiness(index); // so it has what was acknowledged
-            self.stop_cleanly(index);
-            let dir = self.machines[index].dir.after_kill();
-            self.start(index);
-            return Backup { dir, is_file: false, min_counts };
-        }
+        let is_file = from_file && self.program == Program::Kvd;
+        let dir = if is_file { self.fetch_backup_file() } else { self.copy_data_directory(index) };
+        Backup { dir, is_file, min_counts }
+    }
 
-        // The step's fault may make the command fail, and then it is repeated.
+    /// Copies a server's data directory, for which the server is stopped briefly.
+    fn copy_data_directory(&mut self, index: usize) -> SimFolder {
+        self.await_readiness(index); // a ready server has all acknowledged writes
+        self.stop_cleanly(index);
+        let copy = self.machines[index].dir.after_kill();
+        self.start(index);
+        copy
+    }
+
+    /// Runs `kvd backup`, again if the step's fault makes it fail. Returns the file's directory.
+    fn fetch_backup_file(&mut self) -> SimFolder {
         loop {
             let servers = self.addresses();
             let program = self.program;
@@ -48,10 +57,10 @@ impl World {
             let filled = dir.clone();
             let job = self.command(move || {
                 let keep = |bytes| filled.put(BACKUP_FILE, bytes);
-                Exit::of(program.back_up(servers).map(keep).map(|()| String::new()), 1)
+                Exit::of(program.back_up(servers).map(keep).map(|()| String::new()), EXIT_FAILURE)
             });
             if self.await_success(&job, "kvd backup") {
-                return Backup { dir, is_file: true, min_counts };
+                return dir;
             }
         }
     }
@@ -88,7 +97,7 @@ impl World {
         let backup = self.back_up(self.choose(Who::Nth(1)), from_file);
         self.pass_time(Duration::from_millis(random_range(0..2_000)));
 
-        let is_lost = lost != Lost::None && self.members().len() > 2;
+        let is_lost = lost != Lost::None && self.members().len() >= MIN_FAULT_TOLERANT;
         if is_lost {
             self.switch_off(index);
             self.machines[index].is_member = false;
@@ -125,15 +134,7 @@ impl World {
         self.note("restores all servers");
         self.end_clients();
         let members = self.members();
-        for &index in &members {
-            self.stop(index);
-        }
-        for machine in &mut self.machines {
-            if machine.is_member && machine.has_its_data() {
-                self.former_dirs.push((machine.id, machine.dir.after_kill()));
-            }
-            machine.correct_since = machine.is_member.then(labrt::now);
-        }
+        self.retire_cluster(&members);
 
         let listed = self.addresses();
         // A rough operator gives `--cluster` to `restore` only, and leaves `join` in the files.
@@ -158,6 +159,20 @@ impl World {
         self.check_restored_counts(backup, counts);
         self.board.lock().restart_at(counts);
         self.start_clients();
+    }
+
+    /// Stops the members, and keeps copies of their directories for use in later mistakes. From now
+    /// on, the directories of all other machines count as wrong.
+    fn retire_cluster(&mut self, members: &[usize]) {
+        for &index in members {
+            self.stop(index);
+        }
+        for machine in &mut self.machines {
+            if machine.is_member && machine.has_its_data() {
+                self.former_dirs.push((machine.id, machine.dir.after_kill()));
+            }
+            machine.correct_since = machine.is_member.then(labrt::now);
+        }
     }
 
     fn check_restored_counts(&self, backup: &Backup, counts: Counts) {

@@ -8,6 +8,7 @@
 //! the counter too. For them, the checks are weaker: a counter must never decrease, and never
 //! exceed the number of attempts.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +21,8 @@ use tester::{Cluster, History};
 
 use super::machines::{OPERATOR, ip};
 use super::plan::Load;
-use super::program::{Addresses, Client, Program};
+use super::program::{Addresses, Program};
+use super::protocols::Client;
 
 pub const KEYS: usize = 2;
 
@@ -28,8 +30,16 @@ pub const KEYS: usize = 2;
 pub const OPERATORS_KEY: usize = 0;
 const WRITERS_KEY: usize = 1;
 
+/// The value of each counter, indexed by key.
 pub type Counts = [u64; KEYS];
 
+/// A client's pause before it repeats a request, and before it sends a new one.
+const RETRY_PAUSE_MS: Range<u64> = 20..200;
+const REQUEST_PAUSE_MS: Range<u64> = 0..400;
+
+// ---- The counters and their model ----
+
+/// An operation on one counter. Its answer is the count afterwards.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Request {
     Read {
@@ -98,6 +108,24 @@ impl Model for CounterModel {
     }
 }
 
+// ---- What the operator tells the clients ----
+
+/// Some mistakes can *fork* the cluster: a second one then answers clients, and its answers must be
+/// ignored. An epoch ends whenever a fork becomes possible, and again when it no longer is.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct ForkEpoch(u64);
+
+impl ForkEpoch {
+    /// The epochs alternate, beginning with one that has no fork.
+    pub fn may_have_forked(self) -> bool {
+        self.0 % 2 == 1
+    }
+
+    pub fn advance(&mut self) {
+        self.0 += 1;
+    }
+}
+
 /// The state that the operator and the clients share: the lists of servers, and the progress of the
 /// writes.
 #[derive(Default)]
@@ -106,9 +134,8 @@ pub struct Board {
     servers: Addresses,
     /// The oldest list of servers that still contains a current member.
     pub outdated: Addresses,
-    /// Incremented when a second cluster becomes possible, and again when it no longer is. An
-    /// answer counts only if this number is even and has not changed during the call.
-    pub fork_epoch: u64,
+    /// An answer counts only if its whole call lies within one epoch without a fork.
+    pub fork_epoch: ForkEpoch,
     /// The highest counts that were acknowledged to writers.
     pub acknowledged: Counts,
     /// What the counts would be if every attempt to write had taken effect.
@@ -122,6 +149,24 @@ impl Board {
             self.outdated.clone_from(&servers);
         }
         self.servers = servers;
+    }
+
+    fn addresses_in(&self, list: List) -> Addresses {
+        match list {
+            List::Current => self.servers.clone(),
+            List::Outdated => self.outdated.clone(),
+        }
+    }
+
+    /// Updates `attempted` before a request is sent to `program`.
+    fn record_attempt(&mut self, request: Request, program: Program) {
+        match request {
+            Request::Read { .. } => {}
+            Request::Raise { key, to } if program.has_conditional_writes() => {
+                self.attempted[key] = to
+            }
+            Request::Raise { key, .. } => self.attempted[key] += 1,
+        }
     }
 
     /// Resets the counters to the values with which a restored cluster begins.
@@ -139,7 +184,9 @@ pub enum List {
     Outdated,
 }
 
-/// One client.
+// ---- The clients ----
+
+/// One client, which retries its requests and follows the changes of its list of servers.
 pub struct Caller {
     program: Program,
     board: Arc<Mutex<Board>>,
@@ -158,31 +205,28 @@ impl Caller {
         loop {
             let (servers, fork_epoch) = {
                 let mut board = self.board.lock();
-                if let Request::Raise { key, to } = request {
-                    let is_exact = self.program.has_conditional_writes();
-                    board.attempted[key] = if is_exact { to } else { board.attempted[key] + 1 };
-                }
-                let servers = match self.list {
-                    List::Current => board.servers.clone(),
-                    List::Outdated => board.outdated.clone(),
-                };
-                (servers, board.fork_epoch)
+                board.record_attempt(request, self.program);
+                (board.addresses_in(self.list), board.fork_epoch)
             };
 
-            // Connect again if the list has changed.
-            self.connected.take_if(|(known, _)| *known != servers);
-            let connect = || (servers.clone(), self.program.connect(servers));
-            let (_, client) = self.connected.get_or_insert_with(connect);
-
-            let may_have_forked = fork_epoch % 2 == 1;
-            if let Some(count) = client.attempt(request)
-                && !may_have_forked
+            if let Some(count) = self.connect_to(servers).attempt(request)
+                && !fork_epoch.may_have_forked()
                 && self.board.lock().fork_epoch == fork_epoch
             {
                 return count;
             }
-            labrt::sleep(Duration::from_millis(random_range(20..200)));
+            labrt::sleep(Duration::from_millis(random_range(RETRY_PAUSE_MS)));
         }
+    }
+
+    /// Returns a connection to `servers`. The previous one is reused unless the list has changed.
+    fn connect_to(&mut self, servers: Addresses) -> &mut Client {
+        if self.connected.as_ref().is_some_and(|(known, _)| *known != servers) {
+            self.connected = None;
+        }
+        let connect = || (servers.clone(), Client::connect(self.program, servers));
+        let (_, client) = self.connected.get_or_insert_with(connect);
+        client
     }
 }
 
@@ -232,7 +276,7 @@ impl Clients {
             let mut caller = Caller::new(clients.program, &clients.board, list);
             loop {
                 clients.record(client_id, &mut caller, next(&clients));
-                labrt::sleep(Duration::from_millis(random_range(0..400)));
+                labrt::sleep(Duration::from_millis(random_range(REQUEST_PAUSE_MS)));
             }
         });
     }

@@ -14,7 +14,8 @@ use labrt::sim::breach;
 use super::clients::Request;
 use super::machines::kill;
 use super::plan::{Mistake, Step, Who};
-use super::procedures::{MAX_MEMBERS, is_listed, is_voter};
+use super::procedures::{MAX_MEMBERS, MIN_FAULT_TOLERANT, is_listed, is_voter};
+use super::protocols::Client;
 use super::world::{World, slow_down_disks};
 
 /// An address that no machine has.
@@ -228,6 +229,7 @@ impl World {
     /// of acknowledged writes here. But the third server must keep them, even if the new leader
     /// would send it a snapshot, so that its directory can be restored.
     fn form_stale_majority(&mut self, index: usize) {
+        // The scenario needs exactly three members.
         let [mut absent, mut third] = self.others(index)[..] else { return };
         // If the leader crashes first, the lost writes and the stale majority get the same term.
         if self.is_rough && third == self.choose(Who::Leader) {
@@ -274,7 +276,7 @@ impl World {
         let servers = self.addresses_of(servers);
         let program = self.program;
         let job = self.command(move || {
-            let mut client = program.connect(servers);
+            let mut client = Client::connect(program, servers);
             let until = labrt::now() + STALE_AGE;
             for to in (1..=WRITES_PER_SNAPSHOT).take_while(|_| labrt::now() < until) {
                 client.attempt(Request::Raise { key: 0, to });
@@ -316,7 +318,18 @@ impl World {
             }
         }
 
-        let (first, second) = if late_start_first { (&late, &early) } else { (&early, &late) };
+        if late_start_first {
+            self.start_in_two_waves(&late, &early);
+        } else {
+            self.start_in_two_waves(&early, &late);
+        }
+        if will_recover {
+            self.mount_after_recovery(&late, volumes);
+        }
+    }
+
+    /// Starts the `second` servers once the `first` have decided whether to bootstrap a cluster.
+    fn start_in_two_waves(&mut self, first: &[usize], second: &[usize]) {
         for &index in first {
             self.start(index);
         }
@@ -325,16 +338,17 @@ impl World {
         for &index in second {
             self.start(index);
         }
+    }
 
-        // The volumes arrive after the recovery, so now they are the wrong directories.
-        if will_recover {
-            self.settle();
-            self.pass_time(HANDSHAKE_TIME);
-            for (index, volume) in late.into_iter().zip(volumes) {
-                self.start_with_wrong(index, volume);
-            }
-            self.set_may_fork(false); // these directories belong to this cluster
+    /// Lets the `late` servers recover from the others, and then gives them their `volumes`, which
+    /// are the wrong directories by then.
+    fn mount_after_recovery(&mut self, late: &[usize], volumes: Vec<SimFolder>) {
+        self.settle();
+        self.pass_time(HANDSHAKE_TIME);
+        for (&index, volume) in late.iter().zip(volumes) {
+            self.start_with_wrong(index, volume);
         }
+        self.set_may_fork(false); // these directories belong to this cluster
     }
 
     /// Whether one of these machines lists several servers, all of which are among them. Such
@@ -414,7 +428,7 @@ impl World {
             );
         }
 
-        if self.members().len() > 2 {
+        if self.members().len() >= MIN_FAULT_TOLERANT {
             self.must_accept_write("while one disk is full");
         }
         self.undo_mistake();
@@ -438,9 +452,8 @@ impl World {
     fn mistype_move(&mut self, index: usize, lasts: Duration) {
         let id = self.machines[index].id;
         let asked = self.members();
-        for (address, lasts) in
-            [(NOWHERE.to_owned(), lasts), (self.machines[index].address(), Duration::ZERO)]
-        {
+        let real_address = self.machines[index].address();
+        for (address, lasts) in [(NOWHERE, lasts), (real_address.as_str(), Duration::ZERO)] {
             let server = format!("{id}={address}");
             self.change_members(&asked, &format!("move {server}"), &|list| is_voter(list, &server));
             self.pass_time(lasts / 2);

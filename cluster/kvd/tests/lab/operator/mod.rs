@@ -45,6 +45,7 @@ mod mistakes;
 mod plan;
 mod procedures;
 mod program;
+mod protocols;
 mod report;
 mod scenarios;
 mod settle;

@@ -254,7 +254,7 @@ pub enum FaultKind {
     /// The disks of all machines are slow.
     SlowDisks,
     /// The machine of the next server or `restore` that starts loses its power at this switch
-    /// point.
+    /// point. Switch points are the calls at which the simulator may change to another task.
     InNextStart(u64),
 }
 
@@ -349,29 +349,40 @@ impl Who {
 impl Action {
     /// Chooses a procedure or a mistake, with equal probability.
     fn generate() -> Action {
-        // The value for the boolean field of whichever action is chosen.
         let flag = random_bool(0.5);
         let obeys = random_bool(0.5);
         if random_bool(0.5) {
-            let lost = one_of(&[Lost::None, Lost::LeftOut, Lost::Replaced]);
-            return one_of(&[
-                Action::Nothing,
-                Action::RollOut,
-                Action::PowerCut,
-                Action::ReplaceDisk,
-                Action::ReplaceDisk,
-                Action::ReplaceMachine { is_dead: flag },
-                Action::ReplaceInPlace { count: random_range(1..=3) },
-                Action::Add { edits_options: flag },
-                Action::Remove,
-                Action::Move { to_other_host: flag },
-                Action::MoveAll,
-                Action::Restore { from_file: flag, lost },
-                Action::Restore { from_file: flag, lost },
-            ]);
+            return Action::generate_procedure(flag);
         }
+        let mistake = Mistake::generate(flag);
+        Action::Mistake { mistake, lasts_ms: one_of(&[500, 4_000, 12_000]), obeys }
+    }
 
-        let mistake = one_of(&[
+    /// Chooses any action but a mistake. If it has a boolean field, `flag` is its value.
+    fn generate_procedure(flag: bool) -> Action {
+        let lost = one_of(&[Lost::None, Lost::LeftOut, Lost::Replaced]);
+        one_of(&[
+            Action::Nothing,
+            Action::RollOut,
+            Action::PowerCut,
+            Action::ReplaceDisk,
+            Action::ReplaceDisk,
+            Action::ReplaceMachine { is_dead: flag },
+            Action::ReplaceInPlace { count: random_range(1..=3) },
+            Action::Add { edits_options: flag },
+            Action::Remove,
+            Action::Move { to_other_host: flag },
+            Action::MoveAll,
+            Action::Restore { from_file: flag, lost },
+            Action::Restore { from_file: flag, lost },
+        ])
+    }
+}
+
+impl Mistake {
+    /// Chooses a mistake. `flag` is the value for a boolean field that is left to chance.
+    fn generate(flag: bool) -> Mistake {
+        one_of(&[
             Mistake::PeersDirectory,
             Mistake::ForeignDirectory,
             Mistake::StaleCopy,
@@ -390,8 +401,7 @@ impl Action {
             Mistake::CopiedId,
             Mistake::Cleanup,
             Mistake::RestartOnSlowDisks,
-        ]);
-        Action::Mistake { mistake, lasts_ms: one_of(&[500, 4_000, 12_000]), obeys }
+        ])
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! A doc comment in quotes names the section of the manual. A procedure does nothing if the cluster
 //! is too small or too large for it. A machine is named by its `index` in [`World::machines`], and
-//! [`breach`] fails the run.
+//! [`breach`] fails the run. `asked` are the machines that a command lists as its servers, and a
+//! *rough* operator crashes servers instead of stopping them.
 
 use std::time::Duration;
 
@@ -32,6 +33,9 @@ const CATCH_UP_TIME: Duration = Duration::from_secs(3);
 
 /// The time within which the connections that a fault has broken have timed out.
 const RECONNECT_TIME: Duration = Duration::from_secs(6);
+
+/// The size of the smallest cluster that still has a majority when one server is down.
+pub const MIN_FAULT_TOLERANT: usize = 3;
 
 /// Starting and restarting the cluster.
 impl World {
@@ -82,7 +86,7 @@ impl World {
     pub fn roll_out(&mut self) {
         for index in self.members() {
             self.stop(index);
-            if self.members().len() >= 3 && !self.commands_may_fail {
+            if self.members().len() >= MIN_FAULT_TOLERANT && !self.commands_may_fail {
                 self.must_serve("while one server is stopped, and the others were ready");
             }
             self.start(index);
@@ -104,7 +108,7 @@ impl World {
         let straggler = self.choose(step.who);
         self.note("all machines lose power");
         self.power_cut();
-        if self.members().len() > 2 {
+        if self.members().len() >= MIN_FAULT_TOLERANT {
             self.machines[straggler].starts_at = None;
             self.must_serve("after a power cut, while one machine is still off");
             self.start(straggler);
@@ -117,7 +121,7 @@ impl World {
     /// "Replace a machine", where the new one takes over the address and the id of the dead one.
     pub fn replace_in_place(&mut self, step: &Step, count: usize) {
         let first = self.choose(step.who);
-        if self.members().len() < 3 {
+        if self.members().len() < MIN_FAULT_TOLERANT {
             return;
         }
 
@@ -178,7 +182,7 @@ impl World {
         if count == 1 {
             return;
         }
-        let is_dead = is_dead && count > 2;
+        let is_dead = is_dead && count >= MIN_FAULT_TOLERANT;
         if is_dead {
             self.switch_off(old);
         }
@@ -267,25 +271,12 @@ impl World {
         // Change the host only with three or more servers: the others must commit the change on
         // their own, because this machine does not have the new address yet.
         // Each machine has two host numbers, which differ in the bit `MOVED`.
-        let host = if to_other_host && members.len() > 2 { host ^ MOVED } else { host };
+        let host =
+            if to_other_host && members.len() >= MIN_FAULT_TOLERANT { host ^ MOVED } else { host };
         let address = format!("{}:{}", ip(host), port + 1);
-        let server = format!("{id}={address}");
+        self.announce_move(index, &address);
 
         // A server keeps listening at its old port until it is restarted.
-        let job = self.start_member_command(&members, &format!("move {server}"));
-        if !self.await_success(&job, "member move") {
-            // A single server that has saved its new address needs no second command.
-            let is_alone = members.len() == 1;
-            let is_saved = is_alone
-                && self.machines[index].identity("roster")["peers"].to_string().contains(&address);
-            if !is_saved {
-                let asked = if is_alone { members } else { self.others(index) };
-                self.change_members(&asked, &format!("move {server}"), &|list| {
-                    is_voter(list, &server)
-                });
-            }
-        }
-
         self.stop(index);
         let machine = &mut self.machines[index];
         if let Some(own) = machine.listed.get_mut(&id) {
@@ -296,6 +287,26 @@ impl World {
         let has_crashes = step.is_rough || step.meanwhile.is_some() || step.outage.is_some();
         self.may_lack_address = has_crashes.then_some(index);
         self.start(index);
+    }
+
+    /// Runs `member move` for a machine, and repeats it if a fault has made it fail.
+    fn announce_move(&mut self, index: usize, address: &str) {
+        let members = self.members();
+        let server = format!("{}={address}", self.machines[index].id);
+        let command = format!("move {server}");
+        let job = self.start_member_command(&members, &command);
+        if self.await_success(&job, "member move") {
+            return;
+        }
+
+        // A single server that has saved its new address needs no second command.
+        let is_alone = members.len() == 1;
+        let is_saved = is_alone
+            && self.machines[index].identity("roster")["peers"].to_string().contains(address);
+        if !is_saved {
+            let asked = if is_alone { members } else { self.others(index) };
+            self.change_members(&asked, &command, &|list| is_voter(list, &server));
+        }
     }
 
     /// "All addresses change at once". A rough operator changes them back while the leader is still
@@ -343,23 +354,29 @@ impl World {
         }
 
         let listed = self.addresses();
-        let program = self.program;
-        for index in &members {
-            self.machines[*index].set_cluster(listed.clone());
-            loop {
-                let node = self.node_of(*index);
-                let machine = &self.machines[*index];
-                let options = machine.options();
-                let job =
-                    Job::start(node, &self.net, machine.host, move || program.members(&options));
-                let has_succeeded = self.await_success(&job, "members");
-                self.machines[*index].dir = self.machines[*index].dir.after_power_cut();
-                if has_succeeded {
-                    break;
-                }
-            }
+        for &index in &members {
+            self.machines[index].set_cluster(listed.clone());
+            self.rewrite_addresses_on(index);
         }
         self.start_as_cluster(&members);
+    }
+
+    /// Runs `members` on a stopped machine until it succeeds. A power cut follows each attempt, so
+    /// only what the command has synced remains.
+    fn rewrite_addresses_on(&mut self, index: usize) {
+        let program = self.program;
+        loop {
+            let node = self.node_of(index);
+            let options = self.machines[index].options();
+            let host = self.machines[index].host;
+            let job =
+                Job::start(node, &self.net, host, move || program.rewrite_addresses(&options));
+            let has_succeeded = self.await_success(&job, "members");
+            self.machines[index].dir = self.machines[index].dir.after_power_cut();
+            if has_succeeded {
+                return;
+            }
+        }
     }
 }
 
@@ -371,7 +388,7 @@ impl World {
         let servers = self.addresses_of(asked);
         let command = command.to_owned();
         let program = self.program;
-        self.command(move || program.member(servers, &command))
+        self.command(move || program.run_member_command(servers, &command))
     }
 
     /// Runs the command `member`. After a fault, the operator checks the list of members, and

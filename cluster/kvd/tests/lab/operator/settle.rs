@@ -2,7 +2,8 @@
 //! then checks them.
 //!
 //! [`Advice`] is what a server's log tells the operator to do. A machine is named by its `index` in
-//! [`World::machines`], and [`breach`] fails the run with the name of the broken rule.
+//! [`World::machines`], and [`breach`] fails the run with the name of the broken rule. A
+//! cluster is identified by its *founders*, the servers that bootstrapped it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -243,10 +244,7 @@ impl World {
     pub fn must_serve_outdated_client(&mut self) {
         let outdated = self.board.lock().outdated.clone();
         if outdated != self.addresses() {
-            let request = match self.load {
-                Load::Readers => Request::Read { key: OPERATORS_KEY },
-                Load::None | Load::ReadersAndWriters => self.next_write(),
-            };
+            let request = self.probe_request();
             let when = format!("for a client that lists {}", Members(outdated));
             self.must_answer_with(List::Outdated, request, "outdated lists work", &when);
         }
@@ -273,14 +271,17 @@ impl World {
         self.must_answer(self.next_write(), "a majority serves", when);
     }
 
-    /// [`must_accept_write`](World::must_accept_write), or a read if the run has only readers.
-    pub fn must_serve(&mut self, when: &str) {
+    /// The request that shows whether the cluster serves: a write, unless the run has only readers.
+    fn probe_request(&self) -> Request {
         match self.load {
-            Load::Readers => {
-                self.must_answer(Request::Read { key: OPERATORS_KEY }, "a majority serves", when);
-            }
-            Load::None | Load::ReadersAndWriters => self.must_accept_write(when),
+            Load::Readers => Request::Read { key: OPERATORS_KEY },
+            Load::None | Load::ReadersAndWriters => self.next_write(),
         }
+    }
+
+    /// Checks that the cluster answers a [`probe_request`](World::probe_request).
+    pub fn must_serve(&mut self, when: &str) {
+        self.must_answer(self.probe_request(), "a majority serves", when);
     }
 
     /// Reads all keys, writes once more, and checks the history.

@@ -22,7 +22,8 @@ use super::clients::{Board, Clients};
 use super::inspector::Inspector;
 use super::machines::{EXIT_MISMATCH, EXIT_RESTART, Job, MOVED, Machine, OPERATOR, ip, kill};
 use super::plan::{Fault, FaultKind, Load, Plan, Step, Who};
-use super::program::{Addresses, Program, ask_readiness};
+use super::program::{Addresses, Program};
+use super::protocols::ask_readiness;
 
 /// The interval at which systemd and the faults act.
 const TICK: Duration = Duration::from_millis(50);
@@ -38,6 +39,9 @@ const USUAL_DELAY: Range<Duration> = Duration::from_micros(100)..Duration::from_
 
 /// The longest delay of a packet in a slow network, and of a slow task.
 const SLOW_DELAY: Duration = Duration::from_millis(400);
+
+/// A slow task stalls at one in this many of the points at which the simulator can pause it.
+const SLOW_TASK_ODDS: u32 = 30;
 
 /// The operator's lane on the timeline.
 const OPERATOR_ROW: &str = "$ Operator";
@@ -190,13 +194,12 @@ impl World {
 
     /// Whether a second cluster may currently exist and answer clients.
     pub fn may_have_forked(&self) -> bool {
-        // The epoch counts both the beginnings and the ends of such periods.
-        self.board.lock().fork_epoch % 2 == 1
+        self.board.lock().fork_epoch.may_have_forked()
     }
 
     pub fn set_may_fork(&mut self, may_fork: bool) {
         if may_fork != self.may_have_forked() {
-            self.board.lock().fork_epoch += 1;
+            self.board.lock().fork_epoch.advance();
         }
     }
 }
@@ -278,7 +281,7 @@ impl World {
                 self.plan_at(lasts_ms, Planned::Heal);
             }
             (FaultKind::SlowTasks, _) => {
-                labrt::sim::set_stalls(Some(Stalls::new("cluster/", 30, SLOW_DELAY)));
+                labrt::sim::set_stalls(Some(Stalls::new("cluster/", SLOW_TASK_ODDS, SLOW_DELAY)));
                 self.plan_at(lasts_ms, Planned::Heal);
             }
             (FaultKind::SlowDisks, _) => {
