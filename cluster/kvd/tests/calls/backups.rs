@@ -28,6 +28,7 @@ fn start_filled(count: usize) -> Servers {
 
 /// Starts a backup that a signal kills at its first write, so that its turn lasts for 30 s.
 fn interrupt_backup(servers: &Servers) {
+    // The limit for the size of files causes SIGXFSZ, and the other limit prevents a core dump.
     let script = r#"ulimit -c 0; ulimit -f 1; exec "$KV" --servers "$SERVERS" backup interrupted"#;
     let output = servers.shell(script).output().unwrap();
     assert_eq!(output.status.code(), None, "{output:?}");
@@ -64,7 +65,7 @@ fn a_backup_into_a_missing_directory_does_not_delay_the_next() {
 fn waiting_backups_say_why_and_survive_a_change_of_leader() {
     let servers = start_filled(3);
     interrupt_backup(&servers);
-    let leader = servers.leader();
+    let leader = servers.wait_for_leader();
     let follower = (leader + 1) % 3;
 
     let mut kv = rig::Process::spawn(&mut kv_backup(&servers, "backup"));
@@ -74,7 +75,7 @@ fn waiting_backups_say_why_and_survive_a_change_of_leader() {
     servers.rig.wait_until("the log says why", || servers.rig.log(follower + 1).contains(reason));
 
     servers.signal(leader, "KILL");
-    assert!(http2::sizes(grpc, 1)[0] > STORE_BYTES);
+    assert!(http2::read_sizes(grpc, 1)[0] > STORE_BYTES);
     assert_eq!(kv.exit_code(TIMEOUT), Some(0));
 }
 
@@ -86,7 +87,7 @@ fn waiting_grpc_backups_hold_nothing_that_others_need() {
     interrupt_backup(&servers);
     let is_another_admitted = || {
         let stream = servers.send(0, http2::calls("Maintenance/Snapshot", &[], 1));
-        http2::answers(stream, 1) == [true]
+        http2::read_answers(stream, 1) == [http2::Answer::Message]
     };
 
     let waiting = grpc_backups(&servers, 0, MAX_BACKUPS);

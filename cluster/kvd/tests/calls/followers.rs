@@ -9,6 +9,7 @@ use std::net::TcpStream;
 use kvd::client::{base64, bytes};
 use serde_json::json;
 
+use crate::redis::{bulk, list};
 use crate::servers::{Servers, until_closed, wait_for, wait_until};
 
 /// Returns a connection to the first server that is watching the key `n`.
@@ -35,16 +36,28 @@ fn servers_in_slots(servers: &Servers, asked: usize) -> Vec<usize> {
 #[test]
 fn every_server_answers_a_plain_client() {
     let servers = Servers::start(3);
-    let appends: String = (0..10).map(|n| format!("APPEND a {n}\r\n")).collect();
-    let commands = format!(
-        "FLUSHALL\r\n{appends}GET a\r\nWATCH a\r\nMULTI\r\nINCR n\r\nGETDEL a\r\nEXEC\r\nKEYS n"
-    );
-    let lengths: String = (1..=10).map(|length| format!(":{length}\r\n")).collect();
-    let value = "$10\r\n0123456789\r\n";
-    let expected = format!(
-        "+OK\r\n{lengths}{value}+OK\r\n+OK\r\n+QUEUED\r\n+QUEUED\r\n\
-         *2\r\n:1\r\n{value}*1\r\n$1\r\nn\r\n"
-    );
+    let mut commands = Vec::new();
+    let mut expected = String::new();
+    let mut add_step = |command: &str, answer: &str| {
+        commands.push(command.to_owned());
+        expected.extend([answer, "\r\n"]);
+    };
+
+    // The digits show that forwarding keeps the order of a pipeline.
+    add_step("FLUSHALL", "+OK");
+    for digit in 0..10 {
+        add_step(&format!("APPEND a {digit}"), &format!(":{}", digit + 1));
+    }
+    let digits = bulk("0123456789");
+    add_step("GET a", &digits);
+
+    add_step("WATCH a", "+OK");
+    add_step("MULTI", "+OK");
+    add_step("INCR n", "+QUEUED");
+    add_step("GETDEL a", "+QUEUED");
+    add_step("EXEC", &list(&[":1", &digits]));
+    add_step("KEYS n", &list(&[&bulk("n")]));
+    let commands = commands.join("\r\n");
 
     for server in 0..3 {
         let had_no_election =
@@ -124,7 +137,7 @@ fn every_server_filters_and_sorts_a_large_range() {
 #[test]
 fn a_connection_outlives_the_leader() {
     let servers = Servers::start(3);
-    let leader = servers.leader();
+    let leader = servers.wait_for_leader();
     let follower = (leader + 1) % 3;
     wait_until("all servers in the slots", || servers_in_slots(&servers, follower) == [0, 1, 2]);
 

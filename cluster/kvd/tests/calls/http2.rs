@@ -26,12 +26,24 @@ struct Frame {
     length: usize,
 }
 
+/// What the first frame of an answer announces.
+#[derive(PartialEq, Eq, Debug)]
+pub enum Answer {
+    Message,
+    Error,
+}
+
+// ---- Encoding calls ----
+
 /// Encodes a protobuf field of less than 16 KiB.
 pub fn field(tag: u8, content: &[u8]) -> Vec<u8> {
     const LENGTH_DELIMITED: u8 = 2;
+    const VARINT_CONTINUES: u8 = 0x80;
+
     // The length is always a varint of two bytes, with seven bits in each.
-    let header =
-        [tag << 3 | LENGTH_DELIMITED, content.len() as u8 | 0x80, (content.len() >> 7) as u8];
+    let low_bits = content.len() as u8 | VARINT_CONTINUES;
+    let high_bits = (content.len() >> 7) as u8;
+    let header = [tag << 3 | LENGTH_DELIMITED, low_bits, high_bits];
     [&header, content].concat()
 }
 
@@ -82,6 +94,8 @@ pub fn open_windows(bytes: u32, calls: u32) -> Vec<u8> {
     streams.flat_map(|stream| frame(WINDOW_UPDATE, 0, stream, &bytes.to_be_bytes())).collect()
 }
 
+// ---- Reading answers ----
+
 /// The frames that arrive until the connection closes. Their content is discarded.
 fn frames(mut connection: impl Read) -> impl Iterator<Item = Frame> {
     std::iter::from_fn(move || {
@@ -95,25 +109,24 @@ fn frames(mut connection: impl Read) -> impl Iterator<Item = Frame> {
     })
 }
 
-/// Reads until `count` answers have begun, or until the connection closes. Returns `true` for each
-/// answer with a message, and `false` for each error.
-pub fn answers(stream: TcpStream, count: usize) -> Vec<bool> {
+/// Reads until `count` answers have begun, or until the connection closes.
+pub fn read_answers(stream: TcpStream, count: usize) -> Vec<Answer> {
     let mut seen = BTreeSet::new();
     let mut frames = frames(stream);
-    let mut has_message = Vec::new();
-    while has_message.len() < count
+    let mut answers = Vec::new();
+    while answers.len() < count
         && let Some(frame) = frames.next()
     {
         // An error consists of a single frame of headers, which also ends the stream.
         if frame.kind == HEADERS && seen.insert(frame.stream) {
-            has_message.push(!frame.ends_stream);
+            answers.push(if frame.ends_stream { Answer::Error } else { Answer::Message });
         }
     }
-    has_message
+    answers
 }
 
 /// Reads until `count` answers have ended. Returns the sizes of their messages, 0 for an error.
-pub fn sizes(stream: impl Read, count: usize) -> Vec<usize> {
+pub fn read_sizes(stream: impl Read, count: usize) -> Vec<usize> {
     let mut frames = frames(stream);
     let mut bytes_by_stream = BTreeMap::new();
     let mut ended = Vec::new();

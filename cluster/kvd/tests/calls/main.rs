@@ -1,6 +1,9 @@
 //! What clients get from servers: the protocols and their limits, and answers from real servers
 //! that pause, stop, or have little memory.
 
+#[path = "../redis/mod.rs"]
+mod redis;
+
 mod backups;
 mod files;
 mod followers;

@@ -17,13 +17,18 @@ const MAX_MIB: u64 = 256;
 /// The number of reads over each protocol. Their answers together would have 1.6 GB.
 const READS: usize = 200;
 
+/// The most memory that a process has had resident, which Linux calls its high-water mark.
+fn peak_resident_mib(pid: u32) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+    let peak_kib: u64 = peak.trim_end_matches("kB").trim().parse().unwrap();
+    peak_kib / 1024
+}
+
 /// Checks the peak of each server's resident memory.
 fn assert_little_memory(servers: &Servers) {
     for server in 0..servers.addresses.len() {
-        let status = format!("/proc/{}/status", servers.rig.process(server + 1).child.id());
-        let status = std::fs::read_to_string(status).unwrap();
-        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
-        let peak = peak.trim_end_matches("kB").trim().parse::<u64>().unwrap() >> 10;
+        let peak = peak_resident_mib(servers.rig.process(server + 1).child.id());
         println!("server {server} has used {peak} MiB");
         assert!(peak < MAX_MIB);
     }
@@ -33,9 +38,16 @@ fn post(path: &str, body: &str) -> String {
     format!("POST {path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len())
 }
 
+/// Checks that the answer on each stream has one of the `allowed` beginnings, of 12 bytes each.
+#[track_caller]
+fn assert_answers_begin_with(streams: &mut [TcpStream], allowed: &[&str]) {
+    let answers: Vec<String> = streams.iter_mut().map(read_beginning).collect();
+    assert!(answers.iter().all(|answer| allowed.contains(&answer.as_str())), "{answers:?}");
+}
+
 /// Reads as much of an answer as shows whether it is a result or a refusal.
 fn read_beginning(stream: &mut TcpStream) -> String {
-    let mut bytes = [0; 12];
+    let mut bytes = [0; "HTTP/1.1 200".len()];
     stream.read_exact(&mut bytes).unwrap();
     String::from_utf8_lossy(&bytes).into_owned()
 }
@@ -49,26 +61,23 @@ fn large_reads_are_answered_or_refused() {
     for key in 0..8 {
         servers.call("/v3/kv/put", &json!({ "key": base64(key.to_string()), "value": value }));
     }
-    let leader = servers.leader();
+    let leader = servers.wait_for_leader();
+    let follower = 1 - leader;
 
     let range =
         post("/v3/kv/range", &json!({ "key": base64("0"), "range_end": base64("8") }).to_string());
     let send_many =
         |server, request: &str| (0..READS).map(|_| servers.send(server, request)).collect();
     let mut redis: Vec<TcpStream> = send_many(leader, "MGET 0 1 2 3 4 5 6 7\r\n");
-    let mut json: Vec<TcpStream> = send_many(1 - leader, &range);
+    let mut json: Vec<TcpStream> = send_many(follower, &range);
+    // In protobuf, a range has its first key in field 1, and its end in field 2.
     let range = [field(1, b"0"), field(2, b"8")].concat();
     let grpc = servers.send(leader, http2::calls("KV/Range", &range, READS as u32));
 
     // Every read gets the beginning of its answer, or a refusal.
-    assert_eq!(http2::answers(grpc.try_clone().unwrap(), READS).len(), READS);
-    for (streams, allowed) in [
-        (&mut redis, ["*8\r\n$1000000", "-TRYAGAIN kv", "-CLUSTERDOWN"].as_slice()),
-        (&mut json, &["HTTP/1.1 200", "HTTP/1.1 503"]),
-    ] {
-        let answers: Vec<String> = streams.iter_mut().map(read_beginning).collect();
-        assert!(answers.iter().all(|answer| allowed.contains(&answer.as_str())), "{answers:?}");
-    }
+    assert_eq!(http2::read_answers(grpc.try_clone().unwrap(), READS).len(), READS);
+    assert_answers_begin_with(&mut redis, &["*8\r\n$1000000", "-TRYAGAIN kv", "-CLUSTERDOWN"]);
+    assert_answers_begin_with(&mut json, &["HTTP/1.1 200", "HTTP/1.1 503"]);
     assert!(servers.version("ready") > 0, "small reads must still work");
     assert_little_memory(&servers);
 
@@ -91,6 +100,6 @@ fn a_request_beyond_a_limit_is_refused_before_it_is_decoded() {
 
     // Send only the length prefix of a 4 GB message.
     let long = servers.send(0, http2::calls_with_prefix("KV/Put", &[0, 255, 0, 0, 0], 1));
-    assert_eq!(http2::answers(long, 1), [false]);
+    assert_eq!(http2::read_answers(long, 1), [http2::Answer::Error]);
     assert_little_memory(&servers);
 }

@@ -18,7 +18,7 @@ fn etcdctl_repeats_no_write_with_an_unknown_outcome() {
 
     // On a busy machine, the leader may step down before the calls arrive.
     for round in 0..10 {
-        let leader = servers.leader();
+        let leader = servers.wait_for_leader();
         let address = &servers.addresses[leader];
         let followers = [1, 2].map(|n| (leader + n) % 3);
         let key = format!("key-{round}");
@@ -38,7 +38,7 @@ fn etcdctl_repeats_no_write_with_an_unknown_outcome() {
         let put = printed(put);
         let take_lock = printed(take_lock);
 
-        servers.leader();
+        servers.wait_for_leader();
         assert!(servers.version(&key) <= 1, "written twice: {put}");
         assert!(!take_lock.contains("FAILURE"), "nobody else has taken the lock: {take_lock}");
         if put.contains("may or may not take effect") {
@@ -65,7 +65,7 @@ fn a_password_does_not_disturb_a_cluster_without_a_token() {
 #[test]
 fn an_orderly_stop_finishes_open_grpc_calls() {
     let servers = Servers::start(3);
-    let leader = servers.leader();
+    let leader = servers.wait_for_leader();
     let follower = (leader + 1) % 3;
 
     servers.signal(leader, "STOP");
@@ -83,7 +83,7 @@ fn an_orderly_stop_finishes_open_grpc_calls() {
     // A server that did not wait for its calls would exit during this pause.
     labrt::sleep(Duration::from_millis(400));
     servers.signal(leader, "CONT");
-    assert_eq!(http2::answers(stream, 1).len(), 1, "the connection closed before the answer");
+    assert_eq!(http2::read_answers(stream, 1).len(), 1, "the connection closed before the answer");
 }
 
 #[test]

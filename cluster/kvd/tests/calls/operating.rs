@@ -17,12 +17,12 @@ use crate::servers::{Servers, TIMEOUT, wait_for};
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Starts a server whose log goes to a pipe.
-fn start(options: &str) -> Process {
+fn spawn_kvd(options: &str) -> Process {
     let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
     Process::spawn(kvd.args(options.split(' ')).stderr(Stdio::piped()).env_remove("RUST_LOG"))
 }
 
-fn address(kvd: &Process) -> String {
+fn wait_for_address(kvd: &Process) -> String {
     kvd.listens_at().expect("it starts").to_string()
 }
 
@@ -37,7 +37,7 @@ fn kv(servers: &Servers, words: &[&str]) -> String {
 #[test]
 fn the_log_names_the_version_and_each_leader() {
     let servers = Servers::start(3);
-    let first = servers.leader();
+    let first = servers.wait_for_leader();
     let other = (first + 1) % 3;
     let log = || servers.rig.log(other + 1);
     let find_announcement = |leader: usize| {
@@ -60,7 +60,7 @@ fn the_log_names_the_version_and_each_leader() {
 #[test]
 fn a_log_in_json_ends_with_the_reason_in_json() {
     let mut log = String::new();
-    start("--log json --id 1").child.stderr.take().unwrap().read_to_string(&mut log).unwrap();
+    spawn_kvd("--log json --id 1").child.stderr.take().unwrap().read_to_string(&mut log).unwrap();
     let line: Value = serde_json::from_str(&log).unwrap();
     assert!(line["level"] == "error" && log.contains("--cluster"), "{log}");
 }
@@ -69,8 +69,8 @@ fn a_log_in_json_ends_with_the_reason_in_json() {
 /// pipe.
 #[test]
 fn a_server_whose_log_is_not_read_keeps_serving() {
-    let mut kvd = start("--id 1 --cluster 1=127.0.0.1:0 --unsafe-memory");
-    let address = address(&kvd);
+    let mut kvd = spawn_kvd("--id 1 --cluster 1=127.0.0.1:0 --unsafe-memory");
+    let address = wait_for_address(&kvd);
     let options = wire::Options::new("x".repeat(64), wire::CLIENT, [(1, address.clone())].into());
 
     // Make the thousand connections fifty at a time.
@@ -105,7 +105,7 @@ fn a_server_that_waits_to_join_is_alive_and_not_ready() {
     let metrics = servers.rig.addresses[3];
     let join = &servers.addresses[0];
     let data = data.display();
-    let _kvd = start(&format!("--id 2 --join {join} --data {data} --metrics {metrics}"));
+    let _kvd = spawn_kvd(&format!("--id 2 --join {join} --data {data} --metrics {metrics}"));
 
     assert!(wait_for("/livez", || get(metrics, "/livez")).starts_with("HTTP/1.1 200"));
     assert!(get(metrics, "/readyz").unwrap().starts_with("HTTP/1.1 503"));
@@ -129,9 +129,9 @@ fn an_expired_certificate_takes_only_its_server_out_of_service() {
     let options = |id| {
         format!("--id {id} --cluster {id}=127.0.0.1:0 --unsafe-memory --tls {}", folder.display())
     };
-    let servers =
-        [format!("{} --metrics {metrics}", options(1)), options(2)].map(|options| start(&options));
-    let addresses: Vec<String> = servers.iter().map(address).collect();
+    let servers = [format!("{} --metrics {metrics}", options(1)), options(2)]
+        .map(|options| spawn_kvd(&options));
+    let addresses: Vec<String> = servers.iter().map(wait_for_address).collect();
 
     wait_for("the reason", || {
         get(metrics, "/readyz")?.find("certificate of this server has expired")
@@ -153,7 +153,7 @@ fn the_command_snapshot_leaves_a_snapshot_on_every_disk() {
         files.any(|file| file.unwrap().file_name().to_string_lossy().starts_with("snapshot-"))
     };
 
-    assert!(!has_snapshot(servers.leader() + 1));
+    assert!(!has_snapshot(servers.wait_for_leader() + 1));
     assert_eq!(kv(&servers, &["snapshot"]).lines().count(), 3);
     assert!((1..=3).all(has_snapshot));
 }

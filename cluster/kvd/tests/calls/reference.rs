@@ -82,24 +82,22 @@ fn render_sections(command: &str, inherited: &[Row], shown: &mut BTreeSet<Row>) 
     let level = if command.contains(' ') { "###" } else { "##" };
     let mut page = format!("\n{level} {command}\n\n{about}.\n");
 
-    let mut table = String::new();
+    let is_server = command == "kvd";
+    let mut table = Vec::new();
     let mut shown_before = Vec::new();
     for row in arguments.iter().filter(|row| !inherited.contains(row)) {
-        let Row { name, about } = row;
-        let is_option = name.starts_with('-');
+        let is_option = row.name.starts_with('-');
         if is_option && !shown.insert(row.clone()) {
-            shown_before.push(format!("`{}`", name.split(' ').next().unwrap()));
-            continue;
+            shown_before.push(format!("`{}`", row.name.split(' ').next().unwrap()));
+        } else {
+            table.push(row);
         }
-        let line = toml_line(name).map_or_else(String::new, |line| format!("`{line}` "));
-        let column = if command == "kvd" { format!("{line}| ") } else { String::new() };
-        table += &format!("| `{name}` | {column}{} |\n", about.replace('|', "\\|"));
     }
 
-    if command == "kvd" {
-        page += &format!("\n| Option | In `kvd.toml` | Meaning |\n|---|---|---|\n{table}");
+    if is_server {
+        page += &render_server_options(&table);
     } else if !table.is_empty() {
-        page += &format!("\n| Argument | Meaning |\n|---|---|\n{table}");
+        page += &render_arguments(&table);
     }
     if !shown_before.is_empty() {
         let lines: Vec<String> =
@@ -108,11 +106,34 @@ fn render_sections(command: &str, inherited: &[Row], shown: &mut BTreeSet<Row>) 
     }
 
     // The options of `kvd` itself are those of a server, which not every command takes.
-    let inherited = if command == "kvd" { &[] } else { &arguments[..] };
+    let inherited = if is_server { &[] } else { &arguments[..] };
     for name in subcommands {
         page += &render_sections(&format!("{command} {name}"), inherited, shown);
     }
     page
+}
+
+/// The table for `kvd` itself, which also shows each option's form in the configuration file.
+fn render_server_options(rows: &[&Row]) -> String {
+    let mut table = "\n| Option | In `kvd.toml` | Meaning |\n|---|---|---|\n".to_owned();
+    for Row { name, about } in rows {
+        let in_file = toml_line(name).map_or_else(String::new, |line| format!("`{line}` "));
+        table += &format!("| `{name}` | {in_file}| {} |\n", escape_cell(about));
+    }
+    table
+}
+
+/// The table for any other command.
+fn render_arguments(rows: &[&Row]) -> String {
+    let mut table = "\n| Argument | Meaning |\n|---|---|\n".to_owned();
+    for Row { name, about } in rows {
+        table += &format!("| `{name}` | {} |\n", escape_cell(about));
+    }
+    table
+}
+
+fn escape_cell(text: &str) -> String {
+    text.replace('|', "\\|")
 }
 
 #[test]
@@ -132,9 +153,11 @@ fn the_page_of_options_is_as_recorded() {
 fn the_file_takes_every_option_in_the_form_that_the_page_shows() {
     let folder = rig::Folder::new("kvd-options");
     let mut settings = Settings::default();
-    let file = settings.server.config.insert(folder.join("kvd.toml")).clone();
+    let file = folder.join("kvd.toml");
+    settings.server.config = Some(file.clone());
 
     for line in help("kvd").arguments.iter().filter_map(|row| toml_line(&row.name)) {
+        // Fill in the placeholders that the parser would not accept.
         let line = line.replace("= ID", "= 1").replace("BYTES", "1").replace("FORMAT", "json");
         fs::write(&file, line.replace("[cluster]", "[cluster]\n1 = \"a:1\"")).unwrap();
         // This method parses the file without requiring the options to be complete.

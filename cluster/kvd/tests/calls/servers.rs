@@ -23,7 +23,7 @@ impl Servers {
     /// Starts `count` servers, and waits until one leads.
     pub fn start(count: usize) -> Servers {
         let servers = Servers::start_with(count, |_| Vec::new());
-        servers.leader();
+        servers.wait_for_leader();
         servers
     }
 
@@ -54,8 +54,8 @@ impl Servers {
         number(&self.call("/v3/kv/range", &json!({ "key": base64(key) }))["kvs"][0]["version"])
     }
 
-    /// The index of the leader, once it serves.
-    pub fn leader(&self) -> usize {
+    /// Waits until a write of the key `ready` succeeds, and returns the index of the leader.
+    pub fn wait_for_leader(&self) -> usize {
         wait_for("a leader", || {
             self.call("/v3/kv/put", &json!({ "key": base64("ready") }));
             let status = self.call("/v3/maintenance/status", &json!({}));

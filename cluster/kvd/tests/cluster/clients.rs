@@ -21,6 +21,10 @@ const KEYS: usize = 4;
 /// A history with fewer answers proves little about the servers.
 pub const ANSWERS_MIN: usize = 100;
 
+/// [`Load::wait_for_answers`] gives up after this many polls, which take 20 s.
+const MAX_POLLS: u32 = 200;
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
 /// The running clients.
 pub struct Load {
     recorder: Recorder<Input, Output>,
@@ -52,11 +56,11 @@ impl Load {
     /// whether they have them. Earlier answers cannot show what the last fault has done.
     pub fn wait_for_answers(&self) -> bool {
         let wanted = self.answered.load(Ordering::Acquire) + ANSWERS_MIN;
-        for _ in 0..200 {
+        for _ in 0..MAX_POLLS {
             if self.answered.load(Ordering::Acquire) >= wanted {
                 return true;
             }
-            labrt::sleep(Duration::from_millis(100));
+            labrt::sleep(POLL_INTERVAL);
         }
         false
     }
@@ -71,6 +75,29 @@ impl Load {
     }
 }
 
+/// A client of the JSON gateway at one address.
+struct Connection {
+    address: String,
+    gateway: Client,
+}
+
+impl Connection {
+    fn new(address: String) -> Connection {
+        let gateway = Client::new(vec![address.clone()], Duration::from_secs(5));
+        Connection { address, gateway }
+    }
+}
+
+/// Chooses an operation. Half are Gets, and the rest write `value`, half of them only at `version`.
+fn random_input(value: String, version: u64) -> Input {
+    let op = match random_range(0..4) {
+        0 | 1 => Op::Get,
+        2 => Op::Put(value),
+        _ => Op::PutVersion(version, value),
+    };
+    Input { key: random_range(0..KEYS).to_string(), op }
+}
+
 /// Runs the client with this number until `stop` is set.
 fn use_store(
     client: usize,
@@ -80,7 +107,7 @@ fn use_store(
     answered: &AtomicUsize,
 ) {
     let mut history = recorder.client();
-    let mut connection: Option<(String, Client)> = None;
+    let mut connection: Option<Connection> = None;
     let mut server = client % servers.len();
     // The version that this client has read last, which its conditional Puts expect.
     let mut version = 0;
@@ -90,21 +117,13 @@ fn use_store(
         }
         labrt::sleep(Duration::from_millis(random_range(0..6)));
 
-        let value = format!("{client}.{sequence}");
-        let op = match random_range(0..4) {
-            0 | 1 => Op::Get,
-            2 => Op::Put(value),
-            _ => Op::PutVersion(version, value),
-        };
-        let input = Input { key: random_range(0..KEYS).to_string(), op };
+        // Values are unique, so that each read identifies the write that it has seen.
+        let input = random_input(format!("{client}.{sequence}"), version);
 
         // A server gets a new address whenever it restarts.
         let address = servers[server].lock().to_string();
-        let gateway = match connection.take() {
-            Some((known, client)) if known == address => client,
-            _ => Client::new(vec![address.clone()], Duration::from_secs(5)),
-        };
-        let (_, gateway) = connection.insert((address, gateway));
+        connection = connection.filter(|open| open.address == address);
+        let gateway = &mut connection.get_or_insert_with(|| Connection::new(address)).gateway;
 
         match execute(&mut history, gateway, input) {
             Ok(output) => {
@@ -136,7 +155,7 @@ pub fn execute(
     match &answer {
         Ok(answer) => call.returned(output(is_txn, answer)),
         Err(Error::Rejected(reason)) => panic!("the request is rejected: {reason}"),
-        // A read changes nothing.
+        // A read changes nothing, so only a write can have an unknown outcome.
         Err(Error::Unknown(_)) if !is_read => call.unknown(),
         Err(_) => call.did_not_happen(),
     }

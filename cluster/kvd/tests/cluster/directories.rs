@@ -36,11 +36,22 @@ impl Servers {
         others.map(|other| self.addresses[other].to_string()).collect::<Vec<_>>().join(",")
     }
 
+    /// Starts a server with `--join` in place of `--cluster`.
+    fn run_joining(&self, id: usize) {
+        self.run_with(id, &["--join", &self.join_addresses(id)]);
+    }
+
+    fn wait_until_all_are_ready(&self) {
+        for id in 1..=3 {
+            self.wait_for_readiness(id);
+        }
+    }
+
     fn wait_for_readiness(&self, id: usize) {
         rig::wait_until_ready(self.addresses[id], TIMEOUT);
     }
 
-    /// The commit index in a server's `identity.json`.
+    /// The commit index in a server's `identity.json`, or 0 if it has not saved one yet.
     fn saved_commit(&self, id: usize) -> u64 {
         let text = std::fs::read(self.data(id).join("identity.json")).unwrap_or_default();
         serde_json::from_slice::<Value>(&text).unwrap_or_default()["end"].as_u64().unwrap_or(0)
@@ -131,13 +142,10 @@ fn machines_that_have_joined_survive_a_power_cut() {
     let servers = Servers::start();
     servers.put(1, "old");
 
-    let join = |id| servers.run_with(id, &["--join", &servers.join_addresses(id)]);
     for id in 1..=3 {
-        for id in 1..=3 {
-            servers.wait_for_readiness(id);
-        }
+        servers.wait_until_all_are_ready();
         servers.move_data_aside(id);
-        join(id);
+        servers.run_joining(id);
     }
 
     // Now no server has `--cluster` in its options. Only two come back after the power cut.
@@ -146,29 +154,26 @@ fn machines_that_have_joined_survive_a_power_cut() {
         servers.kill(id);
     }
     for id in 1..=2 {
-        join(id);
+        servers.run_joining(id);
     }
     assert!(servers.has(1, "old"));
 
-    // The other commands need no `--cluster` on such a machine either.
+    // A backup needs no `--cluster` on such a machine either, nor does the start after a restore.
+    back_up_and_restore_joined_servers(&servers);
+    assert!(servers.has(2, "old"));
+}
+
+/// Takes a backup with the options of server 1, and restarts all servers from it with `--join`.
+fn back_up_and_restore_joined_servers(servers: &Servers) {
     let file = servers.folder.join("backup");
     let mut backup = Command::new(env!("CARGO_BIN_EXE_kvd"));
     backup.arg("backup").arg(&file).args(["--join", &servers.join_addresses(1), "--data"]);
     rig::succeeds(backup.arg(servers.data(1)));
 
+    servers.restore_all(&file);
     for id in 1..=3 {
-        servers.kill(id);
-        std::fs::remove_dir_all(servers.data(id)).unwrap();
-        servers.run_offline(
-            id,
-            &["restore", file.to_str().unwrap()],
-            &servers.member_entries(&[1, 2, 3]),
-        );
+        servers.run_joining(id);
     }
-    for id in 1..=3 {
-        join(id);
-    }
-    assert!(servers.has(2, "old"));
 }
 
 /// Server 2 starts from a stale copy. Together with server 3, which was down, it forms a majority
@@ -213,10 +218,9 @@ fn a_crashed_server_keeps_the_last_copy_of_a_write() {
 fn a_copied_id_does_not_stop_the_real_server() {
     let servers = Servers::start();
     servers.put(1, "old");
-    for id in 1..=3 {
-        servers.wait_for_readiness(id);
-    }
+    servers.wait_until_all_are_ready();
 
+    // The impostor has the address and the files of machine 4, and claims id 3.
     servers.kill(3);
     let listen = servers.addresses[4].to_string();
     run_as(&servers, 4, 3, &["--listen", &listen, "--join", &servers.join_addresses(3)]);

@@ -8,15 +8,16 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use kvd::client::{Client, base64, bytes};
 use serde_json::json;
 
 use crate::disturbed::Disturbance;
-use crate::processes::{Cluster, Program};
+use crate::processes::{Cluster, Program, followers_of};
 use crate::protocols::get;
+use crate::writers::Writers;
 
 /// The interval of heartbeats.
 const HEARTBEAT: Duration = Duration::from_millis(100);
@@ -45,10 +46,31 @@ fn has_metric(cluster: &Cluster, server: usize, name: &str, value: u64) -> bool 
 
 // ---- Slow and replaced disks ----
 
+/// Starts `count` clients that each write their own key through `server`, and add up their
+/// acknowledged writes in `written`.
+fn start_writers(
+    cluster: &Cluster,
+    server: usize,
+    count: u32,
+    written: Arc<AtomicU32>,
+) -> Writers<()> {
+    let address = cluster.address(server);
+    Writers::start(count, move |writer, stop| {
+        let mut client = Client::new(vec![address.to_string()], Duration::from_secs(10));
+        let put = json!({ "key": base64(writer.to_string()), "value": base64("x") });
+        while !stop.is_set() {
+            if client.call_here("/v3/kv/put", &put).is_ok() {
+                written.fetch_add(1, Ordering::AcqRel);
+            }
+        }
+    })
+}
+
 /// Every flush takes 500 ms on all servers, and one is always in progress. No heartbeat may be
 /// late.
 #[test]
 fn heartbeats_continue_while_a_flush_takes_500_ms() {
+    const FLUSH_MICROS: u64 = 500_000;
     const WRITERS: u32 = 4;
     /// Two flushes a second allow each writer two writes. This is almost twice their total.
     const MAX_WRITES_PER_SECOND: f64 = 15.0;
@@ -59,32 +81,17 @@ fn heartbeats_continue_while_a_flush_takes_500_ms() {
     let cluster = Cluster::running(Program::Disturbed(None), 3);
     let leader = cluster.wait_for_leader();
     for server in 0..3 {
-        cluster.disturb(server, Disturbance::Slow { min_micros: 500_000, max_micros: 500_000 });
+        let slow = Disturbance::Slow { min_micros: FLUSH_MICROS, max_micros: FLUSH_MICROS };
+        cluster.disturb(server, slow);
     }
 
     // The writers keep the disks busy.
-    let stop = Arc::new(AtomicBool::new(false));
     let written = Arc::new(AtomicU32::new(0));
-    let writers: Vec<_> = (0..WRITERS)
-        .map(|number| {
-            let stop = Arc::clone(&stop);
-            let written = Arc::clone(&written);
-            let address = cluster.address(leader).to_string();
-            labrt::spawn(move || {
-                let mut client = Client::new(vec![address], Duration::from_secs(10));
-                let put = json!({ "key": base64(number.to_string()), "value": base64("x") });
-                while !stop.load(Ordering::Acquire) {
-                    if client.call_here("/v3/kv/put", &put).is_ok() {
-                        written.fetch_add(1, Ordering::AcqRel);
-                    }
-                }
-            })
-        })
-        .collect();
+    let writers = start_writers(&cluster, leader, WRITERS, Arc::clone(&written));
 
-    let followers = [(leader + 1) % 3, (leader + 2) % 3];
-    let take_silences = || followers.map(|to| cluster.link(leader, to).longest_silence());
-    labrt::sleep(Duration::from_millis(500));
+    let take_silences =
+        || followers_of(leader).map(|to| cluster.link(leader, to).longest_silence());
+    labrt::sleep(Duration::from_micros(FLUSH_MICROS));
     take_silences(); // starts a new period of measurement
 
     // A busy machine delays a heartbeat now and then, but a leader that waited for its disk would
@@ -101,10 +108,7 @@ fn heartbeats_continue_while_a_flush_takes_500_ms() {
     };
     let seconds = began.elapsed().as_secs_f64();
     let written = written.load(Ordering::Acquire);
-    stop.store(true, Ordering::Release);
-    for writer in writers {
-        writer.join().unwrap();
-    }
+    writers.finish();
 
     println!("{written} writes; the leader was silent for {longest:?} at most");
     assert!(is_punctual(longest), "missed: {longest:?}");
@@ -126,8 +130,7 @@ fn a_server_with_a_new_disk_recovers_while_the_others_serve() {
 
     let cluster = Cluster::running(Program::Kvd, 3);
     let leader = cluster.wait_for_leader();
-    let new = (leader + 1) % 3;
-    let other = (leader + 2) % 3;
+    let [new, other] = followers_of(leader);
     let key = |number: u32| base64(number.to_string());
     let mut client = cluster.client_of(&[leader]);
 
@@ -155,7 +158,7 @@ fn a_server_with_a_new_disk_recovers_while_the_others_serve() {
 #[test]
 fn a_backup_is_restored_on_all_servers() {
     let cluster = Cluster::running(Program::Kvd, 3);
-    let saved = (cluster.wait_for_leader() + 1) % 3;
+    let saved = cluster.wait_for_follower();
     let put = |key| json!({ "key": base64(key), "value": base64("x") });
     cluster.client().call("/v3/kv/put", &put("before")).unwrap();
     let has_entry = || has_metric(&cluster, saved, "kvd_keys", 1);
@@ -287,7 +290,7 @@ fn a_server_waits_for_free_disk_space() {
 
     let cluster = Cluster::running(Program::Kvd, 3);
     let leader = cluster.wait_for_leader();
-    let [full, other] = [1, 2].map(|after| (leader + after) % 3);
+    let [full, other] = followers_of(leader);
     let Some(disks) = give_small_disks(&cluster, &[full]) else { return };
     let filler = fill_leaving(&disks[&full], 3 << 20);
 
@@ -325,43 +328,50 @@ fn a_server_waits_for_free_disk_space() {
 /// metric must show that it waits.
 #[test]
 fn a_server_without_space_to_catch_up_reports_a_full_disk() {
-    let cluster = Cluster::running(Program::Kvd, 3);
-    let Some(disks) = give_small_disks(&cluster, &[2]) else { return };
+    const LAGGING: usize = 2;
+    /// The missed values have 3 MB, about three times the free space.
+    const MISSED_KEYS: u32 = 30;
+    const FREE_BYTES: u64 = 1 << 20;
 
-    // Server 2 misses 3 MB of writes, and has space for 1 MiB.
-    cluster.kill(2);
-    let filler = fill_leaving(&disks[&2], 1 << 20);
+    let cluster = Cluster::running(Program::Kvd, 3);
+    let Some(disks) = give_small_disks(&cluster, &[LAGGING]) else { return };
+    let reports = |metric, value| has_metric(&cluster, LAGGING, metric, value);
+
+    cluster.kill(LAGGING);
+    let filler = fill_leaving(&disks[&LAGGING], FREE_BYTES);
     let mut client = cluster.client_of(&[0, 1]);
-    for number in 0..30 {
+    for number in 0..MISSED_KEYS {
         wait_for_write(&mut client, number);
     }
 
-    cluster.start_server(2);
-    wait_until("a report of the full disk", || has_metric(&cluster, 2, "kvd_disk_full", 1));
-    let ready = get(cluster.address(2), "/readyz");
+    cluster.start_server(LAGGING);
+    wait_until("a report of the full disk", || reports("kvd_disk_full", 1));
+    let ready = get(cluster.address(LAGGING), "/readyz");
     assert!(ready.contains("503 Service Unavailable"), "{ready}");
 
     std::fs::remove_file(filler).unwrap();
     wait_until("the server catches up", || {
-        has_metric(&cluster, 2, "kvd_disk_full", 0) && has_metric(&cluster, 2, "kvd_keys", 30)
+        reports("kvd_disk_full", 0) && reports("kvd_keys", MISSED_KEYS.into())
     });
 }
 
 /// Another program fills the leader's disk. Its log still fits, but no snapshot would.
 #[test]
 fn a_full_leader_hands_over_to_servers_with_free_space() {
+    const KEYS: u32 = 10;
+    const STORE_BYTES: u64 = KEYS as u64 * VALUE_BYTES as u64;
+
     let cluster = Cluster::start(3);
     let Some(disks) = give_small_disks(&cluster, &[0, 1, 2]) else { return };
     let mut client = cluster.client();
-    for number in 0..10 {
+    for number in 0..KEYS {
         wait_for_write(&mut client, number);
     }
 
-    // Leave space for half of the store.
     let full = cluster.wait_for_leader();
-    fill_leaving(&disks[&full], 5 * VALUE_BYTES as u64);
+    fill_leaving(&disks[&full], STORE_BYTES / 2);
     wait_until("a different leader", || cluster.leader().is_some_and(|leader| leader != full));
-    wait_for_write(&mut client, 10);
+    wait_for_write(&mut client, KEYS);
 }
 
 /// The disks of all servers are full, which is the usual case because they hold the same data.
@@ -379,6 +389,8 @@ fn full_disks_of_a_majority_accept_deletes_and_then_writes() {
 
 /// Gives the servers in `small` small disks, writes until they are full, and deletes keys.
 fn deletes_free_disk_space(small: &[usize]) {
+    const DELETED_KEYS: u32 = 20;
+
     let cluster = Cluster::start(3);
     let Some(_disks) = give_small_disks(&cluster, small) else { return };
     let mut client = cluster.client();
@@ -387,14 +399,15 @@ fn deletes_free_disk_space(small: &[usize]) {
     let refused = refused.expect("the disks must fill up before 100 MB").to_string();
     assert!(refused.contains("delete something first"), "{refused}");
 
-    let first_twenty = json!({ "key": number_key(0), "range_end": number_key(20) });
-    client.call("/v3/kv/deleterange", &first_twenty).unwrap();
-    // The next snapshot frees the space of the deleted keys, so more fits than before.
+    let deleted_range = json!({ "key": number_key(0), "range_end": number_key(DELETED_KEYS) });
+    client.call("/v3/kv/deleterange", &deleted_range).unwrap();
+
+    // The next snapshot frees the space of the deleted keys, so all but one must fit again.
     for round in 0..3 {
-        for number in 0..19 {
+        for number in 0..DELETED_KEYS - 1 {
             wait_for_write(&mut client, number);
         }
-        client.call("/v3/kv/deleterange", &first_twenty).unwrap();
+        client.call("/v3/kv/deleterange", &deleted_range).unwrap();
         assert!((0..3).all(|server| cluster.is_running(server)), "round {round}");
     }
     cluster.kill_all();
@@ -412,8 +425,9 @@ fn a_full_leader_accepts_deletes_or_is_reported() {
     full_disks_are_reported(&[0, 1]);
 }
 
-/// `full` has the positions of the servers to fill, counted from the leader, which is 0.
-fn full_disks_are_reported(full: &[usize]) {
+/// Fills the disks of two servers, checks the errors that a client gets, and frees the disks again.
+/// The servers are counted from the leader, whose offset is 0.
+fn full_disks_are_reported(offsets_from_leader: &[usize; 2]) {
     let cluster = Cluster::start(3);
     let Some(disks) = give_small_disks(&cluster, &[0, 1, 2]) else { return };
     let mut client = cluster.client();
@@ -422,11 +436,12 @@ fn full_disks_are_reported(full: &[usize]) {
     }
 
     let leader = cluster.wait_for_leader();
-    let mut full: Vec<usize> = full.iter().map(|after| (leader + after) % 3).collect();
+    let mut full = offsets_from_leader.map(|offset| (leader + offset) % 3);
     full.sort_unstable();
-    let fillers: Vec<_> = full.iter().map(|server| fill_leaving(&disks[server], 100_000)).collect();
+    let fillers = full.map(|server| fill_leaving(&disks[&server], VALUE_BYTES as u64));
 
-    let expected_error = format!("the disk is full on server {}, {}: ", full[0] + 1, full[1] + 1);
+    let [first_id, second_id] = full.map(|server| server + 1);
+    let expected_error = format!("the disk is full on server {first_id}, {second_id}: ");
     wait_until(&expected_error, || {
         let refused = client.call("/v3/kv/put", &put(1)).err();
         refused.is_some_and(|problem| problem.to_string().contains(&expected_error))

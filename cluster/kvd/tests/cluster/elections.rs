@@ -10,6 +10,24 @@ use serde_json::json;
 use crate::number_from_env;
 use crate::processes::{Cluster, Program};
 
+/// How the leader fails.
+#[derive(Clone, Copy)]
+enum Outage {
+    /// Its process is killed, which closes its connections.
+    Crash,
+    /// Its process is paused, so the others notice only its silence.
+    Pause,
+}
+
+impl Outage {
+    fn signal(self) -> &'static str {
+        match self {
+            Outage::Crash => "KILL",
+            Outage::Pause => "STOP",
+        }
+    }
+}
+
 /// Waits until another server leads and has executed a write.
 fn wait_for_successor(cluster: &Cluster, old_leader: usize) {
     let began = labrt::now();
@@ -35,26 +53,24 @@ fn wait_for_successor(cluster: &Cluster, old_leader: usize) {
     }
 }
 
-/// Takes the leader out with `signal`, which is `KILL` or `STOP`, and measures the time until its
-/// successor has executed a write. Then brings the old leader back.
-fn measure_failover(cluster: &Cluster, signal: &str) -> Duration {
+/// Takes the leader out, and measures the time until its successor has executed a write. Then
+/// brings the old leader back.
+fn measure_failover(cluster: &Cluster, outage: Outage) -> Duration {
     let old_leader = cluster.wait_for_leader();
     // The kill comes at a random moment between two heartbeats.
     labrt::sleep(Duration::from_millis(labrt::random_range(300..500)));
 
     let began = labrt::now();
-    if signal == "KILL" {
-        cluster.kill(old_leader);
-    } else {
-        cluster.signal(old_leader, signal);
+    match outage {
+        Outage::Crash => cluster.kill(old_leader),
+        Outage::Pause => cluster.signal(old_leader, "STOP"),
     }
     wait_for_successor(cluster, old_leader);
     let failover_time = began.elapsed();
 
-    if signal == "KILL" {
-        cluster.start_server(old_leader);
-    } else {
-        cluster.signal(old_leader, "CONT");
+    match outage {
+        Outage::Crash => cluster.start_server(old_leader),
+        Outage::Pause => cluster.signal(old_leader, "CONT"),
     }
     failover_time
 }
@@ -63,9 +79,10 @@ fn measure_failover(cluster: &Cluster, signal: &str) -> Duration {
 fn another_server_leads_soon() {
     let count = number_from_env("CLUSTER_ELECTIONS").unwrap_or(5) as usize;
     let cluster = Cluster::running(Program::Kvd, 3);
-    for signal in ["KILL", "STOP"] {
+    for outage in [Outage::Crash, Outage::Pause] {
+        let signal = outage.signal();
         let mut times: Vec<Duration> =
-            (0..count).map(|_| measure_failover(&cluster, signal)).collect();
+            (0..count).map(|_| measure_failover(&cluster, outage)).collect();
         times.sort_unstable();
 
         // The 99th percentile. With fewer than 100 samples, this is the maximum.

@@ -3,6 +3,7 @@
 
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::ops::Deref;
+use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
 
@@ -37,6 +38,7 @@ pub fn run_as(servers: &rig::Servers, id: usize, claimed: usize, options: &[&str
     servers.spawn(id, kvd.arg(servers.data(id)));
 }
 
+/// Starting servers.
 impl Servers {
     /// Starts servers 1 to 3. Up to nine can run.
     pub fn start() -> Servers {
@@ -77,23 +79,31 @@ impl Servers {
     /// Starts a server. Servers 1 to 3 know each other, and later ones join through one of them.
     /// Their `--join` also lists a server that is not running.
     pub fn run(&self, id: usize) {
-        let running = [3, 2, 1].into_iter().filter(|id| self.is_running(*id));
-        let contacts =
-            [self.dead_address()].into_iter().chain(running.map(|id| self.addresses[id]));
-        let contacts: Vec<String> = contacts.map(|address| address.to_string()).collect();
-        let (option, value) = match id {
-            1..=3 => ("--cluster", self.members(1..=3)),
-            _ => ("--join", contacts.join(",")),
-        };
-        self.run_with(id, &[option, &value]);
+        match id {
+            1..=3 => self.run_with(id, &["--cluster", &self.members(1..=3)]),
+            _ => self.run_with(id, &["--join", &self.contacts()]),
+        }
+    }
+
+    /// The value of `--join`: a dead address, and then those of the running servers among 1 to 3.
+    fn contacts(&self) -> String {
+        let mut contacts = vec![self.dead_address().to_string()];
+        for id in [3, 2, 1] {
+            if self.is_running(id) {
+                contacts.push(self.addresses[id].to_string());
+            }
+        }
+        contacts.join(",")
     }
 
     /// Starts a server with these options.
     pub fn run_with(&self, id: usize, options: &[&str]) {
         run_as(self, id, id, options);
     }
+}
 
-    /// The ids of the running servers.
+/// Finding the running servers and their leader.
+impl Servers {
     fn running_ids(&self) -> impl Iterator<Item = usize> {
         (1..self.addresses.len()).filter(|id| self.is_running(*id))
     }
@@ -124,13 +134,16 @@ impl Servers {
         leads.then(|| number(&status["raftTerm"]))
     }
 
-    /// The leader's term.
+    /// Waits for a leader, and returns its term.
     pub fn term(&self) -> u64 {
         let mut client =
             Client::new(vec![self.addresses[self.wait_for_leader()].to_string()], TIMEOUT);
         number(&client.call_here("/v3/maintenance/status", &json!({})).unwrap()["raftTerm"])
     }
+}
 
+/// The operator's commands.
+impl Servers {
     /// The command `kv member` with these arguments, which is killed after a minute.
     pub fn member_command(&self, words: &[&str]) -> Command {
         let mut command = Command::new("timeout");
@@ -164,12 +177,25 @@ impl Servers {
         rig::succeeds(kvd.arg("--data").arg(self.data(id)));
     }
 
+    /// Kills servers 1 to 3, and replaces their data directories with ones restored from `backup`.
+    pub fn restore_all(&self, backup: &Path) {
+        let members = self.member_entries(&[1, 2, 3]);
+        for id in 1..=3 {
+            self.kill(id);
+            std::fs::remove_dir_all(self.data(id)).unwrap();
+            self.run_offline(id, &["restore", backup.to_str().unwrap()], &members);
+        }
+    }
+
     /// The ids in the output of `kv member list`.
     pub fn member_ids(&self) -> Vec<String> {
         let list = self.member(&["list"]);
         list.lines().filter_map(|line| line.split_once('=')).map(|(id, _)| id.to_owned()).collect()
     }
+}
 
+/// One server's keys, files and log.
+impl Servers {
     /// Repeats a request to one server until it is answered.
     pub fn ask(&self, id: usize, path: &str, body: &Value) -> Value {
         let call = || Client::new(vec![self.addresses[id].to_string()], TIMEOUT).call(path, body);

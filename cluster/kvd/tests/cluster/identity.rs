@@ -15,7 +15,7 @@ use labrt::random_u64;
 use serde_json::json;
 
 use crate::disks::copy_files;
-use crate::processes::{Cluster, Program};
+use crate::processes::{Cluster, Program, followers_of};
 use crate::protocols::get;
 
 /// The exit code of a server that refuses its data directory.
@@ -62,7 +62,7 @@ fn the_data_directory_of_another_cluster_is_refused() {
     let keys = [put_random_key(&cluster)];
     put_random_key(&other);
 
-    let wrong = (cluster.wait_for_leader() + 1) % 3;
+    let wrong = cluster.wait_for_follower();
     cluster.stop(wrong);
     other.stop(wrong);
     replace_files(&cluster.data_dir(wrong), &other.data_dir(wrong));
@@ -81,8 +81,7 @@ fn the_data_directory_of_another_cluster_is_refused() {
 fn a_stale_data_directory_is_refused() {
     let cluster = Cluster::start(3);
     let leader = cluster.wait_for_leader();
-    let stale = (leader + 1) % 3;
-    let other = (leader + 2) % 3;
+    let [stale, other] = followers_of(leader);
     let mut keys = vec![put_random_key(&cluster)];
 
     // Take the copy. The restart lets the other servers see a newer state of the directory.
@@ -115,7 +114,7 @@ fn a_stale_data_directory_is_refused() {
 #[test]
 fn a_server_with_a_new_disk_does_not_report_recovery_too_early() {
     let cluster = Cluster::running(Program::Kvd, 3);
-    let empty = (cluster.wait_for_leader() + 1) % 3;
+    let empty = cluster.wait_for_follower();
     let keys = [put_random_key(&cluster)];
 
     cluster.kill(empty);
@@ -166,6 +165,12 @@ fn restore_error(backup: &Path, data_dir: &Path) -> String {
     run_failing(&words, &SERVER_1_OPTIONS).text
 }
 
+/// What `kvd check` prints about a data directory.
+fn output_of_check(data_dir: &Path) -> String {
+    let output = Command::new(env!("CARGO_BIN_EXE_kvd")).arg("check").arg(data_dir).output();
+    String::from_utf8(output.unwrap().stdout).unwrap()
+}
+
 /// Starts a server with options that do not match its data directory. Returns its error message.
 fn start_error(folder: &Path, options: &[&str]) -> String {
     let Failure { code, text } = run_failing(&["--data".as_ref(), folder.as_ref()], options);
@@ -210,24 +215,27 @@ fn an_empty_directory_above_or_below_the_data_is_refused() {
     }
 }
 
+/// Cuts the newest log file in a data directory in half, at the boundary of a sector.
+fn truncate_newest_log(data_dir: &Path) {
+    const SECTOR_BYTES: u64 = 512;
+
+    let files = std::fs::read_dir(data_dir).unwrap().map(|entry| entry.unwrap().path());
+    let newest = files.filter(|path| path.to_str().unwrap().contains("/log-")).max().unwrap();
+    let file = std::fs::File::options().write(true).open(&newest).unwrap();
+    let sectors = file.metadata().unwrap().len() / SECTOR_BYTES;
+    file.set_len(sectors / 2 * SECTOR_BYTES).unwrap();
+}
+
 /// A stopped server's data directory was moved to another disk or copied as a backup, and the last
 /// file is incomplete.
 #[test]
 fn an_incomplete_copy_is_refused() {
-    const SECTOR_BYTES: u64 = 512;
-
     let cluster = Cluster::start(3);
     for _ in 0..20 {
         put_random_key(&cluster);
     }
     cluster.stop(0);
-
-    // Cut the newest log file in half, at the boundary of a sector.
-    let files = std::fs::read_dir(cluster.data_dir(0)).unwrap().map(|entry| entry.unwrap().path());
-    let last = files.filter(|path| path.to_str().unwrap().contains("/log-")).max().unwrap();
-    let file = std::fs::File::options().write(true).open(&last).unwrap();
-    let sectors = file.metadata().unwrap().len() / SECTOR_BYTES;
-    file.set_len(sectors / 2 * SECTOR_BYTES).unwrap();
+    truncate_newest_log(&cluster.data_dir(0));
 
     let incomplete = "was copied incompletely: its log ends with entry";
     let text = start_error(&cluster.data_dir(0), &SERVER_1_OPTIONS);
@@ -242,11 +250,7 @@ fn a_directory_without_data_is_not_a_usable_backup() {
     let cluster = Cluster::start(3);
     put_random_key(&cluster);
     let leader = cluster.wait_for_leader();
-    let summary = || {
-        let mut check = Command::new(env!("CARGO_BIN_EXE_kvd"));
-        String::from_utf8(check.arg("check").arg(cluster.data_dir(leader)).output().unwrap().stdout)
-            .unwrap()
-    };
+    let summary = || output_of_check(&cluster.data_dir(leader));
     cluster.kill_all();
     assert!(!summary().contains("lacks data"), "{}", summary());
 

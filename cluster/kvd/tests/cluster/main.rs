@@ -18,6 +18,8 @@
 
 #[path = "../model/mod.rs"]
 mod model;
+#[path = "../redis/mod.rs"]
+mod redis;
 
 mod backups;
 mod clients;
@@ -29,6 +31,8 @@ mod environment;
 mod fixed_ports;
 mod identity;
 mod manual;
+mod manual_machines;
+mod manual_pages;
 mod members;
 mod mistakes;
 mod names;
@@ -39,6 +43,7 @@ mod processes;
 mod protocols;
 mod schedule;
 mod secure;
+mod writers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

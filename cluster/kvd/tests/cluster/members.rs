@@ -1,20 +1,26 @@
 //! Members come and go while clients use the cluster.
 //!
-//! Each test begins with servers 1 to 3. `servers.run` starts a server, `servers.member` runs a
-//! `kv member` command that must succeed, and `servers.member_error` one that must fail.
+//! Each test begins with servers 1 to 3, so every higher id names a newcomer. A newcomer is first a
+//! *learner*, which receives the log, and is then promoted to a voter.
+//!
+//! `servers.run` starts a server, `servers.member` runs a `kv member` command that must succeed,
+//! and `servers.member_error` one that must fail. `servers.member_entry` formats `ID=ADDRESS`.
 
 use std::fs::File;
 use std::net::{TcpListener, TcpStream};
-use std::process::{Command, Output};
+use std::ops::Range;
+use std::path::PathBuf;
+use std::process::{Child, Command, Output};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kvd::client::{Client, Error, base64, number};
-use labrt::{Instant, JoinHandle, Mutex, random_range};
+use labrt::{Instant, Mutex, random_range};
 use serde_json::json;
 
 use crate::fixed_ports::{Servers, TIMEOUT};
+use crate::writers::Writers;
 use crate::{CLIENTS, check_history, clients, number_from_env};
 
 /// The exit code of a failed `kv` command, and of a server that refuses its data directory.
@@ -22,6 +28,9 @@ const EXIT_REFUSED: i32 = 2;
 
 /// The exit code of a server that was removed from its cluster.
 const EXIT_REMOVED: i32 = 3;
+
+/// Tests that move a server never start the one with this id, so its address is free for them.
+const SPARE: usize = 5;
 
 /// Writes a key by which a test can later tell that the cluster still has its data.
 fn put_marker(servers: &Servers) {
@@ -36,6 +45,37 @@ fn assert_serves_marker(servers: &Servers, situation: &str) {
     let ask =
         || Client::new(servers.running_addresses(), TIMEOUT).call("/v3/kv/range", &range).ok();
     assert_eq!(number(&servers.wait_for(situation, ask)["count"]), 1, "{situation}");
+}
+
+/// A `kv member replace` command that runs in the background.
+struct Replacement {
+    process: Child,
+    stderr_file: PathBuf,
+}
+
+impl Replacement {
+    /// Begins to replace server 3 by `new`. The command adds that server, and then waits for it.
+    fn start(servers: &Servers, new: usize) -> Replacement {
+        let stderr_file = servers.folder.join(format!("replace-{new}.log"));
+        let mut command = servers.member_command(&["replace", "3", &servers.member_entry(new)]);
+        let process = command.stderr(File::create(&stderr_file).unwrap()).spawn().unwrap();
+        Replacement { process, stderr_file }
+    }
+
+    /// What the command has reported so far.
+    fn messages(&self) -> String {
+        std::fs::read_to_string(&self.stderr_file).unwrap()
+    }
+
+    fn wait_for_exit_code(&mut self) -> Option<i32> {
+        self.process.wait().unwrap().code()
+    }
+
+    /// Ends the command with SIGTERM.
+    fn interrupt(mut self) {
+        Command::new("kill").arg(self.process.id().to_string()).status().unwrap();
+        self.process.wait().unwrap();
+    }
 }
 
 // ---- The commands ----
@@ -86,12 +126,12 @@ fn remove_leader(servers: &Servers) -> usize {
     leader
 }
 
-/// Gives server 4 the unused address of server 5, from its next start on.
+/// Gives server 4 the spare address, from its next start on.
 fn move_server_4(servers: &mut Servers) {
     servers.kill(4);
-    let moved = format!("4={}", servers.addresses[5]);
+    let moved = format!("4={}", servers.addresses[SPARE]);
     assert!(servers.member(&["move", &moved]).contains(&moved));
-    servers.rig.addresses.swap(4, 5);
+    servers.rig.addresses.swap(4, SPARE);
     servers.run(4);
 
     assert!(servers.has(4, "a"), "server 4 answers at its new address");
@@ -151,25 +191,22 @@ fn mistaken_replacements_change_nothing() {
 #[test]
 fn a_server_is_replaced_by_two_concurrent_commands() {
     let servers = Servers::start();
-    let [mut first, mut second] = [4, 5].map(|new| {
-        let log = File::create(servers.folder.join(format!("replace-{new}.log"))).unwrap();
-        let mut command = servers.member_command(&["replace", "3", &servers.member_entry(new)]);
-        let process = command.stderr(log).spawn().unwrap();
-        // The new server has not started, so the command waits.
-        servers.wait_until("the new server is added", || {
-            servers.member_ids().contains(&new.to_string())
-        });
-        process
-    });
+    let is_listed = |id: usize| servers.member_ids().contains(&id.to_string());
+
+    // Neither new server has started, so both commands wait.
+    let mut first = Replacement::start(&servers, 4);
+    servers.wait_until("server 4 is added", || is_listed(4));
+    let mut second = Replacement::start(&servers, 5);
+    servers.wait_until("server 5 is added", || is_listed(5));
 
     servers.run(4);
-    assert!(first.wait().unwrap().success());
+    assert_eq!(first.wait_for_exit_code(), Some(0));
 
     // The removed server takes a moment to exit. Server 5 must not ask it for the members.
     servers.kill(3);
     servers.run(5);
-    assert_eq!(second.wait().unwrap().code(), Some(EXIT_REFUSED));
-    let text = std::fs::read_to_string(servers.folder.join("replace-5.log")).unwrap();
+    assert_eq!(second.wait_for_exit_code(), Some(EXIT_REFUSED));
+    let text = second.messages();
     assert!(text.contains("server 5 is still a learner: promote or"), "{text}");
 }
 
@@ -226,7 +263,7 @@ fn a_directory_without_its_identity_is_refused_after_changes() {
 fn a_server_learns_its_new_address_from_the_log() {
     let servers = Servers::start();
     servers.kill(3);
-    servers.member(&["move", &format!("3={}", servers.addresses[5])]);
+    servers.member(&["move", &format!("3={}", servers.addresses[SPARE])]);
 
     for id in 1..=2 {
         servers.kill(id);
@@ -237,7 +274,7 @@ fn a_server_learns_its_new_address_from_the_log() {
     for id in 1..=2 {
         servers.run(id);
     }
-    servers.wait_for("server 3 listens at its new address", || connect(5));
+    servers.wait_for("server 3 listens at its new address", || connect(SPARE));
 }
 
 /// All machines move to another network, after the members have changed.
@@ -315,27 +352,32 @@ struct WriteCounts {
     unknown: u64,
 }
 
-/// Writes the key of this `writer` until `is_over`, without turning to another server.
-fn count_writes(
-    mut client: Client,
-    writer: usize,
-    is_removed: &AtomicBool,
-    is_over: &AtomicBool,
-) -> WriteCounts {
-    let put = json!({ "key": base64(writer.to_string()), "value": base64("1") });
-    let mut counts = WriteCounts::default();
-    while !is_over.load(Ordering::Relaxed) {
-        match client.call_here("/v3/kv/put", &put) {
-            Ok(_) => counts.written += 1,
-            Err(problem) if problem.to_string().contains("may or may not") => {
-                if is_removed.load(Ordering::Relaxed) {
-                    counts.unknown += 1;
+/// Starts clients that each write their own key through server `id`, and never turn to another.
+fn start_writers_on(
+    servers: &Servers,
+    id: usize,
+    removal_has_begun: Arc<AtomicBool>,
+) -> Writers<WriteCounts> {
+    const WRITERS: u32 = 8;
+
+    let address = servers.addresses[id];
+    Writers::start(WRITERS, move |writer, stop| {
+        let mut client = Client::new(vec![address.to_string()], TIMEOUT);
+        let put = json!({ "key": base64(writer.to_string()), "value": base64("1") });
+        let mut counts = WriteCounts::default();
+        while !stop.is_set() {
+            match client.call_here("/v3/kv/put", &put) {
+                Ok(_) => counts.written += 1,
+                Err(problem) if problem.to_string().contains("may or may not") => {
+                    if removal_has_begun.load(Ordering::Relaxed) {
+                        counts.unknown += 1;
+                    }
                 }
+                Err(_) => labrt::sleep(Duration::from_millis(1)),
             }
-            Err(_) => labrt::sleep(Duration::from_millis(1)),
         }
-    }
-    counts
+        counts
+    })
 }
 
 /// Clients are using a server while it is removed. Once the others refuse that server, its clients
@@ -345,80 +387,84 @@ fn count_writes(
 fn a_removed_server_tells_its_clients_to_retry_elsewhere() {
     let servers = Servers::start();
     let old = servers.wait_for_follower();
-    let term = servers.term();
+    let first_term = servers.term();
     servers.run(4);
-
-    let is_removed = Arc::new(AtomicBool::new(false));
-    let is_over = Arc::new(AtomicBool::new(false));
-    let writers: Vec<_> = (0..8)
-        .map(|writer| {
-            let client = Client::new(vec![servers.addresses[old].to_string()], TIMEOUT);
-            let is_removed = Arc::clone(&is_removed);
-            let is_over = Arc::clone(&is_over);
-            labrt::spawn(move || count_writes(client, writer, &is_removed, &is_over))
-        })
-        .collect();
+    let removal_has_begun = Arc::new(AtomicBool::new(false));
+    let writers = start_writers_on(&servers, old, Arc::clone(&removal_has_begun));
 
     servers.member(&["add", &servers.member_entry(4)]);
     servers.member(&["promote", "4"]);
-    is_removed.store(true, Ordering::Relaxed);
+    removal_has_begun.store(true, Ordering::Relaxed);
     servers.member(&["remove", &old.to_string()]);
     assert_eq!(servers.exit_code(old), Some(EXIT_REMOVED));
-    is_over.store(true, Ordering::Relaxed);
+    let counts = writers.finish();
 
     // Each client may lose one outcome to the removal, and one to each election.
-    let counts: Vec<WriteCounts> =
-        writers.into_iter().map(|writer| writer.join().unwrap()).collect();
-    let max_unknown = 1 + servers.term() - term;
+    let max_unknown = 1 + servers.term() - first_term;
     let is_right = |counts: &WriteCounts| counts.written > 0 && counts.unknown <= max_unknown;
     assert!(counts.iter().all(is_right), "written and unknown: {counts:?}, at most {max_unknown}");
 }
 
-/// The longest time between two acknowledged writes.
-struct Gap {
-    last: Instant,
+/// Measures the longest time between two acknowledged writes.
+struct GapMeter {
+    last_write: Instant,
     longest: Duration,
 }
 
-/// Starts a client that writes its own key until `is_over`. It returns its number of writes.
-fn spawn_writer(
-    servers: &Servers,
-    writer: usize,
-    gap: &Arc<Mutex<Gap>>,
-    is_over: &Arc<AtomicBool>,
-) -> JoinHandle<u64> {
-    let gap = Arc::clone(gap);
-    let is_over = Arc::clone(is_over);
-    let mut client = Client::new(servers.running_addresses(), Duration::from_secs(5));
-    labrt::spawn(move || {
-        let mut count = 0_u64;
-        let key = base64(format!("writer {writer}"));
-        while !is_over.load(Ordering::Relaxed) {
-            let put = json!({ "key": key, "value": base64(count.to_string()) });
-            if let Err(problem) = client.call("/v3/kv/put", &put) {
-                println!("writer {writer}: {problem}");
-                continue;
-            }
-            count += 1;
-            let mut gap = gap.lock();
-            gap.longest = gap.longest.max(gap.last.elapsed());
-            gap.last = labrt::now();
-        }
-        count
-    })
+impl GapMeter {
+    fn start() -> GapMeter {
+        GapMeter { last_write: labrt::now(), longest: Duration::ZERO }
+    }
+
+    fn record_write(&mut self) {
+        self.longest = self.longest.max(self.last_write.elapsed());
+        self.last_write = labrt::now();
+    }
 }
 
-/// Begins to replace server 3 by `new`, and kills the command while it waits for that server.
-fn interrupt_replacement(servers: &Servers, new: &str) {
-    let log = File::create(servers.folder.join("replace.log")).unwrap();
-    let mut interrupted =
-        servers.member_command(&["replace", "3", new]).stderr(log).spawn().unwrap();
-    servers.wait_until("the command waits for server 4", || {
-        let text = std::fs::read_to_string(servers.folder.join("replace.log")).unwrap();
-        text.contains("start it with --id 4 --join")
+/// Starts clients that each write their own key through any server, and count their writes.
+/// Returns once every one of them has written.
+fn start_measured_writers(servers: &Servers, gaps: Arc<Mutex<GapMeter>>) -> Writers<u64> {
+    const WRITERS: u32 = 64;
+
+    let addresses = servers.running_addresses();
+    let writers = Writers::start(WRITERS, move |writer, stop| {
+        let mut client = Client::new(addresses.clone(), Duration::from_secs(5));
+        let key = base64(format!("writer {writer}"));
+        let mut count = 0_u64;
+        while !stop.is_set() {
+            let put = json!({ "key": key, "value": base64(count.to_string()) });
+            match client.call("/v3/kv/put", &put) {
+                Ok(_) => {
+                    count += 1;
+                    gaps.lock().record_write();
+                }
+                Err(problem) => println!("writer {writer}: {problem}"),
+            }
+        }
+        count
     });
-    Command::new("kill").arg(interrupted.id().to_string()).status().unwrap();
-    interrupted.wait().unwrap();
+
+    let mut reader = Client::new(servers.running_addresses(), TIMEOUT);
+    // `!` follows the space in ASCII, so this range has the keys of all writers.
+    let keys = json!({ "key": base64("writer "), "range_end": base64("writer!") });
+    servers.wait_until("every writer has written", || {
+        let found = reader.call("/v3/kv/range", &keys);
+        found.is_ok_and(|found| number(&found["count"]) == u64::from(WRITERS))
+    });
+    writers
+}
+
+/// Replaces server 3 by server 4. The first command is killed while it waits for the new server.
+fn replace_with_interruption(servers: &Servers) {
+    let replacement = Replacement::start(servers, 4);
+    servers.wait_until("the command waits for server 4", || {
+        replacement.messages().contains("start it with --id 4 --join")
+    });
+    replacement.interrupt();
+
+    servers.run(4);
+    servers.member(&["replace", "3", &servers.member_entry(4)]);
 }
 
 /// A server is dead. One command replaces it while 64 clients write. The command is interrupted
@@ -433,30 +479,17 @@ fn a_dead_server_is_replaced_under_load() {
     servers.wait_for_leader();
 
     // Start the load, and measure gaps only once all clients are connected.
-    let gap = Arc::new(Mutex::new(Gap { last: labrt::now(), longest: Duration::ZERO }));
-    let is_over = Arc::new(AtomicBool::new(false));
-    let writers: Vec<_> =
-        (0..64).map(|writer| spawn_writer(&servers, writer, &gap, &is_over)).collect();
-    let mut reader = Client::new(servers.running_addresses(), TIMEOUT);
-    // `!` follows the space in ASCII, so this range has the keys of all writers.
-    let keys = json!({ "key": base64("writer "), "range_end": base64("writer!") });
-    servers.wait_until("every writer has written", || {
-        let found = reader.call("/v3/kv/range", &keys);
-        found.is_ok_and(|found| number(&found["count"]) == writers.len() as u64)
-    });
-    *gap.lock() = Gap { last: labrt::now(), longest: Duration::ZERO };
+    let gaps = Arc::new(Mutex::new(GapMeter::start()));
+    let writers = start_measured_writers(&servers, Arc::clone(&gaps));
+    *gaps.lock() = GapMeter::start();
 
-    let term = servers.term();
-    let new = servers.member_entry(4);
-    interrupt_replacement(&servers, &new);
-    servers.run(4);
-    servers.member(&["replace", "3", &new]);
-    labrt::sleep(Duration::from_millis(500));
+    let first_term = servers.term();
+    replace_with_interruption(&servers);
+    labrt::sleep(Duration::from_millis(500)); // a stall just after the change must count, too
 
-    is_over.store(true, Ordering::Relaxed);
-    let writes: u64 = writers.into_iter().map(|writer| writer.join().unwrap()).sum();
-    let longest = gap.lock().longest;
-    let elections = servers.term() - term;
+    let writes: u64 = writers.finish().into_iter().sum();
+    let longest = gaps.lock().longest;
+    let elections = servers.term() - first_term;
     println!(
         "{writes} writes, {elections} elections; the longest time without a write: {longest:?}"
     );
@@ -465,7 +498,7 @@ fn a_dead_server_is_replaced_under_load() {
 
     // If it is repeated once more, the command has nothing to do. The cluster now tolerates the
     // failure of another server.
-    servers.member(&["replace", "3", &new]);
+    servers.member(&["replace", "3", &servers.member_entry(4)]);
     servers.kill(servers.wait_for_leader());
     servers.wait_for_leader();
 }
@@ -473,12 +506,15 @@ fn a_dead_server_is_replaced_under_load() {
 /// Runs a `kv member` command while the leader is killed and restarted at random moments. If the
 /// command fails, its outcome is unknown, so it is repeated.
 fn change_while_leader_crashes(servers: &Servers, step: [&str; 2], run: u64) {
+    const CRASH_DELAY_MS: Range<u64> = 0..150;
+    const DOWNTIME_MS: Range<u64> = 0..800;
+
     let leader = servers.wait_for_leader();
     let mut command = servers.member_command(&step);
     let change = labrt::spawn(move || command.output().unwrap());
-    labrt::sleep(Duration::from_millis(random_range(0..150)));
+    labrt::sleep(Duration::from_millis(random_range(CRASH_DELAY_MS)));
     servers.kill(leader);
-    labrt::sleep(Duration::from_millis(random_range(0..800)));
+    labrt::sleep(Duration::from_millis(random_range(DOWNTIME_MS)));
     servers.run(leader);
 
     let Output { status, stderr, .. } = change.join().unwrap();
@@ -486,10 +522,29 @@ fn change_while_leader_crashes(servers: &Servers, step: [&str; 2], run: u64) {
         let text = String::from_utf8_lossy(&stderr).into_owned();
         let again = servers.member_command(&step).output().unwrap();
         let reason = String::from_utf8_lossy(&again.stderr).into_owned();
+        // These refusals show that the first command has taken effect after all.
         let signs_of_success = ["a voter already", "a member already", "is not a member"];
         let is_done = signs_of_success.iter().any(|sign| reason.contains(sign));
         assert!(again.status.success() || is_done, "run {run}, {step:?}: {text}, {reason}");
     }
+}
+
+/// Adds servers 4 and 5, and then removes one of the first three and one of the newcomers.
+fn grow_and_shrink_during_crashes(servers: &Servers, run: u64) {
+    let removed: [usize; 2] = [random_range(1..=3), random_range(4..=5)];
+    for id in [4, 5] {
+        change_while_leader_crashes(servers, ["add", &servers.member_entry(id)], run);
+        servers.run(id);
+        change_while_leader_crashes(servers, ["promote", &id.to_string()], run);
+    }
+    for id in removed {
+        change_while_leader_crashes(servers, ["remove", &id.to_string()], run);
+    }
+
+    for id in removed {
+        assert_eq!(servers.exit_code(id), Some(EXIT_REMOVED), "run {run}: {}", servers.log(id));
+    }
+    assert_eq!(servers.member_ids().len(), 3, "run {run}");
 }
 
 /// Three servers become five, and three again. The leader is killed during each step.
@@ -504,28 +559,7 @@ fn acknowledged_writes_survive_changes_of_members() {
         let addresses: Vec<_> =
             (1..=5).map(|id| Arc::new(Mutex::new(servers.addresses[id]))).collect();
         let load = clients::start(&addresses, CLIENTS);
-
-        let four = servers.member_entry(4);
-        let five = servers.member_entry(5);
-        let removed = [random_range(1..=3), random_range(4..=5)].map(|id: usize| id.to_string());
-        for step in [
-            ["add", four.as_str()],
-            ["promote", "4"],
-            ["add", &five],
-            ["promote", "5"],
-            ["remove", &removed[0]],
-            ["remove", &removed[1]],
-        ] {
-            if let ["promote", id] = step {
-                servers.run(id.parse().unwrap());
-            }
-            change_while_leader_crashes(&servers, step, run);
-        }
-
-        for id in removed.iter().map(|id| id.parse().unwrap()) {
-            assert_eq!(servers.exit_code(id), Some(EXIT_REMOVED), "run {run}: {}", servers.log(id));
-        }
-        assert_eq!(servers.member_ids().len(), 3, "run {run}");
+        grow_and_shrink_during_crashes(&servers, run);
         servers.wait_for_leader();
 
         let has_enough_answers = load.wait_for_answers();

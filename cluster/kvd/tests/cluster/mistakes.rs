@@ -81,6 +81,8 @@ fn late_volumes_bootstrap_no_cluster_with_wait_for_all() {
 fn a_server_asks_for_its_address_before_it_listens() {
     let mut servers = Servers::start();
     servers.put(1, "old");
+
+    // Server 3 moves to the unused address of server 5 while it is down.
     servers.kill(3);
     servers.member(&["move", &format!("3={}", servers.addresses[5])]);
 
@@ -126,15 +128,7 @@ fn no_revision_is_used_again_after_a_restore() {
     copy_files(&servers.data(leader), &folder);
 
     for backup in [file, folder] {
-        for id in 1..=3 {
-            servers.kill(id);
-            std::fs::remove_dir_all(servers.data(id)).unwrap();
-            servers.run_offline(
-                id,
-                &["restore", backup.to_str().unwrap()],
-                &servers.member_entries(&[1, 2, 3]),
-            );
-        }
+        servers.restore_all(&backup);
         for id in 1..=3 {
             servers.run(id);
         }

@@ -8,14 +8,15 @@ use rig::Servers;
 use serde_json::json;
 
 /// A script that restarts a server as the systemd unit does, with a private set of host names.
+/// It takes those from files in the test's directory `ROOT`, and prints "ready" if that has worked.
 const MACHINE: &str = r#"
-mount --bind "$R/hosts" /etc/hosts && mount --bind "$R/nsswitch" /etc/nsswitch.conf || exit
+mount --bind "$ROOT/hosts" /etc/hosts && mount --bind "$ROOT/nsswitch" /etc/nsswitch.conf || exit
 echo ready
-never=$(sed -n 's/^RestartPreventExitStatus=//p' "$UNIT")
+final_status=$(sed -n 's/^RestartPreventExitStatus=//p' "$UNIT")
 while :; do
-    "$KVD" --id "$ID" --cluster "$MEMBERS" --data "$R/$ID"
+    "$KVD" --id "$ID" --cluster "$MEMBERS" --data "$ROOT/$ID"
     status=$?
-    [ "$status" != "$never" ] || exit
+    [ "$status" != "$final_status" ] || exit
     sleep 0.1
 done"#;
 
@@ -28,7 +29,7 @@ fn start_machine(servers: &Servers, id: usize) {
     let mut machine = Command::new("unshare");
     machine
         .args(["--mount", "--pid", "--fork", "--kill-child", "bash", "-c", MACHINE])
-        .env("R", &*servers.folder)
+        .env("ROOT", &*servers.folder)
         .env("UNIT", concat!(env!("CARGO_MANIFEST_DIR"), "/kvd.service"))
         .env("KVD", env!("CARGO_BIN_EXE_kvd"))
         .env("ID", id.to_string())

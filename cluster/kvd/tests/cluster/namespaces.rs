@@ -29,6 +29,14 @@ struct Machines {
     servers: rig::Servers,
 }
 
+/// How many packets a server loses.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Loss {
+    Total,
+    /// A random 30 % of them.
+    Partial,
+}
+
 /// Runs a command whose arguments contain no spaces.
 fn run(line: &str) -> Result<(), String> {
     let mut words = line.split(' ');
@@ -87,6 +95,25 @@ impl Machines {
         format!("10.213.{}.{id}:7001", self.number).parse().unwrap()
     }
 
+    /// Makes server `id` lose packets from the `senders` for as long as `meanwhile` runs.
+    fn drop_packets(&self, id: u32, senders: &[u32], loss: Loss, meanwhile: impl FnOnce()) {
+        let filter = match loss {
+            Loss::Total => "",
+            Loss::Partial => " -m statistic --mode random --probability 0.3",
+        };
+        let change_rules = |action: &str| {
+            for &sender in senders {
+                let source = self.address(sender).ip();
+                let rule = format!("iptables {action} INPUT -s {source}{filter} -j DROP");
+                run(&self.inside(id, &rule)).unwrap();
+            }
+        };
+
+        change_rules("-A"); // append
+        meanwhile();
+        change_rules("-D"); // delete
+    }
+
     fn wait_for_leader(&self, among: &[u32]) -> u32 {
         let leads = |id: &u32| {
             let address = self.address(*id).to_string();
@@ -129,25 +156,16 @@ fn lost_packets_lose_no_writes() {
     let addresses = all.map(|id| Arc::new(Mutex::new(machines.address(id))));
     let load = clients::start(&addresses, 4);
 
-    // The leader first loses all packets from the other servers, and then 30 % of them.
-    for packet_filter in ["", " -m statistic --mode random --probability 0.3"] {
+    for loss in [Loss::Total, Loss::Partial] {
         let leader = machines.wait_for_leader(&all);
         let others: Vec<u32> = all.into_iter().filter(|id| *id != leader).collect();
-        let change_rules = |action: &str| {
-            for other in &others {
-                let from = machines.address(*other).ip();
-                let rule = format!("iptables {action} INPUT -s {from}{packet_filter} -j DROP");
-                run(&machines.inside(leader, &rule)).unwrap();
+        machines.drop_packets(leader, &others, loss, || {
+            if loss == Loss::Total {
+                // The leader can still send but receives nothing, so it must step down.
+                machines.wait_for_leader(&others);
             }
-        };
-
-        change_rules("-A");
-        if packet_filter.is_empty() {
-            // The leader can still send but receives nothing, so it must step down.
-            machines.wait_for_leader(&others);
-        }
-        labrt::sleep(Duration::from_secs(2));
-        change_rules("-D");
+            labrt::sleep(Duration::from_secs(2));
+        });
     }
 
     machines.wait_for_leader(&all);

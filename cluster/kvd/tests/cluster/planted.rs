@@ -11,8 +11,8 @@ use porcupine::{Options, Recorder, Verdict, check_operations};
 use crate::clients::execute;
 use crate::disturbed::Bug;
 use crate::model::{Input, Op, Output, StoreModel};
-use crate::processes::{Cluster, Program};
-use crate::schedule::isolate;
+use crate::processes::{Cluster, Program, followers_of};
+use crate::schedule::{heal_links, isolate};
 
 // The roles of the servers before a power cut, as offsets from the leader's number.
 const LEADER: usize = 0;
@@ -46,13 +46,12 @@ fn power_cut(bug: Option<Bug>, restarted: &[usize]) -> Verdict {
         rig::wait_until_ready(cluster.address(server), Duration::from_secs(30));
     }
 
-    isolate(&cluster, Some((leader + CUT_OFF) % 3));
+    isolate(&cluster, (leader + CUT_OFF) % 3);
     execute(&mut history, &mut client(&cluster, leader), put("new")).unwrap();
 
-    for server in 0..3 {
-        cluster.kill(server);
-    }
-    isolate(&cluster, None);
+    // These servers keep unsynced data only in memory, so killing them acts as a power cut.
+    cluster.kill_all();
+    heal_links(&cluster);
     for offset in restarted {
         cluster.start_server((leader + offset) % 3);
     }
@@ -94,8 +93,8 @@ fn stale_read(bug: Option<Bug>) -> Verdict {
     let mut history = recorder.client();
     execute(&mut history, &mut client(&cluster, leader), put("old")).unwrap();
 
-    isolate(&cluster, Some(leader));
-    let mut others = [1, 2].map(|offset| client(&cluster, (leader + offset) % 3));
+    isolate(&cluster, leader);
+    let mut others = followers_of(leader).map(|server| client(&cluster, server));
     let try_write = |attempt: usize| {
         let value = format!("new {attempt}");
         execute(&mut history, &mut others[attempt % 2], put(&value)).is_ok()

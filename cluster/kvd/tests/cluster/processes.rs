@@ -267,4 +267,14 @@ impl Cluster {
     pub fn wait_for_leader(&self) -> usize {
         self.rig.wait_for("a leader", || self.leader())
     }
+
+    /// Waits for a leader, and returns another server.
+    pub fn wait_for_follower(&self) -> usize {
+        (self.wait_for_leader() + 1) % self.len()
+    }
+}
+
+/// The other two servers in a cluster of three.
+pub fn followers_of(leader: usize) -> [usize; 2] {
+    [(leader + 1) % 3, (leader + 2) % 3]
 }

@@ -1,5 +1,7 @@
 //! Common clients, and clients that misbehave, against three real servers. The parts that need
 //! `redis-cli`, `curl` or `etcdctl` are skipped if that program is not installed.
+//!
+//! [`exchange`] and [`pipeline`] send Redis commands, each paired with the answer that it must get.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -9,7 +11,8 @@ use std::time::Duration;
 use kvd::client::{Client, base64, bytes, number};
 use serde_json::json;
 
-use crate::processes::Cluster;
+use crate::processes::{Cluster, followers_of};
+use crate::redis::{NIL, bulk, exchange, exchange_raw, list, pipeline};
 
 /// Opens a connection whose reads time out instead of hanging the test.
 pub fn connect(address: SocketAddr) -> TcpStream {
@@ -18,12 +21,15 @@ pub fn connect(address: SocketAddr) -> TcpStream {
     stream
 }
 
-/// Sends `request` and compares the same number of bytes with `expected`.
-fn exchange(stream: &mut TcpStream, request: &str, expected: &str) {
-    stream.write_all(request.as_bytes()).unwrap();
-    let mut answer = vec![0; expected.len()];
-    stream.read_exact(&mut answer).unwrap();
-    assert_eq!(String::from_utf8_lossy(&answer), expected, "{request:?}");
+/// A client of the JSON gateway that knows only this server.
+fn gateway_of(cluster: &Cluster, server: usize) -> Client {
+    Client::new(vec![cluster.address(server).to_string()], Duration::from_secs(5))
+}
+
+/// Sets the key `k` to `v` through this server.
+fn put_sample_key(cluster: &Cluster, server: usize) {
+    let put = json!({ "key": base64("k"), "value": base64("v") });
+    gateway_of(cluster, server).call("/v3/kv/put", &put).unwrap();
 }
 
 /// Runs a program. `None`, with a message, if it is not installed.
@@ -45,26 +51,37 @@ fn redis_clients_are_answered() {
     let leader = cluster.wait_for_leader();
     let address = cluster.address(leader);
     let mut stream = connect(address);
-    exchange(&mut stream, "PING\r\n", "+PONG\r\n");
+    exchange(&mut stream, "PING", "+PONG");
 
     // Several commands in one packet: each sees the effects of the earlier ones, and the answers
     // are in order.
-    let pipeline = "SET a 1\r\nINCR a\r\nGET a\r\nSET a x NX\r\nSET a y XX GET\r\nAPPEND a z\r\n\
-                    MGET a none\r\nEXISTS a a none\r\nINCR a\r\nDEL a none\r\nGET a\r\nPING\r\n";
-    let answers = "+OK\r\n:2\r\n$1\r\n2\r\n$-1\r\n$1\r\n2\r\n:2\r\n*2\r\n$2\r\nyz\r\n$-1\r\n:2\r\n\
-                   -ERR the value is not a decimal number of 64 bits, or would not be one\r\n\
-                   :1\r\n$-1\r\n+PONG\r\n";
-    exchange(&mut stream, pipeline, answers);
+    pipeline(
+        &mut stream,
+        &[
+            ("SET a 1", "+OK"),
+            ("INCR a", ":2"),
+            ("GET a", &bulk("2")),
+            ("SET a x NX", NIL),
+            ("SET a y XX GET", &bulk("2")),
+            ("APPEND a z", ":2"),
+            ("MGET a none", &list(&[&bulk("yz"), NIL])),
+            ("EXISTS a a none", ":2"),
+            ("INCR a", "-ERR the value is not a decimal number of 64 bits, or would not be one"),
+            ("DEL a none", ":1"),
+            ("GET a", NIL),
+            ("PING", "+PONG"),
+        ],
+    );
 
-    // Requests that libraries send when they connect: the protocol version, and the location of
-    // keys.
-    exchange(&mut stream, "HELLO 4\r\n", "-NOPROTO unsupported protocol version");
-    let first = "*41\r\n*10\r\n$3\r\nget\r\n:2\r\n*1\r\n+readonly\r\n:1\r\n:1\r\n:1\r\n";
-    exchange(&mut connect(address), "COMMAND\r\n", first);
+    // When libraries connect, they choose a protocol version, and ask where each command has its
+    // keys. The answer describes 41 commands in 10 fields each, and begins with GET.
+    exchange_raw(&mut stream, "HELLO 4\r\n", "-NOPROTO unsupported protocol version");
+    let beginning = "*41\r\n*10\r\n$3\r\nget\r\n:2\r\n*1\r\n+readonly\r\n:1\r\n:1\r\n:1\r\n";
+    exchange_raw(&mut connect(address), "COMMAND\r\n", beginning);
 
     // A server that does not lead forwards the command.
-    let follower = cluster.address((leader + 1) % 3);
-    exchange(&mut connect(follower), "GET foo\r\n", "$-1\r\n");
+    let [follower, _] = followers_of(leader);
+    exchange(&mut connect(cluster.address(follower)), "GET foo", NIL);
 
     check_redis_tools(address);
 }
@@ -94,7 +111,7 @@ fn check_redis_tools(address: SocketAddr) {
 #[test]
 fn etcds_json_gateway_is_answered() {
     let cluster = Cluster::start(3);
-    let follower = cluster.address((cluster.wait_for_leader() + 1) % 3).to_string();
+    let follower = cluster.address(cluster.wait_for_follower()).to_string();
     let mut client = Client::new(vec![follower.clone()], Duration::from_secs(10));
     for key in ["foo", "foo/1", "foo/2", "fop"] {
         client.call("/v3/kv/put", &json!({ "key": base64(key), "value": base64("bar") })).unwrap();
@@ -127,49 +144,66 @@ fn etcds_json_gateway_is_answered() {
 fn etcdctl_is_answered() {
     let cluster = Cluster::start(3);
     let leader = cluster.wait_for_leader();
-    let follower = cluster.address((leader + 1) % 3).to_string();
-    let etcdctl = |words: &[&str]| {
-        let output = run_if_installed("etcdctl", &[&["--endpoints", &follower], words].concat())?;
-        Some(rig::text(&output).trim().to_owned())
-    };
-    let Some(put) = etcdctl(&["put", "foo", "bar"]) else { return };
+    let [follower, _] = followers_of(leader);
+    let etcdctl = Etcdctl { endpoint: cluster.address(follower).to_string() };
+    let Some(put) = etcdctl.run(&["put", "foo", "bar"]) else { return };
     assert_eq!(put, "OK");
 
-    let assert_prints = |words: &[&str], expected: &str| {
-        let answer = etcdctl(words).unwrap();
-        assert!(answer.contains(expected), "{words:?}: {answer:?} instead of {expected:?}");
-    };
-    assert_prints(&["get", "foo"], "foo\nbar");
-    assert_prints(&["put", "foo", "new", "--prev-kv"], "OK\nfoo\nbar");
-    assert_prints(&["put", "foo/1", "one"], "OK");
-    assert_prints(&["get", "fo", "--prefix", "--keys-only"], "foo\n\nfoo/1");
-    assert_prints(
-        &["get", "fo", "--prefix", "--limit", "1", "-w", "json"],
-        r#""more":true,"count":2"#,
-    );
-    assert_prints(&["del", "foo/1"], "1");
+    check_etcdctl_commands(&etcdctl);
+    check_etcdctl_txn(&etcdctl.endpoint);
 
-    // Commands for operators.
-    assert_prints(&["endpoint", "status"], ", 3.5.0, ");
-    assert_prints(&["endpoint", "health"], "is healthy");
-    assert_prints(&["member", "list"], "3, started, 3, http://127.0.0.1:");
-
-    // Features that kvd lacks are refused by name.
-    assert_prints(&["lease", "grant", "10"], "does not support etcdserverpb.Lease/LeaseGrant");
-    assert_prints(&["compaction", "1"], "does not support etcdserverpb.KV/Compact");
-    assert_prints(&["get", "foo", "--rev", "1"], "required revision has been compacted");
-
-    check_etcdctl_txn(&follower);
-
-    // Fetch the leader's backup through another server, and open it with a separate server.
+    // Fetch the leader's backup through the follower, and restore it to see what it contains.
     let backup = cluster.file("etcd-backup");
-    assert_prints(&["snapshot", "save", backup.to_str().unwrap()], "Snapshot saved at");
+    etcdctl.assert_prints(&["snapshot", "save", backup.to_str().unwrap()], "Snapshot saved at");
     cluster.stop(leader);
     std::fs::remove_dir_all(cluster.data_dir(leader)).unwrap();
     cluster.restore(leader, &backup);
     let data = wal::read(cluster.data_dir(leader)).unwrap().read_snapshot();
     let has_value = data.windows(b"newest".len()).any(|part| part == b"newest");
     assert!(has_value, "the backup has no values");
+}
+
+/// Runs `etcdctl` against one server.
+struct Etcdctl {
+    endpoint: String,
+}
+
+impl Etcdctl {
+    /// The command's output and errors, or `None` if `etcdctl` is not installed.
+    fn run(&self, words: &[&str]) -> Option<String> {
+        let arguments = [&["--endpoints", &self.endpoint], words].concat();
+        let output = run_if_installed("etcdctl", &arguments)?;
+        Some(rig::text(&output).trim().to_owned())
+    }
+
+    #[track_caller]
+    fn assert_prints(&self, words: &[&str], expected: &str) {
+        let answer = self.run(words).unwrap();
+        assert!(answer.contains(expected), "{words:?}: {answer:?} instead of {expected:?}");
+    }
+}
+
+/// Checks the commands that read no input. They change the value of `foo` from "bar" to "new".
+fn check_etcdctl_commands(etcdctl: &Etcdctl) {
+    for (command, expected) in [
+        ("get foo", "foo\nbar"),
+        ("put foo new --prev-kv", "OK\nfoo\nbar"),
+        ("put foo/1 one", "OK"),
+        ("get fo --prefix --keys-only", "foo\n\nfoo/1"),
+        ("get fo --prefix --limit 1 -w json", r#""more":true,"count":2"#),
+        ("del foo/1", "1"),
+        // Commands for operators.
+        ("endpoint status", ", 3.5.0, "),
+        ("endpoint health", "is healthy"),
+        ("member list", "3, started, 3, http://127.0.0.1:"),
+        // Features that kvd lacks are refused by name.
+        ("lease grant 10", "does not support etcdserverpb.Lease/LeaseGrant"),
+        ("compaction 1", "does not support etcdserverpb.KV/Compact"),
+        ("get foo --rev 1", "required revision has been compacted"),
+    ] {
+        let words: Vec<&str> = command.split(' ').collect();
+        etcdctl.assert_prints(&words, expected);
+    }
 }
 
 /// Changes the value of `foo` from "new" to "newest" with a transaction.
@@ -207,14 +241,14 @@ fn bad_clients_do_not_disturb_good_ones() {
         assert!(answer.starts_with("-ERR") || answer.starts_with("HTTP/1.1 413"), "{answer}");
     }
 
-    // A client that requests much data and never reads it.
+    // A client that requests much data and never reads it. It sends until its writes block.
     let mut greedy = connect(address);
-    exchange(&mut greedy, &format!("SET big {}\r\n", "x".repeat(60_000)), "+OK\r\n");
+    exchange(&mut greedy, &format!("SET big {}", "x".repeat(60_000)), "+OK");
     greedy.set_write_timeout(Some(Duration::from_millis(200))).unwrap();
     while greedy.write_all("GET big\r\n".repeat(1000).as_bytes()).is_ok() {}
 
     let mut stream = connect(address);
-    exchange(&mut stream, "SET a 1\r\nGET a\r\n", "+OK\r\n$1\r\n1\r\n");
+    pipeline(&mut stream, &[("SET a 1", "+OK"), ("GET a", &bulk("1"))]);
     let metrics = get(address, "/metrics");
     // The 5,000 idle connections are still open, with a few others.
     assert!(metrics.contains("kvd_clients 5"), "{metrics}");
@@ -228,8 +262,7 @@ fn bad_clients_do_not_disturb_good_ones() {
 fn recordings_become_a_page() {
     let cluster = Cluster::start(3);
     let leader = cluster.wait_for_leader();
-    let mut client = Client::new(vec![cluster.address(leader).to_string()], Duration::from_secs(5));
-    client.call("/v3/kv/put", &json!({ "key": base64("k"), "value": base64("v") })).unwrap();
+    put_sample_key(&cluster, leader);
 
     let page = view::draw_recordings(&cluster.file("events")).unwrap();
     let page = std::fs::read_to_string(page).unwrap();
@@ -252,9 +285,10 @@ fn health_and_metrics() {
     }
 
     // Without a majority, a server is alive but not ready.
+    let [follower, survivor] = followers_of(leader);
     cluster.kill(leader);
-    cluster.kill((leader + 1) % 3);
-    let last = cluster.address((leader + 2) % 3);
+    cluster.kill(follower);
+    let last = cluster.address(survivor);
     assert!(get(last, "/livez").starts_with("HTTP/1.1 200"));
     assert!(get(last, "/readyz").starts_with("HTTP/1.1 503"));
 }
@@ -264,8 +298,7 @@ fn health_and_metrics() {
 fn a_server_that_is_asked_to_stop_hands_over() {
     let cluster = Cluster::start(3);
     let leader = cluster.wait_for_leader();
-    let mut client = Client::new(vec![cluster.address(leader).to_string()], Duration::from_secs(5));
-    client.call("/v3/kv/put", &json!({ "key": base64("k"), "value": base64("v") })).unwrap();
+    put_sample_key(&cluster, leader);
 
     let began = labrt::now();
     cluster.stop(leader);
@@ -273,7 +306,7 @@ fn a_server_that_is_asked_to_stop_hands_over() {
 
     let next = cluster.wait_for_leader();
     assert_ne!(next, leader);
-    let mut client = Client::new(vec![cluster.address(next).to_string()], Duration::from_secs(5));
+    let mut client = gateway_of(&cluster, next);
     let found = client.call("/v3/kv/range", &json!({ "key": base64("k") })).unwrap();
     assert_eq!(bytes(&found["kvs"][0]["value"]), b"v");
 }
@@ -283,8 +316,7 @@ fn a_server_that_is_asked_to_stop_hands_over() {
 #[test]
 fn a_data_directory_belongs_to_one_server() {
     let cluster = Cluster::start(3);
-    let mut client = Client::new(vec![cluster.address(0).to_string()], Duration::from_secs(5));
-    client.call("/v3/kv/put", &json!({ "key": base64("k"), "value": base64("v") })).unwrap();
+    put_sample_key(&cluster, 0);
     let folder = cluster.data_dir(0);
     let folder = folder.to_str().unwrap();
     let kvd = |arguments: &[&str]| {

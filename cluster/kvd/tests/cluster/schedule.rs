@@ -2,7 +2,7 @@
 //!
 //! Signals kill and pause servers, proxies hold back messages, and [a test
 //! server](crate::disturbed) injects disk faults. Faults that cannot be injected into real
-//! processes are skipped.
+//! processes are skipped. Servers are numbered from 0, and a fault's `who` are those that it hits.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -49,7 +49,40 @@ const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
 /// the connections, and is switched on and off with this period.
 const RESET_PERIOD_MS: u64 = 300;
 
+/// A schedule from the simulation may switch a link faster than this, and is then slowed down.
+const MIN_FLAP_PERIOD_MS: u64 = 50;
+
+/// A fault that targets the leader hits no server if there is no leader for this long.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+
 // ---- Generating a schedule ----
+
+/// The pseudo-random choices for one fault, which come from different bits of one hash.
+#[derive(Clone, Copy)]
+struct Choices {
+    bits: u64,
+}
+
+impl Choices {
+    /// The choices for the fault with this number, counted over the runs of all seeds.
+    fn for_fault(serial: u64) -> Choices {
+        // The upper half of the product is the well-mixed one.
+        Choices { bits: serial.wrapping_mul(GOLDEN_RATIO) >> 32 }
+    }
+
+    fn hits_leader(self) -> bool {
+        self.bits.is_multiple_of(2)
+    }
+
+    fn server(self, servers: usize) -> usize {
+        ((self.bits >> 1) % servers as u64) as usize
+    }
+
+    /// A duration or a count. It skips the lowest bits, which have already chosen the target.
+    fn amount_below(self, limit: u64) -> u64 {
+        (self.bits >> 3) % limit
+    }
+}
 
 /// The schedule of this seed. Successive seeds use different kinds of faults, so that each kind
 /// occurs soon. Every fifth run has five servers.
@@ -58,13 +91,11 @@ pub fn generate(seed: u64, kinds: &[&str]) -> Schedule {
     let mut faults = Vec::new();
     let mut at_ms = QUIET_MS;
     for number in 0..FAULTS_PER_RUN {
-        let turn = seed * FAULTS_PER_RUN + number;
-        let kind_name = kinds[(turn % kinds.len() as u64) as usize];
-        // The upper half of the product is the well-mixed one.
-        let random_bits = turn.wrapping_mul(GOLDEN_RATIO) >> 32;
-        let kind = fault_named(kind_name, random_bits, servers);
-        // Skip the lowest bits, which have already chosen the target.
-        let lasts_ms = MIN_FAULT_MS + (random_bits >> 3) % MAX_EXTRA_FAULT_MS;
+        let serial = seed * FAULTS_PER_RUN + number;
+        let kind_name = kinds[(serial % kinds.len() as u64) as usize];
+        let choices = Choices::for_fault(serial);
+        let kind = fault_named(kind_name, choices, servers);
+        let lasts_ms = MIN_FAULT_MS + choices.amount_below(MAX_EXTRA_FAULT_MS);
         faults.push(Fault { at_ms, lasts_ms, kind });
         at_ms += lasts_ms + QUIET_MS;
     }
@@ -83,20 +114,18 @@ pub fn generate(seed: u64, kinds: &[&str]) -> Schedule {
     }
 }
 
-/// A fault of one of the [`KINDS`], whose target and details are derived from `random_bits`.
-fn fault_named(name: &str, random_bits: u64, servers: usize) -> FaultKind {
-    // The lowest bit decides whether the fault hits the leader. The others choose a server.
-    let server = ((random_bits >> 1) % servers as u64) as usize;
+/// A fault of one of the [`KINDS`], for a cluster of this many servers.
+fn fault_named(name: &str, choices: Choices, servers: usize) -> FaultKind {
+    let server = choices.server(servers);
     let next = (server + 1) % servers;
-    let any = Target::Server(server);
-    let who = if random_bits.is_multiple_of(2) { Target::Leader } else { any };
+    let who = if choices.hits_leader() { Target::Leader } else { Target::Server(server) };
     match name {
         "crash" => FaultKind::Crash { who },
         "slow-disk" => FaultKind::SlowDisk { who, write_us: 20_000, up_to_us: 500_000 },
         "pause" => FaultKind::Pause { who },
         "isolate" => FaultKind::Isolate { who },
         "failing-disk" => {
-            FaultKind::FailingDisk { who, nth: 1 + (random_bits >> 3) % 50, written: 0 }
+            FaultKind::FailingDisk { who, nth: 1 + choices.amount_below(50), written: 0 }
         }
         "mute" => FaultKind::Mute { who },
         "majority" => FaultKind::Crash { who: Target::All },
@@ -153,7 +182,7 @@ fn moments(schedule: &Schedule) -> Vec<Moment> {
         let begin = fault.at_ms;
         let end = fault.at_ms.saturating_add(fault.lasts_ms).min(schedule.duration_ms);
         let period = match fault.kind {
-            FaultKind::Flap { period_ms, .. } => period_ms.max(50),
+            FaultKind::Flap { period_ms, .. } => period_ms.max(MIN_FLAP_PERIOD_MS),
             FaultKind::Links { .. } => RESET_PERIOD_MS,
             _ => fault.lasts_ms,
         };
@@ -180,12 +209,7 @@ pub fn execute(schedule: &Schedule, cluster: &Cluster) -> BTreeSet<String> {
         labrt::sleep(Duration::from_millis(at_ms).saturating_sub(began.elapsed()));
         if begins {
             let kind = schedule.faults[number].kind.clone();
-            let who = match kind.target() {
-                None => Vec::new(),
-                Some(Target::All) => (0..cluster.len()).collect(),
-                Some(Target::Server(server)) => vec![server],
-                Some(Target::Leader) => wait_briefly_for_leader(cluster).into_iter().collect(),
-            };
+            let who = targeted_servers(&kind, cluster);
             let is_injected = begin_fault(&kind, &who, cluster);
             let has_missed_target = kind.target().is_some() && who.is_empty();
             if is_injected && !has_missed_target {
@@ -204,12 +228,22 @@ pub fn execute(schedule: &Schedule, cluster: &Cluster) -> BTreeSet<String> {
     occurred
 }
 
-/// The leader. Waits for an election if there is none. `None` if there is no leader for 3 s.
+/// The servers that a fault hits if it begins now. A fault of particular links has none.
+fn targeted_servers(kind: &FaultKind, cluster: &Cluster) -> Vec<usize> {
+    match kind.target() {
+        None => Vec::new(),
+        Some(Target::All) => (0..cluster.len()).collect(),
+        Some(Target::Server(server)) => vec![server],
+        Some(Target::Leader) => wait_briefly_for_leader(cluster).into_iter().collect(),
+    }
+}
+
+/// Returns the leader, or `None` if there is none within [`LEADER_TIMEOUT`].
 fn wait_briefly_for_leader(cluster: &Cluster) -> Option<usize> {
     let began = labrt::now();
     loop {
         let leader = cluster.leader();
-        if leader.is_some() || began.elapsed() > Duration::from_secs(3) {
+        if leader.is_some() || began.elapsed() > LEADER_TIMEOUT {
             return leader;
         }
         labrt::sleep(Duration::from_millis(20));
@@ -243,10 +277,8 @@ fn begin_fault(kind: &FaultKind, who: &[usize], cluster: &Cluster) -> bool {
     }
 
     if let FaultKind::Links { .. } = kind {
-        for from in 0..cluster.len() {
-            for to in (0..cluster.len()).filter(|to| *to != from) {
-                cluster.link(from, to).reset();
-            }
+        for (from, to) in all_links(cluster.len()) {
+            cluster.link(from, to).reset();
         }
     }
 
@@ -302,30 +334,34 @@ fn end_fault(fault: &ActiveFault, others: &[ActiveFault], cluster: &Cluster) {
 
 // ---- The effects of faults on links ----
 
-/// Cuts a server off in both directions, or heals all links.
-pub fn isolate(cluster: &Cluster, server: Option<usize>) {
-    let fault = |server| {
-        let kind = FaultKind::Isolate { who: Target::Server(server) };
-        ActiveFault { number: 0, kind, who: vec![server] }
-    };
-    set_links(&server.into_iter().map(fault).collect::<Vec<_>>(), cluster);
+/// Cuts a server off in both directions, for a test without a schedule. All other links work.
+pub fn isolate(cluster: &Cluster, server: usize) {
+    let kind = FaultKind::Isolate { who: Target::Server(server) };
+    set_links(&[ActiveFault { number: 0, kind, who: vec![server] }], cluster);
+}
+
+pub fn heal_links(cluster: &Cluster) {
+    set_links(&[], cluster);
 }
 
 /// Sets each link to the combined effect of all faults in progress.
 fn set_links(active: &[ActiveFault], cluster: &Cluster) {
-    let all = 0..cluster.len();
-    for from in all.clone() {
-        for to in all.clone().filter(|to| *to != from) {
-            let cut = |from, to| active.iter().any(|fault| cuts(fault, from, to));
-            cluster.link(from, to).set(Conditions {
-                cut_from_caller: cut(from, to),
-                cut_to_caller: cut(to, from),
-                delay: active.iter().map(|fault| delay(fault, from, to)).sum(),
-                per_kib: active.iter().map(|fault| time_per_kib(fault, from, to)).sum(),
-                ..Conditions::default()
-            });
-        }
+    let is_cut = |from, to| active.iter().any(|fault| cuts(fault, from, to));
+    for (from, to) in all_links(cluster.len()) {
+        cluster.link(from, to).set(Conditions {
+            cut_from_caller: is_cut(from, to),
+            cut_to_caller: is_cut(to, from),
+            delay: active.iter().map(|fault| delay(fault, from, to)).sum(),
+            per_kib: active.iter().map(|fault| time_per_kib(fault, from, to)).sum(),
+            ..Conditions::default()
+        });
     }
+}
+
+/// Every pair of a caller and another server that it calls.
+fn all_links(servers: usize) -> impl Iterator<Item = (usize, usize)> {
+    let pairs = (0..servers).flat_map(move |from| (0..servers).map(move |to| (from, to)));
+    pairs.filter(|(from, to)| from != to)
 }
 
 /// Whether messages from one server to another do not arrive.

@@ -11,11 +11,18 @@ use kvd::front::Limits;
 
 use super::{Server, until_closed};
 use crate::http2;
+use crate::redis::exchange;
 
 /// Redis' command SET for a value of this many bytes.
 fn set_command(key: &str, value_bytes: usize) -> String {
     let value = "x".repeat(value_bytes);
     format!("*3\r\n$3\r\nSET\r\n${}\r\n{key}\r\n${value_bytes}\r\n{value}\r\n", key.len())
+}
+
+/// The frames that begin an HTTP/2 connection and read the key `k` over gRPC.
+fn grpc_read_of_k() -> Vec<u8> {
+    const KEY_FIELD: u8 = 1;
+    http2::calls("KV/Range", &http2::field(KEY_FIELD, b"k"), 1)
 }
 
 // ---- Connections ----
@@ -70,18 +77,32 @@ fn silent_clients_get_tcp_keepalive_probes() {
     stream.write_all(b"PING\r\n").unwrap();
     stream.read_exact(&mut [0; "+PONG\r\n".len()]).unwrap();
 
-    // Find the server's end of the connection in the kernel's table.
-    // Its columns 1 and 2 are the local and the remote address, and column 5 is the timer.
-    let ends = [server.address.port(), stream.local_addr().unwrap().port()];
-    let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
-    let [from, to] = ends.map(|port| format!(":{port:04X}"));
-    let is_ours = |columns: &Vec<&str>| columns[1].ends_with(&from) && columns[2].ends_with(&to);
-    let mut lines = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-    let columns = lines.find(is_ours).expect("the connection is there");
+    // The timer counts down from 300 s, and a busy machine may have used up some of that.
+    let time_left = keepalive_timer(server.address.port(), stream.local_addr().unwrap().port());
+    let expected = Duration::from_secs(280)..=Duration::from_secs(300);
+    assert!(time_left.is_some_and(|time| expected.contains(&time)), "{time_left:?}");
+}
 
-    // Timer 02 is the keepalive timer. It counts down from 300 s, in ticks of 10 ms.
-    let ticks = columns[5].strip_prefix("02:").map(|time| u64::from_str_radix(time, 16).unwrap());
-    assert!(ticks.is_some_and(|ticks| (28_000..=30_000).contains(&ticks)), "{columns:?}");
+/// The time until a socket's next keepalive probe, according to the kernel's table of connections.
+/// Returns `None` if that timer is not running.
+#[cfg(target_os = "linux")]
+fn keepalive_timer(local_port: u16, remote_port: u16) -> Option<Duration> {
+    // The table shows a timer as `KIND:TICKS`, and all numbers in hexadecimal.
+    const KEEPALIVE_KIND: &str = "02:";
+    const TICK: Duration = Duration::from_millis(10);
+
+    let has_port = |address: &str, port: u16| address.ends_with(&format!(":{port:04X}"));
+    for line in std::fs::read_to_string("/proc/net/tcp").unwrap().lines() {
+        let columns: Vec<&str> = line.split_whitespace().collect();
+        if let [_slot, local, remote, _state, _queues, timer, ..] = columns[..]
+            && has_port(local, local_port)
+            && has_port(remote, remote_port)
+        {
+            let ticks = timer.strip_prefix(KEEPALIVE_KIND)?;
+            return Some(TICK * u32::from_str_radix(ticks, 16).unwrap());
+        }
+    }
+    panic!("the kernel does not list the connection");
 }
 
 // ---- Slow clients ----
@@ -102,10 +123,7 @@ fn a_slow_request_closes_its_connection() {
     }
     assert!(began.elapsed() >= timeout);
 
-    idle.write_all(b"PING\r\n").unwrap();
-    let mut answer = [0; 7];
-    idle.read_exact(&mut answer).unwrap();
-    assert_eq!(&answer, b"+PONG\r\n");
+    exchange(&mut idle, "PING", "+PONG");
 }
 
 /// The client never opens its HTTP/2 window, so its answers would otherwise hold their memory
@@ -117,8 +135,8 @@ fn a_grpc_client_that_does_not_read_is_disconnected() {
     assert_eq!(server.ask(set_command("k", 99_999) + "QUIT\r\n"), "+OK\r\n+OK\r\n");
 
     let mut stream = server.connect();
-    stream.write_all(&http2::calls("KV/Range", &http2::field(1, b"k"), 1)).unwrap();
-    assert_eq!(http2::answers(stream.try_clone().unwrap(), 1), [true]);
+    stream.write_all(&grpc_read_of_k()).unwrap();
+    assert_eq!(http2::read_answers(stream.try_clone().unwrap(), 1), [http2::Answer::Message]);
     until_closed(&mut stream);
 }
 
@@ -130,9 +148,9 @@ fn a_grpc_client_that_reads_slowly_gets_its_answer() {
 
     // Send the call, and then accept 20 kB every 50 ms, so that the answer takes over 2 s.
     let mut stream = server.connect();
-    let mut next_frames = http2::calls("KV/Range", &http2::field(1, b"k"), 1);
+    let mut next_frames = grpc_read_of_k();
     let copy = stream.try_clone().unwrap();
-    let sizes = labrt::spawn(move || http2::sizes(copy, 1));
+    let sizes = labrt::spawn(move || http2::read_sizes(copy, 1));
     while !sizes.is_finished() && stream.write_all(&next_frames).is_ok() {
         next_frames = http2::open_windows(20_000, 1);
         labrt::sleep(Duration::from_millis(50));
@@ -172,11 +190,10 @@ fn a_request_that_is_slightly_too_long_is_refused() {
     assert!(server.ask(set).contains("it has more than 40000 bytes"));
 
     // In HTTP, 32 KiB of the limit are for the head, which leaves 7,232 bytes for the body.
-    let text = "x".repeat(40_000);
-    let head = format!("GET /livez HTTP/1.0\r\nLong: {:.33000}\r\n\r\n", text);
+    let head = format!("GET /livez HTTP/1.0\r\nLong: {}\r\n\r\n", "x".repeat(33_000));
     assert!(server.ask(head).starts_with("HTTP/1.1 431"));
     let chunked = "GET /livez HTTP/1.1\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n";
-    let trailer = format!("{chunked}0\r\nLong: {:.8000}\r\n\r\n", text);
+    let trailer = format!("{chunked}0\r\nLong: {}\r\n\r\n", "x".repeat(8000));
     assert!(server.ask(trailer).starts_with("HTTP/1.1 413"));
 }
 

@@ -1,21 +1,45 @@
 //! Redis' protocol, checked byte for byte.
 //!
-//! The first byte of an answer gives its type: `+` is a status, `-` an error, `:` a number, `$n` a
-//! string of n bytes, and `*n` a list of n elements. A length of -1 means nil.
+//! [`exchange`] sends one command and checks its answer, and [`pipeline`] does so for several that
+//! are sent together. In an answer, `+` begins a status, `-` an error, and `:` a number. [`bulk`]
+//! encodes a string. `server.ask` returns all that a new connection receives until it closes.
 
-use std::io::{Read as _, Write as _};
+use std::collections::BTreeSet;
 use std::net::TcpStream;
 
 use kvd::front::Limits;
 
 use super::Server;
+use crate::redis::{NIL, bulk, exchange, exchange_raw, list, pipeline};
 
-/// Sends `request` and compares the same number of bytes with `expected`.
-fn exchange(stream: &mut TcpStream, request: &str, expected: &str) {
-    stream.write_all(request.as_bytes()).unwrap();
-    let mut answer = vec![0; expected.len()];
-    stream.read_exact(&mut answer).unwrap();
-    assert_eq!(String::from_utf8_lossy(&answer), expected, "{request:?}");
+/// A missing list in version 2 of the protocol, and any missing value in version 3.
+const NIL_LIST: &str = "*-1";
+const NIL_V3: &str = "_";
+
+/// The length of a key that exceeds the limit, and the error that it causes.
+const LONG_KEY_BYTES: usize = 70_000;
+const KEY_TOO_LONG: &str = "-ERR a key has 70000 bytes: 1 to 65536 are allowed";
+
+const NOT_AN_INTEGER: &str = "-ERR value is not an integer or out of range";
+
+/// A list of bulk strings. Libraries send commands in this form, which allows empty and long words.
+fn strings(words: &[&str]) -> String {
+    let encoded: Vec<String> = words.iter().map(|word| bulk(word)).collect();
+    format!("*{}\r\n{}", words.len(), encoded.join("\r\n"))
+}
+
+/// A map of version 3, from names to values that are already encoded.
+fn map(entries: &[(&str, &str)]) -> String {
+    let mut lines = vec![format!("%{}", entries.len())];
+    for &(name, value) in entries {
+        lines.extend([bulk(name), value.to_owned()]);
+    }
+    lines.join("\r\n")
+}
+
+/// A set of version 3, which differs from a list only in its first byte.
+fn set(elements: &[&str]) -> String {
+    list(elements).replacen('*', "~", 1)
 }
 
 // ---- Single commands and pipelines ----
@@ -24,66 +48,90 @@ fn exchange(stream: &mut TcpStream, request: &str, expected: &str) {
 #[test]
 fn each_command_has_its_own_answer() {
     let server = Server::start(Limits::default());
-    let mut stream = server.connect();
-    let long = "k".repeat(70_000);
-    let error = "-ERR a key has 70000 bytes: 1 to 65536 are allowed\r\n";
-    let get = |key: &str| format!("*2\r\n$3\r\nGET\r\n${}\r\n{key}\r\n", key.len());
-
-    let pipeline =
-        ["SET good 1\r\n", &get("good"), &get(""), &get(&long), "EXISTS good\r\n"].concat();
-    exchange(&mut stream, &pipeline, &format!("+OK\r\n$1\r\n1\r\n$-1\r\n{error}:1\r\n"));
+    let long_key = "k".repeat(LONG_KEY_BYTES);
+    pipeline(
+        &mut server.connect(),
+        &[
+            ("SET good 1", "+OK"),
+            (&strings(&["GET", "good"]), &bulk("1")),
+            (&strings(&["GET", ""]), NIL),
+            (&strings(&["GET", &long_key]), KEY_TOO_LONG),
+            ("EXISTS good", ":1"),
+        ],
+    );
 }
 
 /// Each value has its own limit, however many are requested at once.
 #[test]
 fn large_values_can_be_read_together() {
-    let server = Server::start(Limits::default());
-    let mut stream = server.connect();
-    let value = "x".repeat(1 << 20);
-    let bulk = format!("$1048576\r\n{value}\r\n");
-    exchange(&mut stream, &format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n{bulk}"), "+OK\r\n");
-    exchange(&mut stream, &"GET k\r\n".repeat(30), &bulk.repeat(30));
+    const MAX_VALUE_BYTES: usize = 1 << 20;
 
-    // The reply to a single command is limited. After the error, the next command is answered.
-    let many = format!("MGET{}\r\nPING\r\n", " k".repeat(9));
-    let error =
-        "-ERR the reply would be too large: ask for fewer keys at once, or use SCAN\r\n+PONG\r\n";
-    exchange(&mut stream, &many, error);
+    let server = Server::start(Limits::default());
+    let stream = &mut server.connect();
+    let value = "x".repeat(MAX_VALUE_BYTES);
+    exchange(stream, &strings(&["SET", "k", &value]), "+OK");
+    pipeline(stream, &[("GET k", bulk(&value).as_str()); 30]);
+
+    // The reply to a single command has at most 8 MiB. The next command is still answered.
+    let get_nine_values = format!("MGET{}", " k".repeat(9));
+    let error = "-ERR the reply would be too large: ask for fewer keys at once, or use SCAN";
+    pipeline(stream, &[(&get_nine_values, error), ("PING", "+PONG")]);
 
     // A value with one more byte is refused in the same way.
-    let long = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1048577\r\n{value}x\r\nPING\r\n");
-    exchange(
-        &mut stream,
-        &long,
-        "-ERR a value would have 1048577 bytes, more than 1048576\r\n+PONG\r\n",
-    );
+    let set_long_value = strings(&["SET", "k", &"x".repeat(MAX_VALUE_BYTES + 1)]);
+    let error = "-ERR a value would have 1048577 bytes, more than 1048576";
+    pipeline(stream, &[(&set_long_value, error), ("PING", "+PONG")]);
 
     // The number of keys in a read is not limited like the steps of a write.
-    exchange(&mut stream, &format!("MGET{}\r\n", " n".repeat(1100)), "*1100\r\n$-1\r\n");
+    let get_many_keys = format!("MGET{}\r\n", " n".repeat(1100));
+    exchange_raw(stream, &get_many_keys, &format!("*1100\r\n{NIL}\r\n"));
 }
 
-/// Current clients begin with version 3, which adds maps (`%`), sets (`~`), text (`=`) and nil
-/// (`_`).
+/// Current clients begin with version 3, which adds maps, sets, text (`=`) and a nil of its own.
 #[test]
 fn version_3_has_its_own_forms() {
     let server = Server::start(Limits::default());
     let stream = &mut server.connect();
-    let hello = "%7\r\n$6\r\nserver\r\n$3\r\nkvd\r\n$7\r\nversion\r\n$5\r\n7.0.0\r\n$5\r\n\
-                 proto\r\n:3\r\n$2\r\nid\r\n:1\r\n$4\r\nmode\r\n$7\r\ncluster\r\n$4\r\nrole\r\n\
-                 $6\r\nmaster\r\n$7\r\nmodules\r\n*0\r\n";
-    exchange(stream, "HELLO 3 AUTH default any SETNAME me\r\n", hello);
-    exchange(stream, "INFO cluster\r\n", "=34\r\ntxt:# Cluster\r\ncluster_enabled:1\r\n\r\n");
+    let greeting = map(&[
+        ("server", &bulk("kvd")),
+        ("version", &bulk("7.0.0")),
+        ("proto", ":3"),
+        ("id", ":1"),
+        ("mode", &bulk("cluster")),
+        ("role", &bulk("master")),
+        ("modules", &list(&[])),
+    ]);
+    exchange(stream, "HELLO 3 AUTH default any SETNAME me", &greeting);
 
-    // Redis' answer, with fewer flags and categories.
-    let get = "*10\r\n$3\r\nget\r\n:2\r\n~1\r\n+readonly\r\n:1\r\n:1\r\n:1\r\n~1\r\n+@read\r\n\
-               ~0\r\n~1\r\n%3\r\n$5\r\nflags\r\n~1\r\n+RO\r\n$12\r\nbegin_search\r\n%2\r\n$4\r\n\
-               type\r\n$5\r\nindex\r\n$4\r\nspec\r\n%1\r\n$5\r\nindex\r\n:1\r\n$9\r\nfind_keys\r\n\
-               %2\r\n$4\r\ntype\r\n$5\r\nrange\r\n$4\r\nspec\r\n%3\r\n$7\r\nlastkey\r\n:0\r\n\
-               $7\r\nkeystep\r\n:1\r\n$5\r\nlimit\r\n:0\r\n~0\r\n";
-    exchange(stream, "COMMAND INFO get none\r\n", &format!("*2\r\n{get}_\r\n"));
+    exchange(stream, "INFO cluster", "=34\r\ntxt:# Cluster\r\ncluster_enabled:1\r\n");
+    exchange(stream, "COMMAND INFO get none", &list(&[&description_of_get(), NIL_V3]));
+    pipeline(stream, &[("GET none", NIL_V3), ("CLIENT GETNAME", &bulk("me"))]);
 
-    exchange(stream, "GET none\r\nCLIENT GETNAME\r\n", "_\r\n$2\r\nme\r\n");
-    exchange(stream, "CONFIG GET save\r\nHELLO 4\r\n", "%1\r\n$4\r\nsave\r\n$0\r\n\r\n-NOPROTO ");
+    let setting = map(&[("save", &bulk(""))]);
+    exchange_raw(stream, "CONFIG GET save\r\nHELLO 4\r\n", &format!("{setting}\r\n-NOPROTO "));
+}
+
+/// What `COMMAND INFO` says about GET. This is Redis' answer, with fewer flags and categories.
+fn description_of_get() -> String {
+    let first_key = map(&[("index", ":1")]);
+    let key_range = map(&[("lastkey", ":0"), ("keystep", ":1"), ("limit", ":0")]);
+    let key_spec = map(&[
+        ("flags", &set(&["+RO"])),
+        ("begin_search", &map(&[("type", &bulk("index")), ("spec", &first_key)])),
+        ("find_keys", &map(&[("type", &bulk("range")), ("spec", &key_range)])),
+    ]);
+    list(&[
+        &bulk("get"),
+        ":2",                 // number of words
+        &set(&["+readonly"]), // flags
+        ":1",                 // position of the first key
+        ":1",                 // position of the last key
+        ":1",                 // distance between keys
+        &set(&["+@read"]),    // categories
+        &set(&[]),            // tips
+        &set(&[&key_spec]),   // where to find the keys
+        &set(&[]),            // subcommands
+    ])
 }
 
 /// A command that would change how a server works must not be answered as if it had taken effect.
@@ -109,54 +157,76 @@ fn unsupported_commands_are_refused() {
     }
 }
 
-/// The rows share one store, so each sees the effects of those before it.
+/// The commands share one store, so each sees the effects of those before it.
 #[test]
 fn small_commands() {
     let server = Server::start(Limits::default());
     let stream = &mut server.connect();
-    for (commands, answers) in [
-        ("SET city \"New York\"\r\n*-1\r\nGET city\r\n", "+OK\r\n$8\r\nNew York\r\n"),
-        ("TYPE city\r\nTYPE none\r\n", "+string\r\n+none\r\n"),
-        ("GETDEL city\r\nGETDEL city\r\n", "$8\r\nNew York\r\n$-1\r\n"),
-        (
-            "MSET a 1 b 2 c 3\r\nMSETNX d 4 a 5\r\nMGET a d\r\n",
-            "+OK\r\n:0\r\n*2\r\n$1\r\n1\r\n$-1\r\n",
-        ),
-        ("KEYS [ab]\r\n", "*2\r\n$1\r\na\r\n$1\r\nb\r\n"),
-        ("SCAN 0 MATCH c* COUNT 10\r\n", "*2\r\n$1\r\n0\r\n*1\r\n$1\r\nc\r\n"),
-        ("INCRBY a +5\r\n", "-ERR value is not an integer or out of range\r\n"),
-        ("FLUSHALL\r\nDBSIZE\r\n", "+OK\r\n:0\r\n"),
-        ("COMMAND GETKEYS mset a 1 b 2\r\n", "*2\r\n$1\r\na\r\n$1\r\nb\r\n"),
-        ("INFO keyspace\r\n", "$12\r\n# Keyspace\r\n\r\n"),
-        (
-            "MULTI\r\nSET k v\r\nUNWATCH\r\nEXEC\r\n",
-            "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n+OK\r\n",
-        ),
-        (
-            "MULTI\r\nCLIENT SETNAME me\r\nDISCARD\r\nCLIENT GETNAME\r\n",
-            "+OK\r\n-ERR Command not allowed inside a transaction\r\n+OK\r\n$-1\r\n",
-        ),
-        ("COMMAND COUNT\r\n", ":41\r\n"),
-    ] {
-        exchange(stream, commands, answers);
-    }
+
+    // Single keys. A nil list in place of a command gets no answer.
+    let city = bulk("New York");
+    let nil_and_get = format!("{NIL_LIST}\r\nGET city");
+    pipeline(stream, &[(r#"SET city "New York""#, "+OK"), (&nil_and_get, &city)]);
+    pipeline(stream, &[("TYPE city", "+string"), ("TYPE none", "+none")]);
+    pipeline(stream, &[("GETDEL city", &city), ("GETDEL city", NIL)]);
+
+    // Several keys.
+    pipeline(
+        stream,
+        &[
+            ("MSET a 1 b 2 c 3", "+OK"),
+            ("MSETNX d 4 a 5", ":0"),
+            ("MGET a d", &list(&[&bulk("1"), NIL])),
+        ],
+    );
+    exchange(stream, "KEYS [ab]", &strings(&["a", "b"]));
+    exchange(stream, "SCAN 0 MATCH c* COUNT 10", &list(&[&bulk("0"), &strings(&["c"])]));
+    exchange(stream, "INCRBY a +5", NOT_AN_INTEGER);
+    pipeline(stream, &[("FLUSHALL", "+OK"), ("DBSIZE", ":0")]);
+
+    // Information about the server.
+    exchange(stream, "COMMAND GETKEYS mset a 1 b 2", &strings(&["a", "b"]));
+    exchange(stream, "INFO keyspace", &bulk("# Keyspace\r\n"));
+
+    // A transaction may contain UNWATCH, but may not rename its client.
+    pipeline(
+        stream,
+        &[
+            ("MULTI", "+OK"),
+            ("SET k v", "+QUEUED"),
+            ("UNWATCH", "+QUEUED"),
+            ("EXEC", &list(&["+OK", "+OK"])),
+        ],
+    );
+    pipeline(
+        stream,
+        &[
+            ("MULTI", "+OK"),
+            ("CLIENT SETNAME me", "-ERR Command not allowed inside a transaction"),
+            ("DISCARD", "+OK"),
+            ("CLIENT GETNAME", NIL),
+        ],
+    );
+
+    exchange(stream, "COMMAND COUNT", ":41");
 }
 
 #[test]
 fn variants_of_set_increment_and_flush_work_as_in_redis() {
     let server = Server::start(Limits::default());
     let stream = &mut server.connect();
-    for (commands, answers) in [
-        ("SETNX k 1\r\nSETNX k 2\r\nGETSET k 10\r\n", ":1\r\n:0\r\n$1\r\n1\r\n"),
-        ("DECR k\r\nDECRBY k -2\r\nSTRLEN k\r\n", ":9\r\n:11\r\n:2\r\n"),
-        ("DECRBY k -9223372036854775808\r\n", "-ERR value is not an integer or out of range\r\n"),
-        ("MSET a 1 b\r\n", "-ERR wrong number of arguments for 'mset' command\r\n"),
-        ("MSETNX a 1 b\r\n", "-ERR wrong number of arguments for 'msetnx' command\r\n"),
-        ("FLUSHDB now\r\nFLUSHDB sync sync\r\n", "-ERR syntax error\r\n-ERR syntax error\r\n"),
-        ("DBSIZE\r\nFLUSHDB async\r\nDBSIZE\r\n", ":1\r\n+OK\r\n:0\r\n"),
-    ] {
-        exchange(stream, commands, answers);
-    }
+
+    pipeline(stream, &[("SETNX k 1", ":1"), ("SETNX k 2", ":0"), ("GETSET k 10", &bulk("1"))]);
+    pipeline(stream, &[("DECR k", ":9"), ("DECRBY k -2", ":11"), ("STRLEN k", ":2")]);
+    // This amount cannot be negated.
+    exchange(stream, &format!("DECRBY k {}", i64::MIN), NOT_AN_INTEGER);
+
+    exchange(stream, "MSET a 1 b", "-ERR wrong number of arguments for 'mset' command");
+    exchange(stream, "MSETNX a 1 b", "-ERR wrong number of arguments for 'msetnx' command");
+
+    let syntax_error = "-ERR syntax error";
+    pipeline(stream, &[("FLUSHDB now", syntax_error), ("FLUSHDB sync sync", syntax_error)]);
+    pipeline(stream, &[("DBSIZE", ":1"), ("FLUSHDB async", "+OK"), ("DBSIZE", ":0")]);
 }
 
 // ---- Transactions ----
@@ -166,34 +236,53 @@ fn variants_of_set_increment_and_flush_work_as_in_redis() {
 fn transactions_are_atomic() {
     let server = Server::start(Limits::default());
     let stream = &mut server.connect();
-    exchange(stream, "MSET alice 100 bob 0\r\n", "+OK\r\n");
+    exchange(stream, "MSET alice 100 bob 0", "+OK");
 
-    let queued = "+QUEUED\r\n";
-    let transfer = "MULTI\r\nDECRBY alice 60\r\nINCRBY bob 60\r\nGET bob\r\nEXEC\r\nGET bob\r\n";
-    let answers = "*3\r\n:40\r\n:60\r\n$2\r\n60\r\n$2\r\n60\r\n";
-    exchange(stream, transfer, &format!("+OK\r\n{}{answers}", queued.repeat(3)));
+    pipeline(
+        stream,
+        &[
+            ("MULTI", "+OK"),
+            ("DECRBY alice 60", "+QUEUED"),
+            ("INCRBY bob 60", "+QUEUED"),
+            ("GET bob", "+QUEUED"),
+            ("EXEC", &list(&[":40", ":60", &bulk("60")])),
+            ("GET bob", &bulk("60")),
+        ],
+    );
 
     // An unknown command aborts the transaction before it is executed.
-    let refused = "MULTI\r\nDECRBY alice 40\r\nINCRBYFLOAT bob 40\r\nEXEC\r\nMGET alice bob\r\n";
-    let error = "-ERR unknown command 'INCRBYFLOAT': docs/servers/clients.md lists the commands of \
-         this server\r\n";
-    let abort = "-EXECABORT Transaction discarded because of previous errors.\r\n";
-    let same = "*2\r\n$2\r\n40\r\n$2\r\n60\r\n";
-    exchange(stream, refused, &format!("+OK\r\n{queued}{error}{abort}{same}"));
+    let unknown = "-ERR unknown command 'INCRBYFLOAT': docs/servers/clients.md lists the commands \
+                   of this server";
+    pipeline(
+        stream,
+        &[
+            ("MULTI", "+OK"),
+            ("DECRBY alice 40", "+QUEUED"),
+            ("INCRBYFLOAT bob 40", unknown),
+            ("EXEC", "-EXECABORT Transaction discarded because of previous errors."),
+            ("MGET alice bob", &strings(&["40", "60"])),
+        ],
+    );
 
     // DISCARD drops the queued commands, and ends the transaction.
-    exchange(
+    pipeline(
         stream,
-        "MULTI\r\nSET bob 1\r\nDISCARD\r\nGET bob\r\n",
-        "+OK\r\n+QUEUED\r\n+OK\r\n$2\r\n60\r\n",
+        &[("MULTI", "+OK"), ("SET bob 1", "+QUEUED"), ("DISCARD", "+OK"), ("GET bob", &bulk("60"))],
     );
-    exchange(stream, "EXEC\r\n", "-ERR EXEC without MULTI\r\n");
+    exchange(stream, "EXEC", "-ERR EXEC without MULTI");
 
     // If a command fails at the end, nothing takes effect.
-    let failing = "MULTI\r\nSET t text\r\nINCR t\r\nEXEC\r\nGET t\r\n";
     let reason = "the value is not a decimal number of 64 bits, or would not be one";
-    let abort = format!("-EXECABORT nothing took effect: {reason}\r\n$-1\r\n");
-    exchange(stream, failing, &format!("+OK\r\n{}{abort}", queued.repeat(2)));
+    pipeline(
+        stream,
+        &[
+            ("MULTI", "+OK"),
+            ("SET t text", "+QUEUED"),
+            ("INCR t", "+QUEUED"),
+            ("EXEC", &format!("-EXECABORT nothing took effect: {reason}")),
+            ("GET t", NIL),
+        ],
+    );
 }
 
 #[test]
@@ -201,21 +290,22 @@ fn a_watched_key_stops_a_transaction() {
     let server = Server::start(Limits::default());
     let watcher = &mut server.connect();
     let other = &mut server.connect();
+    let executed = list(&["+OK"]);
 
-    // EXEC succeeds if the other client leaves the key alone, and returns nil if it writes it.
-    for (change, changed, answer) in
-        [("PING\r\n", "+PONG\r\n", "*1\r\n+OK\r\n"), ("SET k 2\r\n", "+OK\r\n", "*-1\r\n")]
-    {
-        exchange(watcher, "WATCH none k\r\n", "+OK\r\n");
-        exchange(other, change, changed);
-        exchange(watcher, "MULTI\r\nSET k 1\r\nEXEC\r\n", &format!("+OK\r\n+QUEUED\r\n{answer}"));
-    }
+    // EXEC succeeds if the other client leaves the key alone.
+    exchange(watcher, "WATCH none k", "+OK");
+    exchange(other, "PING", "+PONG");
+    pipeline(watcher, &[("MULTI", "+OK"), ("SET k 1", "+QUEUED"), ("EXEC", &executed)]);
 
-    // EXEC ends the watch.
-    exchange(
+    // It returns nil if the other client writes the key.
+    exchange(watcher, "WATCH none k", "+OK");
+    exchange(other, "SET k 2", "+OK");
+    pipeline(watcher, &[("MULTI", "+OK"), ("SET k 1", "+QUEUED"), ("EXEC", NIL_LIST)]);
+
+    // That EXEC has ended the watch.
+    pipeline(
         watcher,
-        "MULTI\r\nSET k 3\r\nEXEC\r\nGET k\r\n",
-        "+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n$1\r\n3\r\n",
+        &[("MULTI", "+OK"), ("SET k 3", "+QUEUED"), ("EXEC", &executed), ("GET k", &bulk("3"))],
     );
 }
 
@@ -239,7 +329,7 @@ fn watches_and_transactions_are_limited() {
 fn fill(stream: &mut TcpStream, count: usize) {
     for first in (0..count).step_by(100) {
         let pairs: String = (first..first + 100).map(|n| format!(" key:{n} v")).collect();
-        exchange(stream, &format!("MSET{pairs}\r\n"), "+OK\r\n");
+        exchange(stream, &format!("MSET{pairs}"), "+OK");
     }
 }
 
@@ -250,8 +340,10 @@ struct Page {
     keys: Vec<String>,
 }
 
+/// Sends one SCAN. The cursor 0 begins an iteration, and is returned again with its last page.
 fn scan(server: &Server, arguments: &str) -> Page {
     let answer = server.ask(format!("SCAN {arguments}\r\nQUIT\r\n"));
+    // Skip the lengths of strings and lists, and the answer to QUIT.
     let mut words = answer.lines().filter(|line| !line.starts_with(['$', '*', '+']));
     let cursor = words.next().unwrap().to_owned();
     Page { cursor, keys: words.map(str::to_owned).collect() }
@@ -265,19 +357,21 @@ fn a_scan_is_complete() {
     fill(stream, 3000);
 
     let mut cursor = "0".to_owned();
-    let mut keys = std::collections::BTreeSet::new();
+    let mut keys = BTreeSet::new();
     loop {
         let page = scan(&server, &format!("{cursor} MATCH key:*"));
         cursor = page.cursor;
         keys.extend(page.keys);
 
-        exchange(stream, &format!("SET other{cursor} v\r\nUNLINK key:0\r\n"), "+OK\r\n:1\r\n");
-        exchange(stream, "SET key:0 v\r\n", "+OK\r\n");
+        pipeline(stream, &[(&format!("SET other{cursor} v"), "+OK"), ("UNLINK key:0", ":1")]);
+        exchange(stream, "SET key:0 v", "+OK");
         if cursor == "0" {
             break;
         }
     }
     assert_eq!(keys.len(), 3000);
+
+    // A cursor that the server never gave out is refused.
     assert!(server.ask("SCAN 77\r\nQUIT\r\n").contains("begin again with 0"));
 }
 
@@ -291,12 +385,12 @@ fn each_page_of_a_scan_can_be_deleted() {
         let mut cursor = "0".to_owned();
         for _ in 0..600 / size {
             let page = scan(&server, &format!("{cursor} {option}"));
-            let delete = format!("DEL none {}\r\n", page.keys.join(" "));
-            exchange(stream, &delete, &format!(":{size}\r\n"));
+            let delete = format!("DEL none {}", page.keys.join(" "));
+            exchange(stream, &delete, &format!(":{size}"));
             cursor = page.cursor;
         }
         assert_eq!(cursor, "0");
-        exchange(stream, "DBSIZE\r\n", ":0\r\n");
+        exchange(stream, "DBSIZE", ":0");
     }
 }
 
@@ -308,22 +402,28 @@ fn a_long_deletion_is_refused_before_its_first_part() {
     // A transaction has at most 128 steps, so the invalid key is in the second part.
     fill(stream, 200);
 
-    // The command has 202 words: its name, the 200 keys, and the invalid one.
-    let keys = (0..200).map(|n| format!("key:{n}")).chain(["k".repeat(70_000)]);
-    let words: String = keys.map(|key| format!("${}\r\n{key}\r\n", key.len())).collect();
-    let answers = "-ERR a key has 70000 bytes: 1 to 65536 are allowed\r\n:200\r\n";
-    exchange(stream, &format!("*202\r\n$3\r\nDEL\r\n{words}DBSIZE\r\n"), answers);
+    let keys: Vec<String> = (0..200).map(|n| format!("key:{n}")).collect();
+    let long_key = "k".repeat(LONG_KEY_BYTES);
+    let mut delete = vec!["DEL"];
+    delete.extend(keys.iter().map(String::as_str));
+    delete.push(&long_key);
+    pipeline(stream, &[(&strings(&delete), KEY_TOO_LONG), ("DBSIZE", ":200")]);
 }
 
 #[test]
 fn the_cursor_of_another_server_is_refused() {
-    let servers = [(); 2].map(|()| Server::start(Limits::default()));
-    let [cursor, _] = servers.each_ref().map(|server| {
+    let issuer = Server::start(Limits::default());
+    let other = Server::start(Limits::default());
+
+    // Both servers have the same keys, and an unfinished scan of them.
+    let begin_scan = |server: &Server| {
         fill(&mut server.connect(), 1100);
         scan(server, "0").cursor
-    });
+    };
+    let cursor = begin_scan(&issuer);
+    begin_scan(&other);
 
     // JavaScript's numbers are exact only below 2^53.
     assert!(cursor.parse::<u64>().is_ok_and(|cursor| (1..1 << 53).contains(&cursor)), "{cursor}");
-    assert!(scan(&servers[1], &cursor).cursor.contains("begin again with 0"));
+    assert!(scan(&other, &cursor).cursor.contains("begin again with 0"));
 }

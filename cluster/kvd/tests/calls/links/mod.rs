@@ -131,12 +131,12 @@ impl Site {
 
     /// A command line, with the option for TLS if it is on.
     fn command(&self, line: &str) -> Command {
-        let mut command = commands::program(&format!("{line} {}", self.tls()));
+        let mut command = commands::program(&format!("{line} {}", self.tls_option()));
         command.current_dir(&*self.rig.folder);
         command
     }
 
-    fn tls(&self) -> &str {
+    fn tls_option(&self) -> &str {
         if self.setting.has_tls { "--tls certs" } else { "" }
     }
 
@@ -158,7 +158,8 @@ impl Site {
         self.links[id].from_clients.address.to_string()
     }
 
-    /// A server's entry in the list of members.
+    /// A server's entry in the list of members: `ID=ADDRESS_FOR_SERVERS/ADDRESS_FOR_CLIENTS`.
+    /// Servers bypass their proxies if those would have no effect.
     fn member(&self, id: usize) -> String {
         let is_near = self.setting.for_servers == Conditions::default();
         let inner =
@@ -171,12 +172,13 @@ impl Site {
         [1, 2, 3].map(|id| format!("{id}={}", self.address(id))).join(",")
     }
 
-    fn leader(&self) -> usize {
+    fn wait_for_leader(&self) -> usize {
         let page = |id: usize| rig::get(self.metrics_address(id), "/metrics").unwrap_or_default();
         self.rig.wait_for("a leader", || (1..=3).find(|id| page(*id).contains("_is_leader 1\n")))
     }
 
-    fn follower(&self) -> usize {
-        self.leader() % 3 + 1
+    /// Waits for a leader, and returns the id of another one of the first three servers.
+    fn wait_for_follower(&self) -> usize {
+        self.wait_for_leader() % 3 + 1
     }
 }

@@ -19,12 +19,13 @@ use crate::servers::{etcdctl, printed};
 /// So many answers of 1 MiB are more than the buffers of a socket hold.
 const ANSWERS: usize = 7;
 
+/// A connection with or without TLS.
 trait Stream: Read + Write {}
 
 impl<T: Read + Write> Stream for T {}
 
-/// Connects to a server. `protocol` is what a client with TLS offers.
-fn connect(site: &Site, id: usize, protocol: &str) -> Box<dyn Stream> {
+/// Connects to a server. `protocol` is what a client with TLS offers by ALPN. Redis has none.
+fn connect(site: &Site, id: usize, protocol: Option<&str>) -> Box<dyn Stream> {
     let mut tcp = TcpStream::connect(site.address(id)).unwrap();
     tcp.set_read_timeout(Some(TIMEOUT)).unwrap();
     if !site.setting.has_tls {
@@ -32,7 +33,7 @@ fn connect(site: &Site, id: usize, protocol: &str) -> Box<dyn Stream> {
     }
     let credentials = Credentials::load(&site.rig.folder.join("certs"), None).unwrap();
     let mut config = Arc::unwrap_or_clone(credentials.tls);
-    config.alpn_protocols = protocol.split_whitespace().map(Into::into).collect();
+    config.alpn_protocols = protocol.into_iter().map(Into::into).collect();
     let mut tls = ClientConnection::new(config.into(), "localhost".try_into().unwrap()).unwrap();
     tls.complete_io(&mut tcp).unwrap();
     Box::new(StreamOwned::new(tls, tcp))
@@ -53,10 +54,12 @@ fn exchange(stream: Box<dyn Stream>, first: &str, later: &str) -> String {
     std::io::read_to_string(send(stream, first.as_bytes(), later.as_bytes())).unwrap()
 }
 
+/// Redis' command SET, as libraries encode it.
 fn set(key: char, value: &str) -> String {
     format!("*3\r\n$3\r\nSET\r\n$1\r\n{key}\r\n${}\r\n{value}\r\n", value.len())
 }
 
+/// A request to the JSON gateway, with `connection` as the header of that name.
 fn post(call: &str, connection: &str, body: &Value) -> String {
     let head = format!("POST /v3/kv/{call} HTTP/1.1\r\nHost: kvd");
     let body = body.to_string();
@@ -66,12 +69,12 @@ fn post(call: &str, connection: &str, body: &Value) -> String {
 /// Checks each protocol against one cluster, while another connection stays idle.
 pub fn check_all(setting: Setting) {
     let site = &Site::start("kvd", setting);
-    let idle = connect(site, 1, "");
+    let idle = connect(site, 1, None);
     let began = labrt::now();
     let large = "L".repeat(1 << 20);
     let medium = "m".repeat(100_000);
     let stored = retry_while_unsettled(|| {
-        exchange(connect(site, site.leader(), ""), &set('l', &large), "QUIT\r\n")
+        exchange(connect(site, site.wait_for_leader(), None), &set('l', &large), "QUIT\r\n")
     });
     assert_eq!(stored, "+OK\r\n+OK\r\n");
 
@@ -85,7 +88,8 @@ pub fn check_all(setting: Setting) {
     // With TLS, the server must not mistake a client that is silent after the handshake for a slow
     // one. Only the settings that take long anyway wait for that.
     if !site.setting.for_clients.delay.is_zero() {
-        labrt::sleep(began + kvd::front::Limits::default().patience + PAUSE - labrt::now());
+        let slow_client_deadline = began + kvd::front::Limits::default().patience;
+        labrt::sleep(slow_client_deadline + PAUSE - labrt::now());
     }
     assert_eq!(exchange(idle, "PING\r\n", "QUIT\r\n"), "+PONG\r\n+OK\r\n");
 }
@@ -93,8 +97,9 @@ pub fn check_all(setting: Setting) {
 fn check_redis(site: &Site, large: &str, medium: &str) {
     let gets = "GET l\r\n".repeat(ANSWERS);
     let later = set('m', medium) + "STRLEN m\r\nQUIT\r\n";
-    let answers =
-        retry_while_unsettled(|| exchange(connect(site, site.follower(), ""), &gets, &later));
+    let answers = retry_while_unsettled(|| {
+        exchange(connect(site, site.wait_for_follower(), None), &gets, &later)
+    });
 
     let values = format!("${}\r\n{large}\r\n", large.len()).repeat(ANSWERS);
     let expected = values + "+OK\r\n:100000\r\n+OK\r\n";
@@ -104,16 +109,18 @@ fn check_redis(site: &Site, large: &str, medium: &str) {
 fn check_http(site: &Site, large: &str, medium: &str) {
     let range = |connection| post("range", connection, &json!({ "key": base64("l") }));
     let put = post("put", "keep-alive", &json!({ "key": base64("m"), "value": base64(medium) }));
+    // The put and the last range bring the number of requests up to `ANSWERS`.
     let ranges = range("keep-alive").repeat(ANSWERS - 2);
     let later = put + &range("close");
     let answers = retry_while_unsettled(|| {
-        exchange(connect(site, site.follower(), "http/1.1"), &ranges, &later)
+        exchange(connect(site, site.wait_for_follower(), Some("http/1.1")), &ranges, &later)
     });
 
     // All requests succeed, and all except the put return the large value.
     let answers = answers.replace(base64(large).as_str().unwrap(), "the value");
-    let counts = ["HTTP/1.1 200", "the value"].map(|text| answers.matches(text).count());
-    assert!(counts == [ANSWERS, ANSWERS - 1] && answers.ends_with('}'), "HTTP: {answers:.2000}");
+    assert_eq!(answers.matches("HTTP/1.1 200").count(), ANSWERS, "HTTP: {answers:.2000}");
+    assert_eq!(answers.matches("the value").count(), ANSWERS - 1, "HTTP: {answers:.2000}");
+    assert!(answers.ends_with('}'), "HTTP: {answers:.2000}");
 }
 
 fn check_grpc(site: &Site, large: &str, medium: &str) {
@@ -121,13 +128,17 @@ fn check_grpc(site: &Site, large: &str, medium: &str) {
     ranges.extend(http2::open_windows(1 << 30, ANSWERS as u32));
     // The put must fit into one frame of 16 KiB.
     let put = [field(1, b"m"), field(2, &medium.as_bytes()[..12_000])].concat();
+    // A client's streams have the odd numbers, and each range has used one.
     let next_stream = 2 * ANSWERS as u32 + 1;
     let put = http2::call("KV/Put", &http2::with_prefix(&put), next_stream);
 
     let outcome = retry_while_unsettled(|| {
-        let sizes =
-            http2::sizes(send(connect(site, site.leader(), "h2"), &ranges, &put), ANSWERS + 1);
+        let sizes = http2::read_sizes(
+            send(connect(site, site.wait_for_leader(), Some("h2")), &ranges, &put),
+            ANSWERS + 1,
+        );
         let values = sizes.iter().filter(|bytes| **bytes > large.len()).count();
+        // A failed call has no message. The words "try again" ask for another attempt.
         if sizes.contains(&0) { "an error: try again".to_owned() } else { values.to_string() }
     });
     assert_eq!(outcome, ANSWERS.to_string(), "gRPC");
@@ -143,9 +154,15 @@ fn check_etcdctl(site: &Site, large: &str) {
         printed(etcdctl(&site.address(id), &[&tls, words].concat(), input))
     };
 
-    assert!(retry_while_unsettled(|| run(site.leader(), &["put", "l2"], large)).starts_with("OK"));
-    assert!(retry_while_unsettled(|| run(site.follower(), &["get", "l2"], "")).contains(large));
-    let saved =
-        retry_while_unsettled(|| run(site.follower(), &["snapshot", "save", &file("backup")], ""));
+    assert!(
+        retry_while_unsettled(|| run(site.wait_for_leader(), &["put", "l2"], large))
+            .starts_with("OK")
+    );
+    assert!(
+        retry_while_unsettled(|| run(site.wait_for_follower(), &["get", "l2"], "")).contains(large)
+    );
+    let saved = retry_while_unsettled(|| {
+        run(site.wait_for_follower(), &["snapshot", "save", &file("backup")], "")
+    });
     assert!(saved.contains("Snapshot saved"), "{saved}");
 }
