@@ -107,6 +107,7 @@ fn a_server_in_a_process() {
     let (front, service) = started.unwrap();
     println!("server {} listens at {}", setup.id, front.address().unwrap());
 
+    // Keep `leads` up to date, because two of the bugs skip syncs in only one role.
     labrt::spawn(move || {
         let raft = service.router.rsm().raft();
         while !raft.state().is_stopped() {

@@ -87,6 +87,7 @@ impl World {
             files::unmount(&node, Path::new(DATA));
         }
 
+        // Waiting for the exit marks the directory as wrong, which may have to be undone below.
         let since = self.machines[index].correct_since;
         let code = self.await_exit(index, &node);
         if code != Some(EXIT_MISMATCH) {

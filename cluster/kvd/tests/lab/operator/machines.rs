@@ -71,7 +71,7 @@ impl<T: Send + 'static> Job<T> {
         let (done, result) = channel::bounded(1);
         let net = net.clone();
         node.spawn_detached("main", move || {
-            let _ = done.try_send(command()); // nobody may wait for it
+            let _ = done.try_send(command()); // the operator may have stopped waiting
             kill(&net, &Node::current());
         });
         Job { node, result }
@@ -236,7 +236,8 @@ impl Machine {
                 events::emit(|| Event::ShutDown { node: self.name.clone() });
                 self.kill(net)
             }
-            None => self.cut_power(net), // at a planned switch point
+            // A process without a result was crashed by a fault that imitates a power cut.
+            None => self.cut_power(net),
         };
 
         let is_final = self.exit.as_ref().is_some_and(|exit| exit.code > EXIT_RESTART);
@@ -244,7 +245,7 @@ impl Machine {
         self.exit.clone()
     }
 
-    /// A field of `identity.json` in the data directory.
+    /// A field of `identity.json` in the data directory, or null if there is no such file or field.
     pub fn identity(&self, field: &str) -> serde_json::Value {
         let text = self.dir.read("identity.json").unwrap_or_default();
         serde_json::from_slice::<serde_json::Value>(&text).unwrap_or_default()[field].clone()
