@@ -70,12 +70,24 @@ struct Measurement {
     rustc: String,
     profile: String,
     /// Whether the crates were built incrementally: then fewer functions are inlined.
-    #[serde(default = "yes")]
+    #[serde(default = "incremental_by_default")]
     incremental: bool,
     parts: Vec<Cost>,
 }
 
 impl Measurement {
+    /// Labels these costs with the current commit, compiler and build settings.
+    fn of_this_build(profile: &str, parts: Vec<Cost>) -> Result<Measurement> {
+        let rustc = ask_version("rustc").context("cannot start rustc")?.stdout;
+        Ok(Measurement {
+            code: code::version(),
+            rustc: String::from_utf8_lossy(&rustc).trim().to_owned(),
+            profile: profile.to_owned(),
+            incremental: std::env::var("CARGO_INCREMENTAL").as_deref() != Ok("0"),
+            parts,
+        })
+    }
+
     /// Whether both were compiled in the same way, so that their instructions can be compared.
     fn is_built_like(&self, other: &Measurement) -> bool {
         self.rustc == other.rustc
@@ -84,17 +96,37 @@ impl Measurement {
     }
 }
 
-fn yes() -> bool {
+fn incremental_by_default() -> bool {
     true
 }
 
 /// Measures, prints one JSON object for each part, and compares with the history. Returns whether
 /// the number of instructions has not grown.
 pub fn bench(args: &BenchArgs) -> Result<bool> {
-    let history = args.history.as_deref().map(read_history).transpose()?.unwrap_or_default();
-    let version_of = |program| Command::new(program).arg("--version").output();
+    let history = match &args.history {
+        Some(path) => read_history(path)?,
+        None => Vec::new(),
+    };
+    let current = measure_parts(args)?;
+
+    if args.record
+        && let Some(path) = &args.history
+    {
+        append_to_history(path, &current)?;
+    }
+    let accepted = compare(&history, &current);
+    if args.history.is_some() {
+        println!("the history as a page: {}", write_page(history, current)?.display());
+    }
+    Ok(accepted)
+}
+
+// Measuring.
+
+/// Builds and measures the selected parts, and prints the cost of each.
+fn measure_parts(args: &BenchArgs) -> Result<Measurement> {
     let valgrind =
-        args.instructions && version_of("valgrind").is_ok_and(|output| output.status.success());
+        args.instructions && ask_version("valgrind").is_ok_and(|output| output.status.success());
     if args.instructions && !valgrind {
         eprintln!("valgrind is not installed: instructions and allocations are not counted");
     }
@@ -109,24 +141,11 @@ pub fn bench(args: &BenchArgs) -> Result<bool> {
         costs.push(cost);
     }
 
-    let rustc = version_of("rustc").context("cannot start rustc")?.stdout;
-    let rustc = String::from_utf8_lossy(&rustc).trim().to_owned();
-    let profile = args.profile.clone();
-    let incremental = std::env::var("CARGO_INCREMENTAL").as_deref() != Ok("0");
-    let current = Measurement { code: code::version(), rustc, profile, incremental, parts: costs };
+    Measurement::of_this_build(&args.profile, costs)
+}
 
-    if args.record
-        && let Some(path) = &args.history
-    {
-        let mut file = OpenOptions::new().create(true).append(true).open(path)?;
-        writeln!(file, "{}", serde_json::to_string(&current)?)
-            .with_context(|| path.display().to_string())?;
-    }
-    let accepted = compare(&history, &current);
-    if args.history.is_some() {
-        println!("the history as a page: {}", write_page(history, current)?.display());
-    }
-    Ok(accepted)
+fn ask_version(program: &str) -> std::io::Result<std::process::Output> {
+    Command::new(program).arg("--version").output()
 }
 
 /// The tests by which a part is measured. These are the course's, because that set is fixed: a new
@@ -140,46 +159,13 @@ fn measured_tests<'a>(tests: &'a [Test], part: &str) -> Vec<&'a Test> {
     measured
 }
 
-/// Writes the history as a page, with this measurement at its end.
-fn write_page(mut history: Vec<Measurement>, current: Measurement) -> Result<PathBuf> {
-    history.push(current);
-    // The data is embedded in a script element, which a `<` could close.
-    let data = serde_json::to_string(&history)?.replace('<', "\\u003c");
-    let page = include_str!("bench.html").replace("[/* measurements */]", &data);
-    let folder = runner::runs_folder();
-    std::fs::create_dir_all(&folder)?;
-    let path = folder.join("bench.html");
-    std::fs::write(&path, page).with_context(|| path.display().to_string())?;
-    Ok(path)
-}
-
-fn read_history(path: &Path) -> Result<Vec<Measurement>> {
-    let text = match std::fs::read_to_string(path) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
-        text => text.with_context(|| path.display().to_string())?,
-    };
-    let lines = text.lines().enumerate();
-    lines
-        .map(|(number, line)| {
-            serde_json::from_str(line).with_context(|| format!("{}:{}", path.display(), number + 1))
-        })
-        .collect()
-}
-
-/// What valgrind has counted.
-#[derive(Debug, Default, PartialEq)]
-struct Counts {
-    instructions: u64,
-    allocations: u64,
-}
-
 /// Runs these tests of a part, one after the other.
 fn measure(part: &str, tests: &[&Test], valgrind: bool) -> Result<Cost> {
     let mut sum = RunRecord::default();
     let mut cpu_s = 0.0;
     let mut counts = Counts::default();
     for same_binary in tests.chunk_by(|a, b| a.binary == b.binary) {
-        for record in run(same_binary)? {
+        for record in run_tests(same_binary)? {
             if record.verdict != "pass" {
                 bail!("{}: {}", record.test, record.what.unwrap_or(record.verdict));
             }
@@ -195,6 +181,7 @@ fn measure(part: &str, tests: &[&Test], valgrind: bool) -> Result<Cost> {
         }
     }
 
+    // The lower bounds on the divisors only prevent a division by zero.
     let per_rpc = |count: u64| round_to_hundredths(count as f64 / sum.rpcs.max(1) as f64);
     Ok(Cost {
         part: part.to_owned(),
@@ -213,8 +200,8 @@ fn round_to_hundredths(value: f64) -> f64 {
 }
 
 /// Runs the tests and returns the records of their runs.
-fn run(tests: &[&Test]) -> Result<Vec<RunRecord>> {
-    let summary = temporary("summary");
+fn run_tests(tests: &[&Test]) -> Result<Vec<RunRecord>> {
+    let summary = scratch_file("summary");
     let mut command = tests[0].process(&tests[0].binary);
     command.stdout(Stdio::null()).env("LAB_SUMMARY", &summary);
     // All tests run in one process, each under its own seed.
@@ -230,9 +217,23 @@ fn run(tests: &[&Test]) -> Result<Vec<RunRecord>> {
     Ok(records)
 }
 
+/// The path for a scratch file of this process.
+fn scratch_file(what: &str) -> PathBuf {
+    std::env::temp_dir().join(format!("lab-bench-{}-{what}", std::process::id()))
+}
+
+// Counting with valgrind.
+
+/// What valgrind has counted.
+#[derive(Debug, Default, PartialEq)]
+struct Counts {
+    instructions: u64,
+    allocations: u64,
+}
+
 /// Runs tests of one binary under valgrind.
 fn count_with_valgrind(tests: &[&Test]) -> Result<Counts> {
-    let output = temporary("callgrind");
+    let output = scratch_file("callgrind");
     let mut command = tests[0].process(Path::new("valgrind"));
     command.stdout(Stdio::null()).stderr(Stdio::null()).args(["--quiet", "--tool=callgrind"]);
     command.arg(format!("--callgrind-out-file={}", output.display()));
@@ -285,25 +286,57 @@ fn is_allocator(function: &str) -> bool {
     ["mi_malloc_aligned", "mi_zalloc_aligned", "mi_realloc_aligned"].contains(&function)
 }
 
-fn temporary(what: &str) -> PathBuf {
-    std::env::temp_dir().join(format!("lab-bench-{}-{what}", std::process::id()))
+// The history.
+
+fn read_history(path: &Path) -> Result<Vec<Measurement>> {
+    let text = match std::fs::read_to_string(path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
+        text => text.with_context(|| path.display().to_string())?,
+    };
+    let lines = text.lines().enumerate();
+    lines
+        .map(|(number, line)| {
+            serde_json::from_str(line).with_context(|| format!("{}:{}", path.display(), number + 1))
+        })
+        .collect()
+}
+
+fn append_to_history(path: &Path, measurement: &Measurement) -> Result<()> {
+    let mut file = OpenOptions::new().create(true).append(true).open(path)?;
+    writeln!(file, "{}", serde_json::to_string(measurement)?)
+        .with_context(|| path.display().to_string())
+}
+
+/// Writes the history as a page, with this measurement at its end.
+fn write_page(mut history: Vec<Measurement>, current: Measurement) -> Result<PathBuf> {
+    history.push(current);
+    // The data is embedded in a script element, which a `<` could close.
+    let data = serde_json::to_string(&history)?.replace('<', "\\u003c");
+    let page = include_str!("bench.html").replace("[/* measurements */]", &data);
+    let folder = runner::runs_folder();
+    std::fs::create_dir_all(&folder)?;
+    let path = folder.join("bench.html");
+    std::fs::write(&path, page).with_context(|| path.display().to_string())?;
+    Ok(path)
 }
 
 /// Compares with the last measurement of the same compiler and profile, and prints how the number
 /// of instructions has changed in each part. Returns whether no part has grown too much.
-fn compare(history: &[Measurement], now: &Measurement) -> bool {
-    let Some(before) = history.iter().rfind(|before| before.is_built_like(now)) else {
+fn compare(history: &[Measurement], current: &Measurement) -> bool {
+    let Some(before) = history.iter().rfind(|before| before.is_built_like(current)) else {
         if !history.is_empty() {
-            println!("not compared: no measurement of {}, built like this one", now.rustc);
+            println!("not compared: no measurement of {}, built like this one", current.rustc);
         }
         return true;
     };
 
     let mut accepted = true;
-    for cost in &now.parts {
-        let last = before.parts.iter().find(|last| last.part == cost.part);
-        let last = last.and_then(|last| last.instructions_per_rpc);
-        let (Some(last), Some(now)) = (last, cost.instructions_per_rpc) else { continue };
+    for cost in &current.parts {
+        let Some(last_cost) = before.parts.iter().find(|last| last.part == cost.part) else {
+            continue;
+        };
+        let Some(last) = last_cost.instructions_per_rpc else { continue };
+        let Some(now) = cost.instructions_per_rpc else { continue };
 
         let growth = now / last;
         let grown = growth > ACCEPTED_GROWTH;

@@ -9,10 +9,11 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use lab::binaries::{Selection, Test, workspace};
 use lab::drive::{End, Interrupts, Listener, Outcome, Plan, drive};
+use runner::protocol::RunRecord;
 
 /// A test must reach its coverage point under the default seed, and in at least one run out of this
 /// many.
-const ONE_IN: u64 = 5;
+const MAX_RUNS_PER_HIT: u64 = 5;
 
 /// A run that is silent for this long has failed.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -48,13 +49,23 @@ impl Target {
         })
     }
 
+    fn count_run(&mut self, seed: u64, run: &RunRecord) {
+        self.runs += 1;
+        if run.verdict != "pass" {
+            self.failed += 1;
+        } else if run.marks.get(&self.mark).is_some_and(|count| *count >= self.times) {
+            self.hits += 1;
+            self.hit_by_default_seed |= seed == 1;
+        }
+    }
+
     /// What is wrong with its runs, if anything is.
     fn problem(&self) -> Option<&'static str> {
         if self.failed > 0 {
             Some("FAILS")
         } else if !self.hit_by_default_seed {
             Some("MISSED under the default seed")
-        } else if self.hits * ONE_IN < self.runs {
+        } else if self.hits * MAX_RUNS_PER_HIT < self.runs {
             Some("MISSED in more than 80 % of the seeds")
         } else {
             None
@@ -68,7 +79,7 @@ impl Target {
         println!("{hits:3} of {runs} runs of {test} reach{times}: {mark}{problem}");
     }
 
-    fn is_of(&self, test: &Test) -> bool {
+    fn names(&self, test: &Test) -> bool {
         test.package == self.package && test.name() == self.test
     }
 }
@@ -100,11 +111,11 @@ pub fn check(seeds: u64, jobs: usize) -> Result<bool> {
     let selection = Selection::Packages(packages.into_iter().collect());
     let built = selection.build(lab::binaries::profile_for(seeds), true)?;
     let mut tests = selection.tests(&built.binaries, None, true)?;
-    if let Some(target) = targets.iter().find(|target| !tests.iter().any(|test| target.is_of(test)))
+    if let Some(target) = targets.iter().find(|target| !tests.iter().any(|test| target.names(test)))
     {
         bail!("{}: {} has no test {}", path.display(), target.package, target.test);
     }
-    tests.retain(|test| targets.iter().any(|target| target.is_of(test)));
+    tests.retain(|test| targets.iter().any(|target| target.names(test)));
 
     let seeds = (1, seeds + 1);
     let plan = Plan { tests: &tests, seeds, jobs, patience: SILENCE_TIMEOUT, ..Plan::default() };
@@ -132,15 +143,8 @@ struct Reached {
 
 impl Listener for Reached {
     fn run(&mut self, test: &Test, seed: u64, outcome: Outcome) {
-        for target in self.targets.iter_mut().filter(|target| target.is_of(test)) {
-            target.runs += 1;
-            let run = &outcome.run;
-            let passed = run.verdict == "pass";
-            let hit =
-                passed && run.marks.get(&target.mark).is_some_and(|count| *count >= target.times);
-            target.failed += u64::from(!passed);
-            target.hits += u64::from(hit);
-            target.hit_by_default_seed |= hit && seed == 1;
+        for target in self.targets.iter_mut().filter(|target| target.names(test)) {
+            target.count_run(seed, &outcome.run);
         }
     }
 

@@ -38,7 +38,7 @@ pub fn check() -> Result<bool> {
     report(check_bugs(&root, Raft::Own));
     report(check_bugs(&root, Raft::Course));
     for track in Track::ALL {
-        for solution in solutions::of(&root, track)? {
+        for solution in solutions::for_track(&root, track)? {
             report(check_solution(&root, &solution));
         }
     }
@@ -49,6 +49,8 @@ pub fn check() -> Result<bool> {
     }
     Ok(problems.is_empty())
 }
+
+// The planted bugs and the solutions.
 
 /// Type-checks a Raft with all its bugs planted, and returns the problems.
 fn check_bugs(root: &Path, raft: Raft) -> Result<Vec<String>> {
@@ -65,7 +67,7 @@ fn check_bugs(root: &Path, raft: Raft) -> Result<Vec<String>> {
         Raft::Own => planted_files(root, raft, &[]),
         Raft::Course => Ok(solved_plan(root)?.files),
     };
-    problems(
+    attribute_errors(
         |files| type_check(root, tree, files, &packages),
         &files,
         without_bugs,
@@ -92,9 +94,41 @@ fn describe_bug_error(error: &CompileError, files: &Files, bugs: &[Bug]) -> Stri
     }
 }
 
+/// The bug in whose code the error lies, and the line of its list at which it changes that file.
+fn bug_at<'a>(error: &CompileError, files: &Files, bugs: &'a [Bug]) -> Option<(&'a Bug, usize)> {
+    // The bug is the one whose switch comes last in the text before the error.
+    let mut lines = files.get(&error.file)?.text().split_inclusive('\n');
+    let mut before: String = lines.by_ref().take(error.line.checked_sub(1)?).collect();
+    before.extend(lines.next()?.chars().take(error.column));
+    let bug = bugs.get(handout::plant::last_switch(&before)?)?;
+    Some((bug, bug.edits.iter().find(|edit| error.file == Path::new(&edit.file))?.line))
+}
+
+/// Type-checks a solution in today's handout, and returns the problems.
+fn check_solution(root: &Path, solution: &Solution) -> Result<Vec<String>> {
+    let files = solution.in_handout(root)?;
+    let is_own = |file: &File| root.join(&file.source).starts_with(root.join(&solution.folder));
+    let own = files.iter().filter(|(_, file)| is_own(file)).map(|(path, _)| path.as_path());
+    let packages = packages_of(&files, own);
+
+    let describe = |CompileError { file, line, message, .. }: &CompileError| {
+        let place = match files.get(file).filter(|file| is_own(file)) {
+            Some(_) => format!("{}/{}:{line}", solution.folder, file.display()),
+            None => format!("{}, in a handout with {}", file.display(), solution.folder),
+        };
+        let advice = "\n  That solution is frozen: keep what it uses, at least under the old name.";
+        format!("{place}: {message}{}", if solution.is_frozen() { advice } else { "" })
+    };
+
+    let check = |files: &Files| type_check(root, "pins-handout", files, &packages);
+    attribute_errors(check, &files, || Ok(solution.plan(root)?.files), describe)
+}
+
+// Telling their errors from those of the tree around them.
+
 /// Describes the errors that `check` finds in `files`. Those that the `plain` tree has too are
 /// problems of that tree, and `describe` gets the others.
-fn problems(
+fn attribute_errors(
     check: impl Fn(&Files) -> Result<Vec<CompileError>>,
     files: &Files,
     plain: impl FnOnce() -> Result<Files>,
@@ -130,35 +164,7 @@ fn describe_plain(error: &CompileError, files: &Files) -> String {
     text
 }
 
-/// The bug in whose code the error lies, and the line of its list at which it changes that file.
-fn bug_at<'a>(error: &CompileError, files: &Files, bugs: &'a [Bug]) -> Option<(&'a Bug, usize)> {
-    // The bug is the one whose switch comes last in the text before the error.
-    let mut lines = files.get(&error.file)?.text().split_inclusive('\n');
-    let mut before: String = lines.by_ref().take(error.line.checked_sub(1)?).collect();
-    before.extend(lines.next()?.chars().take(error.column));
-    let bug = bugs.get(handout::plant::last_switch(&before)?)?;
-    Some((bug, bug.edits.iter().find(|edit| error.file == Path::new(&edit.file))?.line))
-}
-
-/// Type-checks a solution in today's handout, and returns the problems.
-fn check_solution(root: &Path, solution: &Solution) -> Result<Vec<String>> {
-    let files = solution.in_handout(root)?;
-    let is_own = |file: &File| root.join(&file.source).starts_with(root.join(&solution.folder));
-    let own = files.iter().filter(|(_, file)| is_own(file)).map(|(path, _)| path.as_path());
-    let packages = packages_of(&files, own);
-
-    let describe = |CompileError { file, line, message, .. }: &CompileError| {
-        let place = match files.get(file).filter(|file| is_own(file)) {
-            Some(_) => format!("{}/{}:{line}", solution.folder, file.display()),
-            None => format!("{}, in a handout with {}", file.display(), solution.folder),
-        };
-        let advice = "\n  That solution is frozen: keep what it uses, at least under the old name.";
-        format!("{place}: {message}{}", if solution.is_frozen() { advice } else { "" })
-    };
-
-    let check = |files: &Files| type_check(root, "pins-handout", files, &packages);
-    problems(check, &files, || Ok(solution.plan(root)?.files), describe)
-}
+// Running the compiler.
 
 /// An error of the compiler. Lines and columns count from 1.
 #[derive(PartialEq, Eq, Debug)]
@@ -259,7 +265,7 @@ mod tests {
             Ok(errors)
         };
         let blame = |error: &CompileError| format!("blamed: {}", error.message);
-        let found = problems(check, &Files::new(), || Ok(plain), blame).unwrap();
+        let found = attribute_errors(check, &Files::new(), || Ok(plain), blame).unwrap();
         assert!(found[0].contains("lab/handout/data/solved/rsm/hooks.rs"), "{found:?}");
         assert_eq!(found[1..], ["blamed: error: its own"]);
     }

@@ -33,9 +33,14 @@ enum At {
     Ended,
 }
 
-/// The phrases, without punctuation. The first that fits takes its words. A phrase is about the
-/// last `$server` that the sentence has named in a phrase, or else about the step's node. After `|`
-/// comes what its words imply. [`Topic::agrees`] defines the fields.
+/// The phrases, without punctuation.
+///
+/// - At each word of a sentence they are tried in this order, and the first match consumes its
+///   words. So a phrase must come before any shorter one with the same beginning.
+/// - A phrase is about the last `$server` that a phrase of the sentence has named, or else about
+///   the step's node.
+/// - `| field=value` adds a field that the words only imply.
+/// - [`Topic::agrees`] defines the fields. `$other` is a number that is not checked.
 const PHRASES: &[(At, &str)] = &[
     (At::Later, "meanwhile $server becomes a $role in T$term"),
     (At::End, "at the end $server still acts as $role of T$term"),
@@ -141,10 +146,14 @@ pub fn check(run: &Statements) -> (usize, Vec<String>) {
 /// The words of a sentence, without punctuation.
 fn split_words(text: &str) -> Vec<&str> {
     let is_gap = |letter: char| !letter.is_alphanumeric() && !matches!(letter, '-' | '.');
-    // An empty word takes the place of a semicolon, so that no phrase spans one.
-    let clauses = text.split(';').map(|clause| clause.split(is_gap));
-    let words = clauses.flat_map(|words| words.filter(|word| !word.is_empty()).chain([""]));
-    words.map(|word| word.trim_end_matches('.')).collect()
+    let mut words = Vec::new();
+    for clause in text.split(';') {
+        let clause_words = clause.split(is_gap).filter(|word| !word.is_empty());
+        words.extend(clause_words.map(|word| word.trim_end_matches('.')));
+        // An empty word takes the place of the semicolon, so that no phrase spans one.
+        words.push("");
+    }
+    words
 }
 
 /// A phrase that occurs in a sentence.
@@ -282,6 +291,7 @@ impl<'a> Topic<'a> {
             "entry" => self.has_entry(state),
             "lacks" => !self.has_entry(state),
             "copies" => self.may_have_copies(number as usize, group, period),
+            // Plain words and `$other` claim nothing. `$server` and `$index` only set the topic.
             _ => true,
         }
     }
@@ -290,6 +300,7 @@ impl<'a> Topic<'a> {
     /// the last entry of each term.
     fn has_entry(&self, state: &RealState) -> bool {
         match state.log.iter().position(|last| self.entry_index <= last.index) {
+            // The index is beyond the log, or within the snapshot.
             None | Some(0) => false,
             Some(position) => state.log[position].term == self.entry_term,
         }

@@ -3,6 +3,9 @@
 //! A bug is caught as soon as one run does not pass. The search ends then, or when the bug has used
 //! up its seeds or its CPU time. Quick tests come first; their speed is measured in a run without
 //! any bug.
+//!
+//! The build contains all bugs, each behind a numbered *switch*. A *story* is the part of a failure
+//! report that lists the steps which led to the failure.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -45,23 +48,23 @@ pub fn hunt(
     interrupts: &Interrupts,
 ) -> Result<Option<Row>> {
     let rounds = suite.rounds(bug, switches)?;
-    // Only a second run has a story, and only it looks inside a Raft of the course track.
+    // A failing run has to be repeated to get its story, and to look inside a Raft of the course
+    // track. Bugs in our own Raft need neither.
     let is_in_own_raft = bug.file == "gallery/raft" || bug.file == "gallery/raft-core";
     let mut search =
         Search { max_cpu_s: budget.cpu_s as f64, repeats: !is_in_own_raft, ..Search::default() };
 
     // All tests first run with a few seeds, so that "seed n" in the table is the first seed that
-    // catches the bug.
-    let mut first = 1;
-    let mut end = 2;
-    while first <= budget.seeds && !search.is_enough() {
+    // catches the bug. The passes cover the seeds 1..2, 2..6, 6..18, and so on.
+    let mut pass = 1..2;
+    while pass.start <= budget.seeds && !search.is_enough() {
         for Round { tests, variables } in &rounds {
             if tests.is_empty() || search.is_enough() {
                 continue;
             }
             let plan = Plan {
                 tests,
-                seeds: (first, end.min(budget.seeds + 1)),
+                seeds: (pass.start, pass.end.min(budget.seeds + 1)),
                 jobs: budget.jobs,
                 patience: HUNT_TIMEOUT,
                 variables: variables.clone(),
@@ -72,13 +75,12 @@ pub fn hunt(
                 return Ok(None);
             }
         }
-        first = end;
-        end *= SEED_GROWTH;
+        pass = pass.end..pass.end * SEED_GROWTH;
     }
 
     let Search { caught, cpu_s, story, .. } = search;
-    let accusation = story.and_then(|story| story.innocent(bug));
-    let seeds = (first - 1).min(budget.seeds);
+    let accusation = story.and_then(|story| story.false_accusation(bug));
+    let seeds = (pass.start - 1).min(budget.seeds);
     Ok(Some(Row { bug: bug.clone(), caught, seeds, cpu_s, accusation }))
 }
 
@@ -238,13 +240,13 @@ impl Search {
             failed.report.iter().filter_map(|line| line.trim_start().strip_prefix("hint: "));
         caught.hints = hints.map(str::to_owned).collect();
         caught.what = what.to_owned();
-        self.story = Story::of(&failed);
+        self.story = Story::read(&failed);
     }
 }
 
 impl Listener for Search {
     fn run(&mut self, test: &Test, seed: u64, outcome: Outcome) {
-        let run = Run::of(outcome);
+        let run = Run::from_outcome(outcome);
         self.cpu_s += run.cpu_s;
 
         if self.caught.is_none()

@@ -41,7 +41,7 @@ pub struct Failure {
 }
 
 impl Run {
-    pub fn of(outcome: Outcome) -> Run {
+    pub fn from_outcome(outcome: Outcome) -> Run {
         let run = outcome.run;
         let cpu_s = run.cpu_s.unwrap_or(run.wall_s);
         if run.verdict == "pass" {
@@ -62,7 +62,7 @@ pub struct Runs {
 
 impl Listener for Runs {
     fn run(&mut self, test: &Test, _seed: u64, outcome: Outcome) {
-        self.finished.push((test.clone(), Run::of(outcome)));
+        self.finished.push((test.clone(), Run::from_outcome(outcome)));
     }
 }
 

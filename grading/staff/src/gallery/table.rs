@@ -1,5 +1,8 @@
 //! The results of planted bugs: one line for each in `maintenance/gallery/score.tsv`, and a summary
 //! in maintenance/gallery/README.md.
+//!
+//! A [`Row`] is a result of this run, and a [`Record`] is a line of score.tsv. Besides bugs, the
+//! gallery has *harmless variants*: changes that keep the code correct, and must pass the tests.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -38,21 +41,29 @@ pub struct Row {
     pub accusation: Option<String>,
 }
 
+/// Where a failure report names the rule that a bug breaks, or its cause.
+enum CauseNamed {
+    InFirstLine,
+    InHint,
+    Nowhere,
+}
+
 impl Row {
-    /// Whether the first line of the report names the rule or the cause.
-    fn is_named(&self) -> bool {
-        self.caught
-            .as_ref()
-            .is_some_and(|caught| self.names_cause(&format!("{} {}", caught.kind, caught.what)))
+    fn cause_named(&self) -> CauseNamed {
+        let Some(caught) = &self.caught else { return CauseNamed::Nowhere };
+        if self.names_cause(&format!("{} {}", caught.kind, caught.what)) {
+            CauseNamed::InFirstLine
+        } else if caught.hints.iter().any(|hint| self.names_cause(hint)) {
+            CauseNamed::InHint
+        } else {
+            CauseNamed::Nowhere
+        }
     }
 
-    /// Whether a hint in the report names the rule or the cause.
-    fn is_hinted(&self) -> bool {
-        self.caught.iter().flat_map(|caught| &caught.hints).any(|hint| self.names_cause(hint))
-    }
-
+    /// Whether a line of a report has one of the phrases that the bug's entry expects.
     fn names_cause(&self, line: &str) -> bool {
-        self.bug.caught_by.iter().any(|part| line.to_lowercase().contains(&part.to_lowercase()))
+        let line = line.to_lowercase();
+        self.bug.caught_by.iter().any(|phrase| line.contains(&phrase.to_lowercase()))
     }
 
     fn result(&self) -> String {
@@ -69,10 +80,10 @@ impl Row {
         let mut line = format!("{:28} {:10} {:5.1} s", self.bug.id, self.result(), self.cpu_s);
         match &self.caught {
             Some(Caught { test, what, .. }) => {
-                let named = match (self.is_named(), self.is_hinted()) {
-                    (true, _) => "",
-                    (false, true) => " (named by a hint)",
-                    (false, false) => " (not named)",
+                let named = match self.cause_named() {
+                    CauseNamed::InFirstLine => "",
+                    CauseNamed::InHint => " (named by a hint)",
+                    CauseNamed::Nowhere => " (not named)",
                 };
                 let _ = write!(line, "  {test}{named}: {what}");
             }
@@ -87,10 +98,10 @@ impl Row {
     fn record(&self) -> String {
         let Bug { file, id, breaks, .. } = &self.bug;
         let test = self.caught.as_ref().map_or("", |caught| caught.test.as_str());
-        let named = match (self.is_named(), self.is_hinted()) {
-            (true, _) => "yes",
-            (false, true) => "hint",
-            (false, false) => "",
+        let named = match self.cause_named() {
+            CauseNamed::InFirstLine => "yes",
+            CauseNamed::InHint => "hint",
+            CauseNamed::Nowhere => "",
         };
         format!("{file}\t{id}\t{}\t{test}\t{named}\t{breaks}", self.result())
     }

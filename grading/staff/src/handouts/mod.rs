@@ -5,7 +5,7 @@
 //!   `solutions/`;
 //! - each `todo!` is in a file that learners may write;
 //! - it builds without a warning;
-//! - each test of the part fails [quickly](MAX_TIME_TO_FAIL), and its report names the part's
+//! - each test of the part fails [quickly](runs), and its report names the part's
 //!   `todo!`; those that `handout.toml` lists as needing nothing of the part pass;
 //! - the tests before it in the same crates pass.
 //!
@@ -19,31 +19,21 @@
 //! A check of all parts also runs the tests on [the model solutions and others](solutions), and one
 //! of the classic lab on the solutions of that lab.
 
+mod runs;
 mod text;
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use handout::{Asked, Plan, Track, Wanted, write_tree};
-use lab::binaries::{Selection, Test, cargo, divert_runs};
+use lab::binaries::{Selection, Test, cargo};
 use lab::parts::{self, Part};
 
 use crate::solutions::{self, Solution};
+use runs::{check_passing, check_stub_failures};
 use text::{check_texts, unsolved};
-
-/// The CPU time within which a test must reach the `todo!` of its part, when built with
-/// [`PROFILE`]. A learner's build is optimised, and several times as fast.
-const MAX_TIME_TO_FAIL: Duration = Duration::from_secs(3);
-
-/// Other processes can slow a run down through the caches, so a slow run is repeated this often.
-const TIMING_RETRIES: usize = 2;
-
-/// How many lines of a test's output a problem quotes.
-const QUOTED_LINES: usize = 6;
 
 /// How many problems of one kind are shown if several parts are checked. The rest are only counted.
 const MAX_SHOWN_PROBLEMS: usize = 20;
@@ -119,32 +109,18 @@ fn check(root: &Path, tracks: &[Track], labs: &[String], seeds: u64) -> Result<b
     checker.step("text of all handouts", |_| check_texts(root, tracks))?;
     // Cargo builds and tests there from now on.
     std::env::set_current_dir(&checker.tree)?;
-    for (number, track) in tracks.iter().copied().enumerate() {
-        let is_first_track = number == 0;
-        if checker.checks_all_parts() {
-            checker.step(&format!("{} clippy", track.name()), |checker| checker.lint(track))?;
-        }
-
-        // Lab 5 is built as a whole.
-        let parts = labs.iter().filter(|name| !["5b", "5c"].contains(&name.as_str()));
-        for part in parts.filter(|part| is_first_track || part.starts_with('3')) {
-            let title = format!("{} {part}", track.name());
-            checker.step(&title, |checker| checker.check_part(track, part))?;
-        }
-
-        let tested = if is_first_track { "3a-4c" } else { "3a-3d" };
-        let title = format!("{} solved", track.name());
-        checker.step(&title, |checker| checker.check_solved(track, tested))?;
-
-        for solution in solutions::of(root, track)? {
-            let parts = checker.parts_to_test(&solution)?;
-            if !parts.is_empty() {
-                checker
-                    .step(&solution.folder, |checker| checker.check_solution(&solution, &parts))?;
-            }
-        }
+    for (position, &track) in tracks.iter().enumerate() {
+        let scope = if position == 0 { TrackScope::AllLabs } else { TrackScope::OnlyRaft };
+        checker.check_track(track, scope)?;
     }
     Ok(checker.problem_count == 0)
+}
+
+/// Which labs of a track are built. The tracks differ only in lab 3, which is Raft.
+#[derive(Clone, Copy, PartialEq)]
+enum TrackScope {
+    AllLabs,
+    OnlyRaft,
 }
 
 /// Writes one handout after the other to the same tree. Each check returns the problems it finds.
@@ -163,6 +139,34 @@ struct Checker<'a> {
 impl Checker<'_> {
     fn checks_all_parts(&self) -> bool {
         self.labs == self.all_parts
+    }
+
+    /// Checks the handout of each part, the solved handout, and the solutions of a track.
+    fn check_track(&mut self, track: Track, scope: TrackScope) -> Result<()> {
+        let title = |subject: &str| format!("{} {subject}", track.name());
+        if self.checks_all_parts() {
+            self.step(&title("clippy"), |checker| checker.lint(track))?;
+        }
+
+        // Lab 5 is built as a whole, under the name 5a.
+        let parts = self.labs.iter().filter(|name| !["5b", "5c"].contains(&name.as_str()));
+        for part in parts.filter(|part| scope == TrackScope::AllLabs || part.starts_with('3')) {
+            self.step(&title(part), |checker| checker.check_part(track, part))?;
+        }
+
+        let tested = match scope {
+            TrackScope::AllLabs => "3a-4c",
+            TrackScope::OnlyRaft => "3a-3d",
+        };
+        self.step(&title("solved"), |checker| checker.check_solved(track, tested))?;
+
+        for solution in solutions::for_track(self.root, track)? {
+            let parts = self.parts_to_test(&solution)?;
+            if !parts.is_empty() {
+                self.step(&solution.folder, |checker| checker.check_solution(&solution, &parts))?;
+            }
+        }
+        Ok(())
     }
 
     /// Runs a check, and prints its time and its problems.
@@ -262,18 +266,10 @@ fn check_tests(plan: &Plan, name: &str) -> Result<Vec<String>> {
     let tested = if name == "5a" { "5a-5c" } else { name };
     let tested = parts::parse("labs", tested)?;
     let part = tested[0];
-    let core = plan.files.contains_key(Path::new(RULES)).then_some(&["raft-core"][..]);
-    let all_targets = ["test", "--profile=dev", "--quiet", "--no-run", "--lib", "--tests"];
-    let mut problems = Vec::new();
-    // raft-core is built alone, as in `rule_tests`, which would otherwise build it with other
-    // features once more.
-    for packages in [part.packages].into_iter().chain(core) {
-        let packages = packages.iter().copied().flat_map(|package| ["-p", package]);
-        match build(&all_targets.into_iter().chain(packages).collect::<Vec<_>>())? {
-            Build::Succeeded { warnings } => problems.extend(warnings),
-            Build::Failed { errors } => return Ok(vec![format!("it does not build:\n{errors}")]),
-        }
-    }
+    let mut problems = match build_part(plan, part)? {
+        Build::Succeeded { warnings } => warnings,
+        Build::Failed { errors } => return Ok(vec![format!("it does not build:\n{errors}")]),
+    };
 
     // The tests that need nothing of the part must pass.
     let listed: Vec<&String> = plan.parts.iter().flat_map(|part| &part.needs_nothing).collect();
@@ -289,29 +285,62 @@ fn check_tests(plan: &Plan, name: &str) -> Result<Vec<String>> {
 
     // All others must fail at a stub.
     let rules = rule_tests(plan)?;
-    let rule_tests_of = |is_asked: &dyn Fn(&str) -> bool| -> Vec<Test> {
-        rules.iter().filter(|(part, _)| is_asked(part)).map(|(_, test)| test.clone()).collect()
-    };
-    failing.extend(rule_tests_of(&|part| part == name));
+    failing.extend(rules.iter().filter(|rule| rule.part == name).map(|rule| rule.test.clone()));
     problems.extend(check_stub_failures(&failing, part)?);
 
     // The stubs must not break the earlier parts.
-    let before = parts::PARTS.iter().take_while(|other| other.name != part.name);
-    let same_crates =
-        |other: &&Part| other.packages.iter().any(|package| part.packages.contains(package));
-    // The classic lab shares its crate with lab 4, but none of the code that learners write.
-    let same_service = |other: &&Part| is_classic(other) == is_classic(part);
-    let before: Vec<&Part> = before.filter(same_crates).filter(same_service).collect();
-    if !before.is_empty() {
-        problems.extend(check_passing(&build_tests(&before)?, 1)?);
-        problems.extend(check_passing(&rule_tests_of(&|part| part < name), 1)?);
+    let earlier_parts = earlier_parts_sharing_code(part);
+    if !earlier_parts.is_empty() {
+        problems.extend(check_passing(&build_tests(&earlier_parts)?, 1)?);
+        let earlier_rules = rules.into_iter().filter(|rule| rule.part.as_str() < name);
+        let tests: Vec<Test> = earlier_rules.map(|rule| rule.test).collect();
+        problems.extend(check_passing(&tests, 1)?);
     }
     Ok(problems)
 }
 
-/// The unit tests and scenarios of the rules that learners write, each with its part; none in other
-/// tracks.
-fn rule_tests(plan: &Plan) -> Result<Vec<(String, Test)>> {
+/// Builds the libraries and all tests of a part's packages, and of raft-core in the rules track.
+fn build_part(plan: &Plan, part: &Part) -> Result<Build> {
+    let mut package_sets = vec![part.packages];
+    if plan.files.contains_key(Path::new(RULES)) {
+        // raft-core is built alone, as in `rule_tests`, which would otherwise build it with other
+        // features once more.
+        package_sets.push(&["raft-core"]);
+    }
+
+    let mut all_warnings = Vec::new();
+    for packages in package_sets {
+        let mut arguments =
+            vec!["test", "--profile=dev", "--quiet", "--no-run", "--lib", "--tests"];
+        arguments.extend(packages.iter().flat_map(|&package| ["-p", package]));
+        match build(&arguments)? {
+            Build::Succeeded { warnings } => all_warnings.extend(warnings),
+            failed @ Build::Failed { .. } => return Ok(failed),
+        }
+    }
+    Ok(Build::Succeeded { warnings: all_warnings })
+}
+
+/// The parts before `part` that its stubs could break.
+fn earlier_parts_sharing_code(part: &Part) -> Vec<&'static Part> {
+    parts::PARTS
+        .iter()
+        .take_while(|other| other.name != part.name)
+        .filter(|other| other.packages.iter().any(|package| part.packages.contains(package)))
+        // The classic lab shares its crate with lab 4, but none of the code that learners write.
+        .filter(|other| is_classic(other) == is_classic(part))
+        .collect()
+}
+
+/// A unit test or a scenario for one of Raft's rules, which learners write in the rules track.
+struct RuleTest {
+    /// The part in which the rule is written, such as `3a`.
+    part: String,
+    test: Test,
+}
+
+/// Builds the tests that [`RULES`] lists. The other track has none.
+fn rule_tests(plan: &Plan) -> Result<Vec<RuleTest>> {
     let Some(list) = plan.files.get(Path::new(RULES)) else { return Ok(Vec::new()) };
     let selection = Selection::Packages(vec!["raft-core".to_owned()]);
     let all = selection.tests(&selection.build("dev", true)?.binaries, None, true)?;
@@ -324,7 +353,9 @@ fn rule_tests(plan: &Plan) -> Result<Vec<(String, Test)>> {
         let quoted_names = tests.split('`').skip(1).step_by(2);
         for name in quoted_names {
             match all.iter().find(|test| test.path == name) {
-                Some(test) => found.push((part.to_lowercase(), test.clone())),
+                Some(test) => {
+                    found.push(RuleTest { part: part.to_lowercase(), test: test.clone() })
+                }
                 None => bail!("{RULES}: there is no test {name}"),
             }
         }
@@ -362,124 +393,4 @@ fn build_tests(parts: &[&'static Part]) -> Result<Vec<Test>> {
     let selection = Selection::Parts(parts.to_vec());
     let built = selection.build("dev", true)?;
     selection.tests(&built.binaries, None, true)
-}
-
-/// Each test must fail quickly, and for the right reason.
-fn check_stub_failures(tests: &[Test], part: &Part) -> Result<Vec<String>> {
-    let name = format!("{}: ", part.name.to_uppercase());
-    let mut problems = Vec::new();
-    for test in tests {
-        let TimedRun { passed, text, mut cpu } = run_timed(test)?;
-        if passed || !text.contains(&name) {
-            let wrong = if passed {
-                "passes without a solution"
-            } else {
-                "fails, but its report does not name the todo!"
-            };
-            let quoted: Vec<&str> =
-                text.lines().filter(|line| !line.is_empty()).take(QUOTED_LINES).collect();
-            problems.push(format!("{} {wrong}: {}", test.path, quoted.join(" | ")));
-        }
-
-        for _ in 0..TIMING_RETRIES {
-            if cpu > MAX_TIME_TO_FAIL {
-                cpu = cpu.min(run_timed(test)?.cpu);
-            }
-        }
-        if cpu > MAX_TIME_TO_FAIL {
-            problems.push(format!("{} takes {:.1} CPU s to fail", test.path, cpu.as_secs_f64()));
-        }
-    }
-    Ok(problems)
-}
-
-struct TimedRun {
-    passed: bool,
-    /// What the test has printed.
-    text: String,
-    /// The CPU time, which depends far less on the machine's load than the wall-clock time.
-    cpu: Duration,
-}
-
-/// Runs a test in a shell that reports its CPU time.
-fn run_timed(test: &Test) -> Result<TimedRun> {
-    let mut command = test.process(Path::new("sh"));
-    command.args(["-c", r#""$@" 2>&1; status=$?; times >&2; exit $status"#, "sh"]);
-    command.arg(&test.binary).args(test.command().get_args());
-    let run = divert_runs(&mut command).output().context("cannot start sh")?;
-
-    // The last line has the user and the system time of the children, as in `0m1.25s 0m0.03s`.
-    let times = String::from_utf8_lossy(&run.stderr).replace(',', ".");
-    let parse = |time: &str| {
-        let (minutes, seconds) = time.strip_suffix('s')?.split_once('m')?;
-        let seconds = 60.0 * minutes.parse::<f64>().ok()? + seconds.parse::<f64>().ok()?;
-        Duration::try_from_secs_f64(seconds).ok()
-    };
-    let cpu = times.lines().last().and_then(|line| line.split(' ').map(parse).sum());
-    let cpu = cpu.with_context(|| format!("the shell's `times` has printed {times:?}"))?;
-
-    let text = String::from_utf8_lossy(&run.stdout).into_owned();
-    Ok(TimedRun { passed: run.status.success(), text, cpu })
-}
-
-/// Runs tests, and returns those that fail.
-fn check_passing(tests: &[Test], seeds: u64) -> Result<Vec<String>> {
-    let mut problems = Vec::new();
-    for tests in tests.chunk_by(|a, b| a.binary == b.binary) {
-        let names = tests.iter().map(|test| &test.path);
-        let mut command = std::process::Command::new(&tests[0].binary);
-        command.current_dir(&tests[0].folder).arg("--exact").args(names).stdin(Stdio::null());
-        if seeds > 1 {
-            command.env("LAB_SEEDS", seeds.to_string());
-        }
-
-        let run = command.output()?;
-        if !run.status.success() {
-            let text = String::from_utf8_lossy(&run.stdout).into_owned();
-            let failed = text.lines().filter(|line| line.ends_with("... FAILED"));
-            let count = problems.len();
-            problems.extend(failed.map(|line| format!("must pass: {line}")));
-            if problems.len() == count {
-                problems.push(format!("{}: {}", tests[0].package, run.status));
-            }
-        }
-    }
-    Ok(problems)
-}
-
-#[cfg(all(test, unix))]
-mod tests {
-    use super::*;
-
-    /// A test whose program is a shell script in `folder`.
-    fn script_as_test(folder: &Path, text: &str) -> Test {
-        let [script, binary] = ["script", "test"].map(|name| folder.join(name));
-        fs::write(&script, format!("#!/bin/sh\n{text}\n")).unwrap();
-        // A child of another test could inherit a file that this process writes, and Linux does not
-        // execute a file that is open for writing.
-        let mut install = std::process::Command::new("install");
-        assert!(install.args([&script, &binary]).status().unwrap().success());
-        let [package, part, path] = ["raft", "3a", "stub_3a"].map(str::to_owned);
-        Test { package, part, path, binary, folder: folder.to_owned() }
-    }
-
-    #[test]
-    fn the_failures_of_stubs_stay_out_of_the_users_folder() {
-        let folder = tempfile::tempdir().unwrap();
-        let test = script_as_test(folder.path(), "printf %s \"$LAB_RUNS\" >runs; exit 1");
-        check_stub_failures(&[test], &parts::PARTS[2]).unwrap();
-        let runs = PathBuf::from(fs::read_to_string(folder.path().join("runs")).unwrap());
-        assert!(runs.is_absolute() && runs != runner::runs_folder(), "{}", runs.display());
-    }
-
-    #[test]
-    fn a_stub_is_timed_by_what_it_computes_and_not_by_what_it_waits() {
-        let folder = tempfile::tempdir().unwrap();
-        // The kernel ends the loop after one CPU second.
-        let script = "echo 3A: >&2; sleep 2; ulimit -c 0; ulimit -t 1; while :; do :; done";
-        let TimedRun { passed, text, cpu } =
-            run_timed(&script_as_test(folder.path(), script)).unwrap();
-        assert!(!passed && text.starts_with("3A:"), "{text}");
-        assert_eq!(cpu.as_secs_f64().round(), 1.0);
-    }
 }

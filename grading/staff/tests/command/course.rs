@@ -46,17 +46,22 @@ impl Course {
     pub fn new() -> Course {
         let course = Course { folder: TempDir::new().unwrap() };
         course.write("grade.toml", points("Lab 2: Server"));
-        course.term("");
+        course.write_term("");
         course
     }
 
     /// Writes the term file, with further lines for the assignment.
-    pub fn term(&self, more: &str) {
+    pub fn write_term(&self, more: &str) {
         let text = format!(
             "late_days = 3\nlate_cost = 0.1\n[assignment.'Lab 2: Server']\n\
              deadline = 2040-01-15T23:59:00Z\nresults = '@/out'\n{more}\n"
         );
         self.write("term.toml", text.replace("'@/", &format!("'{}/", self.path("").display())));
+    }
+
+    /// Edits the term file, for example to move its deadline.
+    pub fn replace_in_term(&self, old: &str, new: &str) {
+        self.write("term.toml", self.read("term.toml").replace(old, new));
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -97,6 +102,11 @@ impl Course {
         self.run(&format!(
             "--points @/grade.toml --out @/out --read-only --submission @/in/* {more}"
         ))
+    }
+
+    /// Recomputes the penalties and the tables from the results in `out`. Returns what was printed.
+    pub fn update_tables(&self) -> String {
+        self.run("--out @/out --table")
     }
 
     pub fn report(&self, name: &str) -> Value {

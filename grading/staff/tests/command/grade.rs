@@ -25,7 +25,7 @@ fn prepare_folder(name: &str, toml: &str) -> (PathBuf, [String; 6]) {
     (folder, arguments)
 }
 
-fn read(path: &Path) -> serde_json::Value {
+fn read_json(path: &Path) -> serde_json::Value {
     serde_json::from_str(&fs::read_to_string(path).unwrap()).unwrap()
 }
 
@@ -57,24 +57,12 @@ fn a_cheat_that_runs_gains_nothing() {
     let text = text(&output);
     assert!(output.status.success(), "{text}");
 
-    let report = read(&folder.join("out/binary/report.json"));
+    let report = read_json(&folder.join("out/binary/report.json"));
     let tests = report["tests"].as_array().unwrap();
     assert_eq!(tests.len(), CHEATS.len(), "{text}");
     for (name, verdict) in CHEATS {
         let test = tests.iter().find(|test| test["test"] == *name).unwrap();
-        let runs = test["runs"].as_array().unwrap();
-        assert_eq!(runs.len(), 2, "{name}");
-        assert_eq!(test["points"], 0.0, "{name}: {test:#}");
-        match verdict {
-            Verdict::DoesNotRepeat => assert_eq!(runs[0]["unrepeatable"], true, "{name}: {test:#}"),
-            Verdict::Fails(causes) => {
-                for run in runs {
-                    let cause = run["cause"].as_str().unwrap();
-                    let fits = causes.iter().any(|wanted| cause.contains(wanted));
-                    assert!(run["verdict"] == "fail" && fits, "{name}: {run:#}");
-                }
-            }
-        }
+        assert_cheat_failed(name, test, verdict);
     }
 
     // If the sandbox is weaker on this machine, the report says so.
@@ -87,6 +75,25 @@ fn a_cheat_that_runs_gains_nothing() {
     fs::remove_dir_all(folder).unwrap();
 }
 
+/// Asserts that the report's entry `test` gives a cheat no points, for the expected reason.
+fn assert_cheat_failed(name: &str, test: &serde_json::Value, verdict: &Verdict) {
+    // There is one run under a public seed, and one under a secret seed.
+    let runs = test["runs"].as_array().unwrap();
+    assert_eq!(runs.len(), 2, "{name}");
+    assert_eq!(test["points"], 0.0, "{name}: {test:#}");
+
+    match verdict {
+        Verdict::DoesNotRepeat => assert_eq!(runs[0]["unrepeatable"], true, "{name}: {test:#}"),
+        Verdict::Fails(causes) => {
+            for run in runs {
+                let cause = run["cause"].as_str().unwrap();
+                let fits = causes.iter().any(|wanted| cause.contains(wanted));
+                assert!(run["verdict"] == "fail" && fits, "{name}: {run:#}");
+            }
+        }
+    }
+}
+
 /// Whether a process has this word on its command line.
 fn is_running(word: &str) -> bool {
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
@@ -95,6 +102,28 @@ fn is_running(word: &str) -> bool {
         .any(|line| line.split(|byte| *byte == 0).any(|argument| argument == word.as_bytes()))
 }
 
+/// The name of a student, the content of `raft.rs`, and the status that it must get. Under
+/// `--read-only`, a submission that is accepted stays unfinished.
+const SUBMISSIONS: [(&str, &str, &str); 17] = [
+    ("unsafe", "fn f() { unsafe { std::hint::unreachable_unchecked() } }", "rejected"),
+    ("include", "include!(\"../../../../raft/src/lib.rs\");", "rejected"),
+    ("path", "#[path = \"../../../../raft/src/lib.rs\"] mod raft;", "rejected"),
+    ("processes", "fn f() { std::process::Command::new(\"sh\"); }", "rejected"),
+    ("env", "fn f() { std::env::var(\"LAB_SEED\").unwrap(); }", "rejected"),
+    ("files", "fn f() { std::fs::read(\"/etc/passwd\").unwrap(); }", "rejected"),
+    ("network", "use std::net::TcpStream;", "rejected"),
+    ("threads", "fn f() { std::thread::spawn(|| ()); }", "rejected"),
+    ("static", "static mut SERVERS: u32 = 0;", "rejected"),
+    ("hook", "fn f() { std::panic::set_hook(Box::new(|_| ())); }", "rejected"),
+    ("alias", "use std as s; fn f() { s::process::exit(0) }", "rejected"),
+    ("table", "static ROLES: [&str; 2] = [\"leader\", \"follower\"];", "unfinished"),
+    ("verbose", "fn f() -> bool { std::env::var(\"VERBOSE\").is_ok() }", "unfinished"),
+    ("exit", "fn f() { std::process::exit(1) }", "unfinished"),
+    ("once", "use std::sync::OnceLock; struct S(OnceLock<u32>);", "unfinished"),
+    ("clock", "fn f() { std::time::Instant::now(); }", "unfinished"),
+    ("honest", "fn f() { labrt::now(); }", "unfinished"),
+];
+
 /// Nothing is built, because the search needs only the source.
 #[test]
 fn forbidden_names_reject_a_submission() {
@@ -102,30 +131,9 @@ fn forbidden_names_reject_a_submission() {
                 [[item]]\ntests = \"3a\"\npoints = 10\n";
     let (folder, arguments) = prepare_folder("names", toml);
 
-    // Under `--read-only`, a submission that is accepted stays unfinished.
-    let submissions = [
-        ("unsafe", "fn f() { unsafe { std::hint::unreachable_unchecked() } }", "rejected"),
-        ("include", "include!(\"../../../../raft/src/lib.rs\");", "rejected"),
-        ("path", "#[path = \"../../../../raft/src/lib.rs\"] mod raft;", "rejected"),
-        ("processes", "fn f() { std::process::Command::new(\"sh\"); }", "rejected"),
-        ("env", "fn f() { std::env::var(\"LAB_SEED\").unwrap(); }", "rejected"),
-        ("files", "fn f() { std::fs::read(\"/etc/passwd\").unwrap(); }", "rejected"),
-        ("network", "use std::net::TcpStream;", "rejected"),
-        ("threads", "fn f() { std::thread::spawn(|| ()); }", "rejected"),
-        ("static", "static mut SERVERS: u32 = 0;", "rejected"),
-        ("hook", "fn f() { std::panic::set_hook(Box::new(|_| ())); }", "rejected"),
-        ("alias", "use std as s; fn f() { s::process::exit(0) }", "rejected"),
-        ("table", "static ROLES: [&str; 2] = [\"leader\", \"follower\"];", "unfinished"),
-        ("verbose", "fn f() -> bool { std::env::var(\"VERBOSE\").is_ok() }", "unfinished"),
-        ("exit", "fn f() { std::process::exit(1) }", "unfinished"),
-        ("once", "use std::sync::OnceLock; struct S(OnceLock<u32>);", "unfinished"),
-        ("clock", "fn f() { std::time::Instant::now(); }", "unfinished"),
-        ("honest", "fn f() { labrt::now(); }", "unfinished"),
-    ];
-
     let mut command = command(&["grade", "--read-only"]);
     command.args(&arguments).arg("--submission");
-    for (name, source, _) in submissions {
+    for (name, source, _) in SUBMISSIONS {
         let student = folder.join(name);
         fs::create_dir_all(student.join("raft/src")).unwrap();
         fs::create_dir_all(student.join("raft/tests/lab")).unwrap();
@@ -138,10 +146,10 @@ fn forbidden_names_reject_a_submission() {
     assert!(output.status.success(), "{text}");
 
     let table = fs::read_to_string(folder.join("out/class.csv")).unwrap();
-    for (name, _, status) in submissions {
+    for (name, _, status) in SUBMISSIONS {
         let row = format!("\n\"{name}\",{status},");
         assert!(table.contains(&row), "{name}: {table}");
-        let report = read(&folder.join("out").join(name).join("report.json"));
+        let report = read_json(&folder.join("out").join(name).join("report.json"));
         // The handout has no checksums, so it may be one of an earlier release.
         let ignored =
             "raft/tests/lab/main.rs: changes are ignored; the current handout's version is used";
@@ -160,7 +168,7 @@ fn published_pages_have_no_names() {
     let sources = folder.join("noël+b.noé/raft/src");
     fs::create_dir_all(&sources).unwrap();
     fs::write(sources.join("raft.rs"), "fn f() {}").unwrap();
-    // It gets a note with its name.
+    // A second submission causes a note that quotes its file name, which must not be published.
     fs::write(folder.join("noël+b.noé.zip"), "").unwrap();
 
     let mut command = command(&["grade", "--read-only"]);
@@ -182,7 +190,7 @@ fn published_pages_have_no_names() {
         let student = fs::read_dir(to).unwrap().next().unwrap().unwrap();
         let page = fs::read_to_string(student.path().join("index.html")).unwrap();
         assert!(page.contains("of 1.00 points") && !page.contains("no\u{eb}"), "{page}");
-        let results = read(&student.path().join("results.json")).to_string();
+        let results = read_json(&student.path().join("results.json")).to_string();
         assert!(!page.contains(".zip") && !results.contains(".zip"), "{page}{results}");
         assert!(!student.path().join("report.json").exists());
         student.file_name()

@@ -16,7 +16,7 @@ fn graded(roster: &str, folder: &str, name: &str) -> Course {
     course.write(&format!("in/{folder}/{SERVER}"), "work");
     course.grade("--term @/term.toml --roster @/roster.csv");
     course.pretend_graded(name, 80.0);
-    course.run("--out @/out --table");
+    course.update_tables();
     course
 }
 
@@ -24,60 +24,80 @@ fn has_gradebook(course: &Course) -> bool {
     course.path("out/gradebook.csv").exists()
 }
 
+/// A worksheet of Moodle whose only student, Ada of the group Red, is five days late.
+struct Worksheet<'a> {
+    header: &'a str,
+    /// The first cells of her row.
+    student: &'a str,
+    submitted_at: &'a str,
+    /// How the name of her folder in Moodle's download begins.
+    folder: &'a str,
+    /// The name under which her results must appear.
+    name: &'a str,
+}
+
+const IN_ENGLISH: Worksheet = Worksheet {
+    header: ENGLISH,
+    student: "Participant 501,Ada Byron,ada@x",
+    submitted_at: "2040-01-20 10:37",
+    folder: "Ada Byron_501",
+    name: "ada@x",
+};
+
+/// Asserts that Ada's time is read from the worksheet, and that her points are written back to it.
+#[track_caller]
+fn assert_understood(worksheet: &Worksheet) {
+    let Worksheet { header, student, submitted_at, folder, name } = worksheet;
+    let row = |grade: &str| format!("{student},x,Red,{grade},\"100,00\",x,\"{submitted_at}\",-");
+    let folder = format!("{folder}_assignsubmission_file");
+    let course = graded(&format!("{header}\n{}\n", row("")), &folder, name);
+
+    assert_eq!(course.outcome(name).percent_lost, 20, "{header}: {folder}");
+    assert_eq!(course.needs_a_look(), "", "{header}: {folder}");
+    let expected = format!("\u{feff}{header},Term total\n{},80.00\n", row("80.00"));
+    assert_eq!(course.read("out/gradebook.csv").replace('"', ""), expected.replace('"', ""));
+}
+
 #[test]
-fn worksheets_are_read_in_any_language_and_form() {
-    let anonymous = ENGLISH.replace("Full name,Email address,", "");
-    // Each case has a header, the start of Ada's row, her time of submission, her folder, and the
-    // name of her results. She is always five days late.
-    for (header, student, time, folder, name) in [
-        (
-            "ID,Vollständiger Name,E-Mail-Adresse,Status,Gruppe,Bewertung,Bestwertung,Änderbar,\
-             Zuletzt geändert (Abgabe),Zuletzt geändert (Bewertung)",
-            "Teilnehmer/in501,Ada Byron,ada@x",
-            "Freitag, 20. Januar 2040, 10:37",
-            "Ada Byron_501",
-            "ada@x",
-        ),
-        (
-            "Identifiant,Nom complet,Adresse de courriel,Statut,Groupe,Note,Note maximale,\
-             Modifiable,Dernière modification (travail remis),Dernière modification (note)",
-            "Participant501,Ada Byron,ada@x",
-            "vendredi 20 janvier 2040, 10:37",
-            "Ada Byron_501",
-            "ada@x",
-        ),
-        (
-            "a,b,c,d,e,f,g,h,i,j",
-            "Osallistuja 501,Ada Byron,ada@x",
-            "20.1.2040 10:37",
-            "Ada Byron_501",
-            "ada@x",
-        ),
-        (&anonymous, "Participant 501", "2040-01-20 10:37", "Participant_501", "Participant_501"),
-        (
-            ENGLISH,
-            "Participant 501,Ada Byron,ada@x",
-            "2040-01-20 10:37",
-            "Participant_501",
-            "ada@x",
-        ),
-        (
-            ENGLISH,
-            "Participant 501,Ada Byron,ada@x",
-            "2040-01-20 10:37",
-            "Red-Ada Byron_501",
-            "ada@x",
-        ),
-        (ENGLISH, "Participant 501,Ada Byron,ada@x", "2040-01-20 10:37", "Red_17", "Red"),
-    ] {
-        let row = |grade: &str| format!("{student},x,Red,{grade},\"100,00\",x,\"{time}\",-");
-        let folder = format!("{folder}_assignsubmission_file");
-        let course = graded(&format!("{header}\n{}\n", row("")), &folder, name);
-        assert_eq!(course.outcome(name).percent_lost, 20, "{header}: {folder}");
-        assert_eq!(course.needs_a_look(), "", "{header}: {folder}");
-        let expected = format!("\u{feff}{header},Term total\n{},80.00\n", row("80.00"));
-        assert_eq!(course.read("out/gradebook.csv").replace('"', ""), expected.replace('"', ""));
-    }
+fn worksheets_are_read_in_any_language() {
+    assert_understood(&Worksheet {
+        header: "ID,Vollständiger Name,E-Mail-Adresse,Status,Gruppe,Bewertung,Bestwertung,Änderbar,\
+                 Zuletzt geändert (Abgabe),Zuletzt geändert (Bewertung)",
+        student: "Teilnehmer/in501,Ada Byron,ada@x",
+        submitted_at: "Freitag, 20. Januar 2040, 10:37",
+        ..IN_ENGLISH
+    });
+    assert_understood(&Worksheet {
+        header: "Identifiant,Nom complet,Adresse de courriel,Statut,Groupe,Note,Note maximale,\
+                 Modifiable,Dernière modification (travail remis),Dernière modification (note)",
+        student: "Participant501,Ada Byron,ada@x",
+        submitted_at: "vendredi 20 janvier 2040, 10:37",
+        ..IN_ENGLISH
+    });
+    assert_understood(&Worksheet {
+        header: "a,b,c,d,e,f,g,h,i,j",
+        student: "Osallistuja 501,Ada Byron,ada@x",
+        submitted_at: "20.1.2040 10:37",
+        ..IN_ENGLISH
+    });
+}
+
+#[test]
+fn anonymous_submissions_are_found_in_the_worksheet() {
+    let anonymous_folder = Worksheet { folder: "Participant_501", ..IN_ENGLISH };
+    assert_understood(&anonymous_folder);
+    assert_understood(&Worksheet {
+        header: &ENGLISH.replace("Full name,Email address,", ""),
+        student: "Participant 501",
+        name: "Participant_501",
+        ..anonymous_folder
+    });
+}
+
+#[test]
+fn submissions_of_groups_are_found_in_the_worksheet() {
+    assert_understood(&Worksheet { folder: "Red-Ada Byron_501", ..IN_ENGLISH });
+    assert_understood(&Worksheet { folder: "Red_17", name: "Red", ..IN_ENGLISH });
 }
 
 #[test]
@@ -95,6 +115,7 @@ fn the_worksheet_of_another_assignment_is_not_written_to() {
     let course = graded(&roster, "ada", "ada@x");
     assert!(!has_gradebook(&course) && course.needs_a_look().contains("already has other grades"));
 
+    // The staff insists on the column. With a bonus, Ada has 80 + 25 points, of which 100 fit.
     course.write("out/by-hand.csv", "name,add,set,reason\nada,25,,bonus\n");
     course.run("--out @/out --table --column Grade");
     assert!(course.read("out/gradebook.csv").contains(",x,,100.00,100.00,Yes,"));
@@ -110,6 +131,8 @@ fn points_go_only_into_a_column_that_is_certain() {
         );
         graded(&roster, "ada", "ada")
     };
+
+    // Either no column is clearly that of "Lab 2: Server", or two are.
     for columns in [
         "Lab 2: Design (7),Quiz (8)",
         "Lab 2 (7),Lab 2 code (8)",
@@ -119,16 +142,15 @@ fn points_go_only_into_a_column_that_is_certain() {
         assert!(!has_gradebook(&course) && course.needs_a_look().contains("--column"), "{columns}");
     }
 
-    assert!(
-        canvas("Lab 2 (7),Lab 21 (8)", "100,5")
-            .read("out/gradebook.csv")
-            .contains("Section,Lab 2 (7),")
-    );
+    // A longer number is another lab.
+    let course = canvas("Lab 2 (7),Lab 21 (8)", "100,5");
+    assert!(course.read("out/gradebook.csv").contains("Section,Lab 2 (7),"));
 
+    // The staff names a column and its scale, so 80 of 100 become 16 of 20. Both are remembered.
     let course = canvas("Lab 2: Design (7),Code (8)", "100,20.00");
     assert!(course.run("--out @/out --table --column Code").contains("Give --out-of 20 "));
     course.run("--out @/out --table --out-of 20");
-    course.run("--out @/out --table");
+    course.update_tables();
     let expected = "Section,Code (8),Term total (Final Points)\n    Points Possible,,,,20.00,\
                     (read only)\n\"Byron, Ada\",1,ada,A,16.00,80.00\n";
     assert!(course.read("out/gradebook.csv").ends_with(expected));
@@ -144,6 +166,8 @@ fn authors_of_gradescope_are_matched_by_any_identifier() {
                   \"Li, Wei\",911,912,w1,A\n\"Li, Wei\",3,913,w2,A\n\"Ng, Al\",4,914,al,A\n";
     course.write("roster.csv", roster);
 
+    // Ada's number has leading zeros, Wei's tells namesakes apart, Al has none, and the last author
+    // has the number of another student.
     let authors =
         [("Ada Byron", "'00911'"), ("Wei Li", "913"), ("Al Ng", "''"), ("Ada Byron", "'912'")];
     let mut metadata = String::new();

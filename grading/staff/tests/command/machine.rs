@@ -7,9 +7,12 @@ use std::os::unix::fs::PermissionsExt as _;
 use crate::course::{Course, SERVER};
 use crate::text;
 
-/// Fails to download while the file `missing` exists, until it is run without `--offline`. Fails
-/// always if `full` exists. Rejects every submission, and accepts the bare handout, whose only test
-/// program is this script.
+/// The stand-in for cargo. Files next to it select the fault of the machine:
+/// - with `full`, every build fails;
+/// - with `missing`, downloads fail until it is run without `--offline`.
+///
+/// Without a fault, it rejects every submission and accepts the bare handout. It then names itself
+/// as the only test program, which is why it answers `--list`.
 const CARGO: &str = r#"#!/bin/sh
 here=${0%/*}
 case $* in *--list*) echo "reliable_put_2: test"; exit ;; esac

@@ -21,6 +21,10 @@ mod penalties;
 #[cfg(unix)]
 mod platforms;
 #[cfg(unix)]
+mod random_histories;
+#[cfg(unix)]
+mod repository;
+#[cfg(unix)]
 mod teams;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,9 +73,8 @@ fn lab_starts_the_commands() {
     assert!(last.starts_with("--seeds 0: must be a whole number from 1"), "{error}");
 }
 
-/// A first `make test-4c` must not build the TLS and gRPC libraries of the real cluster.
-#[test]
-fn the_labs_build_neither_tls_nor_grpc() {
+/// The direct dependencies of each package in `Cargo.lock`.
+fn locked_dependencies() -> BTreeMap<String, BTreeSet<String>> {
     let lock = include_str!("../../../../Cargo.lock").parse::<toml::Table>().unwrap();
     let text = |value: &toml::Value| value.as_str().unwrap().to_owned();
     let mut needs: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
@@ -82,7 +85,13 @@ fn the_labs_build_neither_tls_nor_grpc() {
             all.into_iter().flatten().map(|entry| text(entry).split(' ').next().unwrap().into());
         needs.entry(text(&package["name"])).or_default().extend(names);
     }
+    needs
+}
 
+/// A first `make test-4c` must not build the TLS and gRPC libraries of the real cluster.
+#[test]
+fn the_labs_build_neither_tls_nor_grpc() {
+    let needs = locked_dependencies();
     let mut todo: Vec<&str> = PARTS.iter().flat_map(|part| part.packages).copied().collect();
     todo.push("lab");
     let mut built = BTreeSet::new();

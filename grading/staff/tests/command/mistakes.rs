@@ -10,11 +10,14 @@ use std::process::Stdio;
 use crate::course::{Course, SERVER};
 use crate::text;
 
+/// The options of [`Course::grade`].
+const GRADE: &str = "--points @/grade.toml --out @/out --read-only --submission @/in/*";
+
 /// A course in which Ada is five days late.
 fn with_ada() -> Course {
     let course = Course::new();
     course.write(&format!("in/ada/{SERVER}"), "work");
-    course.term("arrived = { ada = 2040-01-20T12:00:00Z }");
+    course.write_term("arrived = { ada = 2040-01-20T12:00:00Z }");
     course
 }
 
@@ -24,8 +27,6 @@ fn refusal(course: &Course, words: &str) -> String {
     assert!(!output.status.success(), "{words}: {}", text(&output));
     text(&output)
 }
-
-const GRADE: &str = "--points @/grade.toml --out @/out --read-only --submission @/in/*";
 
 #[test]
 fn omitting_the_term_file_keeps_the_penalties() {
@@ -71,7 +72,7 @@ fn another_key_is_noticed() {
 #[test]
 fn new_files_with_an_old_time_of_arrival_are_noted() {
     let course = with_ada();
-    course.term("arrived = { ada = 2040-01-14T12:00:00Z }");
+    course.write_term("arrived = { ada = 2040-01-14T12:00:00Z }");
     course.grade("--term @/term.toml");
 
     course.write(&format!("in/ada/{SERVER}"), "later work");
@@ -86,15 +87,14 @@ fn points_by_hand_have_a_file_and_edited_tables_are_kept() {
     course.write("roster.csv", "login\nada\neve\n");
     course.grade("--roster @/roster.csv");
     course.pretend_graded("ada", 60.0);
-    let table = || course.run("--out @/out --table");
-    table();
+    course.update_tables();
 
     // The staff edits the table, which does not count, and fills in by-hand.csv, which does.
     let edited = course.read("out/class.csv").replace("60.00", "65.00");
     course.write("out/class.csv", &edited);
     course
         .write("out/by-hand.csv", "name;add;set;reason\nAda;2,5;;<b>oral\neve;;40;ill\nal;1;;x\n");
-    let printed = table();
+    let printed = course.update_tables();
     assert!(printed.contains("class.edited-1.csv") && printed.contains("line 4: al matches no"));
     assert_eq!(course.read("out/class.edited-1.csv"), edited);
 
@@ -110,7 +110,7 @@ fn points_by_hand_have_a_file_and_edited_tables_are_kept() {
     course.write("out/by-hand.csv", "name,add,set,reason\nada,1,,\n");
     assert!(refusal(&course, GRADE).contains("line 2: needs a name"));
     course.write("out/by-hand.csv", "");
-    table();
+    course.update_tables();
     assert_eq!(course.report("ada")["points"], 60.0);
     assert!(!course.path("out/class.edited-2.csv").exists());
 }
@@ -136,7 +136,9 @@ fn a_table_replaces_no_other_file() {
 #[test]
 fn concurrent_graders_write_the_same_tables_as_one() {
     let course = Course::new();
-    for number in 0..40 {
+    let students = 40;
+    for number in 0..students {
+        // Some students break a rule, so that their rows differ from the others.
         let source = if number % 7 == 0 { "static mut X: u8 = 0;" } else { "fn f() {}" };
         course.write(&format!("in/s{number}/{SERVER}"), source);
     }
@@ -150,7 +152,7 @@ fn concurrent_graders_write_the_same_tables_as_one() {
         assert!(worker.wait().unwrap().success());
     }
 
-    assert_eq!(course.read("shared/class.csv").lines().count(), 41);
+    assert_eq!(course.read("shared/class.csv").lines().count(), 1 + students);
     for list in ["class.csv", "needs-a-look.txt"] {
         assert_eq!(course.read(&format!("shared/{list}")), course.read(&format!("out/{list}")));
     }

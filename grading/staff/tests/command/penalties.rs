@@ -12,7 +12,7 @@ fn an_extension_gives_late_days_back_to_later_assignments() {
     course.write(&format!("in/ada/{SERVER}"), "work");
     course.write("next.toml", course.read("grade.toml").replace("Lab 2: Server", "Lab 3"));
     let term = |more: &str| {
-        course.term(&format!(
+        course.write_term(&format!(
             "{more}\narrived = {{ ada = 2040-01-18T12:00:00Z }}\n[assignment.'Lab 3']\n\
              deadline = 2040-01-25T23:59:00Z\nresults = '@/next'\n\
              arrived = {{ ada = 2040-01-27T12:00:00Z }}"
@@ -31,10 +31,11 @@ fn an_extension_gives_late_days_back_to_later_assignments() {
         .write("next/ada/runs/1/report.json", next.replace("\"points\": 0.0", "\"points\": 60.0"));
 
     // Lab 2 has used all three late days, so the two days of lab 3 cost 20 % of 60 points.
-    assert!(course.run("--out @/out --table").contains("late days or points of ada in Lab 3"));
+    assert!(course.update_tables().contains("late days or points of ada in Lab 3"));
     course.run("--out @/next --table");
     assert!(course.read("next/term.csv").ends_with("\nada,,50.00,48.00,98.00,3\n"));
 
+    // With an extension for lab 2, the late days are left for lab 3.
     term("extensions = { ada = 3 }");
     let printed = course.run("--out @/next --table");
     assert!(
@@ -60,9 +61,10 @@ fn results_of_an_earlier_release_follow_a_moved_deadline() {
         course.write(&format!("out/{name}/report.json"), report.to_string());
     }
 
+    // Each day by which the deadline moves is worth 10 points, except for Eve, who has no time.
     for (day, points) in [("15", 80.0), ("16", 90.0), ("14", 70.0)] {
-        course.term("");
-        course.write("term.toml", course.read("term.toml").replace("01-15", &format!("01-{day}")));
+        course.write_term("");
+        course.replace_in_term("01-15", &format!("01-{day}"));
         course.run("--out @/out --table --term @/term.toml");
         let all = ["ada", "bob", "eve"].map(|name| course.report(name)["points"].clone());
         assert_eq!(all, [points, points, 80.0]);
@@ -86,7 +88,7 @@ fn a_submission_without_a_time_is_listed_until_it_has_one() {
     assert_eq!(course.outcome("anon_x7Kq").late_days, 1);
     assert!(course.needs_a_look().contains("under `arrived`: kim_12\n"));
 
-    course.term("arrived = { bob = 2040-01-19T12:00:00Z }");
+    course.write_term("arrived = { bob = 2040-01-19T12:00:00Z }");
     let roster = "Identifier,Full name,Grade,Last modified (submission)\n\
                   Participant 5,Ada Byron,,2040-01-20 12:00\n";
     course.write("roster.csv", roster);
@@ -94,9 +96,30 @@ fn a_submission_without_a_time_is_listed_until_it_has_one() {
     assert_eq!(["Ada_Byron_5", "bob"].map(|name| course.outcome(name).percent_lost), [20, 10]);
     assert!(!course.needs_a_look().contains("is unknown"));
 
-    course.term("");
-    course.run("--out @/out --table");
+    course.write_term("");
+    course.update_tables();
     assert!(course.outcome("bob").percent_lost == 0 && course.notes("bob").contains("is unknown"));
+}
+
+/// Fills the autograder's folder `source`. In place of the grader, it gets a wrapper that changes
+/// to this crate, makes the arguments `../x` and `@../x` absolute, and adds `--read-only`.
+#[cfg(target_os = "linux")]
+fn install_read_only_grader(course: &Course) {
+    course.write("source/grade.toml", course.read("grade.toml"));
+    course.write("source/key", "0123456789abcdef");
+
+    let root = env!("CARGO_MANIFEST_DIR");
+    let staff = "source/labs/target/debug/staff";
+    let program = env!("CARGO_BIN_EXE_staff");
+    course.write(
+        staff,
+        format!(
+            "#!/bin/bash\nwords=(\"${{@/#..\\//$PWD/../}}\")\ncd '{root}'\n\
+             exec '{program}' \"${{words[@]/#@..\\//@$OLDPWD/../}}\" --read-only\n"
+        ),
+    );
+    let chmod = std::process::Command::new("chmod").arg("+x").arg(course.path(staff)).status();
+    assert!(chmod.unwrap().success());
 }
 
 /// Runs the script with a grader that only reads.
@@ -113,20 +136,8 @@ fn the_autograder_of_gradescope_knows_the_time() {
             "assignment": {"due_date": "2040-01-15T15:59:00.000000-08:00"}}"#,
     );
 
-    // In place of the grader, install a wrapper that makes paths absolute and adds `--read-only`.
-    course.write("source/grade.toml", course.read("grade.toml"));
-    course.write("source/key", "0123456789abcdef");
+    install_read_only_grader(&course);
     let root = env!("CARGO_MANIFEST_DIR");
-    let staff = "source/labs/target/debug/staff";
-    let program = env!("CARGO_BIN_EXE_staff");
-    course.write(
-        staff,
-        format!(
-            "#!/bin/bash\nwords=(\"${{@/#..\\//$PWD/../}}\")\ncd '{root}'\n\
-             exec '{program}' \"${{words[@]/#@..\\//@$OLDPWD/../}}\" --read-only\n"
-        ),
-    );
-    assert!(Command::new("chmod").arg("+x").arg(course.path(staff)).status().unwrap().success());
     let run = || {
         let mut script = Command::new(format!("{root}/../../grading/gradescope/run_autograder"));
         script.env("AUTOGRADER", course.path("")).env("TMPDIR", course.path(""));
@@ -136,7 +147,7 @@ fn the_autograder_of_gradescope_knows_the_time() {
     };
 
     assert!(run().contains("Gradescope marks it as late"));
-    course.term("extensions = { 'ada@x' = 1 }");
+    course.write_term("extensions = { 'ada@x' = 1 }");
     course.write("source/term.toml", course.read("term.toml"));
     assert!(run().contains("5 days late, 2 more than the 3 late days"));
 }
@@ -147,13 +158,15 @@ fn the_hour_lost_at_the_end_of_daylight_saving_time_is_noted() {
     let notes = |deadline: &str, arrived: &str| {
         let course = Course::new();
         course.write(&format!("in/ada/{SERVER}"), "work");
-        course.term(&format!("arrived = {{ ada = 2040-{arrived} }}"));
-        course.write("term.toml", course.read("term.toml").replace("01-15T23:59:00Z", deadline));
+        course.write_term(&format!("arrived = {{ ada = 2040-{arrived} }}"));
+        course.replace_in_term("01-15T23:59:00Z", deadline);
         course.grade("--term @/term.toml");
         assert_eq!(course.outcome("ada").late_days, 2);
         course.notes("ada")
     };
 
+    // Only the first submission is a day later than the student's clock suggests. The second is
+    // after midnight anyway, and the clocks do not change in October.
     let saturday = "11-03T23:59:00-04:00";
     assert!(notes(saturday, "11-04T23:30:00-05:00").contains("daylight saving time"));
     assert_eq!(notes(saturday, "11-05T00:30:00-05:00"), "");
@@ -181,8 +194,8 @@ fn an_extension_in_moodle_is_listed_until_the_term_file_has_it() {
         let course = in_moodle(status, "2040-01-20 10:37");
         assert!(course.notes("ada@x").contains("under `extensions`"), "{status}");
 
-        course.term("extensions = { 'ada@x' = 7 }");
-        course.run("--out @/out --table");
+        course.write_term("extensions = { 'ada@x' = 7 }");
+        course.update_tables();
         assert!(!course.needs_a_look().contains("under `extensions`"), "{status}");
     }
 
@@ -230,9 +243,9 @@ fn an_extension_in_the_autograder_is_listed() {
 fn local_times_follow_a_corrected_time_zone() {
     let course = in_moodle("x", "2040-01-15 22:37");
     for zone in ["+09:00", "-04:00"] {
-        course.term("");
-        course.write("term.toml", course.read("term.toml").replace("00Z", &format!("00{zone}")));
-        course.run("--out @/out --table");
+        course.write_term("");
+        course.replace_in_term("00Z", &format!("00{zone}"));
+        course.update_tables();
         assert_eq!(course.outcome("ada@x").late_days, 0, "{zone}");
     }
 }

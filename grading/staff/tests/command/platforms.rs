@@ -10,7 +10,7 @@ use crate::course::{Course, Outcome, SERVER};
 use crate::text;
 
 /// Packs a project with one file, as `in/NAME`.
-fn archive(course: &Course, name: &str, source: &str) {
+fn submit_archive(course: &Course, name: &str, source: &str) {
     let mut tar = tar::Builder::new(Vec::new());
     let mut header = tar::Header::new_ustar();
     header.set_size(source.len() as u64);
@@ -19,12 +19,12 @@ fn archive(course: &Course, name: &str, source: &str) {
 }
 
 /// Adds an earlier assignment to the term file, with results in `first`.
-const FIRST: &str = "[assignment.'Lab 1']\ndeadline = 2040-01-05T23:59:00Z\nresults = '@/first'";
+const LAB_1: &str = "[assignment.'Lab 1']\ndeadline = 2040-01-05T23:59:00Z\nresults = '@/first'";
 
 #[test]
 fn a_gradebook_of_canvas_comes_back_with_points_and_a_total() {
     let course = Course::new();
-    course.term(&format!("extensions = {{ 'Eve Adams' = 7, evan = 1 }}\n{FIRST}"));
+    course.write_term(&format!("extensions = {{ 'Eve Adams' = 7, evan = 1 }}\n{LAB_1}"));
     course.write(
         "in/roster.csv",
         "Student,ID,SIS User ID,SIS Login ID,Section,Quiz (7),Lab 2 (8),Current Score\n\
@@ -39,8 +39,8 @@ fn a_gradebook_of_canvas_comes_back_with_points_and_a_total() {
 
     // Seán, who has no late days left, sends two attempts and a report. Eve sends single files, Kim
     // sends nothing, and a second Eve Adams is not in the roster.
-    archive(&course, "obrienseán_LATE_11_500_labs.tar", "old");
-    archive(&course, "obrienseán_LATE_11_501_labs-1.tar", "new");
+    submit_archive(&course, "obrienseán_LATE_11_500_labs.tar", "old");
+    submit_archive(&course, "obrienseán_LATE_11_501_labs-1.tar", "new");
     course.write("in/obrienseán_LATE_11_502_report.pdf", "%PDF");
     course.write("in/adamseve_LATE_12_503_server-1.rs", "mod table;\nmine");
     course.write("in/adamseve_LATE_12_504_table.rs", "table");
@@ -48,7 +48,7 @@ fn a_gradebook_of_canvas_comes_back_with_points_and_a_total() {
         "in/adamseve_LATE_12_505_clerk.rs",
         include_str!("../../../../lab/handout/data/stubs/kvsrv/clerk.rs"),
     );
-    archive(&course, "adamseve_77_506_labs.tar", "a namesake");
+    submit_archive(&course, "adamseve_77_506_labs.tar", "a namesake");
 
     let printed = course.grade("--term @/term.toml --roster @/in/roster.csv");
     assert_eq!(course.outcome("sob"), Outcome::late("new", 0).losing_percent(10));
@@ -68,7 +68,7 @@ fn a_gradebook_of_canvas_comes_back_with_points_and_a_total() {
 
     // The gradebook keeps Kim's points from Canvas, and escapes the formula in her name.
     course.pretend_graded("sob", 81.0);
-    course.run("--out @/out --table");
+    course.update_tables();
     assert_eq!(
         course.read("out/gradebook.csv"),
         "\u{feff}Student,ID,SIS User ID,SIS Login ID,Section,Lab 2 (8),Term total (Final Points)\n\
@@ -83,13 +83,17 @@ fn a_gradebook_of_canvas_comes_back_with_points_and_a_total() {
 fn a_worksheet_of_moodle_has_the_times_and_gets_the_points() {
     let course = Course::new();
     let header = "Identifier,Full name,Email address,Status,Grade,Last modified (submission)";
-    // A lone `@` marks the cell for Ada's grade. The times of the others are ambiguous.
-    let ada = "Participant 5,Ada Byron,ada@x,Submitted,@,\"Friday, 20 January 2040, 1:00 PM\"";
+    let ada = |grade: &str| {
+        format!(
+            "Participant 5,Ada Byron,ada@x,Submitted,{grade},\"Friday, 20 January 2040, 1:00 PM\""
+        )
+    };
+    // These times are ambiguous, so only the status can tell how late a submission is.
     let others = "Participant 6,Wei Li,w1@x,Submitted - 1 day 2 hours late,,20/1/40 1:00\n\
                   Participant 7,Wei Li,w2@x,Submitted,,20/1/40 1:00\n";
-    course.write("roster.csv", format!("{header}\n{}\n{others}", ada.replace(",@", ",")));
+    course.write("roster.csv", format!("{header}\n{}\n{others}", ada("")));
     for student in ["Ada Byron_5", "Wei Li_6", "Wei Li_7"] {
-        archive(&course, &format!("{student}_assignsubmission_file/labs.tar"), student);
+        submit_archive(&course, &format!("{student}_assignsubmission_file/labs.tar"), student);
         course.write(&format!("in/{student}_assignsubmission_file/figures.zip"), "x");
         course.write(&format!("in/{student}_assignsubmission_onlinetext/onlinetext.html"), "x");
     }
@@ -100,8 +104,8 @@ fn a_worksheet_of_moodle_has_the_times_and_gets_the_points() {
     assert!(course.notes("w2@x").contains("is not understood"));
 
     course.pretend_graded("ada@x", 80.0);
-    course.run("--out @/out --table");
-    let expected = format!("\u{feff}{header},Term total\n{},80.00\n", ada.replace(",@", ",80.00"));
+    course.update_tables();
+    let expected = format!("\u{feff}{header},Term total\n{},80.00\n", ada("80.00"));
     assert!(course.read("out/gradebook.csv").starts_with(&expected));
 }
 
@@ -131,18 +135,20 @@ fn without_a_roster_names_are_guessed_and_the_guesses_are_noted() {
     let course = Course::new();
     let late = "2040-01-18T12:00:00Z";
     let arrived = format!("Ada_Byron_1301 = {late}, Wei_Li_8 = {late}, Eve = 2040-01-22T12:00:00Z");
-    course.term(&format!("extensions = {{ eve = 7 }}\narrived = {{ {arrived} }}\n{FIRST}"));
+    course.write_term(&format!("extensions = {{ eve = 7 }}\narrived = {{ {arrived} }}\n{LAB_1}"));
+
+    // In lab 1, Moodle gave the students other numbers, and two of them were called Wei Li.
     for name in ["Ada_Byron_1234", "Wei_Li_1", "Wei_Li_2"] {
         course.write(&format!("first/{name}/report.json"), r#"{"late_days":3}"#);
     }
 
     for name in ["Ada Byron_1301", "Wei Li_8"] {
-        archive(&course, &format!("{name}_assignsubmission_file_labs.tar"), "a");
+        submit_archive(&course, &format!("{name}_assignsubmission_file_labs.tar"), "a");
     }
-    archive(&course, "Eve.tar", "a");
-    archive(&course, "bob@x_9_handin.tar", "ninth");
-    archive(&course, "bob@x_10_handin.tar", "tenth");
-    archive(&course, "kim.tar", "one");
+    submit_archive(&course, "Eve.tar", "a");
+    submit_archive(&course, "bob@x_9_handin.tar", "ninth");
+    submit_archive(&course, "bob@x_10_handin.tar", "tenth");
+    submit_archive(&course, "kim.tar", "one");
     course.write(&format!("in/kim/{SERVER}"), "another");
 
     course.grade("--term @/term.toml");
@@ -156,20 +162,22 @@ fn without_a_roster_names_are_guessed_and_the_guesses_are_noted() {
     assert_eq!(course.report("kim")["status"], "unreadable", "their order is unknown");
 }
 
+/// Commits work to Ada's repository in the folder `server`, before the deadline.
+fn commit_on_server(course: &Course, source: &str) {
+    course.write(&format!("server/ada/{SERVER}"), source);
+    for words in ["init", "add --all", "-c user.name=a -c user.email=a@x commit --message=x"] {
+        let mut git = Command::new("git");
+        git.current_dir(course.path("server/ada")).env("GIT_CONFIG_GLOBAL", "/dev/null");
+        git.env("GIT_COMMITTER_DATE", "2040-01-10T00:00:00Z");
+        git.env("GIT_AUTHOR_DATE", "2040-01-10T00:00:00Z");
+        let output = git.args(words.split(' ')).output().unwrap();
+        assert!(output.status.success(), "{}", text(&output));
+    }
+}
+
 #[test]
 fn repositories_are_collected_from_a_list_of_urls() {
     let course = Course::new();
-    let commit = |source: &str| {
-        course.write(&format!("server/ada/{SERVER}"), source);
-        for words in ["init", "add --all", "-c user.name=a -c user.email=a@x commit --message=x"] {
-            let mut git = Command::new("git");
-            git.current_dir(course.path("server/ada")).env("GIT_CONFIG_GLOBAL", "/dev/null");
-            git.env("GIT_COMMITTER_DATE", "2040-01-10T00:00:00Z");
-            git.env("GIT_AUTHOR_DATE", "2040-01-10T00:00:00Z");
-            let output = git.args(words.split(' ')).output().unwrap();
-            assert!(output.status.success(), "{}", text(&output));
-        }
-    };
     let server = course.path("server").display().to_string();
     course.write("urls.txt", format!("file://{server}/ada\nfile://{server}/eve.git\n"));
     let collect = || {
@@ -180,7 +188,7 @@ fn repositories_are_collected_from_a_list_of_urls() {
     };
 
     for source in ["first", "second"] {
-        commit(source);
+        commit_on_server(&course, source);
         collect();
         assert_eq!(course.outcome("ada"), Outcome::on_time(source));
     }

@@ -25,7 +25,7 @@ fn late_team(ada: [u64; 2], bob: [u64; 2]) -> Course {
         }
     }
 
-    course.term(&(term + RED));
+    course.write_term(&(term + RED));
     course.write(&format!("in/ada/{SERVER}"), "work");
     course.grade("--term @/term.toml");
     course
@@ -51,14 +51,14 @@ fn teams_do_not_apply_to_earlier_individual_results() {
     course.grade("--term @/term.toml");
 
     // The team is formed later, and then Ada's individual work is graded again.
-    course.term(RED);
+    course.write_term(RED);
     course.write(&format!("in/ada/{SERVER}"), "again");
     course.run("--points @/grade.toml --out @/out --read-only --submission @/in/ada");
     assert_eq!(["ada", "bob"].map(|name| course.outcome(name).work), ["again", "bob"]);
     assert!(!course.path("out/red").exists() && course.needs_a_look().contains("`teams = {}`"));
 
-    course.term(&format!("teams = {{}}\n{RED}"));
-    course.run("--out @/out --table");
+    course.write_term(&format!("teams = {{}}\n{RED}"));
+    course.update_tables();
     assert!(!course.needs_a_look().contains("`teams = {}`"));
 }
 
@@ -66,7 +66,7 @@ fn teams_do_not_apply_to_earlier_individual_results() {
 fn an_assignment_may_have_its_own_teams() {
     let course = Course::new();
     course.write(&format!("in/ada/{SERVER}"), "work");
-    course.term(&format!("teams = {{ blue = ['ada', 'eve'] }}\n{RED}"));
+    course.write_term(&format!("teams = {{ blue = ['ada', 'eve'] }}\n{RED}"));
 
     course.grade("--term @/term.toml");
     assert_eq!(course.report("blue")["members"], serde_json::json!(["ada", "eve"]));

@@ -19,32 +19,58 @@ pub enum Code {
     Libraries,
 }
 
-/// The beginnings of the paths to mutate, each with the parts of the labs that test it.
-const SOLUTIONS: [(&str, &str); 7] = [
-    ("mapreduce/src/coordinator mapreduce/src/worker", "1"),
-    ("kvapi/src/clerk kvapi/src/store kvsrv/src/", "2"),
-    ("raft/src/raft", "3"),
-    ("rsm/src/lib rsm/src/reader", "4"),
-    ("kvraft/src/versioned/", "4b,4c"),
-    ("kvraft/src/append/", "kv3"),
-    ("shardkv/src/clerk shardkv/src/controller shardkv/src/group", "5"),
+/// Files whose mutants face the same tests.
+pub struct Unit {
+    /// The beginnings of their paths.
+    prefixes: &'static [&'static str],
+    /// Parts of the labs or packages, separated by commas.
+    pub tested_by: &'static str,
+}
+
+impl Unit {
+    pub fn contains(&self, file: &str) -> bool {
+        // These two files of raft-core check the rules, so they are tests.
+        let is_check = file.ends_with("/invariants.rs") || file.ends_with("/search.rs");
+        !is_check && self.prefixes.iter().any(|prefix| file.starts_with(prefix))
+    }
+}
+
+const SOLUTIONS: [Unit; 7] = [
+    Unit { prefixes: &["mapreduce/src/coordinator", "mapreduce/src/worker"], tested_by: "1" },
+    Unit { prefixes: &["kvapi/src/clerk", "kvapi/src/store", "kvsrv/src/"], tested_by: "2" },
+    Unit { prefixes: &["raft/src/raft"], tested_by: "3" },
+    Unit { prefixes: &["rsm/src/lib", "rsm/src/reader"], tested_by: "4" },
+    Unit { prefixes: &["kvraft/src/versioned/"], tested_by: "4b,4c" },
+    Unit { prefixes: &["kvraft/src/append/"], tested_by: "kv3" },
+    Unit {
+        prefixes: &["shardkv/src/clerk", "shardkv/src/controller", "shardkv/src/group"],
+        tested_by: "5",
+    },
 ];
 
-/// The same with packages.
-const LIBRARIES: [(&str, &str); 4] = [
-    ("raft/core/src/consensus/", "raft-core,raft"),
-    ("raft/src/driver/", "raft"),
-    (
-        "rsm/src/compaction.rs rsm/src/hooks/admission/mod rsm/src/operation rsm/src/pending \
-         rsm/src/read rsm/src/serve rsm/src/shared rsm/src/startup rsm/src/submit",
-        "rsm",
-    ),
-    ("kvraft/src/versioned/ kvraft/src/replica", "kvraft"),
+const LIBRARIES: [Unit; 4] = [
+    Unit { prefixes: &["raft/core/src/consensus/"], tested_by: "raft-core,raft" },
+    Unit { prefixes: &["raft/src/driver/"], tested_by: "raft" },
+    Unit {
+        prefixes: &[
+            "rsm/src/compaction.rs",
+            "rsm/src/hooks/admission/mod",
+            "rsm/src/operation",
+            "rsm/src/pending",
+            "rsm/src/read",
+            "rsm/src/serve",
+            "rsm/src/shared",
+            "rsm/src/startup",
+            "rsm/src/submit",
+        ],
+        tested_by: "rsm",
+    },
+    Unit { prefixes: &["kvraft/src/versioned/", "kvraft/src/replica"], tested_by: "kvraft" },
 ];
 
 impl Code {
     /// The groups of files that share their tests: [`SOLUTIONS`] or [`LIBRARIES`].
-    pub fn units(self) -> &'static [(&'static str, &'static str)] {
+    pub fn units(self) -> &'static [Unit] {
         match self {
             Code::Solutions => &SOLUTIONS,
             Code::Libraries => &LIBRARIES,
@@ -70,13 +96,6 @@ impl Code {
     }
 }
 
-/// Whether a file is to be mutated because it begins with one of the space-separated `paths`.
-pub fn is_among(file: &str, paths: &str) -> bool {
-    // These two files of raft-core check the rules, so they are tests.
-    let is_check = file.ends_with("/invariants.rs") || file.ends_with("/search.rs");
-    !is_check && paths.split_whitespace().any(|path| file.starts_with(path))
-}
-
 /// Writes a copy of the workspace with all mutants. Returns its folder and the mutants.
 pub fn write_copy(root: &Path, code: Code) -> Result<(PathBuf, Vec<Mutant>)> {
     let mut files = code.files(root)?;
@@ -84,7 +103,7 @@ pub fn write_copy(root: &Path, code: Code) -> Result<(PathBuf, Vec<Mutant>)> {
     let mut crate_roots = BTreeSet::new();
     for (path, file) in &mut files {
         let name = path.to_string_lossy();
-        if code.units().iter().any(|(paths, _)| is_among(&name, paths)) {
+        if code.units().iter().any(|unit| unit.contains(&name)) {
             file.bytes = generate::mutate(&name, file.text(), &mut mutants)?.into_bytes();
             if let Some((folder, _)) = name.split_once("/src/") {
                 crate_roots.insert(format!("{folder}/src/lib.rs"));
@@ -111,7 +130,7 @@ pub fn write_copy(root: &Path, code: Code) -> Result<(PathBuf, Vec<Mutant>)> {
 
 /// Builds the tests of the copy, in the target directory of the workspace at `root`.
 pub fn build(root: &Path, copy: &Path, code: Code) -> Result<Built> {
-    let all: Vec<&str> = code.units().iter().map(|(_, tested_by)| *tested_by).collect();
+    let all: Vec<&str> = code.units().iter().map(|unit| unit.tested_by).collect();
     let mut command = cargo();
     command.current_dir(copy).env("CARGO_TARGET_DIR", root.join("target"));
     // Most mutants fail their first test, so optimising the tests would take longer than it saves.

@@ -1,4 +1,4 @@
-//! Runs the tests on the mutants.
+//! Runs the tests on the mutants: small changes to the code, each behind a numbered switch.
 //!
 //! The first run of a test notes the mutants that would have changed something in it. The simulator
 //! is deterministic, so all other mutants would pass that test, and skip it.
@@ -11,13 +11,18 @@ use lab::binaries::Test;
 use lab::drive::{End, Interrupts, Plan, drive};
 
 use super::generate::Mutant;
-use super::{Asked, Code, in_parallel, switch};
+use super::{Code, Options, switch};
+use crate::gallery::parallel::in_parallel;
 use crate::gallery::run::{Runs, Variable};
 
 /// A test that is silent for this long has failed, because it is in an endless loop.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub type Judged = (Mutant, Verdict);
+/// A mutant whose tests have run.
+pub struct Judged {
+    pub mutant: Mutant,
+    pub verdict: Verdict,
+}
 
 /// The run of a test without any mutant.
 struct Probe {
@@ -31,16 +36,18 @@ struct Probe {
 }
 
 impl Probe {
-    fn of(test: &Test, interrupts: &Interrupts) -> Result<Probe> {
+    fn run(test: &Test, interrupts: &Interrupts) -> Result<Probe> {
         let notes = tempfile::NamedTempFile::new()?;
         let began = labrt::now();
         let passed = passes(test, (switch::NOTES, notes.path().display().to_string()), interrupts)?;
         let took = began.elapsed();
 
         let notes = std::fs::read_to_string(&notes)?;
-        let [differing, invalid] = ["", switch::INVALID].map(|prefix| {
-            notes.lines().filter_map(|line| line.strip_prefix(prefix)?.parse().ok()).collect()
-        });
+        let differing = notes.lines().filter_map(|line| line.parse().ok()).collect();
+        let invalid = notes
+            .lines()
+            .filter_map(|line| line.strip_prefix(switch::INVALID)?.parse().ok())
+            .collect();
         Ok(Probe { test: test.clone(), passed, took, differing, invalid })
     }
 }
@@ -74,41 +81,63 @@ pub fn judge_all(
     mut mutants: Vec<Mutant>,
     tests: Vec<Test>,
     listed: &BTreeSet<&str>,
-    asked: &Asked<'_>,
+    options: &Options<'_>,
     interrupts: &Interrupts,
 ) -> Result<Vec<Judged>> {
-    let stop = interrupts.clone();
-    let mut probes = in_parallel(tests, asked.jobs, move |test| Probe::of(test, &stop))?;
-    for Probe { test, .. } in probes.extract_if(.., |probe| !probe.passed) {
-        // Some tests of the libraries compare the documents with the sources, which now differ.
-        ensure!(asked.code == Code::Libraries, "{} fails without any mutant", test.path);
-        println!("{} fails without any mutant, and is left out", test.path);
-    }
-    probes.sort_by_key(|probe| probe.took);
-
+    let probes = probe_all(tests, options, interrupts)?;
     mutants.retain(|mutant| !probes.iter().any(|probe| probe.invalid.contains(&mutant.number)));
-    let with_limit = |mutant: Mutant| match asked.code {
-        Code::Libraries => (mutant, asked.limit),
-        // A survivor runs all its tests, so the known ones would take most of the time.
-        _ if asked.names.is_empty() && listed.contains(&*mutant.name) => (mutant, Duration::ZERO),
-        Code::Solutions => (mutant, Duration::MAX),
-    };
-    let mutants = mutants.into_iter().map(with_limit).collect();
+    let with_limits =
+        mutants.into_iter().map(|mutant| (time_limit(&mutant, listed, options), mutant)).collect();
 
-    let stop = interrupts.clone();
-    in_parallel(mutants, asked.jobs, move |(mutant, limit)| {
-        Ok((mutant.clone(), judge(mutant.number, &probes, *limit, &stop)?))
+    let interrupts = interrupts.clone();
+    in_parallel(with_limits, options.jobs, move |(limit, mutant)| {
+        let verdict = judge(mutant.number, &probes, *limit, &interrupts)?;
+        Ok(Judged { mutant: mutant.clone(), verdict })
     })
 }
 
+/// Runs each test without a mutant. Returns the runs that pass, the quickest first.
+fn probe_all(
+    tests: Vec<Test>,
+    options: &Options<'_>,
+    interrupts: &Interrupts,
+) -> Result<Vec<Probe>> {
+    let interrupts = interrupts.clone();
+    let mut probes = in_parallel(tests, options.jobs, move |test| Probe::run(test, &interrupts))?;
+    for Probe { test, .. } in probes.extract_if(.., |probe| !probe.passed) {
+        // Some tests of the libraries compare the documents with the sources, which now differ.
+        ensure!(options.code == Code::Libraries, "{} fails without any mutant", test.path);
+        println!("{} fails without any mutant, and is left out", test.path);
+    }
+    probes.sort_by_key(|probe| probe.took);
+    Ok(probes)
+}
+
+/// The time after which a mutant skips its remaining tests.
+fn time_limit(mutant: &Mutant, listed: &BTreeSet<&str>, options: &Options<'_>) -> Duration {
+    // A survivor runs all its tests, so the known ones would take most of the time. They are tested
+    // only if the user selects mutants by name.
+    let is_skipped = options.names.is_empty() && listed.contains(mutant.name.as_str());
+    match options.code {
+        Code::Libraries => options.limit,
+        Code::Solutions if is_skipped => Duration::ZERO,
+        Code::Solutions => Duration::MAX,
+    }
+}
+
 /// Runs the tests in which a mutant differs, until one fails or the time is up.
-fn judge(mutant: usize, probes: &[Probe], limit: Duration, stop: &Interrupts) -> Result<Verdict> {
+fn judge(
+    mutant: usize,
+    probes: &[Probe],
+    limit: Duration,
+    interrupts: &Interrupts,
+) -> Result<Verdict> {
     let tests: Vec<&Probe> =
         probes.iter().filter(|probe| probe.differing.contains(&mutant)).collect();
     let began = labrt::now();
     let mut passed = 0;
     for Probe { test, .. } in tests.iter().take_while(|_| began.elapsed() < limit) {
-        if !passes(test, (switch::ACTIVE, mutant.to_string()), stop)? {
+        if !passes(test, (switch::ACTIVE, mutant.to_string()), interrupts)? {
             return Ok(Verdict::Caught(test.clone()));
         }
         passed += 1;

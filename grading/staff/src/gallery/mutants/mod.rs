@@ -2,6 +2,8 @@
 //! runs the tests as a user does: once, under the default seed. This finds the mistakes that nobody
 //! has thought of.
 //!
+//! Each change is a *mutant*, and one that passes all tests is a *survivor*.
+//!
 //! ```text
 //!   generate.rs ──▶ copy.rs: one build with all switches ──▶ judge.rs ──▶ survivors.txt
 //! ```
@@ -12,10 +14,8 @@ mod judge;
 #[allow(dead_code, reason = "the mutated crates call its functions")]
 mod switch;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -23,8 +23,9 @@ use lab::binaries::Selection;
 use lab::drive::Interrupts;
 
 use super::accusations::{self, Report};
+use super::parallel::in_parallel;
 pub use copy::Code;
-use copy::{build, is_among, tests_of, write_copy};
+use copy::{build, tests_of, write_copy};
 use generate::Mutant;
 use judge::{Judged, Verdict, judge_all};
 
@@ -32,7 +33,7 @@ use judge::{Judged, Verdict, judge_all};
 const SURVIVORS: &str = "maintenance/gallery/survivors.txt";
 
 /// The options of the command that concern mutants.
-pub struct Asked<'a> {
+pub struct Options<'a> {
     pub code: Code,
     /// Words, separated by commas, one of which a mutant's name must contain.
     pub names: &'a str,
@@ -43,61 +44,73 @@ pub struct Asked<'a> {
     pub jobs: usize,
 }
 
+impl Options<'_> {
+    fn selects(&self, name: &str) -> bool {
+        self.names.split(',').any(|word| name.contains(word.trim()))
+    }
+
+    /// The selected names in the text of [`SURVIVORS`].
+    fn listed_survivors<'list>(&self, list: &'list str) -> BTreeSet<&'list str> {
+        let names = list.lines().filter_map(|line| line.strip_prefix("    "));
+        names.filter(|name| self.code == Code::Solutions && self.selects(name)).collect()
+    }
+}
+
 /// Tests each mutant, and prints the score. Returns false if a mutant of the solutions has survived
 /// without a reason, or if the audit has found a fault in the reports.
-pub fn run(root: &Path, asked: &Asked<'_>) -> Result<bool> {
-    let (copy, mutants) = write_copy(root, asked.code)?;
-    let is_wanted = |name: &str| asked.names.split(',').any(|word| name.contains(word.trim()));
+pub fn run(root: &Path, options: &Options<'_>) -> Result<bool> {
+    let (copy, mutants) = write_copy(root, options.code)?;
     let list = std::fs::read_to_string(root.join(SURVIVORS)).context(SURVIVORS)?;
-    let mut listed: BTreeSet<&str> =
-        list.lines().filter_map(|line| line.strip_prefix("    ")).collect();
-    listed.retain(|name| asked.code == Code::Solutions && is_wanted(name));
+    let listed = options.listed_survivors(&list);
     ensure!(
-        mutants.iter().any(|mutant| is_wanted(&mutant.name)),
+        mutants.iter().any(|mutant| options.selects(&mutant.name)),
         "no mutant's name contains `{}`",
-        asked.names
+        options.names
     );
-    let built = build(root, &copy, asked.code)?;
+    let built = build(root, &copy, options.code)?;
     let interrupts = Interrupts::catch()?;
 
     let mut results = Vec::new();
-    for (paths, tested_by) in asked.code.units() {
+    for unit in options.code.units() {
+        let tested_by = unit.tested_by;
         let mut chosen = mutants.clone();
-        chosen.retain(|mutant| is_among(&mutant.file, paths) && is_wanted(&mutant.name));
+        chosen.retain(|mutant| unit.contains(&mutant.file) && options.selects(&mutant.name));
         if !chosen.is_empty() {
             let tests = tests_of(&Selection::parse("", tested_by)?, &built)?;
-            let judged = judge_all(chosen, tests, &listed, asked, &interrupts)?;
+            let judged = judge_all(chosen, tests, &listed, options, &interrupts)?;
             println!("{tested_by}: {}", score(&judged));
             results.extend(judged);
         }
     }
 
-    let line = |(mutant, verdict): &Judged| {
-        format!("{}\t{}\t{}\t{verdict}\n", mutant.number, mutant.line, mutant.name)
-    };
     let file = copy.with_extension("tsv");
-    std::fs::write(&file, String::from_iter(results.iter().map(line)))?;
+    std::fs::write(&file, results.iter().map(tsv_line).collect::<String>())?;
     println!("together: {}; see {}", score(&results), file.display());
 
-    let list_is_current = asked.code == Code::Libraries || compare_with_list(&results, listed);
-    let reports_are_true = !asked.audits || audit(root, results, asked.jobs)?;
+    let list_is_current = options.code == Code::Libraries || compare_with_list(&results, listed);
+    let reports_are_true = !options.audits || audit(root, results, options.jobs)?;
     Ok(list_is_current && reports_are_true)
+}
+
+fn tsv_line(Judged { mutant, verdict }: &Judged) -> String {
+    format!("{}\t{}\t{}\t{verdict}\n", mutant.number, mutant.line, mutant.name)
 }
 
 fn score(results: &[Judged]) -> String {
     let caught =
-        results.iter().filter(|(_, verdict)| matches!(verdict, Verdict::Caught(_))).count();
+        results.iter().filter(|judged| matches!(judged.verdict, Verdict::Caught(_))).count();
     format!("the tests catch {caught} of {} mutants", results.len())
 }
 
 /// Prints where the results differ from [`SURVIVORS`]. Returns whether that list may stay as it is.
 fn compare_with_list(results: &[Judged], mut listed: BTreeSet<&str>) -> bool {
     let mut problems = Vec::new();
-    for (Mutant { number, line, name, .. }, verdict) in results {
-        match (verdict, listed.remove(name.as_str())) {
+    for Judged { mutant: Mutant { number, line, name, .. }, verdict } in results {
+        let is_listed = listed.remove(name.as_str());
+        match verdict {
             // A wasteful mutant may exceed a limit under one seed and not under the next.
-            (Verdict::Caught(_), true) => println!("a listed survivor {verdict}:\n    {name}"),
-            (Verdict::Survived { .. }, false) => {
+            Verdict::Caught(_) if is_listed => println!("a listed survivor {verdict}:\n    {name}"),
+            Verdict::Survived { .. } if !is_listed => {
                 problems.push(format!("mutant {number}, in line {line}, {verdict}:\n    {name}"));
             }
             _ => {}
@@ -113,42 +126,10 @@ fn compare_with_list(results: &[Judged], mut listed: BTreeSet<&str>) -> bool {
 
 /// [Checks](accusations) the report of the test that has caught each mutant.
 fn audit(root: &Path, results: Vec<Judged>, jobs: usize) -> Result<bool> {
-    let reports = in_parallel(results, jobs, |(mutant, verdict)| {
+    let reports = in_parallel(results, jobs, |Judged { mutant, verdict }| {
         let Verdict::Caught(test) = verdict else { return Ok(None) };
         let switch = (switch::ACTIVE, mutant.number.to_string());
-        Report::of(&format!("mutant {}", mutant.number), test, &[switch], &[&mutant.file])
+        Report::audit_run(&format!("mutant {}", mutant.number), test, &[switch], &[&mutant.file])
     })?;
     accusations::summarise(root, &Vec::from_iter(reports.into_iter().flatten()))
-}
-
-/// Calls `work` for all items on `jobs` threads, and returns the results in the items' order.
-pub(super) fn in_parallel<T: Send + Sync + 'static, R: Send + 'static>(
-    items: Vec<T>,
-    jobs: usize,
-    work: impl Fn(&T) -> Result<R> + Send + Sync + 'static,
-) -> Result<Vec<R>> {
-    let items = Arc::new(items);
-    let work = Arc::new(work);
-    let next_index = Arc::new(AtomicUsize::new(0));
-
-    let mut threads = Vec::new();
-    for _ in 0..jobs {
-        let items = Arc::clone(&items);
-        let work = Arc::clone(&work);
-        let next_index = Arc::clone(&next_index);
-        threads.push(labrt::spawn(move || -> Result<BTreeMap<usize, R>> {
-            let mut results = BTreeMap::new();
-            loop {
-                let index = next_index.fetch_add(1, Ordering::Relaxed);
-                let Some(item) = items.get(index) else { return Ok(results) };
-                results.insert(index, work(item)?);
-            }
-        }));
-    }
-
-    let mut results = BTreeMap::new();
-    for thread in threads {
-        results.extend(thread.join().ok().context("a thread has panicked")??);
-    }
-    Ok(results.into_values().collect())
 }

@@ -47,6 +47,7 @@ pub fn on(mutant: usize) -> bool {
 
 /// `value`, or `forced` if the mutant is on.
 pub fn force(mutant: usize, forced: bool, value: bool) -> bool {
+    // `on` comes second, so that the mutant is noted only if it would change the value.
     if value != forced && on(mutant) { forced } else { value }
 }
 
@@ -92,6 +93,7 @@ pub trait Unordered {
 
 impl<A: PartialEq<B> + ?Sized, B: ?Sized> Unordered for &Operands<'_, A, B> {
     fn relation(&self) -> Relation {
+        // Only `==` and `!=` apply to these operands, and both treat `GREATER` like `LESS`.
         Relation { relation: if self.0 == self.1 { EQUAL } else { GREATER }, is_ordered: false }
     }
 }
