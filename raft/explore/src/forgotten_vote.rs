@@ -108,13 +108,18 @@ fn play_script() -> Result<(Vec<TimedServer>, Vec<InFlight<TimedMessage>>), Erro
     let mut group: Vec<TimedServer> = group.into_iter().map(timed).collect();
     group[RECOVERING].core = group[RECOVERING].core.clone().losing_disk();
 
+    // S0 is elected, and everybody gets its first entry.
     let all: Vec<usize> = (0..SERVERS).collect();
     act_and_deliver(&mut group, LEADER, Action::ElectionTimeout, &all);
     act_and_deliver(&mut group, LEADER, Action::Propose, &all);
+
+    // S1 starts an election, of which only S2 hears for now.
     let requests =
         act_and_deliver(&mut group, CANDIDATE, Action::ElectionTimeout, &[CANDIDATE, RECOVERING]);
     let has_voted =
         group[RECOVERING].core.node().voted_for().is_some_and(|to| to.get() == CANDIDATE);
+
+    // S2 loses its disk with that vote, and begins to recover from S0.
     act_and_deliver(&mut group, RECOVERING, Action::Crash, &[]);
     act_and_deliver(&mut group, LEADER, Action::Heartbeat, &[LEADER, RECOVERING]);
 
@@ -245,6 +250,7 @@ impl Server for TimedServer {
         self.core.view()
     }
 
+    /// The empty list tells the search that disks may be lost, so that it does not count copies.
     fn voters(&self) -> Option<Vec<usize>> {
         Some(Vec::new())
     }

@@ -149,7 +149,8 @@ impl Promises {
         self.committed.len() <= other.committed.len()
     }
 
-    /// Checks that a majority of these servers have all committed entries.
+    /// Checks that a majority of these servers have all committed entries. By log matching, it is
+    /// enough to look for the last one. `voters` is empty if disks may be lost, and that passes.
     ///
     /// # Errors
     /// A description of the last committed entry, and of how many servers have it.
@@ -178,9 +179,9 @@ impl Promises {
 /// A description of the replaced entry and the one that was kept.
 pub(crate) fn check_truncation(before: &View, after: &View) -> Result<(), String> {
     let mut pairs = (1..).zip(before.log.iter().zip(&after.log));
-    let replaced = pairs.find(|(_, (old, new))| old != new);
-    let kept = pairs.find(|(_, (old, new))| old == new);
-    let (Some((replaced, _)), Some((kept, (entry, _)))) = (replaced, kept) else { return Ok(()) };
+    let Some((replaced, _)) = pairs.find(|(_, (old, new))| old != new) else { return Ok(()) };
+    // This continues after the replaced entry.
+    let Some((kept, (entry, _))) = pairs.find(|(_, (old, new))| old == new) else { return Ok(()) };
     Err(format!(
         "log matching: entry {kept}@T{} is kept, although entry {replaced} was replaced",
         entry.term

@@ -3,6 +3,9 @@
 //! The search delivers messages immediately if they do not change their receiver, and keeps only
 //! those that matter ([`Locals::settle`]). A trace has to show those deliveries too, wherever the
 //! run uses a reply that one of them produced. So the replay keeps every message.
+//!
+//! A [`CoreId`] stands for a state of one server. A step is *torn* if the server crashes while it
+//! saves the step's changes, and so sends nothing.
 
 use std::collections::BTreeMap;
 

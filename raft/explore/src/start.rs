@@ -58,6 +58,7 @@ impl Prelude {
             prelude.group[1].lose_disk();
             let _ = writeln!(prelude.script, "{}", script::lost_disk(ServerId::new(1)));
             prelude.act(Action::Heartbeat, "heartbeat S0");
+            // Only S1 gets the heartbeat, and its reply tells S0 of the loss.
             prelude.reach_only(1..2);
         }
         prelude

@@ -192,7 +192,10 @@ impl<S: Server, const N: usize> Search<S, N> {
             steps: self.steps,
         }
     }
+}
 
+/// Finding new states.
+impl<S: Server, const N: usize> Search<S, N> {
     /// Takes every possible step from a state.
     fn expand(&mut self, id: StateId) -> Result<(), Stop> {
         let before = self.states[id as usize];
@@ -267,6 +270,25 @@ impl<S: Server, const N: usize> Search<S, N> {
         Ok(Some(State { servers, promises, spent }))
     }
 
+    /// Adds a state. Returns false if it was known.
+    fn insert(&mut self, state: State<N>, parent: StateId) -> bool {
+        let Search { states, index, .. } = self;
+        let entry = index.entry(
+            hash(&state),
+            |&other| states[other as usize] == state,
+            |&other| hash(&states[other as usize]),
+        );
+        let Entry::Vacant(place) = entry else { return false };
+
+        place.insert(states.len() as StateId);
+        states.push(state);
+        self.parents.push(parent);
+        true
+    }
+}
+
+/// Checking the properties.
+impl<S: Server, const N: usize> Search<S, N> {
     /// Compares the servers with each other, after a step of `server`.
     fn check(&self, state: &State<N>, server: usize, step: LocalStep) -> Result<(), Violation> {
         let views: [&View; N] = state.servers.map(|id| self.locals.view(id));
@@ -277,6 +299,25 @@ impl<S: Server, const N: usize> Search<S, N> {
 
         let checked = self.promises[state.promises as usize].check(views, server, is_fixed);
         checked.map_err(|problem| Violation::new(server, step, problem))
+    }
+
+    /// If the members can change: checks that a majority of them has the entries that a leader has
+    /// just committed.
+    fn check_majority(
+        &self,
+        promises: [PromisesId; 2],
+        servers: [LocalId; N],
+        server: usize,
+    ) -> Result<(), String> {
+        let Some(voters) = self.locals.server(servers[server]).voters() else { return Ok(()) };
+        let [before, after] = promises.map(|id| &self.promises[id as usize]);
+        let views = servers.map(|id| self.locals.view(id));
+        if !views[server].leader || after.commits_no_more_than(before) {
+            return Ok(());
+        }
+
+        let voters: Vec<&View> = voters.into_iter().map(|voter| views[voter]).collect();
+        after.check_copies(&voters)
     }
 
     /// The promises after a step of `server`.
@@ -308,7 +349,10 @@ impl<S: Server, const N: usize> Search<S, N> {
         }
         Ok(id)
     }
+}
 
+/// Symmetry reduction.
+impl<S: Server, const N: usize> Search<S, N> {
     /// The canonical form of a state: the renaming of it that has the smallest ids.
     fn canonical(&mut self, state: State<N>) -> State<N> {
         let mut smallest = state;
@@ -350,41 +394,6 @@ impl<S: Server, const N: usize> Search<S, N> {
         };
         let renamed = self.intern_promises(renamed_origin).ok()?;
         Some(self.renamings[renaming_id].promises.set(id, renamed))
-    }
-
-    /// If the members can change: checks that a majority of them has the entries that a leader has
-    /// just committed.
-    fn check_majority(
-        &self,
-        promises: [PromisesId; 2],
-        servers: [LocalId; N],
-        server: usize,
-    ) -> Result<(), String> {
-        let Some(voters) = self.locals.server(servers[server]).voters() else { return Ok(()) };
-        let [before, after] = promises.map(|id| &self.promises[id as usize]);
-        let views = servers.map(|id| self.locals.view(id));
-        if !views[server].leader || after.commits_no_more_than(before) {
-            return Ok(());
-        }
-
-        let voters: Vec<&View> = voters.into_iter().map(|voter| views[voter]).collect();
-        after.check_copies(&voters)
-    }
-
-    /// Adds a state. Returns false if it was known.
-    fn insert(&mut self, state: State<N>, parent: StateId) -> bool {
-        let Search { states, index, .. } = self;
-        let entry = index.entry(
-            hash(&state),
-            |&other| states[other as usize] == state,
-            |&other| hash(&states[other as usize]),
-        );
-        let Entry::Vacant(place) = entry else { return false };
-
-        place.insert(states.len() as StateId);
-        states.push(state);
-        self.parents.push(parent);
-        true
     }
 }
 

@@ -6,6 +6,10 @@
 use raft_core::consensus::Rules;
 use raft_explore::{Limitation, Limits, Outcome, Plan, Progress, Start, switches};
 
+/// The election timeouts and further commands of a pair's successive searches. Each search has 10
+/// to 30 times as many states as the one before it.
+const DEPTHS: [(u8, u8); 4] = [(1, 0), (1, 1), (2, 1), (3, 1)];
+
 /// A rule, a fault or a start that a search can include.
 struct Feature {
     name: String,
@@ -62,10 +66,6 @@ fn features() -> Vec<Feature> {
     }
     features
 }
-
-/// The election timeouts and further commands of a pair's successive searches. Each search has 10
-/// to 30 times as many states as the one before it.
-const DEPTHS: [(u8, u8); 4] = [(1, 0), (1, 1), (2, 1), (3, 1)];
 
 /// A search for each pair of these features, with its name. Each adds its pair to three servers
 /// with the default rules and one entry.

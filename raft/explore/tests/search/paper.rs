@@ -155,6 +155,20 @@ impl Paper {
             self.append_to(peer, send);
         }
     }
+}
+
+/// The rules of Figure 2.
+impl Paper {
+    fn start_election(&mut self, send: Outbox<'_>) {
+        self.term += 1;
+        self.vote = Some(self.me);
+        let votes = (0..self.servers).map(|server| server == self.me).collect();
+        self.role = Role::Candidate { votes };
+        let last = self.last();
+        for peer in self.peers() {
+            self.send_to(peer, Body::RequestVote { last }, send);
+        }
+    }
 
     fn receive(&mut self, message: &Message, send: Outbox<'_>) {
         let Message { from, term, ref body } = *message;
@@ -223,6 +237,7 @@ impl Paper {
                 next[from] = next[from].max(last + 1);
                 self.advance_commit();
             }
+            // A rejection of an index below the one that is being tried is outdated.
             None if prev >= next[from] - 1 && prev > 0 => {
                 next[from] = prev;
                 self.append_to(from, send);
@@ -266,16 +281,7 @@ impl Server for Paper {
     fn step(&mut self, event: Event<&Message>, send: Outbox<'_>) -> Option<Paper> {
         match event {
             Event::Receive(message) => self.receive(message, send),
-            Event::Own(Action::ElectionTimeout) => {
-                self.term += 1;
-                self.vote = Some(self.me);
-                let votes = (0..self.servers).map(|server| server == self.me).collect();
-                self.role = Role::Candidate { votes };
-                let last = self.last();
-                for peer in self.peers() {
-                    self.send_to(peer, Body::RequestVote { last }, send);
-                }
-            }
+            Event::Own(Action::ElectionTimeout) => self.start_election(send),
             Event::Own(Action::Heartbeat) => {
                 self.append_to_all(send);
             }
@@ -322,6 +328,7 @@ impl Server for Paper {
         }
     }
 
+    /// A request that is done with can only reveal the receiver's term, as any stale request would.
     fn rest_of(&self, message: &Message) -> Option<Message> {
         let body = match message.body {
             Body::RequestVote { .. } | Body::Append { .. } => {
