@@ -105,7 +105,9 @@ impl Share {
 }
 
 fn parse_maximum(text: &str) -> Result<f64, &'static str> {
-    super::sheet::number(text).filter(|points| *points > 0.0).ok_or("must be a number above 0")
+    super::sheet::parse_number(text)
+        .filter(|points| *points > 0.0)
+        .ok_or("must be a number above 0")
 }
 
 /// Reads `2/8`.

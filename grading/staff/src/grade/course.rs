@@ -1,4 +1,5 @@
-//! Loads the term file and the roster that belong to a results directory.
+//! Loads the term file (deadlines, late days and teams) and the roster that belong to a results
+//! folder, and applies them to the results.
 //!
 //! The folder remembers both in `settings.json`. A later command that forgets `--term` would
 //! otherwise forgive every late day, and grade other commits.
@@ -31,6 +32,14 @@ struct Settings {
     target: GradebookTarget,
 }
 
+impl Settings {
+    /// Reads the file, which does not exist before the first command.
+    fn read(path: &Path) -> Result<Settings> {
+        let Ok(bytes) = std::fs::read(path) else { return Ok(Settings::default()) };
+        serde_json::from_slice(&bytes).with_context(|| path.display().to_string())
+    }
+}
+
 /// What is known about the students, apart from their submissions.
 #[derive(Debug, Default)]
 pub struct Course {
@@ -44,14 +53,9 @@ impl Course {
     /// Reads the files that the command names, or else those that the previous command used.
     pub fn read(args: &GradeArgs, results: &Results) -> Result<Course> {
         let path = args.out.join(SETTINGS);
-        let before: Settings = match std::fs::read(&path) {
-            Ok(bytes) => {
-                serde_json::from_slice(&bytes).with_context(|| path.display().to_string())?
-            }
-            Err(_) => Settings::default(),
-        };
+        let remembered = Settings::read(&path)?;
 
-        let has_term = args.term.is_some() || before.term.is_some();
+        let has_term = args.term.is_some() || remembered.term.is_some();
         let grades_submissions = args.again.is_none() && !args.table && !args.prepare;
         if grades_submissions && !has_term && !args.no_term {
             let mut reports = results.counted.values().map(|counted| &counted.report);
@@ -60,13 +64,13 @@ impl Course {
             }
         }
 
-        let remembered_term = if args.no_term { None } else { before.term };
+        let remembered_term = if args.no_term { None } else { remembered.term };
         let settings = Settings {
             term: choose_path("term", args.term.as_deref(), remembered_term, &path)?,
-            roster: choose_path("roster", args.roster.as_deref(), before.roster, &path)?,
+            roster: choose_path("roster", args.roster.as_deref(), remembered.roster, &path)?,
             target: GradebookTarget {
-                column: args.column.clone().or(before.target.column),
-                out_of: args.out_of.or(before.target.out_of),
+                column: args.column.clone().or(remembered.target.column),
+                out_of: args.out_of.or(remembered.target.out_of),
             },
         };
 
@@ -77,6 +81,27 @@ impl Course {
         Ok(Course { term, roster, roster_path, settings })
     }
 
+    /// The values of `--column` and `--out-of`.
+    pub fn target(&self) -> &GradebookTarget {
+        &self.settings.target
+    }
+
+    /// Writes the settings for later commands.
+    pub fn save_settings(&self, results: &Path) -> Result<()> {
+        write_atomically(
+            &results.join(SETTINGS),
+            &(serde_json::to_string_pretty(&self.settings)? + "\n"),
+        )
+    }
+
+    /// Whether the roster was given for this assignment, and not for the whole term.
+    pub fn has_own_roster(&self) -> bool {
+        self.settings.roster.is_some()
+    }
+}
+
+// Late penalties.
+impl Course {
     /// Selects the assignment to grade, and derives the late days of the earlier ones.
     pub fn select(&mut self, title: &str) -> Result<()> {
         let Some((term, path)) = self.term.as_mut().zip(self.settings.term.as_ref()) else {
@@ -110,7 +135,7 @@ impl Course {
         }
 
         let mut class = self.class_of(other.results.iter().map(|report| (&report.name, report)));
-        complete(&mut class, Some(term.teams_of(&other.title)));
+        add_teams_and_roster(&mut class, Some(term.teams_of(&other.title)));
         let resolved = term.resolve_for(&other.title, earlier.into_iter(), &class);
 
         for report in
@@ -126,38 +151,23 @@ impl Course {
     }
 
     /// Derives the penalties of this assignment from the term file, if there is one.
-    pub fn settle(&self, results: &mut Results) -> Result<()> {
+    pub fn apply_penalties(&self, results: &mut Results) -> Result<()> {
         let Some(term) = &self.term else { return Ok(()) };
-        let mut class = self.graded(results);
-        self.complete(&mut class);
+        let mut class = self.graded_class(results);
+        self.add_missing_students(&mut class);
         let term = term.resolve(&class);
 
         for name in Vec::from_iter(results.counted.keys().cloned()) {
             let due = term.due(&name);
-            let arrival = arrival::of(self, &results.counted[&name].report, &due);
-            results.settle(&name, &due, arrival)?;
+            let arrival = arrival::from_roster(self, &results.counted[&name].report, &due);
+            results.apply_penalty(&name, &due, arrival)?;
         }
         Ok(())
     }
+}
 
-    /// The values of `--column` and `--out-of`.
-    pub fn target(&self) -> &GradebookTarget {
-        &self.settings.target
-    }
-
-    /// Writes the settings for later commands.
-    pub fn remember(&self, results: &Path) -> Result<()> {
-        write_atomically(
-            &results.join(SETTINGS),
-            &(serde_json::to_string_pretty(&self.settings)? + "\n"),
-        )
-    }
-
-    /// Whether the roster was given for this assignment, and not for the whole term.
-    pub fn has_own_roster(&self) -> bool {
-        self.settings.roster.is_some()
-    }
-
+// Students and teams.
+impl Course {
     /// The teams under whose names new submissions are graded.
     pub fn teams(&self, results: &Results) -> Class<'_> {
         let apart = self.graded_apart(results);
@@ -176,7 +186,7 @@ impl Course {
         let Some(term) = self.term.as_ref().filter(|term| !term.has_own_teams()) else {
             return Vec::new();
         };
-        let graded = self.graded(results);
+        let graded = self.graded_class(results);
 
         let mut apart = Vec::new();
         for (team, members) in term.teams() {
@@ -194,7 +204,7 @@ impl Course {
     }
 
     /// A remark for the staff if teams of the term file do not apply to this assignment.
-    pub fn about_teams(&self, results: &Results) -> Option<String> {
+    pub fn remark_on_teams(&self, results: &Results) -> Option<String> {
         let apart = Vec::from_iter(self.graded_apart(results).into_iter().map(String::as_str));
         (!apart.is_empty()).then(|| {
             format!(
@@ -207,7 +217,7 @@ impl Course {
     }
 
     /// The students and teams that have results.
-    pub fn graded(&self, results: &Results) -> Class<'_> {
+    pub fn graded_class(&self, results: &Results) -> Class<'_> {
         self.class_of(results.counted.iter().map(|(name, counted)| (name, &counted.report)))
     }
 
@@ -220,8 +230,8 @@ impl Course {
     }
 
     /// Adds the teams of the term file and the students of the roster that `class` lacks.
-    pub fn complete(&self, class: &mut Class) {
-        complete(class, self.term.as_ref().map(Term::teams));
+    pub fn add_missing_students(&self, class: &mut Class) {
+        add_teams_and_roster(class, self.term.as_ref().map(Term::teams));
     }
 }
 
@@ -259,13 +269,13 @@ fn choose_path(
 
 /// The status of a student's result, if there is one and she is its only author.
 fn individual_status(student: &str, graded: &Class, results: &Results) -> Option<Status> {
-    let member = graded.lookup(student).one()?;
+    let member = graded.lookup(student).unique()?;
     let report = &results.counted.get(&member.graded_as)?.report;
     (report.authors().len() == 1).then_some(report.status)
 }
 
 /// Adds the teams of which no member is in `class`, and then the missing students of its roster.
-fn complete(class: &mut Class, teams: Option<&Teams>) {
+fn add_teams_and_roster(class: &mut Class, teams: Option<&Teams>) {
     for (team, members) in teams.into_iter().flatten() {
         if members.iter().all(|member| class.lookup(member).members.is_empty()) {
             class.add(team, members, Origin::Other);

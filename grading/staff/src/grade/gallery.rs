@@ -16,7 +16,7 @@ use lab::parts::PARTS;
 
 use super::Grader;
 use super::output::report::Report;
-use super::scoring::points::Points;
+use super::scoring::points::GradeFile;
 use crate::gallery::{Bug, Kind, Planted, Raft, VARIABLE, all_bugs, black_box, plant};
 
 impl Grader {
@@ -26,28 +26,20 @@ impl Grader {
     /// Returns whether each one loses points, and does so where `[bugs]` says.
     pub(super) fn grade_bugs(&mut self, name: &str) -> Result<bool> {
         let root = workspace()?;
-        let gallery = all_bugs(&root)?;
-        for id in self.points.bugs.keys() {
-            if !gallery.iter().any(|bug| bug.id == *id) {
-                bail!("grade.toml: maintenance/gallery/ has no bug {id}");
-            }
-        }
+        check_listed_bugs_exist(&self.grade_file, &all_bugs(&root)?)?;
 
         let mut graded = 0;
         let mut as_expected = 0;
         for raft in [Raft::Own, Raft::Course] {
-            let wanted = |bug: &Bug| bug.id.contains(name) && is_graded(bug, &self.points);
+            let wanted = |bug: &Bug| bug.id.contains(name) && is_graded(bug, &self.grade_file);
             let Some(planted) = plant(&root, raft, &wanted)? else { continue };
             let Planted { bugs, chosen, mut tests } = planted;
-            for test in &mut tests {
-                let part = PARTS.iter().find(|part| test.name().contains(part.filter));
-                test.part = part.map_or("-", |part| part.name).to_owned();
-            }
+            assign_parts(&mut tests);
 
             for number in chosen {
                 // All bugs are compiled into the tests, and a variable switches some of them on.
                 let mut switches = number.to_string();
-                if self.points.track == Track::Course && raft == Raft::Own {
+                if self.grade_file.track == Track::Course && raft == Raft::Own {
                     switches += &format!(",{}", black_box(&bugs)?);
                 }
                 self.sandbox.variables = vec![(VARIABLE, switches)];
@@ -55,7 +47,7 @@ impl Grader {
                 let bug = &bugs[number];
                 let report = self.grade_bug(bug, &tests)?;
                 graded += 1;
-                if check_losses(&report, self.points.bugs.get(&bug.id).map(String::as_str)) {
+                if check_losses(&report, self.grade_file.bugs.get(&bug.id).map(String::as_str)) {
                     as_expected += 1;
                 }
             }
@@ -73,23 +65,40 @@ impl Grader {
         let affected: Vec<Test> =
             tests.iter().filter(|test| bug.tests.contains(&test.package)).cloned().collect();
         let mut report = self.new_report(&bug.id);
-        self.run_tests(&affected, &mut report, &self.results.begin(&bug.id)?)?;
-        self.results.end(&bug.id)?;
+        self.run_tests(&affected, &mut report, &self.results.begin_grading(&bug.id)?)?;
+        self.results.end_grading(&bug.id)?;
         Ok(report)
     }
 }
 
+fn check_listed_bugs_exist(grade_file: &GradeFile, gallery: &[Bug]) -> Result<()> {
+    for id in grade_file.bugs.keys() {
+        if !gallery.iter().any(|bug| bug.id == *id) {
+            bail!("grade.toml: maintenance/gallery/ has no bug {id}");
+        }
+    }
+    Ok(())
+}
+
+/// Derives each test's part of the labs from its name, because the grade file selects by part.
+fn assign_parts(tests: &mut [Test]) {
+    for test in tests {
+        let part = PARTS.iter().find(|part| test.name().contains(part.filter));
+        test.part = part.map_or("-", |part| part.name).to_owned();
+    }
+}
+
 /// Whether the grade file lists a bug or, if it lists none, grades a part that the bug breaks.
-fn is_graded(bug: &Bug, points: &Points) -> bool {
+fn is_graded(bug: &Bug, grade_file: &GradeFile) -> bool {
     if bug.kind != Kind::Bug {
         return false;
     }
-    if !points.bugs.is_empty() {
-        return points.bugs.contains_key(&bug.id);
+    if !grade_file.bugs.is_empty() {
+        return grade_file.bugs.contains_key(&bug.id);
     }
     PARTS
         .iter()
-        .filter(|part| points.item.iter().any(|item| item.tests == part.name))
+        .filter(|part| grade_file.items.iter().any(|item| item.tests == part.name))
         .any(|part| bug.tests.iter().any(|package| part.packages.contains(&package.as_str())))
 }
 

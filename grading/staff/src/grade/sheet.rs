@@ -158,15 +158,23 @@ fn read_rows(text: &str, separator: u8) -> Result<Vec<Row>> {
 /// A cell without the marks that keep it text in a spreadsheet: `="007"`, `'007`.
 fn without_text_marks(cell: &str) -> String {
     let cell = cell.trim();
-    let quoted = cell.strip_prefix("=\"").or(cell.strip_prefix('"'));
-    let quoted = quoted.and_then(|rest| rest.strip_suffix('"')).filter(|text| !text.contains('"'));
-    let is_marked =
-        |rest: &&str| rest.starts_with(|c: char| c.is_ascii_digit() || begins_formula(c));
-    quoted.or(cell.strip_prefix('\'').filter(is_marked)).unwrap_or(cell).trim().to_owned()
+    without_quotes(cell).or(without_apostrophe(cell)).unwrap_or(cell).trim().to_owned()
+}
+
+/// The text within `="…"` or `"…"`, unless it has further quotation marks.
+fn without_quotes(cell: &str) -> Option<&str> {
+    let opened = cell.strip_prefix("=\"").or(cell.strip_prefix('"'))?;
+    opened.strip_suffix('"').filter(|text| !text.contains('"'))
+}
+
+/// The number or formula after an apostrophe. A name such as `'t Hooft` keeps its own.
+fn without_apostrophe(cell: &str) -> Option<&str> {
+    let rest = cell.strip_prefix('\'')?;
+    rest.starts_with(|c: char| c.is_ascii_digit() || begins_formula(c)).then_some(rest)
 }
 
 /// The number in a cell, with a decimal point or comma.
-pub fn number(cell: &str) -> Option<f64> {
+pub fn parse_number(cell: &str) -> Option<f64> {
     cell.replace(',', ".").replace('−', "-").parse().ok().filter(|value: &f64| value.is_finite())
 }
 
@@ -182,30 +190,30 @@ fn begins_formula(first: char) -> bool {
 
 /// Escapes a cell so that no spreadsheet evaluates it as a formula. A spreadsheet that expects
 /// another separator also begins a cell after a semicolon, a tab or a line break.
-pub fn guard(text: &str) -> String {
+pub fn escape_formulas(text: &str) -> String {
     // Moodle writes a dash into empty cells, and wants it back.
     if text == "-" || text.parse::<f64>().is_ok_and(f64::is_finite) {
         return text.to_owned();
     }
 
-    let mut guarded = String::new();
+    let mut escaped = String::new();
     let mut at_start = true;
     for c in text.chars() {
         if at_start && begins_formula(c) {
-            guarded.push('\'');
+            escaped.push('\'');
         }
         let is_padding = c.is_whitespace() || c == '"';
         at_start = ";\t\r\n".contains(c) || (at_start && is_padding);
-        guarded.push(if c.is_control() && c != '\n' { ' ' } else { c });
+        escaped.push(if c.is_control() && c != '\n' { ' ' } else { c });
     }
-    guarded
+    escaped
 }
 
 /// The text of a file for spreadsheets. Without the byte-order mark, Excel misreads accents.
 pub fn write(rows: &[Vec<String>]) -> Result<String> {
     let mut writer = csv::Writer::from_writer("\u{feff}".as_bytes().to_vec());
     for row in rows {
-        writer.write_record(row.iter().map(|cell| guard(cell)))?;
+        writer.write_record(row.iter().map(|cell| escape_formulas(cell)))?;
     }
     Ok(String::from_utf8(writer.into_inner()?)?)
 }
@@ -216,7 +224,7 @@ mod tests {
 
     #[test]
     fn no_cell_begins_a_formula() {
-        for (text, guarded) in [
+        for (text, escaped) in [
             ("=1+1", "'=1+1"),
             (" \t@x", "  '@x"),
             ("a;=cmd|x", "a;'=cmd|x"),
@@ -224,7 +232,7 @@ mod tests {
             ("-2.5", "-2.5"),
             ("Anne-Marie", "Anne-Marie"),
         ] {
-            assert_eq!(guard(text), guarded);
+            assert_eq!(escape_formulas(text), escaped);
         }
     }
 

@@ -5,8 +5,8 @@
 //! says how late that is by the platform's own deadline.
 
 use super::calendar::{DAY, HOUR, MINUTE, Moment};
-use super::penalty;
-use super::term::Due;
+use super::due::Due;
+use super::state_text;
 use crate::grade::course::Course;
 use crate::grade::output::notes;
 use crate::grade::output::report::Report;
@@ -32,7 +32,7 @@ pub struct Arrival {
 }
 
 /// Looks up a submission in the roster.
-pub fn of(course: &Course, report: &Report, due: &Due) -> Arrival {
+pub fn from_roster(course: &Course, report: &Report, due: &Due) -> Arrival {
     let Some(row) = AuthorRow::find(course, report) else { return Arrival::default() };
     let time_column = row.roster.worksheet.as_ref().and_then(|worksheet| worksheet.time);
     let written = row.cell(TIME_NAMES, time_column);
@@ -86,9 +86,9 @@ impl<'a> AuthorRow<'a> {
     /// preferred.
     fn cell(&self, names: &[&str], fallback: Option<usize>) -> Option<&'a str> {
         let titled = fold(self.title) + names[0];
-        let column = match self.roster.position(&[&titled]) {
+        let column = match self.roster.column_named(&[&titled]) {
             Some(column) => column,
-            None if self.is_for_assignment => self.roster.position(names).or(fallback)?,
+            None if self.is_for_assignment => self.roster.column_named(names).or(fallback)?,
             None => return None,
         };
         match self.person.cells[column].as_str() {
@@ -136,7 +136,7 @@ pub fn has_same_number(roster: &Roster, report: &Report) -> Option<bool> {
 fn uploader(report: &Report) -> String {
     // Earlier releases recorded the file only as part of `state`.
     let file =
-        if report.upload.is_empty() { penalty::untimed(&report.state) } else { &report.upload };
+        if report.upload.is_empty() { state_text::untimed(&report.state) } else { &report.upload };
     Label::of_folder(file).student
 }
 

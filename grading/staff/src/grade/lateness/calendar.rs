@@ -52,6 +52,7 @@ impl Moment {
 
     /// Whether `text` lacks a time zone, in which case its meaning depends on the zone assumed.
     pub fn is_local(&self) -> bool {
+        // Any two different zones would do.
         Moment::parse(&self.text, 0) != Moment::parse(&self.text, 60)
     }
 
@@ -143,17 +144,26 @@ fn parse_zone(text: &str) -> Option<i64> {
 /// the last Sunday of October in Europe, the first of November in North America, and the first of
 /// April in Australia and New Zealand. A term file names no region, so all three count.
 pub fn clocks_may_go_back(from: u64, to: u64) -> bool {
-    let is_such_a_sunday = |day: u64| {
-        let time = i64::try_from(day * DAY).map(OffsetDateTime::from_unix_timestamp);
-        let Ok(Ok(time)) = time else { return false };
-        let date = (time.month(), time.day());
-        time.weekday() == Weekday::Sunday
-            && matches!(date, (Month::October, 25..) | (Month::November | Month::April, ..=7))
-    };
-
     // The days here are UTC days. Sunday morning in New Zealand is still Saturday in UTC, so extend
     // the range by half a day to include that Sunday. There is no need to search more than a year.
-    (from / DAY..=to.saturating_add(DAY / 2) / DAY).take(366).any(is_such_a_sunday)
+    let first_day = from / DAY;
+    let last_day = to.saturating_add(DAY / 2) / DAY;
+    (first_day..=last_day).take(366).filter_map(date_of_day).any(ends_daylight_saving)
+}
+
+/// The date of a day that is counted from 1 January 1970.
+fn date_of_day(day: u64) -> Option<Date> {
+    let seconds = i64::try_from(day * DAY).ok()?;
+    Some(OffsetDateTime::from_unix_timestamp(seconds).ok()?.date())
+}
+
+fn ends_daylight_saving(date: Date) -> bool {
+    let is_week_of_change = match date.month() {
+        Month::October => date.day() > 31 - 7,
+        Month::November | Month::April => date.day() <= 7,
+        _ => false,
+    };
+    is_week_of_change && date.weekday() == Weekday::Sunday
 }
 
 /// The time zone of a value, in minutes east of UTC.

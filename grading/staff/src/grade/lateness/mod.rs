@@ -2,5 +2,9 @@
 
 pub mod arrival;
 pub mod calendar;
+pub mod due;
 pub mod penalty;
+pub mod resolved;
+pub mod state_text;
 pub mod term;
+pub mod versions;

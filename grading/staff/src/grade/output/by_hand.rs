@@ -79,7 +79,7 @@ fn parse(text: &str) -> Result<Vec<Change>> {
 
 /// The number in a cell, or `None` if the cell is empty.
 fn parse_points(text: &str, line: usize) -> Result<Option<f64>> {
-    match sheet::number(text) {
+    match sheet::parse_number(text) {
         None if !text.is_empty() => bail!("line {line}: {text} is not a number"),
         number => Ok(number),
     }

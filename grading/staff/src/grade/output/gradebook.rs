@@ -5,6 +5,9 @@
 //!
 //! An import overwrites grades without asking. So the file is written only if it is certain which
 //! column the points belong in and what its maximum is. Otherwise the staff is asked to name them.
+//!
+//! A *worksheet* is the roster that Moodle exports for one assignment. Names of columns are
+//! compared in *folded* form, that is, without case, accents and punctuation.
 
 use serde::{Deserialize, Serialize};
 
@@ -80,7 +83,7 @@ impl Gradebook<'_> {
     pub fn rows(&self, remarks: &mut Vec<String>) -> Result<Vec<Vec<String>>, String> {
         let roster = self.roster;
         let layout = self.layout(remarks)?;
-        let out_of = self.out_of(&layout, remarks)?;
+        let out_of = self.checked_maximum(&layout, remarks)?;
 
         let mut rows = self.header_rows(&layout, out_of);
         for (person, Grades { points, total }) in roster.people.iter().zip(self.grades) {
@@ -96,13 +99,8 @@ impl Gradebook<'_> {
                 ));
                 *points = out_of;
             }
-            rows.push(self.row(
-                &layout,
-                &person.cells,
-                &person.key,
-                &sheet::decimal(points),
-                total,
-            ));
+            let points = sheet::decimal(points);
+            rows.push(self.row(&layout, &person.cells, &person.key, &points, total));
         }
         Ok(rows)
     }
@@ -121,7 +119,7 @@ impl Gradebook<'_> {
         }
 
         if roster.is_canvas {
-            let section = roster.position(&["section"]).unwrap_or(0);
+            let section = roster.column_named(&["section"]).unwrap_or(0);
             let points_column = self.canvas_column(section + 1, remarks)?;
             let maximum = points_column.and_then(|column| roster.points_possible.get(column));
             return Ok(Layout { copied_columns: (0..=section).collect(), points_column, maximum });
@@ -191,12 +189,12 @@ impl Gradebook<'_> {
     }
 
     /// The maximum of the points that are written, which must be that of the platform's column.
-    fn out_of(&self, layout: &Layout, remarks: &mut Vec<String>) -> Result<f64, String> {
+    fn checked_maximum(&self, layout: &Layout, remarks: &mut Vec<String>) -> Result<f64, String> {
         let ours = self.target.out_of.unwrap_or(self.max_points);
         let Some(column) = layout.points_column else { return Ok(ours) };
         let name = &self.roster.header[column];
 
-        match layout.maximum.and_then(|cell| sheet::number(cell)) {
+        match layout.maximum.and_then(|cell| sheet::parse_number(cell)) {
             Some(theirs) if (theirs - ours).abs() < TOLERANCE => {}
             Some(theirs) => {
                 let scale = if theirs > 0.0 {
@@ -234,7 +232,7 @@ impl Gradebook<'_> {
         }
 
         if let Some(name) = &self.target.column {
-            let found = self.roster.position(&[&fold(name)]);
+            let found = self.roster.column_named(&[&fold(name)]);
             return found
                 .ok_or_else(|| format!("the worksheet has no column \"{name}\" (--column)"));
         }
@@ -258,7 +256,7 @@ impl Gradebook<'_> {
     fn has_other_grades(&self, column: usize) -> bool {
         self.roster.people.iter().zip(self.grades).any(|(person, grades)| {
             let ours = grades.points.map(|points| self.scaled(points));
-            let theirs = sheet::number(&person.cells[column]);
+            let theirs = sheet::parse_number(&person.cells[column]);
             theirs.is_some_and(|theirs| ours.is_none_or(|ours| (ours - theirs).abs() > TOLERANCE))
         })
     }
@@ -272,21 +270,21 @@ impl Gradebook<'_> {
     ) -> Result<Option<usize>, String> {
         let header = &self.roster.header;
         let wanted = self.column_name();
-        let short = fold(wanted.split(':').next().unwrap_or_default());
+        let short_title = fold(wanted.split(':').next().unwrap_or_default());
         let columns = first..header.len();
         let same: Vec<usize> =
             columns.clone().filter(|&column| has_title(&header[column], wanted)).collect();
         let similar: Vec<usize> =
-            columns.filter(|&column| mentions(&header[column], &short)).collect();
+            columns.filter(|&column| mentions(&header[column], &short_title)).collect();
 
-        let is_given = self.target.column.is_some();
+        let is_explicit = self.target.column.is_some();
         let candidates = match (&same[..], &similar[..]) {
             ([column], _) => return Ok(Some(*column)),
             // "Lab 3" matches "Lab 3: Raft", unless it also matches another column.
-            ([], [column]) if !is_given && canvas_title(&header[*column]) == short => {
+            ([], [column]) if !is_explicit && canvas_title(&header[*column]) == short_title => {
                 return Ok(Some(*column));
             }
-            ([], _) if is_given || similar.is_empty() => {
+            ([], _) if is_explicit || similar.is_empty() => {
                 if first < header.len() {
                     remarks.push(format!(
                         "Canvas has no column \"{wanted}\", so the gradebook adds one. If the \

@@ -104,12 +104,23 @@ impl Tables {
         let is_ours =
             old == text.as_bytes() || self.written.get(&self.key(path)) == Some(&hash(&old));
         if !old.is_empty() && !is_ours {
-            let stem = path.file_stem().unwrap_or_default().to_string_lossy();
-            let names = (1..).map(|number| self.folder.join(format!("{stem}{EDITED}{number}.csv")));
-            let kept = names.into_iter().find(|kept| !kept.exists()).unwrap_or_default();
-            fs::write(&kept, old).with_context(|| kept.display().to_string())?;
+            let backup = self.unused_backup_path(path);
+            fs::write(&backup, old).with_context(|| backup.display().to_string())?;
         }
         Ok(())
+    }
+
+    /// For `class.csv`, the first free name among `class.edited-1.csv`, `class.edited-2.csv`, …
+    fn unused_backup_path(&self, table: &Path) -> PathBuf {
+        let stem = table.file_stem().unwrap_or_default().to_string_lossy();
+        let mut number = 1;
+        loop {
+            let backup = self.folder.join(format!("{stem}{EDITED}{number}.csv"));
+            if !backup.exists() {
+                return backup;
+            }
+            number += 1;
+        }
     }
 
     /// The names of the edited tables that were kept.

@@ -8,3 +8,4 @@ pub mod scope;
 pub mod session;
 pub mod stage;
 pub mod tree;
+mod users;

@@ -1,10 +1,10 @@
 //! The grade file: what is graded, under how many seeds, and what it is worth.
 //!
 //! The file consists of *items*, each of which spreads some points over a set of tests. A test runs
-//! under many seeds, and [`Item::share`] turns these runs into a share of the test's points.
-//! [`Points::award`] then applies the deductions for a safety violation.
+//! under many seeds, and [`Item::earned_fraction`] says how much of its points these runs earn.
+//! [`GradeFile::award`] then applies the deductions for a safety violation.
 //!
-//! The names of the fields are the keys of the file, which docs/teaching/grading.md describes.
+//! docs/teaching/grading.md describes the keys of the file.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -24,7 +24,7 @@ use crate::grade::work::intake;
 /// The contents of a grade file.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Points {
+pub struct GradeFile {
     /// The name of the assignment.
     pub title: String,
     /// The track of the handout that students were given.
@@ -36,42 +36,47 @@ pub struct Points {
     /// Parts that came with their solution.
     #[serde(default)]
     pub solved: String,
-    /// The git tag by which students name the commit to grade; see [`Points::tags`].
+    /// The git tag by which students name the commit to grade; see [`GradeFile::tags`].
     tag: Option<String>,
-    /// Runs of each test under seeds that students know: 1, 2, 3, …
-    #[serde(default = "default_runs")]
-    pub public: u64,
-    /// Runs of each test under seeds derived from the key.
-    #[serde(default = "default_runs")]
-    pub secret: u64,
-    /// How many runs of each test are repeated, to detect nondeterminism.
-    #[serde(default = "default_twice")]
-    pub twice: u64,
-    /// The fraction of its points that a test keeps if a run differs from its repetition: 0 to 1.
-    #[serde(default)]
-    pub unrepeatable: f64,
-    /// The fraction of its points that an item keeps if a run violated safety in this item or an
-    /// earlier one: 0 to 1.
-    #[serde(default = "default_broken_safety")]
-    pub broken_safety: f64,
-    /// The largest fraction of the total that a submission can get after a safety violation: 0 to
-    /// 1.
-    #[serde(default = "default_unsafe_most")]
-    pub unsafe_most: f64,
+
+    // How often each test runs.
+    /// Runs under seeds that students know: 1, 2, 3, …
+    #[serde(rename = "public", default = "default_runs")]
+    pub public_runs: u64,
+    /// Runs under seeds that are derived from the staff's secret key.
+    #[serde(rename = "secret", default = "default_runs")]
+    pub secret_runs: u64,
+    /// How many of these runs are repeated, to detect nondeterminism.
+    #[serde(rename = "twice", default = "default_repeated_runs")]
+    pub repeated_runs: u64,
+
+    // Deductions, as fractions from 0 to 1.
+    /// What a test keeps of its points if a run differs from its repetition.
+    #[serde(rename = "unrepeatable", default)]
+    pub kept_if_unrepeatable: f64,
+    /// What an item keeps of its points if a run violated safety in it or in an earlier item.
+    #[serde(rename = "broken_safety", default = "default_kept_after_violation")]
+    pub kept_after_violation: f64,
+    /// The most that a submission can get of the total after a safety violation.
+    #[serde(rename = "unsafe_most", default = "default_cap_after_violation")]
+    pub cap_after_violation: f64,
+
     /// The optimisation level for the code of a submission: 0 to 3. By default, the level at which
     /// building and running take least time together.
     pub optimise: Option<u8>,
     #[serde(default)]
     pub limits: Limits,
-    /// Points that a broken rule costs. Breaking a rule that is not listed here rejects the
-    /// submission, unless the rule is mild.
-    #[serde(default)]
-    pub price: BTreeMap<Rule, f64>,
+    /// The points that it costs to break a rule for the source code, such as the ban on clocks.
+    /// Breaking a rule that is not listed here rejects the submission, unless the rule is mild.
+    #[serde(rename = "price", default)]
+    pub rule_prices: BTreeMap<Rule, f64>,
     /// For `--gallery`: planted bugs, each with the part in which it must lose points.
     #[serde(default)]
     pub bugs: BTreeMap<String, String>,
     /// The `[[item]]` sections. Later items are assumed to build on earlier ones.
-    pub item: Vec<Item>,
+    #[serde(rename = "item")]
+    pub items: Vec<Item>,
+
     /// The text of the file, which is saved with each grading.
     #[serde(skip)]
     pub text: String,
@@ -88,89 +93,53 @@ fn default_runs() -> u64 {
     20
 }
 
-fn default_twice() -> u64 {
+fn default_repeated_runs() -> u64 {
     1
 }
 
-fn default_broken_safety() -> f64 {
+fn default_kept_after_violation() -> f64 {
     0.4
 }
 
-fn default_unsafe_most() -> f64 {
+fn default_cap_after_violation() -> f64 {
     1.0
 }
 
-/// Tests that share points equally.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Item {
-    /// A part of the labs, or a substring of the paths of tests.
-    pub tests: String,
-    /// The points for all of them together.
-    pub points: f64,
-    #[serde(default)]
-    pub rule: Scoring,
-    /// For `steps`: the share of runs that must pass, and the share of the points that this gives.
-    #[serde(default)]
-    pub steps: Vec<(f64, f64)>,
-    /// Whether tests in a module `extra` belong to it. Later releases add their tests there, so
-    /// that an older grade file still awards the same points.
-    #[serde(default)]
-    pub extra: bool,
-    /// Whether its tests demand more than the course does. A safety violation in them then costs
-    /// only their own points.
-    #[serde(default)]
-    pub beyond_course: bool,
-}
-
-/// How the runs of a test become points.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Scoring {
-    /// A test gets all its points if every run passes, and otherwise none.
-    All,
-    /// A test gets points in proportion to the runs that pass.
-    #[default]
-    Rate,
-    /// A test gets the share of its points that [`Item::steps`] gives for its pass rate.
-    Steps,
-}
-
-impl Points {
-    pub fn read(path: &Path) -> Result<Points> {
+impl GradeFile {
+    pub fn read(path: &Path) -> Result<GradeFile> {
         let name = path.display();
         let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
-        Points::parse(&text).with_context(|| name.to_string())
+        GradeFile::parse(&text).with_context(|| name.to_string())
     }
 
-    fn parse(text: &str) -> Result<Points> {
-        let mut points: Points = toml::from_str(text)?;
-        points.text = text.to_owned();
-        points.digest = intake::digest([("", text)]);
-        points.validate()?;
-        Ok(points)
+    fn parse(text: &str) -> Result<GradeFile> {
+        let mut grade_file: GradeFile = toml::from_str(text)?;
+        grade_file.text = text.to_owned();
+        grade_file.digest = intake::digest([("", text)]);
+        grade_file.validate()?;
+        Ok(grade_file)
     }
 
     fn validate(&self) -> Result<()> {
-        if self.public + self.secret == 0 {
+        if self.public_runs + self.secret_runs == 0 {
             bail!("public and secret: at least one run is needed");
         }
-        for (name, share) in [
-            ("unrepeatable", self.unrepeatable),
-            ("broken_safety", self.broken_safety),
-            ("unsafe_most", self.unsafe_most),
+        for (name, value) in [
+            ("unrepeatable", self.kept_if_unrepeatable),
+            ("broken_safety", self.kept_after_violation),
+            ("unsafe_most", self.cap_after_violation),
         ] {
-            if !is_share(share) {
+            if !is_fraction(value) {
                 bail!("{name}: must be from 0 to 1");
             }
         }
         if self.optimise.is_some_and(|level| level > 3) {
             bail!("optimise: must be from 0 to 3");
         }
-        if self.item.is_empty() {
+        if self.items.is_empty() {
             bail!("there is no [[item]]");
         }
-        self.item.iter().try_for_each(Item::validate)
+        self.items.iter().try_for_each(Item::validate)
     }
 
     /// The number of the first item that names the test's lab part or a substring of its path. A
@@ -178,7 +147,7 @@ impl Points {
     pub fn item_of(&self, test: &Test) -> Option<usize> {
         let is_part = |name: &str| PARTS.iter().any(|part| part.name == name);
         let is_extra = test.path.split("::").any(|module| module == "extra");
-        self.item.iter().position(|Item { tests, extra, .. }| {
+        self.items.iter().position(|Item { tests, extra, .. }| {
             if is_extra && !extra {
                 *tests == test.name() || *tests == test.path
             } else if is_part(tests) {
@@ -205,12 +174,12 @@ impl Points {
 
     /// The points of all items together.
     pub fn max_points(&self) -> f64 {
-        self.item.iter().map(|item| item.points).sum()
+        self.items.iter().map(|item| item.points).sum()
     }
 
     /// Whether a broken rule rejects the submission.
     pub fn rejects(&self, finding: &Finding) -> bool {
-        !self.price.contains_key(&finding.rule) && !finding.rule.is_mild()
+        !self.rule_prices.contains_key(&finding.rule) && !finding.rule.is_mild()
     }
 
     /// Gives the tests their points. If a safety violation has lowered them, returns the sentence
@@ -225,18 +194,18 @@ impl Points {
 
         let violation = self.first_violation(tests)?;
         for test in tests.iter_mut().filter(|test| test.item >= violation.item) {
-            test.points *= self.broken_safety;
+            test.points *= self.kept_after_violation;
         }
         let mut explanation = format!(
             "{} broke a safety rule: {}. So {} and what builds on it keep {:.0} % of their points",
             violation.test,
             violation.message,
-            self.item[violation.item].tests,
-            100.0 * self.broken_safety
+            self.items[violation.item].tests,
+            100.0 * self.kept_after_violation
         );
 
-        if cap_total(tests, self.unsafe_most) {
-            explanation += &format!(", and all together {:.0} %", 100.0 * self.unsafe_most);
+        if cap_total(tests, self.cap_after_violation) {
+            explanation += &format!(", and all together {:.0} %", 100.0 * self.cap_after_violation);
         }
         Some(explanation)
     }
@@ -245,7 +214,7 @@ impl Points {
     fn first_violation(&self, tests: &[Scored]) -> Option<Violation> {
         tests
             .iter()
-            .filter(|test| !self.item[test.item].beyond_course)
+            .filter(|test| !self.items[test.item].beyond_course)
             .filter_map(Violation::of)
             .min_by_key(|violation| violation.item)
     }
@@ -253,40 +222,84 @@ impl Points {
     /// Points that the findings cost. Each rule costs once.
     pub fn costs(&self, findings: &[Finding]) -> f64 {
         let broken = |rule: &Rule| findings.iter().any(|finding| finding.rule == *rule);
-        self.price.iter().filter(|(rule, _)| broken(rule)).map(|(_, price)| price).sum()
+        self.rule_prices.iter().filter(|(rule, _)| broken(rule)).map(|(_, price)| price).sum()
     }
 }
 
-/// A run that has broken a safety rule.
-struct Violation {
-    /// The index of its item in the grade file.
-    item: usize,
-    test: String,
-    message: String,
+/// Tests that share points equally.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Item {
+    /// A part of the labs, or a substring of the paths of tests.
+    pub tests: String,
+    /// The points for all of them together.
+    pub points: f64,
+    #[serde(rename = "rule", default)]
+    pub scoring: Scoring,
+    /// For [`Scoring::Steps`]: pairs of a minimum pass rate and the fraction of points it earns.
+    #[serde(default)]
+    pub steps: Vec<(f64, f64)>,
+    /// Whether tests in a module `extra` belong to it. Later releases add their tests there, so
+    /// that an older grade file still awards the same points.
+    #[serde(default)]
+    pub extra: bool,
+    /// Whether its tests demand more than the course does. A safety violation in them then costs
+    /// only their own points.
+    #[serde(default)]
+    pub beyond_course: bool,
 }
 
-impl Violation {
-    fn of(test: &Scored) -> Option<Violation> {
-        let run = test.runs.iter().find(|run| run.broke_safety)?;
-        Some(Violation { item: test.item, test: test.test.clone(), message: run.shown() })
-    }
-}
-
-/// Scales all points down if their sum exceeds `max_share` of the maximum. Returns whether it did.
-fn cap_total(tests: &mut [Scored], max_share: f64) -> bool {
-    let total: f64 = tests.iter().map(|test| test.points).sum();
-    let cap = max_share * tests.iter().map(|test| test.max_points).sum::<f64>();
-    let exceeds_cap = total > cap;
-    if exceeds_cap {
-        for test in tests {
-            test.points *= cap / total;
+impl Item {
+    fn validate(&self) -> Result<()> {
+        let Item { tests, points, scoring, steps, .. } = self;
+        if !points.is_finite() || *points < 0.0 {
+            bail!("{tests}: points must not be negative");
         }
+        let needs_steps = *scoring == Scoring::Steps;
+        let has_steps = !steps.is_empty();
+        if needs_steps != has_steps {
+            bail!(
+                "{tests}: rule = \"steps\" and steps = [[share, points], …] must be used together"
+            );
+        }
+        if steps.iter().any(|(min_rate, worth)| !is_fraction(*min_rate) || !is_fraction(*worth)) {
+            bail!("{tests}: shares in steps must be from 0 to 1");
+        }
+        Ok(())
     }
-    exceeds_cap
+
+    /// The fraction of its points that a test gets. An inconclusive run counts as failed.
+    pub fn earned_fraction(&self, runs: &[Graded], kept_if_unrepeatable: f64) -> f64 {
+        if runs.is_empty() {
+            return 0.0;
+        }
+
+        let passed = runs.iter().filter(|run| run.is_pass()).count();
+        let rate = passed as f64 / runs.len() as f64;
+        let earned = match self.scoring {
+            Scoring::All if passed == runs.len() => 1.0,
+            Scoring::All => 0.0,
+            Scoring::Rate => rate,
+            Scoring::Steps => {
+                let reached = self.steps.iter().filter(|(min_rate, _)| rate >= *min_rate);
+                reached.map(|(_, worth)| *worth).fold(0.0, f64::max)
+            }
+        };
+        if runs.iter().any(|run| run.unrepeatable) { earned * kept_if_unrepeatable } else { earned }
+    }
 }
 
-fn is_share(value: f64) -> bool {
-    (0.0..=1.0).contains(&value)
+/// How the runs of a test become points.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Scoring {
+    /// A test gets all its points if every run passes, and otherwise none.
+    All,
+    /// A test gets points in proportion to the runs that pass.
+    #[default]
+    Rate,
+    /// A test gets the share of its points that [`Item::steps`] gives for its pass rate.
+    Steps,
 }
 
 /// A test with its runs and its points.
@@ -306,42 +319,40 @@ pub struct Scored {
     pub runs: Vec<Graded>,
 }
 
-impl Item {
-    fn validate(&self) -> Result<()> {
-        let Item { tests, points, rule, steps, .. } = self;
-        if !points.is_finite() || *points < 0.0 {
-            bail!("{tests}: points must not be negative");
-        }
-        if (*rule == Scoring::Steps) == steps.is_empty() {
-            bail!(
-                "{tests}: rule = \"steps\" and steps = [[share, points], …] must be used together"
-            );
-        }
-        if steps.iter().any(|(share, worth)| !is_share(*share) || !is_share(*worth)) {
-            bail!("{tests}: shares in steps must be from 0 to 1");
-        }
-        Ok(())
-    }
+/// A run that has broken a safety rule.
+struct Violation {
+    /// The index of its item in the grade file.
+    item: usize,
+    test: String,
+    message: String,
+}
 
-    /// The share of its points that a test gets. An inconclusive run counts as failed.
-    pub fn share(&self, runs: &[Graded], unrepeatable: f64) -> f64 {
-        if runs.is_empty() {
-            return 0.0;
-        }
-
-        let passed = runs.iter().filter(|run| run.is_pass()).count();
-        let rate = passed as f64 / runs.len() as f64;
-        let share = match self.rule {
-            Scoring::All if passed == runs.len() => 1.0,
-            Scoring::All => 0.0,
-            Scoring::Rate => rate,
-            Scoring::Steps => {
-                let reached = self.steps.iter().filter(|(min_rate, _)| rate >= *min_rate);
-                reached.map(|(_, worth)| *worth).fold(0.0, f64::max)
-            }
-        };
-        if runs.iter().any(|run| run.unrepeatable) { share * unrepeatable } else { share }
+impl Violation {
+    fn of(test: &Scored) -> Option<Violation> {
+        let run = test.runs.iter().find(|run| run.broke_safety)?;
+        Some(Violation {
+            item: test.item,
+            test: test.test.clone(),
+            message: run.message_for_student(),
+        })
     }
+}
+
+/// Scales the points down if they exceed `max_fraction` of the maximum. Returns whether it did.
+fn cap_total(tests: &mut [Scored], max_fraction: f64) -> bool {
+    let total: f64 = tests.iter().map(|test| test.points).sum();
+    let cap = max_fraction * tests.iter().map(|test| test.max_points).sum::<f64>();
+    let exceeds_cap = total > cap;
+    if exceeds_cap {
+        for test in tests {
+            test.points *= cap / total;
+        }
+    }
+    exceeds_cap
+}
+
+fn is_fraction(value: f64) -> bool {
+    (0.0..=1.0).contains(&value)
 }
 
 #[cfg(test)]
@@ -350,9 +361,9 @@ mod tests {
     use super::*;
 
     fn runs(verdicts: &[&str]) -> Vec<Graded> {
-        let wanted = RunSpec { seed: 1, public: true, twice: false };
+        let spec = RunSpec { seed: 1, public: true, twice: false };
         let run = |verdict: &&str| Graded {
-            wanted,
+            spec,
             verdict: (*verdict).to_owned(),
             broke_safety: *verdict == "unsafe",
             ..Graded::default()
@@ -362,16 +373,17 @@ mod tests {
 
     fn item(rule: &str) -> Item {
         let text = format!("title = \"x\"\n[[item]]\ntests = \"3a\"\npoints = 4\n{rule}");
-        Points::parse(&text).unwrap().item.remove(0)
+        GradeFile::parse(&text).unwrap().items.remove(0)
     }
 
     #[test]
     fn extra_tests_count_only_if_an_item_asks_for_them() {
         let counts = |item: &str, path: &str| {
-            let points = Points::parse(&format!("title = 'x'\n[[item]]\npoints = 1\n{item}"));
+            let grade_file =
+                GradeFile::parse(&format!("title = 'x'\n[[item]]\npoints = 1\n{item}"));
             let (package, part, path) = ("kvsrv".to_owned(), "2".to_owned(), path.to_owned());
             let test = Test { package, part, path, binary: "".into(), folder: "".into() };
-            points.unwrap().item_of(&test).is_some()
+            grade_file.unwrap().item_of(&test).is_some()
         };
         for path in ["extra::locks::nested_lock_2", "locks::extra::nested_lock_2"] {
             for tests in ["2", "lock", "lock_2", "extra"] {
@@ -388,29 +400,29 @@ mod tests {
 
     #[test]
     fn only_a_pass_is_a_pass() {
-        let three = runs(&["pass", "pass", "inconclusive", "pass"]);
-        assert_eq!(item("rule = \"all\"").share(&three, 0.0), 0.0);
-        assert_eq!(item("rule = \"rate\"").share(&three, 0.0), 0.75);
+        let three_of_four = runs(&["pass", "pass", "inconclusive", "pass"]);
+        assert_eq!(item("rule = \"all\"").earned_fraction(&three_of_four, 0.0), 0.0);
+        assert_eq!(item("rule = \"rate\"").earned_fraction(&three_of_four, 0.0), 0.75);
         let steps = item("rule = \"steps\"\nsteps = [[0.5, 0.3], [0.75, 0.6], [1, 1]]");
-        assert_eq!(steps.share(&three, 0.0), 0.6);
-        assert_eq!(steps.share(&runs(&["fail", "fail"]), 0.0), 0.0);
-        assert_eq!(steps.share(&runs(&["pass"]), 0.0), 1.0);
-        assert_eq!(item("").share(&[], 0.0), 0.0);
+        assert_eq!(steps.earned_fraction(&three_of_four, 0.0), 0.6);
+        assert_eq!(steps.earned_fraction(&runs(&["fail", "fail"]), 0.0), 0.0);
+        assert_eq!(steps.earned_fraction(&runs(&["pass"]), 0.0), 1.0);
+        assert_eq!(item("").earned_fraction(&[], 0.0), 0.0);
     }
 
     #[test]
     fn a_test_that_does_not_repeat_keeps_a_part_of_its_points() {
         let mut all = runs(&["pass", "pass"]);
         all[0].unrepeatable = true;
-        assert_eq!(item("").share(&all, 0.5), 0.5);
-        assert_eq!(item("").share(&all, 0.0), 0.0);
+        assert_eq!(item("").earned_fraction(&all, 0.5), 0.5);
+        assert_eq!(item("").earned_fraction(&all, 0.0), 0.0);
     }
 
     /// A grade file with these settings, and 10 points for each of 3A, 3B and 3C.
-    fn three_items(settings: &str) -> Points {
+    fn three_items(settings: &str) -> GradeFile {
         let items =
             ["3a", "3b", "3c"].map(|part| format!("[[item]]\ntests = '{part}'\npoints = 10\n"));
-        Points::parse(&format!("title = 'x'\n{settings}\n{}", items.concat())).unwrap()
+        GradeFile::parse(&format!("title = 'x'\n{settings}\n{}", items.concat())).unwrap()
     }
 
     /// A test that earns 9 of 10 points before any deduction.
@@ -421,43 +433,45 @@ mod tests {
     /// A violation may show in only one run of a hundred, yet it is worse than a hundred slow runs.
     #[test]
     fn a_broken_safety_rule_lowers_its_part_and_those_after_it() {
-        let points = three_items("");
+        let grade_file = three_items("");
         let mut tests = [scored(2, &["pass"]), scored(1, &["pass", "fail"]), scored(0, &["fail"])];
-        assert_eq!(points.award(&mut tests), None);
+        assert_eq!(grade_file.award(&mut tests), None);
         assert_eq!(tests.each_ref().map(|test| test.points), [9.0, 9.0, 9.0]);
 
         tests[1] = scored(1, &["pass", "unsafe"]);
-        assert!(points.award(&mut tests).unwrap().contains("3b and what builds on it keep 40 %"));
+        let explanation = grade_file.award(&mut tests).unwrap();
+        assert!(explanation.contains("3b and what builds on it keep 40 %"));
         assert_eq!(tests.map(|test| test.points), [3.6, 3.6, 9.0]);
     }
 
     #[test]
     fn a_broken_safety_rule_caps_the_total_unless_its_item_is_beyond_the_course() {
-        let mut points = three_items("unsafe_most = 0.27");
+        let mut grade_file = three_items("unsafe_most = 0.27");
         let mut tests = [scored(1, &["unsafe"]), scored(0, &["pass"])];
-        let explanation = points.award(&mut tests).unwrap();
+        let explanation = grade_file.award(&mut tests).unwrap();
         assert!(explanation.ends_with("40 % of their points, and all together 27 %"));
+        // The cap is 27 % of the 20 points of both tests.
         assert!((tests[0].points + tests[1].points - 5.4).abs() < 1e-9);
 
-        points.item[1].beyond_course = true;
-        assert_eq!(points.award(&mut tests), None);
+        grade_file.items[1].beyond_course = true;
+        assert_eq!(grade_file.award(&mut tests), None);
         assert_eq!(tests.map(|test| test.points), [9.0, 9.0]);
     }
 
     #[test]
     fn a_rule_with_a_price_costs_it_once_instead_of_rejecting() {
-        let points = three_items("price = { clocks = 2 }");
+        let grade_file = three_items("price = { clocks = 2 }");
         let finding = |rule| Finding { file: "raft.rs".into(), line: 1, rule, name: "x".into() };
 
-        assert_eq!(points.costs(&[finding(Rule::Clocks), finding(Rule::Clocks)]), 2.0);
-        assert!(!points.rejects(&finding(Rule::Clocks)));
-        assert_eq!(points.costs(&[finding(Rule::Processes)]), 0.0);
-        assert!(points.rejects(&finding(Rule::Processes)));
+        assert_eq!(grade_file.costs(&[finding(Rule::Clocks), finding(Rule::Clocks)]), 2.0);
+        assert!(!grade_file.rejects(&finding(Rule::Clocks)));
+        assert_eq!(grade_file.costs(&[finding(Rule::Processes)]), 0.0);
+        assert!(grade_file.rejects(&finding(Rule::Processes)));
     }
 
     #[test]
     fn mistakes_in_the_file_are_named() {
-        let problem = |text: &str| format!("{:#}", Points::parse(text).unwrap_err());
+        let problem = |text: &str| format!("{:#}", GradeFile::parse(text).unwrap_err());
         let head = "title = \"x\"\n";
         let item = "[[item]]\ntests = \"3a\"\npoints = 4\n";
         assert!(problem(&format!("{head}public = 0\nsecret = 0\n{item}")).contains("one run"));
@@ -467,6 +481,6 @@ mod tests {
         );
         assert!(problem(&format!("{head}{item}rulez = 1\n")).contains("rulez"));
         let priced = format!("{head}{item}[price]\nclocks = 2\n");
-        assert_eq!(Points::parse(&priced).unwrap().price[&Rule::Clocks], 2.0);
+        assert_eq!(GradeFile::parse(&priced).unwrap().rule_prices[&Rule::Clocks], 2.0);
     }
 }

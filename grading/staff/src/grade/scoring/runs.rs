@@ -53,18 +53,18 @@ impl Grader {
     /// The runs of a test: public seeds, then secret ones.
     fn plan_runs(&self, test: &Test) -> Vec<RunSpec> {
         let mut specs = Vec::new();
-        for seed in 1..=self.points.public {
+        for seed in 1..=self.grade_file.public_runs {
             specs.push(RunSpec { seed, public: true, twice: false });
         }
         if let Some(key) = &self.key {
-            for number in 1..=self.points.secret {
+            for number in 1..=self.grade_file.secret_runs {
                 let seed = key.seed(&test.package, test.name(), number);
                 specs.push(RunSpec { seed, public: false, twice: false });
             }
         }
 
         for (index, spec) in (0..).zip(&mut specs) {
-            spec.twice = index < self.points.twice;
+            spec.twice = index < self.grade_file.repeated_runs;
         }
         specs
     }
@@ -72,15 +72,11 @@ impl Grader {
     /// Runs the tests that give points. The report is written after each of them.
     pub fn run_tests(&self, tests: &[Test], report: &mut Report, folder: &Path) -> Result<Stage> {
         let stage = Stage::new(tests)?;
-        let item_of = |test: &Test| self.points.item_of(test);
-        let mut graded = stage.tests.clone();
-        graded.retain(|test| item_of(test).is_some());
-        graded.sort_by_key(item_of);
+        let graded = self.tests_with_points(&stage.tests);
         report.status = Status::Unfinished;
         let planned: Vec<Vec<RunSpec>> = graded.iter().map(|test| self.plan_runs(test)).collect();
 
-        // For each test, holds the results that have arrived so far, keyed by the number of the
-        // run.
+        // The results that have arrived so far, by test and then by the index of the run.
         let mut received: Vec<BTreeMap<usize, Graded>> = vec![BTreeMap::new(); graded.len()];
         let results = self.start_workers(&graded, &planned);
         for result in results.iter() {
@@ -95,12 +91,7 @@ impl Grader {
             }
 
             let runs = std::mem::take(done).into_values().collect();
-            report.tests.push(self.score(test, runs, &graded));
-            report
-                .tests
-                .sort_by_key(|scored| graded.iter().position(|test| test.name() == scored.test));
-            report.safety = self.points.award(&mut report.tests).unwrap_or_default();
-            report.add_up();
+            self.add_to_report(report, self.score(test, runs, &graded), &graded);
             report.write(folder)?;
         }
 
@@ -109,10 +100,27 @@ impl Grader {
         Ok(stage)
     }
 
+    /// The tests that an item of the grade file selects, in the order of the items.
+    fn tests_with_points(&self, tests: &[Test]) -> Vec<Test> {
+        let mut graded = tests.to_vec();
+        graded.retain(|test| self.grade_file.item_of(test).is_some());
+        graded.sort_by_key(|test| self.grade_file.item_of(test));
+        graded
+    }
+
+    /// Adds a finished test at its place in `order`. All points are then awarded anew, because a
+    /// safety violation in this test also lowers those of others.
+    fn add_to_report(&self, report: &mut Report, finished: Scored, order: &[Test]) {
+        report.tests.push(finished);
+        report.tests.sort_by_key(|scored| order.iter().position(|test| test.name() == scored.test));
+        report.safety = self.grade_file.award(&mut report.tests).unwrap_or_default();
+        report.add_up();
+    }
+
     /// Each item must have a test, or nobody could get its points.
     pub fn check_items(&self, tests: &[Test]) -> Result<()> {
-        for (index, item) in self.points.item.iter().enumerate() {
-            if !tests.iter().any(|test| self.points.item_of(test) == Some(index)) {
+        for (index, item) in self.grade_file.items.iter().enumerate() {
+            if !tests.iter().any(|test| self.grade_file.item_of(test) == Some(index)) {
                 bail!("the grade file's item {:?} selects no test", item.tests);
             }
         }
@@ -121,17 +129,17 @@ impl Grader {
 
     /// Scores a test, which shares the points of its item with the item's other `graded` tests.
     fn score(&self, test: &Test, runs: Vec<Graded>, graded: &[Test]) -> Scored {
-        let number = self.points.item_of(test).expect("tests without points are not run");
-        let item = &self.points.item[number];
-        let siblings = graded.iter().filter(|other| self.points.item_of(other) == Some(number));
+        let number = self.grade_file.item_of(test).expect("tests without points are not run");
+        let item = &self.grade_file.items[number];
+        let siblings = graded.iter().filter(|other| self.grade_file.item_of(other) == Some(number));
         Scored {
             package: test.package.clone(),
             part: test.part.clone(),
             test: test.name().to_owned(),
-            points: 0.0, // `Points::award` fills this in.
+            points: 0.0, // `GradeFile::award` fills this in.
             max_points: item.points / siblings.count() as f64,
             item: number,
-            share: item.share(&runs, self.points.unrepeatable),
+            share: item.earned_fraction(&runs, self.grade_file.kept_if_unrepeatable),
             passed: runs.iter().filter(|run| run.is_pass()).count(),
             runs,
         }
@@ -154,7 +162,7 @@ impl Grader {
             let tests = tests.to_vec();
             let killed = Arc::clone(&killed);
             let sandbox = self.sandbox.clone();
-            let limits = self.points.limits.clone();
+            let limits = self.grade_file.limits.clone();
             labrt::spawn_named("grader", move || {
                 loop {
                     let Some(batch) = queue.lock().pop_front() else { break };
@@ -176,44 +184,49 @@ impl Grader {
     pub fn draw_timelines(&self, stage: &Stage, report: &mut Report, folder: &Path) -> Result<()> {
         for scored in &report.tests {
             let failed = || scored.runs.iter().filter(|run| !run.is_pass());
-            let run = failed().find(|run| run.wanted.public).or_else(|| failed().next());
+            let run = failed().find(|run| run.spec.public).or_else(|| failed().next());
             let test = stage.tests.iter().find(|test| test.name() == scored.test);
             let Some((run, test)) = run.zip(test) else { continue };
 
-            let seed = run.wanted.seed.to_string();
-            self.replay(test, &seed, &stage.written)?;
+            let seed = run.spec.seed.to_string();
+            self.replay(test, &seed, &stage.replay_folder)?;
 
-            // The submission could have put a link in place of the page, so check that it is a
-            // file.
-            let page = stage.written.join(format!("{}-{seed}", test.name())).join(view::PAGE_FILE);
-            if fs::symlink_metadata(&page).is_ok_and(|data| data.is_file())
-                && let Ok(mut text) = fs::read_to_string(&page)
-            {
-                if !run.wanted.public {
-                    text = text.replace(&seed, "secret");
-                }
-                let name = format!("pictures/{}.html", test.name());
-                fs::create_dir_all(folder.join("pictures"))?;
-                fs::write(folder.join(&name), text).with_context(|| name.clone())?;
-                report.pictures.insert(scored.test.clone(), name);
+            let page =
+                stage.replay_folder.join(format!("{}-{seed}", test.name())).join(view::PAGE_FILE);
+            let Some(mut text) = read_regular_file(&page) else { continue };
+            if !run.spec.public {
+                text = text.replace(&seed, "secret");
             }
+
+            let name = format!("pictures/{}.html", test.name());
+            fs::create_dir_all(folder.join("pictures"))?;
+            fs::write(folder.join(&name), text).with_context(|| name.clone())?;
+            report.pictures.insert(scored.test.clone(), name);
         }
         Ok(())
     }
 
-    /// Repeats a run, which writes its page below `written`.
-    fn replay(&self, test: &Test, seed: &str, written: &Path) -> Result<()> {
+    /// Repeats a run, which writes its page below `replay_folder`.
+    fn replay(&self, test: &Test, seed: &str, replay_folder: &Path) -> Result<()> {
         let limits = Limits {
-            cpu_s: REPLAY_CPU_FACTOR * self.points.limits.cpu_s,
-            ..self.points.limits.clone()
+            cpu_s: REPLAY_CPU_FACTOR * self.grade_file.limits.cpu_s,
+            ..self.grade_file.limits.clone()
         };
-        let mut command = self.sandbox.test(test, Some(written), &limits);
+        let mut command = self.sandbox.test_command(test, Some(replay_folder), &limits);
         command.env("LAB_SEED", seed).env("LAB_REPLAY", "1").env("LAB_SHRINK", "0");
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         let mut child = command.spawn().context("cannot start a test")?;
-        session::wait(&mut child, Duration::from_secs(self.points.limits.silent_s))?;
+        session::wait(&mut child, Duration::from_secs(self.grade_file.limits.silent_s))?;
         Ok(())
     }
+}
+
+/// Reads a file that a test has written, unless the submission has put a link in its place.
+fn read_regular_file(path: &Path) -> Option<String> {
+    if !fs::symlink_metadata(path).ok()?.is_file() {
+        return None;
+    }
+    fs::read_to_string(path).ok()
 }
 
 fn batches(planned: &[Vec<RunSpec>]) -> VecDeque<Batch> {

@@ -5,17 +5,17 @@
 //! this machine is left out, and [`Sandbox::weaknesses`] then says what is unprotected.
 //! docs/teaching/grading.md lists the tools and what they protect from.
 
-use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Result, bail};
 use clap::ValueEnum;
 use lab::binaries::Test;
 use serde::Deserialize;
+
+use super::users::new_user;
 
 /// The exit code by which a probe shows that it has run. A failing wrapper is unlikely to use it.
 pub const PROBE_EXIT_CODE: i32 = 7;
@@ -54,51 +54,8 @@ impl Default for Limits {
     }
 }
 
-/// A fresh user id for one test process, used when root grades. It owns no files and no other
-/// processes, which matters because the process limit is counted per user.
-fn new_user() -> u32 {
-    static LAST: AtomicU32 = AtomicU32::new(0);
-    let number = LAST.fetch_add(1, Ordering::Relaxed);
-
-    // The id lies far above those of real users. It has 16 bits of our process id, which keep
-    // concurrent graders apart, and 12 bits of the counter.
-    let number = 0x6000_0000 | (std::process::id() & 0xffff) << 12 | number & 0xfff;
-    let maps = ["/proc/self/uid_map", "/proc/self/gid_map"];
-    let maps = maps.map(|path| std::fs::read_to_string(path).unwrap_or_default());
-    existing_user(number, &maps.each_ref().map(String::as_str))
-}
-
-/// Maps `number` to a user id that exists in this container; outside a container, that is `number`
-/// itself. Each line of `maps` has the first id inside, the first id outside, and a count.
-fn existing_user(number: u32, maps: &[&str]) -> u32 {
-    let mut first = 0;
-    let mut end = u64::from(u32::MAX);
-    for range in maps.iter().filter_map(|map| largest_id_range(map)) {
-        first = first.max(range.start);
-        end = end.min(range.end);
-    }
-    if end > u64::from(number) || end <= first {
-        return number;
-    }
-
-    // Use the upper half of the range, because the lower half contains the system's users.
-    let half = (end - first).div_ceil(2);
-    u32::try_from(end - 1 - u64::from(number) % half).unwrap_or(number)
-}
-
-/// The ids inside the container on the line of a map that has the most: `1..65537` for the line
-/// `1 100000 65536`.
-fn largest_id_range(map: &str) -> Option<Range<u64>> {
-    let ranges = map.lines().filter_map(|line| {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let [inside, _outside, count, ..] = words[..] else { return None };
-        let start: u64 = inside.parse().ok()?;
-        Some(start..start + count.parse::<u64>().ok()?)
-    });
-    ranges.max_by_key(|range| range.end - range.start)
-}
-
-/// Runs `"$@"` with every mount read-only, except for the directory `$1`.
+/// Runs a command with every mount read-only, except for the directory `$1`. `$2` has the options
+/// with which `setpriv` switches the user, and the command follows. `$1` and `$2` may be empty.
 ///
 /// The shell does not `exec` the test, because the first process of a PID namespace ignores signals
 /// such as an abort. It prints nothing of its own.
@@ -211,7 +168,7 @@ impl Sandbox {
     }
 
     /// The command that runs a test. It may write to `writable`.
-    pub fn test(&self, test: &Test, writable: Option<&Path>, limits: &Limits) -> Command {
+    pub fn test_command(&self, test: &Test, writable: Option<&Path>, limits: &Limits) -> Command {
         let arguments = ["--exact", &test.path, "--nocapture", "--test-threads=1"];
         self.command(&test.binary, &arguments, &test.folder, writable, limits)
     }
@@ -299,26 +256,4 @@ impl Sandbox {
 fn is_root() -> bool {
     // `/proc/self` belongs to the effective user.
     std::fs::metadata("/proc/self").is_ok_and(|data| data.uid() == 0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn users_exist_in_containers() {
-        let host = "         0          0 4294967295\n";
-        assert_eq!(existing_user(0x6000_0001, &[host, host]), 0x6000_0001);
-        assert_eq!(existing_user(0x6000_0001, &["", ""]), 0x6000_0001);
-
-        let podman = "0 1000 1\n1 100000 65536\n";
-        let users =
-            (0..4096).map(|counter| existing_user(0x6000_0000 | counter, &[podman, podman]));
-        let users: std::collections::BTreeSet<u32> = users.collect();
-        assert_eq!(users.len(), 4096);
-        assert!(users.iter().all(|user| (32_768..65_537).contains(user)), "{users:?}");
-
-        // Rootless without a list of users: there is only root, who cannot be another one.
-        assert_eq!(existing_user(5, &["0 1000 1", "0 1000 1"]), 0);
-    }
 }

@@ -18,7 +18,7 @@ use super::sandbox::{PROBE_EXIT_CODE, Sandbox};
 pub struct Stage {
     folder: TempDir,
     /// Where replays leave their files.
-    pub written: PathBuf,
+    pub replay_folder: PathBuf,
     /// The tests, with the paths of the copies.
     pub tests: Vec<Test>,
 }
@@ -27,8 +27,8 @@ impl Stage {
     pub fn new(tests: &[Test]) -> Result<Stage> {
         let problem = "cannot write to the temporary folder";
         let folder = tempfile::Builder::new().prefix("lab-grade-").tempdir().context(problem)?;
-        let written = folder.path().join("lab");
-        let mut stage = Stage { written, folder, tests: tests.to_vec() };
+        let replay_folder = folder.path().join("lab");
+        let mut stage = Stage { replay_folder, folder, tests: tests.to_vec() };
         stage.fill().context(problem)?;
         Ok(stage)
     }
@@ -54,7 +54,7 @@ impl Stage {
     fn fill(&mut self) -> std::io::Result<()> {
         let set_mode = |path: &Path, mode| fs::set_permissions(path, Permissions::from_mode(mode));
         let folder = self.folder.path();
-        fs::create_dir(&self.written)?;
+        fs::create_dir(&self.replay_folder)?;
         // The runner recognises cargo's target folder by this file.
         fs::write(folder.join("CACHEDIR.TAG"), "")?;
 
@@ -70,6 +70,6 @@ impl Stage {
         }
 
         set_mode(folder, 0o755)?;
-        set_mode(&self.written, 0o777)
+        set_mode(&self.replay_folder, 0o777)
     }
 }

@@ -82,7 +82,7 @@ pub struct Matches<'a> {
 
 impl<'a> Matches<'a> {
     /// The member, if there is exactly one.
-    pub fn one(&self) -> Option<&'a Member> {
+    pub fn unique(&self) -> Option<&'a Member> {
         (self.members.len() == 1).then(|| self.members[0])
     }
 
@@ -141,7 +141,7 @@ impl<'a> Class<'a> {
     }
 
     /// The position of a student in the roster, if it is clear.
-    pub fn person(&self, name: &str) -> Option<usize> {
+    pub fn roster_position(&self, name: &str) -> Option<usize> {
         let found = self.roster?.find(name);
         (found.len() == 1).then(|| found[0])
     }
@@ -175,7 +175,7 @@ impl<'a> Class<'a> {
                 name: name.to_owned(),
                 graded_as: graded_as.to_owned(),
                 is_team: false,
-                person: self.person(name),
+                person: self.roster_position(name),
                 forms: NameForms::new(name, origin),
             });
         }

@@ -1,7 +1,7 @@
 //! Sorts the files of a download by student or team.
 //!
-//! [`list`] finds out who sent each file, from its name and from the platform's metadata. [`sort`]
-//! then groups the files under the names by which they are graded.
+//! [`list`] finds out who sent each file, from its name and from the platform's metadata.
+//! [`group_by_owner`] then groups the files under the names by which they are graded.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -99,7 +99,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Moodle, if that has named any of the uploads.
+    /// An entry counts as coming from Moodle if any of its uploads does.
     pub fn origin(&self) -> Origin {
         let is_from_moodle = self.uploads.iter().any(|upload| upload.origin() == Origin::Moodle);
         if is_from_moodle { Origin::Moodle } else { Origin::Other }
@@ -176,11 +176,15 @@ impl Exports {
     }
 }
 
-/// Sorts files by the name under which they are graded. That is the name of the team, the name of
+/// Groups files by the name under which they are graded. That is the name of the team, the name of
 /// earlier results of the same student, the roster's key, or else the name in the file.
 ///
 /// `teams` has the teams of the term file, and `graded` the students who have results.
-pub fn sort(uploads: Vec<Upload>, teams: &Class, graded: &Class) -> BTreeMap<String, Entry> {
+pub fn group_by_owner(
+    uploads: Vec<Upload>,
+    teams: &Class,
+    graded: &Class,
+) -> BTreeMap<String, Entry> {
     let mut entries: BTreeMap<String, Entry> = BTreeMap::new();
     for upload in uploads {
         let owner = team_of(&upload, teams).unwrap_or_else(|| Owner {
@@ -215,8 +219,8 @@ fn team_of(upload: &Upload, teams: &Class) -> Option<Owner> {
         .authors()
         .iter()
         .map(|author| teams.lookup_from(author, upload.origin()))
-        .find(|matches| matches.one().is_some())?;
-    let author = matches.one()?;
+        .find(|matches| matches.unique().is_some())?;
+    let author = matches.unique()?;
     let team = &author.graded_as;
 
     let members = teams
@@ -237,7 +241,7 @@ fn team_of(upload: &Upload, teams: &Class) -> Option<Owner> {
 /// The name of a student's results. One who was graded as `Ada_Byron_1234` before there was a
 /// roster keeps that name, so that she does not end up with two results.
 fn results_name(student: &str, graded: &Class) -> String {
-    let (Some(position), Some(roster)) = (graded.person(student), graded.roster) else {
+    let (Some(position), Some(roster)) = (graded.roster_position(student), graded.roster) else {
         return student.to_owned();
     };
     match graded.of_person(position).into_iter().find(|member| member.name == member.graded_as) {
@@ -261,8 +265,11 @@ mod tests {
         std::os::unix::fs::symlink("nowhere", &paths[3]).unwrap();
         assert!(list(&[folder.join("missing.zip")], folder, None).is_err());
 
-        let entries =
-            sort(list(&paths, folder, None).unwrap(), &Class::new(None), &Class::new(None));
+        let entries = group_by_owner(
+            list(&paths, folder, None).unwrap(),
+            &Class::new(None),
+            &Class::new(None),
+        );
         let counts = entries.iter().map(|(name, entry)| (&**name, entry.uploads.len()));
         // A dangling link does not keep the others from being graded.
         assert_eq!(counts.collect::<Vec<_>>(), [("ada", 2), ("eve", 1), ("kim", 1)]);

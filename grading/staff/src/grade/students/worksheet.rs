@@ -131,5 +131,5 @@ fn is_identifier(cell: &str) -> bool {
 /// `2026` is something else.
 fn may_be_maximum(cell: &str) -> bool {
     let is_plain_integer = is_number(cell);
-    !is_plain_integer && sheet::number(cell).is_some_and(|points| points > 0.0)
+    !is_plain_integer && sheet::parse_number(cell).is_some_and(|points| points > 0.0)
 }

@@ -8,7 +8,7 @@ use anyhow::{Result, anyhow, bail};
 
 use super::choice::{self, Assignment, Chosen};
 use super::intake;
-use crate::grade::lateness::term::Due;
+use crate::grade::lateness::due::Due;
 use crate::grade::students::inbox::Upload;
 
 /// An upload that has code, and the versions of it that would be graded.

@@ -32,7 +32,7 @@ use super::history::{Files, History, Step};
 use super::intake::{self, Submission};
 use super::repository::Repository;
 use crate::grade::lateness::calendar::Moment;
-use crate::grade::lateness::term::Due;
+use crate::grade::lateness::due::Due;
 use crate::grade::output::notes;
 use crate::grade::students::names::fold;
 
@@ -120,17 +120,13 @@ struct Chooser<'a> {
 /// # Errors
 /// As for [`intake::read`], and if git cannot read a repository whose dates matter.
 pub fn choose(path: &Path, assignment: &Assignment, due: Option<&Due>) -> Result<Chosen> {
-    let repository = match Repository::of(path) {
+    let repository = match Repository::copy_of(path) {
         Ok(Some(repository)) => repository,
         Err(problem) if due.is_some() => return Err(problem),
         Ok(None) | Err(_) => return read_without_history(path, assignment.handout),
     };
 
-    let mut files = Vec::from_iter(&assignment.handout.files);
-    files.retain(|(path, _)| assignment.handout.is_editable(path));
-    let hashes = repository.hashes(files.iter().map(|(_, file)| &file.bytes[..]))?;
-    let handed_out = files.iter().map(|(path, _)| path.display().to_string()).zip(hashes).collect();
-
+    let handed_out = hash_graded_files(assignment.handout, &repository)?;
     let mut chooser = Chooser {
         assignment,
         repository: &repository,
@@ -143,26 +139,32 @@ pub fn choose(path: &Path, assignment: &Assignment, due: Option<&Due>) -> Result
     Ok(Chosen { notes: chooser.notes, ..chosen })
 }
 
+/// See [`Chooser::handed_out`].
+fn hash_graded_files(handout: &Plan, repository: &Repository) -> Result<BTreeMap<String, String>> {
+    let mut files = Vec::from_iter(&handout.files);
+    files.retain(|(path, _)| handout.is_editable(path));
+    let hashes = repository.hashes(files.iter().map(|(_, file)| &file.bytes[..]))?;
+    Ok(files.iter().map(|(path, _)| path.display().to_string()).zip(hashes).collect())
+}
+
 /// Reads the files of a folder or archive as the only version, which has no date.
 fn read_without_history(path: &Path, handout: &Plan) -> Result<Chosen> {
     let state = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     Ok(Chosen::one(intake::read(path, handout)?, state, None))
 }
 
+// Choosing the versions.
 impl Chooser<'_> {
+    /// Takes the first of these that has work: the tag, the default branch, another branch, or the
+    /// uncommitted files.
     fn choose(&mut self) -> Result<Chosen> {
-        let tagged = self.tagged()?;
+        let tagged = self.find_tag()?;
         if tagged.is_none() && self.due.is_none() && self.repository.has_work_tree {
             return read_without_history(self.folder, self.assignment.handout);
         }
 
         let default = self.repository.default_branch();
-        let mut branches = Vec::new();
-        let beside = self.repository.branches_beside(default.as_deref())?;
-        for reference in default.iter().cloned().chain(beside) {
-            let name = short_name(&reference).to_owned();
-            branches.push(Branch { name, history: self.history(&reference)? });
-        }
+        let branches = self.read_branches(default.as_deref())?;
 
         let has_changes = self.has_uncommitted_changes();
         let chosen = if let Some(tag) = &tagged {
@@ -175,7 +177,7 @@ impl Chooser<'_> {
                      graded."
                 ));
             }
-            self.versions(history, &branches, &format!("branch {name}"))?
+            self.competing_versions(history, &branches, &format!("branch {name}"))?
         } else if has_changes {
             self.notes.push(
                 "No commit has work on this assignment, so the files in the folder are graded. \
@@ -184,7 +186,7 @@ impl Chooser<'_> {
             );
             return read_without_history(self.folder, self.assignment.handout);
         } else {
-            self.without_work(default.as_deref(), branches.first())?
+            self.version_without_work(default.as_deref(), branches.first())?
         };
 
         self.note_newer_work(&chosen, &branches);
@@ -197,14 +199,14 @@ impl Chooser<'_> {
 
     /// Finds the tag that selects a commit for this assignment, and returns the history up to that
     /// commit with the tag's name. A tag whose history has no work is ignored, with a note.
-    fn tagged(&mut self) -> Result<Option<Branch>> {
+    fn find_tag(&mut self) -> Result<Option<Branch>> {
         let tags = self.repository.tags()?;
         for wanted in self.assignment.tags {
             for tag in tags.iter().filter(|tag| fold(tag) == fold(wanted)) {
                 let Some(id) = self.repository.resolve(&format!("refs/tags/{tag}")) else {
                     continue;
                 };
-                let history = self.history(&id)?;
+                let history = self.read_history(&id)?;
                 if history.has_work() {
                     return Ok(Some(Branch { name: tag.clone(), history }));
                 }
@@ -215,23 +217,23 @@ impl Chooser<'_> {
     }
 
     /// How many days after the deadline `time` is.
-    fn day(&self, time: u64) -> u64 {
+    fn days_late(&self, time: u64) -> u64 {
         self.due.map_or(0, |due| due.days_late(time))
     }
 
     /// The steps of a branch that compete: the last of each day, or only the tip without a
     /// deadline.
     fn competing_steps<'h>(&mut self, history: &'h History) -> Vec<&'h Step> {
-        let mut ends = match self.due {
+        let mut steps = match self.due {
             Some(due) => history.ends_of_days(|time| due.days_late(time)),
             None => Vec::from_iter(history.tip_step()),
         };
-        if ends.is_empty() {
-            ends.extend(history.steps.iter().rfind(|step| step.worked.is_some()));
+        if steps.is_empty() {
+            steps.extend(history.steps.iter().rfind(|step| step.last_work.is_some()));
         }
 
-        if ends.len() > MAX_VERSIONS {
-            let left_out: Vec<&Step> = ends.drain(MAX_VERSIONS - 1..ends.len() - 1).collect();
+        if steps.len() > MAX_VERSIONS {
+            let left_out: Vec<&Step> = steps.drain(MAX_VERSIONS - 1..steps.len() - 1).collect();
             if self.due.is_none_or(|due| due.cost(left_out[0].time.seconds) < 1.0) {
                 self.notes.push(format!(
                     "Only the oldest {} versions and the newest one are graded. To have another \
@@ -241,11 +243,11 @@ impl Chooser<'_> {
                 ));
             }
         }
-        ends
+        steps
     }
 
     /// Reads the competing versions of `history`, which the report calls `reference_name`.
-    fn versions(
+    fn competing_versions(
         &mut self,
         history: &History,
         branches: &[Branch],
@@ -254,23 +256,9 @@ impl Chooser<'_> {
         let mut versions: Vec<Candidate> = Vec::new();
         let mut problems = Vec::new();
         for step in self.competing_steps(history) {
-            let new = match self.version(step, history, branches, reference_name) {
-                Ok(new) => new,
-                Err(problem) => {
-                    problems.push((&step.id, problem));
-                    continue;
-                }
-            };
-            // An earlier version may have the same files, if this commit only moved them or
-            // reverted later changes. Keep the earlier version, and treat the versions after it as
-            // undone.
-            match versions.iter().position(|old| old.submission.files == new.submission.files) {
-                Some(same) => {
-                    for undone in &mut versions[same + 1..] {
-                        undone.is_work = false;
-                    }
-                }
-                None => versions.push(new),
+            match self.read_version(step, history, branches, reference_name) {
+                Ok(version) => add_version(&mut versions, version),
+                Err(problem) => problems.push((&step.id, problem)),
             }
         }
 
@@ -298,14 +286,14 @@ impl Chooser<'_> {
         reference_name: &str,
     ) -> Result<Chosen> {
         let tip = &history.steps[history.tip.unwrap_or(history.steps.len() - 1)];
-        let mut version = self.version(tip, history, branches, reference_name)?;
+        let mut version = self.read_version(tip, history, branches, reference_name)?;
 
         let earlier_copy = history
-            .ends_of_days(|time| self.day(time))
+            .ends_of_days(|time| self.days_late(time))
             .into_iter()
             .take(MAX_VERSIONS)
-            .filter(|step| self.day(step.time.seconds) < self.day(tip.time.seconds))
-            .filter_map(|step| self.version(step, history, branches, reference_name).ok())
+            .filter(|step| self.days_late(step.time.seconds) < self.days_late(tip.time.seconds))
+            .filter_map(|step| self.read_version(step, history, branches, reference_name).ok())
             .find(|earlier| earlier.submission.files == version.submission.files);
         if let Some(same) = earlier_copy {
             version = same;
@@ -317,7 +305,7 @@ impl Chooser<'_> {
 
     /// Builds the version for `step`. Its submission time is that of the earliest commit with the
     /// same graded files, in the history `own` or on any other branch.
-    fn version(
+    fn read_version(
         &self,
         step: &Step,
         own: &History,
@@ -330,13 +318,39 @@ impl Chooser<'_> {
         let first = same.min_by_key(|other| other.time.seconds).unwrap_or(step);
         let Step { id, time, .. } = first;
         Ok(Candidate {
-            submission: self.read(id)?,
+            submission: self.read_commit(id)?,
             state: format!("commit {id:.12} of {}, {reference_name}", time.text),
             time: Some(time.clone()),
-            is_work: step.worked.is_some_and(|worked| self.day(worked) >= self.day(time.seconds)),
+            is_work: step
+                .last_work
+                .is_some_and(|last_work| self.days_late(last_work) >= self.days_late(time.seconds)),
         })
     }
 
+    /// Handles a repository in which no commit counts as work, by grading the newest commit of its
+    /// default branch.
+    fn version_without_work(
+        &mut self,
+        default: Option<&str>,
+        branch: Option<&Branch>,
+    ) -> Result<Chosen> {
+        let tip = default.and_then(|reference| self.repository.resolve(reference));
+        let (Some(id), Some(Branch { name, history })) = (tip, branch) else {
+            anyhow::bail!("has no commit of the graded files. Commit them, and send it again");
+        };
+
+        self.notes.push("No commit seems to have work on this assignment.".to_owned());
+        let state = format!("commit {id:.12}, branch {name}");
+        // If the files differ from the handout after all, the work must be in the first commit,
+        // which was mistaken for the handout. Use that commit's time.
+        let submission = self.read_commit(&id)?;
+        let first = history.steps.first().filter(|_| !self.is_unchanged(&submission));
+        Ok(Chosen::one(submission, state, first.map(|step| step.time.clone())))
+    }
+}
+
+// Telling the student about doubts, and about work that is not graded.
+impl Chooser<'_> {
     /// Adds notes on anything that may have made a submission time wrong. `oldest` is the oldest
     /// version that is graded.
     fn note_doubts(&mut self, history: &History, oldest: &Candidate) {
@@ -378,26 +392,9 @@ impl Chooser<'_> {
         let first = &history.steps[0];
         let may_be_work = first.is_first
             && is_in_time(first.time.seconds)
-            && !history.steps.iter().any(|step| step.worked.is_some_and(is_in_time))
-            && self.read(&first.id).is_ok_and(|first| !self.is_unchanged(&first));
+            && !history.steps.iter().any(|step| step.last_work.is_some_and(is_in_time))
+            && self.read_commit(&first.id).is_ok_and(|first| !self.is_unchanged(&first));
         may_be_work.then_some(first)
-    }
-
-    /// Handles a repository in which no commit counts as work, by grading the newest commit of its
-    /// default branch.
-    fn without_work(&mut self, default: Option<&str>, branch: Option<&Branch>) -> Result<Chosen> {
-        let tip = default.and_then(|reference| self.repository.resolve(reference));
-        let (Some(id), Some(Branch { name, history })) = (tip, branch) else {
-            anyhow::bail!("has no commit of the graded files. Commit them, and send it again");
-        };
-
-        self.notes.push("No commit seems to have work on this assignment.".to_owned());
-        let state = format!("commit {id:.12}, branch {name}");
-        // If the files differ from the handout after all, the work must be in the first commit,
-        // which was mistaken for the handout. Use that commit's time.
-        let submission = self.read(&id)?;
-        let first = history.steps.first().filter(|_| !self.is_unchanged(&submission));
-        Ok(Chosen::one(submission, state, first.map(|step| step.time.clone())))
     }
 
     /// Adds a note for each branch whose newest files are not graded, such as an unmerged `fix-3b`.
@@ -413,12 +410,12 @@ impl Chooser<'_> {
             // An equal time counts as newer only on the default branch (index 0). On other
             // branches, such a commit is probably the old copy that a rebase has left behind.
             let is_newer = if index == 0 { time.seconds >= graded } else { time.seconds > graded };
-            if !is_newer || seen.contains(&id) || chosen.includes(self.read(id)) {
+            if !is_newer || seen.contains(&id) || chosen.includes(self.read_commit(id)) {
                 continue;
             }
             seen.push(id);
 
-            let late = match self.day(time.seconds) {
+            let late = match self.days_late(time.seconds) {
                 0 => String::new(),
                 days => format!(", {} late", notes::count(days, "day")),
             };
@@ -429,11 +426,25 @@ impl Chooser<'_> {
             ));
         }
     }
+}
 
-    fn history(&self, reference: &str) -> Result<History> {
+// Reading the repository.
+impl Chooser<'_> {
+    /// The default branch, followed by the branches with commits that it lacks.
+    fn read_branches(&self, default: Option<&str>) -> Result<Vec<Branch>> {
+        let others = self.repository.branches_beside(default)?;
+        let mut branches = Vec::new();
+        for reference in default.into_iter().chain(others.iter().map(String::as_str)) {
+            let name = short_name(reference).to_owned();
+            branches.push(Branch { name, history: self.read_history(reference)? });
+        }
+        Ok(branches)
+    }
+
+    fn read_history(&self, reference: &str) -> Result<History> {
         let Assignment { handout, own, .. } = self.assignment;
         let files = Files { graded: &handout.editable, own, handed_out: &self.handed_out };
-        let is_handout = |id: &str| self.read(id).is_ok_and(|first| self.is_handout(&first));
+        let is_handout = |id: &str| self.read_commit(id).is_ok_and(|first| self.is_handout(&first));
         Ok(History::new(&self.repository.history(reference)?, &files, is_handout))
     }
 
@@ -465,11 +476,24 @@ impl Chooser<'_> {
             return false;
         }
         let Ok(folder) = intake::read(self.folder, self.assignment.handout) else { return false };
-        !self.read("HEAD").is_ok_and(|head| head.files == folder.files)
+        !self.read_commit("HEAD").is_ok_and(|head| head.files == folder.files)
     }
 
-    fn read(&self, commit: &str) -> Result<Submission> {
+    fn read_commit(&self, commit: &str) -> Result<Submission> {
         intake::read(&self.repository.archive(commit)?, self.assignment.handout)
+    }
+}
+
+/// Appends a version, unless an earlier one has the same files, as when a commit only moves them or
+/// reverts later changes. The earlier version then stays, and those after it count as undone.
+fn add_version(versions: &mut Vec<Candidate>, new: Candidate) {
+    match versions.iter().position(|old| old.submission.files == new.submission.files) {
+        Some(same) => {
+            for undone in &mut versions[same + 1..] {
+                undone.is_work = false;
+            }
+        }
+        None => versions.push(new),
     }
 }
 

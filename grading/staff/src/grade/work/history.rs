@@ -20,6 +20,9 @@ use sha2::{Digest as _, Sha256};
 use super::repository::{Change, Commit};
 use crate::grade::lateness::calendar::Moment;
 
+/// The fingerprint of an empty set of files; see [`fingerprint_change`].
+const NO_FILES: u128 = 0;
+
 /// A commit that changes the graded files.
 pub struct Step {
     pub id: String,
@@ -30,7 +33,7 @@ pub struct Step {
     pub content: u128,
     /// When the student last changed this assignment's files, in this commit or an ancestor, in
     /// seconds since 1970. `None` if the student had not started on the assignment yet.
-    pub worked: Option<u64>,
+    pub last_work: Option<u64>,
     /// Whether this commit merges a correction that the staff has made to the handout.
     pub is_correction: bool,
     /// Whether this is the first commit of the repository, which has no parent.
@@ -38,7 +41,7 @@ pub struct Step {
     /// When a child commit changed the graded files again, or `None` if none did. If the history
     /// forks here, this is the latest such time: git cannot tell which fork was the branch at the
     /// deadline, so the step stays a candidate as long as any fork had its files.
-    pub replaced: Option<u64>,
+    pub replaced_at: Option<u64>,
     /// Present if `time` is a guess, as after a rebase.
     pub doubt: Option<Doubt>,
 }
@@ -77,8 +80,8 @@ pub struct Files<'a> {
 
 /// What the files of a commit contain.
 #[derive(Clone, Copy, Default)]
-struct State {
-    /// The fingerprint of all graded files, which is 0 if there are none.
+struct Contents {
+    /// The fingerprint of all graded files.
     graded: u128,
     /// The fingerprint of this assignment's files.
     own: u128,
@@ -92,60 +95,74 @@ impl History {
     /// handout.
     pub fn new(commits: &[Commit], files: &Files, is_handout: impl Fn(&str) -> bool) -> History {
         let mut history = History::default();
-        let mut states: Vec<State> = Vec::new();
+        let mut contents_by_commit: Vec<Contents> = Vec::new();
         for (commit, date) in commits.iter().zip(dates(commits)) {
-            let steps = &mut history.steps;
-            let parents: Vec<State> = commit.parents.iter().map(|index| states[*index]).collect();
-            let mut state = parents.first().copied().unwrap_or_default();
-            state.graded ^= fingerprint_change(commit, files.graded);
-            state.own ^= fingerprint_change(commit, files.own);
+            let parents: Vec<Contents> =
+                commit.parents.iter().map(|index| contents_by_commit[*index]).collect();
+            let mut contents = parents.first().copied().unwrap_or_default();
+            contents.graded ^= fingerprint_change(commit, files.graded);
+            contents.own ^= fingerprint_change(commit, files.own);
 
             // The bases are the steps whose files this commit starts from.
             let bases: Vec<usize> = parents.iter().filter_map(|parent| parent.step).collect();
-            let newest =
-                bases.iter().map(|&base| &steps[base].time).max_by_key(|time| time.seconds);
-            let Date { time, doubt } = not_before_base(commit, date, newest);
+            let Date { time, doubt } = not_before_base(commit, date, history.latest_time(&bases));
 
             // Only a student's commit that differs from all its parents is a new step.
-            let same = parents.iter().filter(|parent| parent.graded == state.graded);
-            if let Some(step) = same.map(|parent| parent.step).max() {
-                state.step = step;
-            } else if commit.is_staffs || state.graded == 0 {
-                state.step = bases.iter().copied().max();
+            let equal_parents = parents.iter().filter(|parent| parent.graded == contents.graded);
+            if let Some(newest) = equal_parents.max_by_key(|parent| parent.step) {
+                contents.step = newest.step;
+            } else if commit.is_by_staff || contents.graded == NO_FILES {
+                contents.step = bases.iter().copied().max();
             } else {
                 let is_first = parents.is_empty();
-                let is_correction = parents.len() > 1
-                    && commit.parents.iter().any(|index| commits[*index].is_staffs);
+                let is_correction = merges_staff_commit(commit, commits);
                 let is_work = !is_correction
-                    && parents.iter().all(|parent| parent.own != state.own)
+                    && parents.iter().all(|parent| parent.own != contents.own)
                     && commit.changes.iter().any(|change| files.is_work(change))
                     && !(is_first && is_handout(&commit.id));
-                let inherited = bases.iter().filter_map(|&base| steps[base].worked).max();
-                state.step = Some(steps.len());
-                steps.push(Step {
+                let last_work =
+                    if is_work { Some(time.seconds) } else { history.latest_work(&bases) };
+
+                contents.step = Some(history.steps.len());
+                history.steps.push(Step {
                     id: commit.id.clone(),
                     time: time.clone(),
-                    content: state.graded,
-                    worked: if is_work { Some(time.seconds) } else { inherited },
+                    content: contents.graded,
+                    last_work,
                     is_correction,
                     is_first,
-                    replaced: None,
+                    replaced_at: None,
                     doubt,
                 });
             }
 
-            for base in bases.into_iter().filter(|&base| Some(base) != state.step) {
-                let replaced = &mut steps[base].replaced;
-                *replaced = Some(replaced.unwrap_or(0).max(time.seconds));
-            }
-            history.tip = state.step;
-            states.push(state);
+            history.move_tip(&bases, contents.step, time.seconds);
+            contents_by_commit.push(contents);
         }
         history
     }
 
+    /// The time of the newest of the steps with these indices.
+    fn latest_time(&self, indices: &[usize]) -> Option<&Moment> {
+        indices.iter().map(|&index| &self.steps[index].time).max_by_key(|time| time.seconds)
+    }
+
+    /// The time of the newest work that the steps with these indices include.
+    fn latest_work(&self, indices: &[usize]) -> Option<u64> {
+        indices.iter().filter_map(|&index| self.steps[index].last_work).max()
+    }
+
+    /// Records that at `time`, the files of the step `tip` took the place of those of `bases`.
+    fn move_tip(&mut self, bases: &[usize], tip: Option<usize>, time: u64) {
+        for &base in bases.iter().filter(|&&base| Some(base) != tip) {
+            let step = &mut self.steps[base];
+            step.replaced_at = Some(step.replaced_at.map_or(time, |other| other.max(time)));
+        }
+        self.tip = tip;
+    }
+
     pub fn has_work(&self) -> bool {
-        self.steps.iter().any(|step| step.worked.is_some())
+        self.steps.iter().any(|step| step.last_work.is_some())
     }
 
     /// The step whose graded files the branch has now.
@@ -155,7 +172,8 @@ impl History {
 
     /// The times of the student's steps since she started on the assignment, in ascending order.
     pub fn commit_times(&self) -> Vec<u64> {
-        let steps = self.steps.iter().filter(|step| step.worked.is_some() && !step.is_correction);
+        let steps =
+            self.steps.iter().filter(|step| step.last_work.is_some() && !step.is_correction);
         let mut times: Vec<u64> = steps.map(|step| step.time.seconds).collect();
         times.sort_unstable();
         times
@@ -167,11 +185,11 @@ impl History {
     pub fn ends_of_days(&self, day: impl Fn(u64) -> u64) -> Vec<&Step> {
         let mut ends = Vec::new();
         for (index, step) in self.steps.iter().enumerate() {
-            let Some(worked) = step.worked else { continue };
+            let Some(last_work) = step.last_work else { continue };
             let own_day = day(step.time.seconds);
             let outlasts_day =
-                Some(index) == self.tip || step.replaced.is_none_or(|time| day(time) > own_day);
-            let is_mere_correction = step.is_correction && day(worked) != own_day;
+                Some(index) == self.tip || step.replaced_at.is_none_or(|time| day(time) > own_day);
+            let is_mere_correction = step.is_correction && day(last_work) != own_day;
             if outlasts_day && !is_mere_correction {
                 ends.push(step);
             }
@@ -187,6 +205,10 @@ impl Files<'_> {
         let name = name_in(&change.path, self.own);
         name.is_some_and(|name| self.handed_out.get(name) != Some(&change.new))
     }
+}
+
+fn merges_staff_commit(commit: &Commit, commits: &[Commit]) -> bool {
+    commit.parents.len() > 1 && commit.parents.iter().any(|&parent| commits[parent].is_by_staff)
 }
 
 /// If `path` is a Rust source that `files` covers, returns its path within the handout. A student
@@ -217,7 +239,7 @@ fn fingerprint_change(commit: &Commit, files: &[String]) -> u128 {
 /// Combines a path with git's hash of its content, which is all zeros if the file does not exist.
 fn file_hash(path: &str, blob: &str) -> u128 {
     if blob.bytes().all(|digit| digit == b'0') {
-        return 0;
+        return NO_FILES;
     }
     let hash = Sha256::new().chain_update(blob).chain_update(path).finalize();
     u128::from_be_bytes(*hash.first_chunk().expect("SHA-256 has 32 bytes"))
@@ -235,7 +257,7 @@ fn dates(commits: &[Commit]) -> Vec<Date> {
     for (index, commit) in commits.iter().enumerate() {
         let Some(&parent) = commit.parents.first() else { continue };
         let is_older = commit.authored.seconds < commits[parent].committed.seconds;
-        let follows_correction = commits[parent].is_staffs && !commits[parent].parents.is_empty();
+        let follows_correction = commits[parent].is_by_staff && !commits[parent].parents.is_empty();
         is_rebased[index] |= is_older || follows_correction;
         is_rebased[parent] |= is_older;
     }

@@ -20,8 +20,8 @@ const MAX_BRANCHES: usize = 20;
 /// A file that holds the name of a reference is shorter than this.
 const MAX_REFERENCE_BYTES: u64 = 999;
 
-/// The author addresses of the commits that `cargo handout` makes.
-const STAFF: [&str; 2] = ["labs@localhost", "merge@localhost"];
+/// The committer addresses of the commits that `cargo handout` makes.
+const STAFF_ADDRESSES: [&str; 2] = ["labs@localhost", "merge@localhost"];
 
 /// A temporary bare clone, which is removed on drop.
 pub struct Repository {
@@ -41,7 +41,7 @@ pub struct Commit {
     pub parents: Vec<usize>,
     /// Whether the staff made this commit with `cargo handout`, as the handout or a correction to
     /// it.
-    pub is_staffs: bool,
+    pub is_by_staff: bool,
     /// When it was first made, by the student's clock. A rebase and `--amend` keep this time.
     pub authored: Moment,
     /// When it was made in its present form.
@@ -85,7 +85,7 @@ fn read_upstream_default(submission: &Path) -> Option<String> {
 
 impl Repository {
     /// Copies the repository of a submission; `None` if the submission is not a repository.
-    pub fn of(submission: &Path) -> Result<Option<Repository>> {
+    pub fn copy_of(submission: &Path) -> Result<Option<Repository>> {
         let has_work_tree = submission.join(".git").exists();
         if !has_work_tree && !is_bare(submission) {
             return Ok(None);
@@ -97,7 +97,7 @@ impl Repository {
         let upstream_default = read_upstream_default(submission);
         let repository = Repository { folder, upstream_default, has_work_tree };
         let from = std::path::absolute(submission)?.display().to_string();
-        repository.run(&["clone", "--quiet", "--mirror", "--template=", &from, "copy"])?;
+        repository.run_git(&["clone", "--quiet", "--mirror", "--template=", &from, "copy"])?;
 
         // The student's `.gitattributes` must not change what `git archive` writes.
         let info = repository.folder.path().join("copy/info");
@@ -106,12 +106,12 @@ impl Repository {
         Ok(Some(repository))
     }
 
-    fn run(&self, arguments: &[&str]) -> Result<String> {
-        self.run_with(arguments, Stdio::null())
+    fn run_git(&self, arguments: &[&str]) -> Result<String> {
+        self.run_git_with_input(arguments, Stdio::null())
     }
 
     /// Runs git in the temporary folder, without this machine's configuration. Returns its output.
-    fn run_with(&self, arguments: &[&str], input: Stdio) -> Result<String> {
+    fn run_git_with_input(&self, arguments: &[&str], input: Stdio) -> Result<String> {
         let mut command = Command::new("git");
         command.current_dir(&self.folder).args(arguments).stdin(input);
         command
@@ -132,7 +132,7 @@ impl Repository {
 
     /// Runs git in the copy.
     fn git(&self, arguments: &[&str]) -> Result<String> {
-        self.run(&[&["-C", "copy"], arguments].concat())
+        self.run_git(&[&["-C", "copy"], arguments].concat())
     }
 
     /// The commit that a reference names, if there is one.
@@ -151,6 +151,7 @@ impl Repository {
         let head = head.trim().to_owned();
         let usual = ["refs/heads/main", "refs/heads/master"].map(str::to_owned);
 
+        // The first of these references that exists wins.
         let mut candidates: Vec<String> = Vec::new();
         if let Some(name) = &self.upstream_default {
             candidates.push(format!("refs/heads/{name}"));
@@ -219,7 +220,7 @@ impl Repository {
             commits.push(Commit {
                 id: id.to_owned(),
                 parents,
-                is_staffs: STAFF.contains(&email),
+                is_by_staff: STAFF_ADDRESSES.contains(&email),
                 authored: moment(authored, authored_text),
                 committed: moment(committed, committed_text),
                 changes: Vec::new(),
@@ -243,7 +244,7 @@ impl Repository {
         let path = self.folder.path().join("pairs");
         fs::write(&path, pairs)?;
         let compare = ["-C", "copy", "diff-tree", "--stdin", "--root", "--no-renames", "-r", "-z"];
-        let text = self.run_with(&compare, fs::File::open(path)?.into())?;
+        let text = self.run_git_with_input(&compare, fs::File::open(path)?.into())?;
 
         // Git prints a commit's hash, and for each change `:MODE MODE OLD NEW STATUS` and the path.
         let mut records = text.split('\0');

@@ -3,6 +3,7 @@
 //! They are made from what is on disk, under the lock of the folder. So they are the same whether
 //! one command has graded the class or several at once.
 
+mod class_table;
 mod remarks;
 mod totals;
 
@@ -63,43 +64,15 @@ impl<'a> Row<'a> {
     }
 }
 
-/// The lines of `by-hand.csv` whose names are clear, by the name of their student or team.
-type Changes<'a> = BTreeMap<&'a str, Vec<&'a Change>>;
-
-fn resolve_changes<'a>(class: &'a Class, changes: &'a [Change]) -> Changes<'a> {
-    let mut resolved = Changes::new();
-    for change in changes {
-        if let Some(member) = class.lookup(&change.name).one() {
-            resolved.entry(&member.name).or_default().push(change);
-        }
-    }
-    resolved
-}
-
-/// Applies the lines for a member, and those for the member's team.
-fn apply_changes(changes: &Changes, member: &Member, points: Option<f64>) -> Adjusted {
-    let names = [&member.name, &member.graded_as];
-    let mut own: Vec<&Change> =
-        names.iter().filter_map(|name| changes.get(name.as_str())).flatten().copied().collect();
-    own.sort_by_key(|change| change.line);
-    own.dedup_by_key(|change| change.line);
-    by_hand::apply(&own, points)
-}
-
-/// The points of a report, provided that all its tests have run.
-fn final_points(report: &Report) -> Option<f64> {
-    (report.status == Status::Graded).then_some(report.points)
-}
-
 impl Lists<'_> {
     /// Finds the mistakes that would stop [`Lists::write`] or lose a file, before hours of grading.
     pub fn check(&self, results: &Results) -> Result<()> {
         let _lock = results.lock()?;
-        let real = |path: &Path| path.canonicalize().ok();
-        let roster = self.course.roster_path.as_deref().and_then(real);
+        let canonical = |path: &Path| path.canonicalize().ok();
+        let roster = self.course.roster_path.as_deref().and_then(canonical);
         for path in [self.table.clone(), results.folder.join(GRADEBOOK), results.folder.join(TERM)]
         {
-            if roster.is_some() && real(&path) == roster {
+            if roster.is_some() && canonical(&path) == roster {
                 bail!(
                     "{} is the roster, and a table would overwrite it: move the roster",
                     path.display()
@@ -109,7 +82,7 @@ impl Lists<'_> {
 
         by_hand::read(&results.folder)?;
         Tables::open(&results.folder).adopt(&self.table, results)?;
-        self.course.remember(&results.folder)
+        self.course.save_settings(&results.folder)
     }
 
     /// Reloads the results, to which another `lab grade` process may have added, and writes all
@@ -117,14 +90,14 @@ impl Lists<'_> {
     pub fn write(&self, results: &mut Results) -> Result<ToReview> {
         let _lock = results.lock()?;
         results.refresh()?;
-        self.course.settle(results)?;
+        self.course.apply_penalties(results)?;
         let folder = results.folder.clone();
         if !folder.join(by_hand::FILE).exists() {
             write_atomically(&folder.join(by_hand::FILE), by_hand::HEADER)?;
         }
 
-        let mut class = self.course.graded(results);
-        self.course.complete(&mut class);
+        let mut class = self.course.graded_class(results);
+        self.course.add_missing_students(&mut class);
         let changes = by_hand::read(&folder)?;
         let resolved = resolve_changes(&class, &changes);
         let mut rows: Vec<Row> =
@@ -139,22 +112,16 @@ impl Lists<'_> {
         rows.retain(|row| !row.member.is_team);
 
         let mut remarks = self.remarks(&class, &rows, &changes, &folder);
-        remarks.extend(self.course.about_teams(results));
+        remarks.extend(self.course.remark_on_teams(results));
         self.write_tables(results, &rows, &mut remarks)?;
         for (name, adjusted) in pages {
-            results.show(&name, &adjusted)?;
+            results.update_top_copy(&name, &adjusted)?;
         }
         remarks.extend(results.changed.iter().map(|(name, GradeChange { old, new })| {
             format!("The term file changes the grade of {name}. Before: {old}. Now: {new}.")
         }));
 
-        let submissions = remarks::submissions_to_review(results);
-        let mut text = submissions.concat();
-        for line in remarks::unfinished_gradings(results).iter().chain(&remarks) {
-            text += &format!("{line}\n");
-        }
-        write_atomically(&folder.join(NEEDS_A_LOOK), &printable(&text))?;
-        Ok(ToReview { remarks, submissions: submissions.len() })
+        write_review_list(results, remarks)
     }
 
     /// Writes the CSV files, and adds what the staff should know about them to `remarks`.
@@ -230,6 +197,12 @@ impl Lists<'_> {
         Gradebook { roster, title, max_points, target, evidence, grades: &grades }.rows(remarks)
     }
 
+    /// The name in the roster; empty if the student is not in it.
+    fn full_name(&self, member: &Member) -> &str {
+        let person = self.course.roster.as_ref().zip(member.person);
+        person.map_or("", |(roster, position)| &roster.people[position].name)
+    }
+
     /// What shows that the roster was exported for this assignment. One wrong number disproves it.
     fn evidence(&self, roster: &Roster, rows: &[Row]) -> Evidence {
         let comparisons: Vec<bool> =
@@ -244,69 +217,45 @@ impl Lists<'_> {
             Evidence::Missing
         }
     }
-
-    /// `class.csv`: points in all and by part, and what explains them. Programs read it, so its
-    /// columns keep their order and it has no byte-order mark.
-    fn class_table(&self, rows: &[Row]) -> String {
-        let tests = rows.iter().filter_map(Row::report).flat_map(|report| &report.tests);
-        let mut parts: Vec<&str> = Vec::new();
-        for test in tests {
-            if !parts.contains(&test.part.as_str()) {
-                parts.push(&test.part);
-            }
-        }
-
-        let head = ["name", "status", "points", "max_points"];
-        let tail = ["cpu_s", "problem", "state", "grading", "later", "notes", "student"];
-        let mut lines = vec![[&head[..], &parts, &tail].concat().join(",")];
-        lines.extend(rows.iter().map(|row| self.class_line(row, &parts)));
-        lines.join("\n") + "\n"
-    }
-
-    /// A student's line in `class.csv`, with a cell for each of the lab's `parts`.
-    fn class_line(&self, row: &Row, parts: &[&str]) -> String {
-        let Row { member, counted, adjusted: Adjusted { points, explanation: by_hand } } = row;
-        let missing = Report { max_points: self.max_points, ..Report::default() };
-        let report = row.report().unwrap_or(&missing);
-        let status = if counted.is_some() { report.status.word() } else { "missing" };
-
-        // An unreadable upload has no grade yet, rather than 0 points.
-        let so_far = (report.status != Status::Unreadable).then_some(report.points);
-        let mut cells = vec![quote(&member.name), status.to_owned()];
-        cells.extend([points.or(so_far), Some(report.max_points)].map(decimal));
-        for part in parts {
-            let tests = report.tests.iter().filter(|test| test.part == *part);
-            cells.push(decimal(Some(tests.map(|test| test.points).sum())));
-        }
-
-        let later = counted.and_then(|counted| counted.later.as_ref());
-        let later = later.map(|later| format!("{}: {}", later.status.word(), later.reasons()));
-        let state = counted.map(|_| format!("{}, files {}", report.state, report.digest));
-        let notes = report.all_notes().chain([by_hand]).filter(|note| !note.is_empty());
-        cells.extend([
-            format!("{:.1}", 0.0 + report.cpu_s),
-            quote(&report.reasons()),
-            quote(&state.unwrap_or_default()),
-            counted.map_or(String::new(), |counted| {
-                format!("{} of {}", counted.number, counted.newest)
-            }),
-            quote(&later.unwrap_or_default()),
-            quote(&notes.cloned().collect::<Vec<_>>().join(" ")),
-            quote(self.full_name(member)),
-        ]);
-        cells.join(",")
-    }
-
-    /// The name in the roster; empty if the student is not in it.
-    fn full_name(&self, member: &Member) -> &str {
-        let person = self.course.roster.as_ref().zip(member.person);
-        person.map_or("", |(roster, position)| &roster.people[position].name)
-    }
 }
 
-/// A cell of text, which no spreadsheet evaluates as a formula.
-fn quote(text: &str) -> String {
-    format!("\"{}\"", sheet::guard(text).replace('"', "\"\""))
+/// The lines of `by-hand.csv` whose names are clear, by the name of their student or team.
+type Changes<'a> = BTreeMap<&'a str, Vec<&'a Change>>;
+
+fn resolve_changes<'a>(class: &'a Class, changes: &'a [Change]) -> Changes<'a> {
+    let mut resolved = Changes::new();
+    for change in changes {
+        if let Some(member) = class.lookup(&change.name).unique() {
+            resolved.entry(&member.name).or_default().push(change);
+        }
+    }
+    resolved
+}
+
+/// Applies the lines for a member, and those for the member's team.
+fn apply_changes(changes: &Changes, member: &Member, points: Option<f64>) -> Adjusted {
+    let names = [&member.name, &member.graded_as];
+    let mut own: Vec<&Change> =
+        names.iter().filter_map(|name| changes.get(name.as_str())).flatten().copied().collect();
+    own.sort_by_key(|change| change.line);
+    own.dedup_by_key(|change| change.line);
+    by_hand::apply(&own, points)
+}
+
+/// The points of a report, provided that all its tests have run.
+fn final_points(report: &Report) -> Option<f64> {
+    (report.status == Status::Graded).then_some(report.points)
+}
+
+/// Writes [`NEEDS_A_LOOK`]: first the submissions that need attention, and then the remarks.
+fn write_review_list(results: &Results, remarks: Vec<String>) -> Result<ToReview> {
+    let submissions = remarks::submissions_to_review(results);
+    let mut text = submissions.concat();
+    for line in remarks::unfinished_gradings(results).iter().chain(&remarks) {
+        text += &format!("{line}\n");
+    }
+    write_atomically(&results.folder.join(NEEDS_A_LOOK), &printable(&text))?;
+    Ok(ToReview { remarks, submissions: submissions.len() })
 }
 
 fn join_names<'a>(names: impl Iterator<Item = &'a String>) -> String {

@@ -115,7 +115,7 @@ fn misplaced_results(term: &Term, folder: &Path) -> Option<String> {
 /// Reports a line of `by-hand.csv` whose student is unknown, ambiguous or guessed.
 fn unclear_adjustment(change: &Change, class: &Class) -> Option<String> {
     let matches = class.lookup(&change.name);
-    let problem = match matches.one() {
+    let problem = match matches.unique() {
         None => format!("{}: not used", matches.problem()),
         Some(member) if matches.is_guess => format!("is assumed to be {}", member.name),
         Some(_) => return None,
@@ -174,20 +174,24 @@ pub(super) fn submissions_to_review(results: &Results) -> Vec<String> {
 
 fn review_paragraph(name: &str, counted: &Counted) -> Option<String> {
     // A later grading that has failed does not count, but it is the one that needs attention.
-    let newest = counted.later.as_ref().unwrap_or(&counted.report);
+    let newest = counted.newest_report();
     if newest.remedy().is_empty() && newest.notes_for_staff().next().is_none() {
         return None;
     }
 
-    let mut lines = vec![format!("{name} (grading {}): {}", counted.newest, newest.status.word())];
+    let mut lines =
+        vec![format!("{name} (grading {}): {}", counted.newest_number, newest.status.label())];
     let problems = newest.problems();
     lines.extend(problems.lines().take(MAX_PROBLEM_LINES).map(|line| format!("    {line}")));
     lines.extend(newest.notes_for_staff().map(|note| format!("  Note: {note}")));
     if !newest.remedy().is_empty() {
         lines.push(format!("  The student should {}", newest.remedy()));
     }
-    if counted.later.is_some() {
-        lines.push(format!("  Until then, an earlier grading counts: {}", counted.report.grade()));
+    if counted.later_failure.is_some() {
+        lines.push(format!(
+            "  Until then, an earlier grading counts: {}",
+            counted.report.points_text()
+        ));
         lines.extend(counted.report.notes_for_staff().map(|note| format!("    Note: {note}")));
     }
     Some(lines.join("\n") + "\n\n")

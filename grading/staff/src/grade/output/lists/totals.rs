@@ -25,6 +25,27 @@ pub(super) struct TermTable {
     pub totals: Vec<f64>,
 }
 
+impl TermTable {
+    /// A table without students, with a column for each of these assignments.
+    fn new(titles: &[&str]) -> TermTable {
+        let header = [&["name", "student"], titles, &["total", "late_days"]].concat();
+        let header = header.into_iter().map(str::to_owned).collect();
+        TermTable { rows: vec![header], totals: Vec::new() }
+    }
+
+    /// Adds a row. `scores` has an entry for each assignment.
+    fn add_student(&mut self, member: &Member, full_name: &str, scores: &[Score]) {
+        let total: f64 = scores.iter().filter_map(|score| score.points).sum();
+        let late_days: u64 = scores.iter().map(|score| score.late_days).sum();
+
+        let mut cells = vec![member.name.clone(), full_name.to_owned()];
+        cells.extend(scores.iter().map(|score| decimal(score.points)));
+        cells.extend([decimal(Some(total)), late_days.to_string()]);
+        self.rows.push(cells);
+        self.totals.push(total);
+    }
+}
+
 /// The result of one student in one assignment.
 #[derive(Clone, Copy, Default)]
 struct Score {
@@ -56,8 +77,8 @@ impl Lists<'_> {
 
         // This class lists the students of `rows` first and in the same order, so their indices
         // agree.
-        let mut class = self.course.graded(results);
-        self.course.complete(&mut class);
+        let mut class = self.course.graded_class(results);
+        self.course.add_missing_students(&mut class);
         let mut columns = Vec::new();
         for other in earlier.iter().chain(&later) {
             columns.push(scores_in(other, &mut class, remarks));
@@ -66,9 +87,7 @@ impl Lists<'_> {
 
         let mut titles: Vec<&str> = others.iter().map(|other| other.title.as_str()).collect();
         titles.insert(own_column, self.title);
-        let header = [&["name", "student"], &titles[..], &["total", "late_days"]].concat();
-        let header = header.into_iter().map(str::to_owned).collect();
-        let mut table = TermTable { rows: vec![header], totals: Vec::new() };
+        let mut table = TermTable::new(&titles);
 
         let students = class.members.iter().enumerate().filter(|(_, member)| !member.is_team);
         for (row_index, (member_index, member)) in students.enumerate() {
@@ -77,20 +96,9 @@ impl Lists<'_> {
                 .map(|column| column.get(member_index).copied().unwrap_or_default())
                 .collect();
             scores.insert(own_column, rows.get(row_index).map(Score::of).unwrap_or_default());
-            self.add_student(&mut table, member, &scores);
+            table.add_student(member, self.full_name(member), &scores);
         }
         table
-    }
-
-    fn add_student(&self, table: &mut TermTable, member: &Member, scores: &[Score]) {
-        let total: f64 = scores.iter().filter_map(|score| score.points).sum();
-        let late_days: u64 = scores.iter().map(|score| score.late_days).sum();
-
-        let mut cells = vec![member.name.clone(), self.full_name(member).to_owned()];
-        cells.extend(scores.iter().map(|score| decimal(score.points)));
-        cells.extend([decimal(Some(total)), late_days.to_string()]);
-        table.rows.push(cells);
-        table.totals.push(total);
     }
 
     /// A remark if the tables of another assignment no longer agree with the term file.
@@ -173,7 +181,7 @@ fn match_authors<'a>(
     let mut unmatched = Vec::new();
     for Author { name, report, is_guess } in authors {
         let matches = class.lookup_from(name, report.origin());
-        if let Some(member) = matches.one()
+        if let Some(member) = matches.unique()
             && !reports.contains_key(&member.name)
         {
             if is_guess {

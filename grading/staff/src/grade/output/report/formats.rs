@@ -40,7 +40,7 @@ pub fn gradescope(report: &Report) -> serde_json::Value {
         "output": format!(
             "{}: {}\n{}{}{}",
             report.title,
-            report.status.word(),
+            report.status.label(),
             report.problems(),
             report.notes_for_student(),
             report.remedy()
@@ -59,7 +59,7 @@ pub fn gradescope(report: &Report) -> serde_json::Value {
 pub fn junit(report: &Report) -> String {
     let mut cases = Vec::new();
     if report.status != Status::Graded {
-        let error = junit_problem("error", report.status.word(), &report.problems());
+        let error = junit_problem("error", report.status.label(), &report.problems());
         cases.push(junit_case("lab", "submission", 0.0, &error));
     }
     let errors = cases.len();
@@ -107,8 +107,8 @@ pub fn page(report: &Report) -> String {
         "<!doctype html>\n<html lang=\"en\"><meta charset=\"utf-8\">\n\
          <title>{title}: {name}</title>\n<style>{STYLE}</style>\n<h1>{title}</h1>\n\
          <p>{name}: <strong>{}</strong> ({})</p>\n",
-        report.grade(),
-        report.status.word()
+        report.points_text(),
+        report.status.label()
     );
 
     text += &section("<p>Graded: ", &report.state, &format!(", files {}</p>", report.digest));
@@ -168,13 +168,18 @@ fn causes(test: &Scored) -> Vec<Cause<'_>> {
     let mut causes: Vec<Cause> = Vec::new();
     for run in test.runs.iter().filter(|run| !run.is_pass() || run.unrepeatable) {
         let name = if run.unrepeatable { "not repeatable" } else { run.cause.as_str() };
-        let public_seed = run.wanted.public.then_some(run.wanted.seed);
+        let public_seed = run.spec.public.then_some(run.spec.seed);
         match causes.iter_mut().find(|cause| cause.name == name) {
             Some(cause) => {
                 cause.count += 1;
                 cause.public_seed = cause.public_seed.or(public_seed);
             }
-            None => causes.push(Cause { name, message: run.shown(), count: 1, public_seed }),
+            None => causes.push(Cause {
+                name,
+                message: run.message_for_student(),
+                count: 1,
+                public_seed,
+            }),
         }
     }
     causes.sort_by_key(|cause| Reverse(cause.count));

@@ -16,7 +16,8 @@ use serde::{Deserialize, Serialize};
 
 use super::notes;
 use crate::grade::lateness::calendar::Moment;
-use crate::grade::lateness::penalty::{self, Version};
+use crate::grade::lateness::penalty;
+use crate::grade::lateness::versions::Version;
 use crate::grade::scoring::points::Scored;
 use crate::grade::students::names::Origin;
 
@@ -43,7 +44,7 @@ pub enum Status {
 }
 
 impl Status {
-    pub fn word(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Status::Unreadable => "unreadable",
             Status::Rejected => "rejected",
@@ -54,11 +55,14 @@ impl Status {
     }
 }
 
-/// The result of a submission. Later releases read it, so fields may only be added.
+/// The result of a submission. The fields are the keys of `report.json`, which later releases read,
+/// so they may be added but not renamed.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {
     pub format: Format,
+
+    // What was graded, and how far it got.
     pub title: String,
     pub name: String,
     pub status: Status,
@@ -70,10 +74,14 @@ pub struct Report {
     pub digest: String,
     /// The version of this repository, and the hash of the `grade.toml`.
     pub release: String,
+
+    // The grade.
     pub points: f64,
     pub max_points: f64,
     /// Points that broken rules have cost.
     pub costs: f64,
+
+    // Lateness, and the facts from which it is recomputed when the term file changes.
     /// The late days that were used.
     pub late_days: u64,
     /// The share of the points that further days have cost, from 0 to 1.
@@ -92,11 +100,13 @@ pub struct Report {
     pub platform_late_s: Option<u64>,
     /// The versions of a repository that compete, the oldest first; empty if there is only one.
     pub versions: Vec<Version>,
-    /// The deadline that applied when the versions were chosen, and the times of all commits that
-    /// were considered, in seconds since 1970. They show whether a changed deadline requires
-    /// another grading.
+    /// The deadline that applied when the versions were chosen, in seconds since 1970.
     pub deadline: Option<u64>,
+    /// The times of all commits that were considered. They show whether a changed deadline requires
+    /// another grading.
     pub commit_times: Vec<u64>,
+
+    // Notes, and the circumstances of the grading.
     /// Those of the `notes` that depend on the term file, and are replaced when it changes.
     pub deadline_notes: Vec<String>,
     /// What the grader chose, guessed or ignored. Each note is one line.
@@ -105,12 +115,15 @@ pub struct Report {
     pub regraded: Vec<String>,
     /// The [`fingerprint`] of the key; empty without secret seeds.
     pub key: String,
-    /// The manual adjustments with their reasons, and the points without them. Only the copy at the
-    /// top of a student's folder has them.
+    /// The staff's manual adjustments with their reasons. Only the copy at the top of a student's
+    /// folder has them.
     pub by_hand: String,
+    /// The points without those adjustments, if there are any.
     pub points_before_hand: Option<f64>,
     /// The members of a team; empty for a student.
     pub members: Vec<String>,
+
+    // The detailed results.
     /// How a broken safety rule has lowered the points; empty if none was broken.
     pub safety: String,
     /// The places where the source breaks a rule.
@@ -179,23 +192,81 @@ impl Report {
         Origin::of(&self.state)
     }
 
-    /// The points and the lateness, as text.
-    pub fn outcome(&self) -> String {
-        let late = if self.late.is_empty() { "no penalty" } else { &self.late };
-        if self.status == Status::Graded {
-            format!("{}, {late}", self.grade())
-        } else {
-            late.into()
-        }
-    }
-
     pub fn standing(&self) -> Standing {
         let hundredths = (self.status == Status::Graded).then(|| (100.0 * self.points).round());
         Standing { hundredths, late_days: self.late_days, late_cost: self.late_cost }
     }
 
+    /// Whether its secret seeds were derived from another key.
+    pub fn has_other_key(&self, key: &Key) -> bool {
+        if !self.key.is_empty() {
+            return self.key != fingerprint(key);
+        }
+        // Earlier releases kept only the seeds.
+        self.tests.iter().any(|test| {
+            let first = test.runs.iter().find(|run| !run.spec.public);
+            first.is_some_and(|run| run.spec.seed != key.seed(&test.package, &test.test, 1))
+        })
+    }
+
+    /// Writes all files of the submission to its folder.
+    pub fn write(&self, folder: &Path) -> Result<()> {
+        fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
+        let save = |name: &str, text: String| write_atomically(&folder.join(name), &text);
+        save("results.json", serde_json::to_string_pretty(&formats::gradescope(self))? + "\n")?;
+        save("junit.xml", formats::junit(self))?;
+        save("index.html", formats::page(self))?;
+        save("report.json", self.json()?)
+    }
+
+    /// The text of `report.json`.
+    pub fn json(&self) -> Result<String> {
+        Ok(serde_json::to_string_pretty(self)? + "\n")
+    }
+}
+
+// Notes.
+impl Report {
+    /// Adds a note that is dropped when the late penalty is next computed.
+    pub fn add_deadline_note(&mut self, note: String) {
+        self.notes.push(note.clone());
+        self.deadline_notes.push(note);
+    }
+
+    /// The notes on the submission and on this grading.
+    pub fn all_notes(&self) -> impl Iterator<Item = &String> {
+        self.notes.iter().chain(&self.regraded)
+    }
+
+    /// The notes as the student sees them, a line each. `grading/publish` finds them by their first
+    /// word.
+    fn notes_for_student(&self) -> String {
+        let all = self.all_notes().chain([&self.by_hand]).filter(|note| !note.is_empty());
+        all.map(|note| format!("Note: {}\n", notes::for_student(note).replace('\n', " "))).collect()
+    }
+
+    /// The notes that may call for an action of the staff, each on one line.
+    pub fn notes_for_staff(&self) -> impl Iterator<Item = String> {
+        self.all_notes()
+            .filter(|note| notes::needs_review(note))
+            .map(|note| note.replace('\n', " "))
+    }
+}
+
+// Descriptions for students and staff.
+impl Report {
+    /// The points and the lateness, as text.
+    pub fn outcome(&self) -> String {
+        let late = if self.late.is_empty() { "no penalty" } else { &self.late };
+        if self.status == Status::Graded {
+            format!("{}, {late}", self.points_text())
+        } else {
+            late.into()
+        }
+    }
+
     /// The points, as text.
-    pub fn grade(&self) -> String {
+    pub fn points_text(&self) -> String {
         if self.status == Status::Unreadable && self.points_before_hand.is_none() {
             return "no points yet".to_owned();
         }
@@ -208,8 +279,8 @@ impl Report {
         let mut text = String::new();
         for (new, old) in self.tests.iter().zip(&before.tests) {
             for (new_run, old_run) in new.runs.iter().zip(&old.runs) {
-                let seed = old_run.wanted.seed;
-                if new_run.wanted.seed == seed && new_run.verdict != old_run.verdict {
+                let seed = old_run.spec.seed;
+                if new_run.spec.seed == seed && new_run.verdict != old_run.verdict {
                     let _ = writeln!(
                         text,
                         "  {} seed {seed}: {} before, and now {}",
@@ -220,9 +291,9 @@ impl Report {
         }
 
         if (self.points - before.points).abs() > POINTS_TOLERANCE || self.status != before.status {
-            let points = before.grade();
+            let points = before.points_text();
             let release = &before.release;
-            let _ = writeln!(text, "  before: {points}, {}, by {release}", before.status.word());
+            let _ = writeln!(text, "  before: {points}, {}, by {release}", before.status.label());
         }
         text
     }
@@ -259,37 +330,6 @@ impl Report {
         text
     }
 
-    /// The notes on the submission and on this grading.
-    pub fn all_notes(&self) -> impl Iterator<Item = &String> {
-        self.notes.iter().chain(&self.regraded)
-    }
-
-    /// The notes as the student sees them, a line each. `grading/publish` finds them by their first
-    /// word.
-    fn notes_for_student(&self) -> String {
-        let all = self.all_notes().chain([&self.by_hand]).filter(|note| !note.is_empty());
-        all.map(|note| format!("Note: {}\n", notes::for_student(note).replace('\n', " "))).collect()
-    }
-
-    /// The notes that may call for an action of the staff, each on one line.
-    pub fn notes_for_staff(&self) -> impl Iterator<Item = String> {
-        self.all_notes()
-            .filter(|note| notes::needs_review(note))
-            .map(|note| note.replace('\n', " "))
-    }
-
-    /// Whether its secret seeds were derived from another key.
-    pub fn has_other_key(&self, key: &Key) -> bool {
-        if !self.key.is_empty() {
-            return self.key != fingerprint(key);
-        }
-        // Earlier releases kept only the seeds.
-        self.tests.iter().any(|test| {
-            let first = test.runs.iter().find(|run| !run.wanted.public);
-            first.is_some_and(|run| run.wanted.seed != key.seed(&test.package, &test.test, 1))
-        })
-    }
-
     /// Why it did not get full points, in one line: its problems, and the tests that lost some.
     pub fn reasons(&self) -> String {
         let problems = self.problems();
@@ -303,23 +343,8 @@ impl Report {
         lines.chain(lost).collect::<Vec<_>>().join("; ")
     }
 
-    /// Writes all files of the submission to its folder.
-    pub fn write(&self, folder: &Path) -> Result<()> {
-        fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
-        let save = |name: &str, text: String| write_atomically(&folder.join(name), &text);
-        save("results.json", serde_json::to_string_pretty(&formats::gradescope(self))? + "\n")?;
-        save("junit.xml", formats::junit(self))?;
-        save("index.html", formats::page(self))?;
-        save("report.json", self.json()?)
-    }
-
-    /// The text of `report.json`.
-    pub fn json(&self) -> Result<String> {
-        Ok(serde_json::to_string_pretty(self)? + "\n")
-    }
-
     /// One line for the staff.
-    pub fn line(&self) -> String {
+    pub fn summary_line(&self) -> String {
         let problem = match self.findings.first() {
             Some(finding) if self.problem.is_empty() => finding.to_string(),
             _ => self.problem.lines().next().unwrap_or_default().to_owned(),
@@ -328,7 +353,7 @@ impl Report {
         let late = if self.late.is_empty() { String::new() } else { format!(" ({})", self.late) };
         let result = match self.status {
             Status::Unfinished if self.tests.is_empty() => "not tested yet".to_owned(),
-            status => format!("{}, {}", self.grade(), status.word()),
+            status => format!("{}, {}", self.points_text(), status.label()),
         };
         format!("{}: {result}{late}{colon}{problem}", self.name)
     }
@@ -358,7 +383,7 @@ mod tests {
     /// A report with one test, which has failed under a secret and a public seed.
     fn report() -> Report {
         let run = |seed: u64, public| Graded {
-            wanted: RunSpec { seed, public, twice: false },
+            spec: RunSpec { seed, public, twice: false },
             verdict: "fail".to_owned(),
             cause: "deadlock".to_owned(),
             what: format!("deadlock (seed {seed}): Vec<u8> & \"all\" \u{1b}[31m"),

@@ -89,9 +89,9 @@ impl Roster {
 
     /// Whether the header is `Student,ID,…,Section` or `LastName,FirstName,ID,…,Section`.
     fn has_canvas_header(&self) -> bool {
-        self.position(&["student", "lastname"]) == Some(0)
-            && matches!(self.position(&["id"]), Some(1 | 2))
-            && self.position(&["section"]).is_some()
+        self.column_named(&["student", "lastname"]) == Some(0)
+            && matches!(self.column_named(&["id"]), Some(1 | 2))
+            && self.column_named(&["section"]).is_some()
     }
 
     fn index_people(&mut self) {
@@ -114,7 +114,7 @@ impl Roster {
     }
 
     /// The position of the first column with one of these folded names.
-    pub fn position(&self, names: &[&str]) -> Option<usize> {
+    pub fn column_named(&self, names: &[&str]) -> Option<usize> {
         self.folded_header.iter().position(|header| names.contains(&header.as_str()))
     }
 
@@ -169,7 +169,7 @@ impl Roster {
     /// column `ID` counts, because 12 may also be the university's number for another student.
     fn find_by_canvas_id(&self, number: &str) -> Vec<usize> {
         let id = normalise_id(number);
-        let id_column = self.position(&["id"]).unwrap_or(0);
+        let id_column = self.column_named(&["id"]).unwrap_or(0);
         let mut found = self.people_with(Key::Id(id.clone())).to_vec();
         found.retain(|&position| normalise_id(&self.people[position].cells[id_column]) == id);
         found

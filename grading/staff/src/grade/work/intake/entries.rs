@@ -226,14 +226,9 @@ fn list_tar(reader: impl Read) -> Result<Entries> {
         let name = String::from_utf8_lossy(&file.path_bytes()).into_owned();
         let Some(name) = clean_path(&name).filter(|_| !kind.is_dir()) else { continue };
 
-        // A tar archive stores a hard-linked file once, and its other names refer to that entry.
-        let target = file.link_name_bytes().filter(|_| kind.is_hard_link());
-        let target = target.and_then(|name| clean_path(&String::from_utf8_lossy(&name)));
-        let target = target.and_then(|name| entries.get(&name));
-
-        let (size, content) = match target.map(|entry| (entry.bytes, &entry.content)) {
-            Some((size, Content::Bytes(bytes))) => {
-                (size, load_content(&mut &bytes[..], &name, size, &mut bytes_left)?)
+        let (size, content) = match hard_link_target(&file, &entries) {
+            Some(Entry { bytes: size, content: Content::Bytes(bytes) }) => {
+                (*size, load_content(&mut &bytes[..], &name, *size, &mut bytes_left)?)
             }
             _ if kind.is_file() || kind == tar::EntryType::Continuous => {
                 let size = file.size();
@@ -244,4 +239,13 @@ fn list_tar(reader: impl Read) -> Result<Entries> {
         add_entry(&mut entries, name, content, size)?;
     }
     Ok(entries)
+}
+
+/// A tar archive stores a hard-linked file once, and its other names refer to that earlier entry.
+fn hard_link_target<'a>(file: &tar::Entry<impl Read>, earlier: &'a Entries) -> Option<&'a Entry> {
+    if !file.header().entry_type().is_hard_link() {
+        return None;
+    }
+    let name = clean_path(&String::from_utf8_lossy(&file.link_name_bytes()?))?;
+    earlier.get(&name)
 }

@@ -1,17 +1,17 @@
 //! Reads a submission in the forms in which students and courses send it.
 //!
 //! ```text
-//!   folder, ZIP, tar, tar.gz      unpack: entries in memory, links and junk left out
-//!   └ one archive in it           unpack it, too (Moodle puts each into a folder)
-//!     └ labs-main/raft/src/…      find the root: the learner's files tell
-//!       └ raft.rs alone           or a part of their path
+//!   folder, ZIP, tar, tar.gz      list its files, without generated ones and junk
+//!   └ one archive in it           unpack that too, because Moodle puts each into a folder
+//!     └ labs-main/raft/src/…      find the project's root by the paths of the student's files
+//!       └ raft.rs alone           or restore the part of their paths that is missing
 //! ```
 //!
 //! Only the student's files are taken, and only if they are ordinary Rust sources of a sensible
 //! size. Changes to other files are listed as ignored. Links are never followed. Nothing is written
 //! here, and no returned path leads outside the tree.
 //!
-//! An error says why the submission cannot be read, and what its author can do.
+//! An error continues the sentence "The submission …", and says what its author can do.
 
 mod entries;
 mod root;
@@ -30,8 +30,8 @@ use sha2::{Digest as _, Sha256};
 use super::loose::{self, Place};
 pub use entries::is_archive;
 use entries::{
-    Content, Entries, MAX_COMPARED_BYTES, MAX_UNPACKED_BYTES, add_entry, clean_path, list_folder,
-    unpack,
+    Content, Entries, Entry, MAX_COMPARED_BYTES, MAX_UNPACKED_BYTES, add_entry, clean_path,
+    list_folder, unpack,
 };
 use root::{Root, has_project};
 
@@ -47,7 +47,7 @@ const MAX_LISTED_FILES: usize = 5;
 /// The files of a submission.
 #[derive(Debug, Default)]
 pub struct Submission {
-    /// The learner's files, by their paths in the handout.
+    /// The student's files, by their paths in the handout.
     pub files: BTreeMap<String, String>,
     /// Files that were changed or added and do not count, with the reason.
     pub ignored: Vec<String>,
@@ -59,7 +59,7 @@ pub struct Submission {
 }
 
 impl Submission {
-    /// The hash of the learner's files.
+    /// The hash of the student's files.
     pub fn digest(&self) -> String {
         digest(self.files.iter().map(|(path, text)| (path.as_str(), text.as_str())))
     }
@@ -86,7 +86,7 @@ pub fn digest<'a>(files: impl IntoIterator<Item = (&'a str, &'a str)>) -> String
 /// Reads the submission at `path`.
 ///
 /// # Errors
-/// When it cannot be read, is too large, or has none of the learner's files. The text says what its
+/// When it cannot be read, is too large, or has none of the student's files. The text says what its
 /// author can do.
 pub fn read(path: &Path, handout: &Plan) -> Result<Submission> {
     let mut entries = if path.is_dir() {
@@ -178,7 +178,7 @@ fn into_submission(
     if !has_project(&entries, &handout.editable) {
         place_loose_sources(&mut entries, handout, &mut guesses);
     }
-    Ok(Submission { guesses, ..select(&entries, handout)? })
+    Ok(Submission { guesses, ..select_graded_files(&entries, handout)? })
 }
 
 /// Renames `raft.rs.txt`, as Windows and mail programs save it, unless there is a `raft.rs` too.
@@ -212,16 +212,16 @@ fn place_loose_sources(entries: &mut Entries, handout: &Plan, guesses: &mut Vec<
     }
 }
 
-/// Takes the learner's files, and lists the others that differ from the handout.
-fn select(entries: &Entries, handout: &Plan) -> Result<Submission> {
+/// Takes the student's files, and lists the others that differ from the handout.
+fn select_graded_files(entries: &Entries, handout: &Plan) -> Result<Submission> {
     let root = Root::find(entries, &handout.editable)?.ok_or_else(|| no_graded_files(entries))?;
 
     let mut submission = Submission::default();
     let mut total_bytes = 0;
     let mut changed_given_files = Vec::new();
-    for (full, entry) in entries {
-        let Some(name) = root.path_in_handout(full) else {
-            submission.ignored.push(format!("{full}: is outside of the project"));
+    for (sent_path, entry) in entries {
+        let Some(name) = root.path_in_handout(sent_path) else {
+            submission.ignored.push(format!("{sent_path}: is outside of the project"));
             continue;
         };
 
@@ -234,27 +234,17 @@ fn select(entries: &Entries, handout: &Plan) -> Result<Submission> {
             let script = Finding { file: name, line: 0, rule, name: "build.rs".into() };
             submission.findings.push(script);
         } else if !handout.is_editable(Path::new(&name)) {
-            let bytes = entry.read(MAX_COMPARED_BYTES).map(|bytes| with_lf(&bytes)).ok();
             match original {
                 // Cargo rewrites this file by itself, so a change to it is not worth reporting.
                 _ if name == "Cargo.lock" => {}
-                Some(original) if bytes == Some(with_lf(&original.bytes)) => {}
+                Some(original) if has_same_lines(entry, &original.bytes) => {}
                 Some(_) => changed_given_files.push(name),
                 None => ignore("is not one of the files that are graded"),
             }
         } else if !name.ends_with(".rs") {
             ignore("is not a Rust source");
-        } else if entry.bytes > MAX_FILE_BYTES || total_bytes + entry.bytes > MAX_TOTAL_BYTES {
-            bail!(
-                "has a file that is too large, {name}. At most {MAX_FILE_BYTES} bytes a file and \
-                 {MAX_TOTAL_BYTES} in all are read"
-            );
         } else {
-            let bytes = entry.read(MAX_FILE_BYTES).with_context(|| format!("has {name}, but"))?;
-            total_bytes += bytes.len() as u64;
-            let Some(text) = decode(&bytes) else {
-                bail!("has a file that is not UTF-8 text, {name}. Save it as UTF-8");
-            };
+            let text = read_graded_file(&name, entry, &mut total_bytes)?;
             submission.files.insert(name, text);
         }
     }
@@ -275,6 +265,26 @@ fn select(entries: &Entries, handout: &Plan) -> Result<Submission> {
 
     submission.findings.extend(rules::search(&submission.files));
     Ok(submission)
+}
+
+/// Reads one of the student's sources within the size limits, and adds its size to `total_bytes`.
+fn read_graded_file(name: &str, entry: &Entry, total_bytes: &mut u64) -> Result<String> {
+    if entry.bytes > MAX_FILE_BYTES || *total_bytes + entry.bytes > MAX_TOTAL_BYTES {
+        bail!(
+            "has a file that is too large, {name}. At most {MAX_FILE_BYTES} bytes a file and \
+             {MAX_TOTAL_BYTES} in all are read"
+        );
+    }
+
+    let bytes = entry.read(MAX_FILE_BYTES).with_context(|| format!("has {name}, but"))?;
+    *total_bytes += bytes.len() as u64;
+    decode(&bytes)
+        .with_context(|| format!("has a file that is not UTF-8 text, {name}. Save it as UTF-8"))
+}
+
+/// Whether a file equals `original`, apart from its line endings.
+fn has_same_lines(entry: &Entry, original: &[u8]) -> bool {
+    entry.read(MAX_COMPARED_BYTES).is_ok_and(|bytes| with_lf(&bytes) == with_lf(original))
 }
 
 /// Joins the first names, and counts the others.
@@ -299,6 +309,7 @@ fn decode(bytes: &[u8]) -> Option<String> {
         let units = bytes.chunks(2).map(|pair| to_unit([pair[0], *pair.get(1).unwrap_or(&0)]));
         String::from_utf16(&units.collect::<Vec<u16>>()).ok()
     };
+    // Without a byte-order mark, UTF-16 shows by the zero byte of the first character.
     let text = match bytes {
         [0xff, 0xfe, ..] | [_, 0, ..] => utf16(u16::from_le_bytes)?,
         [0xfe, 0xff, ..] | [0, ..] => utf16(u16::from_be_bytes)?,
@@ -308,7 +319,7 @@ fn decode(bytes: &[u8]) -> Option<String> {
     Some(text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
 }
 
-/// The error for a submission without the learner's files. It names what was sent, sources first.
+/// The error for a submission without the student's files. It names what was sent, sources first.
 fn no_graded_files(entries: &Entries) -> anyhow::Error {
     if entries.is_empty() {
         return anyhow!("has no files. Send the whole folder of the labs");

@@ -1,0 +1,71 @@
+//! `class.csv`: each student's points, in all and by part of the lab, and what explains them.
+//!
+//! Programs read this file, so its columns keep their order, and it has no byte-order mark.
+
+use super::{Lists, Row};
+use crate::grade::output::by_hand::Adjusted;
+use crate::grade::output::report::{Report, Status};
+use crate::grade::sheet::{self, decimal};
+
+const COLUMNS_BEFORE_PARTS: &[&str] = &["name", "status", "points", "max_points"];
+const COLUMNS_AFTER_PARTS: &[&str] =
+    &["cpu_s", "problem", "state", "grading", "later", "notes", "student"];
+
+impl Lists<'_> {
+    /// The text of the file. It has a column for each part of the lab that occurs in a report.
+    pub(super) fn class_table(&self, rows: &[Row]) -> String {
+        let tests = rows.iter().filter_map(Row::report).flat_map(|report| &report.tests);
+        let mut parts: Vec<&str> = Vec::new();
+        for test in tests {
+            if !parts.contains(&test.part.as_str()) {
+                parts.push(&test.part);
+            }
+        }
+
+        let header = [COLUMNS_BEFORE_PARTS, &parts, COLUMNS_AFTER_PARTS].concat();
+        let mut lines = vec![header.join(",")];
+        lines.extend(rows.iter().map(|row| self.class_line(row, &parts)));
+        lines.join("\n") + "\n"
+    }
+
+    /// A student's line in `class.csv`, with a cell for each of the lab's `parts`.
+    fn class_line(&self, row: &Row, parts: &[&str]) -> String {
+        let Row { member, counted, adjusted: Adjusted { points, explanation: by_hand } } = row;
+        let missing = Report { max_points: self.max_points, ..Report::default() };
+        let report = row.report().unwrap_or(&missing);
+        let status = if counted.is_some() { report.status.label() } else { "missing" };
+
+        // An unreadable upload has no grade yet, rather than 0 points.
+        let unadjusted = (report.status != Status::Unreadable).then_some(report.points);
+        let mut cells = vec![quote(&member.name), status.to_owned()];
+        cells.extend([points.or(unadjusted), Some(report.max_points)].map(decimal));
+        for part in parts {
+            let tests = report.tests.iter().filter(|test| test.part == *part);
+            cells.push(decimal(Some(tests.map(|test| test.points).sum())));
+        }
+
+        let state = counted.map(|_| format!("{}, files {}", report.state, report.digest));
+        let grading =
+            counted.map(|counted| format!("{} of {}", counted.number, counted.newest_number));
+        let later_failure = counted
+            .and_then(|counted| counted.later_failure.as_ref())
+            .map(|failure| format!("{}: {}", failure.status.label(), failure.reasons()));
+        let notes = report.all_notes().chain([by_hand]).filter(|note| !note.is_empty());
+        cells.extend([
+            // An empty sum is -0.0, and adding 0.0 removes the sign.
+            format!("{:.1}", 0.0 + report.cpu_s),
+            quote(&report.reasons()),
+            quote(&state.unwrap_or_default()),
+            grading.unwrap_or_default(),
+            quote(&later_failure.unwrap_or_default()),
+            quote(&notes.cloned().collect::<Vec<_>>().join(" ")),
+            quote(self.full_name(member)),
+        ]);
+        cells.join(",")
+    }
+}
+
+/// A cell of text, which no spreadsheet evaluates as a formula.
+fn quote(text: &str) -> String {
+    format!("\"{}\"", sheet::escape_formulas(text).replace('"', "\"\""))
+}

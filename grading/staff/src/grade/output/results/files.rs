@@ -1,0 +1,149 @@
+//! Lists, reads and copies gradings on disk.
+//!
+//! A *grading* is a folder with the results of one attempt to grade a submission. A student's
+//! folder has all of them under `runs/1`, `runs/2` and so on, and a copy of one at its top.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use anyhow::{Context as _, Result};
+use serde::de::DeserializeOwned;
+
+/// The files of a grading. The report is copied last, so its presence shows that a copy is
+/// complete.
+const FILES: [&str; 8] = [
+    "submission",
+    "output",
+    "pictures",
+    "grade.toml",
+    "index.html",
+    "junit.xml",
+    "results.json",
+    REPORT,
+];
+pub const REPORT: &str = "report.json";
+
+/// A grading on disk. Two listings of it differ if its report was rewritten in between.
+#[derive(Clone, PartialEq)]
+pub struct Grading {
+    pub number: u64,
+    pub folder: PathBuf,
+    report_bytes: Option<u64>,
+    report_modified: Option<SystemTime>,
+}
+
+impl Grading {
+    /// The gradings in a student's folder. Earlier releases kept their only one at the top.
+    pub fn list(student_folder: &Path) -> Vec<Grading> {
+        let numbers = grading_numbers(student_folder);
+        if numbers.is_empty() {
+            return vec![Grading::new(1, student_folder.to_owned())];
+        }
+        numbers
+            .into_iter()
+            .map(|number| Grading::new(number, run_folder(student_folder, number)))
+            .collect()
+    }
+
+    fn new(number: u64, folder: PathBuf) -> Grading {
+        let metadata = fs::metadata(folder.join(REPORT)).ok();
+        let report_bytes = metadata.as_ref().map(fs::Metadata::len);
+        let report_modified = metadata.and_then(|metadata| metadata.modified().ok());
+        Grading { number, folder, report_bytes, report_modified }
+    }
+}
+
+pub fn run_folder(student_folder: &Path, number: u64) -> PathBuf {
+    student_folder.join("runs").join(number.to_string())
+}
+
+/// The numbers of the gradings of a submission.
+pub fn grading_numbers(student_folder: &Path) -> Vec<u64> {
+    let entries = fs::read_dir(student_folder.join("runs")).into_iter().flatten().flatten();
+    let mut numbers: Vec<u64> =
+        entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
+    numbers.sort_unstable();
+    numbers
+}
+
+/// Earlier releases kept only one grading, directly in the student's directory. This makes it the
+/// first grading in `runs`.
+pub fn migrate_legacy_grading(student_folder: &Path) -> Result<()> {
+    if grading_numbers(student_folder).is_empty() && student_folder.join(REPORT).exists() {
+        let new = student_folder.join("runs/new");
+        copy(student_folder, &new)?;
+        fs::rename(new, run_folder(student_folder, 1))?;
+    }
+    Ok(())
+}
+
+/// The names in a folder, which may not exist yet.
+pub fn names_in(folder: &Path) -> Result<BTreeSet<String>> {
+    let entries = fs::read_dir(folder).into_iter().flatten();
+    entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+}
+
+/// Saves the graded files and the grade file, so that `--again` can repeat the grading.
+pub fn save_inputs(
+    folder: &Path,
+    files: &BTreeMap<String, String>,
+    grade_file: &str,
+) -> Result<()> {
+    for (name, text) in files {
+        let path = folder.join("submission").join(name);
+        fs::create_dir_all(path.parent().unwrap_or(folder))?;
+        fs::write(&path, text).with_context(|| path.display().to_string())?;
+    }
+    fs::write(folder.join("grade.toml"), grade_file).context("cannot write the grade.toml")
+}
+
+/// The report in a folder; `None` if there is none.
+pub fn read_report<T: DeserializeOwned>(folder: &Path) -> Result<Option<T>> {
+    let path = folder.join(REPORT);
+    match fs::read(&path) {
+        Ok(bytes) => {
+            serde_json::from_slice(&bytes).with_context(|| path.display().to_string()).map(Some)
+        }
+        Err(error) if [ErrorKind::NotFound, ErrorKind::NotADirectory].contains(&error.kind()) => {
+            Ok(None)
+        }
+        Err(error) => Err(error).context(path.display().to_string()),
+    }
+}
+
+/// Replaces the grading in one folder by that in another one.
+pub fn copy(from: &Path, to: &Path) -> Result<()> {
+    fs::create_dir_all(to).with_context(|| to.display().to_string())?;
+
+    // Remove the report first, so that an interrupted copy does not look complete.
+    for name in [REPORT].iter().chain(&FILES) {
+        let old = to.join(name);
+        let removed = if old.is_dir() { fs::remove_dir_all(&old) } else { fs::remove_file(&old) };
+        if let Err(error) = removed
+            && error.kind() != ErrorKind::NotFound
+        {
+            return Err(error).context(old.display().to_string());
+        }
+    }
+
+    for name in FILES {
+        copy_tree(&from.join(name), &to.join(name)).context(from.display().to_string())?;
+    }
+    Ok(())
+}
+
+fn copy_tree(from: &Path, to: &Path) -> std::io::Result<()> {
+    if from.is_dir() {
+        fs::create_dir_all(to)?;
+        for entry in fs::read_dir(from)? {
+            let name = entry?.file_name();
+            copy_tree(&from.join(&name), &to.join(&name))?;
+        }
+    } else if from.exists() {
+        fs::copy(from, to)?;
+    }
+    Ok(())
+}
