@@ -7,6 +7,8 @@ use zip::write::SimpleFileOptions;
 
 use super::*;
 
+const SYMLINK_MODE: u32 = 0o120_777;
+
 /// Reads a submission for a small handout, in which students edit the module `raft`.
 fn read_path(path: &Path) -> Result<Submission> {
     let editable = vec!["raft/src/raft.rs".to_owned(), "raft/src/raft/".to_owned()];
@@ -19,8 +21,6 @@ fn read_path(path: &Path) -> Result<Submission> {
 fn temporary(name: &str) -> PathBuf {
     std::env::temp_dir().join(format!("lab-intake-{}-{name}", std::process::id()))
 }
-
-const SYMLINK_MODE: u32 = 0o120_777;
 
 fn zip_of(files: &[(&str, &[u8])]) -> Vec<u8> {
     let mut zip = zip::ZipWriter::new(Cursor::new(Vec::new()));
@@ -56,6 +56,10 @@ fn gzip_of(bytes: &[u8]) -> Vec<u8> {
     gzip.finish().unwrap()
 }
 
+fn utf16(text: &str) -> Vec<u8> {
+    text.encode_utf16().flat_map(u16::to_le_bytes).collect()
+}
+
 /// Reads a submission that is a single file. Tests run in parallel, so `name` must be unique.
 fn read_bytes(name: &str, bytes: &[u8]) -> Result<Submission> {
     let path = temporary(name);
@@ -73,10 +77,12 @@ fn names(submission: &Submission) -> Vec<&str> {
 #[test]
 fn each_form_of_a_submission_is_read() {
     let (raft, log): (&[u8], &[u8]) = (b"mod log;\n", b"fn log() {}\n");
+    // The start of a file in which macOS stores the attributes of another one.
     let apple_double: &[u8] = b"\0\x05\x16\x07\0\x02\0\0Mac OS X        ";
     let plain = [("labs/raft/src/raft.rs", raft), ("labs/raft/src/raft/log.rs", log)];
     let top = [("raft/src/raft.rs", raft), ("raft/src/raft/log.rs", log)];
     let forms: Vec<(&str, Vec<u8>)> = vec![
+        // Kinds of archives, and the paths that packing tools write.
         ("zip", zip_of(&plain)),
         ("top", zip_of(&top)),
         ("bsdtar", zip_of(&top.map(|(name, text)| (&*format!("./{name}").leak(), text)))),
@@ -84,12 +90,14 @@ fn each_form_of_a_submission_is_read() {
         ("absolute", tar_of(&top.map(|(name, text)| (&*format!("/home/a/{name}").leak(), text)))),
         ("tar", tar_of(&plain)),
         ("tar.gz", gzip_of(&tar_of(&plain))),
+        // Archives within archives.
         ("zip in zip", zip_of(&[("homework.zip", &zip_of(&plain))])),
         ("one archive twice", {
             let zip = zip_of(&plain);
             zip_of(&[("labs (1).zip", &zip), ("labs.zip", &zip)])
         }),
         ("tar.gz in zip", zip_of(&[("a/labs.tar.gz", &gzip_of(&tar_of(&plain)))])),
+        // What operating systems and editors do to files.
         (
             "windows",
             zip_of(&[
@@ -129,6 +137,7 @@ fn each_form_of_a_submission_is_read() {
         ),
         ("old editor", zip_of(&[(top[0].0, b"mod log;\r"), (top[1].0, b"fn log() {}\r")])),
         ("notepad", zip_of(&[("labs/raft/src/raft.rs.txt", raft), plain[1]])),
+        // Too few folders, or too many.
         ("crate alone", zip_of(&[("src/raft.rs", raft), ("src/raft/log.rs", log)])),
         ("files alone", zip_of(&[("raft.rs", raft), ("raft/log.rs", log)])),
         (
@@ -154,16 +163,13 @@ fn each_form_of_a_submission_is_read() {
     }
 }
 
-fn utf16(text: &str) -> Vec<u8> {
-    text.encode_utf16().flat_map(u16::to_le_bytes).collect()
-}
-
 /// The error for an unreadable submission gives the reason and a remedy.
 #[test]
 fn unreadable_forms_name_a_remedy() {
     let raft: &[u8] = b"fn f() {}";
     let big = vec![b'x'; usize::try_from(MAX_FILE_BYTES).unwrap() + 1];
     let good = zip_of(&[("raft/src/raft.rs", raft)]);
+    // Each case has a name, the bytes that are sent, and the expected reason and remedy.
     let forms: Vec<(&str, Vec<u8>, &str, &str)> = vec![
         ("empty", Vec::new(), "is empty", "Send it again"),
         ("rar", b"Rar!\x1a\x07\0".to_vec(), "RAR", "as ZIP or tar.gz"),
@@ -274,6 +280,7 @@ fn a_folder_gives_the_files_of_the_learner_and_a_list_of_the_others() {
     let found: Vec<Rule> = submission.findings.iter().map(|finding| finding.rule).collect();
     assert_eq!(found, [Rule::BuildScript, Rule::Processes]);
 
+    // A given file that differs only in its line endings is not reported.
     write("Makefile", "all:\r\n\tlab\r\n");
     assert!(!read_path(&folder).unwrap().ignored.iter().any(|line| line.contains("Makefile")));
     fs::remove_dir_all(&folder).unwrap();
