@@ -4,13 +4,17 @@
 //! 64-bit numbers are written as strings, and can also be read as numbers. A field with its default
 //! value is left out. Names can be read in snake case and in camel case.
 //!
-//! The macros at the end declare a message once for both protobuf and JSON. They implement [`Json`]
-//! for it by calling [`Field`] for each of its fields.
+//! The module `macros` declares a message once for both protobuf and JSON. It implements [`Json`]
+//! for the message by calling [`Field`] for each of its fields.
+
+mod macros;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD as BASE64, STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use serde_json::{Map, Value};
 use tonic::Status;
+
+pub(crate) use macros::{alike, messages, name, oneofs};
 
 /// A type that is converted to and from a single JSON value.
 pub trait Json: Sized {
@@ -25,7 +29,7 @@ pub trait Json: Sized {
     /// Appends the text of [`to_json`](Json::to_json). Messages write it without the [`Value`],
     /// which needs a kilobyte for each key of a range.
     fn write_json(&self, to: &mut Vec<u8>) {
-        let _ = serde_json::to_writer(to, &self.to_json()); // a Vec takes everything
+        let _ = serde_json::to_writer(to, &self.to_json()); // writing to a Vec cannot fail
     }
 }
 
@@ -43,7 +47,7 @@ pub(crate) trait Field: Sized {
         self.put(name, &mut fields);
         for (name, value) in fields {
             begin_field(&name, to);
-            let _ = serde_json::to_writer(&mut *to, &value); // a Vec takes everything
+            let _ = serde_json::to_writer(&mut *to, &value); // writing to a Vec cannot fail
         }
     }
 }
@@ -106,12 +110,18 @@ fn to_snake_case(name: &str) -> String {
     text
 }
 
+/// Decodes either alphabet of base64, with or without padding.
+fn decode_base64(text: &str) -> Option<Vec<u8>> {
+    let unpadded = text.trim_end_matches('=');
+    STANDARD_NO_PAD.decode(unpadded).or_else(|_| URL_SAFE_NO_PAD.decode(unpadded)).ok()
+}
+
 impl Json for Vec<u8> {
     fn from_json(value: Value) -> Result<Vec<u8>, String> {
-        let bytes = value.as_str().map(|text| text.trim_end_matches('=')).and_then(|text| {
-            STANDARD_NO_PAD.decode(text).or_else(|_| URL_SAFE_NO_PAD.decode(text)).ok()
-        });
-        bytes.ok_or_else(|| "must be a string in base64".to_owned())
+        value
+            .as_str()
+            .and_then(decode_base64)
+            .ok_or_else(|| "must be a string in base64".to_owned())
     }
 
     fn to_json(&self) -> Value {
@@ -277,107 +287,3 @@ pub(crate) fn read<T: Json>(body: &[u8]) -> Result<T, Status> {
     let value = serde_json::from_slice(body).map_err(|error| format!("not JSON: {error}"));
     value.and_then(T::from_json).map_err(Status::invalid_argument)
 }
-
-/// Declares messages for protobuf and for JSON. Each field has its options for prost in
-/// parentheses.
-macro_rules! messages {
-    ($($(#[$about:meta])* pub struct $message:ident {
-        $($(#[$note:meta])* pub $field:ident: $type:ty = ($($prost:tt)*) $(=> $name:literal)?,)*
-    })*) => {$(
-        $(#[$about])*
-        #[derive(Clone, PartialEq, prost::Message)]
-        pub struct $message {
-            $($(#[$note])* #[prost($($prost)*)] pub $field: $type,)*
-        }
-
-        impl $crate::json::Json for $message {
-            fn from_json(value: serde_json::Value) -> Result<$message, String> {
-                #[allow(unused_mut, reason = "some messages are empty")]
-                let mut fields = $crate::json::Fields::new(value)?;
-                let message = $message {
-                    $($field: $crate::json::Field::take(
-                        $crate::json::name!($field $($name)?), &mut fields)?,)*
-                };
-                fields.reject_unknown()?;
-                Ok(message)
-            }
-
-            fn to_json(&self) -> serde_json::Value {
-                #[allow(unused_mut, reason = "some messages are empty")]
-                let mut to = serde_json::Map::new();
-                $($crate::json::Field::put(
-                    &self.$field, $crate::json::name!($field $($name)?), &mut to);)*
-                to.into()
-            }
-
-            fn write_json(&self, to: &mut Vec<u8>) {
-                to.push(b'{');
-                $($crate::json::Field::write(
-                    &self.$field, $crate::json::name!($field $($name)?), to);)*
-                to.push(b'}');
-            }
-        }
-    )*};
-}
-
-/// Declares several [`messages`] that have the same fields.
-macro_rules! alike {
-    ([$($message:ident),+] $fields:tt) => {
-        $($crate::json::messages! { pub struct $message $fields })+
-    };
-}
-
-/// The name of a field in JSON: the explicit one, or else its name in Rust.
-macro_rules! name {
-    ($field:ident) => {
-        stringify!($field)
-    };
-    ($field:ident $name:literal) => {
-        $name
-    };
-}
-
-/// Declares alternatives. In JSON, each is a field of the message that contains them.
-macro_rules! oneofs {
-    ($(pub enum $choice:ident {
-        $($variant:ident($type:ty) = ($($prost:tt)*) => $name:literal,)*
-    })*) => {$(
-        #[derive(Clone, PartialEq, prost::Oneof)]
-        pub enum $choice {
-            $(#[prost($($prost)*)] $variant($type),)*
-        }
-
-        impl $crate::json::Field for Option<$choice> {
-            fn take(_: &str, from: &mut $crate::json::Fields) -> Result<Self, String> {
-                let mut found = None;
-                $(if let Some(value) = $crate::json::Field::take($name, from)? {
-                    if found.replace($choice::$variant(value)).is_some() {
-                        return Err(format!("{} conflicts with the field before it", $name));
-                    }
-                })*
-                Ok(found)
-            }
-
-            fn put(&self, _: &str, to: &mut serde_json::Map<String, serde_json::Value>) {
-                match self {
-                    $(Some($choice::$variant(value)) => {
-                        to.insert($name.to_owned(), $crate::json::Json::to_json(value));
-                    })*
-                    None => {}
-                }
-            }
-
-            fn write(&self, _: &str, to: &mut Vec<u8>) {
-                match self {
-                    $(Some($choice::$variant(value)) => {
-                        $crate::json::begin_field($name, to);
-                        $crate::json::Json::write_json(value, to);
-                    })*
-                    None => {}
-                }
-            }
-        }
-    )*};
-}
-
-pub(crate) use {alike, messages, name, oneofs};

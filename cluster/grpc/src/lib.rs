@@ -13,8 +13,10 @@
 #![doc(hidden)] // internal: not part of the API reference, and new items are not promised
 #![forbid(unsafe_code)]
 
+mod backend;
 mod budget;
 mod call;
+mod gateway;
 mod json;
 mod limits;
 pub mod messages;
@@ -23,12 +25,14 @@ mod server;
 mod size;
 
 use hyper::body::Incoming;
-use serde_json::Value;
 use tonic::body::Body;
 use tonic::codegen::http;
 
+pub use backend::{Backend, Then};
 pub use budget::{Budget, Share};
 use call::Caller;
+use gateway::{WriteJson, read_json_of};
+pub use gateway::{call_json, call_json_within};
 pub use json::Json;
 pub use limits::Limits;
 use messages::*;
@@ -50,9 +54,6 @@ const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
 /// The value of [`AlarmRequest::action`] that raises an alarm.
 const ACTIVATE: i32 = 1;
-
-/// The initial size of the buffer for an answer in JSON, which is enough for a small one.
-const JSON_BUFFER_BYTES: usize = 256;
 
 /// Generates [`Request`], [`Response`], their conversions and both routers from a table of calls.
 ///
@@ -128,7 +129,7 @@ macro_rules! calls {
             }
         }
 
-/// Serves one gRPC call, according to its path.
+        /// Serves one gRPC call, according to its path.
         async fn route<B: Backend>(
             caller: &Caller<B>,
             request: http::Request<Incoming>,
@@ -192,108 +193,4 @@ fn into_request(message: impl Into<Request> + 'static) -> Result<Request, Status
         }
         _ => Ok(message.into()),
     }
-}
-
-/// Writes the answer to a call as JSON.
-type WriteJson = fn(Response) -> Result<Vec<u8>, Status>;
-
-/// Reads the arguments of one type of call. Returns them with the function that writes its answer.
-fn read_json_of<Args, Answer>(body: &[u8]) -> Result<(Request, WriteJson), Status>
-where
-    Args: Json + Into<Request> + 'static,
-    Answer: Json + TryFrom<Response, Error = Status>,
-{
-    size::check_json(body)?;
-    let write: WriteJson = |answer| {
-        let mut text = Vec::with_capacity(JSON_BUFFER_BYTES);
-        Answer::try_from(answer)?.write_json(&mut text);
-        Ok(text)
-    };
-    Ok((into_request(json::read::<Args>(body)?)?, write))
-}
-
-/// Executes the call with this path of etcd's JSON gateway, such as `/v3/kv/range`. The caller has
-/// checked that the client may call.
-pub fn call_json(
-    backend: &impl Backend,
-    path: &str,
-    body: &[u8],
-    then: impl FnOnce(Result<Value, Status>) + Send + 'static,
-) {
-    let unlimited = Budget::new(usize::MAX).share();
-    let parse = |text: Vec<u8>| {
-        serde_json::from_slice(&text).map_err(|problem| Status::internal(problem.to_string()))
-    };
-    call_json_within(backend, path, body, &unlimited, move |text| then(text.and_then(parse)));
-}
-
-/// Like [`call_json`], but charges the call's memory to a share of a budget, and returns the answer
-/// as JSON text.
-pub fn call_json_within(
-    backend: &impl Backend,
-    path: &str,
-    body: &[u8],
-    share: &Share,
-    then: impl FnOnce(Result<Vec<u8>, Status>) + Send + 'static,
-) {
-    let (request, write) = match read_json(path, body) {
-        Ok(call) => call,
-        Err(problem) => return then(Err(problem)),
-    };
-
-    let is_learner = path == "/v3/maintenance/status" && backend.is_learner();
-    let on_answer = move |answer: Result<Response, Status>| {
-        let mut text = answer.and_then(write);
-        if is_learner && let Ok(status) = &mut text {
-            append_is_learner(status);
-        }
-        then(text);
-    };
-    backend.call_within(request, share, Box::new(on_answer));
-}
-
-/// Adds the field that [`StatusResponse`] lacks to its JSON text.
-fn append_is_learner(text: &mut Vec<u8>) {
-    text.pop(); // the closing brace
-    text.extend_from_slice(br#","isLearner":true}"#);
-}
-
-/// Receives the outcome of a call. It can be called on any thread.
-pub type Then = Box<dyn FnOnce(Result<Response, Status>) + Send>;
-
-/// Executes calls.
-pub trait Backend: Send + Sync + 'static {
-    /// Begins a call. Must not block.
-    fn call(&self, request: Request, then: Then);
-
-    /// Begins a call whose request is counted in `share`. A backend with large answers enlarges the
-    /// share before it makes one, or answers with [`no_room`]. By default, answers are counted only
-    /// after they are made.
-    fn call_within(&self, request: Request, share: &Share, then: Then) {
-        let _ = share;
-        self.call(request, then);
-    }
-
-    /// Whether this server receives the log without voting: the field `isLearner` of the status.
-    fn is_learner(&self) -> bool {
-        false
-    }
-
-    /// Passes a backup to `send`, part by part, or an error. Returns early if `send` returns
-    /// `false`, which means that the client has disconnected. Runs on a thread of its own.
-    fn back_up(&self, send: &mut dyn FnMut(Result<SnapshotResponse, Status>) -> bool);
-
-    /// Like [`back_up`](Backend::back_up), for a backend that may have to wait before the first
-    /// part. It should give up once `is_awaited` returns `false`.
-    fn back_up_while(
-        &self,
-        is_awaited: &dyn Fn() -> bool,
-        send: &mut dyn FnMut(Result<SnapshotResponse, Status>) -> bool,
-    ) {
-        let _ = is_awaited;
-        self.back_up(send);
-    }
-
-    /// Whether this token authenticates a client without a certificate.
-    fn accepts(&self, token: &[u8]) -> bool;
 }

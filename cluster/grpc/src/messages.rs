@@ -1,8 +1,16 @@
 //! The messages of etcd's API, version 3. Names and numbers are those of its `rpc.proto`.
 //!
-//! Unsupported fields are declared too, so that a server can name them when it rejects them. Where
-//! a field has a different name in protobuf's JSON, that name follows `=>`. An `i32` is an
-//! enumeration, whose names are in `json::choices`.
+//! Unsupported fields are declared too, so that a server can name them when it rejects them. A
+//! *revision* is the version of the whole store, which grows with every change.
+//!
+//! Three macros give each type both its protobuf and its JSON encoding: `messages!` declares
+//! structs, `alike!` several structs with the same fields, and `oneofs!` the enums for protobuf's
+//! `oneof`. A field is written as:
+//!
+//! ```text
+//! pub name: Type = (arguments of #[prost]) => "name in JSON, if it differs",
+//! ```
+//! An `i32` is an enumeration, whose names are in `json::choices`.
 
 use prost::Enumeration;
 
@@ -44,6 +52,7 @@ messages! {
         pub max_create_revision: i64 = (int64, tag = 13),
     }
 
+    /// `count` is the number of keys in the range. `more` says that `limit` has cut `kvs` short.
     pub struct RangeResponse {
         pub header: Option<ResponseHeader> = (message, optional, tag = 1),
         pub kvs: Vec<KeyValue> = (message, repeated, tag = 2),
@@ -51,6 +60,7 @@ messages! {
         pub count: i64 = (int64, tag = 4),
     }
 
+    /// Writes one key. `prev_kv` asks for its previous state in the response.
     pub struct PutRequest {
         pub key: Vec<u8> = (bytes = "vec", tag = 1),
         pub value: Vec<u8> = (bytes = "vec", tag = 2),
@@ -60,17 +70,20 @@ messages! {
         pub ignore_lease: bool = (bool, tag = 6),
     }
 
+    /// Has the previous state of the key, if it existed and the request asked for it.
     pub struct PutResponse {
         pub header: Option<ResponseHeader> = (message, optional, tag = 1),
         pub prev_kv: Option<KeyValue> = (message, optional, tag = 2),
     }
 
+    /// Deletes the keys that a [`RangeRequest`] with the same `key` and `range_end` would read.
     pub struct DeleteRangeRequest {
         pub key: Vec<u8> = (bytes = "vec", tag = 1),
         pub range_end: Vec<u8> = (bytes = "vec", tag = 2),
         pub prev_kv: bool = (bool, tag = 3),
     }
 
+    /// Counts the deleted keys, and lists them if the request has set `prev_kv`.
     pub struct DeleteRangeResponse {
         pub header: Option<ResponseHeader> = (message, optional, tag = 1),
         pub deleted: i64 = (int64, tag = 2),
@@ -82,6 +95,7 @@ messages! {
         pub request: Option<RequestKind> = (oneof = "RequestKind", tags = "1, 2, 3, 4"),
     }
 
+    /// The result of one [`RequestOp`].
     pub struct ResponseOp {
         pub response: Option<ResponseKind> = (oneof = "ResponseKind", tags = "1, 2, 3"),
     }
@@ -102,12 +116,14 @@ messages! {
         pub failure: Vec<RequestOp> = (message, repeated, tag = 3),
     }
 
+    /// Says whether all conditions held, with a result for each operation that was executed.
     pub struct TxnResponse {
         pub header: Option<ResponseHeader> = (message, optional, tag = 1),
         pub succeeded: bool = (bool, tag = 2),
         pub responses: Vec<ResponseOp> = (message, repeated, tag = 3),
     }
 
+    /// The state of the server that was asked. `leader` is a member id, and sizes are in bytes.
     pub struct StatusResponse {
         pub header: Option<ResponseHeader> = (message, optional, tag = 1),
         pub version: String = (string, tag = 2),
@@ -124,6 +140,7 @@ messages! {
         pub linearizable: bool = (bool, tag = 1),
     }
 
+    /// A server of the cluster. A learner receives the log, but does not vote.
     pub struct Member {
         pub id: u64 = (uint64, tag = 1) => "ID",
         pub name: String = (string, tag = 2),
@@ -132,22 +149,26 @@ messages! {
         pub is_learner: bool = (bool, tag = 5) => "isLearner",
     }
 
+    /// Adds a server, which the other servers reach at `peer_urls`.
     pub struct MemberAddRequest {
         pub peer_urls: Vec<String> = (string, repeated, tag = 1) => "peerURLs",
         pub is_learner: bool = (bool, tag = 2) => "isLearner",
     }
 
+    /// The new member with its id, and all members after the change.
     pub struct MemberAddResponse {
         pub header: Option<ResponseHeader> = (message, optional, tag = 1),
         pub member: Option<Member> = (message, optional, tag = 2),
         pub members: Vec<Member> = (message, repeated, tag = 3),
     }
 
+    /// Gives a member another address.
     pub struct MemberUpdateRequest {
         pub id: u64 = (uint64, tag = 1) => "ID",
         pub peer_urls: Vec<String> = (string, repeated, tag = 2) => "peerURLs",
     }
 
+    /// Exchanges a password for a token, which the client sends with its later calls.
     pub struct AuthenticateRequest {
         pub name: String = (string, tag = 1),
         pub password: String = (string, tag = 2),
@@ -184,18 +205,22 @@ messages! {
     }
 }
 
+// Requests without arguments.
 alike! { [StatusRequest, SnapshotRequest, DefragmentRequest] {} }
 
+// Requests that only name a member.
 alike! { [MemberRemoveRequest, MemberPromoteRequest] {
     pub id: u64 = (uint64, tag = 1) => "ID",
 } }
 
+// Responses that list all members.
 alike! { [MemberListResponse, MemberRemoveResponse, MemberUpdateResponse, MemberPromoteResponse] {
     pub header: Option<ResponseHeader> = (message, optional, tag = 1),
     pub members: Vec<Member> = (message, repeated, tag = 2),
 } }
 
 oneofs! {
+    /// The operation in a [`RequestOp`].
     pub enum RequestKind {
         Range(RangeRequest) = (message, tag = 1) => "request_range",
         Put(PutRequest) = (message, tag = 2) => "request_put",
@@ -203,12 +228,14 @@ oneofs! {
         Txn(TxnRequest) = (message, tag = 4) => "request_txn",
     }
 
+    /// The result in a [`ResponseOp`].
     pub enum ResponseKind {
         Range(RangeResponse) = (message, tag = 1) => "response_range",
         Put(PutResponse) = (message, tag = 2) => "response_put",
         DeleteRange(DeleteRangeResponse) = (message, tag = 3) => "response_delete_range",
     }
 
+    /// The value with which a [`Compare`] compares a property of its key.
     pub enum CompareOperand {
         Version(i64) = (int64, tag = 4) => "version",
         CreateRevision(i64) = (int64, tag = 5) => "create_revision",
