@@ -216,15 +216,8 @@ impl Settings {
 
         let listen = settings.listen.as_deref().unwrap_or(for_servers(own));
         let listen = resolve(listen, "--listen")?;
-        if let Some(open) = listen.iter().find(|address| !address.ip().is_loopback())
-            && settings.tls.is_none()
-            && !settings.insecure
-        {
-            bail!(
-                "{open} can be reached from other machines, and nothing is encrypted or \
-                 authenticated: give --tls, listen on a loopback address, or add --insecure in a \
-                 network that you trust"
-            );
+        if settings.tls.is_none() && !settings.insecure {
+            require_loopback(&listen)?;
         }
 
         ensure!(
@@ -247,6 +240,18 @@ impl Settings {
         let name = settings.name.unwrap_or_else(|| service.to_owned());
         Ok(Config { id, members, name, data, listen, log_bytes, tls, record: settings.record })
     }
+}
+
+/// Checks that a server without TLS cannot be reached from other machines by accident.
+fn require_loopback(addresses: &[SocketAddr]) -> anyhow::Result<()> {
+    if let Some(public) = addresses.iter().find(|address| !address.ip().is_loopback()) {
+        bail!(
+            "{public} can be reached from other machines, and nothing is encrypted or \
+             authenticated: give --tls, listen on a loopback address, or add --insecure in a \
+             network that you trust"
+        );
+    }
+    Ok(())
 }
 
 /// Reads the certificate of server `id`, and checks that it was issued for that server.

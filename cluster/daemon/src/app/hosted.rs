@@ -142,21 +142,22 @@ impl<M: StateMachine> Running for Server<M> {
         }
 
         // A report does not say how much space is free, so all servers get the same rank.
+        const EQUAL_RANK: u64 = 1;
         let mut ranks = BTreeMap::new();
         for (number, end) in raft.other_members() {
             if report::ask(&end).is_some_and(|report| report.has_room) {
-                ranks.insert(number.get() as u32, 1);
+                ranks.insert(number.get() as u32, EQUAL_RANK);
             }
         }
         ranks
     }
 
-    fn check_ready(&self, then: Readiness) {
+    fn check_ready(&self, on_result: Readiness) {
         let raft = self.rsm.raft().clone();
-        let Some(commit) = self.leader_commit() else { return then(Err("no leader answers")) };
+        let Some(commit) = self.leader_commit() else { return on_result(Err("no leader answers")) };
         let has_caught_up =
             move || raft.inspect(|node| node.leader().is_some() && node.applied().get() >= commit);
-        self.group.await_ready(self.rsm.raft(), has_caught_up, then);
+        self.group.await_ready(self.rsm.raft(), has_caught_up, on_result);
     }
 
     fn metrics(&self) -> String {

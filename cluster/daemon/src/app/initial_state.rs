@@ -11,6 +11,8 @@
 //! | include one with another state | warns, and saves nothing |
 //! | include one that is not a founder | saves nothing, because the log is older than this server |
 //!
+//! A *founder* is a server that started before there was any request in its log.
+//!
 //! A server that has saved nothing replays its log at each start, so a restart with the right state
 //! repairs it.
 
@@ -138,7 +140,7 @@ fn ask_once(group: &Group, members: &[u32]) -> Answers {
         let sender = sender.clone();
         group.endpoint.end(id).call_then::<Ask>(&(), move |reply| {
             if !matches!(reply, Err(CallError::NoReply)) {
-                let _ = sender.try_send((id, reply.ok())); // it may be too late
+                let _ = sender.try_send((id, reply.ok())); // fails if nobody waits any more
             }
         });
     }

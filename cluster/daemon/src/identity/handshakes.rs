@@ -90,6 +90,22 @@ impl HandshakeState {
         }
         self.has_seen_data |= sees_data;
     }
+
+    /// Remembers that the caller was admitted, or that this server must exit. The handshake of a
+    /// refused caller stays pending.
+    fn record_ruling(&mut self, ruling: &Ruling, caller: Option<Caller>) {
+        match (ruling, caller) {
+            (Ok(()), Some(caller)) => {
+                if let Some(handshake) = self.pending.remove(&caller.id) {
+                    self.admitted.insert(caller.id, handshake);
+                }
+            }
+            (Err(objection), _) if objection.must_exit => {
+                self.exit_reason = Some(objection.clone());
+            }
+            _ => {}
+        }
+    }
 }
 
 /// Returns the later of two handshakes from one process. Each pair of servers has two connections,
@@ -138,7 +154,8 @@ impl Identity {
     /// Applies the rules, to a peer's handshake if there is one, and saves the result.
     fn decide(&self, call: Option<(Caller, Handshake)>) -> Ruling {
         let before = self.stored.lock().clone();
-        let ruling = self.apply_rules(call, before.is_new.then(|| self.file.lock()));
+        let file = if before.is_new { Some(self.file.lock()) } else { None };
+        let ruling = self.apply_rules(call, file);
         if self.stored.lock().must_be_saved_now(&before) {
             self.save();
         }
@@ -193,13 +210,7 @@ impl Identity {
         *stored = decision.stored;
         state.offer = decision.offer;
         state.must_start_over = decision.starts_over;
-        match (&decision.ruling, caller) {
-            (Ok(()), Some(caller)) => state.admitted.extend(state.pending.remove_entry(&caller.id)),
-            (Err(objection), _) if objection.must_exit => {
-                state.exit_reason = Some(objection.clone())
-            }
-            _ => {}
-        }
+        state.record_ruling(&decision.ruling, caller);
         decision.ruling
     }
 
@@ -222,7 +233,8 @@ impl Identity {
 }
 
 impl Introduction for Identity {
-    fn facts(&self, _: u32, refusal: Option<&str>) -> Vec<u8> {
+    /// Encodes this server's handshake, which is the same for every peer apart from `refusal`.
+    fn facts(&self, _peer: u32, refusal: Option<&str>) -> Vec<u8> {
         let stored = self.stored.lock();
         let disk = DiskSummary::of(&self.persister);
         let mut handshake =
@@ -241,6 +253,8 @@ impl Introduction for Identity {
         self.judge_handshake(Caller { id: from, is_connected: false, is_reached: true }, handshake)
     }
 
+    /// Whether connected peers need a new handshake. `wire` asks periodically, so this is also
+    /// where the epoch is renewed and routine changes are saved.
     fn has_changed(&self) -> bool {
         let is_due = self.last_renewal.lock().time.elapsed() >= EPOCH_INTERVAL;
         let is_renewed = is_due && self.renew_epoch();

@@ -211,7 +211,7 @@ impl Objection {
         Objection { must_exit: false, finding, advice: Advice::Wait }
     }
 
-    /// The text for the operator: see [`Advice::give`].
+    /// Returns the text for the operator, and notifies the test observer ([`Advice::give`]).
     pub(crate) fn give(&self) -> String {
         self.advice.give();
         self.to_string()
@@ -246,10 +246,11 @@ pub(super) fn majority(count: usize) -> usize {
 pub(super) fn decide(situation: Situation<'_>, caller: Option<Caller>) -> Decision {
     let mut stored = situation.stored.clone();
     let mut offer = Founders::new();
-    let mut ruling = Ok(());
-    if stored.is_new {
-        ruling = joining::find_cluster(situation, &mut stored, &mut offer);
-    }
+    let mut ruling = if stored.is_new {
+        joining::find_cluster(situation, &mut stored, &mut offer)
+    } else {
+        Ok(())
+    };
 
     let mut calls_back = false;
     if let Some(caller) = caller

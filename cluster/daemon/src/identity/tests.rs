@@ -3,158 +3,29 @@
 //! Each test has a [`Group`] of three identities, without Raft and without a network, and passes
 //! their handshakes back and forth by hand ([`connect`]). A verdict is `Fits` if a server admits
 //! the other one, `Refused` if it does not, and `Unfit` if it must exit itself.
+//!
+//! The *founders* are the directories that bootstrapped a cluster. An *epoch* is a version of a
+//! directory, which peers remember in order to recognise a stale copy.
 
+mod fixture;
 mod search;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::net::TcpListener;
-use std::path::PathBuf;
 
-use labrt::{Persister, Write};
+use labrt::Write;
 use wire::{Introduction as _, Verdict};
 
-use super::directory::DataDir;
 use super::disk::DiskSummary;
-use super::filesystem::IDENTITY_FILE;
 use super::handshakes::HANDSHAKE_LIFETIME;
 use super::members::is_one_step;
 use super::stored::Stored;
-use super::{Identity, Unfit, has_data, members};
+use super::{Unfit, members};
 use crate::advice::Advice;
-use crate::config::{Founding, Members, Settings};
+use crate::config::{Members, Settings};
 use crate::membership::peer::{Peer, Role};
-
-/// Servers 1 to 3. Each has a real directory for `identity.json`, and keeps its log in memory.
-struct Group {
-    dir: tempfile::TempDir,
-    servers: Vec<Identity>,
-}
-
-impl Group {
-    /// Three new servers, which have not met yet.
-    fn new() -> Group {
-        let mut group = Group { dir: tempfile::tempdir().unwrap(), servers: Vec::new() };
-        for id in 1..=3 {
-            std::fs::create_dir_all(group.data_dir(id)).unwrap();
-            // Without a log file, the server would conclude that its directory was emptied.
-            std::fs::write(group.data_dir(id).join("log-0000000000000001"), "").unwrap();
-            group.servers.push(group.open(id, &Persister::new()));
-        }
-        group
-    }
-
-    /// Three servers that have bootstrapped a cluster, but have no data yet.
-    fn bootstrapped() -> Group {
-        let group = Self::new();
-        group.connect_all();
-        group
-    }
-
-    /// A cluster whose three servers all have data.
-    fn with_data() -> Group {
-        let group = Self::bootstrapped();
-        for id in 1..=3 {
-            group.give_data(id);
-        }
-        group
-    }
-
-    fn server(&self, id: u32) -> &Identity {
-        &self.servers[id as usize - 1]
-    }
-
-    /// The bytes of a server's `identity.json`.
-    fn read_file(&self, id: u32) -> Vec<u8> {
-        std::fs::read(self.data_dir(id).join(IDENTITY_FILE)).unwrap()
-    }
-
-    fn write_file(&self, id: u32, content: &[u8]) {
-        std::fs::write(self.data_dir(id).join(IDENTITY_FILE), content).unwrap();
-    }
-
-    fn data_dir(&self, id: u32) -> PathBuf {
-        self.dir.path().join(id.to_string())
-    }
-
-    /// Starts another process of server `id`, on its directory and with this log.
-    fn open(&self, id: u32, persister: &Persister) -> Identity {
-        self.try_open(id, persister).unwrap()
-    }
-
-    fn try_open(&self, id: u32, persister: &Persister) -> anyhow::Result<Identity> {
-        let members: Members = "1=a:1,2=b:1,3=c:1".parse().unwrap();
-        let listen = Some("127.0.0.1:1".to_owned());
-        let data = Some(self.data_dir(id));
-        let settings =
-            Settings { id: Some(id), cluster: Some(members), listen, data, ..Settings::default() };
-        let config = settings.complete("test").unwrap();
-        Identity::open(&config, Founding::Majority, DataDir::open(&self.data_dir(id))?, persister)
-    }
-
-    fn restart(&mut self, id: u32) {
-        let disk = self.server(id).persister.clone();
-        self.servers[id as usize - 1] = self.open(id, &disk);
-    }
-
-    /// Gives a server data, as if it had received the log from a leader.
-    fn give_data(&self, id: u32) {
-        let disk = &self.server(id).persister;
-        if !has_data(disk) {
-            raft::begin_group_with(disk, Vec::new()).unwrap();
-        }
-    }
-
-    /// Appends an entry to a server's log.
-    fn append(&self, id: u32) {
-        let append = vec![b"entry"[..].into()];
-        let disk = &self.server(id).persister;
-        disk.write(Write { append, ..Write::default() }).unwrap();
-    }
-
-    /// Lets new directories bootstrap or join their cluster, and then connects every server to
-    /// every other one. They must end up admitting each other.
-    fn connect_all(&self) {
-        // Server 1 hears from the two others, and then makes an offer, which reaches them both.
-        let bootstrap = [(1, 2), (3, 1), (1, 2), (2, 3)];
-        let all_pairs = [(1, 2), (2, 1), (1, 3), (3, 1), (2, 3), (3, 2)];
-        for (caller, callee) in bootstrap.into_iter().chain(all_pairs) {
-            connect(self.server(caller), self.server(callee));
-        }
-
-        for (caller, callee) in [(1, 2), (2, 3), (3, 1)] {
-            let verdicts = connect(self.server(caller), self.server(callee));
-            assert!(both_admit(&verdicts), "{verdicts:?}");
-        }
-    }
-
-    /// Restarts a server with an empty data directory.
-    fn wipe_disk(&mut self, id: u32) {
-        std::fs::remove_file(self.data_dir(id).join(IDENTITY_FILE)).unwrap();
-        self.servers[id as usize - 1] = self.open(id, &Persister::new());
-    }
-}
-
-/// The values for the last argument of `judge`: whether a server with the caller's id is connected.
-const ID_IN_USE: bool = true;
-const ID_FREE: bool = false;
-
-/// Exchanges the handshakes of a new connection. Returns the verdicts in the order in which they
-/// are reached: that of the callee, and that of the caller.
-fn connect(caller: &Identity, callee: &Identity) -> [Verdict; 2] {
-    let [caller_id, callee_id] = [caller, callee].map(|server| server.stored.lock().id);
-    let callee_verdict = callee.judge(caller_id, &caller.facts(callee_id, None), ID_FREE);
-    let refusal = match &callee_verdict {
-        Verdict::Fits { .. } => None,
-        Verdict::Refused(reason) | Verdict::Unfit(reason) => Some(reason.as_str()),
-    };
-    let caller_verdict = caller.judge_answer(callee_id, &callee.facts(caller_id, refusal));
-    [callee_verdict, caller_verdict]
-}
-
-fn both_admit(verdicts: &[Verdict; 2]) -> bool {
-    verdicts.iter().all(|verdict| matches!(verdict, Verdict::Fits { .. }))
-}
+use fixture::{Group, ID_FREE, ID_IN_USE, both_admit, connect};
 
 /// The three members, with server 1 at this port. Its original port is 1.
 fn peers_with_port(port: u32) -> Vec<Peer> {
@@ -162,21 +33,7 @@ fn peers_with_port(port: u32) -> Vec<Peer> {
     Peer::first(&members)
 }
 
-#[test]
-fn members_change_in_small_steps() {
-    assert!(is_one_step(&[1, 2], &[1, 2, 3]));
-    assert!(is_one_step(&[1, 2, 3], &[1, 2, 3, 4, 5]));
-    assert!(is_one_step(&[1, 2, 3], &[2, 3, 4]), "replacing one server is safe");
-    let five = [1, 2, 3, 4, 5];
-    for size in 2..=5 {
-        assert!(is_one_step(&five[..size], &five[..size - 1]), "removing one of {size} is safe");
-    }
-
-    assert!(!is_one_step(&five, &[1, 2, 3]), "the new majority may lack committed entries");
-    assert!(!is_one_step(&[1, 2, 3], &[1]));
-    assert!(!is_one_step(&[1], &[1, 2]), "a new server cannot vote until it has the log");
-    assert!(!is_one_step(&[1, 2, 3], &[3, 4, 5]));
-}
+// Bootstrapping and joining a cluster.
 
 #[test]
 fn only_a_directory_that_has_just_bootstrapped_its_cluster_is_declared_new() {
@@ -206,7 +63,8 @@ fn a_failed_bootstrap_stops_a_program_that_cannot_start_over() {
         group.server(id).handshakes.lock().waits_until = labrt::now();
     }
     let [one, two, three] = [1, 2, 3].map(|id| group.server(id));
-    assert!((0..3).any(|_| both_admit(&connect(one, two))));
+    let calls_until_admitted = (1..=3).find(|_| both_admit(&connect(one, two)));
+    assert!(calls_until_admitted.is_some(), "three calls must complete a bootstrap");
     for id in 1..=2 {
         group.give_data(id);
     }
@@ -234,6 +92,73 @@ fn a_server_that_recovers_in_term_0_keeps_its_cluster() {
     assert!(!group.server(3).stored.lock().is_new);
     assert_eq!(disk.header(), sealed);
 }
+
+/// Two servers start without their volumes. The third one, which has the data, calls them once and
+/// then goes down for longer than its handshake is remembered.
+#[test]
+fn a_server_that_has_heard_from_one_with_data_never_bootstraps() {
+    let mut group = Group::with_data();
+    group.connect_all();
+    for id in 1..=2 {
+        group.wipe_disk(id);
+    }
+
+    let [one, two, with_data] = [1, 2, 3].map(|id| group.server(id));
+    connect(one, with_data);
+    connect(two, with_data);
+
+    // Four calls would be more than enough for an offer and its acceptance.
+    labrt::sleep(HANDSHAKE_LIFETIME);
+    for _ in 0..4 {
+        connect(one, two);
+        assert!(one.waits_for().is_some() && two.waits_for().is_some());
+    }
+}
+
+/// Restored servers may accept different bootstrap offers, and must then be able to try again. That
+/// is safe as long as Raft has saved nothing since the restore.
+#[test]
+fn a_restored_directory_that_was_never_used_is_new_again() {
+    const BACKUP_DIGEST: u64 = 99;
+    // The restore has left the disk in term 1 with 7 entries, so term 2 shows that Raft has run.
+    let disk = |term| DiskSummary { has_data: true, is_blank: false, term, last: 7 };
+    let new =
+        Stored { restored: Some((1, 7)), ..Stored::new("kvd", 1, &[1, 2, 3], Some(BACKUP_DIGEST)) };
+    for (term, is_new) in [(1, true), (2, false)] {
+        let mut stored = Stored { is_new: false, founders: [(1, 5)].into(), ..new.clone() };
+        stored.prepare_start(disk(term));
+        assert_eq!((stored.is_new, stored.founders.is_empty()), (is_new, is_new));
+        assert_eq!(stored.origin(), Some(BACKUP_DIGEST));
+    }
+}
+
+/// Server 1 has been waiting for a long time when the first server with data starts.
+#[test]
+fn an_empty_server_gives_no_advice_on_first_contact() {
+    let mut group = Group::with_data();
+    group.wipe_disk(1);
+    let [one, two] = [1, 2].map(|id| group.server(id));
+    let advice_after_waiting = || {
+        one.handshakes.lock().waits_until = labrt::now();
+        connect(two, one);
+        one.waits_for().expect("no majority has answered yet").advice
+    };
+
+    assert_eq!(advice_after_waiting(), Advice::Wait);
+    assert_eq!(advice_after_waiting(), Advice::Start(vec![3]));
+}
+
+/// The volume was mounted after the server had found the directory empty, but before it joined.
+#[test]
+fn joining_never_overwrites_an_identity() {
+    let group = Group::bootstrapped();
+    let before = group.read_file(1);
+    let peers = Peer::first(&"1=a:1,2=b:1".parse::<Members>().unwrap().0);
+    assert!(super::join(&group.data_dir(1), "test", 1, peers).is_err());
+    assert_eq!(group.read_file(1), before);
+}
+
+// Healthy servers stay admitted.
 
 /// No sequence of restarts, crashes, new epochs and new disks may lock a server out.
 #[test]
@@ -263,6 +188,54 @@ fn servers_of_one_cluster_always_admit_each_other() {
         }
     }
 }
+
+/// Two servers have two connections, so a later handshake can overtake an earlier one.
+#[test]
+fn a_reordered_handshake_is_not_stale() {
+    let group = Group::bootstrapped();
+    let [one, two] = [1, 2].map(|id| group.server(id));
+    let earlier = one.facts(2, None);
+    let refusing = one.facts(2, Some("not now"));
+    group.give_data(1);
+    assert!(one.renew_epoch());
+
+    for handshake in [one.facts(2, None), earlier] {
+        let verdict = two.judge(1, &handshake, ID_IN_USE);
+        assert!(matches!(verdict, Verdict::Fits { .. }), "{verdict:?}");
+    }
+
+    // A refusal counts even in a handshake that was overtaken.
+    assert!(matches!(two.judge(1, &refusing, ID_FREE), Verdict::Refused(_)));
+}
+
+/// Every write of the file fails here, because a directory has the name of the temporary file.
+#[test]
+fn a_server_that_cannot_write_keeps_its_epoch() {
+    let mut group = Group::with_data();
+    std::fs::create_dir(group.data_dir(1).join("identity.tmp")).unwrap();
+    for _ in 0..2 {
+        group.restart(1);
+        group.connect_all();
+    }
+}
+
+/// Heartbeats queue behind a handshake, so the handshake must not wait for a write of the file.
+#[test]
+fn a_later_epoch_is_accepted_while_the_file_is_being_written() {
+    let group = Group::with_data();
+    let [one, two] = [group.server(1), group.server(2)];
+    assert!(one.renew_epoch());
+
+    let writing = two.file.lock();
+    assert!(both_admit(&connect(one, two)));
+    drop(writing);
+
+    two.has_changed(); // wire calls this once a second, and it saves the file
+    let saved = Stored::read(&group.data_dir(2)).unwrap().unwrap();
+    assert_eq!(saved.known[&1], one.stored.lock().epoch);
+}
+
+// Stale copies and foreign directories.
 
 #[test]
 fn stale_and_replaced_directories_are_refused() {
@@ -311,6 +284,27 @@ fn a_copy_of_a_running_server_becomes_stale() {
     assert!(matches!((callee, caller), (Verdict::Refused(_), Verdict::Unfit(_))));
 }
 
+/// A second machine claims id 3. It can call the others, but their calls go to the address of the
+/// real server 3.
+#[test]
+fn a_copied_id_does_not_make_the_real_directory_stale() {
+    let mut group = Group::with_data();
+    group.connect_all();
+
+    let mut elsewhere = Group::new();
+    let copy = elsewhere.servers.remove(2);
+    // The first round lets it join the cluster, and in the second it asks to be admitted.
+    for id in [1, 2, 1, 2] {
+        assert!(!both_admit(&connect(&copy, group.server(id))));
+    }
+    let [Verdict::Refused(reason), _] = connect(&copy, group.server(1)) else { panic!("admitted") };
+    assert!(reason.contains("give it an id of its own"), "{reason}");
+
+    // The real server 3 is still admitted.
+    group.restart(3);
+    group.connect_all();
+}
+
 #[test]
 fn directories_of_two_clusters_refuse_each_other() {
     let group = Group::with_data();
@@ -323,28 +317,6 @@ fn directories_of_two_clusters_refuse_each_other() {
     // With the second call, most of its voters have turned out to be foreign, so it must exit.
     let [callee, caller] = connect(foreign, group.server(2));
     assert!(matches!((callee, caller), (Verdict::Refused(_), Verdict::Unfit(_))));
-}
-
-/// Two servers start without their volumes. The third one, which has the data, calls them once and
-/// then goes down for longer than its handshake is remembered.
-#[test]
-fn a_server_that_has_heard_from_one_with_data_never_bootstraps() {
-    let mut group = Group::with_data();
-    group.connect_all();
-    for id in 1..=2 {
-        group.wipe_disk(id);
-    }
-
-    let [one, two, with_data] = [1, 2, 3].map(|id| group.server(id));
-    connect(one, with_data);
-    connect(two, with_data);
-
-    // Four calls would be more than enough for an offer and its acceptance.
-    labrt::sleep(HANDSHAKE_LIFETIME);
-    for _ in 0..4 {
-        connect(one, two);
-        assert!(one.waits_for().is_some() && two.waits_for().is_some());
-    }
 }
 
 /// The other cluster has removed its own server 1, which must not affect ours.
@@ -362,18 +334,6 @@ fn a_foreign_cluster_removes_nobody() {
     assert_eq!(group.read_file(1), before);
 }
 
-/// After a restart, Raft's commit index begins at the snapshot, which may predate the last change
-/// of address. The older address must not replace the saved one.
-#[test]
-fn an_older_address_never_replaces_the_saved_one() {
-    let group = Group::bootstrapped();
-    let save = |port, index| group.server(1).save_roster(&peers_with_port(port), index);
-    assert!(save(2, 20));
-    assert!(!save(1, 10), "the list of index 10 is older");
-    assert!(save(3, 30));
-    assert_eq!(members(&group.data_dir(1)).unwrap(), Some(peers_with_port(3)));
-}
-
 #[test]
 fn a_retired_machine_does_not_count_while_its_successor_is_connected() {
     let group = Group::with_data();
@@ -387,38 +347,20 @@ fn a_retired_machine_does_not_count_while_its_successor_is_connected() {
     assert!(matches!(judge(3, ID_FREE), Verdict::Unfit(_)), "now most voters are foreign");
 }
 
-/// Two servers have two connections, so a later handshake can overtake an earlier one.
+// Keeping the last copy of committed entries.
+
 #[test]
-fn a_reordered_handshake_is_not_stale() {
-    let group = Group::bootstrapped();
-    let [one, two] = [1, 2].map(|id| group.server(id));
-    let earlier = one.facts(2, None);
-    let refusing = one.facts(2, Some("not now"));
+fn the_commit_index_survives_a_crash() {
+    let mut group = Group::bootstrapped();
     group.give_data(1);
-    assert!(one.renew_epoch());
-
-    for handshake in [one.facts(2, None), earlier] {
-        let verdict = two.judge(1, &handshake, ID_IN_USE);
-        assert!(matches!(verdict, Verdict::Fits { .. }), "{verdict:?}");
+    for _ in 0..3 {
+        group.append(1);
     }
+    group.server(1).note_commit(2);
+    group.server(1).has_changed(); // wire calls this once a second
 
-    // A refusal counts even in a handshake that was overtaken.
-    assert!(matches!(two.judge(1, &refusing, ID_FREE), Verdict::Refused(_)));
-}
-
-/// Restored servers may accept different bootstrap offers, and must then be able to try again. That
-/// is safe as long as Raft has saved nothing since the restore.
-#[test]
-fn a_restored_directory_that_was_never_used_is_new_again() {
-    // The restore has left the disk in term 1 with 7 entries, so term 2 shows that Raft has run.
-    let disk = |term| DiskSummary { has_data: true, is_blank: false, term, last: 7 };
-    let new = Stored { restored: Some((1, 7)), ..Stored::new("kvd", 1, &[1, 2, 3], Some(99)) };
-    for (term, is_new) in [(1, true), (2, false)] {
-        let mut stored = Stored { is_new: false, founders: [(1, 5)].into(), ..new.clone() };
-        stored.prepare_start(disk(term));
-        assert_eq!((stored.is_new, stored.founders.is_empty()), (is_new, is_new));
-        assert_eq!(stored.origin(), Some(99));
-    }
+    group.restart(1);
+    assert_eq!(group.server(1).last_known_commit(), 2);
 }
 
 #[test]
@@ -461,20 +403,34 @@ fn servers_with_different_leaders_in_one_term_refuse_each_other() {
     }
 }
 
-/// Server 1 has been waiting for a long time when the first server with data starts.
-#[test]
-fn an_empty_server_gives_no_advice_on_first_contact() {
-    let mut group = Group::with_data();
-    group.wipe_disk(1);
-    let [one, two] = [1, 2].map(|id| group.server(id));
-    let advice_after_waiting = || {
-        one.handshakes.lock().waits_until = labrt::now();
-        connect(two, one);
-        one.waits_for().expect("no majority has answered yet").advice
-    };
+// Members and their addresses.
 
-    assert_eq!(advice_after_waiting(), Advice::Wait);
-    assert_eq!(advice_after_waiting(), Advice::Start(vec![3]));
+#[test]
+fn members_change_in_small_steps() {
+    assert!(is_one_step(&[1, 2], &[1, 2, 3]));
+    assert!(is_one_step(&[1, 2, 3], &[1, 2, 3, 4, 5]));
+    assert!(is_one_step(&[1, 2, 3], &[2, 3, 4]), "replacing one server is safe");
+    let five = [1, 2, 3, 4, 5];
+    for size in 2..=5 {
+        assert!(is_one_step(&five[..size], &five[..size - 1]), "removing one of {size} is safe");
+    }
+
+    assert!(!is_one_step(&five, &[1, 2, 3]), "the new majority may lack committed entries");
+    assert!(!is_one_step(&[1, 2, 3], &[1]));
+    assert!(!is_one_step(&[1], &[1, 2]), "a new server cannot vote until it has the log");
+    assert!(!is_one_step(&[1, 2, 3], &[3, 4, 5]));
+}
+
+/// After a restart, Raft's commit index begins at the snapshot, which may predate the last change
+/// of address. The older address must not replace the saved one.
+#[test]
+fn an_older_address_never_replaces_the_saved_one() {
+    let group = Group::bootstrapped();
+    let save = |port, index| group.server(1).save_roster(&peers_with_port(port), index);
+    assert!(save(2, 20));
+    assert!(!save(1, 10), "the list of index 10 is older");
+    assert!(save(3, 30));
+    assert_eq!(members(&group.data_dir(1)).unwrap(), Some(peers_with_port(3)));
 }
 
 /// The command `members` has moved server 1 from port 1 to port 2. Then the log commits port 3.
@@ -498,16 +454,7 @@ fn only_a_later_move_overrides_the_command_members() {
     }
 }
 
-/// Every write of the file fails here, because a directory has the name of the temporary file.
-#[test]
-fn a_server_that_cannot_write_keeps_its_epoch() {
-    let mut group = Group::with_data();
-    std::fs::create_dir(group.data_dir(1).join("identity.tmp")).unwrap();
-    for _ in 0..2 {
-        group.restart(1);
-        group.connect_all();
-    }
-}
+// Directories of earlier releases.
 
 /// The previous release drops the founders when it writes the file, and sends none.
 #[test]
@@ -533,67 +480,6 @@ fn directories_survive_a_downgrade_and_an_upgrade() {
     assert_eq!(group.server(2).stored.lock().cluster_id(), None);
 }
 
-/// Heartbeats queue behind a handshake, so the handshake must not wait for a write of the file.
-#[test]
-fn a_later_epoch_is_accepted_while_the_file_is_being_written() {
-    let group = Group::with_data();
-    let [one, two] = [group.server(1), group.server(2)];
-    assert!(one.renew_epoch());
-
-    let writing = two.file.lock();
-    assert!(both_admit(&connect(one, two)));
-    drop(writing);
-
-    two.has_changed();
-    let saved = Stored::read(&group.data_dir(2)).unwrap().unwrap();
-    assert_eq!(saved.known[&1], one.stored.lock().epoch);
-}
-
-/// A second machine claims id 3. It can call the others, but their calls go to the address of the
-/// real server 3.
-#[test]
-fn a_copied_id_does_not_make_the_real_directory_stale() {
-    let mut group = Group::with_data();
-    group.connect_all();
-
-    let mut elsewhere = Group::new();
-    let copy = elsewhere.servers.remove(2);
-    // The first round lets it join the cluster, and in the second it asks to be admitted.
-    for id in [1, 2, 1, 2] {
-        assert!(!both_admit(&connect(&copy, group.server(id))));
-    }
-    let [Verdict::Refused(reason), _] = connect(&copy, group.server(1)) else { panic!("admitted") };
-    assert!(reason.contains("give it an id of its own"), "{reason}");
-
-    // The real server 3 is still admitted.
-    group.restart(3);
-    group.connect_all();
-}
-
-#[test]
-fn the_commit_index_survives_a_crash() {
-    let mut group = Group::bootstrapped();
-    group.give_data(1);
-    for _ in 0..3 {
-        group.append(1);
-    }
-    group.server(1).note_commit(2);
-    group.server(1).has_changed(); // wire calls this once a second
-
-    group.restart(1);
-    assert_eq!(group.server(1).committed_before(), 2);
-}
-
-/// The volume was mounted after the server had found the directory empty, but before it joined.
-#[test]
-fn joining_never_overwrites_an_identity() {
-    let group = Group::bootstrapped();
-    let before = group.read_file(1);
-    let peers = Peer::first(&"1=a:1,2=b:1".parse::<Members>().unwrap().0);
-    assert!(super::join(&group.data_dir(1), "test", 1, peers).is_err());
-    assert_eq!(group.read_file(1), before);
-}
-
 /// An earlier release has saved only the server's own address, and no other server is running, as
 /// after a power cut.
 #[test]
@@ -609,9 +495,11 @@ fn a_directory_of_an_earlier_release_starts_if_join_lists_the_others() {
     stored.address = Some(all[&1].clone());
     stored.write(&group.server(1).directory).unwrap();
 
-    let asked = Cell::new(0);
+    // `--join` lists servers 2 and 3. A second lookup would mean that the first was not enough.
+    let was_asked = Cell::new(false);
     let others = || {
-        assert_eq!(asked.replace(1), 0, "the server waits for a running member");
+        assert!(!was_asked.get(), "the server waits for a running member");
+        was_asked.set(true);
         Ok(all.clone().split_off(&2))
     };
     let mut settings =

@@ -3,6 +3,8 @@
 //! A change is a request to Raft's leader. Users name servers by their ids, and Raft by numbers
 //! ([`Peer`]). Every change can be repeated, so an interrupted sequence of changes can be resumed.
 
+mod wish;
+
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -12,11 +14,13 @@ use raft::consensus::ChangeRejected;
 use raft::{Change, ChangeError, ChangeMembers, Raft, ServerId};
 
 use crate::client::affinity::ClusterDigest;
-use crate::config::{for_clients, for_servers};
-use crate::membership::peer::{Peer, Role, changes};
+use crate::config::for_clients;
+use crate::membership::peer::{Peer, changes};
 use crate::membership::report::{
     Report, ask_all_with_retry, connect_and_ask, fetch_members, keep_cluster,
 };
+use wish::next_id;
+pub use wish::{Problem, Wish};
 
 /// The longest wait for a change to be committed on this server.
 const CHANGE_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -26,171 +30,6 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The pause before the servers are asked again.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-
-/// A membership change that a user has requested.
-#[derive(Clone, Debug)]
-pub enum Wish {
-    /// Adds a new server as a learner. Without an id, it gets the next one.
-    Add { id: Option<u32>, address: String },
-    /// Turns a learner that has caught up into a voter.
-    Promote(u32),
-    /// Removes a member, whose id can never be used again.
-    Remove(u32),
-    /// Gives a member another address.
-    Move { id: u32, address: String },
-}
-
-/// Why the members were not changed.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Problem {
-    #[error("server {0} is not a member")]
-    NoMember(u32),
-    #[error("server {0} is a member already")]
-    Exists(u32),
-    #[error("server {0} is a former member, and ids are never reused: choose a new id")]
-    Former(u32),
-    #[error(
-        "{1} is the address of server {0}. If a new machine has taken it over, start that one as \
-         server {0} with an empty data directory, or remove server {0} first"
-    )]
-    Address(u32, String),
-    #[error("server {0} is the only voter: promote another one first")]
-    Last(u32),
-    #[error("server {0} is a voter already")]
-    Voter(u32),
-    #[error("server {0} does not answer the leader: start it, and check its address")]
-    Unreachable(u32),
-    #[error("server {id} does not have the whole log yet{}", describe_lag(*entries))]
-    Behind { id: u32, entries: usize },
-    #[error("server {0} runs an older build, which cannot change members: upgrade it first")]
-    OlderBuild(u32),
-    #[error("too few of the remaining servers can store entries: start them, or free disk space")]
-    NoMajority,
-    #[error("{0}")]
-    Rejected(ChangeRejected),
-    /// The change may take effect later.
-    #[error("no leader has confirmed the change: check `member list` before you repeat it")]
-    Unknown,
-}
-
-/// The end of the message for [`Problem::Behind`].
-fn describe_lag(entries: usize) -> String {
-    if entries == 0 { String::new() } else { format!(": it is {entries} entries behind") }
-}
-
-impl Wish {
-    /// Whether the members already reflect this change.
-    pub fn is_true(&self, peers: &[Peer]) -> bool {
-        peers.iter().any(|peer| match self {
-            Wish::Add { id, address } => {
-                peer.is_member() && id.is_none_or(|id| id == peer.id) && peer.address == *address
-            }
-            Wish::Promote(id) => peer.id == *id && peer.role == Role::Voter,
-            Wish::Remove(id) => peer.id == *id && !peer.is_member(),
-            Wish::Move { id, address } => peer.id == *id && peer.address == *address,
-        })
-    }
-
-    /// Checks this wish against the current members, and translates it into Raft's terms.
-    fn to_change(&self, peers: &[Peer]) -> Result<Change, Problem> {
-        Ok(match self {
-            Wish::Add { id, address } => {
-                let id = id.unwrap_or_else(|| next_id(peers));
-                match peers.iter().find(|peer| peer.id == id) {
-                    Some(peer) if peer.is_member() => return Err(Problem::Exists(id)),
-                    Some(_) => return Err(Problem::Former(id)),
-                    None => {}
-                }
-                let number = ServerId::new(peers.len() as u32);
-                Change::Add { id: number, address: address_for_log(peers, id, address)? }
-            }
-            Wish::Promote(id) => match find_member(peers, *id)? {
-                peer if peer.role == Role::Voter => return Err(Problem::Voter(*id)),
-                peer => Change::Promote(ServerId::new(peer.number)),
-            },
-            Wish::Remove(id) => {
-                let number = find_member(peers, *id)?.number;
-                if !peers.iter().any(|peer| peer.role == Role::Voter && peer.id != *id) {
-                    return Err(Problem::Last(*id));
-                }
-                Change::Remove(ServerId::new(number))
-            }
-            Wish::Move { id, address } => {
-                let number = ServerId::new(find_member(peers, *id)?.number);
-                Change::Move { id: number, address: address_for_log(peers, *id, address)? }
-            }
-        })
-    }
-}
-
-fn find_member(peers: &[Peer], id: u32) -> Result<&Peer, Problem> {
-    let peer = peers.iter().find(|peer| peer.id == id);
-    peer.filter(|peer| peer.is_member()).ok_or(Problem::NoMember(id))
-}
-
-/// Checks that no other member has `address`, and returns it as `id=address` for Raft's log.
-fn address_for_log(peers: &[Peer], id: u32, address: &str) -> Result<String, Problem> {
-    let mut others = peers.iter().filter(|peer| peer.is_member() && peer.id != id);
-    match others.find(|peer| for_servers(&peer.address) == for_servers(address)) {
-        Some(other) => Err(Problem::Address(other.id, address.to_owned())),
-        None => Ok(format!("{id}={address}")),
-    }
-}
-
-/// An id that no current or former member has.
-fn next_id(peers: &[Peer]) -> u32 {
-    peers.iter().map(|peer| peer.id).max().unwrap_or(0) + 1
-}
-
-/// Fails if a server of another cluster answers at the address that `wish` gives to a member of
-/// `our_cluster`. A new server does not answer yet, so silence is no obstacle.
-///
-/// `reachable_part` is [`for_servers`] or [`for_clients`], whichever works from here.
-pub(crate) fn refuse_foreign(
-    wish: &Wish,
-    reachable_part: fn(&str) -> &str,
-    options: &wire::Options,
-    our_cluster: ClusterDigest,
-    peers: &[Peer],
-) -> anyhow::Result<()> {
-    let (id, address) = match wish {
-        Wish::Add { id, address } => (id.unwrap_or_else(|| next_id(peers)), address),
-        Wish::Move { id, address } => (*id, address),
-        Wish::Promote(id) => match peers.iter().find(|peer| peer.id == *id && peer.is_member()) {
-            Some(peer) => (*id, &peer.address),
-            None => return Ok(()),
-        },
-        Wish::Remove(_) => return Ok(()),
-    };
-    let address = reachable_part(address);
-
-    let members = [(id, address.to_owned())].into();
-    // The id 0 is the only error, and the change itself reports that.
-    let Ok(endpoint) = wire::Endpoint::for_operator(wire::Options { members, ..options.clone() })
-    else {
-        return Ok(());
-    };
-    let report = connect_and_ask(&endpoint.end(id));
-
-    // The change itself reports the address of another member, and has better advice.
-    let is_taken = peers
-        .iter()
-        .any(|peer| peer.is_member() && peer.id != id && reachable_part(&peer.address) == address);
-    let wrong_server = endpoint.peers().into_iter().find(wire::PeerStats::is_another_server);
-    if let Some(refusal) = wrong_server.and_then(|stats| stats.problem)
-        && !is_taken
-    {
-        bail!("the server at {address} is not server {id} of this cluster: {refusal}");
-    }
-
-    ensure!(
-        !report.is_some_and(|report| report.is_foreign(id, our_cluster, peers)),
-        "the server at {address} belongs to another cluster, probably because it was started with \
-         --cluster instead of --join. To use it as server {id}, stop it, move its data directory \
-         aside, and start it with --join"
-    );
-    Ok(())
-}
 
 /// Connections to the members of a cluster, from one of the members or from a client.
 pub struct Cluster {
@@ -239,17 +78,10 @@ impl Cluster {
     pub(crate) fn reconnect(&self, options: wire::Options) -> Result<Cluster, wire::Error> {
         Ok(Cluster { id: self.id.clone(), ..Cluster::at(options)? })
     }
+}
 
-    /// [`refuse_foreign`] for a client with these options, which has got `peers` from this cluster.
-    pub(crate) fn check_address(
-        &self,
-        wish: &Wish,
-        options: &wire::Options,
-        peers: &[Peer],
-    ) -> anyhow::Result<()> {
-        refuse_foreign(wish, for_clients, options, self.id.get().copied().flatten(), peers)
-    }
-
+/// Asking for the members.
+impl Cluster {
     /// The ids of the servers that answer for another cluster.
     pub(crate) fn foreign_servers(&self) -> Vec<u32> {
         self.collect_reports().foreign_ids
@@ -325,6 +157,19 @@ impl Cluster {
         };
         let peers = self.endpoint.iter().flat_map(wire::Endpoint::peers);
         peers.map(observed).collect::<Vec<_>>().join("; ")
+    }
+}
+
+/// Changing the members.
+impl Cluster {
+    /// [`refuse_foreign`] for a client with these options, which has got `peers` from this cluster.
+    pub(crate) fn check_address(
+        &self,
+        wish: &Wish,
+        options: &wire::Options,
+        peers: &[Peer],
+    ) -> anyhow::Result<()> {
+        refuse_foreign(wish, for_clients, options, self.id.get().copied().flatten(), peers)
     }
 
     /// Asks the leader for a change, and waits until it is committed. Returns the new list.
@@ -421,4 +266,55 @@ fn explain_rejection(rejection: ChangeRejected, peers: &[Peer]) -> Option<Proble
 /// The id of the server with this number in Raft, or 0 if there is none.
 fn id_of(peers: &[Peer], number: ServerId) -> u32 {
     peers.iter().find(|peer| peer.number as usize == number.get()).map_or(0, |peer| peer.id)
+}
+
+/// Fails if a server of another cluster answers at the address that `wish` gives to a member of
+/// `our_cluster`. A new server does not answer yet, so silence is no obstacle.
+///
+/// `reachable_part` selects the part of an address that works from here: the one for servers, or
+/// the one [`for_clients`].
+pub(crate) fn refuse_foreign(
+    wish: &Wish,
+    reachable_part: fn(&str) -> &str,
+    options: &wire::Options,
+    our_cluster: ClusterDigest,
+    peers: &[Peer],
+) -> anyhow::Result<()> {
+    let (id, address) = match wish {
+        Wish::Add { id, address } => (id.unwrap_or_else(|| next_id(peers)), address),
+        Wish::Move { id, address } => (*id, address),
+        Wish::Promote(id) => match peers.iter().find(|peer| peer.id == *id && peer.is_member()) {
+            Some(peer) => (*id, &peer.address),
+            None => return Ok(()),
+        },
+        Wish::Remove(_) => return Ok(()),
+    };
+    let address = reachable_part(address);
+
+    let members = [(id, address.to_owned())].into();
+    // The id 0 is the only error, and the change itself reports that.
+    let Ok(endpoint) = wire::Endpoint::for_operator(wire::Options { members, ..options.clone() })
+    else {
+        return Ok(());
+    };
+    let report = connect_and_ask(&endpoint.end(id));
+
+    // The change itself reports the address of another member, and has better advice.
+    let is_taken = peers
+        .iter()
+        .any(|peer| peer.is_member() && peer.id != id && reachable_part(&peer.address) == address);
+    let wrong_server = endpoint.peers().into_iter().find(wire::PeerStats::is_another_server);
+    if let Some(refusal) = wrong_server.and_then(|stats| stats.problem)
+        && !is_taken
+    {
+        bail!("the server at {address} is not server {id} of this cluster: {refusal}");
+    }
+
+    ensure!(
+        !report.is_some_and(|report| report.is_foreign(id, our_cluster, peers)),
+        "the server at {address} belongs to another cluster, probably because it was started with \
+         --cluster instead of --join. To use it as server {id}, stop it, move its data directory \
+         aside, and start it with --join"
+    );
+    Ok(())
 }

@@ -6,19 +6,24 @@
 //! ```
 //! Raft numbers its servers from 0. The initial members are numbered in the order of their ids, and
 //! each new server gets the next number. Neither ids nor numbers are reused.
+//!
+//! This file connects a server to the members, and answers questions about them. `upkeep` saves
+//! committed changes, and `leaderless` explains to the operator why elections fail.
+
+mod leaderless;
+mod upkeep;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use anyhow::anyhow;
 use labrpc::ClientEnd;
 use labrt::{Instant, Mutex, Persister};
 use raft::consensus::{Member, MemberKind};
-use raft::{Change, Command, Directory, Index, Raft, ServerId};
+use raft::{Command, Directory, Index, Raft};
 
-use crate::advice::{Advice, IF_LOST};
+use crate::advice::Advice;
 use crate::certs;
 use crate::client::affinity::ClusterId;
 use crate::config::{Config, addresses_for_servers, for_servers, warnings};
@@ -26,16 +31,6 @@ use crate::identity::{Identity, Unfit, has_data};
 use crate::membership::changes::{Wish, refuse_foreign};
 pub use crate::membership::peer::{Peer, Role, changes, present};
 use crate::membership::report::{self, Report};
-
-/// The longest wait for a new address to be committed.
-const MOVE_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// How long a removed server keeps its connections. It gets no heartbeats, so by then it has
-/// stopped forwarding requests, and has received the answers to those that it did forward.
-const REMOVAL_GRACE: Duration = Duration::from_secs(1);
-
-/// After this time without a leader, the server logs the likely reason and what to do.
-const NO_LEADER_WARNING: Duration = Duration::from_secs(10);
 
 /// The members of a cluster, as a server knows them.
 pub struct Group {
@@ -46,14 +41,16 @@ pub struct Group {
     client_options: wire::Options,
     /// The file `identity.json`. `None` if the server keeps everything in memory.
     identity: Option<Arc<Identity>>,
+
     /// The members at the beginning of the log. Empty on a server that has joined later.
     initial_members: Vec<Member>,
     /// The latest list in Raft's log. Locked before the identity and `peers`.
     members_in_log: Mutex<Vec<Member>>,
     /// The current and former members. The last change may not be committed yet.
     peers: Mutex<Arc<Vec<Peer>>>,
-    /// The last committed change that was handled.
-    committed: Mutex<Option<Command>>,
+    /// The log entry of the last committed change that was handled.
+    last_committed_change: Mutex<Option<Command>>,
+
     /// The server's disk, which is set once the server has started serving.
     pub(crate) disk: OnceLock<Persister>,
     /// The time since 1970 at which this server's certificate expires. `None` without TLS.
@@ -70,6 +67,7 @@ impl fmt::Debug for Group {
     }
 }
 
+/// The steps of starting a server, in their order.
 impl Group {
     /// The first `initial_count` of the `peers` were the members at the beginning of the log.
     pub(crate) fn new(
@@ -89,7 +87,7 @@ impl Group {
             initial_members: peers.iter().take(initial_count).map(as_voter).collect(),
             members_in_log: Mutex::default(),
             peers: Mutex::new(Arc::new(peers)),
-            committed: Mutex::default(),
+            last_committed_change: Mutex::default(),
             disk: OnceLock::new(),
             certificate_expires: config.tls.as_ref().map(certs::expires),
             loopback_warning: warnings::loopback(config),
@@ -97,7 +95,8 @@ impl Group {
         })
     }
 
-    /// The directory for [`rsm::Rsm::start_changing`]. `ends` are the client ends in
+    /// Returns the address book for [`rsm::Rsm::start_changing`], from which Raft gets its
+    /// connections whenever the members in its log change. `ends` are the client ends in
     /// [`Ground`](crate::Ground), which are used until the first membership change.
     pub fn directory(self: &Arc<Group>, ends: Vec<ClientEnd>) -> Directory {
         let group = Arc::downgrade(self);
@@ -155,9 +154,48 @@ impl Group {
         )))
     }
 
+    /// Prepares `raft` for contact with the other servers, so that it stops if a leader contradicts
+    /// a committed entry. Returns the service from which new servers and operators get the members.
+    /// Call this before [`wire::Endpoint::serve`].
+    pub fn serve(self: &Arc<Group>, raft: &Raft, disk: &Persister) -> labrpc::Service {
+        let committed = self.identity.as_ref().map_or(0, |identity| identity.last_known_commit());
+        self.disk.get_or_init(|| disk.clone());
+        raft.stop_at_contradictions(Index::new(committed));
+        raft.tolerate_slow_disks();
+
+        let group = Arc::downgrade(self);
+        let raft = raft.clone();
+        let disk = disk.clone();
+        report::service(move || Some(group.upgrade()?.report(&raft, &disk)))
+    }
+}
+
+/// What this server knows about its cluster.
+impl Group {
+    /// The members and former members, by number. The last change may not be committed.
+    pub fn peers(&self) -> Arc<Vec<Peer>> {
+        Arc::clone(&self.peers.lock())
+    }
+
+    /// The id of the leader, as far as this server knows.
+    pub(crate) fn leader(&self, raft: &Raft) -> Option<u32> {
+        let number = raft.inspect(|node| node.leader())?;
+        Some(self.peers().get(number.get())?.id)
+    }
+
+    /// Whether this server is a learner: it receives the log, but has not been promoted yet.
+    pub(crate) fn is_learner(&self) -> bool {
+        self.peers().iter().any(|peer| peer.id == self.id && peer.role == Role::Learner)
+    }
+
     /// The connections of this server.
     pub fn endpoint(&self) -> &wire::Endpoint {
         &self.endpoint
+    }
+
+    /// The ids of the other members to which this server has a connection.
+    pub(crate) fn connected(&self) -> Vec<u32> {
+        self.endpoint.peers().iter().filter(|peer| peer.connected).map(|peer| peer.peer).collect()
     }
 
     /// The cluster of this server. `None` while it has none yet.
@@ -179,213 +217,51 @@ impl Group {
         refuse_foreign(wish, for_servers, &self.client_options, own.id, &self.peers())
     }
 
-    /// The members and former members, by number. The last change may not be committed.
-    pub fn peers(&self) -> Arc<Vec<Peer>> {
-        Arc::clone(&self.peers.lock())
-    }
-
-    /// Does the periodic work: saves changes that were committed since the last call, informs
-    /// removed servers, and warns if no server leads. Call it several times a second. It blocks on
-    /// disk writes.
-    pub fn look(&self, raft: &Raft) {
-        if let Some(identity) = &self.identity {
-            identity.poll(raft);
-            identity.start_over_if_due(raft, &self.endpoint);
-            if identity.has_moves() {
-                self.finish_moves(identity, raft);
-            }
-        }
-        self.save_committed_members(raft);
-        self.warn_if_leaderless(raft);
-    }
-
-    /// Warns once in each period of more than [`NO_LEADER_WARNING`] without a leader.
-    fn warn_if_leaderless(&self, raft: &Raft) {
-        let mut leader_seen_at = self.leader_seen_at.lock();
-        if raft.inspect(|node| node.leader().is_some()) {
-            *leader_seen_at = Some(labrt::now());
-        } else if leader_seen_at.is_some_and(|time| time.elapsed() > NO_LEADER_WARNING) {
-            *leader_seen_at = None;
-            let reason = self.why_no_leader(raft);
-            log::warn!(target: "server", "no server leads: {reason}");
-            if let Some(warning) = &self.loopback_warning {
-                log::warn!(target: "server", "{warning}");
-            }
-        }
-    }
-
-    /// Checks the next part of the data directory for damage.
-    pub(crate) fn verify_files(&self) {
-        if let Some(identity) = &self.identity {
-            identity.verify_files();
-        }
-    }
-
-    /// The files that a restart would need, but that were deleted or damaged.
-    pub(crate) fn missing_files(&self) -> Vec<String> {
-        self.identity.as_ref().map_or_else(Vec::new, |identity| identity.missing_files())
-    }
-
-    /// The ids of the other members to which this server has a connection.
-    pub(crate) fn connected(&self) -> Vec<u32> {
-        self.endpoint.peers().iter().filter(|peer| peer.connected).map(|peer| peer.peer).collect()
-    }
-
-    /// The likely reason why there is no leader, with advice.
-    fn why_no_leader(&self, raft: &Raft) -> String {
-        if let Some(objection) = self.identity.as_ref().and_then(|identity| identity.waits_for()) {
-            return objection.give();
-        }
-
-        let absent = self.endpoint.peers().into_iter().filter(|peer| !peer.connected);
-        let absent: Vec<u32> = absent.map(|peer| peer.peer).collect();
-        if !absent.is_empty() {
-            return format!("too few servers answer. {}. {IF_LOST}", Advice::Start(absent).give());
-        }
-
-        let reports = self.collect_reports(raft);
-        let full: Vec<u32> =
-            reports.iter().filter(|(_, report)| report.is_full).map(|(id, _)| *id).collect();
-        // If no server has data, the cluster is still waiting for its first leader.
-        let empty = reports.values().filter(|report| report.lacks_data).count();
-        if !full.is_empty() {
-            format!("a disk is full. {}", Advice::MakeRoom(full).give())
-        } else if 2 * empty >= reports.len() && empty < reports.len() {
-            format!("too few servers have data. {}", Advice::Restore.give())
-        } else {
-            "all servers answer. Check their logs for a slow disk or a slow network".to_owned()
-        }
-    }
-
-    /// The reports of this server and of all members that answer, by id.
-    fn collect_reports(&self, raft: &Raft) -> BTreeMap<u32, Report> {
-        let others: Vec<_> = raft.other_members().into_iter().map(|(_, end)| end).collect();
-        let mut reports: BTreeMap<u32, Report> = report::ask_all(&others)
-            .into_iter()
-            .filter_map(|(end, report)| Some((end.server_id()?, report)))
-            .collect();
-        if let Some(disk) = self.disk.get() {
-            reports.insert(self.id, self.report(raft, disk));
-        }
-        reports
-    }
-
-    /// Prepares `raft` for contact with the other servers, so that it stops if a leader contradicts
-    /// a committed entry. Returns the service from which new servers and operators get the members.
-    /// Call this before [`wire::Endpoint::serve`].
-    pub fn serve(self: &Arc<Group>, raft: &Raft, disk: &Persister) -> labrpc::Service {
-        let committed = self.identity.as_ref().map_or(0, |identity| identity.committed_before());
-        self.disk.get_or_init(|| disk.clone());
-        raft.stop_at_contradictions(Index::new(committed));
-        raft.tolerate_slow_disks();
-
-        let group = Arc::downgrade(self);
-        let raft = raft.clone();
-        let disk = disk.clone();
-        report::service(move || Some(group.upgrade()?.report(&raft, &disk)))
-    }
-
     /// This server's answer to the RPC `Cluster.Report`.
     pub(crate) fn report(&self, raft: &Raft, disk: &Persister) -> Report {
         // Read the index first, so that the members saved next are at least that recent.
         let saved_up_to = raft.inspect(|node| node.commit().get());
         self.save_committed_members(raft);
         let latest = Peer::all(&raft.members());
-        let (leads, commit) =
+        let (led_term, commit) =
             raft.inspect(|node| (node.is_leader().then(|| node.term().get()), node.commit().get()));
 
-        let stored = self.identity.as_ref().map(|identity| identity.stored.lock().clone());
-        let roster = stored.as_ref().and_then(|stored| stored.roster_with_moves());
-        let cluster = stored.as_ref().and_then(|stored| stored.for_clients());
+        let membership = self.report_membership(latest, saved_up_to);
         let has_room = report::has_room(raft, disk);
-
         Report {
-            cluster_id: stored.as_ref().and_then(|stored| stored.cluster_id()),
-            began_empty: cluster.is_some_and(|cluster| cluster.began_empty),
-            is_new: stored.as_ref().is_some_and(|stored| stored.is_new),
-            has_changed: roster.is_some(),
-            committed_at: roster.as_ref().map_or(0, |roster| roster.index.max(saved_up_to)),
-            committed: roster
-                .map_or_else(|| Peer::all(&self.initial_members), |roster| roster.peers),
-            latest,
-            leads: leads.filter(|_| !raft.state().is_stopped()),
+            leads: led_term.filter(|_| !raft.state().is_stopped()),
             commit,
             has_room,
             is_full: !has_room,
             lacks_data: !has_data(disk),
             connected: self.connected(),
+            ..membership
         }
     }
 
-    /// Saves the committed members, if they have changed.
-    fn save_committed_members(&self, raft: &Raft) {
-        let mut last = self.committed.lock();
-        let (entry, commit) =
-            raft.inspect(|node| (node.members_entry(node.commit()).cloned(), node.commit().get()));
-        if entry == *last {
-            return;
+    /// The part of a report that describes the cluster and its members. `identity.json` has all
+    /// changes up to the log index `saved_up_to`, and `latest` may have an uncommitted one too.
+    fn report_membership(&self, latest: Vec<Peer>, saved_up_to: u64) -> Report {
+        let stored = self.identity.as_ref().map(|identity| identity.stored.lock().clone());
+        let stored = stored.as_ref();
+        let cluster = stored.and_then(|stored| stored.for_clients());
+
+        // The file has a list of members, its roster, only once they have changed.
+        let roster = stored.and_then(|stored| stored.roster_with_moves());
+        let has_changed = roster.is_some();
+        let committed_at = roster.as_ref().map_or(0, |roster| roster.index.max(saved_up_to));
+        let committed =
+            roster.map_or_else(|| Peer::all(&self.initial_members), |roster| roster.peers);
+
+        Report {
+            cluster_id: stored.and_then(|stored| stored.cluster_id()),
+            began_empty: cluster.is_some_and(|cluster| cluster.began_empty),
+            is_new: stored.is_some_and(|stored| stored.is_new),
+            has_changed,
+            committed,
+            committed_at,
+            latest,
+            ..Report::default()
         }
-
-        let list = entry.as_ref().and_then(|entry| Member::decode(entry)).unwrap_or_default();
-        *last = entry;
-        let peers = Peer::all(&list);
-        if let Some(identity) = &self.identity
-            && identity.save_roster(&peers, commit)
-        {
-            let members: Vec<String> =
-                peers.iter().filter(|peer| peer.is_member()).map(ToString::to_string).collect();
-            log::info!(target: "server", "the members are {}", members.join(","));
-        }
-
-        // The removed servers will reconnect, and learn of their removal from the handshake.
-        let endpoint = self.endpoint.clone();
-        labrt::later(REMOVAL_GRACE, move || {
-            for former in peers.iter().filter(|peer| !peer.is_member()) {
-                endpoint.disconnect(former.id);
-            }
-        });
-    }
-
-    /// Saves the end of the log, and a contradiction that Raft has found. Call it when the server
-    /// has stopped.
-    pub fn finish(&self, raft: &Raft) {
-        if let Some(identity) = &self.identity {
-            identity.poll(raft);
-            identity.finish(raft.contradiction().map(Index::get));
-        }
-    }
-
-    /// Completes a change of all addresses at the same time. The leader writes the new addresses
-    /// into the log, and once they are committed, each server uses the addresses in the log again.
-    fn finish_moves(&self, identity: &Identity, raft: &Raft) {
-        let has_leader_committed = raft.inspect(|node| {
-            node.leader().is_some() && node.term_at(node.commit()) == Some(node.term())
-        });
-        self.save_committed_members(raft);
-        if has_leader_committed && identity.settle_moves() {
-            let members_in_log = self.members_in_log.lock();
-            if !members_in_log.is_empty() {
-                self.connect(&members_in_log);
-            }
-        }
-
-        // Raft makes one change at a time, so each call writes at most one address.
-        let in_log = Peer::all(&raft.members());
-        let in_use = self.peers();
-        let outdated = in_log.iter().zip(&*in_use).find(|(old, new)| old.address != new.address);
-        if raft.state().is_leader()
-            && let Some((_, peer)) = outdated
-        {
-            let change = Change::Move { id: ServerId::new(peer.number), address: peer.to_string() };
-            let _ = raft.change_members(&change, MOVE_TIMEOUT); // the next call tries again
-        }
-    }
-
-    /// Why this server must exit, if [`wire::Endpoint::unfit`] or [`finish`](Group::finish) has
-    /// found a reason: [`Removed`](crate::identity::Removed), [`Unfit`], or another error if it
-    /// only has to start again.
-    pub fn unfit(&self) -> Option<anyhow::Error> {
-        let known = self.identity.as_ref().and_then(|identity| identity.reason_to_exit());
-        known.or_else(|| self.endpoint.unfit().map(|reason| anyhow!(Unfit(reason))))
     }
 }

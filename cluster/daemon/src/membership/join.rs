@@ -131,8 +131,46 @@ enum Attempt {
     Wait(String),
 }
 
-/// The servers to ask, or why the lookup of `--join` has failed, as a suffix for a message.
-type Contacts = Result<Addresses, String>;
+/// The servers to ask for the members.
+enum Contacts {
+    Servers(Addresses),
+    /// The servers at `--join` could not be looked up. A later attempt may succeed.
+    LookupFailed(anyhow::Error),
+}
+
+impl Contacts {
+    /// Why server `id` must wait if none of these servers has answered.
+    fn no_answer_message(&self, id: u32) -> String {
+        let message = format!("no server lists the members. {}", Advice::Join(id).give());
+        match self {
+            Contacts::Servers(_) => message,
+            Contacts::LookupFailed(problem) => format!("{message} ({problem:#})"),
+        }
+    }
+}
+
+/// The list of members in a data directory.
+#[derive(Clone, Copy)]
+struct SavedMembers<'a> {
+    peers: &'a [Peer],
+    /// The commit index at which the list was read from the log.
+    index: u64,
+}
+
+impl SavedMembers<'_> {
+    /// Whether this list is more recent than the committed one in `report`.
+    fn is_newer_than(self, report: &Report) -> bool {
+        let ours = changes(self.peers);
+        let theirs = changes(&report.committed);
+        // A change of address is not counted, so only the indexes reveal it.
+        let is_their_index_known = report.committed_at != 0;
+        if ours == theirs && is_their_index_known {
+            self.index > report.committed_at
+        } else {
+            ours > theirs
+        }
+    }
+}
 
 /// The search of server `id`, whose data directory is `dir`, for its members.
 struct Search<'a> {
@@ -225,7 +263,7 @@ impl Search<'_> {
                         wait @ Attempt::Wait(_) => return Ok(wait),
                     },
                 };
-                let saved = saved.as_deref().map(|peers| (peers, index));
+                let saved = saved.as_deref().map(|peers| SavedMembers { peers, index });
                 self.update_addresses(known, cluster_id, saved).map(Attempt::Found)
             }
         }
@@ -234,9 +272,21 @@ impl Search<'_> {
     /// The servers at `--join`, or else the `known` ones.
     fn servers_to_ask(&self, known: Option<&Addresses>) -> anyhow::Result<Contacts> {
         Ok(match self.join {
-            Some(join) => join().map_err(|problem| format!(" ({problem:#})")),
-            None => Ok(known.context(CLUSTER_REQUIRED)?.clone()),
+            Some(look_up) => look_up().map_or_else(Contacts::LookupFailed, Contacts::Servers),
+            None => Contacts::Servers(known.context(CLUSTER_REQUIRED)?.clone()),
         })
+    }
+
+    /// Like [`ask`](Self::ask). A failed lookup counts as no answer.
+    fn ask_contacts(
+        &self,
+        contacts: &Contacts,
+        cluster_id: Option<ClusterDigest>,
+    ) -> anyhow::Result<Option<Report>> {
+        match contacts {
+            Contacts::Servers(servers) => self.ask(servers, cluster_id),
+            Contacts::LookupFailed(_) => Ok(None),
+        }
     }
 
     /// Takes the members from a running cluster, if there is one that lists this server.
@@ -247,9 +297,11 @@ impl Search<'_> {
         has_list: bool,
     ) -> anyhow::Result<Attempt> {
         let id = self.id;
-        let fallback = known.clone().filter(|_| has_list || self.join.is_none());
-        let servers = self.servers_to_ask(known.as_ref())?;
-        let report = servers.as_ref().map_or(Ok(None), |servers| self.ask(servers, None))?;
+        let may_start_unconfirmed = has_list || self.join.is_none();
+        let fallback = if may_start_unconfirmed { known.clone() } else { None };
+
+        let contacts = self.servers_to_ask(known.as_ref())?;
+        let report = self.ask_contacts(&contacts, None)?;
         if !matches!(identity::directory_state(self.dir)?, DirectoryState::Empty) {
             let reason = "the data directory is no longer empty, and is read again";
             return Ok(Attempt::Wait(reason.to_owned()));
@@ -259,7 +311,7 @@ impl Search<'_> {
         let Some(Report { committed, has_changed, .. }) = report else {
             return Ok(match fallback {
                 Some(known) => Attempt::Found(known),
-                None => Attempt::Wait(no_answer_message(id) + &servers.err().unwrap_or_default()),
+                None => Attempt::Wait(contacts.no_answer_message(id)),
             });
         };
 
@@ -293,10 +345,10 @@ impl Search<'_> {
         cluster_id: Option<ClusterDigest>,
     ) -> anyhow::Result<Attempt> {
         let last = identity::addresses(self.dir)?;
-        let servers = self.servers_to_ask(last.as_ref())?;
+        let contacts = self.servers_to_ask(last.as_ref())?;
         // A server without saved addresses must accept an answer from any cluster.
         let cluster_id = cluster_id.filter(|_| last.is_some());
-        let report = servers.as_ref().map_or(Ok(None), |servers| self.ask(servers, cluster_id))?;
+        let report = self.ask_contacts(&contacts, cluster_id)?;
 
         if let Some(Report { committed, .. }) = report {
             let is_wanted =
@@ -309,7 +361,10 @@ impl Search<'_> {
         }
 
         // An earlier release has saved only its own address, but `--join` may list all the others.
-        let mut combined = servers.clone().unwrap_or_default();
+        let mut combined = match &contacts {
+            Contacts::Servers(servers) => servers.clone(),
+            Contacts::LookupFailed(_) => Addresses::new(),
+        };
         if let Some(own) = identity::last_address(self.dir)? {
             combined.insert(self.id, own);
         }
@@ -319,34 +374,26 @@ impl Search<'_> {
         }
 
         Ok(Attempt::Wait(format!(
-            "{}{}. If no member runs, list them all in --cluster instead",
-            no_answer_message(self.id),
-            servers.err().unwrap_or_default()
+            "{}. If no member runs, list them all in --cluster instead",
+            contacts.no_answer_message(self.id)
         )))
     }
 
     /// Replaces addresses that have changed while this server was down. The server cannot wait to
-    /// learn them from the log, because its own old address may no longer exist. `saved` is the
-    /// list of members in its directory, with the log index of that list.
+    /// learn them from the log, because its own old address may no longer exist.
     fn update_addresses(
         &self,
         mut known: Addresses,
         cluster_id: ClusterDigest,
-        saved: Option<(&[Peer], u64)>,
+        saved: Option<SavedMembers<'_>>,
     ) -> anyhow::Result<Addresses> {
-        let is_newer = |report: &Report| match saved {
-            // The sender does not know the index of its list.
-            Some((saved, _)) if report.committed_at == 0 => {
-                changes(&report.committed) >= changes(saved)
-            }
-            Some((saved, index)) => {
-                (changes(&report.committed), report.committed_at) >= (changes(saved), index)
-            }
+        let is_up_to_date = |report: &Report| match saved {
+            Some(saved) => !saved.is_newer_than(report),
             None => report.has_changed,
         };
         // Older builds never set `has_changed`, but they occur only in a cluster without an id.
         let is_from_log = |report: &Report| report.has_changed || cluster_id.is_none();
-        let report = self.ask(&known, Some(cluster_id))?.filter(is_newer).filter(is_from_log);
+        let report = self.ask(&known, Some(cluster_id))?.filter(is_up_to_date).filter(is_from_log);
 
         let mut newer = report.map_or_else(Vec::new, |report| report.committed);
         identity::locate(self.dir, &mut newer)?;
@@ -366,10 +413,6 @@ pub(crate) fn use_join_message(id: u32) -> String {
         "if --cluster of server {id} lists only itself, replace it by --join. With an empty data \
          directory, it would bootstrap a second cluster unless another server reaches it within 3 s"
     )
-}
-
-fn no_answer_message(id: u32) -> String {
-    format!("no server lists the members. {}", Advice::Join(id).give())
 }
 
 fn not_a_member_message(id: u32) -> String {

@@ -17,7 +17,10 @@ use crate::membership::report::ANSWER_TIMEOUT;
 /// The longest wait for a new server to start and to receive the log.
 const START_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
-/// Shows a line to the user of a command.
+/// The pause before a change is requested again, after the leader has refused it for now.
+const REFUSAL_PAUSE: Duration = RETRY_INTERVAL.saturating_mul(2);
+
+/// Shows a line of progress or advice to the user, while a command is still running.
 pub type Tell<'a> = &'a dyn Fn(&str);
 
 /// The subcommands of `member`.
@@ -157,12 +160,13 @@ fn parse_server(server: &str) -> anyhow::Result<(u32, String)> {
 /// servers are running.
 fn change_with_retry(cluster: &Cluster, wish: &Wish, tell: Tell<'_>) -> anyhow::Result<Vec<Peer>> {
     let deadline = labrt::now() + START_TIMEOUT;
-    let mut last_kind = None;
+    let mut is_retry = false;
+    let mut reported_kind = None;
     loop {
         let problem = match cluster.change(wish) {
             Ok(peers) => return Ok(peers),
             // An earlier attempt has taken effect in the meantime.
-            Err(_) if last_kind.is_some() && wish.is_true(&cluster.list()) => {
+            Err(_) if is_retry && wish.is_true(&cluster.list()) => {
                 return Ok(cluster.list());
             }
             Err(problem) => problem,
@@ -178,11 +182,12 @@ fn change_with_retry(cluster: &Cluster, wish: &Wish, tell: Tell<'_>) -> anyhow::
 
         // Compare only the kind, because the lag of a learner changes with every attempt.
         let kind = std::mem::discriminant(&problem);
-        if last_kind != Some(kind) {
-            last_kind = Some(kind);
+        if reported_kind != Some(kind) {
+            reported_kind = Some(kind);
             tell(&format!("waiting: {problem}"));
         }
-        labrt::sleep(2 * RETRY_INTERVAL);
+        labrt::sleep(REFUSAL_PAUSE);
+        is_retry = true;
     }
 }
 
@@ -197,45 +202,65 @@ fn replace(
     tell: Tell<'_>,
 ) -> anyhow::Result<Vec<Peer>> {
     let mut peers = cluster.list();
-    let former = peers.iter().find(|peer| peer.id == old).cloned();
-    let former = former.with_context(|| format!("server {old} is not a member"))?;
-    let is_promoted = Wish::Promote(id).is_true(&peers);
-    // If the new server is already a voter, the command would only remove the old one and shrink
-    // the cluster, so refuse it.
-    ensure!(
-        id != old && !(is_promoted && former.is_member()),
-        "server {id} is a member already, and a new server needs a new id. If only the disk of \
-         server {old} was replaced, start server {old} with an empty data directory"
-    );
-
     options.members.entry(id).or_insert_with(|| for_clients(&address).to_owned());
     let add = Wish::Add { id: Some(id), address };
+    let remaining = RemainingSteps::find(&peers, old, id, &add)?;
+
     cluster.check_address(&add, &options, &peers)?;
-    if !add.is_true(&peers) {
-        ensure!(former.is_member(), Problem::NoMember(old));
+    if remaining.add_new {
+        // The old server is removed after the addition, so it must still be a member now.
+        ensure!(remaining.remove_old, Problem::NoMember(old));
         peers = change_with_retry(cluster, &add, tell)?;
     }
 
     // From now on the new server may become the leader, so connect to it as well.
     add_members(&mut options, &peers);
     let cluster = cluster.reconnect(options.clone())?;
-    if !is_promoted {
+    if remaining.promote_new {
         wait_until_joined(id, &peers, &cluster, tell)?;
         // Check again, because the new server may not have been running the first time.
         cluster.check_address(&add, &options, &peers)?;
     }
 
-    if former.is_member() {
+    if remaining.remove_old {
         // This removal can fail, for example if a concurrent command has already replaced the old
         // server. The new server is then left as a learner, so the error says what to do with it.
         change_with_retry(&cluster, &Wish::Remove(old), tell)
             .with_context(|| format!("server {id} is still a learner: promote or remove it"))?;
     }
 
-    if is_promoted {
-        Ok(cluster.list())
-    } else {
-        change_with_retry(&cluster, &Wish::Promote(id), tell)
+    if remaining.promote_new {
+        return change_with_retry(&cluster, &Wish::Promote(id), tell);
+    }
+    Ok(cluster.list())
+}
+
+/// The steps of [`replace`] that no earlier, interrupted attempt has completed.
+struct RemainingSteps {
+    add_new: bool,
+    remove_old: bool,
+    promote_new: bool,
+}
+
+impl RemainingSteps {
+    /// Reads from `peers` how far the replacement of server `old` by server `new` has got. `add` is
+    /// its first step.
+    fn find(peers: &[Peer], old: u32, new: u32, add: &Wish) -> anyhow::Result<RemainingSteps> {
+        let old_server = peers.iter().find(|peer| peer.id == old);
+        let old_server = old_server.with_context(|| format!("server {old} is not a member"))?;
+        let remaining = RemainingSteps {
+            add_new: !add.is_true(peers),
+            remove_old: old_server.is_member(),
+            promote_new: !Wish::Promote(new).is_true(peers),
+        };
+
+        let would_shrink_cluster = remaining.remove_old && !remaining.promote_new;
+        ensure!(
+            new != old && !would_shrink_cluster,
+            "server {new} is a member already, and a new server needs a new id. If only the disk \
+             of server {old} was replaced, start server {old} with an empty data directory"
+        );
+        Ok(remaining)
     }
 }
 

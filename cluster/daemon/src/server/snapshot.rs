@@ -28,6 +28,9 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// The argument of [`TakeSnapshot`] that requests nothing.
 const ONLY_ASK: u64 = 0;
 
+/// The smallest real request. Like any other, it makes the leader write an empty entry.
+const FIRST_INDEX: u64 = 1;
+
 /// The RPC `Cluster.Snapshot`. The argument is the index that the snapshot should cover, or 0 to
 /// only ask. The reply is the last index of the log, and the last index that was discarded.
 #[derive(Debug)]
@@ -65,8 +68,7 @@ pub(crate) fn take_own(running: &impl Running) {
 
     let leader = raft.inspect(|node| node.leader());
     match raft.other_members().into_iter().find(|(id, _)| Some(*id) == leader) {
-        // The leader writes an empty entry for any index but `ONLY_ASK`.
-        Some((_, end)) => end.call_then::<TakeSnapshot>(&1, |_| ()),
+        Some((_, end)) => end.call_then::<TakeSnapshot>(&FIRST_INDEX, |_| ()),
         None => running.write_empty_entry(),
     }
 }

@@ -33,16 +33,16 @@ pub fn watch<S: StateMachine>(
     mut on_tick: impl FnMut(Option<Listener>),
 ) {
     let mut address = OwnAddress::new(config);
-    let mut logged = Logged::default();
+    let mut status_log = StatusLog::default();
     while !rsm.raft().state().is_stopped() {
         // A handshake has shown that this server has the wrong data directory, or was removed.
         if group.endpoint.unfit().is_some() {
             rsm.kill();
         }
         group.look(rsm.raft());
-        logged.log_leader_change(group, rsm.raft());
-        logged.log_role_change(group);
-        logged.warn_about_certificate(group);
+        status_log.log_leader_change(group, rsm.raft());
+        status_log.log_role_change(group);
+        status_log.warn_about_certificate(group);
         on_tick(address.follow(group));
         labrt::sleep(WATCH_INTERVAL);
     }
@@ -51,7 +51,7 @@ pub fn watch<S: StateMachine>(
 /// What the log has last said about this server. A leader that lasts less than [`WATCH_INTERVAL`]
 /// may be missed, which shows as a gap in the terms.
 #[derive(Default)]
-struct Logged {
+struct StatusLog {
     leader: Option<Leader>,
     is_learner: bool,
     certificate_warning: Option<CertificateWarning>,
@@ -68,7 +68,7 @@ struct CertificateWarning {
     had_expired: bool,
 }
 
-impl Logged {
+impl StatusLog {
     fn log_leader_change(&mut self, group: &Group, raft: &Raft) {
         let term = raft.state().term;
         let leader = group.leader(raft).map(|id| Leader { id, term });
@@ -99,11 +99,11 @@ impl Logged {
 
     /// Warns daily if the certificate expires soon, and immediately when it has expired.
     fn warn_about_certificate(&mut self, group: &Group) {
-        let Some(left) = group.certificate_left() else { return };
-        if left >= DAY * CERTIFICATE_WARNING_DAYS {
+        let Some(time_left) = group.certificate_time_left() else { return };
+        if time_left >= DAY * CERTIFICATE_WARNING_DAYS {
             return;
         }
-        let has_expired = left.is_zero();
+        let has_expired = time_left.is_zero();
         if let Some(last) = &self.certificate_warning
             && last.logged_at.elapsed() < DAY
             && last.had_expired == has_expired
@@ -116,7 +116,7 @@ impl Logged {
         let state = if has_expired {
             "has expired".to_owned()
         } else {
-            format!("expires in {} hours", left.as_secs() / 3600)
+            format!("expires in {} hours", time_left.as_secs() / 3600)
         };
         warn!(
             target: "server",

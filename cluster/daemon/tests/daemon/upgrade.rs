@@ -183,9 +183,9 @@ fn three_servers_are_upgraded_while_clients_write() {
             start(servers, id, "old");
         }
     });
-    let first = clerk::<old::Stock>(&servers);
+    let old_clerk = clerk::<old::Stock>(&servers);
     for pieces in 1..=INITIAL_PIECES {
-        assert_eq!(call(&first, old::Request::Add(1)), Ok(pieces));
+        assert_eq!(call(&old_clerk, old::Request::Add(1)), Ok(pieces));
     }
 
     // Two clients of the old build and one of the new build add pieces, one by one.
@@ -196,34 +196,44 @@ fn three_servers_are_upgraded_while_clients_write() {
         add_pieces(clerk::<new::Stock>(&servers), || new::Request::Add(1), &is_over),
     ];
 
-    // Upgrade one server after the other.
-    let newest = clerk::<new::Stock>(&servers);
-    for id in 1..=3 {
-        // The request is rejected while any member runs the old build.
-        let rejected = call(&newest, new::Request::Take(0)).unwrap_err().to_string();
-        assert!(rejected.contains("older") || rejected.contains("version 0"), "{rejected}");
-        stop(&servers, id);
-        start(&servers, id, "new");
-        labrt::sleep(CATCH_UP_TIME);
-    }
+    let new_clerk = clerk::<new::Stock>(&servers);
+    upgrade_one_by_one(&servers, &new_clerk);
 
     // New requests work now, although the server that was just started may not answer yet.
-    let ask = || call(&newest, new::Request::Additions);
+    let ask = || call(&new_clerk, new::Request::Additions);
     let additions = rig::wait_for_ok("a new request", TIMEOUT, ask);
 
     // No write was lost or repeated.
     is_over.store(true, Ordering::Relaxed);
     let added: u64 = clients.into_iter().map(|client| client.join().unwrap()).sum();
-    let total = call(&newest, new::Request::Take(0)).unwrap();
+    let total = call(&new_clerk, new::Request::Take(0)).unwrap();
     assert_eq!(total, INITIAL_PIECES + added, "pieces");
 
-    // All servers began to count the new field at the same entry, so each gives the same answer.
-    let counted = call(&newest, new::Request::Additions).unwrap();
+    let counted = call(&new_clerk, new::Request::Additions).unwrap();
+    assert_any_majority_has_counted(&servers, &new_clerk, counted);
+    assert!(additions <= counted && counted <= added);
+}
+
+/// Restarts each server with the new build. A request that only the new build knows must be
+/// rejected for as long as any member runs the old one.
+fn upgrade_one_by_one(servers: &Servers, clerk: &Clerk<new::Stock>) {
     for id in 1..=3 {
-        stop(&servers, id);
-        assert_eq!(call(&newest, new::Request::Additions), Ok(counted), "without server {id}");
-        start(&servers, id, "new");
+        let rejected = call(clerk, new::Request::Take(0)).unwrap_err().to_string();
+        assert!(rejected.contains("older") || rejected.contains("version 0"), "{rejected}");
+
+        stop(servers, id);
+        start(servers, id, "new");
         labrt::sleep(CATCH_UP_TIME);
     }
-    assert!(additions <= counted && counted <= added);
+}
+
+/// Checks that the new field has the same value whichever server is down. That shows that the
+/// servers began to count at the same entry, although they were upgraded at different times.
+fn assert_any_majority_has_counted(servers: &Servers, clerk: &Clerk<new::Stock>, additions: u64) {
+    for id in 1..=3 {
+        stop(servers, id);
+        assert_eq!(call(clerk, new::Request::Additions), Ok(additions), "without server {id}");
+        start(servers, id, "new");
+        labrt::sleep(CATCH_UP_TIME);
+    }
 }

@@ -7,6 +7,7 @@
 //!
 //! `ours` is the next content of this server's `identity.json`, and `theirs` is that of a peer. A
 //! rule returns `Ok` once the directory has a cluster, and otherwise says what it is waiting for.
+//! The *roster* is the list of members that the file has once the membership has changed.
 
 use super::{
     Handshake, Ruling, Situation, exit, majority, refuse, refuse_foreign_cluster,
@@ -196,6 +197,7 @@ fn bootstrap(situation: Situation<'_>, ours: &mut Stored, offer: &mut Founders) 
     let has_enough = are_enough_founders(situation, &candidates);
 
     if let Some(lowest) = compatible.first().filter(|peer| peer.stored.id < id) {
+        // Another server is responsible for the offer, and this one can only accept it.
         if let Some(offered) = &lowest.offer
             && ours.is_among(offered)
             && are_enough_founders(situation, offered)
@@ -219,8 +221,15 @@ fn bootstrap(situation: Situation<'_>, ours: &mut Stored, offer: &mut Founders) 
     {
         report_incompatibility(situation, peer)?;
     }
+    wait_for_founders(situation, ours, &candidates)
+}
+
+/// The bootstrap is not complete yet. If the `candidates` are still too few after all running
+/// servers have had time to call, the operator is told to start the others.
+fn wait_for_founders(situation: Situation<'_>, ours: &Stored, candidates: &Founders) -> Ruling {
+    let id = ours.id;
     let missing = ours.members.iter().copied().filter(|other| !candidates.contains_key(other));
-    let is_overdue = situation.has_waited && !has_enough;
+    let is_overdue = situation.has_waited && !are_enough_founders(situation, candidates);
     let advice = if is_overdue { Advice::Start(missing.collect()) } else { Advice::Wait };
     refuse(format!("server {id} is new, and waits for the others to bootstrap a cluster"), advice)
 }
@@ -286,6 +295,7 @@ fn adopt_members(ours: &mut Stored, theirs: &Stored) -> Ruling {
             ours.members.clone_from(&theirs.members);
             ours.moved.clone_from(&theirs.moved);
         }
+        // The peer knows of no change, so the members that this server started with must fit.
         None if is_joining && theirs.raft_number(id) == ours.raft_number(id) => {}
         None if !is_joining && theirs.members == ours.members => {}
         None if !is_joining => return refuse_other_members(ours, theirs),

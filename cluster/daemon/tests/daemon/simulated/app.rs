@@ -12,16 +12,19 @@ use rsm::{StateMachine, exactly_once};
 use serde::{Deserialize, Serialize};
 
 use super::fixture::{
-    ALL, PLAIN, PlainSum, Program, TIMED_AS_PLAIN, TINY_LOG, TimedSum, arguments, member_list,
-    metric, simulate, wait_until_ready,
+    ALL, EXIT_MISCONFIGURED, PLAIN, PlainSum, Program, TIMED_AS_PLAIN, TINY_LOG, TimedSum,
+    arguments, member_list, metric, simulate, wait_until_ready,
 };
+
+/// Enough requests to fill [`TINY_LOG`], which holds five, more than twice.
+const OVERFLOWING_REQUESTS: u64 = 12;
 
 #[test]
 fn a_timed_machine_started_as_plain_refuses_to_bootstrap() {
     simulate(TIMED_AS_PLAIN, |cluster| {
         cluster.serve(1, &format!("--cluster {}", member_list(&[1])));
         let Exit { code, text, .. } = cluster.wait_for_exit(1);
-        assert!(code == 2 && text.contains("App::timed"), "{code}: {text}");
+        assert!(code == EXIT_MISCONFIGURED && text.contains("App::timed"), "{code}: {text}");
 
         // An earlier release did allow a timed machine to be started as a plain one. Data that was
         // written that way must stay accessible, so only a bootstrap is refused.
@@ -69,15 +72,14 @@ fn a_flawed_type_prevents_a_bootstrap_but_not_a_disk_replacement() {
         let options = format!("--cluster {}", member_list(ALL));
         cluster.serve(1, &options);
         let Exit { code, text, .. } = cluster.wait_for_exit(1);
-        assert!(code == 2 && text.contains("cannot be stored"), "{code}: {text}");
+        assert!(code == EXIT_MISCONFIGURED && text.contains("cannot be stored"), "{code}: {text}");
 
         // An earlier release did bootstrap such a cluster.
         cluster.program = program::<false>;
         cluster.start(ALL, "");
         cluster.add(ALL, 5);
 
-        cluster.kill(3);
-        cluster.directories.remove(&3);
+        cluster.lose_disk(3);
         cluster.program = program::<true>;
         cluster.serve(3, &options);
         wait_until_ready(3);
@@ -93,10 +95,10 @@ fn the_old_entry_points_bootstrap_a_cluster_despite_a_flaw() {
     for program in [flawed, timed] {
         simulate(program, |cluster| {
             cluster.start(&[1], TINY_LOG);
-            cluster.increment(&[1], 12);
+            cluster.increment(&[1], OVERFLOWING_REQUESTS);
             cluster.stop(1);
             cluster.start(&[1], "");
-            assert_eq!(cluster.add(&[1], 1), 13);
+            assert_eq!(cluster.add(&[1], 1), OVERFLOWING_REQUESTS + 1);
         });
     }
 }
@@ -111,7 +113,7 @@ fn a_metric_counts_skipped_snapshots() {
         assert_eq!(metric(1, "sum_snapshots_skipped_total"), 0);
 
         // Fill the log while the sum stays 0, at which it cannot be stored.
-        for _ in 0..12 {
+        for _ in 0..OVERFLOWING_REQUESTS {
             cluster.add(&[1], 0);
         }
         assert!(metric(1, "sum_snapshots_skipped_total") > 0);
@@ -141,6 +143,7 @@ fn a_task_of_the_service_submits_requests_on_the_leader() {
     };
     simulate(program, |cluster| {
         cluster.start(ALL, "");
+        // In a little over a minute, each server's task has tried once. Only the leader's counts.
         labrt::sleep(Duration::from_secs(70));
         assert_eq!(cluster.add(ALL, 0), 1);
     });

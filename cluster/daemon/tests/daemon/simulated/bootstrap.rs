@@ -8,7 +8,8 @@ use std::time::Duration;
 use daemon::{App, Exit};
 
 use super::fixture::{
-    ALL, Cluster, PLAIN, PlainSum, arguments, ip, member_list, simulate, wait_until_ready,
+    ALL, Cluster, EXIT_FAILED, PLAIN, PlainSum, arguments, ip, member_list, simulate,
+    wait_until_ready,
 };
 
 /// Whether the directory of a server records a cluster.
@@ -28,18 +29,15 @@ fn recoveries() -> u64 {
 fn bootstrap_twice(cluster: &mut Cluster, all: &[u8], stalled: &[u8], meanwhile: fn(&mut Cluster)) {
     let options = format!("--cluster {}", member_list(all));
     let author = stalled[0] - 1;
-    let others = &all[..author.into()];
+    let others = &all[..author.into()]; // ids start at 1, so these are servers 1 to `author`
 
     // The first bootstrap: the author loses its disk as soon as its offer has been accepted.
     cluster.serve(author, &options);
-    for &id in stalled {
-        cluster.serve(id, &options);
-    }
+    cluster.serve_all(stalled, &options);
     while !stalled.iter().all(|id| has_cluster(cluster, id)) {
         labrt::sleep(Duration::from_millis(1));
     }
-    cluster.kill(author);
-    cluster.directories.remove(&author);
+    cluster.lose_disk(author);
 
     // The second bootstrap, out of reach of the stalled servers.
     for one in stalled {
@@ -47,17 +45,13 @@ fn bootstrap_twice(cluster: &mut Cluster, all: &[u8], stalled: &[u8], meanwhile:
             cluster.net.cut(ip(*one), ip(other));
         }
     }
-    for &id in others {
-        cluster.serve(id, &options);
-    }
+    cluster.serve_all(others, &options);
     assert_eq!(cluster.add(others, 1), 1);
 
     // Force another election, because a group's first leader names no entry in its heartbeats to a
     // server that has never answered.
     cluster.kill_all(others);
-    for &id in others {
-        cluster.serve(id, &options);
-    }
+    cluster.serve_all(others, &options);
     assert_eq!(cluster.add(others, 0), 1);
 
     let before = recoveries();
@@ -70,7 +64,7 @@ fn bootstrap_twice(cluster: &mut Cluster, all: &[u8], stalled: &[u8], meanwhile:
     // before they have its log.
     assert_eq!(recoveries() - before, stalled.len() as u64);
 
-    // The majority now depends on the servers that were left out.
+    // Kill as many other servers as had stalled, so that the majority depends on the stalled ones.
     cluster.kill_all(&all[..stalled.len()]);
     assert_eq!(cluster.add(all, 1), 2);
 }
@@ -105,9 +99,7 @@ fn a_server_that_is_still_starting_also_joins_the_others_without_a_restart() {
 fn machines_that_are_reset_to_before_the_bootstrap_serve_no_empty_store() {
     simulate(PLAIN, |cluster| {
         let options = format!("--cluster {} --wait-for-all", member_list(ALL));
-        for id in 1..=2 {
-            cluster.serve(id, &options);
-        }
+        cluster.serve_all(&[1, 2], &options);
         labrt::sleep(Duration::from_secs(1));
         let images = [1, 2].map(|id| cluster.directories[&id].after_power_cut());
 
@@ -119,13 +111,11 @@ fn machines_that_are_reset_to_before_the_bootstrap_serve_no_empty_store() {
         cluster.kill_all(ALL);
         let current_directory = cluster.directories[&2].clone();
         cluster.directories.extend((1..).zip(images));
-        for id in 1..=2 {
-            cluster.serve(id, &options);
-        }
+        cluster.serve_all(&[1, 2], &options);
         labrt::sleep(Duration::from_secs(2));
         cluster.serve(3, &options);
         let Exit { code, text, .. } = cluster.try_run("call", &[1, 2], r#"[0,""]"#);
-        assert_eq!(code, 1, "the sum is {text}");
+        assert_eq!(code, EXIT_FAILED, "the sum is {text}");
 
         // One image alone does no more harm than an empty disk.
         cluster.kill(2);

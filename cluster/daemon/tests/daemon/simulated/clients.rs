@@ -14,9 +14,25 @@ use rsm::{Snapshot as _, StateMachine, exactly_once};
 use serde::{Deserialize, Serialize};
 
 use super::fixture::{
-    ALL, Cluster, PLAIN, PlainSum, Program, RESTORE_BONUS, TEST_HOST, TimedSum, arguments, connect,
-    ip, member_list, simulate, try_add, wait_for, wait_until_ready,
+    ALL, Cluster, EXIT_FAILED, PLAIN, PlainSum, Program, RESTORE_BONUS, SERVER_PORT, TEST_HOST,
+    TimedSum, arguments, connect, ip, member_list, simulate, try_add, wait_for, wait_until_ready,
 };
+
+/// Kills and restarts one leader after the other, until server `wanted` wins an election. A
+/// leadership transfer would not do, because it always prefers the same server.
+fn force_elections_until_leader(cluster: &mut Cluster, wanted: u8) {
+    wait_for(&format!("server {wanted} to lead"), || {
+        let leader = cluster.leader();
+        if leader == wanted {
+            return Some(());
+        }
+        cluster.kill(leader);
+        cluster.leader(); // waits for its successor
+        cluster.serve(leader, &format!("--cluster {}", member_list(ALL)));
+        wait_until_ready(leader);
+        None
+    });
+}
 
 /// The client is a bare clerk, as in programs of earlier releases, and never learns an address.
 #[test]
@@ -29,18 +45,7 @@ fn a_client_with_an_outdated_list_reaches_a_leader_that_it_does_not_know() {
         assert_eq!(try_add(&clerk, 5), Ok(5));
 
         cluster.replace(3, 4, &[1, 2]);
-        wait_for("server 4 to lead", || {
-            let leader = cluster.leader();
-            if leader == 4 {
-                return Some(());
-            }
-            // Kill the leader, because a leadership transfer would always prefer the same server.
-            cluster.kill(leader);
-            cluster.leader(); // waits for its successor
-            cluster.serve(leader, &format!("--cluster {}", member_list(ALL)));
-            wait_until_ready(leader);
-            None
-        });
+        force_elections_until_leader(cluster, 4);
 
         assert_eq!(try_add(&clerk, 2), Ok(7));
         assert_eq!(cluster.leader(), 4);
@@ -73,9 +78,8 @@ fn a_client_calls_a_server_that_gives_no_report() {
             .method::<Open<PlainSum>>(|()| Answer::Done(rsm::sessions::Stamp::ZERO))
             .method::<Call<PlainSum>>(|call| Answer::Done(call.request.0));
         server.serve(labrpc::Server::new().add(service));
-        server
-            .listen_on(labrt::net::Listener::bind(&[(ip(TEST_HOST), 7001).into()]).unwrap())
-            .unwrap();
+        let listener = labrt::net::Listener::bind(&[(ip(TEST_HOST), SERVER_PORT).into()]).unwrap();
+        server.listen_on(listener).unwrap();
 
         let client = connect(&[TEST_HOST]);
         assert_eq!(try_add(&client, 5), Ok(5));
@@ -112,7 +116,9 @@ fn a_full_server_tells_clients_why_and_still_admits_the_operator() {
 
         let Exit { code, text, .. } = cluster.try_run("call", &[1], r#"[1,""]"#);
         assert!(
-            code == 1 && text.contains("the limit is 2") && text.contains("--max-clients"),
+            code == EXIT_FAILED
+                && text.contains("the limit is 2")
+                && text.contains("--max-clients"),
             "{text}"
         );
 
@@ -173,10 +179,11 @@ fn threads_that_share_a_client_use_up_to_64_sessions_concurrently() {
         assert_eq!([add(), add(), add()], [1, 2, 3]);
         assert_eq!(sessions(), 1, "one thread needs only one session");
 
-        let threads: Vec<_> = (0..200).map(|_| labrt::spawn(add.clone())).collect();
+        const THREADS: u64 = 200; // far more than there are sessions
+        let threads: Vec<_> = (0..THREADS).map(|_| labrt::spawn(add.clone())).collect();
         let sums: BTreeSet<u64> =
             threads.into_iter().map(|thread| thread.join().unwrap()).collect();
-        assert_eq!(sums, (4..204).collect(), "each call is executed exactly once");
+        assert_eq!(sums, (4..4 + THREADS).collect(), "each call is executed exactly once");
         assert_eq!(sessions(), 64);
     });
 }
@@ -235,8 +242,8 @@ fn a_dropped_client_releases_its_reply_without_waiting_for_the_network() {
         cluster.start(&[1], "");
         let server = sim::local::<PagesServer>().unwrap().0.lock().take().unwrap();
         let replies = || server.rsm().with_machine(|state| state.snapshot().len() / REPLY_BYTES);
-        let (exits, first) = call_from(cluster, 101);
-        let (stays, second) = call_from(cluster, 102);
+        let (exiting_program, first) = call_from(cluster, 101);
+        let (isolated_program, second) = call_from(cluster, 102);
         let (_, third) = call_from(cluster, 103);
 
         assert_eq!(replies(), 3);
@@ -244,8 +251,8 @@ fn a_dropped_client_releases_its_reply_without_waiting_for_the_network() {
         // The process exits right afterwards, before the server has read its release.
         cluster.servers[&1].node.pause().unwrap();
         drop_quickly(first);
-        cluster.net.close(&exits);
-        exits.crash().unwrap();
+        cluster.net.close(&exiting_program);
+        exiting_program.crash().unwrap();
         labrt::sleep(Duration::from_millis(200));
         cluster.servers[&1].node.resume().unwrap();
         labrt::sleep(Duration::from_secs(1));
@@ -256,7 +263,7 @@ fn a_dropped_client_releases_its_reply_without_waiting_for_the_network() {
         drop_quickly(second);
         labrt::after(Duration::from_millis(1), move || drop(third));
         labrt::sleep(Duration::from_millis(1100)); // a thread of wire sleeps for up to 1 s
-        assert_eq!(stays.oldest_task(), None);
+        assert_eq!(isolated_program.oldest_task(), None);
     });
 }
 

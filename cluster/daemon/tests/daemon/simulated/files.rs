@@ -13,6 +13,11 @@ use super::fixture::{
     wait_until_ready,
 };
 
+// The files that `start_with_snapshot_and_log` leaves in each directory.
+const OLD_LOG: &str = "log-0000000000000001";
+const NEWEST_LOG: &str = "log-0000000000000002";
+const SNAPSHOT: &str = "snapshot-0000000000000002";
+
 /// A position near the start of a file, where damage cannot be mistaken for a torn write.
 const DAMAGE_OFFSET: u64 = 40;
 
@@ -21,12 +26,13 @@ const REPAIR_TIME: Duration = Duration::from_secs(10);
 
 /// Starts a cluster in which each server has a snapshot and two log files. Returns the sum.
 fn start_with_snapshot_and_log(cluster: &mut Cluster) -> u64 {
+    const LATER_WRITES: u64 = 30; // enough to begin the second log file
     cluster.start(ALL, SMALL_LOG_FILES);
     cluster.add(ALL, 1);
     cluster.run("snapshot", &[1], "");
-    cluster.increment(ALL, 30);
+    cluster.increment(ALL, LATER_WRITES);
     labrt::sleep(Duration::from_secs(2));
-    31
+    1 + LATER_WRITES
 }
 
 /// No client writes after the deletion, and every server has lost the same entries.
@@ -36,7 +42,7 @@ fn deleted_files_are_replaced_by_a_snapshot() {
         let sum = start_with_snapshot_and_log(cluster);
 
         // Server N loses the first N of these files.
-        let deleted = ["log-0000000000000001", "snapshot-0000000000000002", "identity.json"];
+        let deleted = [OLD_LOG, SNAPSHOT, "identity.json"];
         for (id, directory) in &cluster.directories {
             for name in &deleted[..usize::from(*id)] {
                 directory.remove(name).unwrap();
@@ -62,9 +68,9 @@ fn damaged_files_are_replaced_by_a_snapshot() {
         let sum = start_with_snapshot_and_log(cluster);
 
         let file = |id, name| cluster.directories[&id].open(name).unwrap();
-        file(1, "log-0000000000000001").truncate(0).unwrap();
-        file(2, "log-0000000000000002").write_at(DAMAGE_OFFSET, b"damage").unwrap();
-        file(3, "snapshot-0000000000000002").write_at(DAMAGE_OFFSET, b"damage").unwrap();
+        file(1, OLD_LOG).truncate(0).unwrap();
+        file(2, NEWEST_LOG).write_at(DAMAGE_OFFSET, b"damage").unwrap();
+        file(3, SNAPSHOT).write_at(DAMAGE_OFFSET, b"damage").unwrap();
         labrt::sleep(REPAIR_TIME);
         for id in 1..=3 {
             assert!(http_get(id, "/readyz").contains("200 OK"), "server {id}");
@@ -82,8 +88,9 @@ fn damaged_files_are_replaced_by_a_snapshot() {
 /// Does `harm` to the directories of all servers, which must repair them before a power cut.
 /// Clients make this many further `writes` in between.
 fn assert_repaired(cluster: &mut Cluster, harm: fn(&SimFolder), writes: u64) {
+    const EARLIER_WRITES: u64 = 40; // enough to reach well into the second log file
     cluster.start(ALL, SMALL_LOG_FILES);
-    cluster.increment(ALL, 40);
+    cluster.increment(ALL, EARLIER_WRITES);
     labrt::sleep(Duration::from_secs(2));
 
     for directory in cluster.directories.values() {
@@ -97,13 +104,13 @@ fn assert_repaired(cluster: &mut Cluster, harm: fn(&SimFolder), writes: u64) {
         *directory = directory.after_power_cut();
     }
     cluster.start(ALL, SMALL_LOG_FILES);
-    assert_eq!(cluster.add(ALL, 0), 40 + writes);
+    assert_eq!(cluster.add(ALL, 0), EARLIER_WRITES + writes);
 }
 
 #[test]
 fn a_newest_log_file_that_was_moved_is_replaced_by_a_snapshot() {
     fn move_newest(directory: &SimFolder) {
-        directory.rename("log-0000000000000002", "trash").unwrap();
+        directory.rename(NEWEST_LOG, "trash").unwrap();
     }
     simulate(PLAIN, |cluster| assert_repaired(cluster, move_newest, 0));
     simulate(PLAIN, |cluster| assert_repaired(cluster, move_newest, 3));
@@ -112,7 +119,7 @@ fn a_newest_log_file_that_was_moved_is_replaced_by_a_snapshot() {
 #[test]
 fn damage_beneath_the_page_cache_is_repaired() {
     fn damage_device(directory: &SimFolder) {
-        assert!(directory.damage_device("log-0000000000000001", DAMAGE_OFFSET as _));
+        assert!(directory.damage_device(OLD_LOG, DAMAGE_OFFSET as _));
     }
     simulate(PLAIN, |cluster| assert_repaired(cluster, damage_device, 0));
 }

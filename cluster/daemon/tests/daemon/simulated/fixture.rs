@@ -25,7 +25,17 @@ pub const ALL: &[u8] = &[1, 2, 3];
 /// The machine on which the test runs.
 pub const TEST_HOST: u8 = 200;
 
+pub const SERVER_PORT: u16 = 7001;
 const METRICS_PORT: u16 = 9479;
+
+// The documented exit codes of a command.
+pub const EXIT_FAILED: u8 = 1;
+pub const EXIT_MISCONFIGURED: u8 = 2;
+const EXIT_REMOVED: u8 = 3;
+
+/// [`wait_for`] tries this many times at this interval, which makes 30 simulated seconds.
+const POLL_ATTEMPTS: u32 = 300;
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The padding in each request of [`Cluster::add`], so that a few requests fill a log.
 pub const REQUEST_BYTES: usize = 2000;
@@ -88,12 +98,14 @@ pub fn arguments(line: &str) -> impl Iterator<Item = std::ffi::OsString> {
     ["sum"].into_iter().chain(line.split_whitespace()).map(Into::into)
 }
 
+/// The usual build: a sum without time or queries.
 pub const PLAIN: Program = |line, process| {
     let app =
         App::plain(PlainSum::default()).after_restore(|Sum(total, _)| *total += RESTORE_BONUS);
     app.run(arguments(line), process)
 };
 
+/// A build whose machine is told the time through the log.
 pub const TIMED: Program = |line, process| {
     let app =
         App::timed(TimedSum::default()).after_restore(|Sum(total, _)| *total += RESTORE_BONUS);
@@ -110,7 +122,7 @@ pub fn ip(id: u8) -> IpAddr {
 
 /// These servers as the value of `--cluster` or `--join`.
 pub fn member_list(ids: &[u8]) -> String {
-    ids.iter().map(|id| format!("{id}={}:7001", ip(*id))).collect::<Vec<_>>().join(",")
+    ids.iter().map(|id| format!("{id}={}:{SERVER_PORT}", ip(*id))).collect::<Vec<_>>().join(",")
 }
 
 /// A command that is running on one of the machines.
@@ -150,6 +162,7 @@ pub fn simulate(program: Program, test: fn(&mut Cluster)) {
     }
 }
 
+/// Starting and stopping servers.
 impl Cluster {
     /// Starts a command with the options of server `id`, on its machine.
     pub fn launch(&mut self, id: u8, command: &str, options: &str) {
@@ -172,6 +185,13 @@ impl Cluster {
     /// Starts one server, without waiting for it.
     pub fn serve(&mut self, id: u8, options: &str) {
         self.launch(id, "serve", &format!("--metrics {}:{METRICS_PORT} {options}", ip(id)));
+    }
+
+    /// Starts these servers with the same options, without waiting for them.
+    pub fn serve_all(&mut self, ids: &[u8], options: &str) {
+        for &id in ids {
+            self.serve(id, options);
+        }
     }
 
     /// Starts these servers as the members of one cluster, and waits until all are ready.
@@ -208,18 +228,25 @@ impl Cluster {
         }
     }
 
+    /// Kills a server and discards its directory, so that its next start finds an empty one.
+    pub fn lose_disk(&mut self, id: u8) {
+        self.kill(id);
+        self.directories.remove(&id);
+    }
+
     /// Stops a server as SIGTERM does, and checks that it exits cleanly.
     pub fn stop(&mut self, id: u8) {
         assert!(self.servers[&id].process.stop());
         assert_eq!(self.wait_for_exit(id).code, 0);
     }
+}
 
+/// The commands of clients and of the operator.
+impl Cluster {
     /// Runs a client's command with the addresses of the servers `ids`.
     pub fn try_run(&self, command: &str, ids: &[u8], rest: &str) -> Exit {
-        (self.program)(
-            &format!("{command} --cluster {} {rest}", member_list(ids)),
-            &Process::default(),
-        )
+        let line = format!("{command} --cluster {} {rest}", member_list(ids));
+        (self.program)(&line, &Process::default())
     }
 
     /// Runs a client's command, which must succeed. Returns its output.
@@ -246,7 +273,7 @@ impl Cluster {
     pub fn replace(&mut self, old: u8, new: u8, others: &[u8]) {
         self.serve(new, &format!("--join {}", member_list(others)));
         self.run("member", others, &format!("replace {old} {}", member_list(&[new])));
-        assert_eq!(self.wait_for_exit(old).code, 3);
+        assert_eq!(self.wait_for_exit(old).code, EXIT_REMOVED);
         wait_until_ready(new);
     }
 
@@ -294,10 +321,10 @@ pub fn metric(id: u8, name: &str) -> u64 {
 
 /// Polls `find` until it returns something, for at most 30 simulated seconds.
 pub fn wait_for<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
-    for _ in 0..300 {
+    for _ in 0..POLL_ATTEMPTS {
         match find() {
             Some(found) => return found,
-            None => labrt::sleep(Duration::from_millis(100)),
+            None => labrt::sleep(POLL_INTERVAL),
         }
     }
     panic!("timed out waiting for {what}");

@@ -2,7 +2,6 @@
 //!
 //! The service keeps a sum: `cluster.add(ids, n)` adds to it through these servers and returns it.
 //! `cluster.start` waits until its servers are ready, whereas `cluster.serve` does not wait.
-//! In most tests the sum of the first build begins at 300, and that of the next one at 100.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -21,6 +20,13 @@ use super::fixture::{
     ALL, Cluster, Program, Sum, TINY_LOG, arguments, member_list, simulate, wait_until_ready,
 };
 
+/// The initial sum in the build that bootstraps the cluster, and in a later build.
+const ORIGINAL: u64 = 300;
+const CHANGED: u64 = 100;
+
+/// A machine outside the cluster, on which a test can open a copy of a directory.
+const SPARE: u8 = 9;
+
 /// A sum that begins at `START`.
 fn plain<const START: u64>(line: &str, process: &Process) -> Exit {
     App::plain(Sum::<false>(START, LogTime::ZERO)).run(arguments(line), process)
@@ -38,60 +44,57 @@ pub(super) fn restart(cluster: &mut Cluster, id: u8, members: &[u8]) {
 }
 
 /// Checks the sum of each server separately. It kills them all, and restores each one's directory
-/// as a new cluster on machine 9.
+/// as a new cluster on the [`SPARE`] machine.
 pub(super) fn assert_sums(cluster: &mut Cluster, ids: &[u8], expected: u64) {
     labrt::sleep(Duration::from_secs(2));
     cluster.kill_all(ids);
     for id in ids {
         cluster.backup = cluster.directories[id].after_power_cut();
-        assert_eq!(cluster.restore(9, &[9]).code, 0);
-        cluster.start(&[9], "");
-        assert_eq!(cluster.add(&[9], 0), expected, "server {id}");
-        cluster.kill(9);
+        assert_eq!(cluster.restore(SPARE, &[SPARE]).code, 0);
+        cluster.start(&[SPARE], "");
+        assert_eq!(cluster.add(&[SPARE], 0), expected, "server {id}");
+        cluster.kill(SPARE);
     }
 }
 
 #[test]
 fn a_rolling_restart_keeps_the_initial_state() {
-    fn roll(cluster: &mut Cluster, ids: &[u8], new: Program) {
+    fn check_rolling_restart(cluster: &mut Cluster, ids: &[u8], new: Program) {
         cluster.start(ids, "");
-        assert_eq!(cluster.add(ids, 1), 301);
+        assert_eq!(cluster.add(ids, 1), ORIGINAL + 1);
         labrt::sleep(Duration::from_secs(1));
 
         cluster.program = new;
         for &id in ids {
             restart(cluster, id, ids);
         }
-        assert_eq!(cluster.add(ids, 1), 302);
-        assert_sums(cluster, ids, 302);
+        assert_eq!(cluster.add(ids, 1), ORIGINAL + 2);
+        assert_sums(cluster, ids, ORIGINAL + 2);
     }
-    simulate(plain::<300>, |cluster| roll(cluster, &[1], plain::<100>));
-    simulate(plain::<300>, |cluster| roll(cluster, ALL, plain::<100>));
-    simulate(timed::<300>, |cluster| roll(cluster, ALL, timed::<100>));
+    simulate(plain::<ORIGINAL>, |cluster| check_rolling_restart(cluster, &[1], plain::<CHANGED>));
+    simulate(plain::<ORIGINAL>, |cluster| check_rolling_restart(cluster, ALL, plain::<CHANGED>));
+    simulate(timed::<ORIGINAL>, |cluster| check_rolling_restart(cluster, ALL, timed::<CHANGED>));
 }
 
 /// Server 3 starts late, 2 loses its disk, and 4 replaces 1. None has ever run the first build.
 #[test]
 fn empty_servers_get_the_initial_state_from_the_leader() {
-    simulate(plain::<300>, |cluster| {
+    simulate(plain::<ORIGINAL>, |cluster| {
         let options = format!("--cluster {}", member_list(ALL));
-        for id in 1..=2 {
-            cluster.serve(id, &options);
-        }
-        assert_eq!(cluster.add(&[1, 2], 1), 301);
+        cluster.serve_all(&[1, 2], &options);
+        assert_eq!(cluster.add(&[1, 2], 1), ORIGINAL + 1);
         labrt::sleep(Duration::from_secs(1));
 
-        cluster.program = plain::<100>;
+        cluster.program = plain::<CHANGED>;
         cluster.serve(3, &options);
         wait_until_ready(3);
 
-        cluster.kill(2);
-        cluster.directories.remove(&2);
+        cluster.lose_disk(2);
         cluster.serve(2, &options);
         wait_until_ready(2);
 
         cluster.replace(1, 4, &[2, 3]);
-        assert_sums(cluster, &[2, 3, 4], 301);
+        assert_sums(cluster, &[2, 3, 4], ORIGINAL + 1);
     });
 }
 
@@ -103,10 +106,10 @@ fn a_log_without_a_snapshot_survives_a_wrong_build() {
     const DISK_CALLS: u64 = 24;
     // These are static, because `simulate` takes no closure that captures anything.
     static RUNS: AtomicU64 = AtomicU64::new(0);
-    static WAS_EARLY: AtomicBool = AtomicBool::new(false);
+    static HAS_CRASHED_BEFORE_SNAPSHOT: AtomicBool = AtomicBool::new(false);
 
     while RUNS.load(Relaxed) < DISK_CALLS {
-        simulate(plain::<300>, |cluster| {
+        simulate(plain::<ORIGINAL>, |cluster| {
             cluster.start(&[1], "");
             // Delay the snapshot, so that the reply can come first.
             sim::set_stalls(Some(Stalls::new("own_snapshots", 1, Duration::from_millis(40))));
@@ -118,29 +121,38 @@ fn a_log_without_a_snapshot_survives_a_wrong_build() {
 
             // Without a snapshot, the wrong build replays the log on its own initial state.
             if is_acknowledged {
-                cluster.program = plain::<100>;
+                cluster.program = plain::<CHANGED>;
                 cluster.start(&[1], "");
-                WAS_EARLY.fetch_or(cluster.add(&[1], 0) == 101, Relaxed);
+                HAS_CRASHED_BEFORE_SNAPSHOT.fetch_or(cluster.add(&[1], 0) == CHANGED + 1, Relaxed);
                 labrt::sleep(Duration::from_secs(1));
                 cluster.kill(1);
             }
 
             // The right build still gets the right sum, and a snapshot makes that permanent.
-            cluster.program = plain::<300>;
+            cluster.program = plain::<ORIGINAL>;
             cluster.start(&[1], "");
             cluster.run("snapshot", &[1], "");
             let sum = cluster.add(&[1], 0);
-            assert!(sum == 301 || (sum == 300 && !is_acknowledged), "the sum is {sum}");
+            assert!(
+                sum == ORIGINAL + 1 || (sum == ORIGINAL && !is_acknowledged),
+                "the sum is {sum}"
+            );
 
-            cluster.program = plain::<100>;
+            cluster.program = plain::<CHANGED>;
             assert_sums(cluster, &[1], sum);
         });
     }
-    assert!(WAS_EARLY.load(Relaxed), "no crash came between the reply and the snapshot");
+    assert!(
+        HAS_CRASHED_BEFORE_SNAPSHOT.load(Relaxed),
+        "no crash came between the reply and the snapshot"
+    );
 }
 
-/// Adds a step that is not stored. An amount other than 0 also makes the state that large, and
-/// unreadable in a way that the check of its type misses.
+/// What a [`Stepper`] adds to its sum for each request, even for one that only means to read it.
+const STEP: u64 = 5;
+
+/// A sum that no snapshot can restore, because its step is not stored. A request for N > 0 also
+/// pads the state to N bytes, and makes it unreadable in a way that the check of its type misses.
 #[derive(Serialize, Deserialize)]
 struct Stepper(u64, #[serde(skip)] u64, String, Shape);
 
@@ -152,9 +164,9 @@ enum Shape {
 }
 
 /// The fields are the sum, the step, the padding, and whether the state can be read back.
-const STEPPER: Stepper = Stepper(0, 5, String::new(), Shape::Readable);
+const STEPPER: Stepper = Stepper(0, STEP, String::new(), Shape::Readable);
 
-/// The same without serde. It has never needed a snapshot.
+/// A [`Stepper`] whose author has not implemented snapshots, because it has never needed one.
 struct Unfinished(Stepper);
 
 impl rsm::Snapshot for Unfinished {
@@ -214,12 +226,12 @@ fn a_state_that_no_snapshot_restores_is_still_rebuilt_from_the_log() {
     for program in programs {
         simulate(program, |cluster| {
             cluster.start(ALL, "");
-            assert_eq!(cluster.add(ALL, 0), 5);
+            assert_eq!(cluster.add(ALL, 0), STEP);
             cluster.replace(3, 4, &[1, 2]);
             restart(cluster, 1, ALL);
             restart(cluster, 2, ALL);
-            assert_eq!(cluster.add(&[1, 2, 4], 0), 10);
-            assert_sums(cluster, &[1, 2, 4], 15);
+            assert_eq!(cluster.add(&[1, 2, 4], 0), 2 * STEP);
+            assert_sums(cluster, &[1, 2, 4], 3 * STEP);
         });
     }
 }
@@ -235,7 +247,7 @@ fn a_large_unreadable_state_does_not_replace_the_log() {
         for _ in 0..5 {
             cluster.add(&[1], 0);
         }
-        // Each request adds the step of 5, including the one that reads the sum.
-        assert_sums(cluster, &[1], 7 * 5);
+        // One request has enlarged the state, five have filled the log, and one reads the sum.
+        assert_sums(cluster, &[1], 7 * STEP);
     });
 }

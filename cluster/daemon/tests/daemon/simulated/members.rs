@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use daemon::{Client, Exit};
 
-use super::fixture::{ALL, Cluster, PLAIN, connect, ip, member_list, simulate, try_add};
+use super::fixture::{
+    ALL, Cluster, EXIT_FAILED, PLAIN, SERVER_PORT, connect, ip, member_list, simulate, try_add,
+};
 
 /// Server 4 was started with `--cluster` instead of `--join`.
 #[test]
@@ -20,7 +22,10 @@ fn a_server_of_another_cluster_is_not_added() {
         for command in ["add", "replace 3"] {
             let Exit { code, text, .. } =
                 cluster.try_run("member", &[1], &format!("{command} {}", member_list(&[4])));
-            assert!(code == 1 && text.contains("belongs to another cluster"), "{command}: {text}");
+            assert!(
+                code == EXIT_FAILED && text.contains("belongs to another cluster"),
+                "{command}: {text}"
+            );
         }
         assert_eq!(cluster.run("member", &[1], "list").lines().count(), 3);
     });
@@ -37,8 +42,9 @@ fn a_server_with_another_id_is_not_added() {
             ("move 3", 9, "is not server 3 of this cluster"),
             ("add 4", 2, "is the address of server 2"),
         ] {
-            let exit = cluster.try_run("member", &[1], &format!("{command}={}:7001", ip(host)));
-            assert!(exit.code == 1 && exit.text.contains(reason), "{command}: {}", exit.text);
+            let line = format!("{command}={}:{SERVER_PORT}", ip(host));
+            let Exit { code, text, .. } = cluster.try_run("member", &[1], &line);
+            assert!(code == EXIT_FAILED && text.contains(reason), "{command}: {text}");
         }
     });
 }
@@ -93,19 +99,18 @@ fn clients_stay_with_the_cluster_that_they_have_reached_first() {
         };
 
         // One client will learn of server 4 from the members, one lists it, and one never calls.
-        let learns = connect(ALL);
-        let lists = connect(&[1, 2, 3, 4]);
-        let idle = connect(&[3, 2]);
-        assert_eq!(try_add(&learns, 1), Ok(1));
-        assert_eq!(try_add(&lists, 1), Ok(2));
+        let learning_client = connect(ALL);
+        let listing_client = connect(&[1, 2, 3, 4]);
+        let idle_client = connect(&[3, 2]);
+        assert_eq!(try_add(&learning_client, 1), Ok(1));
+        assert_eq!(try_add(&listing_client, 1), Ok(2));
 
-        // The clients have time to ask server 3 for the members. Then only server 4 is left.
-        for id in [1, 2] {
-            cluster.kill(id);
-        }
+        // Clients that miss a server ask for the members every 2 s, so all of them get to ask
+        // server 3. After that, only server 4 is left.
+        cluster.kill_all(&[1, 2]);
         labrt::sleep(Duration::from_secs(3));
         cluster.kill(3);
-        for client in [&learns, &lists, &idle] {
+        for client in [&learning_client, &listing_client, &idle_client] {
             assert_refused(client);
         }
 
@@ -113,7 +118,7 @@ fn clients_stay_with_the_cluster_that_they_have_reached_first() {
         cluster.kill(4);
         cluster.directories.clear();
         cluster.start(ALL, "");
-        assert_refused(&learns);
+        assert_refused(&learning_client);
     });
 }
 

@@ -10,7 +10,8 @@ use labrt::sim;
 use labrt::sim::Stalls;
 
 use super::fixture::{
-    ALL, PLAIN, TIMED, http_get, ip, member_list, simulate, wait_for_page, wait_until_ready,
+    ALL, Cluster, PLAIN, TIMED, http_get, ip, member_list, simulate, wait_for_page,
+    wait_until_ready,
 };
 
 #[test]
@@ -65,10 +66,15 @@ fn a_ready_server_has_saved_every_acknowledged_write() {
             cluster.run("call", ALL, &format!("[1,{text:?}]"));
             wait_until_ready(id);
 
-            let left = cluster.directories[&id].after_power_cut();
-            let files = left.list().unwrap().into_iter().filter_map(|name| left.read(&name));
-            let bytes: Vec<u8> = files.flatten().collect();
-            assert!(String::from_utf8_lossy(&bytes).contains(&text), "server {id} lacks {text}");
+            assert!(durable_text(cluster, id).contains(&text), "server {id} lacks {text}");
         }
     });
+}
+
+/// The content of all files that server `id` would still have after a power cut.
+fn durable_text(cluster: &Cluster, id: u8) -> String {
+    let directory = cluster.directories[&id].after_power_cut();
+    let files = directory.list().unwrap().into_iter().filter_map(|name| directory.read(&name));
+    let bytes: Vec<u8> = files.flatten().collect();
+    String::from_utf8_lossy(&bytes).into_owned()
 }

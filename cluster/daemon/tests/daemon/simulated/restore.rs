@@ -9,8 +9,8 @@ use labrt::Node;
 use labrt::files::{Folder as _, SimFolder};
 
 use super::fixture::{
-    ALL, Cluster, PLAIN, RESTORE_BONUS, SMALL_LOG_FILES, TIMED, TIMED_AS_PLAIN, TINY_LOG,
-    member_list, simulate,
+    ALL, Cluster, EXIT_MISCONFIGURED, PLAIN, RESTORE_BONUS, SMALL_LOG_FILES, TIMED, TIMED_AS_PLAIN,
+    TINY_LOG, member_list, simulate,
 };
 
 #[test]
@@ -21,6 +21,7 @@ fn a_damaged_backup_gets_advice_for_a_backup() {
         cluster.stop(1);
 
         cluster.backup = cluster.directories[&1].after_kill();
+        // Damage so near the start of the file cannot be mistaken for a torn write.
         cluster.backup.open("log-0000000000000001").unwrap().write_at(40, b"damage").unwrap();
 
         let Exit { code, text, .. } = cluster.restore(1, &[1]);
@@ -57,7 +58,7 @@ fn two_copies_in_one_directory_restore_the_later_one_or_nothing() {
         // The restored server writes to log-1 again, so log-2 is now the outdated file.
         write_and_copy(cluster, 2);
         let Exit { code, text, .. } = cluster.restore(1, &[1]);
-        assert!(code == 2 && text.contains("mixture"), "{code}: {text}");
+        assert!(code == EXIT_MISCONFIGURED && text.contains("mixture"), "{code}: {text}");
     });
 }
 
@@ -98,10 +99,11 @@ fn stray_files_hinder_neither_a_join_nor_a_restore() {
 /// The backup has a snapshot and later entries.
 #[test]
 fn a_restore_changes_the_state_once() {
+    const WRITES: u64 = 12; // the log holds five
     for program in [PLAIN, TIMED] {
         simulate(program, |cluster| {
             cluster.start(&[1], TINY_LOG);
-            cluster.increment(&[1], 12);
+            cluster.increment(&[1], WRITES);
             cluster.stop(1);
             cluster.backup = cluster.directories[&1].after_kill();
 
@@ -110,7 +112,7 @@ fn a_restore_changes_the_state_once() {
                 assert_eq!(code, 0, "{text}");
             }
             cluster.start(ALL, "");
-            assert_eq!(cluster.add(ALL, 1), 12 + RESTORE_BONUS + 1);
+            assert_eq!(cluster.add(ALL, 1), WRITES + RESTORE_BONUS + 1);
         });
     }
 }
@@ -120,9 +122,10 @@ fn a_restore_changes_the_state_once() {
 fn an_incomplete_copy_is_not_restored() {
     for program in [PLAIN, TIMED_AS_PLAIN] {
         simulate(program, |cluster| {
-            let program = std::mem::replace(&mut cluster.program, PLAIN);
+            // `TIMED_AS_PLAIN` would refuse to bootstrap, so `PLAIN` always writes the data.
+            let restoring_program = std::mem::replace(&mut cluster.program, PLAIN);
             cluster.start(&[1], SMALL_LOG_FILES);
-            cluster.increment(&[1], 40);
+            cluster.increment(&[1], 40); // about 30 fill the first log file
             cluster.stop(1);
 
             // The copy lacks the newest log file.
@@ -131,10 +134,10 @@ fn an_incomplete_copy_is_not_restored() {
             let logs = copy.list().unwrap().into_iter().filter(|name| name.starts_with("log-"));
             copy.remove(&logs.max().unwrap()).unwrap();
             cluster.backup = cluster.directories[&1].after_kill();
-            cluster.program = program;
+            cluster.program = restoring_program;
 
             let Exit { code, text, .. } = cluster.restore(1, &[1]);
-            assert!(code == 2 && text.contains("copied"), "{code}: {text}");
+            assert!(code == EXIT_MISCONFIGURED && text.contains("copied"), "{code}: {text}");
         });
     }
 }

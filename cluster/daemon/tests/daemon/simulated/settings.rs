@@ -7,6 +7,10 @@
 //! | an empty disk with a wrong setting joins a cluster without snapshots | a restart repairs it |
 //! | a later build has another setting | the saved one applies, with a warning |
 //!
+//! The service sells seats, and its setting is the capacity. Each test sells three seats, so a
+//! server that replays its log with a smaller capacity loses the sale. `cluster.add(ids, n)` tries
+//! to sell `n` seats, and returns the total. *Founders* are the servers that bootstrap the cluster.
+//!
 //! `processes.rs` measures the memory that a large initial state needs.
 #![expect(clippy::disallowed_types, reason = "the order of hash tables must not matter")]
 
@@ -34,6 +38,7 @@ macro_rules! build {
                 #[serde(skip)]
                 pub unstored_capacity: u64,
                 pub sold: u64,
+                /// Hash tables make the bytes of equal states differ.
                 pub prices: HashMap<u64, HashSet<u64>>,
                 pub upgrades: u64,
                 $(#[serde(default)] pub $new_field: u64,)?
@@ -166,8 +171,7 @@ fn restart_all(cluster: &mut Cluster, program: Program) {
 
 /// Restarts a server with an empty directory and with `program`, and lets it recover.
 fn replace_disk(cluster: &mut Cluster, id: u8, program: Program) {
-    cluster.kill(id);
-    cluster.directories.remove(&id);
+    cluster.lose_disk(id);
     cluster.program = program;
     cluster.serve(id, &format!("--cluster {}", member_list(ALL)));
     wait_until_ready(id);

@@ -1,0 +1,183 @@
+//! The model of one server in the exhaustive search: its data directory, and its process.
+//!
+//! `identity.json` is the real [`Stored`]. The log is reduced to a number, its *history*: two
+//! directories with the same number have the same committed entries. Nothing here is random, so
+//! that the search recognises a state that it has visited.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::advice::Advice;
+use crate::identity::disk::DiskSummary;
+use crate::identity::rules::{Caller, Decision, Handshake};
+use crate::identity::stored::{Epoch, Founders, Roster, Stored};
+use crate::membership::peer::{Peer, Role, present};
+
+/// The numbers of three histories: that of the operator's cluster, that of another cluster, and
+/// that of a restored directory which has committed nothing yet. Later histories get higher
+/// numbers.
+pub(super) const OWN: u8 = 1;
+pub(super) const FOREIGN: u8 = 2;
+pub(super) const BACKUP: u8 = 3;
+
+/// The digest of the only backup in the model.
+pub(super) const BACKUP_DIGEST: u64 = 7;
+
+/// The model's directory ids are not random, so each kind has a range of its own. The id of a used
+/// directory is this number times its history, plus its server's id.
+const DIR_IDS_PER_HISTORY: u64 = 10;
+
+/// Likewise for the directory that the Nth fault of a run creates.
+pub(super) const DIR_IDS_PER_FAULT: u64 = 100;
+
+/// The directories that the operator empties in the end get the ids from this one on.
+pub(super) const FIRST_RECOVERY_DIR_ID: u64 = 1000;
+
+/// A data directory: its `identity.json`, and the model of its log.
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Directory {
+    pub(super) stored: Stored,
+    /// `None`: the disk is blank.
+    pub(super) history: Option<u8>,
+}
+
+impl Directory {
+    pub(super) fn disk(&self) -> DiskSummary {
+        DiskSummary {
+            has_data: self.history.is_some(),
+            is_blank: self.history.is_none(),
+            term: 0,
+            last: 0,
+        }
+    }
+
+    /// Whether the two directories have committed different histories.
+    pub(super) fn conflicts_with(&self, other: &Directory) -> bool {
+        let committed = |dir: &Directory| dir.history.filter(|history| *history != BACKUP);
+        committed(self).zip(committed(other)).is_some_and(|(one, other)| one != other)
+    }
+}
+
+/// An empty or restored directory. `dir_id` stands in for its random id.
+pub(super) fn new_dir(id: u32, members: &[u32], dir_id: u64, origin: Option<u64>) -> Directory {
+    let stored = Stored { epoch: epoch(dir_id), ..Stored::new("test", id, members, origin) };
+    Directory { stored, history: origin.map(|_| BACKUP) }
+}
+
+/// The directory of a server that has served in the cluster which `founders` bootstrapped.
+pub(super) fn used_dir(
+    id: u32,
+    history: u8,
+    founders: &[u32],
+    roster: Option<Roster>,
+) -> Directory {
+    let dir_id = |id: &u32| u64::from(history) * DIR_IDS_PER_HISTORY + u64::from(*id);
+    let listed = roster.as_ref().map(|roster| present(&roster.peers).into_keys().collect());
+    let members: Vec<u32> = listed.unwrap_or_else(|| founders.to_vec());
+    let others = members.iter().filter(|other| **other != id);
+    let stored = Stored {
+        is_new: false,
+        accepted: epoch(dir_id(&id)),
+        founders: founders.iter().map(|id| (*id, dir_id(id))).collect(),
+        known: others.map(|other| (*other, epoch(dir_id(other)))).collect(),
+        roster,
+        ..new_dir(id, &members, dir_id(&id), None).stored
+    };
+    Directory { stored, history: Some(history) }
+}
+
+/// A roster of the servers 1 to `last`, in which all but `members` are removed.
+pub(super) fn roster(last: u32, members: &[u32]) -> Roster {
+    let role = |id| if members.contains(&id) { Role::Voter } else { Role::Removed };
+    let peer = |id| Peer { number: id - 1, id, address: String::new(), role: role(id) };
+    Roster { first: 0, peers: (1..=last).map(peer).collect(), index: 0 }
+}
+
+/// An epoch of the directory with this id, without any random part.
+fn epoch(dir: u64) -> Epoch {
+    let mut epoch = Epoch::default();
+    epoch.dir = dir;
+    epoch
+}
+
+/// A server with its directory, and with the state that its process keeps for the rules.
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Machine {
+    /// The ids in `--cluster`.
+    pub(super) options: Vec<u32>,
+    pub(super) dir: Directory,
+    /// The server's own directory, while a mistake has put another one in its place.
+    pub(super) aside: Option<Directory>,
+    /// The latest handshake of each peer that has not been admitted.
+    pub(super) pending: BTreeMap<u32, Handshake>,
+    /// The directories with which this server proposes to bootstrap a cluster.
+    pub(super) offer: Founders,
+    /// The other servers have had enough time to call since the start.
+    pub(super) has_waited: bool,
+    /// The server has not been restarted since it got its directory.
+    pub(super) is_first_start: bool,
+    /// The peers whose latest handshake this server has accepted.
+    pub(super) admitted: BTreeSet<u32>,
+    /// The server has exited, and waits for the operator.
+    pub(super) has_exited: bool,
+    /// It has exited with the advice to start with an empty directory.
+    pub(super) must_recover: bool,
+}
+
+impl Machine {
+    pub(super) fn start(
+        options: Vec<u32>,
+        mut dir: Directory,
+        aside: Option<Directory>,
+    ) -> Machine {
+        // Keep the epoch, as a server with a full disk does. A random new one would make all states
+        // differ.
+        let epoch = dir.stored.epoch;
+        dir.stored.prepare_start(dir.disk());
+        dir.stored.epoch = epoch;
+        Machine {
+            options,
+            dir,
+            aside,
+            pending: BTreeMap::new(),
+            offer: Founders::new(),
+            has_waited: false,
+            is_first_start: true,
+            admitted: BTreeSet::new(),
+            has_exited: false,
+            must_recover: false,
+        }
+    }
+
+    /// Records the decision, and whether it admits the caller.
+    pub(super) fn apply(&mut self, decision: &Decision, caller: Option<Caller>) {
+        self.dir.stored.clone_from(&decision.stored);
+        self.offer.clone_from(&decision.offer);
+        if let Some(Caller { id: from, .. }) = caller {
+            self.admitted.remove(&from);
+            if decision.ruling.is_ok() {
+                self.admitted.insert(from);
+                self.pending.remove(&from);
+            }
+        }
+        self.has_exited = exit_advice(decision).is_some();
+        self.must_recover = matches!(exit_advice(decision), Some(Advice::Refill(_)));
+
+        // Drop what the rules never read again, so that equivalent states compare as equal.
+        for handshake in self.pending.values_mut() {
+            handshake.refusal = None;
+        }
+        if !self.dir.stored.is_new {
+            self.pending.retain(|_, handshake| !handshake.stored.is_new);
+            self.has_waited = false;
+            self.is_first_start = false;
+        }
+    }
+}
+
+/// The advice with which the server exits, if it does.
+pub(super) fn exit_advice(decision: &Decision) -> Option<&Advice> {
+    match &decision.ruling {
+        Err(objection) if objection.must_exit => Some(&objection.advice),
+        _ => None,
+    }
+}

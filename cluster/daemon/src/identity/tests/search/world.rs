@@ -1,0 +1,442 @@
+//! One state of the exhaustive search, the steps that lead on from it, and its checks.
+//!
+//! A [`World`] has all machines of a cluster. Each [`Step`] is a handshake, a timeout, a commit or
+//! a fault, and the real rules ([`decide`]) determine how a server reacts. A log is modelled by a
+//! number, its *history*, which a connected majority can begin or copy to an empty server.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::rc::Rc;
+
+use super::machine::{
+    BACKUP, BACKUP_DIGEST, DIR_IDS_PER_FAULT, Directory, FIRST_RECOVERY_DIR_ID, FOREIGN, Machine,
+    OWN, exit_advice, new_dir, roster, used_dir,
+};
+use crate::advice::Advice;
+use crate::config::Founding;
+use crate::identity::rules::{Caller, Decision, Handshake, Situation, decide, majority};
+
+/// No scenario has a server with a higher id.
+const MAX_ID: u32 = 4;
+
+/// How often all servers may call each other before the cluster must serve again.
+const RECOVERY_ROUNDS: u64 = 6;
+
+/// One transition of the search. All from `LoseAnswer` on are faults.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Step {
+    /// The first server calls the second one.
+    Connect(u32, u32),
+    /// A new server has waited long enough for the others to call.
+    Wait(u32),
+    /// This server commits as the leader, if a majority is connected to it.
+    Commit(u32),
+    /// A handshake whose answer is lost.
+    LoseAnswer(u32, u32),
+    /// The server restarts with the same directory.
+    Crash(u32),
+    /// The volume is not mounted.
+    Empty(u32),
+    /// The server gets a directory from another cluster, which has removed all the other ids.
+    Foreign(u32),
+    /// A backup is restored on this machine only. Its roster marks every id that the machine's
+    /// options lack as removed.
+    Restore(u32),
+}
+
+/// Why a server applies the rules.
+enum Trigger<'a> {
+    Timer,
+    /// Another server has called it.
+    Call(&'a Handshake),
+    /// Another server has answered its call.
+    Answer(&'a Handshake),
+}
+
+/// A machine that many states share, with its cached hash.
+#[derive(Clone)]
+struct SharedMachine {
+    machine: Rc<Machine>,
+    hash: u64,
+}
+
+/// One state of the search.
+#[derive(Clone)]
+pub(super) struct World {
+    machines: BTreeMap<u32, SharedMachine>,
+    founding: Founding,
+    /// The members of the operator's cluster.
+    pub(super) members: Vec<u32>,
+    /// The number of the latest history.
+    last_history: u8,
+    /// How many faults have happened so far.
+    faults: u8,
+    /// The path to this state, for the message of a failure.
+    steps: Vec<Step>,
+}
+
+fn hash(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+impl World {
+    /// `dirs` has each machine's directory, together with the ids in its `--cluster`.
+    pub(super) fn new(members: &[u32], dirs: Vec<(&[u32], Directory)>) -> World {
+        let mut world = World {
+            machines: BTreeMap::new(),
+            founding: Founding::Majority,
+            members: members.to_vec(),
+            last_history: BACKUP,
+            faults: 0,
+            steps: Vec::new(),
+        };
+        for (options, dir) in dirs {
+            world.set(Machine::start(options.to_vec(), dir, None));
+        }
+        world
+    }
+
+    /// The same state, with `--wait-for-all` in the options of every server.
+    pub(super) fn waiting_for_all(self) -> World {
+        World { founding: Founding::All, ..self }
+    }
+
+    pub(super) fn machine(&self, id: u32) -> &Machine {
+        &self.machines[&id].machine
+    }
+
+    fn set(&mut self, machine: Machine) {
+        let id = machine.dir.stored.id;
+        self.machines.insert(id, SharedMachine { hash: hash(&machine), machine: Rc::new(machine) });
+    }
+
+    fn change(&mut self, id: u32, change: impl FnOnce(&mut Machine)) {
+        let mut machine = self.machine(id).clone();
+        change(&mut machine);
+        self.set(machine);
+    }
+
+    fn ids(&self) -> Vec<u32> {
+        self.machines.keys().copied().collect()
+    }
+
+    /// This server, and the running voters that it has admitted and that have admitted it.
+    fn connected(&self, id: u32) -> Vec<u32> {
+        let own = self.machine(id);
+        let is_mutual = |other: &u32| {
+            *other == id
+                || (own.admitted.contains(other) && self.machine(*other).admitted.contains(&id))
+        };
+        own.dir.stored.voters().into_iter().filter(is_mutual).collect()
+    }
+}
+
+/// Exploring the states.
+impl World {
+    /// Visits all states that can be reached with at most `max_faults` of these faults. Returns
+    /// their number.
+    pub(super) fn search(self, max_faults: u8, faults: &[fn(u32) -> Step]) -> usize {
+        let mut seen = BTreeSet::from([self.fingerprint()]);
+        let mut open = vec![self];
+        while let Some(world) = open.pop() {
+            let mut steps = world.regular_steps();
+            if world.faults < max_faults {
+                steps.extend(world.fault_steps(faults));
+            }
+            for step in steps.into_iter().chain(world.waits()) {
+                let mut next = world.clone();
+                next.take_step(step);
+                if seen.insert(next.fingerprint()) {
+                    open.push(next);
+                }
+            }
+            world.check_recovery();
+        }
+        seen.len()
+    }
+
+    /// Equal for two states that differ only in the path that led to them.
+    fn fingerprint(&self) -> u64 {
+        let machines: Vec<u64> = self.machines.values().map(|shared| shared.hash).collect();
+        hash((machines, self.faults))
+    }
+
+    /// The possible next steps, except for faults and waits.
+    pub(super) fn regular_steps(&self) -> Vec<Step> {
+        let mut steps = Vec::new();
+        for id in self.ids().into_iter().filter(|id| !self.machine(*id).has_exited) {
+            let called = self.ids().into_iter().filter(|to| self.can_call(id, *to));
+            steps.extend(called.map(|to| Step::Connect(id, to)));
+            steps.push(Step::Commit(id));
+        }
+        steps
+    }
+
+    /// The possible lost answers, and each of these `faults` on each member.
+    fn fault_steps(&self, faults: &[fn(u32) -> Step]) -> Vec<Step> {
+        let mut steps = Vec::new();
+        // Answers are lost only while some directory is looking for its cluster.
+        if self.ids().iter().any(|id| self.machine(*id).dir.stored.is_new) {
+            for step in self.regular_steps() {
+                if let Step::Connect(from, to) = step {
+                    steps.push(Step::LoseAnswer(from, to));
+                }
+            }
+        }
+        for fault in faults {
+            steps.extend(self.members.iter().copied().map(fault));
+        }
+        steps
+    }
+
+    /// A timeout for each running server that is new.
+    fn waits(&self) -> Vec<Step> {
+        let waits = |id: &u32| self.machine(*id).dir.stored.is_new && !self.machine(*id).has_exited;
+        self.ids().into_iter().filter(waits).map(Step::Wait).collect()
+    }
+
+    fn can_call(&self, from: u32, to: u32) -> bool {
+        let is_running = |id| self.machines.contains_key(&id) && !self.machine(id).has_exited;
+        from != to
+            && is_running(from)
+            && is_running(to)
+            && self.machine(from).dir.stored.members.contains(&to)
+    }
+}
+
+/// Taking one step.
+impl World {
+    pub(super) fn take_step(&mut self, step: Step) {
+        self.steps.push(step);
+        match step {
+            Step::Connect(from, to) => {
+                let answer = self.decide(to, Trigger::Call(&self.handshake(from, None)));
+                self.decide(from, Trigger::Answer(&answer));
+            }
+            Step::Wait(id) => {
+                self.change(id, |machine| machine.has_waited = true);
+                self.decide(id, Trigger::Timer);
+            }
+            Step::Commit(id) => self.commit(id),
+            Step::LoseAnswer(from, to) => {
+                self.decide(to, Trigger::Call(&self.handshake(from, None)));
+                self.faults += 1;
+            }
+            Step::Crash(id) => self.restart_as_fault(id, None),
+            Step::Empty(id) => self.restart_as_fault(id, Some(self.next_dir(id, None))),
+            Step::Foreign(id) => {
+                let mut dir = used_dir(id, FOREIGN, &[id], Some(roster(MAX_ID, &[id])));
+                dir.stored.members.clone_from(&self.members); // so that it calls them
+                self.restart_as_fault(id, Some(dir));
+            }
+            Step::Restore(id) => {
+                let mut dir = self.next_dir(id, Some(BACKUP_DIGEST));
+                dir.stored.roster = Some(roster(MAX_ID, &self.machine(id).options));
+                self.restart_as_fault(id, Some(dir));
+            }
+        }
+    }
+
+    /// Applies the rules on server `id`, as `Identity` does, and returns the handshake with which
+    /// it answers.
+    fn decide(&mut self, id: u32, trigger: Trigger<'_>) -> Handshake {
+        let mut machine = self.machine(id).clone();
+        let mut caller = None;
+        if let Trigger::Call(handshake) | Trigger::Answer(handshake) = trigger {
+            let from = handshake.stored.id;
+            let is_reached = matches!(trigger, Trigger::Answer(_));
+            machine.pending.insert(from, handshake.clone());
+            caller = Some(Caller { id: from, is_connected: false, is_reached });
+        }
+
+        let stored = &machine.dir.stored;
+        let situation = Situation {
+            stored,
+            disk: machine.dir.disk(),
+            founding: self.founding,
+            pending: &machine.pending,
+            has_waited: machine.has_waited,
+            is_created_here: machine.is_first_start,
+            raft_runs: !stored.is_new || stored.members.len() > 1,
+            can_start_over: true,
+        };
+        let decision = decide(situation, caller);
+        if let Some(caller) = caller {
+            self.check_admission(&machine, caller.id, &decision);
+        }
+        self.check_advice(id, &decision);
+
+        machine.apply(&decision, caller);
+        self.set(machine);
+        // The text of a refusal does not matter to the rules.
+        let answer = self.handshake(id, decision.ruling.is_err().then(String::new));
+        match exit_advice(&decision) {
+            Some(Advice::Restart(_)) => self.restart(id, None), // systemd does that
+            Some(_) => self.disconnect(id),
+            None if decision.starts_over => self.restart(id, None),
+            None => {}
+        }
+        answer
+    }
+
+    fn handshake(&self, id: u32, refusal: Option<String>) -> Handshake {
+        let Machine { dir, offer, .. } = self.machine(id);
+        Handshake { refusal, ..Handshake::new(&dir.stored, dir.disk(), self.founding, offer) }
+    }
+
+    /// Lets server `id` lead if a connected majority has its history, and copies that to the rest.
+    fn commit(&mut self, id: u32) {
+        let Directory { stored, history } = self.machine(id).dir.clone();
+        let connected = self.connected(id);
+        let equal = connected.iter().filter(|other| self.machine(**other).dir.history == history);
+        // A server that has joined knows no members until it has the log.
+        let knows_none = history.is_none() && stored.roster.is_some();
+        if stored.is_new || knows_none || equal.count() < majority(stored.voters().len()) {
+            return;
+        }
+
+        let history = match history {
+            None | Some(BACKUP) => {
+                self.last_history += 1;
+                self.last_history
+            }
+            Some(history) => history,
+        };
+        for other in connected {
+            let present = self.machine(other).dir.history.filter(|history| *history != BACKUP);
+            self.check(present.is_none_or(|present| present == history), "two histories are mixed");
+            if present.is_none() {
+                self.change(other, |other| other.dir.history = Some(history));
+            }
+        }
+    }
+
+    /// Starts a server again, with another directory or the same one.
+    fn restart(&mut self, id: u32, dir: Option<Directory>) {
+        let Machine { options, dir: present, mut aside, .. } = self.machine(id).clone();
+        if dir.is_some() && present.history == Some(OWN) {
+            aside = Some(present.clone());
+        }
+        let is_first_start = dir.is_some();
+        let machine = Machine::start(options, dir.unwrap_or(present), aside);
+        self.set(Machine { is_first_start, ..machine });
+        self.disconnect(id);
+    }
+
+    fn restart_as_fault(&mut self, id: u32, dir: Option<Directory>) {
+        self.faults += 1;
+        self.restart(id, dir);
+    }
+
+    /// A new directory for the next fault, with an id that no other directory in this run has.
+    fn next_dir(&self, id: u32, origin: Option<u64>) -> Directory {
+        let dir_id = DIR_IDS_PER_FAULT * u64::from(self.faults + 1) + u64::from(id);
+        new_dir(id, &self.machine(id).options, dir_id, origin)
+    }
+
+    /// Closes the connections of a server.
+    fn disconnect(&mut self, id: u32) {
+        for other in self.ids() {
+            if self.machine(other).admitted.contains(&id) {
+                self.change(other, |other| other.admitted.retain(|peer| *peer != id));
+            }
+        }
+    }
+}
+
+/// Checking the properties.
+impl World {
+    #[track_caller]
+    fn check(&self, holds: bool, what: &str) {
+        assert!(holds, "{what}, after {:?}", self.steps);
+    }
+
+    /// Checks that `machine` refuses server `from` if their histories conflict or their numbers in
+    /// Raft are equal, and that a foreign cluster does it no harm.
+    fn check_admission(&self, machine: &Machine, from: u32, decision: &Decision) {
+        let stored = &machine.dir.stored;
+        let other = &self.machine(from).dir;
+        let is_refused = decision.ruling.is_err();
+        if machine.dir.conflicts_with(other) {
+            self.check(is_refused, "a server with a different history was admitted");
+            self.check(decision.stored == *stored, "a foreign cluster has changed a directory");
+
+            let voters = stored.voters();
+            let foreign = machine.pending.keys().filter(|id| voters.contains(id)).count();
+            let keeps_running = exit_advice(decision).is_none() && !decision.starts_over;
+            self.check(
+                keeps_running || foreign >= majority(voters.len()),
+                "a foreign minority made a server exit",
+            );
+        }
+
+        let has_same_number =
+            decision.stored.raft_number(stored.id) == other.stored.raft_number(from);
+        self.check(is_refused || !has_same_number, "two servers have the same number in Raft");
+    }
+
+    /// Checks that the advice to server `id` neither discards a last copy nor retires a member.
+    fn check_advice(&self, id: u32, decision: &Decision) {
+        let history = self.machine(id).dir.history;
+        let has_copy = |other: &u32| *other != id && self.machine(*other).dir.history == history;
+        match exit_advice(decision) {
+            Some(Advice::Refill(_)) => {
+                self.check(
+                    self.ids().iter().any(has_copy),
+                    "the advice would discard the last copy",
+                );
+            }
+            Some(Advice::Retire) => {
+                self.check(!self.members.contains(&id), "a member is told that it was removed")
+            }
+            _ => {}
+        }
+    }
+
+    /// Undoes all mistakes, follows all advice, and checks that all members serve again.
+    fn check_recovery(mut self) {
+        for id in self.members.clone() {
+            let Machine { dir, aside, .. } = self.machine(id);
+            let dir_to_put_back = if dir.history == Some(OWN) { None } else { aside.clone() };
+            self.restart(id, dir_to_put_back);
+        }
+
+        for round in 0..RECOVERY_ROUNDS {
+            for step in self.regular_steps() {
+                match step {
+                    // An earlier step of this round may have made one of the two exit.
+                    Step::Connect(from, to) if !self.can_call(from, to) => {}
+                    step => self.take_step(step),
+                }
+            }
+
+            if self.all_members_serve() {
+                return;
+            }
+            self.empty_directories_as_advised(FIRST_RECOVERY_DIR_ID + round);
+        }
+        self.check(false, "the members do not all serve again");
+    }
+
+    /// Whether all members are connected to the first one, and share its history.
+    fn all_members_serve(&self) -> bool {
+        let first = self.members[0];
+        let history = self.machine(first).dir.history;
+        history.is_some()
+            && self.connected(first) == self.members
+            && self.members.iter().all(|id| self.machine(*id).dir.history == history)
+    }
+
+    /// Gives an empty directory to each member that has exited with that advice.
+    fn empty_directories_as_advised(&mut self, dir_id: u64) {
+        for id in self.members.clone() {
+            let Machine { options, must_recover, .. } = self.machine(id);
+            if *must_recover {
+                let empty = new_dir(id, options, dir_id, None);
+                self.restart(id, Some(empty));
+            }
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! Turns a panic on any thread of a server into the exit of its process.
+//!
+//! By default a panic ends only its own thread. The server would then keep answering its health
+//! checks without doing its work, and nobody would restart it.
+
+use super::OUTPUT_TIMEOUT;
+use crate::monitoring::logs;
+
+/// From now on, a panic on any thread makes the process exit with exit code 1. Call it once the
+/// server has started.
+pub fn end_at_panics() {
+    exit_at_panics(|| None);
+}
+
+/// [`end_at_panics`] with a message that names the log entry which the panicking thread executes.
+/// The process exits before it unwinds, so that nobody can read a half-changed machine.
+pub(crate) fn exit_at_panics(entry_in_progress: fn() -> Option<raft::Index>) {
+    let print_panic = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        // rsm catches the panic of a query, and rejects the call.
+        if cfg!(panic = "unwind") && rsm::queries::is_in_query() {
+            if let Some(location) = panic.location() {
+                log::error!(target: "server", "a query has panicked at {location}");
+            }
+            return;
+        }
+
+        // Printing the panic blocks if nobody reads standard error, so exit from another thread
+        // too.
+        let _ = std::thread::Builder::new().spawn(|| {
+            labrt::sleep(OUTPUT_TIMEOUT);
+            std::process::exit(1);
+        });
+        print_panic(panic);
+
+        let cause = match entry_in_progress() {
+            Some(index) => format!(
+                "it panicked while executing entry {index}. The data is intact: correct the state \
+                 machine, and start the new build (see docs/servers/repair.md)"
+            ),
+            None => "one of its threads has panicked".to_owned(),
+        };
+        log::error!(target: "server", "this server exits because {cause}");
+        logs::flush(OUTPUT_TIMEOUT);
+        std::process::exit(1);
+    }));
+}
