@@ -57,25 +57,6 @@ struct Shedding {
     client_limit: usize,
 }
 
-/// Closes a connection, unless it is closed already. Its threads notice, and unregister it.
-fn close(stream: &Stream) {
-    let _ = stream.shutdown(Shutdown::Both);
-}
-
-impl State {
-    fn stop_acceptors(&self) {
-        for acceptor in self.acceptors.iter().filter_map(Weak::upgrade) {
-            acceptor.stop();
-        }
-    }
-}
-
-impl Drop for State {
-    fn drop(&mut self) {
-        self.stop_acceptors();
-    }
-}
-
 impl Accepted {
     /// Registers `acceptor`, so that it is stopped when the endpoint stops.
     pub(crate) fn add_acceptor(&self, acceptor: &Arc<Acceptor>) {
@@ -162,13 +143,18 @@ impl Accepted {
         self.state.lock().open.iter().any(|(other, open)| *other != id && open.from == from)
     }
 
-    /// Closes the older connections of server `from`, which no longer uses them.
+    /// Closes the connections that server `from` opened before `id`, and no longer uses.
     pub(crate) fn close_older(&self, id: ConnectionId, from: u32) {
         for (_, older) in self.state.lock().open.range(..id) {
             if older.from == from {
                 close(&older.stream);
             }
         }
+    }
+
+    /// Closes all connections of server `from`.
+    pub(crate) fn close_all_from(&self, from: u32) {
+        self.close_older(ConnectionId::MAX, from);
     }
 
     /// Closes the connections of all servers, and leaves those of clients open.
@@ -203,6 +189,25 @@ impl Accepted {
             close(stream);
         }
     }
+}
+
+impl State {
+    fn stop_acceptors(&self) {
+        for acceptor in self.acceptors.iter().filter_map(Weak::upgrade) {
+            acceptor.stop();
+        }
+    }
+}
+
+impl Drop for State {
+    fn drop(&mut self) {
+        self.stop_acceptors();
+    }
+}
+
+/// Closes a connection, unless it is closed already. Its threads notice, and unregister it.
+fn close(stream: &Stream) {
+    let _ = stream.shutdown(Shutdown::Both);
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! The two threads of an open connection: one reads, the other one writes.
 //!
-//! Incoming and outgoing connections run the same two loops. [`write_all`] sends what the
-//! [`Outbox`] holds, and [`read_all`] puts chunks together into messages. The reader never writes:
-//! it leaves its acknowledgements in the outbox. Closing the outbox ends both loops.
+//! Incoming and outgoing connections run the same two loops. [`run_writer`] sends what the
+//! [`Outbox`] holds, and [`run_reader`] puts chunks together into messages. The reader never
+//! writes: it leaves its acknowledgements in the outbox. Closing the outbox ends both loops.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -29,7 +29,7 @@ const READ_TIMEOUT: Duration = Duration::from_millis(500);
 const MAX_INCOMPLETE: usize = 256;
 
 /// The writer frees a buffer that has grown beyond this many bytes.
-const MAX_KEPT_BUFFER: usize = 16 * frame::CHUNK;
+const MAX_KEPT_BUFFER: usize = 16 * frame::CHUNK_BYTES;
 
 /// Why a connection has ended.
 #[derive(Debug, thiserror::Error)]
@@ -93,7 +93,7 @@ pub(crate) fn prepare(stream: &net::Stream) -> io::Result<()> {
 ///
 /// If the other machine has rebooted, it answers a ping with a reset. Without pings, the caller
 /// would wait for the full timeout, and the new process would hear from nobody meanwhile.
-pub(crate) fn next_with_pings(
+pub(crate) fn read_frame_with_pings(
     stream: &mut Stream,
     reader: &mut FrameReader<Stream>,
 ) -> Result<Frame, FrameError> {
@@ -115,7 +115,7 @@ pub(crate) fn next_with_pings(
 
 /// Sends the messages in the outbox until the connection ends. `on_sent` gets the ids of the calls
 /// whose messages have been sent completely.
-pub(crate) fn write_all(
+pub(crate) fn run_writer(
     stream: &mut Stream,
     outbox: &Outbox,
     on_sent: impl Fn(&[u64]),
@@ -146,7 +146,7 @@ pub(crate) fn write_all(
 
 /// Reads messages until the connection ends, and passes each to `on_message`. Before that,
 /// `on_chunk` gets the call id of each chunk but the last.
-pub(crate) fn read_all(
+pub(crate) fn run_reader(
     reader: &mut FrameReader<Stream>,
     outbox: &Outbox,
     message_limit: usize,
@@ -180,7 +180,7 @@ pub(crate) fn read_all(
 /// Closes a connection, which wakes both of its threads.
 pub(crate) fn close(stream: &net::Stream, outbox: &Outbox) {
     outbox.close();
-    let _ = stream.shutdown(Shutdown::Both); // it may be closed already
+    let _ = stream.shutdown(Shutdown::Both); // It may be closed already.
 }
 
 /// Messages whose last chunk has not arrived yet.
@@ -202,7 +202,7 @@ impl IncompleteMessages {
             return Ok(Some(Message { kind, call, body }));
         }
 
-        outbox.acknowledge(body.len());
+        outbox.queue_acknowledgement(body.len());
         self.bytes += body.len();
         if self.bytes > self.limit {
             return Err(CloseReason::LimitExceeded("bytes of incomplete messages"));

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use labrpc::{CallError, Caller, Server};
 use labrt::events::rpc;
 use log::warn;
 
@@ -35,9 +36,11 @@ enum Admission {
 pub(crate) struct Dispatcher<'a> {
     shared: &'a Shared,
     connection: ConnectionId,
+    /// Who is calling, according to the connection's first frame.
     greeting: Greeting,
     /// The queue for the replies.
     outbox: &'a Arc<Outbox>,
+    /// The requests that are being handled.
     load: Arc<Load>,
     admission: Admission,
     /// Used only for a client, because calls of servers are never forwarded.
@@ -64,10 +67,6 @@ impl<'a> Dispatcher<'a> {
         }
     }
 
-    pub(crate) fn is_accepted(&self) -> bool {
-        self.admission == Admission::Accepted
-    }
-
     /// Handles one complete message. An error closes the connection.
     pub(crate) fn on_message(&mut self, message: Message) -> Result<(), CloseReason> {
         let Message { kind, call, body } = message;
@@ -75,24 +74,102 @@ impl<'a> Dispatcher<'a> {
             return Err(CloseReason::Unexpected(kind));
         }
 
-        let is_introduction = self.shared.introduction.is_some()
-            && self.greeting.from != CLIENT
-            && call == introduction::CALL
-            && introduction::is_request(&body);
-        if is_introduction {
+        if self.is_introduction(call, &body) {
             let admission = self.answer_introduction(body);
             self.set_admission(admission);
             return Ok(());
         }
 
-        // An older build does not introduce itself, and is served nevertheless.
         if self.admission == Admission::Undecided {
-            if let Some(introduction) = &self.shared.introduction {
-                introduction.is_missing();
-            }
-            self.set_admission(Admission::Accepted);
+            self.accept_without_introduction();
         }
         self.dispatch(call, body)
+    }
+
+    /// Passes an ordinary request on, or rejects it.
+    fn dispatch(&mut self, call: u64, body: Vec<u8>) -> Result<(), CloseReason> {
+        self.direction().emit(call, || rpc::What::Delivered);
+
+        // Even a rejected request counts towards the load, until its `caller` is gone.
+        let limits = &self.shared.options.limits;
+        let has_room = self.load.add(body.len(), limits.handled_calls, limits.handled_bytes);
+        let caller = self.new_caller(call, body.len());
+        let request = request::decode(body).ok_or(CloseReason::Unexpected(Kind::Request))?;
+
+        let may_serve = self.may_serve();
+        let server = self.shared.server.lock().clone();
+        if let Some(server) = server
+            && has_room
+            && may_serve
+        {
+            self.serve_or_forward(&server, request, caller);
+        } else {
+            caller.answer(Err(CallError::NoReply));
+        }
+        Ok(())
+    }
+
+    fn serve_or_forward(&mut self, server: &Server, request: Decoded, caller: Box<RemoteCaller>) {
+        let Decoded { service, method, args } = request;
+        if !self.is_from_client() {
+            // If two of Raft's pipelined requests swapped places, it would resend all of them.
+            server.serve_promptly(&service, &method, args, caller);
+            return;
+        }
+
+        match self.route.choose_link(self.shared, &service, &method, caller.bytes) {
+            Some(leader) => leader.call(service.into(), method.into(), args, caller.relay()),
+            None => server.serve(&service, &method, args, caller),
+        }
+    }
+
+    /// Creates the handle through which a request of this size is answered.
+    fn new_caller(&self, call: u64, bytes: usize) -> Box<RemoteCaller> {
+        Box::new(RemoteCaller {
+            direction: self.direction(),
+            flags: self.greeting.flags,
+            call,
+            bytes,
+            outbox: Arc::clone(self.outbox),
+            load: Arc::clone(&self.load),
+            reply_kind: Kind::Reply,
+            answer: None,
+        })
+    }
+
+    fn direction(&self) -> Direction {
+        Direction { from: self.greeting.from, to: self.shared.options.me }
+    }
+
+    fn is_from_client(&self) -> bool {
+        self.greeting.from == CLIENT
+    }
+}
+
+/// Deciding whether the other side is served.
+impl Dispatcher<'_> {
+    pub(crate) fn is_accepted(&self) -> bool {
+        self.admission == Admission::Accepted
+    }
+
+    /// A starting server serves no peer until each one has had a chance to refuse it.
+    fn may_serve(&self) -> bool {
+        self.is_from_client() || (self.is_accepted() && self.shared.has_tried_all_peers())
+    }
+
+    fn is_introduction(&self, call: u64, body: &[u8]) -> bool {
+        self.shared.introduction.is_some()
+            && !self.is_from_client()
+            && call == introduction::CALL
+            && introduction::is_request(body)
+    }
+
+    /// Accepts a server whose first request is an ordinary one, as that of an older build is.
+    fn accept_without_introduction(&mut self) {
+        if let Some(introduction) = &self.shared.introduction {
+            introduction.is_missing(); // This is a notification, despite its name.
+        }
+        self.set_admission(Admission::Accepted);
     }
 
     /// Records a decision about the other server. If its first request is accepted, this connection
@@ -138,47 +215,5 @@ impl<'a> Dispatcher<'a> {
                 Admission::Refused
             }
         }
-    }
-
-    /// Passes an ordinary request on. Each early return drops `caller`, which answers `NoReply`.
-    fn dispatch(&mut self, call: u64, body: Vec<u8>) -> Result<(), CloseReason> {
-        let Greeting { from, flags } = self.greeting;
-        let direction = Direction { from, to: self.shared.options.me };
-        direction.emit(call, || rpc::What::Delivered);
-
-        let bytes = body.len();
-        let limits = &self.shared.options.limits;
-        let is_within_limits = self.load.add(bytes, limits.handled_calls, limits.handled_bytes);
-        let caller = Box::new(RemoteCaller {
-            direction,
-            flags,
-            call,
-            bytes,
-            outbox: Arc::clone(self.outbox),
-            load: Arc::clone(&self.load),
-            reply_kind: Kind::Reply,
-            answer: None,
-        });
-        let Some(Decoded { service, method, args }) = request::decode(body) else {
-            return Err(CloseReason::Unexpected(Kind::Request));
-        };
-
-        let is_allowed =
-            from == CLIENT || (self.is_accepted() && self.shared.has_tried_all_peers());
-        let server = self.shared.server.lock().clone();
-        let Some(server) = server else { return Ok(()) };
-        if !is_within_limits || !is_allowed {
-            return Ok(());
-        }
-
-        if from != CLIENT {
-            // If two of Raft's pipelined requests swapped places, it would resend all of them.
-            server.serve_promptly(&service, &method, args, caller);
-        } else if let Some(leader) = self.route.choose_link(self.shared, &service, &method, bytes) {
-            leader.call(service.into(), method.into(), args, caller.relay());
-        } else {
-            server.serve(&service, &method, args, caller);
-        }
-        Ok(())
     }
 }

@@ -5,14 +5,14 @@
 //!   │ length │ kind │ call id │ CRC-32 │ body, `length` bytes
 //! ```
 //! Numbers are little-endian. The checksum covers everything else in the frame. A message whose
-//! body is longer than [`CHUNK`] is sent in several frames with the same call id; all but the last
-//! have the flag [`MORE`]. Other frames may come between them.
+//! body is longer than [`CHUNK_BYTES`] is sent in several frames with the same call id; all but the
+//! last have the flag [`MORE`]. Other frames may come between them.
 
 use std::io::{self, ErrorKind, Read};
 use std::time::Duration;
 
 /// Bytes before the body.
-pub(crate) const HEADER: usize = 17;
+pub(crate) const HEADER_BYTES: usize = 17;
 
 // The offsets of the header's fields after the length.
 const KIND_OFFSET: usize = 4;
@@ -20,7 +20,7 @@ const CALL_OFFSET: usize = 5;
 const CHECKSUM_OFFSET: usize = 13;
 
 /// The longest body of a frame: 64 KiB.
-pub(crate) const CHUNK: usize = labrpc::Request::CHUNK_BYTES;
+pub(crate) const CHUNK_BYTES: usize = labrpc::Request::CHUNK_BYTES;
 
 /// Flag in the kind of a frame: the message continues in a later frame.
 const MORE: u8 = 0x80;
@@ -80,7 +80,7 @@ pub(crate) struct Frame {
 /// after a damaged frame the start of the next one is unknown.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FrameError {
-    #[error("received a frame of {0} bytes, but at most {CHUNK} are allowed")]
+    #[error("received a frame of {0} bytes, but at most {CHUNK_BYTES} are allowed")]
     TooLong(u32),
     #[error("received a frame of the unknown kind {0}")]
     UnknownKind(u8),
@@ -107,7 +107,7 @@ pub(crate) fn write(buffer: &mut Vec<u8>, kind: Kind, call: u64, body: &[u8]) {
 
 /// Appends a frame to `buffer`. If `more` is set, the message continues in a later frame.
 pub(crate) fn write_chunk(buffer: &mut Vec<u8>, kind: Kind, more: bool, call: u64, body: &[u8]) {
-    debug_assert!(body.len() <= CHUNK);
+    debug_assert!(body.len() <= CHUNK_BYTES);
     let start = buffer.len();
     buffer.extend_from_slice(&(body.len() as u32).to_le_bytes());
     buffer.push(kind as u8 | if more { MORE } else { 0 });
@@ -130,7 +130,13 @@ pub(crate) struct FrameReader<R> {
 impl<R: Read> FrameReader<R> {
     pub(crate) fn new(from: R, timeout: Duration) -> FrameReader<R> {
         // The buffer has room for the longest frame and the beginning of the next one.
-        FrameReader { from, buffer: vec![0; 2 * (HEADER + CHUNK)], start: 0, end: 0, timeout }
+        FrameReader {
+            from,
+            buffer: vec![0; 2 * (HEADER_BYTES + CHUNK_BYTES)],
+            start: 0,
+            end: 0,
+            timeout,
+        }
     }
 
     pub(crate) fn set_timeout(&mut self, timeout: Duration) {
@@ -163,10 +169,12 @@ impl<R: Read> FrameReader<R> {
     /// Returns a frame that has arrived completely.
     fn take_frame(&mut self) -> Result<Option<Frame>, FrameError> {
         let received = &self.buffer[self.start..self.end];
-        let Some((header, rest)) = received.split_first_chunk::<HEADER>() else { return Ok(None) };
+        let Some((header, rest)) = received.split_first_chunk::<HEADER_BYTES>() else {
+            return Ok(None);
+        };
         let length = u32::from_le_bytes([header[0], header[1], header[2], header[3]]);
         // Checked before waiting for more bytes, because the length may be damaged.
-        if length as usize > CHUNK {
+        if length as usize > CHUNK_BYTES {
             return Err(FrameError::TooLong(length));
         }
 
@@ -185,26 +193,31 @@ impl<R: Read> FrameReader<R> {
         let mut call = [0; 8];
         call.copy_from_slice(&header[CALL_OFFSET..CHECKSUM_OFFSET]);
         let frame = Frame { kind, more, call: u64::from_le_bytes(call), body: body.to_vec() };
-        self.start += HEADER + length as usize;
+        self.start += HEADER_BYTES + length as usize;
         Ok(Some(frame))
     }
 
-    /// Consumes these bytes, which precede the first frame. Returns `false` as soon as other bytes
+    /// Consumes `prefix`, which precedes the first frame. Returns `false` as soon as other bytes
     /// arrive.
-    pub(crate) fn skip_prefix(&mut self, bytes: &[u8]) -> Result<bool, FrameError> {
+    pub(crate) fn skip_prefix(&mut self, prefix: &[u8]) -> Result<bool, FrameError> {
         self.wait_for(|reader| {
             let received = &reader.buffer[reader.start..reader.end];
-            if received.starts_with(bytes) {
-                reader.start += bytes.len();
-                return Ok(Some(true));
+            let is_undecided = received.len() < prefix.len() && prefix.starts_with(received);
+            if is_undecided {
+                return Ok(None);
             }
-            Ok((!bytes.starts_with(received)).then_some(false))
+
+            let has_prefix = received.starts_with(prefix);
+            if has_prefix {
+                reader.start += prefix.len();
+            }
+            Ok(Some(has_prefix))
         })
     }
 
     /// Reads once, after making room for a whole frame. A read that times out is no error.
     fn fill(&mut self) -> Result<(), FrameError> {
-        if self.buffer.len() - self.end < HEADER + CHUNK {
+        if self.buffer.len() - self.end < HEADER_BYTES + CHUNK_BYTES {
             self.buffer.copy_within(self.start..self.end, 0);
             self.end -= self.start;
             self.start = 0;
@@ -236,13 +249,13 @@ mod tests {
     #[test]
     fn frames_come_back_as_they_were_written() {
         let mut bytes = Vec::new();
-        write_chunk(&mut bytes, Kind::Request, true, 7, &vec![3; CHUNK]);
+        write_chunk(&mut bytes, Kind::Request, true, 7, &vec![3; CHUNK_BYTES]);
         write(&mut bytes, Kind::Ping, 0, &[]);
         write(&mut bytes, Kind::Reply, u64::MAX, b"done");
 
         let mut reader = reader(&bytes);
         let frame = |kind, more, call, body: &[u8]| Frame { kind, more, call, body: body.to_vec() };
-        assert_eq!(reader.next().unwrap(), frame(Kind::Request, true, 7, &vec![3; CHUNK]));
+        assert_eq!(reader.next().unwrap(), frame(Kind::Request, true, 7, &vec![3; CHUNK_BYTES]));
         assert_eq!(reader.next().unwrap(), frame(Kind::Ping, false, 0, &[]));
         assert_eq!(reader.next().unwrap(), frame(Kind::Reply, false, u64::MAX, b"done"));
         assert!(matches!(reader.next(), Err(FrameError::Io(_))), "the end");
@@ -269,7 +282,7 @@ mod tests {
         write(&mut valid, Kind::Request, 12, &[9; 40]);
         let mut reader = reader(&[]);
         for round in 0..1_000_000 {
-            let length = rng.random_range(HEADER..80);
+            let length = rng.random_range(HEADER_BYTES..80);
             let mut bytes = vec![0_u8; length];
             rng.fill_bytes(&mut bytes);
             if round % 3 == 0 {

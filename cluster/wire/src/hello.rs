@@ -14,14 +14,16 @@ pub const VERSION: u16 = 1;
 /// The sender's id in the hello of a client. No server has it.
 pub const CLIENT: u32 = 0;
 
-/// A flag in the call id of a hello frame, which older builds leave at 0 and ignore: the sender
-/// reads replies with full fingerprints (see [`labrpc::Caller::may_be_early_build`]).
+// The flags of a hello. They travel in its frame's call id, which older builds leave at 0 and
+// ignore, so adding a flag needs no new version.
+
+/// The sender reads replies with full fingerprints (see [`labrpc::Caller::may_be_early_build`]).
 pub(crate) const READS_FULL_FINGERPRINTS: u64 = 1;
 
-/// Another such flag: the sender reads the frames that carry a [`labrpc::Refusal`].
-pub(crate) const READS_REFUSALS: u64 = 2;
+/// The sender reads the frames that carry a [`labrpc::Refusal`].
+pub(crate) const READS_REFUSALS: u64 = 1 << 1;
 
-/// Set in the id of the hello frame by an operator's command. Earlier builds ignore that id.
+/// The sender is an operator's command, for which a server reserves a few connections.
 pub(crate) const OPERATOR: u64 = 1 << 63;
 
 /// Longest name of a cluster, in bytes.

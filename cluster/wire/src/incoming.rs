@@ -74,7 +74,11 @@ fn serve(shared: &Shared, id: ConnectionId, tcp: net::Stream) {
 
     reader.set_timeout(connection::IDLE_TIMEOUT);
     let Some(reason) = run_connection(shared, id, greeting, &stream, reader) else { return };
-    let from = greeting.from;
+    log_closed(greeting.from, &reason);
+}
+
+/// Logs the end of a connection, unless a client has simply hung up.
+fn log_closed(from: u32, reason: &CloseReason) {
     if from != CLIENT {
         info!(target: "wire", "the connection from server {from} was closed: {reason}");
     } else if !reason.is_ordinary() {
@@ -149,6 +153,8 @@ fn check_hello(shared: &Shared, stream: &Stream, frame: Frame) -> Result<Greetin
     if options.tls.is_some() && !stream.certificate().as_ref().is_some_and(confirms_sender) {
         return Err(Refusal::Certificate(from));
     }
+
+    // A hello belongs to no call, so its frame carries the flags in place of a call id.
     Ok(Greeting { from, flags: frame.call })
 }
 
@@ -179,7 +185,7 @@ fn refuse(mut stream: Stream, reason: &str) {
     warn!(target: "wire", "a connection from {} is refused: {reason}", peer_address(&stream.tcp));
     let mut bytes = Vec::new();
     frame::write(&mut bytes, Kind::Refused, 0, reason.as_bytes());
-    let _ = stream.write_all(&bytes); // it may be gone
+    let _ = stream.write_all(&bytes); // The other side may be gone already.
     stream::close_gracefully(&stream.tcp);
 }
 
@@ -205,7 +211,8 @@ fn run_connection(
     }
     let mut dispatcher = Dispatcher::new(shared, id, greeting, &outbox);
     let on_message = |message| dispatcher.on_message(message);
-    let read = connection::read_all(&mut reader, &outbox, limits.message_bytes, |_| (), on_message);
+    let read =
+        connection::run_reader(&mut reader, &outbox, limits.message_bytes, |_| (), on_message);
 
     connection::close(&stream.tcp, &outbox);
     let written = writer_thread.join().unwrap_or(Err(CloseReason::Closed));
@@ -220,7 +227,7 @@ fn start_writer(
 ) -> io::Result<tasks::Started<Result<(), CloseReason>>> {
     let mut writer = stream.try_clone()?;
     let started = tasks::start(&shared.node, "wire-out", None, move || {
-        let written = connection::write_all(&mut writer, &outbox, |_| ());
+        let written = connection::run_writer(&mut writer, &outbox, |_| ());
         connection::close(&writer.tcp, &outbox);
         written
     });

@@ -22,11 +22,16 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// Counts one more call. Returns whether it is within the limits.
+    /// Counts one more call in any case, and returns whether there was room for it.
     pub(crate) fn add(&self, bytes: usize, max_calls: usize, max_bytes: usize) -> bool {
         let calls = self.calls.fetch_add(1, Ordering::Relaxed);
         let bytes_before = self.bytes.fetch_add(bytes, Ordering::Relaxed);
         calls < max_calls && bytes_before < max_bytes
+    }
+
+    fn remove(&self, bytes: usize) {
+        self.calls.fetch_sub(1, Ordering::Relaxed);
+        self.bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 }
 
@@ -77,6 +82,7 @@ impl Caller for RemoteCaller {
 
     fn set_refusal(&mut self, refusal: labrpc::Refusal) {
         self.reply_kind = match refusal {
+            // An older build would close the connection at a kind that it does not know.
             _ if self.flags & READS_REFUSALS == 0 => Kind::Reply,
             labrpc::Refusal::Busy => Kind::Busy,
             _ => Kind::NotLeader,
@@ -95,8 +101,7 @@ impl Caller for RemoteCaller {
 impl Drop for RemoteCaller {
     fn drop(&mut self) {
         self.direction.emit(self.call, || rpc::What::Handled);
-        self.load.calls.fetch_sub(1, Ordering::Relaxed);
-        self.load.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.load.remove(self.bytes);
 
         let no_reply = Message { kind: Kind::NoReply, call: self.call, body: Vec::new() };
         // If the queue is full, the reply is dropped and the caller times out.

@@ -13,6 +13,7 @@ use labrt::{Instant, Mutex, Node};
 
 use crate::accepted::Accepted;
 use crate::forward::Forwarding;
+use crate::hello::CLIENT;
 use crate::introduction::{Introduction, Verdict};
 use crate::link::Link;
 use crate::link_handle::LinkHandle;
@@ -33,30 +34,35 @@ pub(crate) enum Role {
     Introduced(Arc<dyn Introduction>),
 }
 
+/// Everything behind an [`Endpoint`](crate::Endpoint).
 pub(crate) struct Shared {
     pub(crate) options: Arc<Options>,
     /// In a simulation, the node on which the endpoint's tasks run.
     pub(crate) node: Node,
+
     /// The outgoing links, by the id of the other server.
     pub(crate) links: Mutex<BTreeMap<u32, Arc<LinkHandle>>>,
     /// Whether the members can change. Unknown servers may then connect.
     pub(crate) members_can_change: AtomicBool,
     /// Held during a change of the members.
-    pub(crate) membership_change: Mutex<()>,
+    membership_change: Mutex<()>,
+
+    /// The connections that others have opened to this endpoint.
     pub(crate) incoming: Accepted,
     /// The server that handles requests. `None` before [`Endpoint::serve`](crate::Endpoint::serve);
     /// requests then fail with `NoReply`.
     pub(crate) server: Mutex<Option<Arc<Server>>>,
     pub(crate) forwarding: Mutex<Option<Arc<Forwarding>>>,
+
     /// See [`Endpoint::for_operator`](crate::Endpoint::for_operator).
     pub(crate) is_operator: bool,
     /// `None` if there is no handshake beyond the hello.
     pub(crate) introduction: Option<Arc<dyn Introduction>>,
     /// Why this server must leave the cluster, if it must.
     pub(crate) unfit: Mutex<Option<String>>,
-    pub(crate) started: Instant,
+    started: Instant,
     /// Keeps [`has_tried_all_peers`](Shared::has_tried_all_peers) true when members are added.
-    pub(crate) tried_all_peers: AtomicBool,
+    tried_all_peers: AtomicBool,
 }
 
 impl Shared {
@@ -110,6 +116,62 @@ impl Shared {
         self.links.lock().get(&to).cloned()
     }
 
+    /// Starts links to new members, retires those to former ones, and updates the addresses.
+    pub(crate) fn set_members(self: &Arc<Shared>, members: &BTreeMap<u32, String>) {
+        self.members_can_change.store(true, Ordering::Release);
+        let _changing = self.membership_change.lock();
+        if self.incoming.is_stopped() {
+            return;
+        }
+
+        let mut links = self.links.lock();
+        let former: Vec<_> = links.extract_if(.., |id, _| !members.contains_key(id)).collect();
+        let mut staying = Vec::new();
+        let peers = members.iter().filter(|(id, _)| **id != self.options.me && **id != CLIENT);
+        for (id, address) in peers {
+            if let Some(link) = links.get(id) {
+                staying.push((Arc::clone(link), address));
+                continue;
+            }
+            let link = Link::new(&self.options, Arc::downgrade(self), *id, address.clone());
+            link.start_eventually(&self.node);
+            links.insert(*id, LinkHandle::new(link));
+        }
+        drop(links);
+
+        // These calls take the links' own locks and wake threads, so the list is unlocked first.
+        for (_, link) in &former {
+            link.retire();
+        }
+        for (link, address) in &staying {
+            link.set_address(address);
+        }
+
+        // A concurrent `stop` may have missed the new links.
+        if self.incoming.is_stopped() {
+            for link in &self.links() {
+                link.retire();
+            }
+        }
+    }
+
+    /// Closes all connections permanently, and fails the waiting calls.
+    pub(crate) fn stop(&self) {
+        // This comes first, so that a concurrent `set_members` retires the links that it adds.
+        self.incoming.stop();
+        for link in self.links() {
+            link.stop();
+        }
+
+        // The server may own client ends, and through them this endpoint.
+        let server = self.server.lock().take();
+        let forwarding = self.forwarding.lock().take();
+        drop((server, forwarding));
+    }
+}
+
+/// Introductions, in which two servers exchange facts and decide whether they belong together.
+impl Shared {
     /// Acts on the verdict about another server. Returns the address that it advertises, or the
     /// reason to close the connection.
     pub(crate) fn enforce(
@@ -134,7 +196,7 @@ impl Shared {
         }
     }
 
-    /// Sends this server's handshake to the others again, if it has changed.
+    /// Sends this server's introduction to the others again, if it has changed.
     pub(crate) fn introduce_again(&self) {
         if let Some(introduction) = &self.introduction
             && introduction.has_changed()
@@ -160,18 +222,5 @@ impl Shared {
             || self.links.lock().values().all(|link| link.was_tried());
         self.tried_all_peers.fetch_or(knows_all_peers && has_tried, Ordering::AcqRel);
         has_tried
-    }
-
-    /// Closes all connections permanently, and fails the waiting calls.
-    pub(crate) fn stop(&self) {
-        self.incoming.stop(); // first, so that a link that is added afterwards is retired
-        for link in self.links() {
-            link.stop();
-        }
-
-        // The server may own client ends, and through them this endpoint.
-        let server = self.server.lock().take();
-        let forwarding = self.forwarding.lock().take();
-        drop((server, forwarding));
     }
 }

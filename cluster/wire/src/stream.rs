@@ -31,6 +31,7 @@ pub(crate) struct Stream {
     buffer: Vec<u8>,
 }
 
+/// The TLS state that both directions share.
 struct Session {
     tls: Connection,
     /// Received bytes. Those from `decrypted_up_to` on are not decrypted yet.
@@ -107,21 +108,6 @@ impl Stream {
     }
 }
 
-/// Closes a connection so that the other side receives the last bytes. If it were closed with
-/// unread input, it would be reset, and the reason for a rejection would be lost. Takes at most a
-/// second.
-pub(crate) fn close_gracefully(mut tcp: &net::Stream) {
-    let _ = tcp.shutdown(Shutdown::Write); // it may be gone
-    let mut rest = [0; 4096];
-    let began = labrt::now();
-    while began.elapsed() < DRAIN_TIME && matches!(tcp.read(&mut rest), Ok(1..)) {}
-}
-
-/// Whether a read or write may succeed later.
-pub(crate) fn is_transient(error: &io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock | ErrorKind::TimedOut)
-}
-
 impl Session {
     /// Decrypts some of the received bytes. Returns `false` if nothing is left.
     fn decrypt(&mut self) -> io::Result<bool> {
@@ -137,13 +123,13 @@ impl Session {
 }
 
 impl Read for Stream {
-    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
-        let Some(session) = &self.session else { return self.tcp.read(to) };
+    fn read(&mut self, plain_text: &mut [u8]) -> io::Result<usize> {
+        let Some(session) = &self.session else { return self.tcp.read(plain_text) };
         loop {
             // Return plain text as soon as the bytes received so far yield any.
             let mut state = session.lock();
             loop {
-                match state.tls.reader().read(to) {
+                match state.tls.reader().read(plain_text) {
                     Err(error) if error.kind() == ErrorKind::WouldBlock => {}
                     done => return done,
                 }
@@ -185,4 +171,19 @@ impl Write for Stream {
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
+}
+
+/// Closes a connection so that the other side receives the last bytes. If it were closed with
+/// unread input, it would be reset, and the reason for a rejection would be lost. Takes at most a
+/// second.
+pub(crate) fn close_gracefully(mut tcp: &net::Stream) {
+    let _ = tcp.shutdown(Shutdown::Write); // The other side may be gone already.
+    let mut discarded = [0; 4096];
+    let began = labrt::now();
+    while began.elapsed() < DRAIN_TIME && matches!(tcp.read(&mut discarded), Ok(1..)) {}
+}
+
+/// Whether a read or write may succeed later.
+pub(crate) fn is_transient(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock | ErrorKind::TimedOut)
 }

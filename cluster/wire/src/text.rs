@@ -3,6 +3,8 @@
 use std::io;
 use std::path::Path;
 
+const BYTE_ORDER_MARK: char = '\u{feff}';
+
 /// Reads a text file: see [`decode`].
 ///
 /// # Errors
@@ -14,21 +16,21 @@ pub fn read(path: &Path) -> io::Result<String> {
 /// Decodes UTF-8, or UTF-16 as Windows PowerShell writes it. Drops a byte order mark, and ends each
 /// line with `\n`. Anything else becomes [`char::REPLACEMENT_CHARACTER`].
 pub fn decode(bytes: &[u8]) -> String {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        // An odd byte at the end is usually a newline that another tool has appended.
-        let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16_lossy(&units)
-    };
     // Without a mark, a zero byte reveals UTF-16, because these files begin with ASCII.
     let text = match bytes {
-        [0xff, 0xfe, ..] | [1..=255, 0, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, 1..=255, ..] => utf16(u16::from_be_bytes),
+        [0xff, 0xfe, ..] | [1..=255, 0, ..] => decode_utf16(bytes, u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, 1..=255, ..] => decode_utf16(bytes, u16::from_be_bytes),
         _ => String::from_utf8_lossy(bytes).into_owned(),
     };
     text.trim_start_matches(BYTE_ORDER_MARK).replace("\r\n", "\n").replace('\r', "\n")
 }
 
-const BYTE_ORDER_MARK: char = '\u{feff}';
+/// Ignores an odd byte at the end, which is usually a newline that another tool has appended.
+fn decode_utf16(bytes: &[u8], to_code_unit: fn([u8; 2]) -> u16) -> String {
+    let (pairs, _odd_byte) = bytes.as_chunks();
+    let code_units: Vec<u16> = pairs.iter().copied().map(to_code_unit).collect();
+    String::from_utf16_lossy(&code_units)
+}
 
 /// Reads a PEM file, which may have been pasted with indentation, or joined from several files that
 /// each have a byte order mark or lack their last newline.

@@ -44,13 +44,17 @@ pub struct Tls {
     /// This process's certificate, followed by any intermediate ones.
     chain: Vec<CertificateDer<'static>>,
     signer: Arc<SingleCertAndKey>,
+    /// The settings for incoming connections.
     pub(crate) server: Arc<ServerConfig>,
+    /// The settings for outgoing connections.
     pub(crate) client: Arc<ClientConfig>,
 }
 
-/// The name in the certificate of a server.
-pub fn server_name(id: u32) -> String {
-    format!("server-{id}")
+/// What a process proves its identity with.
+struct Identity {
+    /// Its own certificate, followed by any intermediate ones.
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
 }
 
 impl Tls {
@@ -61,12 +65,13 @@ impl Tls {
     /// [`TlsError`] with the name of the file.
     pub fn load(authority: &Path, certificate: &Path, key: &Path) -> Result<Tls, TlsError> {
         let roots = Arc::new(read_roots(authority)?);
-        let (chain, key) = read_identity(certificate, key)?;
+        let Identity { chain, key } = read_identity(certificate, key)?;
         let signer = CertifiedKey::from_der(chain.clone(), key.clone_key(), &provider());
         let signer = Arc::new(SingleCertAndKey::from(signer.map_err(unusable)?));
 
         let server = server_config(&roots, &signer, PROTOCOL, ClientCertificate::Required)?;
-        let mut client = build_client_config(Arc::clone(&roots), Some((chain.clone(), key)))?;
+        let identity = Identity { chain: chain.clone(), key };
+        let mut client = build_client_config(Arc::clone(&roots), Some(identity))?;
         client.alpn_protocols = vec![PROTOCOL.to_vec()];
         Ok(Tls { roots, chain, signer, server, client: Arc::new(client) })
     }
@@ -142,31 +147,9 @@ impl Tls {
     }
 }
 
-/// The settings of a client. It trusts `authority`, and presents a certificate if `identity_files`
-/// names one and its key.
-///
-/// # Errors
-/// [`TlsError`] with the name of the file.
-pub fn client_config(
-    authority: &Path,
-    identity_files: Option<(&Path, &Path)>,
-) -> Result<Arc<ClientConfig>, TlsError> {
-    let files = identity_files.map(|(certificate, key)| read_identity(certificate, key));
-    Ok(Arc::new(build_client_config(read_roots(authority)?, files.transpose()?)?))
-}
-
-fn build_client_config(
-    roots: impl Into<Arc<RootCertStore>>,
-    identity: Option<Identity>,
-) -> Result<ClientConfig, TlsError> {
-    let builder = ClientConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(unusable)?
-        .with_root_certificates(roots);
-    match identity {
-        Some((chain, key)) => builder.with_client_auth_cert(chain, key).map_err(unusable),
-        None => Ok(builder.with_no_client_auth()),
-    }
+/// The name in the certificate of a server.
+pub fn server_name(id: u32) -> String {
+    format!("server-{id}")
 }
 
 /// Whether `certificate` has the name of server `id`. This does not verify its signature.
@@ -179,6 +162,35 @@ fn has_name(certificate: &CertificateDer<'_>, name: &str) -> bool {
     let named = ParsedCertificate::try_from(certificate)
         .and_then(|certificate| verify_server_name(&certificate, &name));
     named.is_ok()
+}
+
+/// The settings of a client. It trusts `authority`, and presents a certificate if `identity_files`
+/// names one and its key.
+///
+/// # Errors
+/// [`TlsError`] with the name of the file.
+pub fn client_config(
+    authority: &Path,
+    identity_files: Option<(&Path, &Path)>,
+) -> Result<Arc<ClientConfig>, TlsError> {
+    let identity = identity_files.map(|(certificate, key)| read_identity(certificate, key));
+    Ok(Arc::new(build_client_config(read_roots(authority)?, identity.transpose()?)?))
+}
+
+fn build_client_config(
+    roots: impl Into<Arc<RootCertStore>>,
+    identity: Option<Identity>,
+) -> Result<ClientConfig, TlsError> {
+    let builder = ClientConfig::builder_with_provider(provider())
+        .with_protocol_versions(&[&rustls::version::TLS13])
+        .map_err(unusable)?
+        .with_root_certificates(roots);
+    match identity {
+        Some(Identity { chain, key }) => {
+            builder.with_client_auth_cert(chain, key).map_err(unusable)
+        }
+        None => Ok(builder.with_no_client_auth()),
+    }
 }
 
 /// Whether a server demands a certificate of those who connect to it.
@@ -231,13 +243,11 @@ fn read_roots(path: &Path) -> Result<RootCertStore, TlsError> {
     Ok(roots)
 }
 
-/// A chain of certificates, beginning with the process's own, and the private key of that one.
-type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
-
 fn read_identity(certificate: &Path, key: &Path) -> Result<Identity, TlsError> {
     let chain = read_certificates(certificate)?;
-    let found = read_sections(key)?.into_iter().next();
-    Ok((chain, found.ok_or_else(|| TlsError::NoKey(key.to_owned()))?))
+    let first_key = read_sections(key)?.into_iter().next();
+    let key = first_key.ok_or_else(|| TlsError::NoKey(key.to_owned()))?;
+    Ok(Identity { chain, key })
 }
 
 /// Reads all certificates in a PEM file, which must have at least one.

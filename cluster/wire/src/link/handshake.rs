@@ -116,7 +116,7 @@ impl Link {
         stream.write_all(&bytes).map_err(|error| error.to_string())?;
 
         loop {
-            let answer = connection::next_with_pings(stream, reader)
+            let answer = connection::read_frame_with_pings(stream, reader)
                 .map_err(|error| format!("no introduction: {error}"))?;
             match answer.kind {
                 Kind::Ping | Kind::Ack => {}
@@ -125,7 +125,7 @@ impl Link {
                     self.set_advertised(shared.enforce(&**introduction, verdict)?);
                     return Ok(());
                 }
-                // An older build, which has no such method.
+                // An older build has no such method. `is_missing` is the hook that reports this.
                 Kind::Failed => {
                     introduction.is_missing();
                     return Ok(());
