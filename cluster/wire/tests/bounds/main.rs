@@ -5,24 +5,28 @@
 
 #[path = "../endpoints/mod.rs"]
 mod endpoints;
+#[path = "../raw/mod.rs"]
+mod raw;
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
 use cap::Cap;
-use endpoints::{Echo, client, server, wait_for};
+use endpoints::{Echo, EchoText, client, server, wait_for};
 use parking_lot::{Mutex, MutexGuard};
 use rand::{Rng, RngExt, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
+use raw::{REQUEST, frame, hello_frame, request_body};
 use wire::{Endpoint, Limits, MAGIC};
 
-// The kinds of frames, and the flag for a message that continues, as in wire's frame.rs.
-const HELLO: u8 = 1;
-const REQUEST: u8 = 4;
+// Further kinds of frames, and the flag for a message that continues, as in wire's frame.rs.
 const ACK: u8 = 8;
 const PING: u8 = 9;
 const MORE: u8 = 0x80;
+
+/// How long the well-behaved client waits for a reply.
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[global_allocator]
 static MEMORY: Cap<std::alloc::System> = Cap::new(std::alloc::System, usize::MAX);
@@ -40,11 +44,16 @@ impl MemoryMeter {
         MemoryMeter { before: MEMORY.allocated(), _alone: alone }
     }
 
-    /// Fails if more than `max_mib` MiB are allocated now.
+    /// Fails if the allocated memory has grown by more than `max_mib` MiB since the start.
     fn assert_at_most_mib(&self, max_mib: usize) {
         let used = MEMORY.allocated().saturating_sub(self.before) >> 20;
         assert!(used <= max_mib, "{used} MiB are in use, and at most {max_mib} are allowed");
     }
+}
+
+/// A connection that has sent the hello of a client of server 1.
+fn connect_with_hello(address: SocketAddr) -> TcpStream {
+    raw::connect(address, &hello_frame(wire::VERSION, wire::CLIENT, 1, "test"))
 }
 
 fn assert_still_serves(client: &Endpoint) {
@@ -66,7 +75,7 @@ fn is_closed(stream: &mut TcpStream) -> bool {
 fn random_bytes_close_only_their_connection() {
     let memory = MemoryMeter::start();
     let (_server, address) = server(Limits::default());
-    let client = client(address, Duration::from_secs(5));
+    let client = client(address, CALL_TIMEOUT);
     let mut rng = Xoshiro256PlusPlus::seed_from_u64(2);
 
     for round in 0..200 {
@@ -76,7 +85,7 @@ fn random_bytes_close_only_their_connection() {
         if round % 2 == 0 {
             bytes[..MAGIC.len()].copy_from_slice(&MAGIC);
         }
-        let _ = stream.write_all(&bytes); // it may be closed before all is sent
+        let _ = stream.write_all(&bytes); // The server may close it before all is sent.
         memory.assert_at_most_mib(20);
     }
     assert_still_serves(&client);
@@ -101,7 +110,7 @@ fn idle_connections_do_not_keep_others_out() {
         memory.assert_at_most_mib(10);
     }
 
-    assert_still_serves(&client(address, Duration::from_secs(5)));
+    assert_still_serves(&client(address, CALL_TIMEOUT));
     assert!(is_closed(&mut idle[0]));
     assert!(is_closed(idle.last_mut().unwrap()), "a silent connection must be closed");
 }
@@ -110,11 +119,12 @@ fn idle_connections_do_not_keep_others_out() {
 /// limit.
 #[test]
 fn a_slow_sender_is_disconnected() {
-    let _memory = MemoryMeter::start();
+    let _memory = MemoryMeter::start(); // This keeps the test out of the others' measurements.
     let (_server, address) = server(Limits::default());
     let mut stream = TcpStream::connect(address).unwrap();
     stream.write_all(&MAGIC).unwrap();
 
+    // At this pace a header takes 5 s, but the server allows only 2 s for the whole hello.
     let began = labrt::now();
     while stream.write_all(&[0]).is_ok() {
         assert!(began.elapsed() < Duration::from_secs(10), "the peer was not disconnected");
@@ -132,9 +142,9 @@ fn a_peer_that_never_reads_is_disconnected() {
     let (server, address) = server(limits);
     let mut stream = connect_with_hello(address);
 
-    // EchoText, with 60,000 bytes each time. Unoptimised, a vector would be decoded byte by byte.
+    // The request nearly fills a frame. It is text, because a vector is decoded byte by byte.
     let text = labgob::encode(&"x".repeat(60_000)).unwrap();
-    let request = frame(REQUEST, 7, &request_body("EchoText", &text));
+    let request = frame(REQUEST, 7, &request_body::<EchoText>(&text));
     stream.set_write_timeout(Some(Duration::from_secs(1))).unwrap();
 
     let began = labrt::now();
@@ -154,7 +164,7 @@ fn a_peer_that_never_reads_is_disconnected() {
     }
 
     wait_for("the connection to close", || server.incoming_connections() == 0);
-    assert_still_serves(&client(address, Duration::from_secs(5)));
+    assert_still_serves(&client(address, CALL_TIMEOUT));
 }
 
 #[test]
@@ -194,14 +204,14 @@ fn send_random_frames(frames: usize) {
                 break;
             }
         }
-        drop(stream.shutdown(Shutdown::Both)); // the server may have closed it
+        drop(stream.shutdown(Shutdown::Both)); // The server may have closed it.
         drop(reading.join());
     }
     println!("{sent} frames on {connections} connections");
 
     // If a thread had panicked, its connection would still be open.
     wait_for("all connections to close", || server.incoming_connections() == 0);
-    assert_still_serves(&client(address, Duration::from_secs(5)));
+    assert_still_serves(&client(address, CALL_TIMEOUT));
 }
 
 /// A frame with random content: part of a message that never ends, a wrong acknowledgement, or a
@@ -220,7 +230,7 @@ fn random_frame(rng: &mut Xoshiro256PlusPlus) -> Vec<u8> {
         _ => REQUEST,
     };
     if kind == REQUEST && rng.random_range(0..5000) > 0 {
-        body = request_body("Echo", &body);
+        body = request_body::<Echo>(&body);
     }
     if kind == ACK {
         body.resize(size_of::<u32>(), 0);
@@ -233,37 +243,4 @@ fn random_frame(rng: &mut Xoshiro256PlusPlus) -> Vec<u8> {
         bytes[bit / 8] ^= 1 << (bit % 8);
     }
     bytes
-}
-
-/// A connection that has sent the hello of a client of server 1.
-fn connect_with_hello(address: SocketAddr) -> TcpStream {
-    let mut stream = TcpStream::connect(address).unwrap();
-    let mut hello = wire::VERSION.to_le_bytes().to_vec();
-    hello.extend_from_slice(&wire::CLIENT.to_le_bytes());
-    hello.extend_from_slice(&1_u32.to_le_bytes());
-    hello.extend_from_slice(b"test");
-
-    stream.write_all(&MAGIC).unwrap();
-    stream.write_all(&frame(HELLO, 0, &hello)).unwrap();
-    stream
-}
-
-/// The body of a request to the test service: the arguments, the two names, and their lengths.
-fn request_body(method: &str, args: &[u8]) -> Vec<u8> {
-    let service = "Test";
-    let lengths = [service.len() as u8, method.len() as u8];
-    [args, service.as_bytes(), method.as_bytes(), &lengths].concat()
-}
-
-/// Encodes a frame: length, kind, call id, checksum and body.
-fn frame(kind: u8, call: u64, body: &[u8]) -> Vec<u8> {
-    let mut frame = (body.len() as u32).to_le_bytes().to_vec();
-    frame.push(kind);
-    frame.extend_from_slice(&call.to_le_bytes());
-    let mut checksum = crc32fast::Hasher::new();
-    checksum.update(&frame);
-    checksum.update(body);
-    frame.extend_from_slice(&checksum.finalize().to_le_bytes());
-    frame.extend_from_slice(body);
-    frame
 }

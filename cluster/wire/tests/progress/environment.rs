@@ -1,100 +1,25 @@
-//! The hardware, the workload and the faults of one run, all drawn from its seed.
+//! The hardware, the workload and the faults of one run, and what such hardware can do at best.
 //!
-//! docs/services/overload.md promises progress in the ranges that are drawn here, so change both
-//! together.
+//! Most tests [draw](crate::draw) an environment from their seed. They then judge a service by the
+//! capacity and the times that are derived here.
 
 use std::fmt;
-use std::ops::Range;
 use std::time::Duration;
 
-use labrt::random_range;
 use tester::nemesis::{Fault, FaultKind, Schedule, Target};
+
+use crate::random::chance;
+use crate::workload::{Demand, Request, Uneven};
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 
 /// One Mbit/s, in bytes per second.
 pub(crate) const MBIT: u64 = 125_000;
 
-/// The most calls in a timeout, and bytes in a second, that a run can afford to simulate. Hardware
-/// that can do more is never overloaded.
-const MAX_CALLS: f64 = 250.0;
-const MAX_BYTES: f64 = 5e6;
-
 /// The size of the largest value, in bytes.
 pub(crate) const MIB: f64 = (1 << 20) as f64;
 
-/// Whether requests occupy the state machine for some time. Those of kvraft and shardkv do not.
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Execution {
-    Instant,
-    Costly,
-}
-
-/// The seconds for which some work occupies the state machine, and a link.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Demand {
-    pub(crate) machine: f64,
-    pub(crate) link: f64,
-}
-
-impl Demand {
-    /// The seconds on whichever of the two is busier.
-    pub(crate) fn bottleneck(self) -> f64 {
-        self.machine.max(self.link)
-    }
-}
-
-/// What a request asks of the group.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Request {
-    pub(crate) is_read: bool,
-    /// The size of its value.
-    pub(crate) bytes: usize,
-    /// The time for which it occupies the machine.
-    pub(crate) cost: Duration,
-    /// The key under which the state keeps the value. Most values are not kept.
-    pub(crate) key: Option<u32>,
-}
-
-impl Request {
-    pub(crate) fn write(bytes: usize) -> Request {
-        Request { is_read: false, bytes, cost: Duration::ZERO, key: None }
-    }
-}
-
-/// A quantity that has a usual value, and a high one in some share of the requests.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Uneven {
-    pub(crate) usual: f64,
-    pub(crate) high: f64,
-    pub(crate) share: f64,
-}
-
-impl Uneven {
-    pub(crate) fn even(usual: f64) -> Uneven {
-        Uneven { usual, high: usual, share: 0.0 }
-    }
-
-    /// Half of the results are even, with a value from `even`. The others have a high value from
-    /// `high` in a twentieth to a half of the requests.
-    fn draw(even: Range<f64>, high: Range<f64>) -> Uneven {
-        if chance(0.5) {
-            return Uneven::even(between(even.start, even.end));
-        }
-        let high = between(high.start, high.end);
-        Uneven { usual: between(high / 1000.0, high / 10.0), high, share: between(0.05, 0.5) }
-    }
-
-    fn sample(self) -> f64 {
-        if chance(self.share) { self.high } else { self.usual }
-    }
-
-    fn mean(self) -> f64 {
-        self.share * self.high + (1.0 - self.share) * self.usual
-    }
-}
-
-/// What happens under the load.
+/// The one event that disturbs the group while it is under load.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum Upset {
     /// So many more callers arrive at the same moment.
@@ -114,31 +39,36 @@ pub(crate) enum Upset {
 pub(crate) struct Environment {
     /// Whether the servers are connected by `wire`, and not by labrpc's network.
     pub(crate) uses_wire: bool,
-    /// The sync time of each server.
-    pub(crate) syncs: Vec<Duration>,
-    /// How long after the beginning each server starts.
-    pub(crate) starts: Vec<Duration>,
-    /// One way, between any two nodes.
+    /// How long each server's disk takes to sync. This also gives the number of servers.
+    pub(crate) sync_times: Vec<Duration>,
+    /// How late each server starts. Servers beyond the end of the list start on time.
+    pub(crate) start_delays: Vec<Duration>,
+    /// The one-way delay between any two nodes.
     pub(crate) latency: Duration,
     /// In bytes per second, from each server to each other one.
     pub(crate) bandwidth: u64,
-    /// In bytes.
-    pub(crate) sizes: Uneven,
-    /// In seconds.
-    pub(crate) costs: Uneven,
+
+    /// The size of a written value.
+    pub(crate) value_bytes: Uneven,
+    /// The time for which a request occupies the state machine.
+    pub(crate) cost_secs: Uneven,
+    /// The share of the requests that are reads.
     pub(crate) read_share: f64,
+    /// How the servers execute reads.
     pub(crate) reads: rsm::Reads,
-    /// The bytes of the state, and those of the log at which a server takes a snapshot.
-    pub(crate) state: usize,
-    pub(crate) log: usize,
+    /// The size to which the state is filled before the load rises.
+    pub(crate) state_bytes: usize,
+    /// The size of the log at which a server takes a snapshot.
+    pub(crate) max_log_bytes: usize,
+
     pub(crate) clients: usize,
     /// The calls that the clients together begin in a second, if they are answered in time, as a
     /// multiple of the [capacity](Environment::capacity).
     pub(crate) load: f64,
-    /// How long a caller waits.
+    /// How long a client waits for an answer before it gives up.
     pub(crate) deadline: Duration,
     pub(crate) upset: Upset,
-    /// The servers' timeout.
+    /// How long a server lets a request wait before it gives up on it.
     pub(crate) timeout: Duration,
     /// The measurement lasts at least as long as so many of the heaviest requests.
     pub(crate) measured_requests: u32,
@@ -149,16 +79,16 @@ impl Environment {
     pub(crate) fn plain() -> Environment {
         Environment {
             uses_wire: false,
-            syncs: vec![SECOND / 500; 3],
-            starts: Vec::new(),
-            latency: SECOND / 1000,
+            sync_times: vec![Duration::from_millis(2); 3],
+            start_delays: Vec::new(),
+            latency: Duration::from_millis(1),
             bandwidth: 10 * MBIT,
-            sizes: Uneven::even(100.0),
-            costs: Uneven::even(0.0),
+            value_bytes: Uneven::even(100.0),
+            cost_secs: Uneven::even(0.0),
             read_share: 0.0,
             reads: rsm::Reads::Logged,
-            state: 1000,
-            log: 16 << 20,
+            state_bytes: 1000,
+            max_log_bytes: 16 << 20,
             clients: 16,
             load: 4.0,
             deadline: 3 * SECOND,
@@ -168,131 +98,54 @@ impl Environment {
         }
     }
 
-    /// Draws everything but the load.
-    fn draw_hardware(uses_wire: bool, execution: Execution) -> Environment {
-        let servers = if chance(0.5) { 3 } else { 5 };
-
-        // Syncs take up to 1 s, and the other disks are up to `spread` times as fast as that.
-        let slowest = if chance(0.1) { 0.0 } else { between(0.002, 2.0).min(1.0) };
-        let spread = [1.0, 3.0, 100.0][random_range(0..3) as usize];
-        let sync = |_| Duration::from_secs_f64(slowest / between(1.0, spread));
-        let start =
-            |_| if chance(0.5) { Duration::ZERO } else { SECOND.mul_f64(between(0.1, 2.0)) };
-        let sizes = draw_sizes(execution);
-
-        let mut drawn = Environment {
-            uses_wire,
-            syncs: (0..servers).map(sync).collect(),
-            starts: (0..servers).map(start).collect(),
-            latency: Duration::from_secs_f64(between(0.0001, 0.2)),
-            bandwidth: MBIT * between(10.0, if chance(0.7) { 30.0 } else { 1000.0 }) as u64,
-            sizes,
-            read_share: [0.0, 0.1, 0.5, 0.9][random_range(0..4) as usize],
-            reads: if chance(0.5) { rsm::Reads::Logged } else { rsm::Reads::ReadIndex },
-            state: between(1e4, 8e6) as usize,
-            log: between(1e6, 16e6) as usize,
-            ..Environment::plain()
-        };
-        if execution == Execution::Costly {
-            drawn.costs = Uneven::draw(0.004..0.5, 0.02..1.0);
-        }
-
-        // kvd always has a timeout of 3 s. Other services follow the advice of
-        // docs/services/overload.md.
-        let commits_slowly = drawn.commit_time() > SECOND * 2 / 3;
-        if commits_slowly || (uses_wire && chance(0.3)) {
-            drawn.timeout = (drawn.commit_time() * 3 / 2).max(3 * SECOND);
-        }
-        drawn
-    }
-
-    /// Draws hardware that a run can afford to saturate.
-    fn draw_slow_hardware(uses_wire: bool, execution: Execution) -> Environment {
-        loop {
-            let drawn = Environment::draw_hardware(uses_wire, execution);
-            if drawn.capacity() <= drawn.affordable_rate() {
-                return drawn;
-            }
-        }
-    }
-
-    /// An overload with a burst or a failover. The clients bring two to six timeouts of work, and a
-    /// call takes about one timeout at most, so they ask for at least twice the capacity.
-    pub(crate) fn overloaded(uses_wire: bool, execution: Execution) -> Environment {
-        let mut drawn = Environment::draw_slow_hardware(uses_wire, execution);
-        let calls_per_timeout = drawn.capacity() * drawn.timeout.as_secs_f64();
-        drawn.clients = (calls_per_timeout * between(2.0, 6.0)).max(8.0) as usize;
-        drawn.deadline = drawn.shortest_deadline().mul_f64(between(1.0, 4.0));
-        drawn.upset = if chance(0.4) {
-            Upset::Burst((10.0 * calls_per_timeout).min(500.0) as usize)
-        } else {
-            Upset::Failover(drawn.timeout.mul_f64(between(0.5, 10.0)))
-        };
-        drawn
-    }
-
-    /// Any hardware, with a failover at no more than half of its capacity.
-    pub(crate) fn below_capacity(uses_wire: bool) -> Environment {
-        let drawn = Environment::draw_hardware(uses_wire, Execution::Instant);
-        let load = (drawn.affordable_rate() / drawn.capacity()).min(1.0) * between(0.2, 0.5);
-        Environment { upset: Upset::Failover(drawn.timeout), ..drawn.with_load(load) }
-    }
-
-    /// A server returns to a state of some megabytes, while writes take most of the links.
-    pub(crate) fn with_return(uses_wire: bool) -> Environment {
-        let mut drawn = Environment::draw_slow_hardware(uses_wire, Execution::Instant);
-        drawn.state = between(1e6, 8e6) as usize;
-        drawn.log = between(1e6, 8e6) as usize;
-        let load = between(0.5, 0.75);
-        let secs_to_fill_log = drawn.log as f64 / (load * drawn.bandwidth as f64);
-        let upset = Upset::Return(Duration::from_secs_f64(secs_to_fill_log * between(0.5, 2.0)));
-        Environment { upset, ..drawn.with_load(load) }
-    }
-
-    /// With a `load` below 1, and so many clients that no slow call keeps them from offering it.
+    /// Sets a `load` below 1, with so many clients that no slow call keeps them from offering it.
     pub(crate) fn with_load(self, load: f64) -> Environment {
         let deadline = self.shortest_deadline();
         let clients = (load * self.capacity() * deadline.as_secs_f64()).ceil() as usize;
         Environment { load, deadline, clients, ..self }
     }
 
+    pub(crate) fn servers(&self) -> usize {
+        self.sync_times.len()
+    }
+
     pub(crate) fn is_overloaded(&self) -> bool {
         self.load > 1.0
     }
 
-    /// The most calls per second that a run can afford to simulate.
-    fn affordable_rate(&self) -> f64 {
-        (MAX_CALLS / self.timeout.as_secs_f64()).min(MAX_BYTES / self.mean_bytes())
-    }
-
-    /// The least time that a caller waits: two and a half timeouts, a round trip, and two of the
+    /// The least time that a client waits: two and a half timeouts, a round trip, and two of the
     /// costliest requests.
     pub(crate) fn shortest_deadline(&self) -> Duration {
         self.timeout * 5 / 2 + 2 * (self.latency + self.highest_cost())
     }
 
-    /// Draws a request of the workload.
-    pub(crate) fn request(&self) -> Request {
+    pub(crate) fn draw_request(&self) -> Request {
         let is_read = chance(self.read_share);
-        let bytes = if is_read { 0 } else { self.sizes.sample() as usize };
-        Request { is_read, bytes, cost: Duration::from_secs_f64(self.costs.sample()), key: None }
+        let bytes = if is_read { 0 } else { self.value_bytes.sample() as usize };
+        Request {
+            is_read,
+            bytes,
+            cost: Duration::from_secs_f64(self.cost_secs.sample()),
+            key: None,
+        }
     }
 
-    fn mean_bytes(&self) -> f64 {
-        self.sizes.mean() * (1.0 - self.read_share)
+    /// The mean size of a request's value, where a read counts as empty.
+    pub(crate) fn mean_bytes(&self) -> f64 {
+        self.value_bytes.mean() * (1.0 - self.read_share)
     }
 
     pub(crate) fn highest_cost(&self) -> Duration {
-        Duration::from_secs_f64(self.costs.high)
+        Duration::from_secs_f64(self.cost_secs.high)
     }
 
     pub(crate) fn slowest_sync(&self) -> Duration {
-        *self.syncs.iter().max().unwrap()
+        *self.sync_times.iter().max().unwrap()
     }
 
     /// The time that the largest entry needs to commit, if it arrives just after a sync has begun.
     pub(crate) fn commit_time(&self) -> Duration {
-        let transmission = Duration::from_secs_f64(self.sizes.high / self.bandwidth as f64);
+        let transmission = Duration::from_secs_f64(self.value_bytes.high / self.bandwidth as f64);
         2 * (self.slowest_sync() + self.latency) + transmission
     }
 
@@ -303,7 +156,7 @@ impl Environment {
 
     /// The most requests per second that any implementation could answer on this hardware.
     pub(crate) fn capacity(&self) -> f64 {
-        let demand = self.demand(self.costs.mean(), self.mean_bytes());
+        let demand = self.demand(self.cost_secs.mean(), self.mean_bytes());
         1.0 / demand.bottleneck()
     }
 
@@ -316,19 +169,22 @@ impl Environment {
     /// The longest that one request occupies anything. Even if that is not the bottleneck, it holds
     /// up the requests behind it.
     pub(crate) fn heaviest_demand(&self) -> Duration {
-        let demand = self.demand(self.costs.high, self.sizes.high);
+        let demand = self.demand(self.cost_secs.high, self.value_bytes.high);
         Duration::from_secs_f64(demand.bottleneck())
     }
 
-    /// The time for `bytes` on a link of which the share `busy` is taken. Raft's batches of 4 MiB
-    /// each cost a commit as well.
+    /// The time for `bytes` on a link of which the share `busy` is taken. Each of Raft's batches
+    /// costs a commit as well.
     pub(crate) fn transfer_time(&self, bytes: usize, busy: f64) -> Duration {
-        let on_link = bytes as f64 / (self.bandwidth as f64 * (1.0 - busy));
-        Duration::from_secs_f64(on_link) + self.commit_time() * bytes.div_ceil(4 << 20) as u32
+        const BATCH_BYTES: usize = 4 << 20;
+
+        let secs_on_link = bytes as f64 / (self.bandwidth as f64 * (1.0 - busy));
+        let batches = bytes.div_ceil(BATCH_BYTES) as u32;
+        Duration::from_secs_f64(secs_on_link) + self.commit_time() * batches
     }
 
-    /// The late starts, and the crash at the time `upset`.
-    pub(crate) fn schedule(&self, upset: Duration) -> Schedule {
+    /// The crashes to inject: one at time zero for each late start, and any that the upset needs.
+    pub(crate) fn schedule(&self, upset_at: Duration) -> Schedule {
         let millis = |time: Duration| time.as_millis() as u64;
         let crash = |at, lasts, who| Fault {
             at_ms: millis(at),
@@ -337,71 +193,44 @@ impl Environment {
         };
 
         let mut faults = Vec::new();
-        for (server, start) in self.starts.iter().enumerate() {
+        for (server, start) in self.start_delays.iter().enumerate() {
             if !start.is_zero() {
                 faults.push(crash(Duration::ZERO, *start, Target::Server(server)));
             }
         }
         match self.upset {
-            Upset::Failover(downtime) => faults.push(crash(upset, downtime, Target::Leader)),
-            Upset::Return(downtime) => faults.push(crash(upset, downtime, Target::Server(0))),
+            Upset::Failover(downtime) => faults.push(crash(upset_at, downtime, Target::Leader)),
+            Upset::Return(downtime) => faults.push(crash(upset_at, downtime, Target::Server(0))),
             Upset::Burst(_) | Upset::Join | Upset::Leave => {}
         }
 
         let duration_ms =
             faults.iter().map(|fault| fault.at_ms + fault.lasts_ms).max().unwrap_or(0);
-        let servers = self.syncs.len();
+        let servers = self.servers();
         Schedule { servers, clients: self.clients, duration_ms, faults, ..Schedule::default() }
     }
 }
 
 impl fmt::Display for Environment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Environment { syncs, latency, sizes, costs, reads, state, log, .. } = self;
-        let Environment { clients, load, upset, .. } = self;
+        if self.uses_wire {
+            write!(f, "wire, ")?;
+        }
+        let mbits = self.bandwidth / MBIT;
+        write!(f, "syncs {:.0?}, latency {:.1?}, {mbits} Mbit/s, ", self.sync_times, self.latency)?;
+
+        let Uneven { usual, high, high_share } = self.value_bytes;
+        write!(f, "{usual:.0} bytes ({high_share:.2}: {high:.0}), ")?;
+        let Uneven { usual, high, high_share } = self.cost_secs;
+        write!(f, "costs {usual:.3} s ({high_share:.2}: {high:.3}), ")?;
+        write!(f, "{} reads {:?}, ", self.read_share, self.reads)?;
+        write!(f, "state {}, log {}, ", self.state_bytes, self.max_log_bytes)?;
+
+        write!(f, "{} clients, load {:.2}, ", self.clients, self.load)?;
         write!(
             f,
-            "{}syncs {syncs:.0?}, latency {latency:.1?}, {} Mbit/s, {:.0} bytes ({:.2}: {:.0}), \
-             costs {:.3} s ({:.2}: {:.3}), {} reads {reads:?}, state {state}, log {log}, \
-             {clients} clients, load {load:.2}, deadline {:.1?}, timeout {:.1?}, {upset:.1?}",
-            if self.uses_wire { "wire, " } else { "" },
-            self.bandwidth / MBIT,
-            sizes.usual,
-            sizes.share,
-            sizes.high,
-            costs.usual,
-            costs.share,
-            costs.high,
-            self.read_share,
-            self.deadline,
-            self.timeout,
+            "deadline {:.1?}, timeout {:.1?}, {:.1?}",
+            self.deadline, self.timeout, self.upset
         )
     }
-}
-
-/// Draws the sizes of values. Costly requests mostly get small ones, so that the state machine is
-/// the bottleneck. Other sizes are drawn up to 2 MiB and then capped, so that 1 MiB is common.
-fn draw_sizes(execution: Execution) -> Uneven {
-    let mut sizes = if execution == Execution::Costly && chance(0.7) {
-        Uneven::draw(8.0..1000.0, 100.0..10_000.0)
-    } else {
-        Uneven::draw(256.0..2.0 * MIB, 16_000.0..2.0 * MIB)
-    };
-    sizes.high = sizes.high.min(MIB);
-    sizes.usual = sizes.usual.min(sizes.high);
-    sizes
-}
-
-/// A number from 0 up to 1, made of the 53 random bits that an `f64` can hold.
-fn uniform() -> f64 {
-    (labrt::random_u64() >> 11) as f64 / (1_u64 << 53) as f64
-}
-
-pub(crate) fn chance(probability: f64) -> bool {
-    uniform() < probability
-}
-
-/// A number in this range, in which each order of magnitude is equally likely.
-pub(crate) fn between(low: f64, high: f64) -> f64 {
-    low * (high / low).powf(uniform())
 }

@@ -1,8 +1,8 @@
 //! Environments in which a service once failed to make progress. They are spelled out, because a
 //! seed would silently stand for another environment after any change of the draw.
 //!
-//! Each test runs the whole scenario of `main.rs`, with all of its checks. The odd numbers describe
-//! the run that failed, and have no meaning of their own.
+//! Each test runs the whole [scenario](crate::scenario), with all of its checks. The odd numbers
+//! describe the run that failed, and have no meaning of their own.
 
 use std::time::Duration;
 
@@ -11,9 +11,11 @@ use rsm::Reads::ReadIndex;
 use shardkv::group::Machine as Shardkv;
 use tester::lab_test;
 
-use crate::environment::{Environment, MBIT, MIB, SECOND, Uneven, Upset};
+use crate::environment::{Environment, MBIT, MIB, SECOND, Upset};
+use crate::options;
+use crate::scenario::run;
 use crate::services::{Costly, Service};
-use crate::{options, run};
+use crate::workload::Uneven;
 
 fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
@@ -33,8 +35,8 @@ fn a_batch_of_large_values_does_not_outlast_the_timeout() {
     let body = run_with::<Kvraft>(|environment| {
         environment.latency = ms(8);
         environment.bandwidth = 15 * MBIT;
-        environment.sizes = Uneven::even(MIB);
-        environment.syncs = vec![ms(7), ms(13), ms(11)];
+        environment.value_bytes = Uneven::even(MIB);
+        environment.sync_times = vec![ms(7), ms(13), ms(11)];
         environment.read_share = 0.5;
         environment.clients = 9;
         environment.upset = Upset::Burst(37);
@@ -45,9 +47,9 @@ fn a_batch_of_large_values_does_not_outlast_the_timeout() {
 #[test]
 fn the_waits_in_queue_and_log_together_do_not_outlast_a_short_deadline() {
     let body = run_with::<Kvraft>(|environment| {
-        environment.syncs = vec![ms(15), ms(8), ms(10)];
+        environment.sync_times = vec![ms(15), ms(8), ms(10)];
         environment.bandwidth = 11 * MBIT;
-        environment.sizes = Uneven::even(308e3);
+        environment.value_bytes = Uneven::even(308e3);
         environment.read_share = 0.1;
         environment.reads = ReadIndex;
         environment.clients = 13;
@@ -60,10 +62,10 @@ fn the_waits_in_queue_and_log_together_do_not_outlast_a_short_deadline() {
 #[test]
 fn a_pipeline_gets_deep_enough_for_the_disks() {
     let body = run_with::<Kvraft>(|environment| {
-        environment.syncs = vec![ms(108), ms(236), ms(215)];
+        environment.sync_times = vec![ms(108), ms(236), ms(215)];
         environment.latency = ms(4);
         environment.bandwidth = 16 * MBIT;
-        environment.sizes = Uneven::even(27e3);
+        environment.value_bytes = Uneven::even(27e3);
         environment.clients = 243;
         environment.upset = Upset::Failover(ms(5500));
     });
@@ -74,7 +76,7 @@ fn a_pipeline_gets_deep_enough_for_the_disks() {
 fn reads_are_not_refused_while_the_machine_is_idle() {
     let body = run_with::<Costly>(|environment| {
         environment.latency = ms(177);
-        environment.costs = Uneven { usual: 0.008, high: 0.133, share: 0.33 };
+        environment.cost_secs = Uneven { usual: 0.008, high: 0.133, high_share: 0.33 };
         environment.read_share = 0.9;
         environment.reads = ReadIndex;
         environment.clients = 51;
@@ -88,9 +90,9 @@ fn reads_are_not_refused_while_the_machine_is_idle() {
 fn calls_do_not_fail_while_they_wait_for_a_disk() {
     let body = run_with::<Costly>(|environment| {
         environment.uses_wire = true;
-        environment.syncs = vec![SECOND; 3];
+        environment.sync_times = vec![SECOND; 3];
         environment.latency = ms(120);
-        environment.costs = Uneven::even(0.073);
+        environment.cost_secs = Uneven::even(0.073);
         environment.read_share = 0.9;
         environment.reads = ReadIndex;
         environment.timeout = ms(3400);
@@ -105,10 +107,10 @@ fn calls_do_not_fail_while_they_wait_for_a_disk() {
 fn pipelined_requests_do_not_swap_places() {
     let body = run_with::<Costly>(|environment| {
         environment.uses_wire = true;
-        environment.syncs = vec![ms(3); 5];
+        environment.sync_times = vec![ms(3); 5];
         environment.latency = ms(1) / 10;
-        environment.sizes = Uneven::even(37e3);
-        environment.costs = Uneven::even(0.011);
+        environment.value_bytes = Uneven::even(37e3);
+        environment.cost_secs = Uneven::even(0.011);
         environment.read_share = 0.1;
         environment.clients = 136;
         environment.upset = Upset::Burst(376);
@@ -120,10 +122,10 @@ fn pipelined_requests_do_not_swap_places() {
 fn clerks_wait_for_the_reply_to_their_retry() {
     let body = run_with::<Costly>(|environment| {
         environment.uses_wire = true;
-        environment.syncs = vec![ms(301); 3];
+        environment.sync_times = vec![ms(301); 3];
         environment.read_share = 0.1;
         environment.reads = ReadIndex;
-        environment.costs = Uneven { usual: 0.001, high: 0.368, share: 0.09 };
+        environment.cost_secs = Uneven { usual: 0.001, high: 0.368, high_share: 0.09 };
         environment.clients = 88;
         environment.deadline = ms(4800);
         environment.upset = Upset::Burst(279);
@@ -134,26 +136,29 @@ fn clerks_wait_for_the_reply_to_their_retry() {
     lab_test!(options(), body);
 }
 
-/// A window of 256 KiB needed five round trips for each, which took longer than the timeout.
+/// With a fixed send window of 256 KiB, each value needed five round trips, which took longer than
+/// the timeout.
 #[test]
 fn large_values_are_answered_between_distant_sites() {
     let body = run_with::<Kvraft>(|environment| {
         environment.uses_wire = true;
         environment.latency = ms(200);
         environment.bandwidth = 1000 * MBIT;
-        environment.sizes = Uneven::even(MIB);
-        *environment = environment.clone().with_load(1.0 / environment.capacity());
+        environment.value_bytes = Uneven::even(MIB);
+        let one_call_per_second = 1.0 / environment.capacity();
+        *environment = environment.clone().with_load(one_call_per_second);
     });
     lab_test!(options(), body);
 }
 
-/// The controller gave a group 500 ms to show that it is up, and a chunk the clients' timeout.
+/// The controller was too impatient for such a group. It waited only 500 ms for a sign that the
+/// group is up, and no longer for a chunk of a shard than a client waits for a request.
 #[test]
 fn a_distant_group_takes_shards_while_it_is_overloaded() {
     let body = run_with::<Shardkv>(|environment| {
         environment.latency = ms(200);
-        environment.sizes = Uneven::even(50e3);
-        environment.state = 4 << 20;
+        environment.value_bytes = Uneven::even(50e3);
+        environment.state_bytes = 4 << 20;
         environment.clients = 50;
         environment.deadline = 4 * SECOND;
         environment.upset = Upset::Leave;

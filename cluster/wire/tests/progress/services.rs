@@ -10,8 +10,8 @@ use labrt::Instant;
 use rsm::{Options, Query, Reads, Rsm, StateMachine};
 use serde::{Deserialize, Serialize};
 
-use crate::environment::Request;
 use crate::group::Group;
+use crate::workload::Request;
 
 /// Makes a request until a deadline, and returns whether it was answered.
 pub(crate) type Clerk = Box<dyn Fn(Request, Instant) -> bool + Send>;
@@ -66,7 +66,7 @@ impl Service for versioned::Machine {
     }
 
     fn clerk(group: &Group<Self>) -> Clerk {
-        let clerk = versioned::Clerk::new(group.ends()).unwrap();
+        let clerk = versioned::Clerk::new(group.new_client_ends()).unwrap();
         key_value_clerk(clerk.with_timeout(group.clerk_timeout()), "k".into())
     }
 }
@@ -132,7 +132,8 @@ impl Service for Costly {
     }
 
     fn clerk(group: &Group<Self>) -> Clerk {
-        let servers = Servers::new(group.ends()).unwrap().with_timeout(group.clerk_timeout());
+        let servers =
+            Servers::new(group.new_client_ends()).unwrap().with_timeout(group.clerk_timeout());
         Box::new(move |request, deadline| {
             let work = Work::from(request);
             if request.is_read {

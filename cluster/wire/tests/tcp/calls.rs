@@ -1,4 +1,8 @@
-//! The contract of a call.
+//! The contract of a call: it ends with its reply, with the server's reason for rejecting it, or
+//! with `NoReply`.
+//!
+//! Each test has one server, with id 1, and a client that is given the timeout for its calls. The
+//! server's `Echo` and `EchoText` return their argument, and `Hang` never answers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -57,6 +61,7 @@ fn a_request_beyond_the_servers_limit_fails_immediately() {
         let end = client.end(1);
         wait_for("a reply", || end.call::<Echo>(&vec![1]) == Ok(vec![1]));
 
+        // The first call takes the only place for ever, so the second is rejected.
         end.call_then::<Hang>(&(), drop);
         assert_eq!(end.call::<Echo>(&vec![2]), Err(CallError::NoReply));
         assert_eq!(client.peers()[0].expired, 0);
@@ -82,6 +87,7 @@ fn a_large_message_does_not_hold_up_short_ones() {
             let _ = sender.send(reply == Ok(expected));
         });
 
+        // If short calls had to wait for the large one, hardly any would return before it.
         let mut short_calls = 0;
         let is_same = loop {
             if let Ok(is_same) = large_outcome.try_recv() {
@@ -101,12 +107,13 @@ fn a_large_message_does_not_hold_up_short_ones() {
 fn an_unanswered_call_times_out() {
     on_sockets_and_simulated(|| {
         let (_server, address) = server(Limits::default());
-        let client = client(address, Duration::from_millis(300));
+        let timeout = Duration::from_millis(300);
+        let client = client(address, timeout);
         wait_for("a connection", || client.peers()[0].connected);
 
         let began = labrt::now();
         assert_eq!(client.end(1).call::<Hang>(&()), Err(CallError::NoReply));
-        assert!(began.elapsed() >= Duration::from_millis(300));
+        assert!(began.elapsed() >= timeout);
         assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
         assert_eq!(client.peers()[0].expired, 1);
     });

@@ -13,7 +13,15 @@ use labrt::net::{Listener, SimNet};
 use labrt::sim::{self, Config, Pauses};
 use wire::{Endpoint, Introduction, Options, Verdict};
 
-use super::{Echo, Hang, simulate, test_server, wait_for};
+use super::{Echo, Hang, is_answered, simulate, test_server, wait_for};
+
+/// An endpoint closes a connection on which it has received nothing for this long.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Enough time for a few round trips and attempts to reconnect, but far less than any timeout.
+const MOMENT: Duration = Duration::from_millis(100);
+
+const PORT: u16 = 7000;
 
 fn ip(id: u32) -> IpAddr {
     [10, 0, 0, id as u8].into()
@@ -26,11 +34,11 @@ fn start(net: &SimNet, id: u32, count: u32) -> (Node, Endpoint) {
     net.attach(&node, ip(id));
     net.set_name(node.name(), ip(id));
 
-    let members = (1..=count).map(|id| (id, format!("server-{id}:7000"))).collect();
+    let members = (1..=count).map(|id| (id, format!("server-{id}:{PORT}"))).collect();
     let endpoint = node.enter(|| {
         let endpoint = Endpoint::start(Options::new("test", id, members)).unwrap();
         endpoint.serve(test_server());
-        let everywhere = SocketAddr::from(([0; 4], 7000));
+        let everywhere = SocketAddr::from(([0; 4], PORT));
         endpoint.listen_on(Listener::bind(&[everywhere]).unwrap()).unwrap();
         endpoint
     });
@@ -43,9 +51,7 @@ fn start(net: &SimNet, id: u32, count: u32) -> (Node, Endpoint) {
     (node, endpoint)
 }
 
-fn is_answered(from: &Endpoint, to: u32) -> bool {
-    from.end(to).call::<Echo>(&vec![1]) == Ok(vec![1])
-}
+// An open connection fails.
 
 /// Runs `body` under several seeds. It gets the endpoint of server 1 and the node of server 2, once
 /// server 2 has answered a call.
@@ -62,7 +68,7 @@ fn with_two_servers(body: fn(&SimNet, &Endpoint, &Node)) {
 }
 
 /// Why the endpoint is not connected to its first peer. Empty while it is connected.
-fn problem(endpoint: &Endpoint) -> String {
+fn connection_problem(endpoint: &Endpoint) -> String {
     endpoint.peers()[0].problem.clone().unwrap_or_default()
 }
 
@@ -72,8 +78,8 @@ fn a_process_exit_is_noticed_immediately() {
         two.crash().unwrap();
         net.close(two);
         assert_eq!(two.live_tasks(), 0);
-        labrt::sleep(Duration::from_millis(100));
-        assert_eq!(problem(one), "connection refused");
+        labrt::sleep(MOMENT);
+        assert_eq!(connection_problem(one), "connection refused");
 
         start(net, 2, 2);
         wait_for("an answer from the new process", || is_answered(one, 2));
@@ -87,12 +93,12 @@ fn a_power_cut_is_detected_by_the_idle_timeout() {
         two.crash().unwrap();
         net.vanish(two);
 
-        // Look just before and just after the idle timeout of 5 s.
-        labrt::sleep(Duration::from_millis(4900));
+        // Look just before and just after the idle timeout.
+        labrt::sleep(IDLE_TIMEOUT - MOMENT);
         assert!(one.peers()[0].connected);
-        labrt::sleep(Duration::from_millis(200));
-        assert_eq!(problem(one), "nothing was received for 5s");
-        wait_for("a failed attempt", || problem(one) == "timed out");
+        labrt::sleep(2 * MOMENT);
+        assert_eq!(connection_problem(one), "nothing was received for 5s");
+        wait_for("a failed attempt", || connection_problem(one) == "timed out");
 
         start(net, 2, 2);
         wait_for("an answer from the new process", || is_answered(one, 2));
@@ -108,7 +114,7 @@ fn a_machine_that_is_back_resets_the_old_connection() {
 
         // The client reconnects long before the idle timeout.
         start(net, 2, 2);
-        labrt::sleep(Duration::from_millis(100));
+        labrt::sleep(MOMENT);
         assert_eq!(one.peers()[0].connects, 2);
         assert!(is_answered(one, 2));
     });
@@ -134,6 +140,8 @@ fn a_connection_survives_a_short_partition_but_not_a_long_one() {
     });
 }
 
+// A handshake is slow, or is interrupted.
+
 /// Admits every peer, after this delay.
 struct SlowHandshake(Duration);
 
@@ -146,22 +154,18 @@ impl Introduction for SlowHandshake {
         labrt::sleep(self.0);
         Verdict::Fits { address: None }
     }
-
-    fn has_changed(&self) -> bool {
-        false
-    }
 }
 
 /// Starts server `id` of `count`, which takes `judges_for` to admit a peer.
 fn start_slow(net: &SimNet, id: u32, count: u32, judges_for: Duration) -> (Node, Endpoint) {
     let node = Node::new(format!("server-{id}"));
     net.attach(&node, ip(id));
-    let members = (1..=count).map(|id| (id, format!("{}:7000", ip(id)))).collect();
+    let members = (1..=count).map(|id| (id, format!("{}:{PORT}", ip(id)))).collect();
     let endpoint = node.enter(|| {
         let options = Options::new("test", id, members);
         let endpoint = Endpoint::introduced(options, Arc::new(SlowHandshake(judges_for))).unwrap();
         endpoint.serve(test_server());
-        endpoint.listen_on(Listener::bind(&[(ip(id), 7000).into()]).unwrap()).unwrap();
+        endpoint.listen_on(Listener::bind(&[(ip(id), PORT).into()]).unwrap()).unwrap();
         endpoint
     });
     (node, endpoint)
@@ -173,23 +177,24 @@ fn start_slow(net: &SimNet, id: u32, count: u32, judges_for: Duration) -> (Node,
 fn a_starting_server_calls_nobody_until_a_distant_peer_has_answered() {
     simulate(Config::new(1), || {
         let net = SimNet::new();
+        let slow_handshake = Duration::from_millis(2500);
         let servers = [
-            start_slow(&net, 3, 3, Duration::from_millis(2500)),
+            start_slow(&net, 3, 3, slow_handshake),
             start_slow(&net, 2, 3, Duration::ZERO),
             start_slow(&net, 1, 3, Duration::ZERO),
         ];
         let [.., (_, one)] = &servers;
 
         // Server 2 answers immediately, but counts as connected only once server 3 has answered.
-        labrt::sleep(Duration::from_millis(2400));
+        labrt::sleep(slow_handshake - MOMENT);
         assert!(!one.peers()[0].connected);
-        labrt::sleep(Duration::from_millis(300));
+        labrt::sleep(3 * MOMENT);
         assert!(one.peers()[0].connected, "{:?}", one.peers());
     });
 }
 
-/// An empty server bootstraps a cluster unless its peers call within 3 s. Here server 1 waits for
-/// the answer to its introduction when the machine of server 2 loses power.
+/// Server 1 waits for the answer to its introduction when the machine of server 2 loses power. It
+/// must reconnect soon, because an empty server bootstraps a cluster unless called within 3 s.
 #[test]
 fn a_reboot_during_the_introduction_is_noticed_within_two_seconds() {
     simulate(Config::new(1), || {
@@ -197,7 +202,7 @@ fn a_reboot_during_the_introduction_is_noticed_within_two_seconds() {
         let start = |id, judges_for| start_slow(&net, id, 2, judges_for);
         let (two, _stuck) = start(2, Duration::from_secs(60));
         let (_, one) = start(1, Duration::ZERO);
-        labrt::sleep(Duration::from_millis(100));
+        labrt::sleep(MOMENT);
 
         net.vanish(&two);
         two.crash().unwrap();
@@ -206,6 +211,8 @@ fn a_reboot_during_the_introduction_is_noticed_within_two_seconds() {
         assert!(one.peers()[0].connected, "{:?}", one.peers());
     });
 }
+
+// What a stopped or idle endpoint costs.
 
 /// A stopped endpoint frees its port without a further connection, and its tasks end.
 #[test]
@@ -242,7 +249,7 @@ fn a_dropped_client_leaves_no_task_and_no_connection() {
         let node = Node::new("client");
         let (_, server) = start(&net, 1, 1);
         net.attach(&node, ip(9));
-        let options = Options::new("test", wire::CLIENT, [(1, "server-1:7000".to_owned())].into());
+        let options = Options::new("test", wire::CLIENT, [(1, format!("server-1:{PORT}"))].into());
         let client = node.enter(|| Endpoint::start(options)).unwrap();
         wait_for("an answer", || is_answered(&client, 1));
 
@@ -251,6 +258,22 @@ fn a_dropped_client_leaves_no_task_and_no_connection() {
         assert_eq!((node.oldest_task(), server.incoming_connections()), (None, 0));
     });
 }
+
+/// Five servers have 20 connections, whose ends each ping once a second. That makes 2,400 pings in
+/// a minute, at a few task switches each. Little else may wake the tasks.
+#[test]
+fn idle_servers_cost_few_switches() {
+    let report = simulate(Config::new(1), || {
+        let net = SimNet::new();
+        for id in 1..=5 {
+            drop(start(&net, id, 5));
+        }
+        labrt::sleep(Duration::from_secs(60));
+    });
+    assert!(report.switches < 20_000, "{} switches", report.switches);
+}
+
+// Crashes at any switch point, that is, wherever the simulator may switch to another task.
 
 /// Starts server `id` of three, which keeps calling random servers and always has calls open.
 fn start_busy(net: &SimNet, id: u32) -> Node {
@@ -302,17 +325,4 @@ fn the_same_seed_gives_the_same_run() {
     let hash =
         |seed| sim::check_determinism(&Config::new(seed), crash_and_replace).unwrap().trace_hash;
     assert_ne!(hash(1), hash(2));
-}
-
-/// Five servers send 2,400 pings in a minute. Little else may wake their tasks.
-#[test]
-fn idle_servers_cost_few_switches() {
-    let report = simulate(Config::new(1), || {
-        let net = SimNet::new();
-        for id in 1..=5 {
-            drop(start(&net, id, 5));
-        }
-        labrt::sleep(Duration::from_secs(60));
-    });
-    assert!(report.switches < 20_000, "{} switches", report.switches);
 }

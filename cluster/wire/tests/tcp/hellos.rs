@@ -4,8 +4,11 @@
 //! A hello is the first frame of a connection. These tests encode frames by hand, in order to send
 //! what today's endpoints never would. They all call server 1 of the cluster `test`, whose other
 //! member is server 2.
+//!
+//! A *fingerprint* is a hash of a type's shape, which precedes each encoded value. Early builds
+//! computed a *shallow* one, and must still be answered with that.
 
-use std::io::{Read, Write};
+use std::io::Read;
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
@@ -13,44 +16,24 @@ use labgob::Fingerprint;
 use labrpc::{CallError, Method, Refusal, Server, Service};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use wire::{CLIENT, Limits, MAGIC, VERSION};
+use wire::{CLIENT, Limits, VERSION};
 
+use super::raw::{REQUEST, connect, frame, hello_frame, request_body};
 use super::server;
 
-/// The kinds of frames.
-const HELLO: u8 = 1;
-const REQUEST: u8 = 4;
+/// The kind of a frame that carries an ordinary reply.
 const REPLY: u8 = 5;
 
 /// A frame's header has the length of the body (4 bytes), the kind, a call id and a checksum.
 const HEADER_BYTES: usize = 17;
 const KIND_OFFSET: usize = 4;
 
-fn frame(kind: u8, id: u64, body: &[u8]) -> Vec<u8> {
-    let header = [&(body.len() as u32).to_le_bytes()[..], &[kind], &id.to_le_bytes()].concat();
-    let checksum = crc32fast::hash(&[&header, body].concat());
-    [&header[..], &checksum.to_le_bytes(), body].concat()
-}
-
-fn hello(version: u16, from: u32, to: u32, cluster: &str) -> Vec<u8> {
-    [&version.to_le_bytes()[..], &from.to_le_bytes(), &to.to_le_bytes(), cluster.as_bytes()]
-        .concat()
-}
-
-/// Connects and sends `frames`.
-fn connect(address: SocketAddr, frames: &[u8]) -> TcpStream {
-    let mut stream = TcpStream::connect(address).unwrap();
-    stream.write_all(&MAGIC).unwrap();
-    stream.write_all(frames).unwrap();
-    stream
-}
-
 /// Connects, sends a hello, and returns the received data until the connection closes.
 fn answer_to_hello(address: SocketAddr, version: u16, from: u32, to: u32, cluster: &str) -> String {
-    let mut stream = connect(address, &frame(HELLO, 0, &hello(version, from, to, cluster)));
+    let mut stream = connect(address, &hello_frame(version, from, to, cluster));
     stream.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
     let mut answer = Vec::new();
-    let _ = stream.read_to_end(&mut answer); // a welcome does not end the connection
+    let _ = stream.read_to_end(&mut answer); // A welcome does not end the connection.
     String::from_utf8_lossy(&answer).into_owned()
 }
 
@@ -101,9 +84,8 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> Method for List<T> {
 /// Calls [`List`] like an early build, whose hello has no flags. Returns the kind of the answer's
 /// frame, and the connection, from which its body can be read next.
 fn call_list_without_flags(address: SocketAddr) -> (u8, TcpStream) {
-    // A request has the arguments, the names of service and method, and their lengths.
-    let request = [&labgob::encode(&()).unwrap()[..], b"SM", &[1, 1]].concat();
-    let frames = [frame(HELLO, 0, &hello(VERSION, CLIENT, 1, "test")), frame(REQUEST, 1, &request)];
+    let request = request_body::<List<u8>>(&labgob::encode(&()).unwrap());
+    let frames = [hello_frame(VERSION, CLIENT, 1, "test"), frame(REQUEST, 1, &request)];
     let mut stream = connect(address, &frames.concat());
 
     // Skip the welcome and any pings, which have no body.

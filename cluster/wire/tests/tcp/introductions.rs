@@ -1,4 +1,7 @@
 //! Servers exchange a handshake before their first call, and each can refuse the other.
+//!
+//! The application supplies that handshake as an [`Introduction`]: `facts` are the bytes that a
+//! server sends about itself, and `judge` decides about those that it receives.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,20 +10,20 @@ use std::time::Duration;
 
 use wire::{Endpoint, Introduction, Options, Verdict};
 
-use super::{Echo, local_listener, on_sockets_and_simulated, test_server, wait_for};
+use super::{is_answered, local_listener, on_sockets_and_simulated, test_server, wait_for};
 
 /// A handshake that consists of one number. Peers with the same number are accepted, and a server
 /// whose number is smaller than its peer's must stop.
 #[derive(Clone)]
-struct Fact(Arc<AtomicU8>);
+struct Generation(Arc<AtomicU8>);
 
-impl Fact {
-    fn new(fact: u8) -> Fact {
-        Fact(Arc::new(fact.into()))
+impl Generation {
+    fn new(generation: u8) -> Generation {
+        Generation(Arc::new(generation.into()))
     }
 
-    fn set(&self, fact: u8) {
-        self.0.store(fact, Ordering::Release);
+    fn set(&self, generation: u8) {
+        self.0.store(generation, Ordering::Release);
     }
 
     fn get(&self) -> u8 {
@@ -28,7 +31,7 @@ impl Fact {
     }
 }
 
-impl Introduction for Fact {
+impl Introduction for Generation {
     fn facts(&self, _: u32, _: Option<&str>) -> Vec<u8> {
         vec![self.get()]
     }
@@ -41,21 +44,22 @@ impl Introduction for Fact {
         }
     }
 
+    /// Has the number sent again every second, so that the peer learns of a change.
     fn has_changed(&self) -> bool {
         true
     }
 }
 
 /// Starts two servers with these handshakes. `None` stands for an older build that has none.
-fn start_pair(facts: [Option<Fact>; 2]) -> [Endpoint; 2] {
+fn start_pair(generations: [Option<Generation>; 2]) -> [Endpoint; 2] {
     let (listener_1, address_1) = local_listener();
     let (listener_2, address_2) = local_listener();
     let members = BTreeMap::from([(1, address_1.to_string()), (2, address_2.to_string())]);
 
-    let start = |id, listener, fact: Option<Fact>| {
+    let start = |id, listener, generation: Option<Generation>| {
         let options = Options::new("test", id, members.clone());
-        let endpoint = match fact {
-            Some(fact) => Endpoint::introduced(options, Arc::new(fact)),
+        let endpoint = match generation {
+            Some(generation) => Endpoint::introduced(options, Arc::new(generation)),
             None => Endpoint::start(options),
         };
         let endpoint = endpoint.unwrap();
@@ -63,19 +67,16 @@ fn start_pair(facts: [Option<Fact>; 2]) -> [Endpoint; 2] {
         endpoint.listen_on(listener).unwrap();
         endpoint
     };
-    let [fact_1, fact_2] = facts;
-    [start(1, listener_1, fact_1), start(2, listener_2, fact_2)]
-}
-
-fn is_answered(from: &Endpoint, to: u32) -> bool {
-    from.end(to).call::<Echo>(&vec![1]) == Ok(vec![1])
+    let [generation_1, generation_2] = generations;
+    [start(1, listener_1, generation_1), start(2, listener_2, generation_2)]
 }
 
 #[test]
 fn equal_servers_and_older_builds_talk() {
     on_sockets_and_simulated(|| {
-        for facts in [[Some(5), Some(5)], [Some(5), None], [None, Some(5)]] {
-            let [one, two] = start_pair(facts.map(|fact| fact.map(Fact::new)));
+        for generations in [[Some(5), Some(5)], [Some(5), None], [None, Some(5)]] {
+            let [one, two] =
+                start_pair(generations.map(|generation| generation.map(Generation::new)));
             wait_for("an answer from server 2", || is_answered(&one, 2));
             wait_for("an answer from server 1", || is_answered(&two, 1));
         }
@@ -85,7 +86,7 @@ fn equal_servers_and_older_builds_talk() {
 #[test]
 fn a_server_that_must_leave_stops_without_a_call() {
     on_sockets_and_simulated(|| {
-        let [old, new] = start_pair([4, 5].map(|fact| Some(Fact::new(fact))));
+        let [old, new] = start_pair([4, 5].map(|generation| Some(Generation::new(generation))));
         wait_for("server 1 to stop", || old.unfit().is_some());
         assert_eq!(old.unfit().unwrap(), "server 2 is larger");
         assert_eq!(new.unfit(), None);
@@ -96,11 +97,11 @@ fn a_server_that_must_leave_stops_without_a_call() {
 #[test]
 fn a_changed_handshake_is_checked_on_the_open_connection() {
     on_sockets_and_simulated(|| {
-        let facts = [5, 5].map(Fact::new);
-        let [one, two] = start_pair(facts.clone().map(Some));
+        let generations = [5, 5].map(Generation::new);
+        let [one, two] = start_pair(generations.clone().map(Some));
         wait_for("an answer from server 2", || is_answered(&one, 2));
 
-        facts[0].set(4);
+        generations[0].set(4);
         wait_for("server 1 to stop", || one.unfit().is_some());
         assert_eq!(one.unfit().unwrap(), "server 2 is larger");
         assert_eq!((two.unfit(), one.peers()[0].connects), (None, 1));
@@ -117,11 +118,13 @@ fn only_the_initial_members_delay_the_first_request() {
         let ports = [(); 4].map(|()| local_listener());
         let addresses = ports.each_ref().map(|(_, address)| address.to_string());
         let [first, second, _silent_3, _silent_4] = ports.map(|(listener, _)| listener);
+
+        // Servers 1 and 2 start as the only members, and listen without serving yet.
         let members =
             |count| (1..).zip(addresses.iter().cloned()).take(count).collect::<BTreeMap<_, _>>();
         let [one, two] = [(1, first), (2, second)].map(|(id, listener)| {
             let options = Options::new("test", id, members(2));
-            let endpoint = Endpoint::introduced(options, Arc::new(Fact::new(5))).unwrap();
+            let endpoint = Endpoint::introduced(options, Arc::new(Generation::new(5))).unwrap();
             endpoint.listen_on(listener).unwrap();
             endpoint
         });

@@ -3,6 +3,8 @@
 
 #[path = "../endpoints/mod.rs"]
 mod endpoints;
+#[path = "../raw/mod.rs"]
+mod raw;
 
 mod calls;
 mod faults;
@@ -34,4 +36,9 @@ fn simulate(config: Config, body: impl FnOnce() + Send + 'static) -> sim::Report
     run.result.unwrap_or_else(|failure| panic!("{failure}"));
     assert_eq!(run.report.leaked, Vec::<String>::new(), "seed {}", run.report.seed);
     run.report
+}
+
+/// Makes one call to server `to`, and returns whether the right reply comes back.
+fn is_answered(from: &wire::Endpoint, to: u32) -> bool {
+    from.end(to).call::<Echo>(&vec![1]) == Ok(vec![1])
 }

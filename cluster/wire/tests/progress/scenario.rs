@@ -1,0 +1,242 @@
+//! The phases of a run, and the checks at its end. `main.rs` has a picture and the rules.
+//!
+//! The *upset* is the one event that happens under load, such as a failover. The test framework's
+//! *nemesis* injects the crashes, and its *oracle* fails the run if writes pause for too long.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use labrt::{Instant, now, sleep, sleep_until};
+use tester::nemesis::{Nemesis, Schedule};
+
+use crate::TIME_LIMIT;
+use crate::draw::MAX_START_DELAY;
+use crate::environment::{Environment, SECOND, Upset};
+use crate::group::{Group, LOADED_GROUP};
+use crate::load::{Clients, Load};
+use crate::services::Service;
+use crate::time_bounds::{budgets, catch_up_time, move_time, recovery_time};
+use crate::workload::Request;
+
+/// The load in the calm phase, as a share of the capacity.
+const CALM_LOAD: f64 = 0.2;
+
+/// What the phases of a run pass on to the final checks.
+struct Outcome {
+    /// The share of its time bound that a return or a move has taken. `None` for other upsets.
+    bound_used: Option<f64>,
+    /// The result of [`measure_and_stop`].
+    served_share: f64,
+    /// Every call that begins from this time on must be answered.
+    calm_at: Instant,
+}
+
+/// Takes the service `S` through all phases.
+pub(crate) fn run<S: Service>(environment: Environment) {
+    if !tester::simulator_can("measure the capacity of a service") {
+        return;
+    }
+    let environment = &environment;
+    let timeout = environment.timeout;
+    let load = Load::new(Group::<S>::start(environment.clone(), TIME_LIMIT));
+    load.group.cluster.begin(&format!("Test: {environment}"));
+    S::prepare(&load.group);
+
+    // The nemesis needs the time of the upset in advance. An election takes a few commits.
+    let began = now();
+    let startup_time = MAX_START_DELAY + 3 * environment.commit_time();
+    let filled_at = began + startup_time + Filling::plan(environment).duration;
+    let upset_at = filled_at + 2 * timeout;
+    let nemesis = start_nemesis(&load, &environment.schedule(upset_at - began));
+
+    let steady_writer = start_steady_writer(&load);
+    sleep(startup_time);
+    fill_state(&load, filled_at);
+
+    // Raise the load, go through the upset, and measure.
+    let full_rate = environment.load * environment.capacity();
+    let clients = load.start_clients(environment.clients, full_rate, Environment::draw_request);
+    sleep_until(upset_at);
+    let bound_used = go_through_upset(&load);
+    let served_share = measure_and_stop(&load, clients);
+
+    // Lower the load. The calm begins once the backlog has had time to drain.
+    let calm_at = now() + timeout + environment.highest_cost();
+    let calm_clients = start_calm_clients(&load);
+    sleep_until(calm_at + 2 * timeout);
+    nemesis.finish();
+    let bound = catch_up_time(environment, CALM_LOAD);
+    wait_within(bound, "a server is still behind", environment, || load.group.probe_all_keep_up());
+    for clients in [steady_writer, calm_clients] {
+        clients.stop_at(now());
+        clients.join();
+    }
+
+    report_and_check(&load, Outcome { bound_used, served_share, calm_at });
+    load.group.end();
+}
+
+/// Starts injecting the faults of `schedule`, with the oracle watching.
+fn start_nemesis<S: Service>(load: &Arc<Load<S>>, schedule: &Schedule) -> Nemesis {
+    let find_leader = {
+        let load = Arc::clone(load);
+        move || load.group.leader().map(|(server, _)| server)
+    };
+    let budgets = Some(budgets(&load.group.environment, schedule));
+    Nemesis::start_within(&load.group.cluster, LOADED_GROUP, schedule, budgets, find_leader)
+}
+
+/// Starts one client that always writes, so that the oracle has something to wait for.
+fn start_steady_writer<S: Service>(load: &Arc<Load<S>>) -> Clients {
+    const WRITES_PER_SECOND: f64 = 2.0;
+    const VALUE_BYTES: usize = 8;
+
+    load.expect_next_write();
+    load.start_clients(1, WRITES_PER_SECOND, |_| Request::write(VALUE_BYTES))
+}
+
+/// The writes that bring the state to the size that the environment asks for.
+struct Filling {
+    value_bytes: usize,
+    writes_per_second: f64,
+    duration: Duration,
+}
+
+impl Filling {
+    fn plan(environment: &Environment) -> Filling {
+        const MIN_VALUES: usize = 8;
+        const MAX_VALUE_BYTES: usize = 32_000;
+        const MAX_WRITES_PER_SECOND: f64 = 50.0;
+
+        let value_bytes = (environment.state_bytes / MIN_VALUES).min(MAX_VALUE_BYTES);
+        let values = environment.state_bytes / value_bytes;
+        let half_a_link = environment.bandwidth as f64 / 2.0;
+        let writes_per_second = (half_a_link / value_bytes as f64).min(MAX_WRITES_PER_SECOND);
+        let duration = SECOND.mul_f64(values as f64 / writes_per_second);
+        Filling { value_bytes, writes_per_second, duration }
+    }
+}
+
+/// Writes to random keys until `end`, with enough clients for each call to take a whole timeout.
+fn fill_state<S: Service>(load: &Arc<Load<S>>, end: Instant) {
+    let environment = &load.group.environment;
+    let rate = Filling::plan(environment).writes_per_second;
+    let count = (rate * environment.timeout.as_secs_f64()) as usize;
+    let clients = load.start_clients(count, rate, |environment| {
+        let key = Some(labrt::random_u64() as u32);
+        Request { key, ..Request::write(Filling::plan(environment).value_bytes) }
+    });
+    clients.stop_at(end);
+    sleep_until(end);
+}
+
+/// Causes the upset, unless it is a crash by the nemesis, and waits until the group should have
+/// recovered. Returns [`Outcome::bound_used`].
+fn go_through_upset<S: Service>(load: &Arc<Load<S>>) -> Option<f64> {
+    let environment = &load.group.environment;
+    match environment.upset {
+        Upset::Burst(callers) => {
+            start_burst(load, callers);
+            sleep(recovery_time(environment));
+            None
+        }
+        Upset::Failover(_) => {
+            sleep(recovery_time(environment));
+            None
+        }
+        Upset::Return(downtime) => {
+            sleep(downtime);
+            let bound = catch_up_time(environment, environment.load);
+            let has_caught_up = || load.group.probe_all_keep_up();
+            Some(wait_within(bound, "the server is still behind", environment, has_caught_up))
+        }
+        Upset::Join | Upset::Leave => Some(move_shards(load)),
+    }
+}
+
+/// Lets each of the `callers` begin one call within a hundredth of a second.
+fn start_burst<S: Service>(load: &Arc<Load<S>>, callers: usize) {
+    let calls_per_second = 100.0 * callers.max(1) as f64;
+    let clients = load.start_clients(callers, calls_per_second, Environment::draw_request);
+    clients.stop_at(now() + SECOND / 100);
+}
+
+/// Carries out a join or a leave. Returns the share of its time bound that this took.
+fn move_shards<S: Service>(load: &Arc<Load<S>>) -> f64 {
+    const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+    let environment = &load.group.environment;
+    let change = tester::spawn({
+        let load = Arc::clone(load);
+        move || S::move_shards(&load.group)
+    });
+    wait_within(move_time(environment), "the move has not ended", environment, || {
+        sleep(POLL_INTERVAL);
+        change.is_finished()
+    })
+}
+
+/// Lets `clients` run for one measurement. Returns which share the service has done of its capacity
+/// if it is overloaded, and of the offered load otherwise.
+fn measure_and_stop<S: Service>(load: &Load<S>, clients: Clients) -> f64 {
+    let environment = &load.group.environment;
+    // A measurement must span several commits, and many of the heaviest requests.
+    let heavy_requests_time = environment.measured_requests * environment.heaviest_demand();
+    let measured = now()..now() + (5 * environment.timeout).max(heavy_requests_time);
+    clients.stop_at(measured.end);
+    clients.join();
+
+    if environment.is_overloaded() {
+        load.utilisation(&measured)
+    } else {
+        load.answered_share(&measured)
+    }
+}
+
+/// Starts a load so light that none of its calls may fail.
+fn start_calm_clients<S: Service>(load: &Arc<Load<S>>) -> Clients {
+    const CLIENTS: usize = 2;
+    const MAX_CALLS_PER_SECOND: f64 = 5.0;
+
+    let environment = &load.group.environment;
+    let rate = environment.capacity() * environment.load.min(CALM_LOAD);
+    load.start_clients(CLIENTS, rate.min(MAX_CALLS_PER_SECOND), Environment::draw_request)
+}
+
+/// Prints the figures of a run, and checks its throughput, its calm phase and its resent entries.
+fn report_and_check<S: Service>(load: &Load<S>, outcome: Outcome) {
+    let Outcome { bound_used, served_share, calm_at } = outcome;
+    let environment = &load.group.environment;
+    let pause = load.longest_pause();
+    let lost = load.lost_since(calm_at);
+    let copies = load.group.copies_per_entry();
+    let seed = runner::current().seed().unwrap_or_default();
+    println!(
+        "seed {seed}: share {served_share:.2}, took {:.2} of its bound, pause {:.1} of {:.1} s, \
+         lost {lost}, copies {copies:.2}; {environment}",
+        bound_used.unwrap_or_default(),
+        pause.as_secs_f64(),
+        recovery_time(environment).as_secs_f64(),
+    );
+
+    // These thresholds are rules 3 to 5 in `main.rs`.
+    let min_share = if environment.load > 0.5 { 0.7 } else { 0.9 };
+    assert!(served_share >= min_share, "the service does {served_share:.2} of what it could do");
+    assert!(lost == 0, "{lost} calls got no answer after the load had fallen");
+    assert!(copies < 1.5, "the followers were sent each entry {copies:.1} times");
+}
+
+/// Repeats `probe`, which must take some time itself, until it succeeds. Returns the share of
+/// `bound` that this took, or fails the test with `complaint`.
+fn wait_within(
+    bound: Duration,
+    complaint: &str,
+    environment: &Environment,
+    probe: impl Fn() -> bool,
+) -> f64 {
+    let began = now();
+    while !probe() {
+        assert!(began.elapsed() < bound, "{complaint} after {bound:.1?}; {environment}");
+    }
+    began.elapsed().div_duration_f64(bound)
+}
