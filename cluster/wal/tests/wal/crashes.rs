@@ -11,16 +11,22 @@ use std::sync::Arc;
 use labrt::channel;
 use labrt::files::{CallFault, Folder, SimFolder};
 use labrt::sim::{self, Config};
-use labrt::{Mutex, Node, Persister, StoredSnapshot, Write, random_bool, random_range};
+use labrt::{Mutex, Node, StoredSnapshot, Write, random_bool, random_range};
 
 use crate::forgetful::{Forgetful, Skipped};
 use crate::{Content, content_after, content_of, open, options, random_write};
+
+// Random writes and faults, over many starts of one directory.
 
 /// How often a server is started on one directory.
 const STARTS: usize = 25;
 
 /// A server that its fault has not hit after this many writes stops by itself.
 const WRITES_PER_START: usize = 20;
+
+/// A start's fault comes before this many calls have been made. A write takes a few, so the fault
+/// can hit the opening or any of the writes.
+const CALLS_PER_START: u64 = 80;
 
 /// What a server found when it opened the directory.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -73,9 +79,8 @@ fn crash_repeatedly(skipped: Option<Skipped>) -> Result<u32, String> {
     let mut folder = SimFolder::new();
     let mut recovered_writes = 0;
     for start in 0..STARTS {
-        // A write takes a few calls, so the fault can hit the opening or any of the writes.
         let fault = random_fault();
-        folder.plan(random_range(1..80), fault);
+        folder.plan(random_range(1..CALLS_PER_START), fault);
 
         let (sender, receiver) = channel::bounded(1);
         let node = Node::new("server");
@@ -83,7 +88,7 @@ fn crash_repeatedly(skipped: Option<Skipped>) -> Result<u32, String> {
             let expectation = Arc::clone(&expectation);
             let folder = folder.clone();
             move || {
-                let _ = sender.send(serve(folder, &expectation, skipped));
+                let _ = sender.send(run_server(folder, &expectation, skipped));
             }
         });
 
@@ -100,7 +105,7 @@ fn crash_repeatedly(skipped: Option<Skipped>) -> Result<u32, String> {
 }
 
 /// One start: opens the directory, checks its content, and writes until a call fails.
-fn serve(
+fn run_server(
     folder: SimFolder,
     expectation: &Mutex<Expectation>,
     skipped: Option<Skipped>,
@@ -137,6 +142,7 @@ fn serve(
     Ok(recovered)
 }
 
+/// Runs [`crash_repeatedly`] under one seed. A panic in it becomes an error too.
 fn simulate_crashes(seed: u64, skipped: Option<Skipped>) -> Result<u32, String> {
     let run = sim::run(Config::new(seed), move || crash_repeatedly(skipped));
     run.result.map_err(|failure| failure.to_string())?
@@ -150,6 +156,8 @@ fn every_start_finds_what_was_promised() {
         recovered_writes +=
             simulate_crashes(seed, None).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
     }
+
+    // Guard against faults that never hit the moment between a write and its return.
     assert!(
         recovered_writes > 100,
         "only {recovered_writes} restarts found a complete write that had not returned"
@@ -167,16 +175,28 @@ fn every_sync_that_is_left_out_is_noticed() {
     }
 }
 
-/// Write `number` of a fixed workload, in which each ten end with a snapshot and a compaction.
+// A fixed workload, in which each call fails in turn.
+
+const ROUNDS: u8 = 3;
+const WRITES_PER_ROUND: u8 = 10;
+
+/// Write `number` of the workload, which appends an entry. The last two writes of each round also
+/// save a snapshot, and then drop entries, as Raft's compaction does.
 fn workload_write(number: u8) -> Write {
-    let snapshot = StoredSnapshot { meta: vec![number], data: vec![number; 700].into() };
-    Write {
+    let mut write = Write {
         header: Some(vec![number; 3]),
-        drop_front: if number % 10 == 9 { 9 } else { 0 },
         append: vec![vec![number; 300].into()],
-        snapshot: (number % 10 == 8).then_some(snapshot),
         ..Write::default()
+    };
+
+    let position = number % WRITES_PER_ROUND;
+    if position == WRITES_PER_ROUND - 2 {
+        write.snapshot =
+            Some(StoredSnapshot { meta: vec![number], data: vec![number; 700].into() });
+    } else if position == WRITES_PER_ROUND - 1 {
+        write.drop_front = usize::from(position);
     }
+    write
 }
 
 enum WorkloadEnd {
@@ -191,10 +211,10 @@ struct Allowed {
     with_latest_write: Content,
 }
 
-/// Opens the directory and runs three rounds of the workload, unless a call fails first.
+/// Opens the directory and runs the whole workload, unless a call fails first.
 fn run_workload(folder: &SimFolder, allowed: &mut Allowed) -> WorkloadEnd {
     let Ok(disk) = open(folder) else { return WorkloadEnd::HitFault };
-    for write in (0..30).map(workload_write) {
+    for write in (0..ROUNDS * WRITES_PER_ROUND).map(workload_write) {
         allowed.with_latest_write = content_after(&allowed.promised, &write);
         if disk.write(write).is_err() {
             assert!(disk.write(Write::default()).is_err(), "a failed disk must reject all writes");
@@ -242,63 +262,48 @@ fn a_failure_of_any_call_loses_nothing_promised() {
     }
 }
 
+// Power cuts while a snapshot is being written.
+
+/// Returns how many of its appends have finished before the snapshot.
+fn append_during_snapshot() -> u32 {
+    let folder = SimFolder::new();
+    let disk = open(&folder).unwrap();
+
+    // A snapshot of 40 MiB takes dozens of calls, between which other writes can run.
+    let writer = disk.clone();
+    let snapshot = StoredSnapshot { meta: vec![1], data: vec![7; 40 << 20].into() };
+    let write = Write { snapshot: Some(snapshot.clone()), ..Write::default() };
+    let saving = labrt::spawn(move || writer.write(write).unwrap());
+
+    let mut entries: Vec<Arc<[u8]>> = Vec::new();
+    let mut overlapping = 0;
+    for number in 0..20 {
+        let entry: Arc<[u8]> = vec![number; 10].into();
+        let append = vec![Arc::clone(&entry).into()];
+        disk.write(Write { append, ..Write::default() }).unwrap();
+        entries.push(entry);
+        if !saving.is_finished() && disk.stored_snapshot().is_none() {
+            overlapping += 1;
+        }
+    }
+
+    // The entries survive a power cut both before and after the snapshot is complete.
+    let early = content_of(&open(&folder.after_power_cut()).unwrap());
+    assert_eq!(early.records, entries);
+    saving.join().unwrap();
+    let late = content_of(&open(&folder.after_power_cut()).unwrap());
+    assert_eq!((late.records, late.snapshot), (entries, Some(snapshot)));
+    overlapping
+}
+
 /// While a snapshot is written, entries still become durable.
 #[test]
 #[ignore = "endurance"]
 fn the_log_accepts_writes_while_a_snapshot_is_written() {
     let mut overlapping = 0;
     for seed in 0..100 {
-        let run = sim::run(Config::new(seed), move || {
-            let folder = SimFolder::new();
-            let disk = open(&folder).unwrap();
-
-            // A snapshot of 40 MiB takes dozens of calls, between which other writes can run.
-            let writer = disk.clone();
-            let snapshot = StoredSnapshot { meta: vec![1], data: vec![7; 40 << 20].into() };
-            let write = Write { snapshot: Some(snapshot.clone()), ..Write::default() };
-            let saving = labrt::spawn(move || writer.write(write).unwrap());
-
-            let mut entries: Vec<Arc<[u8]>> = Vec::new();
-            let mut overlapping = 0;
-            for number in 0..20 {
-                let entry: Arc<[u8]> = vec![number; 10].into();
-                let append = vec![Arc::clone(&entry).into()];
-                disk.write(Write { append, ..Write::default() }).unwrap();
-                entries.push(entry);
-                if !saving.is_finished() && disk.stored_snapshot().is_none() {
-                    overlapping += 1;
-                }
-            }
-
-            // The entries survive a power cut both before and after the snapshot is complete.
-            let early = content_of(&open(&folder.after_power_cut()).unwrap());
-            assert_eq!(early.records, entries);
-            saving.join().unwrap();
-            let late = content_of(&open(&folder.after_power_cut()).unwrap());
-            assert_eq!((late.records, late.snapshot), (entries, Some(snapshot)));
-            overlapping
-        });
+        let run = sim::run(Config::new(seed), append_during_snapshot);
         overlapping += run.result.unwrap_or_else(|failure| panic!("seed {seed}: {failure}"));
     }
     assert!(overlapping > 100, "only {overlapping} writes overlapped with the snapshot");
-}
-
-/// Once its records have been read at startup, a file-backed disk keeps only their sizes. So a
-/// second server cannot start from it.
-#[test]
-fn records_are_handed_out_once() {
-    let folder = SimFolder::new();
-    let disk = open(&folder).unwrap();
-    disk.write(Write { append: vec![b"abc"[..].into(); 3], ..Write::default() }).unwrap();
-    assert_eq!(disk.take_records().map(|records| records.len()), Some(3));
-    assert_eq!(disk.take_records(), None);
-
-    // The sizes stay right without the records: "abc", "abc" and "de" have 8 bytes.
-    disk.write(Write { drop_front: 1, append: vec![b"de"[..].into()], ..Write::default() })
-        .unwrap();
-    assert_eq!((disk.record_count(), disk.raft_state_size()), (3, 8));
-
-    drop(disk);
-    let disk: Persister = open(&folder).unwrap();
-    assert_eq!(disk.records().concat(), b"abcabcde");
 }

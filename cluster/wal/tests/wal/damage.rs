@@ -1,11 +1,19 @@
 //! Damage to data that was already durable. Either the directory is rejected with an error that
 //! names the file and the position, or no data is lost.
+//!
+//! `after_kill` serves here to copy a directory, so that each case starts from an intact one.
 
 use labrt::files::{Folder, SECTOR, SimFolder};
 use labrt::{StoredSnapshot, Write};
 use wal::OpenError;
 
 use crate::{Content, content_of, open};
+
+const FIRST_LOG: &str = "log-0000000000000001";
+
+/// The last write of [`filled_directory`] has an entry of this size, and so takes three sectors.
+const LAST_ENTRY_BYTES: usize = 1100;
+const LAST_WRITE_SECTORS: usize = 3;
 
 /// A directory with a log of about 4 KiB and a snapshot.
 fn filled_directory() -> (SimFolder, Content) {
@@ -15,9 +23,9 @@ fn filled_directory() -> (SimFolder, Content) {
     disk.write(Write { header: Some(b"one".to_vec()), ..Write::default() }).unwrap();
     disk.write(Write { snapshot: Some(snapshot), ..Write::default() }).unwrap();
     for number in 0..4_u8 {
-        // The data includes sectors that contain only zeros.
-        let append =
-            vec![vec![number; 40].into(), vec![0; if number == 3 { 1100 } else { 10 }].into()];
+        // The last entry fills a whole sector with zeros, which must not be taken for a lost one.
+        let zeros = if number == 3 { LAST_ENTRY_BYTES } else { 10 };
+        let append = vec![vec![number; 40].into(), vec![0; zeros].into()];
         disk.write(Write { append, ..Write::default() }).unwrap();
     }
 
@@ -28,7 +36,7 @@ fn filled_directory() -> (SimFolder, Content) {
 
 /// Opens a changed directory, and returns the error if it is rejected. Asserts that an accepted
 /// directory has the `expected` content, and that a rejected one is not modified.
-fn open_error(folder: &SimFolder, expected: &Content, what: &str) -> Option<OpenError> {
+fn open_and_check(folder: &SimFolder, expected: &Content, what: &str) -> Result<(), OpenError> {
     let files = |folder: &SimFolder| -> Vec<_> {
         folder.list().unwrap().iter().map(|name| folder.read(name)).collect()
     };
@@ -37,11 +45,11 @@ fn open_error(folder: &SimFolder, expected: &Content, what: &str) -> Option<Open
     match open(folder) {
         Ok(disk) => {
             assert_eq!(content_of(&disk), *expected, "{what}: another state");
-            None
+            Ok(())
         }
         Err(error) => {
             assert_eq!(files(folder), before, "{what}: the directory was changed");
-            Some(error)
+            Err(error)
         }
     }
 }
@@ -60,8 +68,8 @@ fn assert_changed_byte_is_refused(
     let copy = folder.after_kill();
     copy.put(name, bytes);
 
-    match open_error(&copy, expected, &what) {
-        Some(OpenError::Damaged { file, .. } | OpenError::UnknownVersion { file, .. }) => {
+    match open_and_check(&copy, expected, &what) {
+        Err(OpenError::Damaged { file, .. } | OpenError::UnknownVersion { file, .. }) => {
             assert_eq!(file, name, "{what}");
         }
         other => panic!("{what}: {other:?}"),
@@ -86,6 +94,8 @@ fn every_flipped_byte_is_refused_or_harmless() {
             }
         }
     }
+
+    // Guard against a log that has become too short to test much, or too long to test quickly.
     assert!((4000..6000).contains(&log_bytes), "{log_bytes} bytes of log");
 }
 
@@ -93,17 +103,16 @@ fn every_flipped_byte_is_refused_or_harmless() {
 #[test]
 fn a_lost_sector_before_the_last_write_is_refused() {
     let (folder, expected) = filled_directory();
-    let name = "log-0000000000000001";
+    let name = FIRST_LOG;
     let bytes = folder.read(name).unwrap();
 
-    // The last write has an entry of 1100 bytes, so it takes three sectors.
-    let last_write = bytes.len() / SECTOR - 3;
-    for sector in 0..last_write {
+    let earlier_sectors = bytes.len() / SECTOR - LAST_WRITE_SECTORS;
+    for sector in 0..earlier_sectors {
         let mut damaged = bytes.clone();
         damaged[sector * SECTOR..][..SECTOR].fill(0);
         let copy = folder.after_kill();
         copy.put(name, damaged);
-        let error = open_error(&copy, &expected, "a lost sector").expect("refused");
+        let error = open_and_check(&copy, &expected, "a lost sector").expect_err("refused");
         assert!(error.to_string().contains(name), "{error}");
     }
 }
@@ -112,12 +121,12 @@ fn a_lost_sector_before_the_last_write_is_refused() {
 fn a_missing_file_is_refused() {
     let (folder, expected) = filled_directory();
     for (name, problem) in [
-        ("log-0000000000000001", "there are snapshots but no log"),
+        (FIRST_LOG, "there are snapshots but no log"),
         ("snapshot-0000000000000001", "the file is gone"),
     ] {
         let copy = folder.after_kill();
         copy.remove(name).unwrap();
-        let error = open_error(&copy, &expected, name).expect("refused").to_string();
+        let error = open_and_check(&copy, &expected, name).expect_err("refused").to_string();
         assert!(error.contains(problem), "{error}");
     }
 }
@@ -137,7 +146,8 @@ fn a_missing_older_log_file_is_noticed() {
     for name in &names[..names.len() - 1] {
         let copy = folder.after_kill();
         copy.remove(name).unwrap();
-        let error = open_error(&copy, &Content::default(), name).expect("refused").to_string();
+        let error =
+            open_and_check(&copy, &Content::default(), name).expect_err("refused").to_string();
         assert!(error.contains("are missing") && error.contains("damaged at byte"), "{error}");
     }
 }
@@ -146,25 +156,16 @@ fn a_missing_older_log_file_is_noticed() {
 #[test]
 fn an_empty_file_is_accepted_only_as_the_next_of_the_log() {
     let new = SimFolder::new();
-    new.put("log-0000000000000001", Vec::new());
-    assert!(open_error(&new, &Content::default(), "the first file").is_none());
+    new.put(FIRST_LOG, Vec::new());
+    assert!(open_and_check(&new, &Content::default(), "the first file").is_ok());
 
     let (folder, expected) = filled_directory();
     let continued = folder.after_kill();
     continued.put("log-0000000000000002", Vec::new());
-    assert!(open_error(&continued, &expected, "the next file").is_none());
+    assert!(open_and_check(&continued, &expected, "the next file").is_ok());
 
     folder.put("log-0000000000000003", Vec::new());
-    let error = open_error(&folder, &expected, "a file after a gap").expect("refused").to_string();
+    let error =
+        open_and_check(&folder, &expected, "a file after a gap").expect_err("refused").to_string();
     assert!(error.contains("the file header is missing"), "{error}");
-}
-
-#[test]
-fn a_directory_is_used_by_one_process() {
-    let folder = SimFolder::new();
-    let disk = open(&folder).unwrap();
-    assert!(matches!(open(&folder), Err(OpenError::Locked { .. })));
-    assert!(matches!(wal::check_on(&folder), Err(OpenError::Locked { .. })));
-    drop(disk);
-    open(&folder).unwrap();
 }

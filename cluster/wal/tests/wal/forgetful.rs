@@ -12,7 +12,7 @@ use labrt::files::{File, Folder, Lock, SimFolder};
 /// The skipped step: any sync of the crate, or a repair at the start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Skipped {
-    /// The sync of the log file after a group of records.
+    /// The sync of the log file after a *group*, the records that are written together.
     LogWrite,
     /// The sync of the directory after a new log file was created.
     NewLogName,
@@ -27,7 +27,7 @@ pub enum Skipped {
     /// Writing the last group of the log again, in case an earlier sync has failed.
     LastGroupAtStart,
     /// Truncating an unfinished write.
-    Cut,
+    Truncation,
 }
 
 impl Skipped {
@@ -39,7 +39,7 @@ impl Skipped {
         Skipped::LogAtStart,
         Skipped::NamesAtStart,
         Skipped::LastGroupAtStart,
-        Skipped::Cut,
+        Skipped::Truncation,
     ];
 }
 
@@ -122,6 +122,7 @@ impl Folder for Forgetful {
     }
 }
 
+/// A file of a [`Forgetful`] directory.
 struct ForgetfulFile {
     inner: Box<dyn File>,
     skipped: Skipped,
@@ -141,6 +142,7 @@ impl File for ForgetfulFile {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        // A write to a reopened log file before its first sync is the repair of the last group.
         let at_start =
             self.first_sync == Skipped::LogAtStart && !self.synced.load(Ordering::Relaxed);
         if at_start && self.skipped == Skipped::LastGroupAtStart {
@@ -150,7 +152,7 @@ impl File for ForgetfulFile {
     }
 
     fn truncate(&self, length: u64) -> io::Result<()> {
-        if self.skipped == Skipped::Cut { Ok(()) } else { self.inner.truncate(length) }
+        if self.skipped == Skipped::Truncation { Ok(()) } else { self.inner.truncate(length) }
     }
 
     fn sync(&self) -> io::Result<()> {

@@ -36,8 +36,18 @@ fn write_golden_content(disk: &Persister) {
     }
 }
 
+/// Writes the golden content to `path`, in this build's format.
+fn create_golden_directory(path: &Path) {
+    let folder = SimFolder::new();
+    write_golden_content(&open(&folder).unwrap());
+    std::fs::create_dir_all(path).unwrap();
+    for name in folder.list().unwrap() {
+        std::fs::write(path.join(&name), folder.read(&name).unwrap()).unwrap();
+    }
+}
+
 /// Copies a real directory into a simulated one, so that a test cannot change the original.
-fn load(path: &Path) -> SimFolder {
+fn load_directory(path: &Path) -> SimFolder {
     let folder = SimFolder::new();
     for entry in std::fs::read_dir(path).unwrap() {
         let entry = entry.unwrap();
@@ -57,22 +67,17 @@ fn version_1_is_read() {
     };
 
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() && !path.exists() {
-        let folder = SimFolder::new();
-        write_golden_content(&open(&folder).unwrap());
-        std::fs::create_dir_all(&path).unwrap();
-        for name in folder.list().unwrap() {
-            std::fs::write(path.join(&name), folder.read(&name).unwrap()).unwrap();
-        }
+        create_golden_directory(&path);
     }
 
-    let folder = load(&path);
+    let folder = load_directory(&path);
     assert!(folder.list().unwrap().len() >= 4, "several log files and two snapshots");
     assert_eq!(content_of(&open(&folder).unwrap()), expected);
 }
 
 #[test]
 fn an_unknown_version_is_refused_by_name() {
-    let folder = load(&golden_path(1));
+    let folder = load_directory(&golden_path(1));
     for name in folder.list().unwrap() {
         let copy = folder.after_kill();
         let mut bytes = copy.read(&name).unwrap();
@@ -102,7 +107,7 @@ fn an_unknown_version_is_refused_by_name() {
 
 #[test]
 fn check_and_dump_show_what_is_there() {
-    let folder = load(&golden_path(1));
+    let folder = load_directory(&golden_path(1));
     let summary = wal::check_on(&folder).unwrap();
     let disk = open(&folder).unwrap();
     assert_eq!(summary.entries, disk.record_count());

@@ -14,6 +14,18 @@ use crate::{content_after, content_of, random_write};
 
 const FIRST_LOG: &str = "log-0000000000000001";
 
+/// The names and contents of the files in a directory.
+fn files_in(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let paths = std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path());
+    paths.map(|path| (path.clone(), std::fs::read(path).unwrap())).collect()
+}
+
+fn entry_write() -> Write {
+    Write { append: vec![b"entry"[..].into()], ..Write::default() }
+}
+
+// Opening, locking and inspecting a directory.
+
 /// Five starts make random writes, and each must find what the disk in memory would hold.
 #[test]
 fn files_keep_what_was_written() {
@@ -46,7 +58,7 @@ fn inspection_creates_no_directory() {
     assert!(!missing.exists());
 }
 
-/// A lock file that root has created would lock the server out.
+/// An operator may inspect as root, and a lock file that root owns would lock the server out.
 #[test]
 fn inspection_respects_a_lock_but_creates_none() {
     let directory = tempfile::tempdir().unwrap();
@@ -71,34 +83,27 @@ fn every_sync_is_reported() {
     let disk = wal::open(directory.path(), Options { after_sync, ..Options::default() }).unwrap();
 
     for _ in 0..3 {
-        disk.write(Write { append: vec![b"entry"[..].into()], ..Write::default() }).unwrap();
+        disk.write(entry_write()).unwrap();
     }
     drop(disk);
     assert_eq!(syncs.iter().count(), 4, "one for the new directory, and one for each write");
 }
 
-/// The names and contents of the files in a directory.
-fn files_in(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let paths = std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path());
-    paths.map(|path| (path.clone(), std::fs::read(path).unwrap())).collect()
-}
-
-fn entry() -> Write {
-    Write { append: vec![b"entry"[..].into()], ..Write::default() }
-}
+// The directory or its files are changed while the log is open.
 
 /// Renaming stands in for a mount, which needs root. With files of one byte, each write creates a
 /// file, and the snapshot creates, renames and removes others.
 #[test]
 fn a_directory_that_takes_over_the_path_is_left_alone() {
     let snapshot = StoredSnapshot { meta: Vec::new(), data: Arc::new(vec![1]) };
-    for write in [entry(), Write { snapshot: Some(snapshot), drop_front: 1, ..entry() }] {
+    let compaction = Write { snapshot: Some(snapshot), drop_front: 1, ..entry_write() };
+    for write in [entry_write(), compaction] {
         let directory = tempfile::tempdir().unwrap();
         let [path, volume, hidden] =
             ["data", "volume", "hidden"].map(|name| directory.path().join(name));
-        wal::open(&volume, Options::default()).unwrap().write(entry()).unwrap();
+        wal::open(&volume, Options::default()).unwrap().write(entry_write()).unwrap();
         let disk = wal::open(&path, Options { file_bytes: 1, ..Options::default() }).unwrap();
-        disk.write(entry()).unwrap();
+        disk.write(entry_write()).unwrap();
 
         // Another server's directory appears at the path of the open one.
         std::fs::rename(&path, hidden).unwrap();
@@ -133,10 +138,14 @@ fn no_write_succeeds_that_the_next_start_would_miss() {
             let directory = tempfile::tempdir().unwrap();
             let path = directory.path().join("data");
             let disk = wal::open(&path, Options { file_bytes, ..Options::default() }).unwrap();
-            disk.write(entry()).unwrap();
+            disk.write(entry_write()).unwrap();
 
             change(&path);
-            assert_eq!(disk.write(entry()), Err(WriteError::Io), "change {number}, {file_bytes}");
+            assert_eq!(
+                disk.write(entry_write()),
+                Err(WriteError::Io),
+                "change {number}, {file_bytes}"
+            );
         }
     }
 }
@@ -156,10 +165,10 @@ fn no_write_succeeds_to_a_file_that_has_lost_its_name() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("data");
         let disk = wal::open(&path, Options::default()).unwrap();
-        disk.write(entry()).unwrap();
+        disk.write(entry_write()).unwrap();
 
         change(&path.join(FIRST_LOG), &directory.path().join("other")).unwrap();
-        assert_eq!(disk.write(entry()), Err(WriteError::Io), "change {number}");
+        assert_eq!(disk.write(entry_write()), Err(WriteError::Io), "change {number}");
     }
 }
 
@@ -179,10 +188,10 @@ fn a_simulated_directory_behaves_in_the_same_way() {
             let folder = SimFolder::new();
             folder.mount(&Node::current(), "/data");
             let disk = wal::open("/data", Options::default()).unwrap();
-            disk.write(entry()).unwrap();
+            disk.write(entry_write()).unwrap();
 
             change(&folder);
-            disk.write(entry())
+            disk.write(entry_write())
         });
         assert_eq!(run.result.unwrap(), Err(WriteError::Io), "change {number}");
     }

@@ -1,14 +1,18 @@
 //! What happens to a directory while the log is open: damage, and a lack of inodes or descriptors.
+//!
+//! An open log lists the files that the next start will need in [`NeededFiles`]. A server calls
+//! `verify` regularly to read a little more of them, and `missing_in` names those that have turned
+//! out to be gone or damaged.
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use labrt::files::{File, Folder, Lock, SimFolder};
+use labrt::files::{File, Folder, SimFolder};
 use labrt::{Persister, StoredSnapshot, Write, sim};
 use wal::{NeededFiles, Options};
 
+use crate::scarce::ScarceFolder;
 use crate::{content_of, open, options, random_write};
 
 const SNAPSHOT: &str = "snapshot-0000000000000001";
@@ -37,22 +41,35 @@ fn find_damage(needed: &NeededFiles, folder: &SimFolder) -> Vec<String> {
 }
 
 /// Appends an entry of about half a log file, so that three of them reach into the second file.
-fn entry() -> Write {
+fn entry_write() -> Write {
     Write { append: vec![vec![7; 1500].into()], ..Write::default() }
+}
+
+/// Changes only the header, in which Raft keeps its vote.
+fn vote_write(vote: u8) -> Write {
+    Write { header: Some(vec![vote]), ..Write::default() }
+}
+
+/// Replaces the first `entries` by a snapshot that one call of `verify` cannot read completely.
+fn snapshot_write(entries: usize) -> Write {
+    let snapshot = Some(StoredSnapshot { meta: vec![1], data: Arc::new(vec![2; 300_000]) });
+    Write { snapshot, drop_front: entries, ..Write::default() }
 }
 
 /// Appends `count` entries, each in a write of its own.
 fn append_entries(disk: &Persister, count: usize) {
     for _ in 0..count {
-        disk.write(entry()).unwrap();
+        disk.write(entry_write()).unwrap();
     }
 }
 
-/// Replaces the first `entries` by a snapshot that one call of `verify` cannot read completely.
-fn snapshot(entries: usize) -> Write {
-    let snapshot = Some(StoredSnapshot { meta: vec![1], data: Arc::new(vec![2; 300_000]) });
-    Write { snapshot, drop_front: entries, ..Write::default() }
+/// Changes a file durably, without the log's knowledge.
+fn edit_file(folder: &SimFolder, name: &str, edit: fn(&dyn File) -> io::Result<()>) {
+    let file = folder.open(name).unwrap();
+    edit(&*file).and_then(|()| file.sync()).unwrap();
 }
+
+// Files are damaged while the log is open.
 
 #[test]
 fn intact_files_are_never_reported() {
@@ -70,18 +87,12 @@ fn intact_files_are_never_reported() {
     });
 }
 
-/// Changes a file durably, without the log's knowledge.
-fn edit(folder: &SimFolder, name: &str, edit: fn(&dyn File) -> io::Result<()>) {
-    let file = folder.open(name).unwrap();
-    edit(&*file).and_then(|()| file.sync()).unwrap();
-}
-
 #[test]
 fn a_damaged_file_is_reported_until_a_snapshot_replaces_it() {
     // The file is emptied, overwritten near its end, damaged below the page cache, or moved.
     let damages: [fn(&SimFolder, &str); 4] = [
-        |folder, name| edit(folder, name, |file| file.truncate(0)),
-        |folder, name| edit(folder, name, |file| file.write_at(file.len()? - 9, b"X")),
+        |folder, name| edit_file(folder, name, |file| file.truncate(0)),
+        |folder, name| edit_file(folder, name, |file| file.write_at(file.len()? - 9, b"X")),
         |folder, name| assert!(folder.damage_device(name, 100)),
         |folder, name| folder.rename(name, "trash").unwrap(),
     ];
@@ -97,15 +108,15 @@ fn a_damaged_file_is_reported_until_a_snapshot_replaces_it() {
 fn damage_and_repair(name: &str, damage: fn(&SimFolder, &str)) {
     let folder = SimFolder::new();
     let (disk, needed) = open_watched(&folder);
-    disk.write(snapshot(0)).unwrap();
+    disk.write(snapshot_write(0)).unwrap();
     append_entries(&disk, 3);
 
     damage(&folder, name);
     assert_eq!(find_damage(&needed, &folder), [name]);
 
     // The log still accepts writes, and a snapshot of all four entries repairs the directory.
-    disk.write(entry()).unwrap();
-    disk.write(snapshot(4)).unwrap();
+    disk.write(entry_write()).unwrap();
+    disk.write(snapshot_write(4)).unwrap();
     assert_eq!(find_damage(&needed, &folder), NO_FILES);
     assert_eq!(content_of(&open(&folder.after_kill()).unwrap()), content_of(&disk));
 
@@ -115,7 +126,7 @@ fn damage_and_repair(name: &str, damage: fn(&SimFolder, &str)) {
     }
 }
 
-/// The server stops before it has saved a snapshot.
+/// Here the server loses power before a snapshot could repair the directory.
 #[test]
 fn a_write_to_a_moved_file_is_never_lost_silently() {
     simulate(|| {
@@ -125,7 +136,7 @@ fn a_write_to_a_moved_file_is_never_lost_silently() {
         needed.verify(&folder);
 
         folder.rename(SECOND_LOG, "trash").unwrap();
-        disk.write(entry()).unwrap();
+        disk.write(entry_write()).unwrap();
 
         // The next start refuses the directory, and finds everything once the file is back.
         let restarted = folder.after_power_cut();
@@ -140,7 +151,7 @@ fn a_write_or_a_read_that_meets_damage_reports_it() {
     simulate(|| {
         let folder = SimFolder::new();
         let (disk, needed) = open_watched(&folder);
-        disk.write(Write { snapshot: snapshot(0).snapshot, ..entry() }).unwrap();
+        disk.write(Write { snapshot: snapshot_write(0).snapshot, ..entry_write() }).unwrap();
         assert!(disk.release_snapshot());
 
         // Nobody calls `verify`, so only the read and the write below can notice this damage.
@@ -148,71 +159,19 @@ fn a_write_or_a_read_that_meets_damage_reports_it() {
         folder.open(FIRST_LOG).unwrap().truncate(0).unwrap();
 
         assert_eq!(disk.stored_snapshot(), None);
-        disk.write(entry()).unwrap();
+        disk.write(entry_write()).unwrap();
         assert_eq!(needed.missing_in(&folder).unwrap(), [FIRST_LOG, SNAPSHOT]);
     });
 }
 
-/// A directory that has plenty of free bytes, but may be unable to create or to open a file.
-#[derive(Default)]
-struct ScarceFolder {
-    folder: SimFolder,
-    lacks_inodes: AtomicBool,
-    lacks_descriptors: AtomicBool,
-    always_reports_no_inodes: bool,
-}
-
-impl Folder for ScarceFolder {
-    fn create(&self, name: &str) -> io::Result<Box<dyn File>> {
-        if self.lacks_inodes.load(Ordering::SeqCst) {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
-        self.folder.create(name)
-    }
-
-    fn free_bytes_and_files(&self) -> (u64, u64) {
-        let has_none = self.always_reports_no_inodes || self.lacks_inodes.load(Ordering::SeqCst);
-        (1 << 30, if has_none { 0 } else { 1000 })
-    }
-
-    fn open(&self, name: &str) -> io::Result<Box<dyn File>> {
-        if self.lacks_descriptors.load(Ordering::SeqCst) {
-            return Err(io::Error::from_raw_os_error(24)); // EMFILE
-        }
-        self.folder.open(name)
-    }
-
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.folder.rename(from, to)
-    }
-
-    fn remove(&self, name: &str) -> io::Result<()> {
-        self.folder.remove(name)
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        self.folder.sync()
-    }
-
-    fn list(&self) -> io::Result<Vec<String>> {
-        self.folder.list()
-    }
-
-    fn lock(&self, name: &str) -> io::Result<Box<dyn Lock>> {
-        self.folder.lock(name)
-    }
-
-    fn describe(&self) -> String {
-        self.folder.describe()
-    }
-}
+// The system runs out of inodes or descriptors.
 
 /// Opens a log whose writes wait for space, and then takes all inodes away.
 fn open_without_inodes() -> (Persister, Arc<ScarceFolder>) {
     let scarce = Arc::new(ScarceFolder::default());
     let options = Options { waits_for_room: true, ..options() };
     let disk = wal::open_in(Arc::<ScarceFolder>::clone(&scarce), options).unwrap();
-    scarce.lacks_inodes.store(true, Ordering::SeqCst);
+    scarce.set_lacks_inodes(true);
     (disk, scarce)
 }
 
@@ -222,9 +181,9 @@ fn a_disk_without_inodes_is_full_but_saves_votes() {
         let (disk, scarce) = open_without_inodes();
         assert!(!disk.has_room(1));
 
-        // These writes are more than one file should hold.
+        // Each write takes a sector, so these would normally begin a new file.
         for vote in 1..=20 {
-            disk.write(Write { header: Some(vec![vote]), ..Write::default() }).unwrap();
+            disk.write(vote_write(vote)).unwrap();
         }
 
         drop(disk);
@@ -236,21 +195,23 @@ fn a_disk_without_inodes_is_full_but_saves_votes() {
 #[test]
 fn a_disk_that_always_reports_no_inodes_is_not_full() {
     simulate(|| {
-        let scarce =
-            Arc::new(ScarceFolder { always_reports_no_inodes: true, ..ScarceFolder::default() });
+        let scarce = Arc::new(ScarceFolder::always_reporting_no_inodes());
         let options = Options { waits_for_room: true, ..options() };
         let disk = wal::open_in(Arc::<ScarceFolder>::clone(&scarce), options).unwrap();
         assert!(disk.has_room(1));
 
         // The log can begin a second file and save a snapshot, and its probe leaves no file behind.
         append_entries(&disk, 4);
-        disk.write(snapshot(4)).unwrap();
+        disk.write(snapshot_write(4)).unwrap();
         assert_eq!(scarce.list().unwrap(), [SECOND_LOG, SNAPSHOT]);
     });
 }
 
+/// Without a new file, entries still go into the open one, up to an allowance.
 #[test]
 fn a_disk_without_inodes_logs_64_mib_and_no_snapshot() {
+    const ALLOWANCE: usize = 64 << 20;
+
     simulate(|| {
         let (disk, scarce) = open_without_inodes();
         let spawn_and_wait = |write: Write| {
@@ -260,25 +221,25 @@ fn a_disk_without_inodes_logs_64_mib_and_no_snapshot() {
             task
         };
 
-        // Two entries of 32 MiB use up the allowance, but a vote is still saved.
-        let large = || Write { append: vec![vec![7; 32 << 20].into()], ..Write::default() };
+        // Two large entries use up the allowance, but a vote is still saved.
+        let large = || Write { append: vec![vec![7; ALLOWANCE / 2].into()], ..Write::default() };
         for _ in 0..2 {
-            assert!(disk.has_room_in_log(32 << 20));
+            assert!(disk.has_room_in_log(ALLOWANCE / 2));
             assert!(spawn_and_wait(large()).is_finished(), "an accepted entry waits");
         }
         assert!(!disk.has_room_in_log(1));
-        assert!(spawn_and_wait(Write { header: Some(vec![1]), ..Write::default() }).is_finished());
+        assert!(spawn_and_wait(vote_write(1)).is_finished());
 
         // Further entries and snapshots wait until there are inodes again.
-        for write in [entry(), snapshot(2)] {
-            scarce.lacks_inodes.store(true, Ordering::SeqCst);
+        for write in [entry_write(), snapshot_write(2)] {
+            scarce.set_lacks_inodes(true);
             let waiting = spawn_and_wait(write);
             assert!(!waiting.is_finished());
-            scarce.lacks_inodes.store(false, Ordering::SeqCst);
+            scarce.set_lacks_inodes(false);
             waiting.join().unwrap();
         }
-        scarce.lacks_inodes.store(true, Ordering::SeqCst);
-        assert!(disk.has_room_in_log(64 << 20), "each shortage has its own limit");
+        scarce.set_lacks_inodes(true);
+        assert!(disk.has_room_in_log(ALLOWANCE), "each shortage has its own limit");
     });
 }
 
@@ -289,14 +250,14 @@ fn a_lack_of_file_descriptors_is_no_damage() {
         let needed = NeededFiles::default();
         let shared = Arc::<ScarceFolder>::clone(&folder);
         let disk = wal::open_watched(shared, options(), needed.clone()).unwrap();
-        disk.write(snapshot(0)).unwrap();
+        disk.write(snapshot_write(0)).unwrap();
         assert!(disk.release_snapshot());
 
-        folder.lacks_descriptors.store(true, Ordering::SeqCst);
+        folder.set_lacks_descriptors(true);
         assert!(disk.stored_snapshot().is_none());
         needed.verify(&*folder);
 
-        folder.lacks_descriptors.store(false, Ordering::SeqCst);
+        folder.set_lacks_descriptors(false);
         assert_eq!(needed.missing_in(&*folder).unwrap(), NO_FILES);
         assert!(disk.stored_snapshot().is_some());
     });
