@@ -1,4 +1,4 @@
-//! The manifest of a service outside the workspace of the labs.
+//! Adapts the template for a service outside the workspace of the labs.
 //!
 //! The template takes versions, features and folders from that workspace. Here they are written
 //! out:
@@ -8,144 +8,107 @@
 //!   serde.workspace = true       serde = { version = "1", features = ["derive"] }
 //! ```
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::{env, fs};
+use std::path::Path;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 
-use super::{read_text, without_own_lines};
-use crate::binaries::cargo;
+use super::origin::Origin;
+use super::template::{CRATE_NAME, Template, read_text, strip_template_only};
 
-/// Where the crates of the labs are.
-pub enum Origin {
-    Git(String),
-    Folder(PathBuf),
-}
+/// Settings of `[workspace.package]` that describe the labs, and not the user's service.
+const NOT_INHERITED: [&str; 2] = ["license", "repository"];
 
-/// A directory with the sources of the labs, which is valid until this value is dropped.
-pub struct Sources {
-    pub folder: PathBuf,
-    is_copy: bool,
-}
-
-impl Drop for Sources {
-    fn drop(&mut self) {
-        if self.is_copy {
-            let _ = fs::remove_dir_all(&self.folder); // the system removes temporary files, too
-        }
-    }
-}
-
-impl Origin {
-    /// The given place, or the one from which cargo has installed this program.
-    pub fn find(from: Option<&str>) -> Result<Origin> {
-        let installed;
-        let place = match from {
-            Some(place) => place,
-            None => {
-                let mut list = cargo();
-                list.args(["install", "--list"]);
-                // `cargo install --root` keeps its own list.
-                let program = env::current_exe()?;
-                if let Some(root) = program.ancestors().nth(2)
-                    && root.join(".crates.toml").is_file()
-                {
-                    list.arg("--root").arg(root);
-                }
-                let list = list.output().context("cannot start cargo")?.stdout;
-                installed = String::from_utf8_lossy(&list).into_owned();
-                installed_from(&installed)
-                    .context("--from is required: give the URL or the folder of the labs")?
-            }
-        };
-        let folder = Path::new(place);
-        if !folder.is_dir() {
-            return Ok(Origin::Git(place.to_owned()));
-        }
-        let folder = fs::canonicalize(folder)?;
-        let is_bare_repository = folder.join("HEAD").is_file() && folder.join("objects").is_dir();
-        if is_bare_repository {
-            // Cargo accepts only a URL.
-            return Ok(Origin::Git(format!("file://{}", folder.display())));
-        }
-        let is_root = |folder: &&Path| folder.join("services").is_dir();
-        match folder.ancestors().find(is_root) {
-            Some(root) => Ok(Origin::Folder(root.to_path_buf())),
-            None => bail!("--from {}: this folder does not contain the labs", folder.display()),
-        }
+/// Turns the template into a workspace of its own. `root` holds the sources of the labs for now,
+/// and `origin` is where the service will find them.
+pub fn make_standalone(template: &mut Template, root: &Path, origin: &Origin) -> Result<()> {
+    // The service has no Makefile to which its texts could refer.
+    let make_command = format!("make test-{CRATE_NAME} SEEDS=");
+    for text in template.files.values_mut() {
+        *text = text.replace(&make_command, "lab test --seeds ");
     }
 
-    /// Gets the sources.
-    pub fn open(&self) -> Result<Sources> {
-        let url = match self {
-            Origin::Folder(folder) => {
-                return Ok(Sources { folder: folder.clone(), is_copy: false });
-            }
-            Origin::Git(url) => url,
-        };
-        let folder = env::temp_dir().join(format!("lab-new-service-{}", std::process::id()));
-        let copy = Sources { folder, is_copy: true };
-        let mut git = Command::new("git");
-        git.args(["clone", "--quiet", "--depth", "1", "--", url]).arg(&copy.folder);
-        if !git.status().context("cannot start git")?.success() {
-            bail!("git cannot clone {url}");
-        }
-        Ok(copy)
-    }
-
-    /// Converts a crate's entry in the workspace manifest to an entry in `[dependencies]`.
-    fn dependency(&self, entry: &str) -> String {
-        let parts = entry.split(", ").filter_map(|part| {
-            let Some((before, path)) = part.split_once("path = \"") else {
-                return (!part.starts_with("version = ")).then(|| part.to_owned());
-            };
-            let (path, after) = path.split_once('"')?;
-            Some(match self {
-                Origin::Git(url) => format!("{before}git = {url:?}{after}"),
-                Origin::Folder(root) => format!("{before}path = {:?}{after}", root.join(path)),
-            })
-        });
-        let entry = parts.collect::<Vec<String>>().join(", ");
-        if entry.ends_with('}') { entry } else { entry + " }" }
-    }
-}
-
-/// The place from which cargo has installed `lab`, in the output of `cargo install --list`:
-/// `lab v0.1.0 (https://example.org/labs?branch=main#0123abcd):`.
-fn installed_from(list: &str) -> Option<&str> {
-    let line = list.lines().find(|line| line.starts_with("lab v"))?;
-    let (_, place) = line.split_once(" (")?;
-    place.strip_suffix("):")?.split(['?', '#']).next()
-}
-
-/// The files of the new service that are not copied: its manifest, the versions with which the labs
-/// are tested, and the lints that catch a clock, which tests may miss. `root` is the labs' folder.
-pub fn own_files(root: &Path, origin: &Origin) -> Result<Vec<(PathBuf, String)>> {
     let read = |path: &str| read_text(&root.join(path));
-    let template = without_own_lines(&read("services/tally/Cargo.toml")?);
-    let manifest = manifest(&template, &read("Cargo.toml")?, origin)?;
-    let mut files = vec![
-        ("Cargo.toml", manifest),
-        ("Cargo.lock", read("Cargo.lock")?),
-        ("clippy.toml", read("clippy.toml")?),
-        (".gitignore", "/target\n".to_owned()),
-    ];
-    // The archive that `scripts/dist` writes has the sources of all crates.
-    if root.join("vendor").is_dir() {
-        let vendor = root.join("vendor");
+    let member = strip_template_only(&read("services/tally/Cargo.toml")?);
+    template.insert("Cargo.toml", standalone_manifest(&member, &read("Cargo.toml")?, origin)?);
+
+    // Keep the versions with which the labs are tested, and the lints that catch a real clock,
+    // which tests may miss.
+    template.insert("Cargo.lock", read("Cargo.lock")?);
+    template.insert("clippy.toml", read("clippy.toml")?);
+    template.insert(".gitignore", "/target\n".to_owned());
+
+    // The archive that `scripts/dist` writes has the sources of all dependencies.
+    let vendor = root.join("vendor");
+    if vendor.is_dir() {
         let config = format!(
             "[source.crates-io]\nreplace-with = \"vendored-sources\"\n\n\
              [source.vendored-sources]\ndirectory = {vendor:?}\n"
         );
-        files.push((".cargo/config.toml", config));
+        template.insert(".cargo/config.toml", config);
     }
-    Ok(files.into_iter().map(|(path, text)| (path.into(), text)).collect())
+    Ok(())
+}
+
+/// The manifest `member`, with the values that it inherits from the manifest `workspace` filled in.
+/// Both are edited as text, which keeps their comments, so each entry must be on one line.
+fn standalone_manifest(member: &str, workspace: &str, origin: &Origin) -> Result<String> {
+    let without_lints = member.split("\n[lints]\nworkspace = true\n");
+    let mut lines = Vec::new();
+    for line in without_lints.flat_map(str::lines) {
+        let Some(name) = line.strip_suffix(".workspace = true") else {
+            lines.push(line.to_owned());
+            continue;
+        };
+
+        if let Some(value) = value_in_table(workspace, "[workspace.package]", name) {
+            if !NOT_INHERITED.contains(&name) {
+                lines.push(format!("{name} = {value}"));
+            }
+        } else {
+            let dependency = value_in_table(workspace, "[workspace.dependencies]", name)
+                .with_context(|| format!("the labs have no dependency {name}"))?;
+            lines.push(format!("{name} = {}", point_at_origin(dependency, origin)));
+        }
+    }
+    Ok(lines.join("\n") + "\n" + LINTS_AND_PROFILES)
+}
+
+/// The text after `key = ` in the table of `manifest` that begins with `header`.
+fn value_in_table<'a>(manifest: &'a str, header: &str, key: &str) -> Option<&'a str> {
+    let (_, after_header) = manifest.split_once(header)?;
+    let table = after_header.split("\n[").next()?;
+    table.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(" = "))
+}
+
+/// Replaces the relative path in a dependency such as `{ path = "rsm", version = "0.1.0" }` with
+/// `origin`, and drops its version. A dependency without a path stays as it is.
+fn point_at_origin(dependency: &str, origin: &Origin) -> String {
+    if !dependency.contains("path = ") {
+        return dependency.to_owned();
+    }
+
+    // The first and the last field include the braces.
+    let mut fields = Vec::new();
+    for field in dependency.split(", ") {
+        if let Some((before, rest)) = field.split_once("path = \"") {
+            let Some((path, after)) = rest.split_once('"') else { continue };
+            fields.push(match origin {
+                Origin::Git(url) => format!("{before}git = {url:?}{after}"),
+                Origin::Folder(root) => format!("{before}path = {:?}{after}", root.join(path)),
+            });
+        } else if !field.starts_with("version = ") {
+            fields.push(field.to_owned());
+        }
+    }
+
+    // If the version came last, the closing brace has been dropped with it.
+    let dependency = fields.join(", ");
+    if dependency.ends_with('}') { dependency } else { dependency + " }" }
 }
 
 /// The end of the manifest. Profiles are set at the root of a workspace, so they cannot come with
 /// the crates of the labs.
-const END: &str = r#"
+const LINTS_AND_PROFILES: &str = r#"
 # `cargo clippy` rejects what clippy.toml lists, such as the real clock and hash maps.
 [lints.clippy]
 disallowed_methods = "deny"
@@ -193,63 +156,46 @@ rsm.opt-level = 0
 tester.opt-level = 0
 "#;
 
-fn manifest(template: &str, workspace: &str, origin: &Origin) -> Result<String> {
-    let entry = |section: &str, name: &str| {
-        let section = workspace.split_once(section)?.1;
-        let section = section.split("\n[").next()?;
-        section.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(" = "))
-    };
-    let mut lines = Vec::new();
-    for line in template.split("\n[lints]\nworkspace = true\n").flat_map(str::lines) {
-        let Some(name) = line.strip_suffix(".workspace = true") else {
-            lines.push(line.to_owned());
-            continue;
-        };
-        if let Some(value) = entry("[workspace.package]", name) {
-            // The licence and the address are those of the labs.
-            if !["license", "repository"].contains(&name) {
-                lines.push(format!("{name} = {value}"));
-            }
-            continue;
-        }
-        let value = entry("[workspace.dependencies]", name);
-        let value = value.with_context(|| format!("the labs have no dependency {name}"))?;
-        let value =
-            if value.contains("path = ") { origin.dependency(value) } else { value.to_owned() };
-        lines.push(format!("{name} = {value}"));
-    }
-    Ok(lines.join("\n") + "\n" + END)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_manifest_spells_out_the_workspace_settings() {
-        let template = "[package]\nname = \"x\"\nedition.workspace = true\n\
-                        license.workspace = true\n\n[lints]\nworkspace = true\n\n\
-                        [dependencies]\nrsm.workspace = true\nporcupine.workspace = true\n\
-                        serde.workspace = true\n";
-        let workspace = "[workspace.package]\nedition = \"2024\"\nlicense = \"MIT\"\n\n\
-                         [workspace.dependencies]\nrsm = { path = \"rsm\", version = \"0.1.0\" }\n\
-                         porcupine = { package = \"p\", path = \"p\", version = \"0\", default-features = false }\n\
-                         serde = { version = \"1\", features = [\"a\", \"b\"] }\n";
-        let origin = Origin::Git("file:///labs".to_owned());
-        let expected = "[package]\nname = \"x\"\nedition = \"2024\"\n\n\
-                        [dependencies]\nrsm = { git = \"file:///labs\" }\n\
-                        porcupine = { package = \"p\", git = \"file:///labs\", default-features = false }\n\
-                        serde = { version = \"1\", features = [\"a\", \"b\"] }\n";
-        let manifest = manifest(template, workspace, &origin).unwrap();
-        assert_eq!(manifest.strip_suffix(END).unwrap(), expected);
-    }
+        let member = r#"[package]
+name = "x"
+edition.workspace = true
+license.workspace = true
 
-    #[test]
-    fn the_origin_is_read_from_cargo_install_list() {
-        let list = "kvd v0.1.0 (file:///other#1):\n    kvd\n\
-                    lab v0.1.0 (https://example.org/labs?branch=main#0123abcd):\n    lab\n";
-        assert_eq!(installed_from(list), Some("https://example.org/labs"));
-        assert_eq!(installed_from("lab v0.1.0 (/home/me/labs/lab):\n"), Some("/home/me/labs/lab"));
-        assert_eq!(installed_from("lab v0.1.0:\n"), None);
+[lints]
+workspace = true
+
+[dependencies]
+rsm.workspace = true
+porcupine.workspace = true
+serde.workspace = true
+"#;
+        let workspace = r#"[workspace.package]
+edition = "2024"
+license = "MIT"
+
+[workspace.dependencies]
+rsm = { path = "rsm", version = "0.1.0" }
+porcupine = { package = "p", path = "p", version = "0", default-features = false }
+serde = { version = "1", features = ["a", "b"] }
+"#;
+        let expected = r#"[package]
+name = "x"
+edition = "2024"
+
+[dependencies]
+rsm = { git = "file:///labs" }
+porcupine = { package = "p", git = "file:///labs", default-features = false }
+serde = { version = "1", features = ["a", "b"] }
+"#;
+
+        let origin = Origin::Git("file:///labs".to_owned());
+        let manifest = standalone_manifest(member, workspace, &origin).unwrap();
+        assert_eq!(manifest.strip_suffix(LINTS_AND_PROFILES).unwrap(), expected);
     }
 }

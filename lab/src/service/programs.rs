@@ -4,28 +4,44 @@
 //! The template itself always depends on `daemon`, so that every build of the workspace checks its
 //! programs.
 
-use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
+use std::ffi::OsStr;
+use std::path::Path;
 
 use anyhow::{Context as _, Result};
 
-use super::TEMPLATE;
+use super::template::{CRATE_NAME, Template};
 
 /// Makes the dependency on `daemon` optional, and lets the server and the examples require it.
-pub fn make_optional(template: &mut [(PathBuf, String)]) -> Result<()> {
-    let examples = template.iter().filter(|(path, _)| path.parent() == Some(Path::new("examples")));
-    let examples = examples.filter_map(|(path, _)| Some(("example", path.file_stem()?.to_str()?)));
-    let mut targets = String::from("# Build these with `--features daemon`.\n");
-    for (kind, name) in [("bin", TEMPLATE.0)].into_iter().chain(examples) {
-        write!(targets, "[[{kind}]]\nname = {name:?}\nrequired-features = [\"daemon\"]\n\n")?;
-    }
-    let found = template.iter_mut().find(|(path, _)| path == Path::new("Cargo.toml"));
-    let (_, manifest) = found.context("the template has no Cargo.toml")?;
-    let line = manifest.lines().find(|line| line.starts_with("daemon"));
-    let line = line.context("Cargo.toml of the template lacks the dependency `daemon`")?;
-    let entry = line.strip_suffix(" }").unwrap_or("daemon = { workspace = true");
+pub fn make_optional(template: &mut Template) -> Result<()> {
+    let targets = program_targets(template);
+    let manifest = template.file_mut("Cargo.toml").context("the template has no Cargo.toml")?;
+    let dependency = manifest
+        .lines()
+        .find(|line| line.starts_with("daemon"))
+        .context("Cargo.toml of the template lacks the dependency `daemon`")?;
+
+    // The line is `daemon = { … }` in a standalone service, and else `daemon.workspace = true`.
+    let unclosed = dependency.strip_suffix(" }").unwrap_or("daemon = { workspace = true");
     *manifest = manifest
-        .replace(line, &format!("{entry}, optional = true }}"))
+        .replace(dependency, &format!("{unclosed}, optional = true }}"))
         .replace("\n[dependencies]\n", &format!("\n{targets}[dependencies]\n"));
     Ok(())
+}
+
+/// The tables of the manifest that declare the server and each example.
+fn program_targets(template: &Template) -> String {
+    let mut targets = String::from("# Build these with `--features daemon`.\n");
+    targets += &target_table("bin", CRATE_NAME);
+    for path in template.files.keys() {
+        if path.parent() == Some(Path::new("examples"))
+            && let Some(name) = path.file_stem().and_then(OsStr::to_str)
+        {
+            targets += &target_table("example", name);
+        }
+    }
+    targets
+}
+
+fn target_table(kind: &str, name: &str) -> String {
+    format!("[[{kind}]]\nname = {name:?}\nrequired-features = [\"daemon\"]\n\n")
 }

@@ -1,52 +1,81 @@
-//! Turns the template into a timed service, whose counts can expire.
+//! Turns the template, a service of named counts, into a timed service whose counts can expire.
 //!
 //! The variant is a list of edits, so that there is only one template to maintain.
 
-use std::path::{Path, PathBuf};
-
 use anyhow::{Context as _, Result, ensure};
 
-/// A file, a text in it, and the replacement for each occurrence of that text.
-const EDITS: &[(&str, &str, &str)] = &[
-    ("src/lib.rs", "rsm::exactly_once::Server", "rsm::timed::Server"),
-    ("src/main.rs", "App::plain", "App::timed"),
-    (MACHINE, "::BTreeMap;\n", "::{BTreeMap, BTreeSet};\nuse std::time::Duration;\n"),
-    (
-        MACHINE,
-        "use serde::",
-        "use rsm::queries::Queries;\nuse rsm::timed::{LogTime, Timed};\nuse serde::",
-    ),
-    (
-        MACHINE,
-        "    Read { name: String },\n",
-        "    Read { name: String },
+use super::template::Template;
+
+/// Replaces every occurrence of `old` in a file, of which there must be at least one. An edit that
+/// inserts code repeats `old` within `new`.
+struct Edit {
+    old: &'static str,
+    new: &'static str,
+}
+
+/// Adds the request `Expire` to the template, with its tests.
+pub fn add_time(template: &mut Template) -> Result<()> {
+    edit_file(template, "src/lib.rs", LIBRARY)?;
+    edit_file(template, "src/main.rs", PROGRAM)?;
+    edit_file(template, "src/machine.rs", MACHINE)?;
+    edit_file(template, "tests/lab/model.rs", MODEL)?;
+    edit_file(template, "tests/lab/main.rs", TESTS)?;
+    edit_file(template, "tests/lab/upgrade.rs", UPGRADE_TEST)
+}
+
+fn edit_file(template: &mut Template, file: &str, edits: &[Edit]) -> Result<()> {
+    let text =
+        template.file_mut(file).with_context(|| format!("the template has no file {file}"))?;
+    for Edit { old, new } in edits {
+        ensure!(
+            text.contains(old),
+            "{file} of the template lacks {old:?}: use a `lab` built from the same sources"
+        );
+        *text = text.replace(old, new);
+    }
+    Ok(())
+}
+
+/// The service gets the kind of server that tells its state machine the time.
+const LIBRARY: &[Edit] = &[Edit { old: "rsm::exactly_once::Server", new: "rsm::timed::Server" }];
+
+/// The program starts that kind of server.
+const PROGRAM: &[Edit] = &[Edit { old: "App::plain", new: "App::timed" }];
+
+/// The state machine gets the request, its deadlines, and a query that waits for an expiry.
+const MACHINE: &[Edit] = &[
+    Edit { old: "::BTreeMap;\n", new: "::{BTreeMap, BTreeSet};\nuse std::time::Duration;\n" },
+    Edit {
+        old: "use serde::",
+        new: "use rsm::queries::Queries;\nuse rsm::timed::{LogTime, Timed};\nuse serde::",
+    },
+    Edit {
+        old: "    Read { name: String },\n",
+        new: "    Read { name: String },
     /// Sets a count back to 0 after this many milliseconds.
     Expire { name: String, after_ms: u64 },
 ",
-    ),
-    (
-        MACHINE,
-        "    counts: BTreeMap<String, u64>,\n",
-        "    counts: BTreeMap<String, u64>,
+    },
+    Edit {
+        old: "    counts: BTreeMap<String, u64>,\n",
+        new: "    counts: BTreeMap<String, u64>,
     /// The time of the log, as last passed to `advance`.
     now: LogTime,
     /// When which count expires, the earliest first.
     deadlines: BTreeSet<(LogTime, String)>,
 ",
-    ),
-    (
-        MACHINE,
-        "            Request::Read { name } =>",
-        "            Request::Expire { name, after_ms } => {
+    },
+    Edit {
+        old: "            Request::Read { name } =>",
+        new: "            Request::Expire { name, after_ms } => {
                 self.deadlines.insert((self.now + Duration::from_millis(after_ms), name.clone()));
                 self.counts.get(&name).copied().unwrap_or(0)
             }
             Request::Read { name } =>",
-    ),
-    (
-        MACHINE,
-        "/// The name by which",
-        "impl Timed for Tally {
+    },
+    Edit {
+        old: "/// The name by which",
+        new: "impl Timed for Tally {
     fn advance(&mut self, now: LogTime) {
         self.now = now;
         while self.next_deadline().is_some_and(|deadline| deadline <= now)
@@ -72,29 +101,37 @@ impl Queries for Tally {
 }
 
 /// The name by which",
-    ),
-    (
-        MODEL,
-        "            Request::Read { .. } => *count,\n",
-        "            Request::Read { .. } => *count,
+    },
+];
+
+/// The model, against which histories are checked, treats the request as a read.
+const MODEL: &[Edit] = &[
+    Edit {
+        old: "            Request::Read { .. } => *count,\n",
+        new: "            Request::Read { .. } => *count,
             // A model knows no time, so the deadlines of `random_request` are never reached.
             Request::Expire { .. } => *count,
 ",
-    ),
-    (MODEL, "| Request::Read { name }", "| Request::Read { name } | Request::Expire { name, .. }"),
-    (TESTS, "use labrt::", "use std::time::Duration;\n\nuse labrt::"),
-    (
-        TESTS,
-        "        _ => Request::Read { name },",
-        "        // It outlasts the test, so the servers' deadlines are compared at the end.
+    },
+    Edit {
+        old: "| Request::Read { name }",
+        new: "| Request::Read { name } | Request::Expire { name, .. }",
+    },
+];
+
+/// The random workload includes the request, and a new test lets a count expire.
+const TESTS: &[Edit] = &[
+    Edit { old: "use labrt::", new: "use std::time::Duration;\n\nuse labrt::" },
+    Edit {
+        old: "        _ => Request::Read { name },",
+        new: "        // It outlasts the test, so the servers' deadlines are compared at the end.
         _ if random_range(0..4) == 0 => Request::Expire { name, after_ms: 3_600_000 },
         _ => Request::Read { name },",
-    ),
-    (TESTS, "Harness::plain", "Harness::timed"),
-    (
-        TESTS,
-        "#[test]\nfn requests_are",
-        r#"#[test]
+    },
+    Edit { old: "Harness::plain", new: "Harness::timed" },
+    Edit {
+        old: "#[test]\nfn requests_are",
+        new: r#"#[test]
 fn a_count_expires_and_is_never_early() {
     lab_test!(|| {
         let harness = Harness::timed(3, |_group| Tally::default());
@@ -112,19 +149,21 @@ fn a_count_expires_and_is_never_early() {
 
 #[test]
 fn requests_are"#,
-    ),
-    (
-        UPGRADE,
-        "use rsm::exactly_once::{Server, Service};",
-        "use rsm::exactly_once::Service;
+    },
+];
+
+/// The upgrade test wraps the state machine, so its wrapper must pass the time on.
+const UPGRADE_TEST: &[Edit] = &[
+    Edit {
+        old: "use rsm::exactly_once::{Server, Service};",
+        new: "use rsm::exactly_once::Service;
 use rsm::queries::Queries;
 use rsm::timed::{LogTime, Server, Timed};",
-    ),
-    (UPGRADE, "fn start<M: Service>", "fn start<M: Timed>"),
-    (
-        UPGRADE,
-        "    impl Service for Machine {",
-        "    impl Timed for Machine {
+    },
+    Edit { old: "fn start<M: Service>", new: "fn start<M: Timed>" },
+    Edit {
+        old: "    impl Service for Machine {",
+        new: "    impl Timed for Machine {
         fn advance(&mut self, now: LogTime) {
             self.own.advance(now);
         }
@@ -144,24 +183,5 @@ use rsm::timed::{LogTime, Server, Timed};",
     }
 
     impl Service for Machine {",
-    ),
+    },
 ];
-
-const MACHINE: &str = "src/machine.rs";
-const MODEL: &str = "tests/lab/model.rs";
-const TESTS: &str = "tests/lab/main.rs";
-const UPGRADE: &str = "tests/lab/upgrade.rs";
-
-/// Applies the edits to the files of the template.
-pub fn add_time(template: &mut [(PathBuf, String)]) -> Result<()> {
-    for (file, old, new) in EDITS {
-        let found = template.iter_mut().find(|(path, _)| path == Path::new(file));
-        let (_, text) = found.with_context(|| format!("the template has no file {file}"))?;
-        ensure!(
-            text.contains(old),
-            "{file} of the template lacks {old:?}: use a `lab` built from the same sources"
-        );
-        *text = text.replace(old, new);
-    }
-    Ok(())
-}

@@ -1,0 +1,126 @@
+//! Finds the labs for a service that is created outside their workspace. The service is copied
+//! from their template, and depends on their crates.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{env, fs};
+
+use anyhow::{Context as _, Result, bail};
+
+use crate::binaries::cargo;
+
+/// Where the crates of the labs are.
+pub enum Origin {
+    /// The URL of their repository.
+    Git(String),
+    /// The absolute path of their workspace.
+    Folder(PathBuf),
+}
+
+impl Origin {
+    /// Interprets `--from`, which defaults to the place from which cargo has installed `lab`.
+    pub fn find(from: Option<&str>) -> Result<Origin> {
+        if let Some(place) = from {
+            return Origin::resolve(place);
+        }
+
+        let installed = list_installed_programs()?;
+        let place = installed_from(&installed)
+            .context("--from is required: give the URL or the folder of the labs")?;
+        Origin::resolve(place)
+    }
+
+    /// Accepts a URL, a bare repository, or any folder within the labs.
+    fn resolve(place: &str) -> Result<Origin> {
+        let folder = Path::new(place);
+        if !folder.is_dir() {
+            return Ok(Origin::Git(place.to_owned()));
+        }
+
+        let folder = fs::canonicalize(folder)?;
+        let is_bare_repository = folder.join("HEAD").is_file() && folder.join("objects").is_dir();
+        if is_bare_repository {
+            // Cargo accepts only a URL.
+            return Ok(Origin::Git(format!("file://{}", folder.display())));
+        }
+
+        let is_root = |folder: &&Path| folder.join("services").is_dir();
+        match folder.ancestors().find(is_root) {
+            Some(root) => Ok(Origin::Folder(root.to_path_buf())),
+            None => bail!("--from {}: this folder does not contain the labs", folder.display()),
+        }
+    }
+
+    /// Makes the sources readable on this machine, by a shallow clone if necessary.
+    pub fn fetch(&self) -> Result<Sources> {
+        let url = match self {
+            Origin::Folder(folder) => {
+                return Ok(Sources { folder: folder.clone(), is_temporary: false });
+            }
+            Origin::Git(url) => url,
+        };
+
+        let folder = env::temp_dir().join(format!("lab-new-service-{}", std::process::id()));
+        let sources = Sources { folder, is_temporary: true };
+        let mut git = Command::new("git");
+        git.args(["clone", "--quiet", "--depth", "1", "--", url]).arg(&sources.folder);
+        if !git.status().context("cannot start git")?.success() {
+            bail!("git cannot clone {url}");
+        }
+        Ok(sources)
+    }
+}
+
+/// A directory with the sources of the labs, which is valid until this value is dropped.
+pub struct Sources {
+    pub folder: PathBuf,
+    is_temporary: bool,
+}
+
+impl Drop for Sources {
+    fn drop(&mut self) {
+        if self.is_temporary {
+            // If this fails, the system removes the folder with its other temporary files.
+            let _ = fs::remove_dir_all(&self.folder);
+        }
+    }
+}
+
+/// The output of `cargo install --list`.
+fn list_installed_programs() -> Result<String> {
+    let mut list = cargo();
+    list.args(["install", "--list"]);
+
+    // `cargo install --root ROOT` puts this program at `ROOT/bin/lab`, and keeps a separate list.
+    let program = env::current_exe()?;
+    if let Some(root) = program.ancestors().nth(2)
+        && root.join(".crates.toml").is_file()
+    {
+        list.arg("--root").arg(root);
+    }
+
+    let output = list.output().context("cannot start cargo")?;
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// The place from which cargo has installed `lab`, in the output of `cargo install --list`:
+/// `lab v0.1.0 (https://example.org/labs?branch=main#0123abcd):`.
+fn installed_from(list: &str) -> Option<&str> {
+    let line = list.lines().find(|line| line.starts_with("lab v"))?;
+    let (_, place) = line.split_once(" (")?;
+    place.strip_suffix("):")?.split(['?', '#']).next()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_origin_is_read_from_cargo_install_list() {
+        let list = "kvd v0.1.0 (file:///other#1):\n    kvd\n\
+                    lab v0.1.0 (https://example.org/labs?branch=main#0123abcd):\n    lab\n";
+        assert_eq!(installed_from(list), Some("https://example.org/labs"));
+        assert_eq!(installed_from("lab v0.1.0 (/home/me/labs/lab):\n"), Some("/home/me/labs/lab"));
+        assert_eq!(installed_from("lab v0.1.0:\n"), None);
+    }
+}
