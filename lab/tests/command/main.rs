@@ -31,35 +31,35 @@ use std::process::{Command, Output};
 
 use runner::{Backend, TestOptions};
 
-/// The command `lab`, with a clean environment in which the misbehaving tests do misbehave. `make`
-/// says whether it should seem to be started by the Makefile.
-fn command(make: bool, arguments: &[&str]) -> Command {
+/// `lab` as a user starts it, so that its messages say `--seed 1`. It has a clean environment, in
+/// which the misbehaving tests do misbehave.
+fn from_shell(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_lab"));
     command.args(arguments).env(misbehaving::VARIABLE, "1").env_remove("MAKELEVEL");
     command.env_remove("RUST_LOG").env("CARGO_TERM_COLOR", "never");
 
-    // `LAB_RUNS` stays, because it keeps deliberate failures out of `target/lab`.
-    let changes_runs = |name: &str| name.starts_with("LAB_") && name != "LAB_RUNS";
     // `make test SEEDS=20` exports its variables, of which `lab` would warn.
     command.env_remove("TEST").env_remove("SEED").env_remove("SEEDS").env_remove("BACKEND");
-    for (name, _) in std::env::vars().filter(|(name, _)| changes_runs(name)) {
-        command.env_remove(name);
-    }
 
-    if make {
-        command.env("MAKELEVEL", "1");
+    // `LAB_RUNS` stays, because it keeps deliberate failures out of `target/lab`.
+    for (name, _) in std::env::vars() {
+        if name.starts_with("LAB_") && name != "LAB_RUNS" {
+            command.env_remove(name);
+        }
     }
     command
 }
 
 /// `lab` as the Makefile starts it, so that its messages say `SEED=1`.
 fn from_make(arguments: &[&str]) -> Command {
-    command(true, arguments)
+    let mut command = from_shell(arguments);
+    command.env("MAKELEVEL", "1");
+    command
 }
 
-/// `lab` as a user starts it, so that its messages say `--seed 1`.
-fn from_shell(arguments: &[&str]) -> Command {
-    command(false, arguments)
+/// The path of this test program, for `--binary`.
+fn this_binary() -> String {
+    std::env::current_exe().unwrap().to_str().unwrap().to_owned()
 }
 
 /// Runs `lab` as the Makefile does.
@@ -69,10 +69,8 @@ fn lab(arguments: &[&str]) -> Output {
 
 /// `lab <subcommand>` on the misbehaving tests.
 fn on_misbehaving(subcommand: &str, test: &str, arguments: &[&str]) -> Output {
-    let this_binary = std::env::current_exe().unwrap();
-    let mut all = vec![subcommand, "--binary", this_binary.to_str().unwrap(), "--test", test];
-    all.extend(arguments);
-    lab(&all)
+    let mut lab = from_make(&[subcommand, "--binary", &this_binary(), "--test", test]);
+    lab.args(arguments).output().unwrap()
 }
 
 /// A command's stdout, followed by its stderr.
@@ -93,7 +91,8 @@ fn temporary(name: &str) -> PathBuf {
     std::env::temp_dir().join(format!("lab-command-{}-{name}", std::process::id()))
 }
 
-/// The seeds below 41 under which the tests go wrong.
+/// The seeds under which the misbehaving tests go wrong, among those that `--seeds 40` tries. The
+/// tests rely on there being at least two, and on most seeds being good.
 fn bad_seeds() -> Vec<u64> {
     let is_bad = |seed: &u64| {
         let body = || assert!(!misbehaving::is_bad());

@@ -3,36 +3,40 @@
 //! The commands run the tests in [`misbehaving`](super::misbehaving), which go wrong as their names
 //! say under [`bad_seeds`]. They exit with 0 for a pass, 1 for a failure, and 2 for an error.
 
+use std::process::{Command, Output};
+
 use serde_json::{Value, json};
 
-use super::{assert_result, bad_seeds, from_make, good_seed, lab, on_misbehaving, text};
+use super::{assert_result, bad_seeds, from_make, good_seed, lab, text, this_binary};
 
-#[test]
-fn a_replay_repeats_one_run() {
-    let good = good_seed().to_string();
-    let passed = on_misbehaving("replay", "misbehaving::panics", &["--seed", &good]);
-    assert_result(&passed, 0, &format!("panics seed {good}: pass; both runs are equal"));
-    assert!(text(&passed).starts_with("  log: "), "{}", text(&passed));
-
-    let bad = bad_seeds()[0].to_string();
-    let failed = on_misbehaving("replay", "misbehaving::panics", &["--seed", &bad]);
-    assert_result(&failed, 1, &format!("panics seed {bad}: fail; both runs are equal"));
-
-    // Even a run that passes must have the expected trace hash.
-    let wrong_hash = ["--seed", &good, "--expect", "0000000000000001"];
-    let other = on_misbehaving("replay", "misbehaving::panics", &wrong_hash);
-    assert_result(&other, 1, "NOT THE SAME RUN");
+/// Runs `lab` with a folder of its own for logs and traces. Several tests replay the same test under
+/// the same seed, and would otherwise overwrite each other's files.
+struct IsolatedLab {
+    folder: tempfile::TempDir,
 }
 
-#[test]
-fn a_run_that_differs_each_time_fails_its_replay() {
-    assert_result(&on_misbehaving("replay", "counts_its_runs", &[]), 1, "NOT REPEATABLE");
-}
+impl IsolatedLab {
+    fn new() -> IsolatedLab {
+        IsolatedLab { folder: tempfile::tempdir().unwrap() }
+    }
 
-#[test]
-fn a_replay_needs_exactly_one_test() {
-    let output = on_misbehaving("replay", "misbehaving::", &[]);
-    assert_result(&output, 2, "matches several tests: misbehaving::aborts");
+    fn command(&self, subcommand: &str) -> Command {
+        let mut command = from_make(&[subcommand, "--binary", &this_binary()]);
+        command.env("LAB_RUNS", self.folder.path().join("lab"));
+        command
+    }
+
+    /// Runs `lab <subcommand>` on a test of this program.
+    fn run(&self, subcommand: &str, test: &str, options: &[&str]) -> Output {
+        self.command(subcommand).args(["--test", test]).args(options).output().unwrap()
+    }
+
+    /// Runs `lab replay --schedule`, and returns all that it has printed.
+    fn replay_schedule(&self, schedule: &Value, options: &[&str]) -> String {
+        let path = self.folder.path().join("schedule.json");
+        std::fs::write(&path, schedule.to_string()).unwrap();
+        text(&self.command("replay").arg("--schedule").arg(path).args(options).output().unwrap())
+    }
 }
 
 /// A schedule without faults, which names no test.
@@ -42,45 +46,68 @@ fn schedule(seed: u64) -> Value {
     })
 }
 
-/// The output of `lab replay --schedule` with further `options`.
-fn replay_schedule(schedule: &Value, options: &[&str]) -> String {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("schedule.json");
-    std::fs::write(&path, schedule.to_string()).unwrap();
+#[test]
+fn a_replay_repeats_one_run() {
+    let lab = IsolatedLab::new();
+    let good = good_seed().to_string();
+    let passed = lab.run("replay", "misbehaving::panics", &["--seed", &good]);
+    assert_result(&passed, 0, &format!("panics seed {good}: pass; both runs are equal"));
+    assert!(text(&passed).starts_with("  log: "), "{}", text(&passed));
 
-    let mut replay = from_make(&["replay", "--schedule", path.to_str().unwrap()]);
-    replay.arg("--binary").arg(std::env::current_exe().unwrap()).args(options);
-    text(&replay.output().unwrap())
+    let bad = bad_seeds()[0].to_string();
+    let failed = lab.run("replay", "misbehaving::panics", &["--seed", &bad]);
+    assert_result(&failed, 1, &format!("panics seed {bad}: fail; both runs are equal"));
+
+    // Even a run that passes must have the expected trace hash.
+    let wrong_hash = ["--seed", &good, "--expect", "0000000000000001"];
+    let other = lab.run("replay", "misbehaving::panics", &wrong_hash);
+    assert_result(&other, 1, "NOT THE SAME RUN");
+}
+
+#[test]
+fn a_run_that_differs_each_time_fails_its_replay() {
+    let lab = IsolatedLab::new();
+    assert_result(&lab.run("replay", "counts_its_runs", &[]), 1, "NOT REPEATABLE");
+}
+
+#[test]
+fn a_replay_needs_exactly_one_test() {
+    let lab = IsolatedLab::new();
+    let output = lab.run("replay", "misbehaving::", &[]);
+    assert_result(&output, 2, "matches several tests: misbehaving::aborts");
 }
 
 #[test]
 fn a_schedule_decides_the_test_and_the_seed() {
+    let lab = IsolatedLab::new();
     let seed = good_seed();
     let mut schedule = schedule(seed);
     schedule["package"] = "lab".into();
     schedule["test"] = "panics".into();
 
-    let report = replay_schedule(&schedule, &[]);
+    let report = lab.replay_schedule(&schedule, &[]);
     assert!(report.contains(&format!("panics seed {seed}: pass")), "{report}");
 
-    let error = replay_schedule(&schedule, &["--test", "aborts"]);
+    let error = lab.replay_schedule(&schedule, &["--test", "aborts"]);
     assert!(error.ends_with("is a schedule for panics, not for aborts\n"), "{error}");
 }
 
 #[test]
 fn a_handwritten_schedule_takes_its_test_from_an_option() {
+    let lab = IsolatedLab::new();
     let seed = bad_seeds()[0];
 
-    let error = replay_schedule(&schedule(seed), &[]);
+    let error = lab.replay_schedule(&schedule(seed), &[]);
     assert!(error.ends_with("such as TEST=nemesis_raft\n"), "{error}");
 
-    let report = replay_schedule(&schedule(seed), &["--test", "misbehaving::panics"]);
+    let report = lab.replay_schedule(&schedule(seed), &["--test", "misbehaving::panics"]);
     assert!(report.contains(&format!("panics seed {seed}: fail")), "{report}");
 }
 
 #[test]
 fn an_empty_object_is_not_a_schedule() {
-    let error = replay_schedule(&json!({}), &[]);
+    let lab = IsolatedLab::new();
+    let error = lab.replay_schedule(&json!({}), &[]);
     assert!(error.contains("is not a schedule"), "{error}");
 }
 
@@ -88,8 +115,9 @@ fn an_empty_object_is_not_a_schedule() {
 /// line.
 #[test]
 fn a_replay_that_crashes_still_has_a_log() {
+    let lab = IsolatedLab::new();
     let seed = bad_seeds()[0].to_string();
-    let output = on_misbehaving("replay", "misbehaving::aborts", &["--seed", &seed]);
+    let output = lab.run("replay", "misbehaving::aborts", &["--seed", &seed]);
     assert_result(&output, 1, "the test process exited during the run: aborted (signal 6)");
 
     let said = text(&output);
@@ -102,12 +130,13 @@ fn a_replay_that_crashes_still_has_a_log() {
 /// If a run has no trace yet, it is repeated for its log. Only the requested output is printed.
 #[test]
 fn a_log_in_columns() {
+    let lab = IsolatedLab::new();
     let seed = bad_seeds()[0].to_string();
     let options = ["--seed", seed.as_str(), "--topics", "fault", "--width", "80"];
 
     // The second round finds the trace that the first has written.
     for _ in 0..2 {
-        let output = on_misbehaving("log", "misbehaving::panics", &options);
+        let output = lab.run("log", "misbehaving::panics", &options);
         let text = text(&output);
         assert!(output.status.success(), "{text}");
         let printed = String::from_utf8_lossy(&output.stdout);
@@ -115,7 +144,7 @@ fn a_log_in_columns() {
         assert!(!printed.contains('\x1b') && !printed.contains("repeat with"), "{text}");
     }
 
-    let output = on_misbehaving("log", "no_such_test", &options);
+    let output = lab.run("log", "no_such_test", &options);
     assert_eq!(output.status.code(), Some(2), "{}", text(&output));
 }
 
