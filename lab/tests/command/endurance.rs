@@ -2,32 +2,36 @@
 
 use std::fs;
 
-use super::crates::two_crates;
-use super::{from_make, text};
+use super::text;
+use super::two_crates::TwoCrates;
 
-/// Besides its ordinary test, the crate `one` has a marked test, and a test program that cargo
-/// builds only on request. Each of the two leaves a file behind when it runs.
+/// The source of a test that leaves a file of its own name behind when it runs.
+fn test_that_leaves_a_file(name: &str) -> String {
+    format!("#[test] fn {name}() {{ std::fs::write({name:?}, \"\").unwrap() }}")
+}
+
+/// Two crates with an ordinary test each. The crate `one` also has both kinds of endurance test:
+/// `marked` has the attribute, and `apart` is in a program that cargo builds only on request.
+fn workspace_with_endurance_tests() -> TwoCrates {
+    let workspace = TwoCrates::with_test("let _ = name;");
+
+    let marked = format!("#[ignore = \"endurance\"] {}", test_that_leaves_a_file("marked"));
+    workspace.write("one/tests/mixed.rs", &marked);
+
+    workspace.write("one/tests/long.rs", &test_that_leaves_a_file("apart"));
+    let manifest = workspace.read("one/Cargo.toml") + "[[test]]\nname = \"long\"\ntest = false\n";
+    workspace.write("one/Cargo.toml", &manifest);
+    workspace
+}
+
 #[test]
 fn endurance_tests_run_only_on_request() {
-    let folder = two_crates("endurance", "let _ = name;");
-    let test =
-        |name: &str| format!("#[test] fn {name}() {{ std::fs::write({name:?}, \"\").unwrap() }}");
-    let one = folder.join("one");
-    fs::create_dir(one.join("tests")).unwrap();
-    fs::write(one.join("tests/mixed.rs"), format!("#[ignore = \"endurance\"] {}", test("marked")))
-        .unwrap();
-    fs::write(one.join("tests/long.rs"), test("apart")).unwrap();
-    let manifest = fs::read_to_string(one.join("Cargo.toml")).unwrap();
-    fs::write(one.join("Cargo.toml"), manifest + "[[test]]\nname = \"long\"\ntest = false\n")
-        .unwrap();
-
+    let workspace = workspace_with_endurance_tests();
     let check = |arguments: &[&str], expected_to_run: &[&str], expected_text: &str| {
-        let mut command = from_make(arguments);
-        command.current_dir(&folder).env("CARGO_TARGET_DIR", folder.join("target"));
-        let output = text(&command.output().unwrap());
+        let output = text(&workspace.lab(arguments).output().unwrap());
 
         for name in ["marked", "apart"] {
-            let has_run = fs::remove_file(one.join(name)).is_ok();
+            let has_run = fs::remove_file(workspace.path("one").join(name)).is_ok();
             assert_eq!(has_run, expected_to_run.contains(&name), "{name}: {output}");
         }
         assert!(output.contains(expected_text), "{output}");
@@ -52,6 +56,4 @@ fn endurance_tests_run_only_on_request() {
         &[],
         "there are no endurance tests in everything",
     );
-
-    fs::remove_dir_all(&folder).unwrap();
 }

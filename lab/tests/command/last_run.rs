@@ -8,7 +8,8 @@ use std::process::Command;
 
 use super::misbehaving;
 
-/// Like a test of a cluster, it leaves a file, but on threads no log.
+/// The subject of `a_run_on_threads_has_no_log`. It fails only if that test runs it on threads.
+/// Like a test of a cluster, it then leaves a file, but no log.
 #[test]
 fn fails_on_threads() {
     let is_asked = std::env::var_os(misbehaving::VARIABLE).is_some();
@@ -32,6 +33,7 @@ struct Printed {
 impl Installation {
     fn new() -> Installation {
         let target = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        // This file marks the folder as a target folder of cargo.
         fs::write(target.path().join("CACHEDIR.TAG"), "").unwrap();
 
         let programs = target.path().join("debug");

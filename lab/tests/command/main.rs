@@ -24,6 +24,7 @@ mod same_cause;
 mod seed_slices;
 mod service;
 mod sweep;
+mod two_crates;
 mod usage_errors;
 
 use std::path::PathBuf;

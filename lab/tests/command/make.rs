@@ -16,7 +16,7 @@ struct Outcome {
     stderr: String,
 }
 
-fn outcome(output: &Output) -> Outcome {
+fn outcome_of(output: &Output) -> Outcome {
     let printed = String::from_utf8_lossy(&output.stdout);
     let printed = printed.split_whitespace().collect::<Vec<_>>().join(" ");
     Outcome {
@@ -41,7 +41,7 @@ fn make(arguments: &str, variables: &[(&str, &str)]) -> Option<Outcome> {
         println!("SKIPPED: make is not installed");
         return None;
     };
-    Some(outcome(&output))
+    Some(outcome_of(&output))
 }
 
 /// The outcome of a command that would run `lab` with these arguments, and has no warning.
@@ -83,7 +83,7 @@ fn variables_become_options() {
 fn lab_itself_takes_variables_but_none_from_the_environment() {
     let lab = |arguments: &str| {
         let mut lab = from_make(&arguments.split(' ').collect::<Vec<_>>());
-        outcome(&lab.env("LAB_DRY_RUN", "1").env("SEED", "5").output().unwrap())
+        outcome_of(&lab.env("LAB_DRY_RUN", "1").env("SEED", "5").output().unwrap())
     };
 
     let warning = "warning: SEED=5 in the environment is ignored: put it after the command\n";
@@ -135,7 +135,7 @@ fn mistakes_are_refused() {
 #[test]
 fn an_argument_without_effect_gets_a_warning() {
     // With this variable, make believes that another make has called it.
-    let called = [("MAKELEVEL", "1")];
+    let nested = [("MAKELEVEL", "1")];
     for (command, extra, variables) in [
         ("test-4c", "JOBS=4", &[][..]),
         ("test-4c", "LAB=4c", &[]),
@@ -144,9 +144,9 @@ fn an_argument_without_effect_gets_a_warning() {
         ("test-4b test-4c", "OUT=dist", &[]),
         ("example", "SEEDS=20", &[]),
         ("sweep LAB=4c FIRST=3", "SEED=4", &[]),
-        ("test-4c", "OUT=dist", &called),
-        ("test-4c", "LIST=yes", &called),
-        ("test", "LAB=4c", &called),
+        ("test-4c", "OUT=dist", &nested),
+        ("test-4c", "LIST=yes", &nested),
+        ("test", "LAB=4c", &nested),
     ] {
         let Some(Outcome { printed: plain, .. }) = make(command, variables) else { return };
         let Outcome { succeeded, printed: commands, stderr } =
@@ -155,8 +155,8 @@ fn an_argument_without_effect_gets_a_warning() {
         assert!(stderr.contains(extra.split('=').next().unwrap()), "{command} {extra}: {stderr}");
     }
 
-    let Some(of_caller) = make("sweep LAB=4c", &called) else { return };
-    assert_eq!(of_caller, clean_run("sweep --lab=4c"));
+    let Some(nested_sweep) = make("sweep LAB=4c", &nested) else { return };
+    assert_eq!(nested_sweep, clean_run("sweep --lab=4c"));
 }
 
 /// Other programs export the names of some options. Values that are meant for us still count.
@@ -180,10 +180,14 @@ fn make_ignores_the_variables_of_other_programs() {
         assert_eq!(make(target, &[(name, foreign)]).unwrap(), plain, "{name}");
         assert!(make(target, &[(name, ours)]).unwrap().printed.contains(ours), "{name}");
     }
+}
 
-    // Each rule takes only its own variables from the environment, and typed ones override them.
+/// Each rule takes only its own variables from the environment, and typed ones override them.
+#[test]
+fn a_rule_takes_its_own_variables_from_the_environment() {
     let exported = [("LAB", "4c"), ("RUN", "1"), ("LIST", "yes"), ("VERBOSE", "2"), ("SEEDS", "7")];
-    assert_eq!(make("test", &exported).unwrap(), clean_run("test --seeds=7"));
+    let Some(test) = make("test", &exported) else { return };
+    assert_eq!(test, clean_run("test --seeds=7"));
     assert_eq!(
         make("determinism LAB=2", &exported).unwrap(),
         clean_run("determinism --lab=2 --seeds=7")

@@ -2,33 +2,32 @@
 //! error.
 //!
 //! The command runs tests of this same binary. Those in [`misbehaving`] go wrong as their names
-//! say, most of them only under [`bad_seeds`](super::bad_seeds).
+//! say, most of them only under [`bad_seeds`].
 
 use std::process::{Output, Stdio};
 
-use super::{from_make, from_shell, misbehaving, text};
+use super::{
+    bad_seeds, from_make, from_shell, misbehaving, on_misbehaving, temporary, text, this_binary,
+};
 
 /// Runs `lab test --test filter` on this binary. Returns the result, and all its output as text.
-fn test(filter: &str, arguments: &[&str]) -> (Output, String) {
-    let this_binary = std::env::current_exe().unwrap();
-    let mut all = vec!["test", "--binary", this_binary.to_str().unwrap(), "--test", filter];
-    all.extend(arguments);
-    let output = from_make(&all).output().unwrap();
+fn run_tests(filter: &str, arguments: &[&str]) -> (Output, String) {
+    let output = on_misbehaving("test", filter, arguments);
     let text = text(&output);
     (output, text)
 }
 
 #[test]
 fn a_pass_prints_one_line() {
-    let (output, text) = test("misbehaving::counts_its_runs", &["--seed", "3"]);
+    let (output, text) = run_tests("misbehaving::counts_its_runs", &["--seed", "3"]);
     assert_eq!(output.status.code(), Some(0), "{text}");
     assert_eq!(text, "PASS: 1 tests passed, 0 failed; 0.0 s of cluster time, 0 RPCs\n");
 }
 
 #[test]
 fn a_failure_ends_with_the_command_that_repeats_it() {
-    let seed = super::bad_seeds()[0].to_string();
-    let (output, text) = test("misbehaving::panics", &["--seed", &seed]);
+    let seed = bad_seeds()[0].to_string();
+    let (output, text) = run_tests("misbehaving::panics", &["--seed", &seed]);
     assert_eq!(output.status.code(), Some(1), "{text}");
 
     let first = format!("FAIL panics (seed {seed}): bad luck after 1 draws at lab/tests/command/");
@@ -42,30 +41,29 @@ fn a_failure_ends_with_the_command_that_repeats_it() {
 
 #[test]
 fn a_run_under_the_default_seed_says_how_to_try_more() {
-    let (_, text) = test("misbehaving::counts_its_runs", &[]);
+    let (_, text) = run_tests("misbehaving::counts_its_runs", &[]);
     assert!(
         text.starts_with("Each test ran under one seed only. To try more, add SEEDS=20.\nPASS")
     );
 
-    let (_, text) = test("misbehaving::counts_its_runs", &["--seeds", "2"]);
+    let (_, text) = run_tests("misbehaving::counts_its_runs", &["--seeds", "2"]);
     assert!(!text.contains("one seed"), "{text}");
 }
 
 #[test]
 fn tests_are_named_and_listed_as_with_cargo() {
-    let this_binary = std::env::current_exe().unwrap();
     for selection in [&["exits_with"][..], &["TEST=exits_with"], &["--run", "-run=TestExitsWith"]] {
-        let mut lab = from_shell(&["test", "--binary", this_binary.to_str().unwrap(), "--list"]);
+        let mut lab = from_shell(&["test", "--binary", &this_binary(), "--list"]);
         let listed = text(&lab.args(selection).output().unwrap());
         assert_eq!(listed, "misbehaving::exits_with_0\nmisbehaving::is_plain_and_exits_with_0\n");
     }
 }
 
-/// Both tests fail at one line, and the random one would come first in a process.
+/// The tests in `same_cause` fail at the same line. The one with a random workload comes first by
+/// name, but the report should prefer a staged test, whose fixed scenario is easier to follow.
 #[test]
 fn each_failure_is_announced_and_the_staged_test_is_explained() {
-    let this_binary = std::env::current_exe().unwrap();
-    let mut lab = from_make(&["test", "--binary", this_binary.to_str().unwrap(), "same_cause::"]);
+    let mut lab = from_make(&["test", "--binary", &this_binary(), "same_cause::"]);
     let text = text(&lab.env("RUST_TEST_THREADS", "1").output().unwrap());
 
     for test in ["any_workload_fails", "staged_fails", "staged_fails_too"] {
@@ -77,10 +75,9 @@ fn each_failure_is_announced_and_the_staged_test_is_explained() {
 /// The reader may go away early, as in `lab test | head -1`.
 #[test]
 fn a_closed_pipe_is_not_reported_as_an_error() {
-    let this_binary = std::env::current_exe().unwrap();
     for test in ["misbehaving::panics", "misbehaving::counts_its_runs"] {
-        let binary = this_binary.to_str().unwrap();
-        let mut lab = from_make(&["test", "--binary", binary, "--test", test, "--seeds", "3"]);
+        let mut lab =
+            from_make(&["test", "--binary", &this_binary(), "--test", test, "--seeds", "3"]);
         let mut lab = lab.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         drop(lab.stdout.take());
         let output = lab.wait_with_output().unwrap();
@@ -94,10 +91,10 @@ fn a_closed_pipe_is_not_reported_as_an_error() {
 /// All seeds that fail for the same cause are reported as one failure.
 #[test]
 fn equal_failures_are_printed_once() {
-    let (output, text) = test("misbehaving::panics", &["--seeds", "40"]);
+    let (output, text) = run_tests("misbehaving::panics", &["--seeds", "40"]);
     assert_eq!(output.status.code(), Some(1), "{text}");
 
-    let bad = super::bad_seeds();
+    let bad = bad_seeds();
     let others = runner::some_of(&bad[1..]);
     assert!(text.contains(&format!("  the same under {others}\n")), "{text}");
     assert_eq!(text.matches("bad luck").count(), 1, "{text}");
@@ -108,7 +105,7 @@ fn equal_failures_are_printed_once() {
 #[test]
 fn a_process_that_exits_early_fails() {
     // The name selects this test alone, and not `is_plain_and_exits_with_0`.
-    let (output, text) = test("exits_with_0", &[]);
+    let (output, text) = run_tests("exits_with_0", &[]);
     assert_eq!(output.status.code(), Some(1), "{text}");
     assert!(
         text.contains("before all of its tests had finished (1 selected): exits_with_0"),
@@ -117,25 +114,23 @@ fn a_process_that_exits_early_fails() {
     assert!(text.contains("FAIL: 0 tests passed, 1 failed"), "{text}");
 
     // The only sign that a plain test has begun is the output of the test runner.
-    let (output, text) = test("misbehaving::is_plain_and_exits_with_0", &[]);
+    let (output, text) = run_tests("misbehaving::is_plain_and_exits_with_0", &[]);
     assert_eq!(output.status.code(), Some(1), "{text}");
     let expected = "(exit code 0) before all of its tests had finished (1 selected): \
                     misbehaving::is_plain_and_exits_with_0";
     assert!(text.contains(expected), "{text}");
 
     // It has not passed either if it prints the text that the test runner prints after a success.
-    let (output, text) = test("misbehaving::forges_a_result", &[]);
+    let (output, text) = run_tests("misbehaving::forges_a_result", &[]);
     assert_eq!(output.status.code(), Some(1), "{text}");
     assert!(text.contains("FAIL: 0 tests passed, 1 failed"), "{text}");
 }
 
-/// `lab test 2>&1 | less`. The test ends although nobody reads what it has printed.
+/// A test ends even if nobody reads its output yet, as with `lab test 2>&1 | less`.
 #[test]
 fn a_test_never_waits_for_the_reader() {
-    let this_binary = std::env::current_exe().unwrap();
-    let done = super::temporary("printed");
-    let arguments =
-        ["test", "--binary", this_binary.to_str().unwrap(), "--test", "prints_a_megabyte"];
+    let done = temporary("printed");
+    let arguments = ["test", "--binary", &this_binary(), "--test", "prints_a_megabyte"];
     let mut lab = from_make(&arguments);
     lab.env(misbehaving::VARIABLE, &done).stdout(Stdio::piped()).stderr(Stdio::piped());
     let lab = lab.spawn().unwrap();
@@ -154,12 +149,12 @@ fn a_test_never_waits_for_the_reader() {
     assert!(output.stdout.len() > 1_000_000 && output.stderr.len() > 1_000_000);
 }
 
-/// `lab log` would only loop or crash again.
+/// The usual advice to read the log is useless here, because `lab log` would loop or crash again.
 #[test]
 fn a_loop_or_an_overflow_leads_to_a_debugger() {
-    let seed = super::bad_seeds()[0].to_string();
+    let seed = bad_seeds()[0].to_string();
     for name in ["never_yields", "overflows_its_stack"] {
-        let (_, text) = test(name, &["--seed", &seed]);
+        let (_, text) = run_tests(name, &["--seed", &seed]);
         let advice = "see where the code loops or crashes: ";
         let command = text.lines().find_map(|line| line.strip_prefix(advice)).expect(&text);
         assert!(command.starts_with(&format!("LAB_SEED={seed} ")), "{text}");
@@ -170,14 +165,14 @@ fn a_loop_or_an_overflow_leads_to_a_debugger() {
 
 #[test]
 fn a_filter_without_a_test_names_similar_ones() {
-    let (output, text) = test("overflow_its_stack", &[]);
+    let (output, text) = run_tests("overflow_its_stack", &[]);
     assert_eq!(output.status.code(), Some(2), "{text}");
     let expected = "TEST=overflow_its_stack: no test name contains this text; \
                     similar: overflows_its_stack";
     assert!(text.starts_with(expected), "{text}");
 
     // A text that resembles no name gets some examples instead.
-    let (output, text) = test("$(exit 0) '\"", &[]);
+    let (output, text) = run_tests("$(exit 0) '\"", &[]);
     assert_eq!(output.status.code(), Some(2), "{text}");
     assert!(text.contains("no test name contains this text; there are "), "{text}");
 }
@@ -185,14 +180,14 @@ fn a_filter_without_a_test_names_similar_ones() {
 /// The options for the back end and the seeds are passed on as environment variables.
 #[test]
 fn the_variables_reach_the_tests() {
-    let (output, text) = test("misbehaving::prints_its_back_end", &["--backend", "threads"]);
+    let (output, text) = run_tests("misbehaving::prints_its_back_end", &["--backend", "threads"]);
     assert_eq!(output.status.code(), Some(0), "{text}");
     assert!(text.contains("the seed is None\n"), "{text}");
 
-    let (_, text) = test("misbehaving::prints_its_back_end", &["--seed", "77"]);
+    let (_, text) = run_tests("misbehaving::prints_its_back_end", &["--seed", "77"]);
     assert!(text.contains("the seed is Some(77)\n"), "{text}");
 
-    let (_, text) = test("misbehaving::prints_its_back_end", &["--seeds", "5"]);
+    let (_, text) = run_tests("misbehaving::prints_its_back_end", &["--seeds", "5"]);
     assert!(text.contains("prints_its_back_end: 5 seeds, 5 passed; 0 RPCs"), "{text}");
     assert_ne!(misbehaving::VARIABLE, "");
 }

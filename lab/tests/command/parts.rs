@@ -9,37 +9,40 @@ use std::process::Output;
 
 use super::{
     assert_result, bad_seeds, first_of_two_good_seeds, from_make, lab, on_misbehaving, temporary,
+    this_binary,
 };
 
 /// The folder of a sweep in two parts, which is removed when this value is dropped.
-struct Folder(PathBuf);
+struct Folder {
+    path: PathBuf,
+}
 
 impl Folder {
     fn new(name: &str) -> Folder {
-        Folder(temporary(name))
+        Folder { path: temporary(name) }
     }
 
     /// Sweeps two seeds from `first` on in two parts.
-    fn sweep(&self, first: u64, more: &[&str]) -> Output {
+    fn sweep(&self, first: u64, options: &[&str]) -> Output {
         let first = first.to_string();
         let mut arguments = vec!["--first", &first, "--seeds", "2", "--jobs", "1"];
-        arguments.extend(["--parts", "2", "--folder", self.0.to_str().unwrap()]);
-        arguments.extend(more);
+        arguments.extend(["--parts", "2", "--folder", self.path.to_str().unwrap()]);
+        arguments.extend(options);
         on_misbehaving("sweep", "misbehaving::panics", &arguments)
     }
 
     fn part(&self, number: u64) -> PathBuf {
-        self.0.join(format!("part-{number}-of-2.json"))
+        self.path.join(format!("part-{number}-of-2.json"))
     }
 
     fn merge(&self) -> Output {
-        lab(&["merge", self.0.to_str().unwrap()])
+        lab(&["merge", self.path.to_str().unwrap()])
     }
 }
 
 impl Drop for Folder {
     fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0); // it may never have been made
+        let _ = fs::remove_dir_all(&self.path); // it may never have been made
     }
 }
 
@@ -99,18 +102,10 @@ enum Code {
 
 /// Hunts for a few seconds from the seed `first` on, with the known failures in `file`.
 fn hunt(file: &Path, first: u64, code: Code) -> Output {
-    let this_binary = std::env::current_exe().unwrap();
-    let this_binary = this_binary.to_str().unwrap();
     let first = first.to_string();
-    let mut command = from_make(&[
-        "hunt",
-        "--binary",
-        this_binary,
-        "--test",
-        "misbehaving::panics",
-        "--canary",
-        "no",
-    ]);
+    let mut command = from_make(&["hunt", "--binary", &this_binary()]);
+    command.args(["--test", "misbehaving::panics", "--canary", "no"]);
+
     // On a busy machine, the report of a failure may take seconds.
     let minutes = if code == Code::Buggy { "0.1" } else { "0.02" };
     command.args(["--minutes", minutes, "--first", &first, "--file", file.to_str().unwrap()]);

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use super::{assert_result, bad_seeds, from_make, good_seed, lab, text, this_binary};
 
-/// Runs `lab` with a folder of its own for logs and traces. Several tests replay the same test under
-/// the same seed, and would otherwise overwrite each other's files.
+/// Runs `lab` with a folder of its own for logs and traces. Several tests replay the same test
+/// under the same seed, and would otherwise overwrite each other's files.
 struct IsolatedLab {
     folder: tempfile::TempDir,
 }

@@ -3,30 +3,30 @@
 //! The commands run the tests in [`misbehaving`](super::misbehaving), which go wrong as their names
 //! say under [`bad_seeds`]. They exit with 0 for a pass, 1 for a failure, and 2 for an error.
 
-use super::{
-    assert_result, bad_seeds, first_of_two_good_seeds, lab, on_misbehaving, temporary, text,
-};
+use std::fs;
 
-/// The seeds and the kinds of a test's failures in the JSON report of a sweep.
-fn failures(report: &serde_json::Value, test: &str) -> (Vec<u64>, Vec<String>) {
-    let all = report["failures"].as_array().unwrap();
-    let of_test = all.iter().filter(|failure| failure["test"] == test);
-    let field =
-        |failure: &serde_json::Value, name: &str| failure[name].as_str().unwrap().to_owned();
-    of_test.map(|failure| (failure["seed"].as_u64().unwrap(), field(failure, "kind"))).unzip()
+use serde_json::Value;
+
+use super::{assert_result, bad_seeds, first_of_two_good_seeds, lab, on_misbehaving, text};
+
+/// The entries about `test` in a list of a sweep's JSON report.
+fn entries_about<'a>(list: &'a Value, test: &str) -> Vec<&'a Value> {
+    list.as_array().unwrap().iter().filter(|entry| entry["test"] == test).collect()
 }
 
 /// If a run ends its process, only this run fails. All other seeds are still run.
 #[test]
 fn a_sweep_continues_after_a_worker_crashes() {
-    let json = temporary("sweep.json");
+    let folder = tempfile::tempdir().unwrap();
+    let json = folder.path().join("sweep.json");
+
     // Each endless loop takes the whole timeout, so the seeds end with the first good one after a
     // bad one.
     let mut bad = bad_seeds();
-    let last = (bad[0]..).find(|seed| !bad.contains(seed)).unwrap();
-    bad.retain(|seed| *seed < last);
+    let last_seed = (bad[0]..).find(|seed| !bad.contains(seed)).unwrap();
+    bad.retain(|seed| *seed < last_seed);
 
-    let count = last.to_string();
+    let count = last_seed.to_string();
     let output = on_misbehaving(
         "sweep",
         "misbehaving::",
@@ -34,9 +34,7 @@ fn a_sweep_continues_after_a_worker_crashes() {
     );
     let text = text(&output);
     assert_eq!(output.status.code(), Some(1), "{text}");
-    let report: serde_json::Value =
-        serde_json::from_str(&std::fs::read_to_string(&json).unwrap()).unwrap();
-    std::fs::remove_file(&json).unwrap();
+    let report: Value = serde_json::from_str(&fs::read_to_string(&json).unwrap()).unwrap();
 
     // Each test has run under all seeds, and has failed under exactly the bad ones.
     for (test, kind) in [
@@ -46,13 +44,17 @@ fn a_sweep_continues_after_a_worker_crashes() {
         ("panics", "task panic"),
         ("waits_for_ever", "deadlock"),
     ] {
-        let (seeds, kinds) = failures(&report, test);
+        let failures = entries_about(&report["failures"], test);
+        let seeds: Vec<u64> =
+            failures.iter().map(|failure| failure["seed"].as_u64().unwrap()).collect();
         assert_eq!(seeds, bad, "{test}\n{text}");
-        assert!(kinds.iter().all(|actual| actual == kind), "{test}: {kinds:?}\n{text}");
-        let tests = report["tests"].as_array().unwrap();
-        let sums = tests.iter().find(|sums| sums["test"] == test).unwrap();
-        assert_eq!(sums["runs"], last, "{test}");
-        assert_eq!(sums["passed"], last - bad.len() as u64, "{test}");
+        for failure in failures {
+            assert_eq!(failure["kind"], kind, "{test}\n{text}");
+        }
+
+        let totals = entries_about(&report["tests"], test)[0];
+        assert_eq!(totals["runs"], last_seed, "{test}");
+        assert_eq!(totals["passed"], last_seed - bad.len() as u64, "{test}");
     }
 
     // The summary quotes the stderr of a crash, groups the failures, and says how to repeat one.
@@ -68,26 +70,24 @@ fn a_sweep_continues_after_a_worker_crashes() {
 #[test]
 fn a_sweep_without_failures_is_a_success_and_its_parts_merge() {
     let first = first_of_two_good_seeds().to_string();
-    let parts = [temporary("1.json"), temporary("2.json")];
-    for (number, path) in parts.iter().enumerate() {
-        let part = format!("{}/2", number + 1);
+    let folder = tempfile::tempdir().unwrap();
+    let reports = ["1.json", "2.json"].map(|name| folder.path().join(name));
+    let [one, two] = reports.each_ref().map(|path| path.to_str().unwrap());
+
+    // Each half of the sweep runs one of the two seeds.
+    for (part, report) in [("1/2", one), ("2/2", two)] {
         let output = on_misbehaving(
             "sweep",
             "misbehaving::panics",
-            &["--first", &first, "--seeds", "2", "--part", &part, "--json", path.to_str().unwrap()],
+            &["--first", &first, "--seeds", "2", "--part", part, "--json", report],
         );
         assert_eq!(output.status.code(), Some(0), "{}", text(&output));
     }
 
-    let [one, two] = parts.each_ref().map(|path| path.to_str().unwrap());
     let output = lab(&["merge", one, two]);
     assert_result(&output, 0, "PASS: 2 of 2 runs passed");
     let marks = "1 of 2 coverage points reached; never reached:\n    misbehaving: nothing at all\n";
     assert!(text(&output).contains(marks), "{}", text(&output));
-
-    for path in &parts {
-        std::fs::remove_file(path).unwrap();
-    }
 }
 
 #[test]

@@ -2,6 +2,9 @@
 //!
 //! These tests examine a [`Plan`], which is a handout in memory. A test that searches texts also
 //! requires a minimum number of hits, so that a broken search cannot pass by finding nothing.
+//!
+//! Parts are named as on the command line: `4` is a lab, `4a` one of its parts, and `kv3` the
+//! *classic lab*, an older form of the key/value service.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -22,6 +25,11 @@ fn plans() -> impl Iterator<Item = (Track, Plan)> {
     Track::ALL.into_iter().flat_map(both)
 }
 
+/// Whether the handout has this file or folder.
+fn has_path(plan: &Plan, path: &str) -> bool {
+    plan.files.keys().any(|file| file.starts_with(path))
+}
+
 /// The paths and the texts of the files with this extension.
 fn texts<'a>(plan: &'a Plan, extension: &str) -> impl Iterator<Item = (&'a Path, &'a str)> {
     plan.files
@@ -37,18 +45,17 @@ fn enclosed(text: &str, opening: char, closing: char) -> impl Iterator<Item = &s
 
 #[test]
 fn a_handout_has_only_the_labs_that_were_asked_for() {
-    for (labs, solved, has_1, has_5) in [
-        ("4", Some("2-3"), false, false),
-        ("1", None, true, false),
-        ("5b", None, false, true),
-        ("3", Some("1-2,4-5"), true, true),
+    for (labs, solved, optional_crates) in [
+        ("4", Some("2-3"), &[][..]),
+        ("1", None, &["mapreduce"]),
+        ("5b", None, &["shardkv"]),
+        ("3", Some("1-2,4-5"), &["mapreduce", "shardkv"]),
     ] {
         let plan = plan(Track::Course, labs, solved);
         let text = |path: &str| plan.files[Path::new(path)].text();
-        for (name, guide, wanted) in
-            [("mapreduce", "1-mapreduce.md", has_1), ("shardkv", "5-shards.md", has_5)]
-        {
-            assert_eq!(plan.files.keys().any(|path| path.starts_with(name)), wanted, "{labs}");
+        for (name, guide) in [("mapreduce", "1-mapreduce.md"), ("shardkv", "5-shards.md")] {
+            let wanted = optional_crates.contains(&name);
+            assert_eq!(has_path(&plan, name), wanted, "{labs}");
             for path in ["Cargo.toml", "lab/src/parts.rs"] {
                 assert_eq!(text(path).contains(&format!("{name:?}")), wanted, "{labs}: {path}");
             }
@@ -89,11 +96,7 @@ fn the_classic_lab_comes_only_on_request_and_without_our_sessions() {
         let plan = plan(Track::Course, labs, solved);
         let text = |path: &str| plan.files[Path::new(path)].text();
         for path in ["kvraft/src/append", "kvraft/tests/lab/append", "docs/labs/classic.md"] {
-            assert_eq!(
-                plan.files.keys().any(|file| file.starts_with(path)),
-                has_lab,
-                "{labs}: {path}"
-            );
+            assert_eq!(has_path(&plan, path), has_lab, "{labs}: {path}");
         }
         assert_eq!(text("kvraft/src/lib.rs").contains("mod append;"), has_lab, "{labs}");
         assert_eq!(text("docs/labs/overview.md").contains("classic"), has_lab, "{labs}");
@@ -101,15 +104,19 @@ fn the_classic_lab_comes_only_on_request_and_without_our_sessions() {
         let of_kvraft = text("editable.txt").lines().filter(|line| line.starts_with("kvraft"));
         assert_eq!(of_kvraft.collect::<String>(), editable, "{labs}");
 
-        // The library's own solution, which uses sessions, must not be shipped or even mentioned.
-        for (path, file) in &plan.files {
-            let is_from_library = ["kvraft/src/append", "rsm/src/extensions"]
-                .iter()
-                .any(|folder| file.source.starts_with(folder));
-            let mentions_sessions =
-                ["sessions::", "SESSION_WINDOW"].iter().any(|name| file.text().contains(name));
-            assert!(!is_from_library && !mentions_sessions, "{labs}: {}", path.display());
-        }
+        assert_no_sessions(&plan, labs);
+    }
+}
+
+/// The library's own solution, which uses sessions, must not be shipped or even mentioned.
+fn assert_no_sessions(plan: &Plan, labs: &str) {
+    for (path, file) in &plan.files {
+        let is_from_library = ["kvraft/src/append", "rsm/src/extensions"]
+            .iter()
+            .any(|folder| file.source.starts_with(folder));
+        let mentions_sessions =
+            ["sessions::", "SESSION_WINDOW"].iter().any(|name| file.text().contains(name));
+        assert!(!is_from_library && !mentions_sessions, "{labs}: {}", path.display());
     }
 }
 
@@ -205,22 +212,30 @@ fn the_readme_begins_with_the_first_open_part() {
     }
 }
 
-/// A quoted word with a `/` that begins with a folder of the handout is the path of a file.
+/// Whether a text in backticks is a path or a command that the handout lacks. It counts as a path
+/// if it begins with a folder of the handout.
+fn names_something_missing(plan: &Plan, quoted: &str) -> bool {
+    if let Some((folder, _)) = quoted.split_once('/')
+        && !folder.is_empty()
+        && has_path(plan, folder)
+    {
+        let is_single_path = !quoted.contains([' ', '*']);
+        let learner_may_create_it = plan.is_editable(Path::new(quoted));
+        return is_single_path && !has_path(plan, quoted) && !learner_may_create_it;
+    }
+    quoted.starts_with("make ") || quoted.starts_with("cargo handout")
+}
+
 #[test]
 fn documents_name_no_command_and_no_file_that_the_handout_lacks() {
     for (track, plan) in plans() {
-        let has = |path: &str| plan.files.keys().any(|file| file.starts_with(path));
-        let is_missing = |quoted: &&str| match quoted.split_once('/') {
-            Some((folder, _)) if !folder.is_empty() && has(folder) => {
-                !has(quoted) && !plan.is_editable(Path::new(quoted)) && !quoted.contains([' ', '*'])
-            }
-            _ => quoted.starts_with("make ") || quoted.starts_with("cargo handout"),
-        };
-
         let mut missing = BTreeSet::new();
         for (path, page) in texts(&plan, "md") {
-            missing
-                .extend(enclosed(page, '`', '`').filter(is_missing).map(|quoted| (path, quoted)));
+            for quoted in enclosed(page, '`', '`') {
+                if names_something_missing(&plan, quoted) {
+                    missing.insert((path, quoted));
+                }
+            }
         }
         assert_eq!(missing, BTreeSet::new(), "{}", track.name());
     }

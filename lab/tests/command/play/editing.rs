@@ -1,0 +1,140 @@
+//! Changing the schedule on the page of `lab play`, with the mouse and with the keyboard.
+//!
+//! Each server has a *lane*, on which a fault is drawn as a *block*. New faults go to the *marker*,
+//! which starts on the leader's lane. No test depends on which server that is. Without a browser,
+//! the tests are skipped.
+
+use serde_json::{Value, json};
+
+use super::page::{NO_MODIFIER, Page, SHIFT};
+
+/// The time of the marker on a new page.
+const MARKER_START_MS: u64 = 1500;
+const MARKER_START_NS: u64 = MARKER_START_MS * 1_000_000;
+
+/// How long a new pause lasts.
+const PAUSE_MS: u64 = 500;
+
+/// A learner's first minute on the page.
+#[test]
+fn a_crash_shows_who_takes_over_and_a_dragged_block_changes_it() {
+    let Some(mut page) = Page::open() else { return };
+    let leaders_after_crash = crash_the_leader(&mut page);
+    let dragged_to_ms = postpone_the_crash(&mut page);
+
+    // Dragging the block's right end to the left shortens the crash, which has lasted a second.
+    page.drag_end_of_block(-60.0);
+    assert_eq!(page.first_fault_start_ms(), dragged_to_ms, "the other end stays");
+    assert!(page.first_fault_duration_ms() < 900);
+
+    // Undo both drags, and then redo the first.
+    page.press("u", NO_MODIFIER);
+    page.press("u", NO_MODIFIER);
+    assert_eq!(page.first_fault_start_ms(), MARKER_START_MS);
+    assert_eq!(page.leaders(), leaders_after_crash);
+    page.press("U", SHIFT);
+    assert_eq!(page.first_fault_start_ms(), dragged_to_ms);
+
+    isolate_server_2(&mut page);
+    page.assert_no_script_errors();
+}
+
+/// Follows the page's first hint, and checks that another server takes over. Returns all leaders of
+/// the new run.
+fn crash_the_leader(page: &mut Page) -> Vec<String> {
+    let [first] = &page.leaders()[..] else { panic!("one server leads from the start on") };
+    let (server, _term) = first.split_once('@').unwrap();
+    let hint = page.hint();
+    assert!(hint.contains(&format!("{server} leads. Click")), "{hint}");
+
+    page.click_tool("crash");
+    let leaders = page.leaders();
+    assert!(leaders.len() >= 2 && leaders[0] == *first && leaders[1] != *first, "{leaders:?}");
+    assert_eq!(page.divergence_ns(), MARKER_START_NS, "earlier events are unchanged");
+    assert!(page.hint().contains("took over after"));
+    leaders
+}
+
+/// Drags the crash to the right, and checks that the run follows. Returns its new time.
+fn postpone_the_crash(page: &mut Page) -> u64 {
+    // 200 pixels are roughly a second, depending on the layout.
+    page.drag_block(200.0);
+    let start_ms = page.first_fault_start_ms();
+    assert!((2200..3200).contains(&start_ms), "{start_ms}");
+    assert_eq!(page.state_during_first_fault(), "down");
+
+    // The run is compared with the one before the whole drag, not with the drag's previous step.
+    assert_eq!(page.divergence_ns(), MARKER_START_NS);
+    start_ms
+}
+
+/// Adds a second fault by clicking on a lane and pressing a key, which acts where the mouse is.
+fn isolate_server_2(page: &mut Page) {
+    page.click_lane(2, 3000);
+    assert_eq!(page.marker_server(), 2);
+    assert!((2975..3025).contains(&page.marker_ms()), "a click is exact to a few pixels");
+
+    page.press("x", NO_MODIFIER);
+    let fault = &page.schedule()["faults"][1];
+    assert_eq!(fault["kind"], "isolate");
+    assert_eq!(fault["who"]["server"], 2);
+}
+
+#[test]
+fn everything_works_with_the_keyboard() {
+    let Some(mut page) = Page::open() else { return };
+
+    // Move the marker.
+    page.tab_until("focused === marker");
+    let before_ms = page.marker_ms();
+    page.press("ArrowRight", NO_MODIFIER);
+    page.press("ArrowDown", NO_MODIFIER);
+    let at_ms = page.marker_ms();
+    assert!(at_ms > before_ms, "{at_ms}, {before_ms}");
+
+    // Pause the server there.
+    let who = json!({ "server": page.marker_server() });
+    page.press("p", NO_MODIFIER);
+    let pause = json!({ "at_ms": at_ms, "lasts_ms": PAUSE_MS, "kind": "pause", "who": who });
+    assert_eq!(page.schedule()["faults"][0], pause);
+
+    // Move the new block to an earlier time, and make it longer.
+    page.tab_until("focused.className === 'block faults'");
+    page.press("ArrowLeft", NO_MODIFIER);
+    page.press("ArrowRight", SHIFT);
+    assert!(page.first_fault_start_ms() < at_ms);
+    assert!(page.first_fault_duration_ms() > PAUSE_MS);
+
+    // Remove it.
+    page.press("Delete", NO_MODIFIER);
+    assert_eq!(page.schedule()["faults"], json!([]));
+
+    // Go on to the next seed, whose run is not compared with the one before.
+    page.press("n", NO_MODIFIER);
+    assert_eq!(page.schedule()["seed"], 2);
+    assert_eq!(page.divergence_ns(), Value::Null);
+    page.assert_no_script_errors();
+}
+
+/// The script tries every kind of fault, and lists those that break this rule.
+#[test]
+fn a_new_fault_does_not_change_earlier_events() {
+    let Some(mut page) = Page::open() else { return };
+    assert_eq!(page.value(include_str!("early_divergences.js")), json!([]));
+}
+
+/// Prints the time from a change to the new picture. There is no bound, because other tests may
+/// keep the machine busy.
+///
+/// `cargo test -p lab --test command -- --ignored --nocapture play::editing::times`
+#[test]
+#[ignore = "endurance"]
+fn times() {
+    let Some(mut page) = Page::open() else { return };
+    let measure = include_str!("median_latency.js");
+    for (servers, seconds) in [(3, 10), (5, 20)] {
+        let median = page.number(&format!("({measure})({servers}, {seconds})"));
+        assert!(median > 0.0);
+        println!("{servers} servers, {seconds} s: {median:.0} ms from a change to the picture");
+    }
+}

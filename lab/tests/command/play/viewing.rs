@@ -1,0 +1,161 @@
+//! What the page of `lab play` shows, in windows of several sizes. Without a browser, the tests are
+//! skipped.
+//!
+//! The page draws a timeline on `canvas`, with one lane for each server. The JavaScript in this
+//! file uses these globals of the page:
+//!
+//! - `plan` is the schedule, and `D` is the data of its run.
+//! - `width` and `height` are the size of the last drawing, and `waiting` says that another is due.
+//! - `time(x)` is the time at a pixel, in nanoseconds. The lanes begin at the pixel `GUTTER`.
+//! - `$(id)` finds an element.
+
+use std::fs;
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use super::page::{BLOCK, Page};
+
+struct Window {
+    width: u32,
+    height: u32,
+    is_phone: bool,
+}
+
+const PROJECTOR: Window = Window { width: 1920, height: 1080, is_phone: false };
+const LAPTOP: Window = Window { width: 1024, height: 768, is_phone: false };
+const LOW_LAPTOP: Window = Window { width: 1366, height: 650, is_phone: false };
+const PHONE: Window = Window { width: 390, height: 844, is_phone: true };
+const DOCUMENT: Window = Window { width: 1100, height: 620, is_phone: false };
+
+fn resize(page: &mut Page, window: &Window) {
+    page.browser.resize(window.width, window.height, window.is_phone);
+}
+
+/// A scene is a prepared schedule, with a story whose steps describe its run.
+#[test]
+fn the_scene_opens_on_its_story() {
+    let Some(mut page) = Page::open() else { return };
+    resize(&mut page, &LOW_LAPTOP);
+    assert_eq!(page.value("START.scenes.length"), 2, "each scene needs claims");
+
+    // Select something in the first run, and then choose the second scene from the menu.
+    page.value("select(states[0]); scenes.value = 1; scenes.onchange()");
+    page.browser.wait_for("!running && !next && !waiting && canvas.clientHeight === height");
+
+    let visible_ms = "[time(GUTTER), time(width)].map((t) => Math.round(t / MS))";
+    assert_eq!(page.value(visible_ms), page.value("plan.view_ms"));
+    let story = page.value("$('story').innerText").to_string();
+    for words in ["S3 and S4 are cut off", "and wins none", "steps down"] {
+        assert!(story.contains(words), "{words} in {story}");
+    }
+
+    for claim in [
+        // Neither the comparison with the first run nor the selection in it remains.
+        "split === null && $('details').textContent === describe(null)",
+        // The steps of the story are drawn, and the last of the five lanes fits.
+        "steps.filter((step) => step.t > time(GUTTER)).every((step) => step.at)",
+        "y(4) + laneHeight(lanes[4]) <= height",
+        // Heartbeats are hidden unless the story mentions them, and the legend names the votes.
+        "!calls.some((call) => call.heartbeat && shown(call) && !mentioned.has(call))",
+        "$('arrows').innerText.includes('RequestVote')",
+        // Few buttons are visible.
+        "[...document.querySelectorAll('header button')].filter((b) => b.offsetWidth).length < 12",
+    ] {
+        assert_eq!(page.value(claim), true, "{claim}");
+    }
+    page.assert_no_script_errors();
+}
+
+#[test]
+fn windows_of_all_sizes_have_room_for_the_lanes() {
+    let Some(mut page) = Page::open() else { return };
+    page.click_tool("crash");
+
+    for window in [PROJECTOR, LAPTOP, PHONE] {
+        resize(&mut page, &window);
+        let is_redrawn =
+            "canvas.clientWidth === width && canvas.clientHeight === height && !waiting";
+        page.browser.wait_for(is_redrawn);
+
+        let width = window.width;
+        let overflow = page.number("document.documentElement.scrollWidth - innerWidth");
+        assert!(overflow <= 0.0, "{width}: the page is {overflow} pixels too wide");
+        let lanes_height = page.number("canvas.clientHeight");
+        assert!(lanes_height > 250.0, "{width}: the lanes have only {lanes_height} pixels");
+        let (end_of_crash, _) = page.browser.point(BLOCK, 1.0);
+        assert!(end_of_crash < f64::from(width), "{width}: the crash is cut off");
+    }
+
+    // On the phone, spreading two fingers zooms in.
+    page.browser.call("Emulation.setTouchEmulationEnabled", json!({ "enabled": true }));
+    let scale_before = page.number("scale");
+    spread_two_fingers(&mut page);
+    assert!(page.number("scale") > scale_before, "{scale_before}");
+}
+
+fn spread_two_fingers(page: &mut Page) {
+    let (x, y) = page.browser.point("canvas", 0.6);
+    let fingers =
+        |by: f64| json!([{ "x": x - by, "y": y, "id": 0 }, { "x": x + by, "y": y, "id": 1 }]);
+    touch(page, "touchStart", &fingers(20.0));
+    touch(page, "touchMove", &fingers(60.0));
+    touch(page, "touchEnd", &json!([]));
+}
+
+fn touch(page: &mut Page, event: &str, fingers: &Value) {
+    page.browser.call("Input.dispatchTouchEvent", json!({ "type": event, "touchPoints": fingers }));
+}
+
+/// The page shows broken rules, and the first one as the failure.
+#[test]
+fn broken_rules_are_shown() {
+    let Some(mut page) = Page::open() else { return };
+
+    // A correct Raft breaks no rule, so add a log line at 2 s. It names its target and its text by
+    // their indexes.
+    page.value(
+        r#"swap({
+            ...D,
+            targets: [...D.targets, "broken rule"],
+            texts: [...D.texts, "commit rule: early"],
+            lines: [...D.lines, [1, 2e9, D.targets.length, D.texts.length]],
+        })"#,
+    );
+    assert_eq!(page.value("rules.textContent"), "✖ 2.00 s  commit rule: early");
+    assert_eq!(page.value("$('verdict').textContent"), "fail");
+
+    page.browser.click("rules.firstChild");
+    assert!(page.value("$('details').textContent").to_string().contains("commit rule: early"));
+}
+
+/// `make record` draws the picture of docs/testing/playground.md.
+#[test]
+fn the_picture_in_the_documents_as_recorded() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/pictures/play.png");
+    if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
+        let Some(mut page) = Page::open() else { return };
+        resize(&mut page, &DOCUMENT);
+        page.click_tool("crash");
+        page.browser.wait_for("canvas.clientHeight === height");
+        let picture = page.browser.call("Page.captureScreenshot", json!({ "format": "png" }));
+        fs::write(&path, decode_base64(picture["data"].as_str().unwrap())).unwrap();
+    }
+
+    let picture = fs::read(&path).unwrap();
+    assert!(picture.starts_with(b"\x89PNG") && picture.len() < 200_000, "{} bytes", picture.len());
+}
+
+fn decode_base64(text: &str) -> Vec<u8> {
+    const DIGITS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    let digits: Vec<u32> = text.chars().filter_map(|c| Some(DIGITS.find(c)? as u32)).collect();
+
+    // Four digits of six bits fill the low three bytes of a `u32`. The last chunk may be shorter.
+    let mut bytes = Vec::new();
+    for chunk in digits.chunks(4) {
+        let bits = chunk.iter().fold(0, |bits, digit| bits << 6 | digit);
+        let padded = bits << (6 * (4 - chunk.len()));
+        bytes.extend(&padded.to_be_bytes()[1..chunk.len()]);
+    }
+    bytes
+}
