@@ -14,7 +14,7 @@
 mod environment;
 mod make;
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -57,18 +57,18 @@ pub fn translate(program: &Command, mut arguments: Vec<OsString>) -> Result<Vec<
     let make_start = arguments.iter().position(|argument| argument == "--make");
     let make_arguments = make_start.map(|start| arguments.split_off(start));
     let head_length = if subcommand.is_some() { 2 } else { 1 };
-    let own = arguments.split_off(head_length.min(arguments.len()));
-    let (words, mut variables) = separate(command, own);
+    let tail = arguments.split_off(head_length.min(arguments.len()));
+    let (ordinary_arguments, mut variables) = extract_variables(command, tail);
     if let Some(make_arguments) = &make_arguments {
-        variables = make::variables(command, &words, variables, &make_arguments[1..])?;
+        variables = make::variables(command, &ordinary_arguments, variables, &make_arguments[1..])?;
     }
 
-    // Options go first, because the words may contain `--`.
+    // Options go first, because the other arguments may contain `--`.
     for variable in &variables {
         let option = variable.option(command).ok_or_else(|| variable.describe_unknown(command))?;
         arguments.extend(variable.as_argument(option));
     }
-    arguments.extend(words);
+    arguments.extend(ordinary_arguments);
 
     if make_arguments.is_none() {
         warn_of_environment(command, &arguments);
@@ -79,9 +79,10 @@ pub fn translate(program: &Command, mut arguments: Vec<OsString>) -> Result<Vec<
 /// Only make takes options from the environment. Whoever is used to `SEED=17 make test-4c` could
 /// otherwise see a pass under another seed, and take it for a fix.
 fn warn_of_environment(command: &Command, arguments: &[OsString]) {
-    let longs =
-        arguments.iter().filter_map(|word| word.to_str()?.strip_prefix("--")?.split('=').next());
-    let given: Vec<&Arg> = longs.filter_map(|long| find(command, long)).collect();
+    let given: Vec<&Arg> = arguments
+        .iter()
+        .filter_map(|argument| find_option(command, long_name(argument)?))
+        .collect();
 
     for variable in environment::read_selection() {
         if variable.option(command).is_some_and(|option| !given.contains(&option)) {
@@ -92,10 +93,18 @@ fn warn_of_environment(command: &Command, arguments: &[OsString]) {
     }
 }
 
+/// The `seed` in `--seed` or `--seed=1`.
+fn long_name(argument: &OsStr) -> Option<&str> {
+    argument.to_str()?.strip_prefix("--")?.split('=').next()
+}
+
 /// Splits arguments into those for clap and the variables. The value of an option is no variable,
 /// even if it contains `=`, and neither is the name of a file.
-fn separate(command: &Command, arguments: Vec<OsString>) -> (Vec<OsString>, Vec<Variable>) {
-    let mut words = Vec::new();
+fn extract_variables(
+    command: &Command,
+    arguments: Vec<OsString>,
+) -> (Vec<OsString>, Vec<Variable>) {
+    let mut ordinary_arguments = Vec::new();
     let mut variables = Vec::new();
     let mut is_value = false;
     for argument in arguments {
@@ -104,15 +113,15 @@ fn separate(command: &Command, arguments: Vec<OsString>) -> (Vec<OsString>, Vec<
             if is_value || Path::new(text).exists() { None } else { Variable::parse(text) };
 
         // After an option such as `--file`, the next argument is its value.
-        let option = text.strip_prefix("--").and_then(|long| find(command, long));
+        let option = text.strip_prefix("--").and_then(|long| find_option(command, long));
         is_value = option.is_some_and(|option| option.get_action().takes_values());
         match variable {
             Some(variable) if variable.value.is_empty() => {}
             Some(variable) => variables.push(variable),
-            None => words.push(argument),
+            None => ordinary_arguments.push(argument),
         }
     }
-    (words, variables)
+    (ordinary_arguments, variables)
 }
 
 /// `SEEDS=20`. As in make, a variable with an empty value counts as not given.
@@ -133,33 +142,38 @@ impl Variable {
     /// The option for which it stands, if `command` has one.
     fn option<'a>(&self, command: &'a Command) -> Option<&'a Arg> {
         let long = self.name.to_lowercase().replace('_', "-");
-        if self.name == capitals(&long) { find(command, &long) } else { None }
+        if self.name == capitals(&long) { find_option(command, &long) } else { None }
     }
 
     /// The argument for clap; `None` for a flag that it turns off.
     fn as_argument(&self, option: &Arg) -> Option<OsString> {
         let mut argument = match option.get_long() {
             Some(long) if !option.get_action().takes_values() => {
-                let is_off =
-                    ["no", "n", "false", "off", "0"].contains(&&*self.value.to_lowercase());
-                return (!is_off).then(|| format!("--{long}").into());
+                return if self.is_off() { None } else { Some(format!("--{long}").into()) };
             }
             Some(long) => OsString::from(format!("--{long}=")),
             None => OsString::new(),
         };
 
         // zsh leaves the `~` of `OUT=~/labs` as it is.
-        match self.value.strip_prefix("~/").zip(std::env::home_dir()) {
-            Some((path, home)) => argument.push(home.join(path)),
-            None => argument.push(&self.value),
+        if let Some(path) = self.value.strip_prefix("~/")
+            && let Some(home) = std::env::home_dir()
+        {
+            argument.push(home.join(path));
+        } else {
+            argument.push(&self.value);
         }
         Some(argument)
+    }
+
+    fn is_off(&self) -> bool {
+        matches!(self.value.to_lowercase().as_str(), "no" | "n" | "false" | "off" | "0")
     }
 
     /// The error message for a variable that stands for no option of `command`.
     fn describe_unknown(&self, command: &Command) -> String {
         self.misspelling(command).unwrap_or_else(|| {
-            let accepted = names(command, |_| true);
+            let accepted = list_variables(command, |_| true);
             format!(
                 "{self} is no option of this command, which takes {accepted}; an environment \
                  variable belongs in front of the command"
@@ -172,10 +186,14 @@ impl Variable {
     fn misspelling(&self, command: &Command) -> Option<String> {
         let name = capitals(&self.name);
         let singular = name.strip_suffix('S').unwrap_or(&name).to_owned();
-        let near = [name.clone(), name + "S", singular];
-        let mut near = near.into_iter().map(|name| Variable { name, ..self.clone() });
-        let meant = near.find(|candidate| candidate.option(command).is_some())?;
-        Some(format!("there is no option {}: use {meant}", self.name))
+        let plural = format!("{name}S");
+        for name in [name, plural, singular] {
+            let meant = Variable { name, value: self.value.clone() };
+            if meant.option(command).is_some() {
+                return Some(format!("there is no option {}: use {meant}", self.name));
+            }
+        }
+        None
     }
 }
 
@@ -187,25 +205,27 @@ impl std::fmt::Display for Variable {
 
 /// The options that a variable can set, each with its long name. The only positional argument among
 /// them is `name`, as in `make new-service NAME=votes`.
-fn options(command: &Command) -> impl Iterator<Item = (&str, &Arg)> {
-    command.get_arguments().filter(|option| !option.is_hide_set()).filter_map(|option| {
-        let long = option.get_long().or((option.get_id() == "name").then_some("name"));
-        Some((long?, option))
+fn settable_options(command: &Command) -> impl Iterator<Item = (&str, &Arg)> {
+    let visible = command.get_arguments().filter(|option| !option.is_hide_set());
+    visible.filter_map(|option| match option.get_long() {
+        Some(long) => Some((long, option)),
+        None if option.get_id() == "name" => Some(("name", option)),
+        None => None,
     })
 }
 
 /// The option with this long name or alias.
-fn find<'a>(command: &'a Command, long: &str) -> Option<&'a Arg> {
+fn find_option<'a>(command: &'a Command, long: &str) -> Option<&'a Arg> {
     let is_alias = |option: &Arg| option.get_all_aliases().is_some_and(|all| all.contains(&long));
-    options(command)
+    settable_options(command)
         .find(|(name, option)| *name == long || is_alias(option))
         .map(|(_, option)| option)
 }
 
 /// The variables of the options that are `wanted`, for a message.
-fn names(command: &Command, wanted: impl Fn(&Arg) -> bool) -> String {
-    let names = options(command).filter(|(_, option)| wanted(option));
-    let names: Vec<String> = names.map(|(long, _)| capitals(long)).collect();
+fn list_variables(command: &Command, wanted: impl Fn(&Arg) -> bool) -> String {
+    let options = settable_options(command).filter(|(_, option)| wanted(option));
+    let names: Vec<String> = options.map(|(long, _)| capitals(long)).collect();
     if names.is_empty() { "no options".to_owned() } else { names.join(" ") }
 }
 

@@ -16,11 +16,11 @@ use std::ffi::OsString;
 
 use clap::{Arg, Command};
 
-use crate::{Variable, capitals, environment, names};
+use crate::{Variable, capitals, environment, list_variables};
 
 /// The beginnings of variables that programs read from their environment, as in
 /// `make test-4c RUST_LOG=debug`.
-const FOR_PROGRAMS: [&str; 8] =
+const PROGRAM_PREFIXES: [&str; 8] =
     ["LAB_", "RUST", "CARGO", "CLUSTER_", "KVD_", "PORCUPINE_", "UPDATE_GOLDENFILES", "NO_COLOR"];
 
 /// Without these, a command still does what was meant.
@@ -108,7 +108,7 @@ pub(crate) fn variables(
 
     // `make test 4b 4c` means `make test LAB=4b,4c`.
     let lab = Variable { name: "LAB".to_owned(), value: parts.join(",") };
-    if !parts.is_empty() && lab.option(command).is_some_and(|option| rule.is_free(option)) {
+    if !parts.is_empty() && lab.option(command).is_some_and(|option| rule.leaves_to_user(option)) {
         if let Some(other) = typed.iter().find(|given| given.name == lab.name) {
             return Err(format!("{} and {other} both name a part: leave one out", lab.value));
         }
@@ -139,21 +139,21 @@ fn without_aliases(
 }
 
 impl Rule<'_> {
-    /// Whether the recipe leaves this option to the user.
-    fn is_free(&self, option: &Arg) -> bool {
+    /// The user may set every option, except for the part if the recipe names one.
+    fn leaves_to_user(&self, option: &Arg) -> bool {
         self.part.is_none() || option.get_long() != Some("lab")
     }
 
     /// The variables of a calling make are trusted no more than those of the environment. For
     /// example, its `LAB` must not reduce `make test` to one part.
     fn takes(&self, variable: &Variable) -> bool {
-        variable.option(self.command).is_some_and(|option| self.is_free(option))
+        variable.option(self.command).is_some_and(|option| self.leaves_to_user(option))
             && (self.reason != Reason::Called || environment::rule_takes(self.name, &variable.name))
     }
 
     /// Refuses a variable that the rule does not take, or warns of it.
     fn reject(&self, variable: &Variable) -> Result<(), String> {
-        if FOR_PROGRAMS.iter().any(|start| variable.name.starts_with(start)) {
+        if PROGRAM_PREFIXES.iter().any(|start| variable.name.starts_with(start)) {
             return Ok(());
         }
         match self.objection_to(variable) {
@@ -167,11 +167,11 @@ impl Rule<'_> {
 
     fn objection_to(&self, variable: &Variable) -> Objection {
         let name = &variable.name;
-        let takes = names(self.command, |option| self.is_free(option));
-        let takes = format!("`make {}` takes {takes}", self.name);
+        let accepted = list_variables(self.command, |option| self.leaves_to_user(option));
+        let takes = format!("`make {}` takes {accepted}", self.name);
 
         let option = variable.option(self.command);
-        if option.is_some_and(|option| self.is_free(option)) {
+        if option.is_some_and(|option| self.leaves_to_user(option)) {
             Objection::Remark(format!(
                 "{variable} has no effect, because it may belong to the caller"
             ))

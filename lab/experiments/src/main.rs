@@ -8,7 +8,7 @@
 //!
 //! A *scene* is a scripted run that provokes the failure, and its *story* lists what happened.
 //!
-//! The switches are those of the gallery, so only the first experiment has to wait for the
+//! A *switch* turns a change on at run time, so only the first experiment has to wait for the
 //! compiler. All files are written to `target/experiments`.
 //!
 //! Exit codes: 0 if the experiments go as the book says; 1 if one does not; 2 for other errors.

@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::io::ErrorKind;
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
@@ -13,8 +14,67 @@ use crate::{page, run, story};
 
 const PICTURE: &str = "docs/pictures/timeline.png";
 
-/// The key, the value and the two leaders of the example.
-fn example(readme: &str) -> Option<Value> {
+/// Hides the page's header and narrows its side panel, so that the timeline fills the picture.
+const STYLE: &str = "<style>header { display: none; } .plain aside { width: 290px; }</style>";
+
+const BROWSER_OPTIONS: [&str; 7] = [
+    "--headless",
+    "--no-sandbox",
+    "--disable-gpu",
+    "--disable-background-networking",
+    "--hide-scrollbars",
+    "--window-size=1100,380",
+    // The page's scripts get a second to draw.
+    "--virtual-time-budget=1000",
+];
+
+/// Runs the scene, and saves a screenshot of its page.
+pub fn draw(workspace: &Workspace) -> Result<()> {
+    let readme = fs::read_to_string(workspace.root.join("README.md")).context("README.md")?;
+    let example = parse_example(&readme).context("README.md lacks the output of `make example`")?;
+
+    let runs = workspace.folder.join("runs/readme");
+    let page_path = runs.join("timeline.html");
+    let html = render_scene(workspace, &runs, &example)?;
+    fs::write(&page_path, html).with_context(|| format!("cannot write {}", page_path.display()))?;
+
+    let program = std::env::var("CHROMIUM").unwrap_or_else(|_| "chromium".to_owned());
+    let mut browser = screenshot_command(&program, &page_path, &workspace.root.join(PICTURE));
+    let output = match browser.output() {
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            println!("SKIPPED: {PICTURE}, because {program} is not installed");
+            return Ok(());
+        }
+        output => output.with_context(|| format!("cannot start {program}"))?,
+    };
+    ensure!(output.status.success(), "{program}: {}", String::from_utf8_lossy(&output.stderr));
+    println!("{PICTURE} shows {example}");
+    Ok(())
+}
+
+/// Runs the scene with its files in the folder `runs`, and returns the HTML of its timeline.
+fn render_scene(workspace: &Workspace, runs: &Path, example: &Value) -> Result<String> {
+    let variable = (story::EXAMPLE, example.to_string());
+    let (story, run) = run::scene_with("readme", workspace, runs, variable)?;
+
+    let records = page::records(&story, &run)?;
+    let data = page::data(String::new(), &story, records, None);
+    let lesson = json!({ "end": story.end, "cuts": [], "logsAt": null });
+    let html = view::page::lesson(&data, &lesson.to_string());
+    Ok(html.replacen("</head>", &format!("{STYLE}</head>"), 1))
+}
+
+/// The command with which Chromium saves `page` as `picture`. Its profile goes next to the page.
+fn screenshot_command(program: &str, page: &Path, picture: &Path) -> Command {
+    let mut browser = Command::new(program);
+    browser.args(BROWSER_OPTIONS);
+    browser.arg(format!("--user-data-dir={}", page.with_file_name("browser").display()));
+    browser.arg(format!("--screenshot={}", picture.display())).arg(page);
+    browser
+}
+
+/// The example in the form that the scene reads: `[key, value, [old leader, new leader]]`.
+fn parse_example(readme: &str) -> Option<Value> {
     let (put, old_leader) = call_and_leader(readme, "put ")?;
     let (_, new_leader) = call_and_leader(readme, "get ")?;
     let (key, value) = put.split_once(" = ")?;
@@ -29,48 +89,6 @@ fn call_and_leader<'a>(readme: &'a str, verb: &str) -> Option<(&'a str, usize)> 
     })
 }
 
-/// Runs the scene, and saves a screenshot of its page.
-pub fn draw(workspace: &Workspace) -> Result<()> {
-    let readme = fs::read_to_string(workspace.root.join("README.md")).context("README.md")?;
-    let example = example(&readme).context("README.md lacks the output of `make example`")?;
-
-    let runs = workspace.folder.join("runs/readme");
-    let variable = (story::EXAMPLE, example.to_string());
-    let (story, run) = run::scene_with("readme", workspace, &runs, variable)?;
-
-    // Write the page without its header, so that the timeline fills the picture.
-    let data = page::data(String::new(), &story, page::records(&story, &run)?, None);
-    let lesson = json!({ "end": story.end, "cuts": [], "logsAt": null });
-    let style = "<style>header { display: none; } .plain aside { width: 290px; }</style></head>";
-    let path = runs.join("timeline.html");
-    let html = view::page::lesson(&data, &lesson.to_string()).replacen("</head>", style, 1);
-    fs::write(&path, html).with_context(|| format!("cannot write {}", path.display()))?;
-
-    // Take the screenshot.
-    let program = std::env::var("CHROMIUM").unwrap_or_else(|_| "chromium".to_owned());
-    let mut browser = Command::new(&program);
-    browser.args([
-        "--headless",
-        "--no-sandbox",
-        "--disable-gpu",
-        "--disable-background-networking",
-    ]);
-    browser.args(["--hide-scrollbars", "--window-size=1100,380", "--virtual-time-budget=1000"]);
-    browser.arg(format!("--user-data-dir={}", runs.join("browser").display()));
-    browser.arg(format!("--screenshot={}", workspace.root.join(PICTURE).display())).arg(path);
-
-    let output = match browser.output() {
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            println!("SKIPPED: {PICTURE}, because {program} is not installed");
-            return Ok(());
-        }
-        output => output.with_context(|| format!("cannot start {program}"))?,
-    };
-    ensure!(output.status.success(), "{program}: {}", String::from_utf8_lossy(&output.stderr));
-    println!("{PICTURE} shows {example}");
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -78,8 +96,11 @@ mod tests {
     #[test]
     fn the_example_is_read_from_its_output() {
         let output = "put a = b; S1 is the leader\nget a = b, version 1; S0 is the leader";
-        assert_eq!(example(output), Some(json!(["a", "b", [1, 0]])));
+        assert_eq!(parse_example(output), Some(json!(["a", "b", [1, 0]])));
         let readme = fs::read_to_string(handout::root().unwrap().join("README.md")).unwrap();
-        assert!(example(&readme).is_some(), "the output of `make example` has changed its form");
+        assert!(
+            parse_example(&readme).is_some(),
+            "the output of `make example` has changed its form"
+        );
     }
 }

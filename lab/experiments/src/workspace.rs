@@ -1,9 +1,14 @@
 //! The workspace in which the experiments run: the handout with the model solutions, as for `make
 //! test-solutions`, with the changes of all experiments behind switches, and with their scenes.
+//!
+//! An experiment's *edits* are its wrong design. They are *planted*: compiled in, but active only
+//! if their numbered *switch* is turned on at run time. Its *support* is further edits, which
+//! always apply. Its *scene* is a scripted test that provokes the failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context as _, Result};
 use handout::File;
@@ -16,7 +21,7 @@ use crate::list::Experiment;
 
 /// Each experiment is a single short run, so optimising or keeping anything for a later build would
 /// cost more than it saves.
-const SETTINGS: [&str; 3] = ["opt-level=0", "debug=false", "incremental=false"];
+const PROFILE_SETTINGS: [&str; 3] = ["opt-level=0", "debug=false", "incremental=false"];
 
 /// The package with the scenes, and its directory in the workspace.
 pub const SCENES: &str = "scenes";
@@ -91,18 +96,8 @@ impl Workspace {
         // The copy shares the target folder, in which its dependencies are compiled already.
         mark_versions(&copy, "experiments")?;
 
-        let mut command = cargo();
+        let mut command = build_command(&files, packages);
         command.current_dir(&copy).env("CARGO_TARGET_DIR", &target);
-        command.args(["test", "--no-run", "--test", "lab"]);
-        command.arg("--message-format=json-render-diagnostics");
-        for package in packages.iter().map(String::as_str).chain([SCENES]) {
-            command.args(["--package", package]);
-        }
-        for package in files.iter().filter_map(|(path, file)| package_of(path, file)) {
-            for setting in SETTINGS {
-                command.arg(format!("--config=profile.test.package.{package}.{setting}"));
-            }
-        }
 
         let switches = all.iter().map(|experiment| experiment.name.clone()).collect();
         let built = Built::by(command)?;
@@ -132,6 +127,22 @@ impl Workspace {
         });
         diffs.collect()
     }
+}
+
+/// The command that builds the scenes and the lab tests of `packages`, in a workspace of `files`.
+fn build_command(files: &BTreeMap<PathBuf, File>, packages: &BTreeSet<String>) -> Command {
+    let mut command = cargo();
+    command.args(["test", "--no-run", "--test", "lab"]);
+    command.arg("--message-format=json-render-diagnostics");
+    for package in packages.iter().map(String::as_str).chain([SCENES]) {
+        command.args(["--package", package]);
+    }
+    for package in files.iter().filter_map(|(path, file)| package_of(path, file)) {
+        for setting in PROFILE_SETTINGS {
+            command.arg(format!("--config=profile.test.package.{package}.{setting}"));
+        }
+    }
+    command
 }
 
 /// The files with the changes of all experiments. If the reader has edited the lines that an

@@ -5,6 +5,7 @@
 //! progress, and saves a run that breaks a property in the formats that `lab log` and pages read.
 
 mod searches;
+mod timeline;
 
 use std::io::IsTerminal as _;
 use std::path::Path;
@@ -13,9 +14,7 @@ use std::time::{Duration, Instant};
 use std::{fmt, fs};
 
 use anyhow::{Context as _, Result};
-use events::raft::{Position, Reporter, Role, State};
-use events::{Cluster, Event, Level, Log, Member, Record};
-use raft_explore::{Limitation, Outcome, Progress, Trace, View};
+use raft_explore::{Limitation, Outcome, Progress, Trace};
 use view::trace::TRACE_FILE;
 
 use crate::searches::{ExploreArgs, Kind, Search};
@@ -31,40 +30,6 @@ enum Verdict {
     Violation,
 }
 
-/// Lists what these searches did not cover. All plans list their events and rules in one order.
-fn not_explored(searches: &[Search]) -> String {
-    let mut limits = searches[0].plan.events();
-    for search in searches {
-        for ((_, highest), (_, limit)) in limits.iter_mut().zip(search.plan.events()) {
-            *highest = limit.max(*highest);
-        }
-    }
-    let mut list: Vec<String> = limits
-        .into_iter()
-        .map(|(event, limit)| match limit {
-            0 => event.to_owned(),
-            _ => format!("more than {limit} {event}"),
-        })
-        .collect();
-
-    // Add the optional rules that no search has switched on.
-    let mut rules: Vec<_> = searches.iter().map(|search| search.plan.rules).collect();
-    let switches: Vec<_> = rules.iter_mut().map(raft_explore::switches).collect();
-    for (index, (name, _)) in switches[0].iter().enumerate() {
-        if switches.iter().map(|of_search| &of_search[index]).all(|(_, is_on)| !**is_on) {
-            list.push((*name).to_owned());
-        }
-    }
-    list.extend(["delayed saves", "reads", "liveness"].map(str::to_owned));
-
-    let mut text = format!("Not explored: {}.", list.join(", "));
-    if searches.iter().any(|search| search.plan.loses_disks()) {
-        let names: Vec<String> = Limitation::ALL.iter().map(Limitation::to_string).collect();
-        text += &format!("\nExcluded as limitations of recovery: {}.", names.join(", "));
-    }
-    text
-}
-
 fn main() -> ExitCode {
     lab::options::run(|args: ExploreArgs| explore(&args))
 }
@@ -74,7 +39,7 @@ fn explore(args: &ExploreArgs) -> Result<ExitCode> {
     let searches = args.searches();
     let mut complete = true;
     for search in &searches {
-        match run(search, args.states as usize)? {
+        match run_search(search, args.states as usize)? {
             Verdict::Complete => {}
             Verdict::Incomplete => complete = false,
             Verdict::Violation => return Ok(ExitCode::FAILURE),
@@ -92,7 +57,7 @@ fn explore(args: &ExploreArgs) -> Result<ExitCode> {
 
 /// Runs one search of at most this many `states`, and prints its outcome.
 #[expect(clippy::disallowed_methods, reason = "measures this command, outside any simulation")]
-fn run(search: &Search, states: usize) -> Result<Verdict> {
+fn run_search(search: &Search, states: usize) -> Result<Verdict> {
     let start = Instant::now();
     let status = lab::progress::StatusLine::start();
     status.show(&search.to_string());
@@ -143,7 +108,7 @@ fn conclude<M: fmt::Display>(
     elapsed: Duration,
     script: impl Fn(&Trace<M>) -> Result<Option<String>>,
 ) -> Result<Verdict> {
-    let count = |progress: Progress| {
+    let statistics = |progress: Progress| {
         let Progress { depth, states, steps, .. } = progress;
         let seconds = elapsed.as_secs_f64();
         format!("{states} states, {steps} steps, runs of up to {depth} events; {seconds:.1} s")
@@ -151,17 +116,17 @@ fn conclude<M: fmt::Display>(
 
     match outcome {
         Outcome::Complete { progress } => {
-            println!("{search}: {}", count(progress));
+            println!("{search}: {}", statistics(progress));
             Ok(Verdict::Complete)
         }
         Outcome::Incomplete { progress } => {
-            println!("{search}: stopped at the state limit; {}", count(progress));
+            println!("{search}: stopped at the state limit; {}", statistics(progress));
             Ok(Verdict::Incomplete)
         }
         Outcome::Violation { problem, trace, progress } => {
             println!("FAIL: {problem}\n\nThe shortest run that breaks it:\n\n{trace}");
             let folder = runner::runs_folder().join("explore");
-            let page = write(&folder, &problem, &trace, search)?;
+            let page = timeline::write(&folder, &problem, &trace, search)?;
             println!("  page: {}", page.display());
             if let Some(script) = script(&trace)? {
                 let file = folder.join("scenario.txt");
@@ -170,7 +135,7 @@ fn conclude<M: fmt::Display>(
                 println!("  scenario: {}", file.display());
             }
             println!("  columns: cargo lab log --file {}", shell_word(&folder.join(TRACE_FILE)));
-            println!("{search}: {}", count(progress));
+            println!("{search}: {}", statistics(progress));
             Ok(Verdict::Violation)
         }
     }
@@ -185,75 +150,56 @@ fn shell_word(path: &Path) -> String {
     format!("'{}'", path.replace('\'', r"'\''"))
 }
 
-/// Writes a run as events and as a page. Returns where the page is.
-fn write<M: fmt::Display>(
-    folder: &Path,
-    problem: &str,
-    trace: &Trace<M>,
-    search: &Search,
-) -> Result<std::path::PathBuf> {
-    let failed = || format!("cannot write to {}", folder.display());
-    fs::create_dir_all(folder).with_context(failed)?;
-    let mut lines = String::new();
-    for record in records(trace, search.plan.servers) {
-        lines += &serde_json::to_string(&record)?;
-        lines.push('\n');
-    }
-    fs::write(folder.join(TRACE_FILE), lines).with_context(failed)?;
+/// Lists what these searches did not cover.
+fn not_explored(searches: &[Search]) -> String {
+    let mut list = events_beyond_limits(searches);
+    list.extend(unused_rules(searches));
+    list.extend(["delayed saves", "reads", "liveness"].map(str::to_owned));
 
-    let mut run = view::Run::default();
-    run.title = "lab explore".to_owned();
-    run.verdict = "fail".to_owned();
-    run.report = format!("{problem}\n\n{trace}");
-    run.write(folder).with_context(failed)?;
-    view::draw(folder).with_context(failed)
+    let mut text = format!("Not explored: {}.", list.join(", "));
+    if searches.iter().any(|search| search.plan.loses_disks()) {
+        let names: Vec<String> = Limitation::ALL.iter().map(Limitation::to_string).collect();
+        text += &format!("\nExcluded as limitations of recovery: {}.", names.join(", "));
+    }
+    text
 }
 
-/// Converts the run to the events of a cluster, one millisecond apart.
-fn records<M: fmt::Display>(trace: &Trace<M>, servers: u32) -> Vec<Record> {
-    let node = |server: u32| format!("server-0-{server}");
-    let record = |t: u64, server: u32, event| Record {
-        t: t * 1_000_000,
-        node: node(server).into(),
-        task: "".into(),
-        number: 0,
-        about: None,
-        event,
-    };
-
-    // At time 0, each server joins the cluster in its initial state.
-    let mut records = Vec::new();
-    let mut reporters: Vec<Reporter> = (0..servers).map(Reporter::new).collect();
-    for (server, reporter) in (0..servers).zip(&mut reporters) {
-        let member = Member::Server { group: 0, server: server.into() };
-        let member = Cluster::Member { node: node(server), member };
-        records.push(record(0, server, Event::Cluster(member)));
-        let started = reporter.report(State::default());
-        records.extend(started.map(|event| record(0, server, Event::Raft(event))));
-    }
-
-    // Each step becomes a log line, followed by any change of its server's state.
-    for (t, step) in (1..).zip(&trace.steps) {
-        let server = step.server as u32;
-        let text = step.to_string();
-        let fields = Default::default();
-        let log = Log { level: Level::Info, target: "explore".into(), text, fields };
-        records.push(record(t, server, Event::Log(log)));
-        if let Some(view) = &step.view
-            && let Some(change) = reporters[step.server].report(state(view))
-        {
-            records.push(record(t, server, Event::Raft(change)));
+/// For each kind of event, what even the most generous search leaves out.
+fn events_beyond_limits(searches: &[Search]) -> Vec<String> {
+    // All plans list their events in the same order.
+    let mut limits = searches[0].plan.events();
+    for search in searches {
+        for ((_, highest), (_, limit)) in limits.iter_mut().zip(search.plan.events()) {
+            *highest = limit.max(*highest);
         }
     }
-    records
+
+    limits
+        .into_iter()
+        .map(|(event, limit)| match limit {
+            0 => event.to_owned(),
+            _ => format!("more than {limit} {event}"),
+        })
+        .collect()
 }
 
-/// What the timeline shows of a server.
-fn state(view: &View) -> State {
-    let last = Position {
-        index: view.log.len() as u64,
-        term: view.log.last().map_or(0, |entry| entry.term.into()),
-    };
-    let role = if view.leader { Role::Leader } else { Role::Follower };
-    State { term: view.term.into(), role, last, commit: view.commit as u64, ..State::default() }
+/// The optional rules of Raft that no search has switched on.
+fn unused_rules(searches: &[Search]) -> Vec<String> {
+    let mut unused = rules_switched_off(&searches[0]);
+    for search in &searches[1..] {
+        let switched_off = rules_switched_off(search);
+        unused.retain(|name| switched_off.contains(name));
+    }
+    unused
+}
+
+fn rules_switched_off(search: &Search) -> Vec<String> {
+    let mut rules = search.plan.rules;
+    let mut names = Vec::new();
+    for (name, is_on) in raft_explore::switches(&mut rules) {
+        if !*is_on {
+            names.push(name.to_owned());
+        }
+    }
+    names
 }

@@ -144,15 +144,14 @@ impl Cuts {
         let mut shown = String::new();
         let mut left_out = Vec::new();
         let mut next_line = 0;
-        for Region { lines: Range { start, end }, conditions, solution_lines, replacement } in
-            regions
-        {
-            // Skip a region that is nested in one that has already been cut.
-            if holds(conditions)? && *start >= next_line {
-                shown.extend(lines[next_line..*start].iter().copied());
-                shown.push_str(replacement);
-                left_out.extend(&lines[*start..start + solution_lines]);
-                next_line = *end;
+        for region in regions {
+            let Range { start, end } = region.lines;
+            let is_within_earlier_cut = start < next_line;
+            if holds(&region.conditions)? && !is_within_earlier_cut {
+                shown.extend(lines[next_line..start].iter().copied());
+                shown.push_str(&region.replacement);
+                left_out.extend(&lines[start..start + region.solution_lines]);
+                next_line = end;
             }
         }
         shown.extend(lines[next_line..].iter().copied());

@@ -1,5 +1,5 @@
 //! Removes the lines that declare what a handout does not ship, so that dropping a file or a crate
-//! in `handout.toml` needs no cut.
+//! in `handout.toml` needs no *cut*, which is a handwritten edit of the sources.
 //!
 //! | dropped | removed | from |
 //! |---|---|---|
@@ -125,16 +125,20 @@ impl Dropped {
             }
         }
 
-        // A comment may describe several entries, so it stays as long as one of them does.
-        let is_comment = |index: &usize| lines[*index].trim_start().starts_with('#');
-        let is_entry =
-            |index: &usize| !is_comment(index) && !["", "]"].contains(&lines[*index].trim());
-        for first in unwanted.clone() {
-            if (first..lines.len()).take_while(is_entry).all(|index| unwanted.contains(&index)) {
-                unwanted.extend((0..first).rev().take_while(is_comment));
-            }
-        }
+        add_orphaned_comments(lines, &mut unwanted);
         unwanted
+    }
+}
+
+/// Adds the TOML comments above `unwanted` entries. A comment may describe several entries, so it
+/// stays as long as one of them does.
+fn add_orphaned_comments(lines: &[&str], unwanted: &mut BTreeSet<usize>) {
+    let is_comment = |index: &usize| lines[*index].trim_start().starts_with('#');
+    let is_entry = |index: &usize| !is_comment(index) && !["", "]"].contains(&lines[*index].trim());
+    for first in unwanted.clone() {
+        if (first..lines.len()).take_while(is_entry).all(|index| unwanted.contains(&index)) {
+            unwanted.extend((0..first).rev().take_while(is_comment));
+        }
     }
 }
 

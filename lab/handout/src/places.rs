@@ -1,4 +1,5 @@
-//! Finds the lines of a source file that a cut means.
+//! Finds the lines of a source file that a cut means. A *cut* is an edit in the style of a diff,
+//! which removes a solution or another unwanted passage from a handout.
 //!
 //! Each `-` line of a cut is a line of code, or stands for several lines:
 //!
@@ -131,7 +132,8 @@ fn is_separator(line: &str) -> bool {
     matches!(line.trim(), "///" | "//!")
 }
 
-impl<'a> Source<'a> {
+/// Looking up what a cut names.
+impl Source<'_> {
     fn only_line_with(&self, text: &str) -> Result<usize> {
         let mut found = (0..self.code.len()).filter(|&index| self.code[index].contains(text));
         let (Some(line), None) = (found.next(), found.next()) else {
@@ -153,9 +155,7 @@ impl<'a> Source<'a> {
         };
 
         let ranges = if name == "comment" {
-            let starts = (0..self.lines.len()).filter(|index| self.is_comment(*index));
-            let starts = starts.filter(|index| *index == 0 || !self.is_comment(index - 1));
-            starts.map(|start| start..self.comment_end(start)).collect()
+            self.comment_blocks()
         } else if name.starts_with("paragraph") {
             vec![self.paragraphs(name).with_context(|| format!("<{name}>"))?]
         } else {
@@ -169,6 +169,13 @@ impl<'a> Source<'a> {
     fn is_comment(&self, index: usize) -> bool {
         self.code.get(index).is_some_and(|code| code.is_empty())
             && !self.lines[index].trim().is_empty()
+    }
+
+    /// All runs of consecutive comment lines.
+    fn comment_blocks(&self) -> Vec<Range<usize>> {
+        let starts = (0..self.lines.len()).filter(|index| self.is_comment(*index));
+        let starts = starts.filter(|index| *index == 0 || !self.is_comment(index - 1));
+        starts.map(|start| start..self.comment_end(start)).collect()
     }
 
     /// The first line from `start` on that is not a comment.
@@ -257,7 +264,10 @@ impl<'a> Source<'a> {
         }
         paragraphs
     }
+}
 
+/// Matching the patterns of a cut.
+impl<'a> Source<'a> {
     /// Matches as many of the `patterns` as possible from the line `start` on, without
     /// backtracking.
     fn attempt(&self, start: usize, patterns: &[Pattern<'_>]) -> Attempt<'a> {

@@ -120,7 +120,7 @@ pub fn print_log(args: &LogArgs) -> Result<()> {
 fn print_trace(path: &Path, args: &LogArgs) -> Result<()> {
     let name = path.display();
     let records = Records::open(path).with_context(|| format!("cannot read {name}"))?;
-    let cut = records.cut();
+    let omitted_events = records.cut();
     let records: Vec<Record> =
         records.collect::<io::Result<_>>().with_context(|| name.to_string())?;
 
@@ -128,8 +128,8 @@ fn print_trace(path: &Path, args: &LogArgs) -> Result<()> {
     let mut columns = Columns::of(records.iter(), &layout);
     let mut print = || -> io::Result<()> {
         let mut out = BufWriter::new(io::stdout().lock());
-        if cut > 0 {
-            writeln!(out, "(the first {cut} events were left out)")?;
+        if omitted_events > 0 {
+            writeln!(out, "(the first {omitted_events} events were left out)")?;
         }
         columns.print(records.iter(), &layout, &mut out)?;
         out.flush()
@@ -210,9 +210,10 @@ fn requested_run(args: &LogArgs, last: Option<LastRun>) -> Result<LastRun> {
         (Some(test), _) => LastRun::new(lab, test, None),
         (None, Some(last)) => {
             let parts = parts::parse("", &lab).unwrap_or_default();
-            let fits = lab == last.lab || parts.iter().any(|part| last.test.contains(part.filter));
+            let is_in_lab =
+                lab == last.lab || parts.iter().any(|part| last.test.contains(part.filter));
             let reason = format!("the last run is shown unless you add {}", typed("test", "name"));
-            warn_unused(&[("lab", !lab.is_empty() && !fits)], &reason);
+            warn_unused(&[("lab", !lab.is_empty() && !is_in_lab)], &reason);
             last
         }
         (None, None) => {

@@ -87,6 +87,7 @@ impl Scanner<'_> {
     /// `io::stdin`.
     fn check_macro_parameter(&mut self, span: Span, after_dollar: &[TokenTree]) {
         let [TokenTree::Ident(_) | TokenTree::Group(_), rest @ ..] = after_dollar else { return };
+        // `$name != …` is only a comparison.
         if is_punct(rest, 0, '!') && !is_punct(rest, 1, '=') {
             self.report(span, Rule::Hidden, "a macro with a variable name");
         }
@@ -110,6 +111,7 @@ impl Scanner<'_> {
         }
 
         let Ok(tokens) = text.parse::<TokenStream>().map(Vec::from_iter) else { return };
+        // Two words in a row are taken for a sentence that only mentions a path.
         let is_prose = tokens
             .windows(2)
             .any(|pair| matches!(pair, [TokenTree::Ident(_), TokenTree::Ident(_)]));
@@ -127,9 +129,14 @@ impl Scanner<'_> {
         let span = ident.span();
         let rest = &tokens[position + 1..];
 
+        // Macros and crates have ordinary words as names, which a variable may have too.
+        let may_be_macro = in_use || is_punct(rest, 0, '!');
+        let may_be_crate = in_use || is_path_separator(rest, 0);
+        let is_lifetime = follows_punct(tokens, position, '\'');
+
         if name.starts_with("__") || name.contains(KELVIN_SIGN) {
             self.report(span, Rule::Hidden, name);
-        } else if name == "static" && !follows_punct(tokens, position, '\'') {
+        } else if name == "static" && !is_lifetime {
             if let Some(rule) = self.rule_for_static(rest) {
                 self.report(span, rule, name);
             }
@@ -141,25 +148,38 @@ impl Scanner<'_> {
             }
         } else if let Some(rule) = look_up(FORBIDDEN_NAMES, name) {
             self.report(span, rule, name);
-        } else if let Some(rule) = look_up(FORBIDDEN_MACROS, name)
-            && (in_use || is_punct(rest, 0, '!'))
-        {
+        } else if may_be_macro && let Some(rule) = look_up(FORBIDDEN_MACROS, name) {
             self.report(span, rule, name);
         } else if matches!(name, "std" | "labrt") {
             self.check_crate_paths(span, name, &paths_after(tokens, position));
         } else if self.is_imported_restricted_module(name) {
-            let is_renamed = in_use && is_word(rest, 0, "as");
-            if is_path_separator(rest, 0) || is_renamed {
-                self.check_module_paths(span, name, paths_after(tokens, position));
-            }
-            // In `process $separator Command`, a macro supplies the `::`.
-            if is_punct(rest, 0, '$') && DANGEROUS_MODULES.contains(&name) {
-                self.report(span, Rule::Hidden, name);
-            }
-        } else if let Some(rule) = look_up(FORBIDDEN_CRATES, name)
-            && (in_use || is_path_separator(rest, 0))
-        {
+            self.check_restricted_module(ident, tokens, position, in_use);
+        } else if may_be_crate && let Some(rule) = look_up(FORBIDDEN_CRATES, name) {
             self.report(span, rule, name);
+        }
+    }
+
+    /// Checks the name of an imported module of `std` that is partly forbidden. On its own the name
+    /// may be a variable, so it counts only if it begins a path or is renamed.
+    fn check_restricted_module(
+        &mut self,
+        module: &Ident,
+        tokens: &[TokenTree],
+        position: usize,
+        in_use: bool,
+    ) {
+        let name = &*plain_name(module);
+        let span = module.span();
+        let rest = &tokens[position + 1..];
+
+        let is_renamed = in_use && is_word(rest, 0, "as");
+        if is_path_separator(rest, 0) || is_renamed {
+            self.check_module_paths(span, name, paths_after(tokens, position));
+        }
+
+        // In `process $separator Command`, a macro supplies the `::`.
+        if is_punct(rest, 0, '$') && DANGEROUS_MODULES.contains(&name) {
+            self.report(span, Rule::Hidden, name);
         }
     }
 

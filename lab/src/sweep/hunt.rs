@@ -8,6 +8,7 @@
 //!
 //! The canary is a planted bug, which shows that the tests can find one. Handouts omit that step.
 //! A known failure that passes is marked as fixed and remains in the file as a regression test.
+//! New seeds are tried in *turns*, in each of which one test has all workers.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -64,6 +65,10 @@ const TURN_SECONDS: f64 = 10.0;
 /// Limits the turn of a test whose runs cost almost nothing.
 const MAX_SEEDS_PER_TURN: u64 = 100_000;
 
+// These floors avoid a division by zero for a test that has used no measurable time yet.
+const MIN_CPU_SECONDS: f64 = 1e-6;
+const MIN_SECONDS_PER_RUN: f64 = 1e-5;
+
 /// A random first seed is a multiple of this, so that two hunts are unlikely to overlap.
 const SEED_SPACING: u64 = 1_000_000;
 
@@ -88,8 +93,8 @@ struct Database {
 }
 
 impl Database {
-    /// Reads the file. A missing file counts as empty.
-    fn read(path: &Path) -> Result<Database> {
+    /// Reads the file, or creates it if it is missing.
+    fn open(path: &Path) -> Result<Database> {
         let name = path.display();
         let text = match std::fs::read_to_string(path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
@@ -152,14 +157,14 @@ impl Candidate {
     /// failures is treated as if it were about to fail, so every test gets a turn, and tests that
     /// have failed in several ways get more.
     fn expected_yield(&self) -> f64 {
-        (1.0 + self.causes.len() as f64) / self.cpu_s.max(1e-6)
+        (1.0 + self.causes.len() as f64) / self.cpu_s.max(MIN_CPU_SECONDS)
     }
 
     /// Takes the seeds for one turn, which include at least two for each of `jobs` workers.
     fn take_seeds(&mut self, jobs: usize) -> Range<u64> {
         let mut count = 2 * jobs as u64;
         if self.runs > 0 {
-            let seconds_per_run = (self.cpu_s / self.runs as f64).max(1e-5);
+            let seconds_per_run = (self.cpu_s / self.runs as f64).max(MIN_SECONDS_PER_RUN);
             count = count.max((TURN_SECONDS / seconds_per_run) as u64).min(MAX_SEEDS_PER_TURN);
         }
         let first = self.next_seed;
@@ -172,7 +177,7 @@ impl Candidate {
 pub fn hunt(args: &Hunt) -> Result<bool> {
     let build = args.choice.build(crate::binaries::OPTIMISED)?;
     let jobs = jobs_or_cores(args.jobs);
-    let mut database = Database::read(&args.file())?;
+    let mut database = Database::open(&args.file())?;
     let tests = build.tests(args.choice.test.as_deref())?;
     let interrupts = Interrupts::catch()?;
     args.canary.run(jobs)?;

@@ -20,7 +20,7 @@ const MAX_OTHER_CAUSES: usize = 5;
 const MAX_HEADLINE_CHARS: usize = 300;
 /// A cause is common if it affects at least this many times as many tests as the most specific
 /// cause.
-const COMMON: usize = 5;
+const COMMON_FACTOR: usize = 5;
 /// The maximum number of further tests that are named for a cause.
 const MAX_NAMED_TESTS: usize = 3;
 
@@ -107,7 +107,7 @@ impl<'a> Group<'a> {
 
 /// The failure that is printed in detail.
 pub fn clearest(failures: &[Failure]) -> Option<&Failure> {
-    by_cause(failures).first().map(Group::example)
+    rank_causes(failures).first().map(Group::example)
 }
 
 /// Whether a test draws its keys, values and faults at random. Its report is harder to read than
@@ -124,10 +124,10 @@ pub fn is_random(test: &str) -> bool {
 /// were not run come last.
 ///
 /// There are two exceptions. A test of a special situation assumes that the basics work, and its
-/// diagnosis can mislead if they do not. So a [common](COMMON) cause leads, unless it is a mere
-/// timeout or the other report names a held lock. And a run that was too long to trace has no
+/// diagnosis can mislead if they do not. So a [common](COMMON_FACTOR) cause leads, unless it is a
+/// mere timeout or the other report names a held lock. And a run that was too long to trace has no
 /// story, so it gives way to [one that has](first_with_story), as a random workload does.
-fn by_cause(failures: &[Failure]) -> Vec<Group<'_>> {
+fn rank_causes(failures: &[Failure]) -> Vec<Group<'_>> {
     let mut groups: BTreeMap<&Cause, Group<'_>> = BTreeMap::new();
     for (arrival, failure) in failures.iter().enumerate() {
         let empty = Group { arrival, failures: Vec::new() };
@@ -177,7 +177,7 @@ fn common_cause(groups: &[Group<'_>]) -> Option<usize> {
     groups
         .iter()
         .enumerate()
-        .filter(|(_, group)| group.failures.len() >= COMMON * first.failures.len())
+        .filter(|(_, group)| group.failures.len() >= COMMON_FACTOR * first.failures.len())
         .filter(|(_, group)| group.specificity() > Specificity::Timeout && !group.was_not_run())
         .min_by_key(|(_, group)| Reverse(group.failures.len()))
         .map(|(position, _)| position)
@@ -190,7 +190,7 @@ pub fn print(failures: &[Failure], out: &mut dyn io::Write) -> io::Result<()> {
 }
 
 fn describe(failures: &[Failure]) -> String {
-    let groups = by_cause(failures);
+    let groups = rank_causes(failures);
     let Some((leading, others)) = groups.split_first() else { return String::new() };
 
     let mut text = describe_in_detail(leading.example()) + &describe_repetitions(leading);
@@ -261,7 +261,7 @@ mod tests {
     }
 
     fn order(failures: &[Failure]) -> Vec<&str> {
-        by_cause(failures).iter().map(|group| group.example().test.as_str()).collect()
+        rank_causes(failures).iter().map(|group| group.example().test.as_str()).collect()
     }
 
     #[test]
@@ -287,8 +287,11 @@ mod tests {
             failures[count].runs.specificity = unusual_specificity;
             order(&failures)[0].to_owned()
         };
-        assert_eq!(leading_test(COMMON, Specificity::Symptom, Specificity::Cause), "common");
-        assert_eq!(leading_test(COMMON - 1, Specificity::Symptom, Specificity::Cause), "unusual");
+        assert_eq!(leading_test(COMMON_FACTOR, Specificity::Symptom, Specificity::Cause), "common");
+        assert_eq!(
+            leading_test(COMMON_FACTOR - 1, Specificity::Symptom, Specificity::Cause),
+            "unusual"
+        );
         assert_eq!(leading_test(17, Specificity::Timeout, Specificity::Symptom), "unusual");
         assert_eq!(leading_test(17, Specificity::Rule, Specificity::Lock), "unusual");
     }
@@ -296,13 +299,13 @@ mod tests {
     #[test]
     fn a_failure_without_a_story_gives_way_to_one_that_has() {
         let leading_test = |short_location, long_specificity, short_specificity| {
-            let mut failures = vec![failure("long", "x.rs:1", &[1]); COMMON];
+            let mut failures = vec![failure("long", "x.rs:1", &[1]); COMMON_FACTOR];
             for failure in &mut failures {
                 failure.runs.specificity = long_specificity;
             }
             failures.push(failure("short", short_location, &[1]));
-            failures[COMMON].runs.specificity = short_specificity;
-            failures[COMMON].runs.story = vec!["how it happened:".to_owned()];
+            failures[COMMON_FACTOR].runs.specificity = short_specificity;
+            failures[COMMON_FACTOR].runs.story = vec!["how it happened:".to_owned()];
             order(&failures)[0].to_owned()
         };
         assert_eq!(leading_test("x.rs:1", Specificity::Rule, Specificity::Rule), "short");
@@ -370,6 +373,10 @@ mod tests {
                         the same under seed 4\n  the same in 1 more test: second\n\
                         FAIL rare (seed 7): at x.rs:1\n";
         assert_eq!(describe(&failures), expected);
+    }
+
+    #[test]
+    fn the_report_stays_short_with_many_causes() {
         let many: Vec<Failure> =
             (0..40).map(|number| failure("t", &format!("z.rs:{number}"), &[1])).collect();
         assert!(describe(&many).lines().count() < 12);

@@ -50,10 +50,13 @@ pub fn watch(arguments: Vec<OsString>) -> Result<()> {
 /// source file would cure it.
 fn checked_command_line(mut arguments: Vec<OsString>) -> Result<Vec<OsString>> {
     arguments.splice(..0, ["lab".into(), "test".into()]);
+
+    // Turn variables such as `SEED=1`, and then cargo's spellings, into the options of `lab test`.
     let program = Cli::command();
     let arguments = lab_arguments::translate(&program, arguments).map_err(anyhow::Error::msg)?;
     let arguments = cargo_syntax::translate(&program, arguments)?;
 
+    // Clap checks the options. Working out the selection checks the parts that they name.
     if let Cli { command: crate::Command::Test(args) } = options::parse(arguments.clone())? {
         args.selection()?;
     }

@@ -252,11 +252,11 @@ impl Pool<'_> {
 /// Delivers Ctrl-C and requests to terminate to the running plan.
 #[derive(Clone, Default)]
 pub struct Interrupts {
-    shared: Arc<Mutex<Interrupted>>,
+    shared: Arc<Mutex<SignalState>>,
 }
 
 #[derive(Default)]
-struct Interrupted {
+struct SignalState {
     /// Stays set, so that a signal between two plans stops the next one.
     has_arrived: bool,
     /// The channel of the latest plan.
