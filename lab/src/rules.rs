@@ -121,6 +121,67 @@ impl fmt::Display for Finding {
     }
 }
 
+/// The learner's files in a handout, by path; `None` outside of handouts.
+pub fn files(root: &Path) -> Option<BTreeMap<String, String>> {
+    let editable = fs::read_to_string(root.join(EDITABLE)).ok()?;
+    let mut files = BTreeMap::new();
+    let mut pending: Vec<PathBuf> = editable.lines().map(|path| root.join(path)).collect();
+    while let Some(path) = pending.pop() {
+        if let Ok(entries) = fs::read_dir(&path) {
+            pending.extend(entries.flatten().map(|entry| entry.path()));
+        } else if is_rust_source(&path)
+            && let Ok(source) = fs::read(&path)
+        {
+            let name = path.strip_prefix(root).unwrap_or(&path).display().to_string();
+            files.insert(name.replace('\\', "/"), String::from_utf8_lossy(&source).into_owned());
+        }
+    }
+    Some(files)
+}
+
+/// What the grader will say about the learner's files in the handout at `root`. Empty outside of
+/// handouts.
+pub fn of_tree(root: &Path) -> Vec<Finding> {
+    files(root).map(|files| search(&files)).unwrap_or_default()
+}
+
+/// All rule violations in the files of a submission, at most one per line and rule.
+pub fn search(files: &BTreeMap<String, String>) -> Vec<Finding> {
+    let mut findings = Vec::new();
+
+    // A file may use what another one declares, so all are read before any is checked.
+    let mut declarations = Declarations::default();
+    let mut parsed = Vec::new();
+    for (file, source) in files {
+        let without_byte_order_mark = source.trim_start_matches('\u{feff}');
+        match without_byte_order_mark.parse::<TokenStream>().map(Vec::from_iter) {
+            Ok(tokens) => {
+                declarations.add_file(&tokens);
+                parsed.push((file, tokens));
+            }
+            Err(error) => findings.push(Finding {
+                file: file.clone(),
+                line: error.span().start().line,
+                rule: Rule::Unreadable,
+                name: "the text".to_owned(),
+            }),
+        }
+    }
+    for (file, tokens) in parsed {
+        findings.extend(scanner::scan_file(file, &tokens, &declarations));
+    }
+
+    findings.sort();
+    findings.dedup_by(|a, b| (&a.file, a.line, a.rule) == (&b.file, b.line, b.rule));
+    findings
+}
+
+/// Whether this is a Rust file, and not the `._name.rs` in which macOS keeps the metadata of one.
+fn is_rust_source(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "rs")
+        && !path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("._"))
+}
+
 /// The modules of the standard library that submissions may use without restriction, and the
 /// allowed macros.
 const ALLOWED_IN_STD: &str = "\
@@ -255,65 +316,4 @@ fn rule_for_labrt_path(path: &[String]) -> Option<Rule> {
         "events" => Rule::Hooks,
         _ => Rule::Hidden,
     })
-}
-
-/// The learner's files in a handout, by path; `None` outside of handouts.
-pub fn files(root: &Path) -> Option<BTreeMap<String, String>> {
-    let editable = fs::read_to_string(root.join(EDITABLE)).ok()?;
-    let mut files = BTreeMap::new();
-    let mut pending: Vec<PathBuf> = editable.lines().map(|path| root.join(path)).collect();
-    while let Some(path) = pending.pop() {
-        if let Ok(entries) = fs::read_dir(&path) {
-            pending.extend(entries.flatten().map(|entry| entry.path()));
-        } else if is_rust_source(&path)
-            && let Ok(source) = fs::read(&path)
-        {
-            let name = path.strip_prefix(root).unwrap_or(&path).display().to_string();
-            files.insert(name.replace('\\', "/"), String::from_utf8_lossy(&source).into_owned());
-        }
-    }
-    Some(files)
-}
-
-/// What the grader will say about the learner's files in the handout at `root`. Empty outside of
-/// handouts.
-pub fn of_tree(root: &Path) -> Vec<Finding> {
-    files(root).map(|files| search(&files)).unwrap_or_default()
-}
-
-/// All rule violations in the files of a submission, at most one per line and rule.
-pub fn search(files: &BTreeMap<String, String>) -> Vec<Finding> {
-    let mut findings = Vec::new();
-
-    // A file may use what another one declares, so all are read before any is checked.
-    let mut declarations = Declarations::default();
-    let mut parsed = Vec::new();
-    for (file, source) in files {
-        let without_byte_order_mark = source.trim_start_matches('\u{feff}');
-        match without_byte_order_mark.parse::<TokenStream>().map(Vec::from_iter) {
-            Ok(tokens) => {
-                declarations.add_file(&tokens);
-                parsed.push((file, tokens));
-            }
-            Err(error) => findings.push(Finding {
-                file: file.clone(),
-                line: error.span().start().line,
-                rule: Rule::Unreadable,
-                name: "the text".to_owned(),
-            }),
-        }
-    }
-    for (file, tokens) in parsed {
-        findings.extend(scanner::scan_file(file, &tokens, &declarations));
-    }
-
-    findings.sort();
-    findings.dedup_by(|a, b| (&a.file, a.line, a.rule) == (&b.file, b.line, b.rule));
-    findings
-}
-
-/// Whether this is a Rust file, and not the `._name.rs` in which macOS keeps the metadata of one.
-fn is_rust_source(path: &Path) -> bool {
-    path.extension().is_some_and(|extension| extension == "rs")
-        && !path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("._"))
 }

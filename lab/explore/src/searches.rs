@@ -1,4 +1,7 @@
 //! The options of `lab explore`, and the searches that they select.
+//!
+//! A search checks every run of a small Raft group within limits on each kind of event. Some begin
+//! with a script, such as the *forgotten vote*, in which a server votes and then loses its disk.
 
 use std::fmt;
 
@@ -134,15 +137,15 @@ impl ExploreArgs {
 
     /// The search with the defaults that the help names in the place of missing options.
     fn search(&self) -> Search {
-        let is_scripted = self.is_scripted();
+        let is_forgotten_vote = self.is_forgotten_vote();
         let lost_disks = self.emptied.unwrap_or(0);
         let changes = self.changes.unwrap_or(0);
         let mut plan = Plan::new(Limits {
-            elections: self.elections.unwrap_or(if is_scripted { 0 } else { 2 }),
+            elections: self.elections.unwrap_or(if is_forgotten_vote { 0 } else { 2 }),
             commands: self.commands.unwrap_or(1),
             crashes: self.crashes.unwrap_or(if lost_disks == 0 { 1 } else { 0 }),
             snapshots: self.snapshots.unwrap_or(0),
-            heartbeats: self.heartbeats.unwrap_or(if is_scripted { 1 } else { 0 }),
+            heartbeats: self.heartbeats.unwrap_or(if is_forgotten_vote { 1 } else { 0 }),
             changes,
             ..Limits::SMALL
         });
@@ -157,7 +160,7 @@ impl ExploreArgs {
         plan.start = self.initial_state();
         self.switch_rules_on(&mut plan);
 
-        Search { kind: if is_scripted { Kind::ForgottenVote } else { Kind::Plan }, plan }
+        Search { kind: if is_forgotten_vote { Kind::ForgottenVote } else { Kind::Plan }, plan }
     }
 
     fn initial_state(&self) -> Start {
@@ -166,7 +169,7 @@ impl ExploreArgs {
             Some(StartName::Elected) => Start::Elected,
             Some(StartName::FirstEntry) => Start::FirstEntry,
             Some(StartName::Recovering) => Start::Recovering,
-            None if self.is_scripted() || self.declared.is_some() => Start::New,
+            None if self.is_forgotten_vote() || self.declared.is_some() => Start::New,
             None if self.emptied.unwrap_or(0) > 0 => Start::FirstEntry,
             None if self.changes.unwrap_or(0) > 0 => Start::Elected,
             None => Start::New,
@@ -178,7 +181,7 @@ impl ExploreArgs {
         let is_named = |name: &str| self.rules.iter().any(|rule| rule == name);
         let needs_recovery = plan.loses_disks() || plan.declared > 0;
         let wants_all = is_named("all") || (needs_recovery && !self.names_rules());
-        let uses_all = wants_all && !self.is_scripted();
+        let uses_all = wants_all && !self.is_forgotten_vote();
 
         for (name, is_on) in switches(&mut plan.rules) {
             *is_on = uses_all || is_named(name);
@@ -191,7 +194,7 @@ impl ExploreArgs {
     }
 
     /// Whether five servers lose one disk, and the script of the forgotten vote fits all options.
-    fn is_scripted(&self) -> bool {
+    fn is_forgotten_vote(&self) -> bool {
         let has_other_options = self.start.is_some()
             || self.declared.is_some()
             || self.changes.or(self.crashes).is_some()

@@ -53,7 +53,7 @@ pub fn plant<'a>(
     bugs: impl IntoIterator<Item = (&'a str, &'a [Edit])>,
 ) -> Result<()> {
     // Find every edit first, so that all outdated bugs are reported together.
-    let mut edits: BTreeMap<&str, Vec<Place<'_>>> = BTreeMap::new();
+    let mut places_by_file: BTreeMap<&str, Vec<Place<'_>>> = BTreeMap::new();
     let mut problems = Vec::new();
     for (switch, (bug_name, bug_edits)) in bugs.into_iter().enumerate() {
         for edit in bug_edits {
@@ -61,7 +61,7 @@ pub fn plant<'a>(
             match locate(text, edit) {
                 Ok(span) => {
                     let place = Place { span, new: &edit.new, switch, bug_name };
-                    edits.entry(&edit.file).or_default().push(place);
+                    places_by_file.entry(&edit.file).or_default().push(place);
                 }
                 Err(problem) => problems.push(format!("{bug_name}: {problem}")),
             }
@@ -70,7 +70,7 @@ pub fn plant<'a>(
 
     let mut crate_roots = BTreeSet::new();
     let mut planted = Vec::new();
-    for (file, mut places) in edits {
+    for (file, mut places) in places_by_file {
         places.sort_by_key(|place| (place.span.start, std::cmp::Reverse(place.span.end)));
         let text = &files[file];
         match insert_switches(text, 0..text.len(), &places) {
@@ -119,16 +119,17 @@ pub fn locate(text: &str, edit: &Edit) -> Result<Range<usize>> {
 /// Comments are ignored, so that rewording one breaks no bug.
 fn occurrences(text: &str, old: &str, edit: &Edit) -> Vec<Range<usize>> {
     let code = &comments::blanked(&edit.file, text);
-    let found = find(code, old);
+    let found = find_ignoring_spaces(code, old);
     if edit.after.is_empty() {
         return found;
     }
-    let [anchor] = &find(code, &edit.after)[..] else { return Vec::new() };
-    found.into_iter().find(|span| span.start >= anchor.end).into_iter().collect()
+    let [anchor] = &find_ignoring_spaces(code, &edit.after)[..] else { return Vec::new() };
+    let first_after_anchor = found.into_iter().find(|span| span.start >= anchor.end);
+    Vec::from_iter(first_after_anchor)
 }
 
 /// The positions of `wanted` in `text`, ignoring white space.
-fn find(text: &str, wanted: &str) -> Vec<Range<usize>> {
+fn find_ignoring_spaces(text: &str, wanted: &str) -> Vec<Range<usize>> {
     let (offsets, visible): (Vec<usize>, Vec<char>) =
         text.char_indices().filter(|(_, char)| !char.is_whitespace()).unzip();
     let wanted: Vec<char> = wanted.chars().filter(|char| !char.is_whitespace()).collect();
@@ -184,9 +185,9 @@ mod tests {
 
     #[test]
     fn white_space_does_not_matter() {
-        assert_eq!(find("let a =\n  b + c;", "b+ c").first(), Some(&(10..15)));
-        assert_eq!(find("aaa", "a").len(), 3);
-        assert!(find("abc", "abd").is_empty());
+        assert_eq!(find_ignoring_spaces("let a =\n  b + c;", "b+ c").first(), Some(&(10..15)));
+        assert_eq!(find_ignoring_spaces("aaa", "a").len(), 3);
+        assert!(find_ignoring_spaces("abc", "abd").is_empty());
     }
 
     #[test]

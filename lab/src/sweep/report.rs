@@ -90,6 +90,8 @@ impl TestReport {
     pub fn add_seeds(&mut self, ranges: impl IntoIterator<Item = (u64, u64)>) {
         self.seeds.extend(ranges);
         self.seeds.sort_unstable();
+
+        // Merge each range into the one before it, if the two touch.
         self.seeds.dedup_by(|(next_first, next_last), (_, last)| {
             let is_adjacent = last.checked_add(1) == Some(*next_first);
             if is_adjacent {
@@ -97,6 +99,17 @@ impl TestReport {
             }
             is_adjacent
         });
+    }
+
+    /// Adds the results of the same test under other seeds.
+    fn add(&mut self, other: TestReport) {
+        self.runs = self.runs.saturating_add(other.runs);
+        self.passed = self.passed.saturating_add(other.passed);
+        self.rpcs = self.rpcs.saturating_add(other.rpcs);
+        self.ops = self.ops.saturating_add(other.ops);
+        self.virtual_s += other.virtual_s;
+        self.cpu_s += other.cpu_s;
+        self.add_seeds(other.seeds);
     }
 
     /// The first range of seeds that both reports contain.
@@ -264,6 +277,11 @@ impl Report {
             bail!("{} has failed, but was not run", failure.test);
         }
 
+        self.check_magnitudes()
+    }
+
+    /// Checks that the counters can be added up without overflow, and that the times are plausible.
+    fn check_magnitudes(&self) -> Result<()> {
         let sum = |field: fn(&TestReport) -> u64| {
             self.tests.iter().try_fold(0_u64, |sum, test| sum.checked_add(field(test)))
         };
@@ -308,17 +326,10 @@ impl Report {
         self.wall_s += other.wall_s;
 
         for added in other.tests {
-            let Some(total) = self.tests.iter_mut().find(|total| same_test(total, &added)) else {
-                self.tests.push(added);
-                continue;
-            };
-            total.runs = total.runs.saturating_add(added.runs);
-            total.passed = total.passed.saturating_add(added.passed);
-            total.rpcs = total.rpcs.saturating_add(added.rpcs);
-            total.ops = total.ops.saturating_add(added.ops);
-            total.virtual_s += added.virtual_s;
-            total.cpu_s += added.cpu_s;
-            total.add_seeds(added.seeds);
+            match self.tests.iter_mut().find(|total| same_test(total, &added)) {
+                Some(total) => total.add(added),
+                None => self.tests.push(added),
+            }
         }
 
         for (name, count) in other.marks {

@@ -49,10 +49,12 @@ pub(super) fn parse_run(options: &str) -> (Option<&str>, Vec<&str>) {
     }
 
     let word_before = |position: usize| words[..position].last().copied().unwrap_or_default();
-    let name_position = (0..words.len())
+    let candidates: Vec<usize> = (0..words.len())
         .filter(|&position| !words[position].starts_with('-'))
         .filter(|&position| !GO_OPTIONS_WITH_VALUE.contains(&word_before(position)))
-        .max_by_key(|&position| word_before(position) == "-run");
+        .collect();
+    let after_run = candidates.iter().rfind(|&&position| word_before(position) == "-run");
+    let name_position = after_run.or(candidates.last()).copied();
 
     let name = name_position.map(|position| words.remove(position));
     words.retain(|word| *word != "-run");
@@ -77,7 +79,13 @@ pub(super) struct Printed {
     pub(super) has_skipped: bool,
 }
 
-/// Results that cannot be printed yet.
+impl Printed {
+    fn in_full(&self) -> String {
+        self.lines.iter().map(|line| format!("{line}\n")).collect()
+    }
+}
+
+/// Holds results back until it is their turn in the course's order.
 pub(super) struct Order {
     /// The course's tests that are still to be printed.
     waiting: VecDeque<&'static str>,
@@ -132,12 +140,6 @@ impl Order {
             text.extend(warnings.map(|line| format!("    {}\n", line.trim())));
         }
         text + "\n"
-    }
-}
-
-impl Printed {
-    fn in_full(&self) -> String {
-        self.lines.iter().map(|line| format!("{line}\n")).collect()
     }
 }
 
