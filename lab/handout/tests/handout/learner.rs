@@ -38,8 +38,12 @@ impl Repository {
         run(&mut self.handout("--update", options))
     }
 
+    /// Runs git, which must succeed. Returns all its output, including warnings.
     fn git(&self, arguments: &[&str]) -> String {
-        run(Command::new("git").args(arguments).current_dir(&self.folder))
+        let output = Command::new("git").args(arguments).current_dir(&self.folder).output();
+        let output = output.unwrap();
+        assert!(output.status.success(), "git {arguments:?}: {output:?}");
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
     }
 
     fn commit_all(&self, identity: &[&str], options: &[&str]) {
