@@ -9,11 +9,11 @@ const MAX_REQUEST_CHARS: usize = 200;
 /// answers, including those to repeated and rejected requests. After each request, one copy is
 /// replaced with `restart(&copy)`, which should take a snapshot and restore it.
 #[track_caller]
-pub fn check_snapshots<Machine, Request: Clone + Debug, Answer: PartialEq + Debug>(
-    mut machine: Machine,
-    restart: impl Fn(&Machine) -> Machine,
-    execute: impl Fn(&mut Machine, Request) -> Answer,
-    requests: impl IntoIterator<Item = Request>,
+pub fn check_snapshots<M, Q: Clone + Debug, R: PartialEq + Debug>(
+    mut machine: M,
+    restart: impl Fn(&M) -> M,
+    execute: impl Fn(&mut M, Q) -> R,
+    requests: impl IntoIterator<Item = Q>,
 ) {
     let mut restarted = restart(&machine);
     for request in requests {
