@@ -27,7 +27,7 @@ fn reliable_basic_2() {
         let rival = harness.make_clerk();
 
         for name in ["a", "b", "a"] {
-            let lock = NamedLock::new(&clerk, name);
+            let lock = NamedLock::new(&clerk, name, Network::Reliable);
             lock.acquire_while_holding("no lock");
             lock.check_excludes(&rival);
             lock.release();
@@ -52,8 +52,8 @@ fn hold_two_locks(network: Network) {
     let harness = set_up("Test: one client, two locks", network);
     let clerk = harness.make_clerk();
     let rival = harness.make_clerk();
-    let lock_a = NamedLock::new(&clerk, "a");
-    let lock_b = NamedLock::new(&clerk, "b");
+    let lock_a = NamedLock::new(&clerk, "a", network);
+    let lock_b = NamedLock::new(&clerk, "b", network);
 
     let a_first = [&lock_a, &lock_b];
     let b_first = [&lock_b, &lock_a];
@@ -78,26 +78,35 @@ fn hold_two_locks(network: Network) {
 struct NamedLock {
     name: &'static str,
     lock: Lock<TestClerk>,
+    network: Network,
 }
 
 impl NamedLock {
-    fn new(clerk: &TestClerk, name: &'static str) -> NamedLock {
-        NamedLock { name, lock: Lock::new(clerk.clone(), name) }
+    fn new(clerk: &TestClerk, name: &'static str, network: Network) -> NamedLock {
+        NamedLock { name, lock: Lock::new(clerk.clone(), name), network }
     }
 
     /// Acquires the lock, which must be free. `other_locks` tells the report what else is held.
     #[track_caller]
     fn acquire_while_holding(&self, other_locks: &str) {
-        if self.lock.acquire_until(labrt::now() + ACQUIRE_LIMIT).is_err() {
-            fatal!(
-                "by the results of acquire and release, the lock {} is free, but `acquire_until` \
-                 fails with a deadline in {} s, while {other_locks} is held\n\
-                 hint: who wrote the holder into its key? A Put that returns ErrMaybe may have \
-                 taken effect",
-                self.name,
-                ACQUIRE_LIMIT.as_secs()
-            );
+        if self.lock.acquire_until(labrt::now() + ACQUIRE_LIMIT).is_ok() {
+            return;
         }
+
+        // A Put returns ErrMaybe only after a lost message.
+        let hint = match self.network {
+            Network::Reliable => "",
+            Network::Unreliable => {
+                "\nhint: who wrote the holder into its key? A Put that returns ErrMaybe may have \
+                 taken effect"
+            }
+        };
+        fatal!(
+            "by the results of acquire and release, the lock {} is free, but `acquire_until` fails \
+             with a deadline in {} s, while {other_locks} is held{hint}",
+            self.name,
+            ACQUIRE_LIMIT.as_secs()
+        );
     }
 
     #[track_caller]

@@ -121,7 +121,8 @@ impl StuckCall<'_> {
         Diagnosis {
             rule: "a clerk finds the owner",
             evidence: format!("{ownership}; {}", self.describe_last_store_reply()),
-            hint: Some(hint),
+            // Without a configuration, no clerk could find the owner.
+            hint: self.facts.current_config().is_some().then_some(hint),
         }
     }
 
