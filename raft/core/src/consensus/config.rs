@@ -1,8 +1,14 @@
 //! The configuration of a server: its group, timing, optional rules and limits.
+//!
+//! Start from [`Config::new`] or [`Config::paper`], and override single fields. The *driver*, which
+//! does the I/O for a [`Node`], passes the result to [`Node::restore`]. Only one setting is made
+//! later, on the running node: [`Node::tolerate_slow_disks`].
 
 use super::{Members, Node};
 use crate::timing::Timing;
 use crate::types::ServerId;
+
+const MIB: usize = 1024 * 1024;
 
 /// The configuration of a server, fixed at its start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -27,16 +33,43 @@ pub struct Config {
     /// The maximum number of entries in one AppendEntries. Default: 1,024.
     pub batch_entries: usize,
     /// The maximum size of the commands in one AppendEntries, in bytes, unless a single command is
-    /// larger. Together with `batch_entries`, this bounds the messages to a follower that catches
-    /// up after a long absence. It is also the most that one sync of a follower can save on a fast
-    /// link, where the leader waits for each reply. A pipeline takes no further large request once
-    /// it holds twice as much. Default: 4 MiB.
+    /// larger. Default: 4 MiB.
+    ///
+    /// Together with `batch_entries`, this bounds the messages to a follower that is far behind. It
+    /// also limits throughput. On a fast link, the leader waits for each reply, so a follower saves
+    /// at most this much per disk sync. On a slow link, the leader sends ahead, but adds no large
+    /// request once twice this much is unanswered.
     pub batch_bytes: usize,
     /// How many bytes of compacted entries a leader may keep in memory for responsive followers
     /// that have not acknowledged them yet. While a follower catches up from a snapshot, the limit
     /// is the size of the snapshot if that is larger. With 0, nothing is retained and such
     /// followers are sent the snapshot. Default: 1 MiB.
     pub retained_bytes: usize,
+}
+
+impl Config {
+    /// The default timing, limits and rules.
+    pub fn new(id: ServerId, servers: u32) -> Config {
+        Config {
+            id,
+            servers,
+            members: None,
+            timing: Timing::default(),
+            rules: Rules::default(),
+            delayed_saves: false,
+            max_uncommitted_entries: 100_000,
+            max_uncommitted_bytes: 64 * MIB,
+            batch_entries: 1024,
+            batch_bytes: 4 * MIB,
+            retained_bytes: MIB,
+        }
+    }
+
+    /// The default timing and limits, with the paper's rules alone. Entries are discarded as soon
+    /// as a snapshot covers them.
+    pub fn paper(id: ServerId, servers: u32) -> Config {
+        Config { rules: Rules::PAPER, retained_bytes: 0, ..Config::new(id, servers) }
+    }
 }
 
 /// Extensions to the paper's rules, all enabled by default. The first two come from Ongaro's
@@ -64,31 +97,6 @@ impl Rules {
 impl Default for Rules {
     fn default() -> Rules {
         Rules { pre_vote: true, check_quorum: true, recovery: true }
-    }
-}
-
-impl Config {
-    /// The default timing and limits, with the paper's rules alone. Entries are discarded as soon
-    /// as a snapshot covers them.
-    pub fn paper(id: ServerId, servers: u32) -> Config {
-        Config { rules: Rules::PAPER, retained_bytes: 0, ..Config::new(id, servers) }
-    }
-
-    /// The default timing, limits and rules.
-    pub fn new(id: ServerId, servers: u32) -> Config {
-        Config {
-            id,
-            servers,
-            members: None,
-            timing: Timing::default(),
-            rules: Rules::default(),
-            delayed_saves: false,
-            max_uncommitted_entries: 100_000,
-            max_uncommitted_bytes: 64 * 1024 * 1024,
-            batch_entries: 1024,
-            batch_bytes: 4 * 1024 * 1024,
-            retained_bytes: 1024 * 1024,
-        }
     }
 }
 

@@ -33,6 +33,8 @@ pub(super) struct Follower {
 }
 
 impl Node {
+    // ---- RequestVote ----
+
     /// Decides whether to grant a vote in the current term (RequestVote, 2). A server votes for the
     /// first candidate that asks (§5.2) and whose log is at least as up-to-date as its own
     /// (§5.4.1). If that candidate asks again, the vote is granted again.
@@ -87,6 +89,8 @@ impl Node {
         }
     }
 
+    // ---- AppendEntries ----
+
     /// Records a message from the leader of the current term, which turns a candidate into a
     /// follower (Figure 2, Candidates). Returns `false` if this server is itself the leader of that
     /// term, which cannot happen in a correct group.
@@ -124,42 +128,19 @@ impl Node {
         // Rule 2: find the place at which the entries continue this log.
         let base = self.base();
         let mut entries = args.entries;
-        let mut index = args.prev.index.next();
         if args.prev.index < base.index {
             // Entries in the snapshot are committed, so the leader has the same ones (§5.4.3).
             cover!(self, AppendBelowSnapshot);
             let in_snapshot = base.index.distance_from(args.prev.index).min(entries.len());
             entries.drain(..in_snapshot);
-            index = base.index.next();
         } else if let Some(refusal) = self.refuse(args.prev) {
             return refusal;
         }
 
         // Rules 3 and 4: store the entries.
-        cover!(self, DuplicateAppend if self.is_duplicate(index, &entries));
-        for entry in entries {
-            match self.durable.log().term_at(index) {
-                Some(term) if term == entry.term => {} // already in the log
-                Some(_) => {
-                    // A leader has all committed entries (§5.4), so a conflict at a committed index
-                    // means that safety is already lost. Stop before deleting the entry.
-                    assert!(
-                        index > self.commit,
-                        "leader completeness broken (Figure 3): {} leads {} with a different entry \
-                         {index}, but {} is committed on {}",
-                        args.leader,
-                        args.term,
-                        self.commit,
-                        self.id()
-                    );
-                    cover!(self, SuffixCut);
-                    self.durable.truncate_from(index);
-                    self.durable.append(entry);
-                }
-                None => self.durable.append(entry),
-            }
-            index = index.next();
-        }
+        let first = args.prev.index.max(base.index).next();
+        cover!(self, DuplicateAppend if self.is_duplicate(first, &entries));
+        self.merge_into_log(first, entries, args.leader);
 
         // Rule 5: learn what is committed.
         self.commit = self.commit.max(args.leader_commit.min(matched));
@@ -180,6 +161,33 @@ impl Node {
                 let first: Index = log.first_index_of(term).max(self.commit.next());
                 Some(AppendOutcome::Conflict { term, first })
             }
+        }
+    }
+
+    /// Stores entries from `leader`, of which the first belongs at `index` (AppendEntries, 3, 4).
+    fn merge_into_log(&mut self, mut index: Index, entries: Vec<Entry>, leader: ServerId) {
+        for entry in entries {
+            match self.durable.log().term_at(index) {
+                Some(term) if term == entry.term => {} // already in the log
+                Some(_) => {
+                    // A leader has all committed entries (§5.4), so a conflict at a committed index
+                    // means that safety is already lost. Stop before deleting the entry.
+                    assert!(
+                        index > self.commit,
+                        "leader completeness broken (Figure 3): {} leads {} with a different entry \
+                         {index}, but {} is committed on {}",
+                        leader,
+                        self.term(),
+                        self.commit,
+                        self.id()
+                    );
+                    cover!(self, SuffixCut);
+                    self.durable.truncate_from(index);
+                    self.durable.append(entry);
+                }
+                None => self.durable.append(entry),
+            }
+            index = index.next();
         }
     }
 

@@ -3,6 +3,9 @@
 //! These are the parts of the paper's Figure 3 that concern a single server; the tests check those
 //! that span several. [`Node::check`] is cheap and runs after every step of a debug build.
 //! [`Node::check_whole_log`] walks the log and is meant for tests.
+//!
+//! Most checks compare two [`View`]s, which summarize the server `before` and `after` the step. In
+//! a view, `base` is the last entry that the snapshot covers, and `last` is the end of the log.
 
 use super::{Effects, Member, Members, Node, Past, Recovery, Role, RoleKind, View};
 use crate::messages::Request;
@@ -17,19 +20,21 @@ impl Node {
 
         // Check monotonicity first: a value that has decreased may also fail the later checks,
         // whose messages would hide the cause.
-        let now = self.view();
-        check_nothing_decreased(before, &now);
-        check_indexes_are_ordered(&now);
-        if now.term == before.term {
-            check_step_within_term(before, &now);
+        let after = self.view();
+        check_nothing_decreased(before, &after);
+        check_indexes_are_ordered(&after);
+        if after.term == before.term {
+            check_step_within_term(before, &after);
         }
-        check_durable_state(self, &now);
+        check_durable_state(self, &after);
         check_role(self);
         check_membership_entry_is_stored(self);
     }
 
-    /// Checks the invariant of `recovery` on a step that began in the state `past` and is not saved
-    /// yet: this server votes only with evidence, and sends no false evidence to others.
+    /// Checks the rules for lost disks. A server that started with an empty disk may have forgotten
+    /// a vote, so it needs evidence that voting is safe, and a leader must not send it false
+    /// evidence. `past` is what this server knew about its history before the step, whose changes
+    /// have not been saved yet.
     pub(super) fn check_recovery(&self, before: &View, past: Past, effects: &Effects) {
         if !cfg!(debug_assertions) || !self.checks_past() {
             return;
@@ -65,53 +70,59 @@ impl Node {
     }
 }
 
-fn check_nothing_decreased(before: &View, now: &View) {
-    assert!(now.term >= before.term, "the term decreased: {before:?} to {now:?}");
-    assert!(now.commit >= before.commit, "the commit index decreased: {before:?} to {now:?}");
-    assert!(now.applied >= before.applied, "the applied index decreased: {before:?} to {now:?}");
+fn check_nothing_decreased(before: &View, after: &View) {
+    assert!(after.term >= before.term, "the term decreased: {before:?} to {after:?}");
+    assert!(after.commit >= before.commit, "the commit index decreased: {before:?} to {after:?}");
     assert!(
-        now.base.index >= before.base.index,
-        "the snapshot index decreased: {before:?} to {now:?}"
+        after.applied >= before.applied,
+        "the applied index decreased: {before:?} to {after:?}"
+    );
+    assert!(
+        after.base.index >= before.base.index,
+        "the snapshot index decreased: {before:?} to {after:?}"
     );
 }
 
 /// Checks that `base <= applied <= commit <= last`, and that no entry is from a future term.
-fn check_indexes_are_ordered(now: &View) {
-    assert!(now.base.index <= now.applied, "the snapshot includes unapplied entries: {now:?}");
-    assert!(now.applied <= now.commit, "an uncommitted entry was applied: {now:?}");
-    assert!(now.commit <= now.last.index, "the commit index is beyond the log: {now:?}");
-    assert!(now.last.term <= now.term, "the log is ahead of the term: {now:?}");
+fn check_indexes_are_ordered(after: &View) {
+    assert!(
+        after.base.index <= after.applied,
+        "the snapshot includes unapplied entries: {after:?}"
+    );
+    assert!(after.applied <= after.commit, "an uncommitted entry was applied: {after:?}");
+    assert!(after.commit <= after.last.index, "the commit index is beyond the log: {after:?}");
+    assert!(after.last.term <= after.term, "the log is ahead of the term: {after:?}");
 }
 
 /// Checks what cannot change within a term: a vote, and the entries of a leader.
-fn check_step_within_term(before: &View, now: &View) {
+fn check_step_within_term(before: &View, after: &View) {
     assert!(
-        before.voted_for.is_none() || now.voted_for == before.voted_for,
-        "vote changes within a term (§5.2): {before:?} to {now:?}"
+        before.voted_for.is_none() || after.voted_for == before.voted_for,
+        "vote changes within a term (§5.2): {before:?} to {after:?}"
     );
 
     if before.role == RoleKind::Leader {
         // A leader that has lost its majority becomes a follower in its own term, with the same
         // log.
-        let has_valid_role = matches!(now.role, RoleKind::Leader | RoleKind::Follower);
+        let has_valid_role = matches!(after.role, RoleKind::Leader | RoleKind::Follower);
         assert!(
-            has_valid_role && now.last.index >= before.last.index,
-            "leader append-only (Figure 3): {before:?} to {now:?}"
+            has_valid_role && after.last.index >= before.last.index,
+            "leader append-only (Figure 3): {before:?} to {after:?}"
         );
     }
 }
 
 /// Checks that the bookkeeping for the disk, the snapshot and the log agree with each other.
-fn check_durable_state(node: &Node, now: &View) {
+fn check_durable_state(node: &Node, after: &View) {
     let durable_last = node.durable.durable_last();
     assert!(
-        durable_last <= now.last.index,
-        "entries up to {durable_last} count as durable, but some were replaced: {now:?}"
+        durable_last <= after.last.index,
+        "entries up to {durable_last} count as durable, but some were replaced: {after:?}"
     );
-    assert!(node.durable.is_saved(), "a change was not handed out for saving: {now:?}");
+    assert!(node.durable.is_saved(), "a change was not handed out for saving: {after:?}");
 
     let end = node.snapshot().map_or(LogPosition::ZERO, |snapshot| snapshot.last);
-    assert!(end == now.base, "the snapshot ends at {end} but the log begins after {now:?}");
+    assert!(end == after.base, "the snapshot ends at {end} but the log begins after {after:?}");
 }
 
 /// Checks the state that belongs to the server's current role.
@@ -168,7 +179,9 @@ fn check_vote_has_evidence(node: &Node, before: &View, past: Past, recovery: Opt
 
     let me = node.id();
     let has_evidence = match (past, recovery) {
+        // An established member still has its disk, and so remembers its votes.
         (Past::Member, _) => true,
+        // A recovery ends with a vote for the leader, whose log must be on the disk by then.
         (_, Some(Recovery::Ended { last })) => last <= node.durable.durable_last(),
         (Past::Recovering, _) | (_, Some(Recovery::Begun)) => false,
         // If the other server's message had suggested a lost disk, a recovery would have begun.

@@ -11,11 +11,12 @@
 //! again.
 //!
 //! Voters are added or removed one at a time, so that every majority before a change overlaps every
-//! majority after it. That alone is not safe: two leaders of different terms could each begin a
-//! change, and the majorities of the two resulting groups need not overlap. A leader therefore
-//! changes the voters only after it has committed an entry of its own term, the same condition as
-//! for reads (§8). From then on, no server with an older, competing change in its log can be
-//! elected.
+//! majority after it. That alone is not safe, because leaders of different terms could each begin a
+//! change. If one adds E to ABCD and the other adds F, then ABE and CDF are both majorities.
+//!
+//! A leader therefore changes the voters only after it has committed an entry of its own term, the
+//! same condition as for reads (§8). From then on, no server with an older, competing change in its
+//! log can be elected.
 //!
 //! A server replies to every candidate, because its own view of the membership may be out of date.
 //! Candidates and leaders, however, count only the voters that they know. Pre-vote and check-quorum
@@ -146,13 +147,14 @@ impl Node {
             return Err(ChangeRejected::Busy(rejected));
         }
 
+        // Start replicating to the servers that have joined, and stop for those that have left.
         let position = self.last();
         if let Role::Leader(leader) = &mut self.role {
             leader.follow(&self.config, Members::of(to), position.index.prev(), self.now);
         }
 
-        // A read may be waiting for servers that have just left, so no reply would ever complete
-        // its round.
+        // A read may be waiting for servers that have just left, and whose replies will never
+        // count. Check whether the replies so far are a majority of the new voters.
         self.finish_round(effects);
         Ok(position)
     }
@@ -183,7 +185,8 @@ impl Node {
         self.check_change_keeps_quorum(voter, new_members)
     }
 
-    /// Checks the rules of the module's documentation for adding or removing `voter`.
+    /// Checks that `voter` is not the leader itself, and that no other change can compete with this
+    /// one: neither an earlier leader's, nor an uncommitted one of this leader.
     fn check_change_is_safe(&self, voter: ServerId) -> Result<(), ChangeRejected> {
         if voter == self.config.id {
             return Err(ChangeRejected::Leader);
@@ -204,12 +207,13 @@ impl Node {
         new_members: Members,
     ) -> Result<(), ChangeRejected> {
         // A voter that lacks the log can raise the size of a majority without helping to form one.
+        // So a new voter must be close enough to catch up with a single AppendEntries.
         if new_members.voters.contains(voter) {
             let peer =
                 responsive_follower(self, voter).ok_or(ChangeRejected::Unreachable(voter))?;
-            let entries = self.commit.distance_from(peer.matched());
-            if peer.recovering.is_some() || entries > self.config.batch_entries {
-                return Err(ChangeRejected::Behind { id: voter, entries });
+            let lag = self.commit.distance_from(peer.matched());
+            if peer.recovering.is_some() || lag > self.config.batch_entries {
+                return Err(ChangeRejected::Behind { id: voter, entries: lag });
             }
         }
 
@@ -227,8 +231,8 @@ fn responsive_follower(node: &Node, id: ServerId) -> Option<&Progress> {
     let Role::Leader(leader) = &node.role else { return None };
     let peer = leader.follower(id)?;
 
-    // A server that crashed while the group was idle has the whole log and does not count as
-    // silent, so also check when it last replied.
+    // A server that crashed while the group was idle has the whole log, and no request with
+    // entries has timed out, so also check when it last replied.
     let has_replied = peer.answered > 0;
     let is_recent = node.now.since(peer.heard) < node.config.timing.election_max;
     (has_replied && is_recent && !peer.is_silent()).then_some(peer)

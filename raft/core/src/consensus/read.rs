@@ -16,7 +16,8 @@
 //!
 //! To keep the number of messages independent of the number of reads, reads are confirmed in
 //! batches. A *round* contacts a majority on behalf of all reads that arrived before it began, and
-//! reads that arrive during a round wait for the next one.
+//! reads that arrive during a round wait for the next one. A round first asks only as many voters
+//! as a majority needs. The others are its *reserves*, which it asks if the replies are late.
 //!
 //! The next round starts as soon as half as many reads are waiting as the last round confirmed, or
 //! after `gather_reads` ticks at the latest. A single client therefore never waits, while many
@@ -32,55 +33,6 @@ use super::{Effects, Node, Role};
 use crate::marks::cover;
 use crate::timing::{Time, Timing};
 use crate::types::{Index, ServerId};
-
-/// The reads of a leader. Only meaningful within its term.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Reads {
-    /// The id of the last read that was accepted. Ids count from 1.
-    last_accepted: u64,
-    /// The id of the last read that a majority has confirmed.
-    last_confirmed: u64,
-    /// How many reads the previous round confirmed.
-    previous_round_size: u64,
-    /// When the previous round ended.
-    previous_round_end: Time,
-    /// The round in progress, if any.
-    round: Option<Round>,
-}
-
-impl Reads {
-    /// When to start the next round, or to ask the reserves of the current one, if no further read
-    /// arrives. `Time::ZERO` means immediately.
-    pub(super) fn due(&self, timing: &Timing) -> Time {
-        if let Some(round) = &self.round {
-            return if round.reserves.is_empty() { Time::NEVER } else { round.ask_reserves_at };
-        }
-
-        let waiting = self.last_accepted - self.last_confirmed;
-        if waiting == 0 {
-            Time::NEVER
-        } else if 2 * waiting >= self.previous_round_size {
-            Time::ZERO
-        } else {
-            self.previous_round_end + timing.gather_reads
-        }
-    }
-}
-
-/// One round of confirmation: a majority is asked whether this server still leads.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Round {
-    /// The sequence number of the round's first request. Answers to it and to later ones count.
-    first_request: u64,
-    /// The id of the last read that this round confirms.
-    up_to: u64,
-    /// The commit index at the start of the round.
-    index: Index,
-    /// The voters that have not been asked yet, because a majority is possible without them.
-    reserves: Vec<ServerId>,
-    /// When to ask the reserves too, if the round has not ended by then.
-    ask_reserves_at: Time,
-}
 
 /// Identifies a read within one leader's term, counting from 1. A read that is still unconfirmed
 /// when the leader steps down is never confirmed.
@@ -136,6 +88,56 @@ pub enum ReadError {
     ShutDown,
 }
 
+/// The reads of a leader. Only meaningful within its term.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Reads {
+    /// The id of the last read that was accepted. Ids count from 1.
+    last_accepted: u64,
+    /// The id of the last read that a majority has confirmed.
+    last_confirmed: u64,
+    /// How many reads the previous round confirmed.
+    previous_round_size: u64,
+    /// When the previous round ended.
+    previous_round_end: Time,
+    /// The round in progress, if any.
+    round: Option<Round>,
+}
+
+/// One round of confirmation: a majority is asked whether this server still leads.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Round {
+    /// The sequence number of the round's first request. Answers to it and to later ones count.
+    first_request: u64,
+    /// The id of the last read that this round confirms.
+    up_to: u64,
+    /// The commit index at the start of the round.
+    index: Index,
+    /// The voters that have not been asked yet, because a majority is possible without them.
+    reserves: Vec<ServerId>,
+    /// When to ask the reserves too, if the round has not ended by then.
+    ask_reserves_at: Time,
+}
+
+impl Reads {
+    /// When to start the next round, or to ask the reserves of the current one, if no further read
+    /// arrives. `Time::ZERO` means immediately.
+    pub(super) fn due(&self, timing: &Timing) -> Time {
+        if let Some(round) = &self.round {
+            return if round.reserves.is_empty() { Time::NEVER } else { round.ask_reserves_at };
+        }
+
+        let waiting = self.last_accepted - self.last_confirmed;
+        let is_worth_a_round = 2 * waiting >= self.previous_round_size;
+        if waiting == 0 {
+            Time::NEVER
+        } else if is_worth_a_round {
+            Time::ZERO
+        } else {
+            self.previous_round_end + timing.gather_reads
+        }
+    }
+}
+
 impl Node {
     /// Accepts a read: assigns an id, and starts a round unless one is in progress.
     pub(super) fn read(&mut self, effects: &mut Effects) {
@@ -175,14 +177,6 @@ impl Node {
         }
     }
 
-    /// Records that a follower has answered request `number` in this term.
-    pub(super) fn note_answer(&mut self, from: ServerId, number: u64, effects: &mut Effects) {
-        let Some(progress) = self.progress_mut(from) else { return };
-        // `answered` is one past the highest answered request, so that 0 can stand for none.
-        progress.answered = progress.answered.max(number + 1);
-        self.finish_round(effects);
-    }
-
     /// Starts a round. At first it asks only as many servers as a majority needs, preferring those
     /// that replied most recently. The others are asked later if that is not enough.
     fn start_round(&mut self, effects: &mut Effects) {
@@ -213,6 +207,14 @@ impl Node {
                 self.send_heartbeat(peer, effects);
             }
         }
+    }
+
+    /// Records that a follower has answered request `number` in this term.
+    pub(super) fn note_answer(&mut self, from: ServerId, number: u64, effects: &mut Effects) {
+        let Some(progress) = self.progress_mut(from) else { return };
+        // `answered` is one past the highest answered request, so that 0 can stand for none.
+        progress.answered = progress.answered.max(number + 1);
+        self.finish_round(effects);
     }
 
     /// Ends the round in progress if a majority has answered.

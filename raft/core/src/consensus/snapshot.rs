@@ -22,39 +22,6 @@ use crate::timing::Rng;
 use crate::types::{Index, LogPosition, Snapshot};
 
 impl Node {
-    /// Discards the entries that the snapshot covers, except those that a follower may still need
-    /// and that are cheaper to send than the snapshot.
-    ///
-    /// Without this exception, a leader that takes frequent snapshots would send one to every
-    /// follower whose reply happened to be in flight.
-    pub(super) fn release_entries(&mut self) {
-        if !self.durable.log().retains_entries() {
-            return;
-        }
-
-        let first_lacked = match &self.role {
-            Role::Leader(leader) => leader.followers().filter_map(Progress::lacks_from).min(),
-            _ => None,
-        };
-        let first_to_catch_up = self.first_to_catch_up();
-        let first_needed = first_lacked.into_iter().chain(first_to_catch_up).min();
-
-        // Entries are cheap enough if they are no larger than the snapshot, or than one small
-        // request.
-        let snapshot_bytes = self.durable.snapshot_bytes();
-        let small_request_bytes = self.config.batch_bytes.min(SMALL_BYTES);
-        let mut max_bytes = snapshot_bytes.max(small_request_bytes).min(self.config.retained_bytes);
-
-        // A follower that is catching up from an earlier snapshot may exceed the configured limit,
-        // or it might need one snapshot after another.
-        if first_to_catch_up.is_some() {
-            max_bytes = max_bytes.max(snapshot_bytes);
-        }
-
-        let beyond_all_entries = Index::new(u64::MAX);
-        self.durable.release_entries(first_needed.unwrap_or(beyond_all_entries), max_bytes);
-    }
-
     /// Handles a snapshot that the service has taken after the entry at `index`.
     ///
     /// The snapshot is ignored if the service has not received that entry, or if the present
@@ -104,5 +71,42 @@ impl Node {
             Some(term) if term != last.term => cover!(self, SnapshotOverConflict),
             Some(_) => cover!(self, SnapshotKeepsSuffix),
         }
+    }
+
+    /// Frees the entries that the snapshot covers, at the end of each step. A leader retains those
+    /// that a follower may still need, as long as they are cheaper to send than the snapshot.
+    ///
+    /// Without this exception, a leader that takes frequent snapshots would send one to every
+    /// follower whose reply happened to be in flight.
+    pub(super) fn release_entries(&mut self) {
+        if !self.durable.log().retains_entries() {
+            return;
+        }
+
+        // Entries are needed by responsive followers that have not acknowledged them, and by
+        // followers that are catching up from an earlier snapshot.
+        let first_unacknowledged = match &self.role {
+            Role::Leader(leader) => leader.followers().filter_map(Progress::lacks_from).min(),
+            _ => None,
+        };
+        let first_to_catch_up = self.first_to_catch_up();
+        let first_needed = [first_unacknowledged, first_to_catch_up].into_iter().flatten().min();
+
+        // The latter may exceed the usual limit, or they might need one snapshot after another.
+        let max_bytes = match first_to_catch_up {
+            Some(_) => self.usual_retention_limit().max(self.durable.snapshot_bytes()),
+            None => self.usual_retention_limit(),
+        };
+
+        let after_snapshot = self.base().index.next();
+        self.durable.release_entries(first_needed.unwrap_or(after_snapshot), max_bytes);
+    }
+
+    /// How many bytes of compacted entries to retain. They are worth sending if they are no larger
+    /// than the snapshot, or than one small request.
+    fn usual_retention_limit(&self) -> usize {
+        let small_request_bytes = self.config.batch_bytes.min(SMALL_BYTES);
+        let worth_sending = self.durable.snapshot_bytes().max(small_request_bytes);
+        worth_sending.min(self.config.retained_bytes)
     }
 }

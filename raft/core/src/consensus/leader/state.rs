@@ -1,5 +1,14 @@
 //! A leader's timers and the progress of each follower (Figure 2, "Volatile state on leaders").
 //! This state is reinitialized after each election. A timer that is not running is `Time::NEVER`.
+//!
+//! The file also records who has replied, for two extensions of the paper:
+//!
+//! - With *check-quorum* (dissertation §6.2), a leader steps down if no majority has replied for
+//!   the maximum election timeout.
+//! - A follower that has lost its disk is *recovering* until it has the log again, and counts
+//!   towards no majority in the meantime.
+//!
+//! Replies can be reordered, so each comes with the sequence `number` of its request.
 
 use crate::consensus::progress::Progress;
 use crate::consensus::read::Reads;
@@ -93,7 +102,8 @@ impl Leader {
             return Time::NEVER;
         }
 
-        // Find the latest time since which a whole majority has replied.
+        // Find the latest time since which a whole majority has replied. For example, if four
+        // followers last replied at 10, 20, 30 and 40, the leader needs two of them, so that is 30.
         let has_quorum_since = |time: &Time| {
             members.are_majority(|id| id == config.id || self.has_heard_since(id, *time))
         };
@@ -147,7 +157,8 @@ impl Node {
     ) -> bool {
         let Node { next_number, now, .. } = *self;
         let Some(progress) = self.progress_mut(from) else { return false };
-        if number < progress.valid_from {
+        let predates_disk_loss = number < progress.valid_from;
+        if predates_disk_loss {
             return false;
         }
         if progress.recovering == nonce {
@@ -160,6 +171,7 @@ impl Node {
         }
         progress.recovering = nonce;
         if nonce.is_some() {
+            // The follower has lost its disk, and with it everything that it had acknowledged.
             progress.start_over(next_number, now);
         } else {
             // The follower has recovered, so its entries count towards a majority again.

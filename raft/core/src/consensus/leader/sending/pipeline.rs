@@ -11,8 +11,11 @@
 //!   up to CHUNK_BYTES    large               might overtake, so it waits
 //!   more                 large and chunked   keeps its place, so it may follow
 //! ```
+//!
+//! Before each request, the leader asks [`Node::claim_turn`] whether it may send now, and
+//! [`Node::batch_bytes`] how much the request may carry.
 
-use crate::consensus::progress::SMALL_BYTES;
+use crate::consensus::progress::{Progress, SMALL_BYTES};
 use crate::consensus::{Node, Outgoing, Role};
 use crate::types::{Index, ServerId};
 
@@ -22,6 +25,9 @@ const CHUNK_BYTES: usize = Outgoing::CHUNK_BYTES;
 /// The usual limit for the bytes of commands in a large request in a pipeline. Its entries commit
 /// together, so if one request carried everything, the link would be idle until the reply.
 const PIPELINED_BYTES: usize = 256 * 1024;
+
+/// Nothing follows a large request once the bytes in flight amount to this many full batches.
+const MAX_BATCHES_IN_FLIGHT: usize = 2;
 
 impl Node {
     /// Whether the requests in flight to a follower allow another one now. If it is only too early,
@@ -39,33 +45,45 @@ impl Node {
             return true;
         }
 
-        // Only a chunked request may follow a large one, and only until the bytes in flight amount
-        // to two full batches.
-        let has_room = progress.bytes() / 2 < self.config.batch_bytes;
+        // Only a chunked request may follow a large one, and only while the pipeline has room.
+        let bytes_in_flight = progress.bytes();
+        let has_room = bytes_in_flight / MAX_BATCHES_IN_FLIGHT < self.config.batch_bytes;
         let next = progress.next();
         has_room && self.smallest_batch_above(next, CHUNK_BYTES).is_some()
     }
 
-    /// How many bytes of commands the next request to a follower may have. Small entries must
-    /// wait behind a large request, so in a pipeline, requests stay small as long as they keep up.
-    /// Without one, each request costs a round trip and a sync, and carries as much as possible.
+    /// How many bytes of commands the next request to a follower may have.
     pub(super) fn batch_bytes(&self, peer: ServerId) -> usize {
         let Role::Leader(leader) = &self.role else { return 0 };
-        let progress = match leader.follower(peer) {
-            Some(progress) if progress.pipelines(&self.config.timing) => progress,
-            _ => return self.config.batch_bytes,
-        };
+        let configured_limit = self.config.batch_bytes;
+        match leader.follower(peer) {
+            Some(progress) if progress.pipelines(&self.config.timing) => {
+                self.pipelined_request_bytes(progress).min(configured_limit)
+            }
+            // Each request costs a round trip and a disk sync, so it carries as much as possible.
+            _ => configured_limit,
+        }
+    }
 
+    /// The best size for the next request in a pipeline. A large request holds up the small ones
+    /// behind it, so requests stay small for as long as possible.
+    fn pipelined_request_bytes(&self, progress: &Progress) -> usize {
+        if !self.needs_large_request(progress) {
+            return SMALL_BYTES;
+        }
+
+        // Exceed the usual limit if the request would otherwise be too short to be chunked.
+        let shortest_chunked = self.smallest_batch_above(progress.next(), CHUNK_BYTES);
+        shortest_chunked.map_or(PIPELINED_BYTES, |bytes| bytes.max(PIPELINED_BYTES))
+    }
+
+    /// Whether a small request will not do, because the next command does not fit into one, because
+    /// it would overtake a large one, or because small ones have not kept up with the commands.
+    fn needs_large_request(&self, progress: &Progress) -> bool {
         let next = progress.next();
-        let starts_small = self.command_size_at(next).is_none_or(|size| size <= SMALL_BYTES);
-        let has_backlog = || self.smallest_batch_above(next, PIPELINED_BYTES).is_some();
-        let bytes = if starts_small && !progress.awaits_large() && !has_backlog() {
-            SMALL_BYTES
-        } else {
-            // Exceed the usual limit if the request would otherwise be too short to be chunked.
-            self.smallest_batch_above(next, CHUNK_BYTES).unwrap_or(0).max(PIPELINED_BYTES)
-        };
-        bytes.min(self.config.batch_bytes)
+        self.command_size_at(next).is_some_and(|size| size > SMALL_BYTES)
+            || progress.awaits_large()
+            || self.smallest_batch_above(next, PIPELINED_BYTES).is_some()
     }
 
     /// The size of the shortest batch that starts at `first` and has more than `limit` bytes of
