@@ -1,4 +1,5 @@
-//! The [events](labrt::events) of a server: its state, saves, snapshots and messages.
+//! Reports a server's state, saves, snapshots and messages as [events](labrt::events), from which
+//! the traces and timelines of a run are built.
 //!
 //! Steps are emitted before [observers](crate::observer) see them. A request is emitted just before
 //! its call, and a reply just after the end of the call, each by the same task or callback. Readers
@@ -11,13 +12,13 @@
 //! The runtime's event types do not depend on this crate, so they use plain numbers for terms,
 //! indexes and ids. The private functions of this file convert to them.
 
-use labrt::events::raft::{Change, Message, Outcome, Position, Role, State, VoteKind, What};
+use labrt::events::raft::{self as trace, What};
 use labrt::events::{self, Parts, Raft};
 
 use crate::consensus::{self, Node, RoleKind, Save, View};
-use crate::messages::{AppendOutcome, Reply, Request};
+use crate::messages::{AppendOutcome, Reply, Request, VoteKind};
 use crate::observer::Step;
-use crate::types::{Index, LogPosition, ServerId};
+use crate::types::{Entry, Index, LogPosition, ServerId};
 
 /// Whether anybody is listening to Raft's events.
 pub(crate) fn has_listener() -> bool {
@@ -28,7 +29,7 @@ pub(crate) fn has_listener() -> bool {
 pub(crate) fn emit_started(home: &labrt::Node, node: &Node) {
     emit(home, node.id(), || What::State {
         state: state_of(&node.view()),
-        change: Change::Started,
+        change: trace::Change::Started,
     });
 }
 
@@ -94,6 +95,8 @@ fn emit(home: &labrt::Node, server: ServerId, what: impl FnOnce() -> What) {
     events::emit_about(home, || Raft { server: server_number(server), what: what() });
 }
 
+// ---- conversions to the runtime's types ----
+
 /// The event for a save, with the number of appended entries and the size of their commands.
 fn summarize_save(node: &Node, save: Save) -> What {
     let mut entries = 0;
@@ -107,14 +110,14 @@ fn summarize_save(node: &Node, save: Save) -> What {
     What::Saved { term_and_vote: save.header, entries, bytes }
 }
 
-fn state_of(view: &View) -> State {
-    State {
+fn state_of(view: &View) -> trace::State {
+    trace::State {
         term: view.term.get(),
         role: match view.role {
-            RoleKind::Follower => Role::Follower,
-            RoleKind::PreCandidate => Role::PreCandidate,
-            RoleKind::Candidate => Role::Candidate,
-            RoleKind::Leader => Role::Leader,
+            RoleKind::Follower => trace::Role::Follower,
+            RoleKind::PreCandidate => trace::Role::PreCandidate,
+            RoleKind::Candidate => trace::Role::Candidate,
+            RoleKind::Leader => trace::Role::Leader,
         },
         vote: view.voted_for.map(server_number),
         last: position_of(view.last),
@@ -123,8 +126,8 @@ fn state_of(view: &View) -> State {
     }
 }
 
-fn position_of(position: LogPosition) -> Position {
-    Position { index: position.index.get(), term: position.term.get() }
+fn position_of(position: LogPosition) -> trace::Position {
+    trace::Position { index: position.index.get(), term: position.term.get() }
 }
 
 /// Converts a server id to the 32-bit number that events use.
@@ -133,53 +136,58 @@ fn server_number(server: ServerId) -> u32 {
 }
 
 /// A request as a trace shows it, with sizes in place of commands and snapshot data.
-fn summarize_request(request: &Request) -> Message {
+fn summarize_request(request: &Request) -> trace::Message {
     match request {
-        Request::Vote(args) => Message::RequestVote {
+        Request::Vote(args) => trace::Message::RequestVote {
             term: args.term.get(),
             last: position_of(args.last),
-            kind: match args.kind {
-                crate::messages::VoteKind::PreVote => VoteKind::PreVote,
-                crate::messages::VoteKind::Vote => VoteKind::Vote,
-                crate::messages::VoteKind::Transfer => VoteKind::Transfer,
-            },
+            kind: vote_kind_of(args.kind),
         },
-        Request::Append(args) => Message::AppendEntries {
+        Request::Append(args) => trace::Message::AppendEntries {
             term: args.term.get(),
             prev: position_of(args.prev),
             entries: args.entries.len() as u64,
-            terms: args
-                .entries
-                .first()
-                .zip(args.entries.last())
-                .map(|(first, last)| (first.term.get(), last.term.get())),
+            terms: first_and_last_term(&args.entries),
             commit: args.leader_commit.get(),
         },
-        Request::Snapshot(args) => Message::InstallSnapshot {
+        Request::Snapshot(args) => trace::Message::InstallSnapshot {
             term: args.term.get(),
             last: position_of(args.snapshot.last),
             bytes: args.snapshot.data.len() as u64,
         },
-        Request::TimeoutNow(args) => Message::TimeoutNow { term: args.term.get() },
+        Request::TimeoutNow(args) => trace::Message::TimeoutNow { term: args.term.get() },
     }
 }
 
-fn summarize_reply(reply: &Reply) -> events::raft::Reply {
-    use events::raft::Reply as Summary;
+fn vote_kind_of(kind: VoteKind) -> trace::VoteKind {
+    match kind {
+        VoteKind::PreVote => trace::VoteKind::PreVote,
+        VoteKind::Vote => trace::VoteKind::Vote,
+        VoteKind::Transfer => trace::VoteKind::Transfer,
+    }
+}
+
+fn first_and_last_term(entries: &[Entry]) -> Option<(u64, u64)> {
+    Some((entries.first()?.term.get(), entries.last()?.term.get()))
+}
+
+fn summarize_reply(reply: &Reply) -> trace::Reply {
+    let term = reply.term().get();
     match reply {
-        Reply::Vote(reply) => Summary::Vote { term: reply.term.get(), granted: reply.granted },
-        Reply::Append(reply) => Summary::Append {
-            term: reply.term.get(),
-            outcome: match reply.outcome {
-                AppendOutcome::Matched => Outcome::Matched,
-                AppendOutcome::TooShort { last } => Outcome::TooShort { last: last.get() },
-                AppendOutcome::Conflict { term, first } => {
-                    Outcome::Conflict { term: term.get(), first: first.get() }
-                }
-                AppendOutcome::StaleTerm => Outcome::StaleTerm,
-            },
-        },
-        Reply::Snapshot(reply) => Summary::Snapshot { term: reply.term.get() },
-        Reply::TimeoutNow(reply) => Summary::TimeoutNow { term: reply.term.get() },
+        Reply::Vote(reply) => trace::Reply::Vote { term, granted: reply.granted },
+        Reply::Append(reply) => trace::Reply::Append { term, outcome: outcome_of(reply.outcome) },
+        Reply::Snapshot(_) => trace::Reply::Snapshot { term },
+        Reply::TimeoutNow(_) => trace::Reply::TimeoutNow { term },
+    }
+}
+
+fn outcome_of(outcome: AppendOutcome) -> trace::Outcome {
+    match outcome {
+        AppendOutcome::Matched => trace::Outcome::Matched,
+        AppendOutcome::TooShort { last } => trace::Outcome::TooShort { last: last.get() },
+        AppendOutcome::Conflict { term, first } => {
+            trace::Outcome::Conflict { term: term.get(), first: first.get() }
+        }
+        AppendOutcome::StaleTerm => trace::Outcome::StaleTerm,
     }
 }

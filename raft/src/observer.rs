@@ -1,12 +1,13 @@
-//! The hook through which a run observes the steps of its Raft servers.
+//! The hook through which a test watches its Raft servers, for example to check that no term has
+//! two leaders. It sees every *step*, in which a server's consensus core handles one event.
 //!
 //! An observer sees each step before any message of it leaves the server. If the disk takes time,
 //! it sees the step twice: when the step is taken, and when its save is durable. The observer is
 //! called under the server's lock, so it must neither wait nor call the server.
 //!
 //! Observers belong to a simulated run: [`register`] adds a function that returns an observer for
-//! every server that starts later in the run. There are no observers on threads. On both back ends,
-//! steps are emitted as [events](labrt::events) if there is a listener.
+//! every server that starts later in the run. Outside the simulator there are no observers, but
+//! steps are still emitted as [events](labrt::events) if there is a listener.
 
 use std::sync::Arc;
 
@@ -33,10 +34,31 @@ pub trait Observer: Send {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Start<'a> {
-    /// The node on which the server runs.
+    /// The simulated machine on which the server runs.
     pub home: &'a labrt::Node,
-    /// The state that the server has read from its disk.
+    /// The consensus core, as the server has restored it from its disk.
     pub node: &'a Node,
+}
+
+/// One step of one server, before its messages are sent.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Step<'a> {
+    /// The simulated machine on which the server runs.
+    pub home: &'a labrt::Node,
+    /// The consensus core after the step.
+    pub node: &'a Node,
+    /// The server's view before the step.
+    pub before: &'a View,
+    /// The request that the step answers, or `None` if it has handled another kind of event.
+    pub request: Option<Received>,
+    /// What the step saves, sends and delivers.
+    pub effects: &'a Effects,
+    /// Whether all the state that the step reveals is durable. If not, its reply and its requests
+    /// are sent later ([`Observer::released`]), except for a leader's AppendEntries.
+    pub saved: bool,
+    /// The server's disk.
+    pub persister: &'a Persister,
 }
 
 /// A step whose save became durable only after the observer had seen the step.
@@ -47,25 +69,7 @@ pub struct Released<'a> {
     pub view: &'a View,
     /// The last index that the step's answer acknowledges; 0 if it acknowledges none.
     pub acknowledged: Index,
-    pub persister: &'a Persister,
-}
-
-/// One step of one server, before its messages are sent.
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct Step<'a> {
-    /// The node on which the server runs.
-    pub home: &'a labrt::Node,
-    /// The state after the step.
-    pub node: &'a Node,
-    /// The server's view before the step.
-    pub before: &'a View,
-    /// The request that the step answers, or `None` if it has handled another kind of event.
-    pub request: Option<Received>,
-    pub effects: &'a Effects,
-    /// Whether all the state that the step reveals is durable. If not, its reply and its requests
-    /// are sent later ([`Observer::released`]), except for a leader's AppendEntries.
-    pub saved: bool,
+    /// The server's disk.
     pub persister: &'a Persister,
 }
 
@@ -108,15 +112,15 @@ struct Registered {
     factories: Mutex<Vec<ObserverFactory>>,
 }
 
-/// Calls `observe` for all servers that start from now on in this simulation. Has no effect on
-/// threads.
+/// Calls `observe` for all servers that start from now on in this simulation. Has no effect
+/// outside the simulator.
 pub fn register(observe: impl Fn(&Start<'_>) -> Box<dyn Observer> + Send + Sync + 'static) {
     if let Some(registered) = labrt::sim::local::<Registered>() {
         registered.factories.lock().push(Arc::new(observe));
     }
 }
 
-/// Creates the observers for a server that is starting. On threads, there are none.
+/// Creates the observers for a server that is starting. Outside the simulator, there are none.
 pub(crate) fn create_all(start: &Start<'_>) -> Vec<Box<dyn Observer>> {
     let Some(registered) = labrt::sim::local::<Registered>() else { return Vec::new() };
     // The factories are the test's code, so they are called without the lock.

@@ -9,6 +9,10 @@ use crate::consensus::{Config, Rules};
 use crate::timing::Timing;
 use crate::types::ServerId;
 
+/// Replaces a latency that does not fit into 64 bits. It is small enough that the timeouts, which
+/// are multiples of it, still fit and so remain consistent.
+const OVERFLOW_LATENCY_MILLIS: u64 = u64::MAX / 64;
+
 /// What a Raft server needs in order to start.
 #[derive(Debug)]
 pub struct Options {
@@ -51,25 +55,28 @@ impl Tuning {
     }
 
     /// Timing for a network whose one-way latency is at most `one_way`. It allows that long for a
-    /// heartbeat and again for the reply, and one lost heartbeat does not start an election.
+    /// heartbeat and again for the reply, and one lost heartbeat does not start an election. For
+    /// example, 500 ms gives a heartbeat every 500 ms and an election timeout of 3.3 to 6.6 s.
     ///
     /// `one_way` must be less than a second, because the services' clerks wait 2 s for a server and
     /// a write takes two messages.
     pub fn for_links_of(one_way: Duration) -> Tuning {
-        // An absurd latency becomes one that still leaves room for the multiplications below.
-        let one_way_millis = u64::try_from(one_way.as_millis()).unwrap_or(u64::MAX / 64);
+        let one_way_millis = u64::try_from(one_way.as_millis()).unwrap_or(OVERFLOW_LATENCY_MILLIS);
         let round_trip = one_way_millis.saturating_mul(2);
 
         // The defaults assume a fast network, so add three round trips to the election timeout,
         // and two to the time after which a request is resent.
+        let election_margin = round_trip.saturating_mul(3);
+        let resend_margin = round_trip.saturating_mul(2);
+
         let standard = Timing::default();
-        let election_min = standard.election_min.saturating_add(round_trip.saturating_mul(3));
+        let election_min = standard.election_min.saturating_add(election_margin);
         let timing = Timing {
             heartbeat: standard.heartbeat.max(one_way_millis),
             election_min,
             election_max: election_min.saturating_mul(2),
-            resend: standard.resend.saturating_add(round_trip.saturating_mul(2)),
-            resend_snapshot: standard.resend_snapshot.saturating_add(round_trip.saturating_mul(2)),
+            resend: standard.resend.saturating_add(resend_margin),
+            resend_snapshot: standard.resend_snapshot.saturating_add(resend_margin),
             ..standard
         };
         Tuning { timing, ..Tuning::default() }

@@ -22,9 +22,10 @@ pub struct Directory {
     /// The initial membership, which applies until the first change. Leave it empty on a server
     /// that joins an existing group.
     ///
-    /// **Also leave it empty on a founder whose disk was replaced**, once the membership has
-    /// changed. An empty disk knows only this list, so a server that is alone in it, or a majority
-    /// together with other empty ones, can elect itself beside the real group and lose entries.
+    /// **Also leave it empty on an initial member whose disk was replaced**, once the membership
+    /// has changed. Suppose that a group began with S0 alone and has grown since. With an empty
+    /// disk and this list, S0 would elect itself beside the real group, and entries would be lost.
+    /// The same holds for several servers with empty disks that are a majority of the list.
     pub first: Vec<Member>,
     /// Called at startup and after each change, with all current and former members. It runs under
     /// Raft's lock, so it must not block.
@@ -102,5 +103,6 @@ impl State {
 
 /// The last membership entry, committed or not. `None` if the membership has never changed.
 pub(super) fn latest_members_entry(node: &Node) -> Option<&Command> {
-    node.members_entry(Index::new(u64::MAX))
+    let beyond_the_log = Index::new(u64::MAX);
+    node.members_entry(beyond_the_log)
 }

@@ -11,6 +11,17 @@
 //! ```
 //! A log with an entry from the current era contains everything that the group had committed
 //! before, because that entry came from a leader elected by a majority of the new group.
+//!
+//! | to | call |
+//! |---|---|
+//! | restart a server with other peers | [`begin_era`] |
+//! | find out whether its log has an entry from after that change | [`is_settled`] |
+//! | start a new group from copies of one disk | [`begin_group`] |
+//! | give that group other members than its log records | [`replace_members`] |
+//! | start a new group from a snapshot of the service | [`begin_group_with`] |
+//!
+//! A [`Persister`] that is backed by files hands out its log only once. After a function that
+//! *consumes* the log records, open the files again before you start a server from them.
 
 use std::sync::Arc;
 

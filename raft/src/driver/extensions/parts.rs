@@ -17,7 +17,7 @@ use labrt::Mutex;
 
 use crate::driver::methods::{Part, SnapshotPart};
 use crate::messages::InstallSnapshotArgs;
-use crate::types::Snapshot;
+use crate::types::{LogPosition, Snapshot};
 
 /// The largest snapshot that is sent in a single message, in bytes.
 const MAX_UNSPLIT_BYTES: usize = 16 << 20;
@@ -59,58 +59,78 @@ pub(in crate::driver) fn send_if_large(
 /// The snapshot that a follower is receiving in parts. A new one replaces an unfinished one.
 #[derive(Default)]
 pub(in crate::driver) struct IncomingSnapshot {
-    /// Its data has the bytes received so far, and the capacity for all of them.
-    partial: Mutex<Option<Snapshot>>,
+    partial: Mutex<Option<PartialSnapshot>>,
 }
 
 impl IncomingSnapshot {
     /// Adds a part. Returns `false` if it is not the next one of its snapshot, or if there is not
     /// enough memory.
     pub(in crate::driver) fn add_part(self: &Arc<Self>, args: Part) -> bool {
-        let Part { part, offset, length } = args;
-        let mut partial = self.partial.lock();
-        if offset == 0 {
-            let Some(buffer) = try_allocate(length) else { return false };
-            *partial = Some(Snapshot::new(part.last, Arc::new(buffer), part.checksum));
+        let mut slot = self.partial.lock();
+        if args.offset == 0 {
+            let Some(buffer) = try_allocate(args.length) else { return false };
+            *slot = Some(PartialSnapshot { id: SnapshotId::of(&args.part), buffer });
         }
 
-        let Some(snapshot) = partial.as_mut() else { return false };
-        if !is_same_snapshot(snapshot, &part) {
-            return false;
+        match slot.as_mut() {
+            Some(partial) if partial.continues_with(&args) => {
+                partial.buffer.extend_from_slice(&args.part.data);
+                self.schedule_expiry(partial.id, partial.buffer.len());
+                true
+            }
+            _ => false,
         }
-        let Some(buffer) = Arc::get_mut(&mut snapshot.data) else { return false };
-        let is_next = buffer.len() as u64 == offset;
-        let fits = part.data.len() <= buffer.capacity() - buffer.len();
-        if !is_next || !fits {
-            return false;
-        }
-
-        buffer.extend_from_slice(&part.data);
-        self.schedule_expiry(&part, buffer.len());
-        true
     }
 
-    /// Drops the snapshot to which `part` belongs if it still has only `received_bytes` after
-    /// [`PART_TIMEOUT`].
-    fn schedule_expiry(self: &Arc<Self>, part: &Snapshot, received_bytes: usize) {
+    /// Drops snapshot `id` if it still has only `received_bytes` after [`PART_TIMEOUT`].
+    fn schedule_expiry(self: &Arc<Self>, id: SnapshotId, received_bytes: usize) {
         let incoming = Arc::clone(self);
-        // The timer must not keep the part's data in memory.
-        let identity = Snapshot::new(part.last, Arc::default(), part.checksum);
         labrt::after(PART_TIMEOUT, move || {
-            incoming.partial.lock().take_if(|partial| {
-                is_same_snapshot(partial, &identity) && partial.data.len() == received_bytes
-            });
+            let mut slot = incoming.partial.lock();
+            slot.take_if(|partial| partial.id == id && partial.buffer.len() == received_bytes);
         });
     }
 
-    /// Adds the collected data to a snapshot that has arrived without it.
+    /// Adds the collected data to a snapshot that has arrived without it. The caller must verify
+    /// the checksum, which also shows whether all parts have arrived.
     pub(in crate::driver) fn fill_in_data(&self, snapshot: &mut Snapshot) {
-        if snapshot.data.is_empty()
-            && let Some(whole) =
-                self.partial.lock().take_if(|whole| is_same_snapshot(whole, snapshot))
-        {
-            snapshot.data = whole.data;
+        if !snapshot.data.is_empty() {
+            return;
         }
+        let id = SnapshotId::of(snapshot);
+        if let Some(collected) = self.partial.lock().take_if(|partial| partial.id == id) {
+            snapshot.data = Arc::new(collected.buffer);
+        }
+    }
+}
+
+/// A snapshot of which the first parts have arrived.
+struct PartialSnapshot {
+    id: SnapshotId,
+    /// The bytes received so far, with the capacity for all of them.
+    buffer: Vec<u8>,
+}
+
+impl PartialSnapshot {
+    /// Whether `args` has the next bytes of this snapshot, and no more than are missing.
+    fn continues_with(&self, args: &Part) -> bool {
+        let missing_bytes = self.buffer.capacity() - self.buffer.len();
+        SnapshotId::of(&args.part) == self.id
+            && args.offset == self.buffer.len() as u64
+            && args.part.data.len() <= missing_bytes
+    }
+}
+
+/// Identifies a snapshot. Each part repeats these values, and so does the final InstallSnapshot.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct SnapshotId {
+    last: LogPosition,
+    checksum: u32,
+}
+
+impl SnapshotId {
+    fn of(snapshot: &Snapshot) -> SnapshotId {
+        SnapshotId { last: snapshot.last, checksum: snapshot.checksum }
     }
 }
 
@@ -121,15 +141,10 @@ fn try_allocate(length: u64) -> Option<Vec<u8>> {
     Some(buffer)
 }
 
-/// Whether both describe the same snapshot, however much of its data each of them holds.
-fn is_same_snapshot(one: &Snapshot, other: &Snapshot) -> bool {
-    (one.last, one.checksum) == (other.last, other.checksum)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{Index, LogPosition, Term};
+    use crate::types::{Index, Term};
 
     /// An arbitrary value, because checksums are only compared here.
     const CHECKSUM: u32 = 5;

@@ -9,6 +9,10 @@
 //! everything after it, and continues the checksum of the previous record. So a record is valid
 //! only after exactly the records that preceded it when it was written.
 //!
+//! The chain cannot reveal that records are missing at its end. So the disk's *header*, which holds
+//! term and vote, also *promises* an index that the log reaches. That is why this file builds the
+//! header together with the records.
+//!
 //! Records in an *older format* can still be read. They have another length check, and their index
 //! is followed by the whole entry, encoded with labgob.
 
@@ -29,6 +33,12 @@ const LENGTH_CHECK: Range<usize> = 4..8;
 const CHECKSUM: Range<usize> = 8..12;
 const INDEX: Range<usize> = 12..20;
 const TERM: Range<usize> = 20..Record::HEAD;
+
+/// The layout of a record, which its length check reveals.
+enum Format {
+    Current,
+    Older,
+}
 
 /// Why a record cannot be read.
 pub(super) enum RecordError {
@@ -51,7 +61,7 @@ pub(in crate::driver) struct RecordChain {
     checksums: VecDeque<u32>,
     /// The index that the log must reach according to the last header. A shorter log is corrupt.
     promised: Index,
-    /// The owner that every new header names.
+    /// The server to which the disk belongs, as every new header states.
     owner: Option<DiskOwner>,
     /// Whether the header on the disk does not name that owner yet. The next write then does.
     must_write_owner: bool,
@@ -76,6 +86,8 @@ impl RecordChain {
             self.must_write_owner = true;
         }
     }
+
+    // ---- writing ----
 
     /// Builds the writes of a save, in order: first the snapshot, then header and log together.
     pub(in crate::driver) fn build_writes(
@@ -159,28 +171,25 @@ impl RecordChain {
         Record::with_head(head, Arc::clone(command))
     }
 
+    // ---- reading ----
+
     /// Decodes the record after those decoded so far, which must hold the entry at `index`.
     pub(super) fn decode_next(
         &mut self,
         index: Index,
         record: &Record,
     ) -> Result<Entry, RecordError> {
-        // Only an intact length field can tell a torn record from a damaged one.
-        let prefix: [u8; LENGTH_CHECK.end] = record.first().ok_or(RecordError::Torn)?;
-        let length = u32::from_le_bytes(field(&prefix, LENGTH));
-        let check = u32::from_le_bytes(field(&prefix, LENGTH_CHECK));
-        let is_older_format = check == !length;
-        if !is_older_format && check != length_check(length) {
-            return Err(damaged("its length field is damaged"));
+        match check_length(record)? {
+            Format::Current => self.decode_current_format(index, record),
+            Format::Older => self.decode_older_format(index, &record.joined()),
         }
-        if length != record.len() as u32 {
-            let is_torn = record.len() < length as usize;
-            return Err(if is_torn { RecordError::Torn } else { damaged("it is too long") });
-        }
+    }
 
-        if is_older_format {
-            return self.decode_older_format(index, &record.joined());
-        }
+    fn decode_current_format(
+        &mut self,
+        index: Index,
+        record: &Record,
+    ) -> Result<Entry, RecordError> {
         let (head, command) = record.split().ok_or_else(|| damaged("it is too short"))?;
         self.verify_and_extend(index, &head, &command)?;
         let term = Term::new(u64::from_le_bytes(field(&head, TERM)));
@@ -224,6 +233,26 @@ impl RecordChain {
         let checksum = continue_checksum(previous, &head[CHECKSUM.end..], body);
         self.checksums.push_back(checksum);
         checksum
+    }
+}
+
+/// Checks that a record is as long as its length field says, and returns its format. The field has
+/// a check of its own, because only an intact length can tell a torn record from a damaged one.
+fn check_length(record: &Record) -> Result<Format, RecordError> {
+    let prefix: [u8; LENGTH_CHECK.end] = record.first().ok_or(RecordError::Torn)?;
+    let length = u32::from_le_bytes(field(&prefix, LENGTH));
+    let format = match u32::from_le_bytes(field(&prefix, LENGTH_CHECK)) {
+        check if check == length_check(length) => Format::Current,
+        check if check == !length => Format::Older,
+        _ => return Err(damaged("its length field is damaged")),
+    };
+
+    if record.len() as u32 == length {
+        Ok(format)
+    } else if record.len() < length as usize {
+        Err(RecordError::Torn)
+    } else {
+        Err(damaged("it is too long"))
     }
 }
 
