@@ -1,13 +1,13 @@
 //! Part 3B: log replication.
 //!
-//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, and
-//! `cut` and `join` disconnect and reconnect a server. Server numbers wrap around.
+//! Server numbers wrap around, so `leader + 1` is always another server. `commit(command, n)` fails
+//! the test unless `n` servers apply the command, whereas `propose` only hands it to one server.
 
 use std::time::Duration;
 
 use tester::lab_test;
 
-use crate::harness::{ELECTION_TIMEOUT, Fixture};
+use crate::harness::{ELECTION_TIMEOUT, Fixture, Proposal};
 use crate::servers::Cmd;
 
 /// How often a scenario that needs a stable leader is tried before the test fails.
@@ -69,18 +69,19 @@ fn follower_failure_3b() {
 
         // The leader and one follower are still a majority.
         let first_leader = fixture.leader();
-        fixture.cut(first_leader + 1);
+        fixture.disconnect(first_leader + 1);
         fixture.commit_without_retry(&Cmd::Int(102), fixture.n - 1);
         labrt::sleep(ELECTION_TIMEOUT);
         fixture.commit_without_retry(&Cmd::Int(103), fixture.n - 1);
 
         // Without followers, the leader accepts a command, but must not commit it.
         let second_leader = fixture.leader();
-        fixture.cut(second_leader + 1);
-        fixture.cut(second_leader + 2);
-        let (index, _) = fixture
-            .start(second_leader, &Cmd::Int(104))
-            .expect("the last leader rejects `propose`");
+        fixture.disconnect(second_leader + 1);
+        fixture.disconnect(second_leader + 2);
+        let index = fixture
+            .propose(second_leader, &Cmd::Int(104))
+            .expect("the last leader rejects `propose`")
+            .index;
         assert_eq!(index, 4, "expected index 4, got {index}");
         labrt::sleep(2 * ELECTION_TIMEOUT);
         fixture.no_agreement(index);
@@ -99,16 +100,16 @@ fn leader_failure_3b() {
 
         // The two remaining servers elect a new leader, and keep committing.
         let first_leader = fixture.leader();
-        fixture.cut(first_leader);
+        fixture.disconnect(first_leader);
         fixture.commit_without_retry(&Cmd::Int(102), fixture.n - 1);
         labrt::sleep(ELECTION_TIMEOUT);
         fixture.commit_without_retry(&Cmd::Int(103), fixture.n - 1);
 
         // Now every server is alone, so none may commit, even if it believes that it leads.
         let second_leader = fixture.leader();
-        fixture.cut(second_leader);
+        fixture.disconnect(second_leader);
         for server in 0..fixture.n {
-            let _ = fixture.start(server, &Cmd::Int(104));
+            fixture.propose(server, &Cmd::Int(104));
         }
         labrt::sleep(2 * ELECTION_TIMEOUT);
         fixture.no_agreement(4);
@@ -127,7 +128,7 @@ fn fail_agree_3b() {
 
         // One follower misses four commands, and has time to start elections.
         let leader = fixture.leader();
-        fixture.cut(leader + 1);
+        fixture.disconnect(leader + 1);
         fixture.commit_without_retry(&Cmd::Int(102), fixture.n - 1);
         fixture.commit_without_retry(&Cmd::Int(103), fixture.n - 1);
         labrt::sleep(ELECTION_TIMEOUT);
@@ -135,7 +136,7 @@ fn fail_agree_3b() {
         fixture.commit_without_retry(&Cmd::Int(105), fixture.n - 1);
 
         // After its return, it must apply those commands as well as new ones.
-        fixture.join(leader + 1);
+        fixture.reconnect(leader + 1);
         fixture.commit(&Cmd::Int(106), fixture.n);
         labrt::sleep(ELECTION_TIMEOUT);
         fixture.commit(&Cmd::Int(107), fixture.n);
@@ -155,22 +156,26 @@ fn fail_no_agree_3b() {
 
         // With one follower left, the leader accepts a command, but must not commit it.
         let leader = fixture.leader();
-        for offset in 1..=3 {
-            fixture.cut(leader + offset);
+        for follower in fixture.others::<3>(leader) {
+            fixture.disconnect(follower);
         }
-        let (index, _) =
-            fixture.start(leader, &Cmd::Int(20)).expect("the last leader rejects `propose`");
+        let index = fixture
+            .propose(leader, &Cmd::Int(20))
+            .expect("the last leader rejects `propose`")
+            .index;
         assert_eq!(index, 2, "expected index 2, got {index}");
         labrt::sleep(2 * ELECTION_TIMEOUT);
         fixture.no_agreement(index);
 
-        for offset in 1..=3 {
-            fixture.join(leader + offset);
+        for follower in fixture.others::<3>(leader) {
+            fixture.reconnect(follower);
         }
         // The disconnected majority may have elected its own leader, whose log lacks index 2.
         let second_leader = fixture.leader();
-        let (index, _) =
-            fixture.start(second_leader, &Cmd::Int(30)).expect("the last leader rejects `propose`");
+        let index = fixture
+            .propose(second_leader, &Cmd::Int(30))
+            .expect("the last leader rejects `propose`")
+            .index;
         assert!((2..=3).contains(&index), "unexpected index {index}");
         fixture.commit(&Cmd::Int(1000), fixture.n);
         fixture.finish();
@@ -211,24 +216,24 @@ fn retry_while_terms_change<T>(scenario: impl Fn() -> Option<T>) -> Option<T> {
 /// `None` if the leader changed in the meantime.
 fn propose_concurrently(fixture: &Fixture) -> Option<()> {
     let leader = fixture.leader();
-    let (_, term) = fixture.start(leader, &Cmd::Int(1))?;
+    let term = fixture.propose(leader, &Cmd::Int(1))?.term;
 
     let proposers: Vec<_> = (0..5)
         .map(|offset| {
             let fixture = fixture.clone();
-            labrt::spawn(move || fixture.start(leader, &Cmd::Int(100 + offset)))
+            labrt::spawn(move || fixture.propose(leader, &Cmd::Int(100 + offset)))
         })
         .collect();
     let accepted = proposers.into_iter().filter_map(|proposer| proposer.join().unwrap());
-    let proposals: Vec<_> = accepted.filter(|&(_, in_term)| in_term == term).collect();
+    let proposals: Vec<_> = accepted.filter(|proposal| proposal.term == term).collect();
     if !fixture.all_in_term(term) {
         return None;
     }
 
     // The order is up to the leader, but every command must be at one of the returned indexes.
     let mut commands = Vec::new();
-    for (index, _) in proposals {
-        commands.push(fixture.wait(index, fixture.n, Some(term))?);
+    for Proposal { index, .. } in proposals {
+        commands.push(fixture.wait_until_applied_in_term(index, fixture.n, term)?);
     }
     for value in 100..105 {
         assert!(
@@ -251,21 +256,21 @@ fn rejoin_3b() {
 
         // A disconnected leader appends three entries that it cannot commit.
         let first_leader = fixture.leader();
-        fixture.cut(first_leader);
+        fixture.disconnect(first_leader);
         for value in 102..=104 {
-            let _ = fixture.start(first_leader, &Cmd::Int(value));
+            fixture.propose(first_leader, &Cmd::Int(value));
         }
 
         // Its successor commits another entry at index 2, and is then disconnected too.
         fixture.commit(&Cmd::Int(103), 2);
         let second_leader = fixture.leader();
-        fixture.cut(second_leader);
+        fixture.disconnect(second_leader);
 
         // The first leader returns. Its log is longer but older, so it must be overwritten.
-        fixture.join(first_leader);
+        fixture.reconnect(first_leader);
         fixture.commit(&Cmd::Int(104), 2);
 
-        fixture.join(second_leader);
+        fixture.reconnect(second_leader);
         fixture.commit(&Cmd::Int(105), fixture.n);
         fixture.finish();
     });
@@ -287,17 +292,17 @@ fn backup_3b() {
         // The leader and one follower get entries that cannot be committed.
         let first_leader = fixture.leader();
         for offset in 2..=4 {
-            fixture.cut(first_leader + offset);
+            fixture.disconnect(first_leader + offset);
         }
         fixture.propose_many(first_leader, ENTRIES);
         labrt::sleep(ELECTION_TIMEOUT / 2);
 
         // The three other servers commit different entries at the same indexes.
         for offset in 0..=1 {
-            fixture.cut(first_leader + offset);
+            fixture.disconnect(first_leader + offset);
         }
         for offset in 2..=4 {
-            fixture.join(first_leader + offset);
+            fixture.reconnect(first_leader + offset);
         }
         for _ in 0..ENTRIES {
             fixture.commit_on_majority();
@@ -307,27 +312,27 @@ fn backup_3b() {
         let second_leader = fixture.leader();
         let mut up_to_date = (first_leader + 2) % fixture.n;
         if up_to_date == second_leader {
-            up_to_date = (second_leader + 1) % fixture.n;
+            up_to_date = fixture.next_server(second_leader);
         }
-        fixture.cut(up_to_date);
+        fixture.disconnect(up_to_date);
         fixture.propose_many(second_leader, ENTRIES);
         labrt::sleep(ELECTION_TIMEOUT / 2);
 
         // That follower meets the first two servers. Only it has the committed entries, so it must
         // be elected and overwrite their logs.
         for server in 0..fixture.n {
-            fixture.cut(server);
+            fixture.disconnect(server);
         }
-        fixture.join(first_leader);
-        fixture.join(first_leader + 1);
-        fixture.join(up_to_date);
+        fixture.reconnect(first_leader);
+        fixture.reconnect(first_leader + 1);
+        fixture.reconnect(up_to_date);
         for _ in 0..ENTRIES {
             fixture.commit_on_majority();
         }
 
         // Finally, the logs of the second leader and its remaining follower must be repaired.
         for server in 0..fixture.n {
-            fixture.join(server);
+            fixture.reconnect(server);
         }
         fixture.commit_on_all();
         fixture.finish();
@@ -341,27 +346,39 @@ fn backup_3b() {
 fn count_3b() {
     lab_test!(|| {
         let fixture = Fixture::reliable("Test (3B): RPC counts aren't too high", 3);
-        fixture.leader();
-        let initial = fixture.rpcs();
-        assert!(
-            (1..=30).contains(&initial),
-            "too many or few RPCs ({initial}) to elect initial leader{}",
-            match fixture.term() {
-                _ if initial == 0 => String::new(),
-                ..=2 => "\nhint: does it send more than ten heartbeats a second?".to_owned(),
-                terms => format!(": it took {terms} terms\nhint: are votes split?"),
-            }
-        );
+        fixture.expect_leader();
+        check_cost_of_first_election(&fixture);
 
         let after = retry_while_terms_change(|| count_agreements(&fixture));
         let after = after.expect("term changed too often, or `propose` rejects commands");
 
         // An idle cluster may use 20 RPCs a second for each of its three servers.
         labrt::sleep(ELECTION_TIMEOUT);
-        let idle = fixture.rpcs() - after;
+        let idle = fixture.total_requests() - after;
         assert!(idle <= 3 * 20, "too many RPCs ({idle}) for 1 second of idleness");
         fixture.finish();
     });
+}
+
+/// Checks the number of RPCs that a new cluster has needed until it had a leader.
+fn check_cost_of_first_election(fixture: &Fixture) {
+    /// The course's limit, which includes the first heartbeats.
+    const MAX_RPCS: u64 = 30;
+
+    let rpcs = fixture.total_requests();
+    if (1..=MAX_RPCS).contains(&rpcs) {
+        return;
+    }
+
+    let terms = fixture.term();
+    let explanation = if rpcs == 0 {
+        String::new()
+    } else if terms <= 2 {
+        "\nhint: does it send more than ten heartbeats a second?".to_owned()
+    } else {
+        format!(": it took {terms} terms\nhint: are votes split?")
+    };
+    panic!("too many or few RPCs ({rpcs}) to elect initial leader{explanation}");
 }
 
 /// One attempt at ten agreements. Returns the number of RPCs so far, or `None` if the leader
@@ -369,33 +386,34 @@ fn count_3b() {
 fn count_agreements(fixture: &Fixture) -> Option<u64> {
     const ENTRIES: u64 = 10;
     let leader = fixture.leader();
-    let before = fixture.rpcs();
-    let (start, term) = fixture.start(leader, &Cmd::Int(1))?;
+    let before = fixture.total_requests();
+    let Proposal { index: first_index, term } = fixture.propose(leader, &Cmd::Int(1))?;
 
-    // Propose the commands in one burst, so that the leader can batch them.
+    // Propose the commands in one burst, so that the leader can batch them. Like the course's test,
+    // this proposes one more than it waits for.
     let mut commands = Vec::new();
-    for offset in 1..ENTRIES + 2 {
+    for offset in 1..=ENTRIES + 1 {
         let command = Cmd::Int(labrt::random_range(0..1 << 31));
-        let (index, in_term) = fixture.start(leader, &command)?;
-        if in_term != term {
+        let proposal = fixture.propose(leader, &command)?;
+        if proposal.term != term {
             return None;
         }
         assert_eq!(
-            index,
-            start + offset,
+            proposal.index,
+            first_index + offset,
             "the index that `propose` gives for consecutive commands"
         );
         commands.push(command);
     }
 
     for offset in 1..=ENTRIES {
-        let applied = fixture.wait(start + offset, fixture.n, Some(term))?;
+        let applied = fixture.wait_until_applied_in_term(first_index + offset, fixture.n, term)?;
         let expected = &commands[offset as usize - 1];
-        assert_eq!(applied, *expected, "wrong value committed for index {}", start + offset);
+        assert_eq!(applied, *expected, "wrong value committed for index {}", first_index + offset);
     }
 
     // The course allows each of the three servers one RPC for each entry, and four more.
-    let after = fixture.rpcs();
+    let after = fixture.total_requests();
     if !fixture.all_in_term(term) {
         return None;
     }

@@ -3,21 +3,15 @@
 //! A Raft can be correct and still too slow or too wasteful for labs 4 and 5. Each test here runs
 //! one workload, and compares its cost with a limit that leaves room for different designs.
 //!
-//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `cut`
-//! and `join` disconnect and reconnect a server, `down` shuts a server down, and `soon` waits up to
-//! a second for a condition. Server numbers wrap around.
+//! Server numbers wrap around, so `leader + 1` is always another server. `commit(command, n)` fails
+//! the test unless `n` servers apply the command, whereas `propose` only hands it to one server.
 
 use std::time::Duration;
 
 use tester::lab_test;
 
-use crate::harness::{Fixture, ms};
+use crate::harness::{Fixture, Proposal, holds_within, ms, secs, wait_up_to};
 use crate::servers::Cmd;
-
-/// A command of about a thousand bytes.
-fn large_command() -> Cmd {
-    Cmd::Text(tester::randstring(1000))
-}
 
 /// The maximum number of requests to one peer in an idle second, as in `count_3b`.
 const IDLE_RPCS: u64 = 20;
@@ -26,6 +20,16 @@ const IDLE_RPCS: u64 = 20;
 pub const IDLE_BYTES: u64 = 500;
 /// An allowance for heartbeats and message headers, in tests that count the bytes of commands.
 const OVERHEAD_BYTES: u64 = 100_000;
+
+/// The followers in a group of three, which all tests but the first use.
+const FOLLOWERS: u64 = 2;
+
+const LARGE_COMMAND_BYTES: u64 = 1000;
+
+/// A command that is much larger than the other fields of a request.
+fn large_command() -> Cmd {
+    Cmd::Text(tester::randstring(LARGE_COMMAND_BYTES as usize))
+}
 
 /// What the network has carried.
 struct Traffic {
@@ -57,7 +61,7 @@ fn a_quiet_minute_costs_heartbeats_only() {
         for _ in 0..20 {
             fixture.commit(&large_command(), 5);
         }
-        fixture.leader();
+        fixture.expect_leader();
 
         let seconds = if labrt::is_simulated() { 60 } else { 5 };
         let term_before = fixture.term();
@@ -93,22 +97,27 @@ fn a_burst_is_not_sent_again_and_again() {
         let leader = fixture.leader();
 
         let before = Traffic::total(&fixture);
-        let mut last = 0;
-        let mut sent = 0;
+        let mut last_index = 0;
+        let mut sent_bytes = 0;
         for _ in 0..BURST {
-            let Some((index, _)) = fixture.start(leader, &large_command()) else { break };
-            last = index;
-            sent += 1000;
+            let Some(Proposal { index, .. }) = fixture.propose(leader, &large_command()) else {
+                break;
+            };
+            last_index = index;
+            sent_bytes += LARGE_COMMAND_BYTES;
         }
-        fixture.wait(last, 3, None);
+        fixture.wait_until_applied(last_index, 3);
 
         // Each of the two followers may get every command five times.
         let Traffic { rpcs, bytes } = Traffic::since(&fixture, &before);
-        let limit = 2 * 5 * sent + OVERHEAD_BYTES;
-        assert!(bytes <= limit, "too many bytes ({bytes}) for a burst of {sent}, at most {limit}");
+        let limit = FOLLOWERS * 5 * sent_bytes + OVERHEAD_BYTES;
+        assert!(
+            bytes <= limit,
+            "too many bytes ({bytes}) for a burst of {sent_bytes}, at most {limit}"
+        );
 
         // Each may get two requests for every command, and a hundred heartbeats.
-        let limit = 2 * (2 * BURST + 100);
+        let limit = FOLLOWERS * (2 * BURST + 100);
         assert!(rpcs <= limit, "too many RPCs ({rpcs}) for a burst of {BURST}, at most {limit}");
         fixture.finish();
     });
@@ -125,30 +134,31 @@ fn a_follower_that_lags_costs_what_it_lacks() {
         let leader = fixture.leader();
 
         // The follower misses a hundred batches of ten commands, with 100 bytes in each command.
-        fixture.cut(leader + 1);
-        let mut last = 0;
+        fixture.disconnect(leader + 1);
+        let mut last_index = 0;
         for _ in 0..100 {
             for _ in 0..10 {
-                let Some((index, _)) = fixture.start(leader, &Cmd::Text(tester::randstring(100)))
+                let Some(Proposal { index, .. }) =
+                    fixture.propose(leader, &Cmd::Text(tester::randstring(100)))
                 else {
                     break;
                 };
-                last = index;
+                last_index = index;
             }
             labrt::sleep(ms(10));
         }
-        fixture.wait(last, 2, None);
+        fixture.wait_until_applied(last_index, 2);
 
         let before = Traffic::total(&fixture);
         let started_at = labrt::now();
-        fixture.join(leader + 1);
-        fixture.wait(last, 3, None);
+        fixture.reconnect(leader + 1);
+        fixture.wait_until_applied(last_index, 3);
         let seconds = started_at.elapsed().as_secs() + 1;
         let Traffic { rpcs, bytes } = Traffic::since(&fixture, &before);
 
         // A binary search for the last matching entry takes ten attempts, and each may send the
         // whole log.
-        let log_bytes = 100 * last;
+        let log_bytes = 100 * last_index;
         let limit = 12 * log_bytes + OVERHEAD_BYTES;
         assert!(
             bytes <= limit,
@@ -158,7 +168,7 @@ fn a_follower_that_lags_costs_what_it_lacks() {
         );
 
         // The repair may take a hundred requests, besides the heartbeats to both followers.
-        let limit = 100 + 2 * IDLE_RPCS * seconds;
+        let limit = 100 + FOLLOWERS * IDLE_RPCS * seconds;
         assert!(rpcs <= limit, "too many RPCs ({rpcs}) to catch up, at most {limit}");
         fixture.finish();
     });
@@ -180,8 +190,8 @@ fn commands_do_not_wait_for_heartbeats_3b() {
         for _ in 0..COMMANDS {
             labrt::sleep(ms(15)); // until no request is in flight
             let started_at = labrt::now();
-            let Some((index, _)) = fixture.start(leader, &Cmd::Int(2)) else { break };
-            fixture.soon(|| fixture.count_applied(index) > 0);
+            let Some(Proposal { index, .. }) = fixture.propose(leader, &Cmd::Int(2)) else { break };
+            wait_up_to(secs(1), || fixture.count_applied(index) > 0);
             average += started_at.elapsed() / COMMANDS;
         }
 
@@ -203,17 +213,22 @@ fn commands_do_not_wait_for_heartbeats_3b() {
 fn a_server_that_is_down_costs_heartbeats_only_3b() {
     lab_test!(|| {
         let fixture = Fixture::reliable("Test (3B): the cost of a server that is down", 3);
-        fixture.cluster.set_long_delays(false);
+        fixture.fail_lost_calls_quickly();
         fixture.commit(&Cmd::Int(1), 3);
-        fixture.down(fixture.leader() + 1);
+        fixture.shut_down(fixture.leader() + 1);
         fixture.commit(&Cmd::Int(2), 2);
 
-        // Give retries time to pile up. Then allow twice the idle rate, for two followers and 2 s.
-        labrt::sleep(ms(5000));
+        // Give retries time to pile up.
+        labrt::sleep(secs(5));
+
+        let seconds = 2;
         let before = fixture.cluster.rpc_total();
-        labrt::sleep(ms(2000));
+        labrt::sleep(secs(seconds));
         let rpcs = fixture.cluster.rpc_total() - before;
-        let limit = 2 * 2 * 2 * IDLE_RPCS;
+
+        // Allow twice as many as in a healthy group, which leaves room for some retries.
+        let healthy_limit = FOLLOWERS * IDLE_RPCS * seconds;
+        let limit = 2 * healthy_limit;
         assert!(
             rpcs <= limit,
             "too many RPCs ({rpcs}) in two idle seconds while a server is down, at most {limit}"
@@ -235,13 +250,13 @@ fn commands_that_follow_closely_do_not_wait_for_heartbeats() {
         let leader = fixture.leader();
 
         // A round trip takes 4 ms, so the second command of a pair finds the first one in flight.
-        fixture.cluster.network().set_latency(ms(2)..=ms(2));
+        fixture.set_latency(ms(2));
         let started_at = labrt::now();
         for _ in 0..PAIRS {
-            let _ = fixture.start(leader, &Cmd::Int(2));
+            fixture.propose(leader, &Cmd::Int(2));
             labrt::sleep(ms(1));
-            let Some((index, _)) = fixture.start(leader, &Cmd::Int(3)) else { break };
-            fixture.soon(|| fixture.count_applied(index) > 0);
+            let Some(Proposal { index, .. }) = fixture.propose(leader, &Cmd::Int(3)) else { break };
+            wait_up_to(secs(1), || fixture.count_applied(index) > 0);
         }
 
         // The limit is half a heartbeat interval.
@@ -263,24 +278,26 @@ fn commands_that_follow_closely_do_not_wait_for_heartbeats() {
 /// another endless chain of them.
 #[test]
 fn a_steady_stream_on_slow_links_costs_steadily() {
+    const COMMANDS_PER_SECOND: u64 = 20;
     lab_test!(|| {
         let fixture = Fixture::reliable("Test: a steady stream on slow links", 3);
         fixture.commit(&Cmd::Int(1), 3);
         let leader = fixture.leader();
-        fixture.cluster.network().set_latency(ms(60)..=ms(60));
+        fixture.set_latency(ms(60));
 
         let count_rpcs_for_a_second = || {
             let before = fixture.cluster.rpc_total();
-            for _ in 0..20 {
-                let _ = fixture.start(leader, &Cmd::Int(2));
-                labrt::sleep(ms(50));
+            for _ in 0..COMMANDS_PER_SECOND {
+                fixture.propose(leader, &Cmd::Int(2));
+                labrt::sleep(ms(1000 / COMMANDS_PER_SECOND));
             }
             fixture.cluster.rpc_total() - before
         };
-        let [first, .., last] = [(); 5].map(|()| count_rpcs_for_a_second());
+        let rpcs_per_second: [u64; 5] = std::array::from_fn(|_| count_rpcs_for_a_second());
+        let [first, .., last] = rpcs_per_second;
 
         // Each of the two followers may get two requests for every command and every heartbeat.
-        let limit = 2 * 2 * (20 + IDLE_RPCS);
+        let limit = FOLLOWERS * 2 * (COMMANDS_PER_SECOND + IDLE_RPCS);
         assert!(
             last <= limit,
             "too many RPCs ({last}, at first {first}) for 20 commands a second, at most {limit}\n\
@@ -301,22 +318,24 @@ fn large_commands_are_replicated() {
         fixture.commit(&Cmd::Int(1), 3);
         let leader = fixture.leader();
 
-        fixture.cut(leader + 1);
+        fixture.disconnect(leader + 1);
         for bytes in [40_000, 40_000, 300_000] {
-            let Some((index, term)) = fixture.start(leader, &Cmd::Text("x".repeat(bytes))) else {
+            let Some(Proposal { index, term }) =
+                fixture.propose(leader, &Cmd::Text("x".repeat(bytes)))
+            else {
                 break;
             };
             // An election may lose the command, which is not this test's concern.
             let is_decided = || fixture.count_applied(index) > 0 || !fixture.all_in_term(term);
             assert!(
-                fixture.soon(is_decided).is_some(),
+                holds_within(secs(1), is_decided),
                 "a command of {bytes} bytes is not committed\n\
                  hint: does a request carry at least one entry, however large?"
             );
         }
 
         // The follower needs all three commands, which may not fit into one request.
-        fixture.join(leader + 1);
+        fixture.reconnect(leader + 1);
         fixture.commit(&Cmd::Int(2), 3);
         fixture.finish();
     });
@@ -333,16 +352,16 @@ fn a_last_command_on_slow_links_is_applied_everywhere() {
         fixture.commit(&Cmd::Int(1), 3);
         let leader = fixture.leader();
         for latency in [30, 60, 90] {
-            fixture.cluster.network().set_latency(ms(latency)..=ms(latency));
+            fixture.set_latency(ms(latency));
             labrt::sleep(ms(500));
 
             let command = Cmd::Int(latency);
-            let Some((index, term)) = fixture.start(leader, &command) else { break };
-            labrt::sleep(ms(1000));
+            let Some(Proposal { index, term }) = fixture.propose(leader, &command) else { break };
+            labrt::sleep(secs(1));
             assert!(
                 fixture.count_applied(index) == 3 || !fixture.all_in_term(term),
                 "not all servers have applied entry {index} after a quiet second: {}",
-                fixture.progress(index, Some(&command.encode()))
+                fixture.describe_progress(index, Some(&command.encode()))
             );
         }
         fixture.finish();

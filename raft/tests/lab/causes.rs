@@ -1,4 +1,12 @@
-//! The facts of a failure, for the first line of its report, and hints at its cause.
+//! Explains the two most common failures of a Raft test, with the facts for the first line of the
+//! report and a hint at the cause:
+//!
+//! * Two servers apply different commands at one index: [`describe_conflict`].
+//! * A command is not applied in time: [`Fixture::why_not_applied`].
+//!
+//! The texts write S1 for server 1 and T2 for term 2, and cite the extended Raft paper. Uncertain
+//! hints are not part of the returned text. They go to the run's [`Findings`], which show them only
+//! if no other check has found the cause.
 //!
 //! The tests cannot look into a Raft, but they can search its disk for the bytes of a command. That
 //! shows which servers have an entry. The search never decides whether a test passes, because each
@@ -9,7 +17,7 @@ use std::time::Duration;
 use labrt::Persister;
 use tester::{Finding, Findings, ServerName};
 
-use crate::harness::Fixture;
+use crate::harness::{Fixture, Proposal};
 use crate::servers::{Cmd, snapshot_index};
 
 /// The rule that no two servers apply different commands at an index (Figure 3).
@@ -138,45 +146,48 @@ impl Diagnosis {
     }
 }
 
+/// More elections than this during one agreement suggest that heartbeats are missing.
+const MAX_USUAL_ELECTIONS: u64 = 5;
+
 impl Fixture {
-    /// Explains why a command is not applied. `tried` has the index and the term of each time that
-    /// a leader has accepted it.
-    pub fn why_not_applied(&self, command: &Cmd, tried: &[(u64, u64)]) -> String {
+    /// Explains why a command is not applied, although leaders have accepted these `proposals`.
+    pub fn why_not_applied(&self, command: &Cmd, proposals: &[Proposal]) -> String {
         let situation = self.group().situation();
         let Some(leader) = self.leader_now() else { return situation };
-        let (Some(&(first, first_term)), Some(&(last, last_term))) = (tried.first(), tried.last())
-        else {
+        let (Some(first), Some(last)) = (proposals.first(), proposals.last()) else {
             return format!(
                 "S{leader} leads now, but `propose` has rejected the command each time"
             );
         };
-
-        let before = first.saturating_sub(1);
         let term = self.term_of(leader);
-        let terms_begun = term.saturating_sub(first_term);
-        // Terms also jump when a partition heals, so a higher term alone does not prove that
-        // heartbeats are missing.
-        let has_kept_its_leader = term == last_term;
-        let (_, previous_command) = self.peers.committed(before);
 
-        if previous_command.as_ref() == Some(command) {
-            format!(
-                "`propose` gave index {first} for the command that is applied at index {before}"
-            )
-        } else if terms_begun > 5 && !has_kept_its_leader && self.cluster.is_reliable() {
+        // The command may be applied after all, if `propose` is off by one.
+        let previous_index = first.index.saturating_sub(1);
+        if self.applied_command(previous_index).as_ref() == Some(command) {
+            return format!(
+                "`propose` gave index {} for the command that is applied at index {previous_index}",
+                first.index
+            );
+        }
+
+        // Terms also jump when a partition heals, so a higher term alone does not prove that
+        // heartbeats are missing. The leader must also have changed since the last proposal.
+        let terms_begun = term.saturating_sub(first.term);
+        let keeps_electing = terms_begun > MAX_USUAL_ELECTIONS && term != last.term;
+        if keeps_electing && self.cluster.is_reliable() {
             Findings::of_run().hint_unless_explained(
                 "does the leader send heartbeats to all servers, and does each one restart their \
                  timers (§5.2)?",
             );
-            format!("{situation}; {terms_begun} terms have begun since the first proposal")
-        } else {
-            self.progress(last, Some(&command.encode()))
+            return format!("{situation}; {terms_begun} terms have begun since the first proposal");
         }
+
+        self.describe_progress(last.index, Some(&command.encode()))
     }
 
     /// Explains why connected servers have not applied `index`: who leads, how far each server is,
     /// and the step at which the entry is stuck. `command` is its content, if that is known.
-    pub fn progress(&self, index: u64, command: Option<&[u8]>) -> String {
+    pub fn describe_progress(&self, index: u64, command: Option<&[u8]>) -> String {
         let mut text = format!("{}; {}", self.group().situation(), self.peers.applied_up_to());
         let stuck = self.leader_now().and_then(|leader| self.stuck_at(leader, index, command));
         if let Some(Diagnosis { fact, hint }) = stuck {
@@ -191,47 +202,69 @@ impl Fixture {
     /// Follows an entry from the leader to the services, and finds the first step that it has not
     /// taken. Returns `None` if all connected servers have applied it.
     fn stuck_at(&self, leader: usize, index: u64, command: Option<&[u8]>) -> Option<Diagnosis> {
-        let n = self.n;
-        let connected = || (0..n).filter(|&server| self.is_connected(server) && self.is_up(server));
-        let has_command =
-            |server: &usize| command.is_some_and(|command| has_saved(&self.disk(*server), command));
-        let is_behind = |server: &usize| self.peers.last_applied(*server) < index;
-        let behind = connected().find(is_behind)?;
-        let copies = connected().filter(has_command).count();
+        let is_behind = |server| self.peers.last_applied(server) < index;
+        let behind = self.reachable_servers().find(|&server| is_behind(server))?;
+        let copies =
+            self.reachable_servers().filter(|&server| self.is_on_disk(server, command)).count();
+        let leader_state = LeaderState {
+            latest_command: self.applied_command(self.peers.last_applied(leader)),
+            snapshot: self.disk(leader).read_snapshot(),
+        };
 
-        // A follower learns the commit index only from requests that it accepts. If it lacks later
-        // entries, it may have rejected all of them.
-        let (_, latest) = self.peers.committed(self.peers.last_applied(leader));
-        let has_latest =
-            |server| latest.is_none_or(|latest| has_saved(&self.disk(server), &latest.encode()));
-        let snapshot = self.disk(leader).read_snapshot();
-        let term = |server| self.term_of(server);
+        let diagnosis = if let Some(diagnosis) = self.diagnose_earlier_term(leader) {
+            diagnosis
+        } else if self.reachable_servers().all(is_behind) {
+            diagnose_uncommitted(self.n, self.reachable_servers().count(), copies)
+        } else if is_behind(leader) {
+            self.diagnose_leader(leader, index)
+        } else {
+            self.diagnose_follower(behind, command, leader_state)
+        };
+        Some(diagnosis)
+    }
 
-        let in_earlier_term = connected().find(|&server| term(server) < term(leader));
-        let diagnosis = if let Some(server) = in_earlier_term {
-            Diagnosis::new(
-                format!("and S{server} is still in T{}", term(server)),
-                "does the leader send it heartbeats, and does a later term count in any message \
-                 (Figure 2, All Servers)?",
-            )
-        } else if connected().all(|server| is_behind(&server)) {
-            diagnose_uncommitted(n, connected().count(), copies)
-        } else if is_behind(&leader)
-            && let Some(entry_term) = self.peers.history.delivered_term(index)
-            && entry_term < term(leader)
-        {
-            Diagnosis::new(
+    /// Looks for a server that has not even learned the leader's term.
+    fn diagnose_earlier_term(&self, leader: usize) -> Option<Diagnosis> {
+        let server =
+            self.reachable_servers().find(|&server| self.term_of(server) < self.term_of(leader))?;
+        Some(Diagnosis::new(
+            format!("and S{server} is still in T{}", self.term_of(server)),
+            "does the leader send it heartbeats, and does a later term count in any message \
+             (Figure 2, All Servers)?",
+        ))
+    }
+
+    /// Explains why the leader has not applied `index`, although a follower has.
+    fn diagnose_leader(&self, leader: usize, index: u64) -> Diagnosis {
+        match self.peers.history.delivered_term(index) {
+            Some(entry_term) if entry_term < self.term_of(leader) => Diagnosis::new(
                 format!("and an election has ended T{entry_term}, the term of the entry"),
                 "a new leader commits it only with an entry of its own term (§5.4.2). If nothing \
                  has failed, does each AppendEntries restart the election timer?",
-            )
-        } else if is_behind(&leader) {
-            Diagnosis::new(
+            ),
+            _ => Diagnosis::new(
                 format!("and the leader S{leader} does not apply what a follower has applied"),
                 "does it wake the task that applies, and does that task deliver every entry up to \
                  the commit index (Figure 2, All Servers)?",
-            )
-        } else if has_command(&behind) && has_latest(behind) {
+            ),
+        }
+    }
+
+    /// Explains why the follower `behind` has not applied a command, although the leader has.
+    fn diagnose_follower(
+        &self,
+        behind: usize,
+        command: Option<&[u8]>,
+        leader: LeaderState,
+    ) -> Diagnosis {
+        let LeaderState { latest_command, snapshot } = leader;
+
+        // A follower learns the commit index only from requests that it accepts. If it lacks later
+        // entries, it may have rejected all of them.
+        let has_all_entries = self.is_on_disk(behind, command)
+            && latest_command.is_none_or(|latest| has_saved(&self.disk(behind), &latest.encode()));
+
+        if has_all_entries {
             Diagnosis::new(
                 format!("and S{behind} does not catch up, though its disk has the command"),
                 "does it take over the leader's commit index, and wake the task that applies \
@@ -258,9 +291,26 @@ impl Fixture {
             Diagnosis::without_hint(format!(
                 "and S{behind} does not catch up, though it is connected"
             ))
-        };
-        Some(diagnosis)
+        }
     }
+
+    /// The servers that are connected and running.
+    fn reachable_servers(&self) -> impl Iterator<Item = usize> {
+        (0..self.n).filter(|&server| self.is_connected(server) && self.is_up(server))
+    }
+
+    /// Whether `command` is known, and is found on the disk of `server`.
+    fn is_on_disk(&self, server: usize, command: Option<&[u8]>) -> bool {
+        command.is_some_and(|command| has_saved(&self.disk(server), command))
+    }
+}
+
+/// What a follower has to catch up with.
+struct LeaderState {
+    /// The last command that the leader has applied.
+    latest_command: Option<Cmd>,
+    /// The leader's saved snapshot, which is empty if it has none.
+    snapshot: Vec<u8>,
 }
 
 /// Explains an entry that none of the `connected` servers has applied, in a cluster of `n`. It was

@@ -1,7 +1,4 @@
 //! Part 3C: clients propose commands while servers crash and restart.
-//!
-//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `cut`
-//! and `join` disconnect and reconnect a server, and `down` shuts a server down.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tester::kv::full_load;
 use tester::lab_test;
 
-use crate::harness::{ELECTION_TIMEOUT, FIRST, Fixture, ms, percent_chance, random_command};
+use crate::harness::{ELECTION_TIMEOUT, FIRST_INDEX, Fixture, ms, percent_chance, random_command};
 use crate::servers::Cmd;
 
 const CLIENTS: u64 = 3;
@@ -28,44 +25,6 @@ fn reliable_churn_3c() {
 #[test]
 fn unreliable_churn_3c() {
     lab_test!(|| run_churn(&Fixture::unreliable("Test (3C): unreliable churn", 5)));
-}
-
-/// Proposes commands until `stop` is set. Returns the commands that it saw committed.
-fn run_client(fixture: &Fixture, me: u64, stop: &AtomicBool) -> Vec<Cmd> {
-    let mut committed = Vec::new();
-    while !stop.load(Ordering::SeqCst) {
-        // Offer the command to every server, because several may believe that they lead.
-        let command = random_command();
-        let mut accepted = None;
-        for server in 0..fixture.n {
-            if let Some((index, _)) = fixture.start(server, &command) {
-                accepted = Some(index);
-            }
-        }
-        let Some(index) = accepted else {
-            // Each client has a pause of its own, so that they do not retry in step.
-            labrt::sleep(ms(79 + 17 * me));
-            continue;
-        };
-
-        // Wait briefly for the index. A later leader may have put another command there.
-        for pause in [10, 20, 50, 100, 200] {
-            let (count, applied) = fixture.peers.committed(index);
-            if count > 0 {
-                if applied.as_ref() == Some(&command) {
-                    committed.push(command);
-                }
-                break;
-            }
-            labrt::sleep(ms(pause));
-        }
-
-        // This test is about crashes, not load. Without this pause, a run has three times the RPCs.
-        if !full_load() {
-            labrt::sleep(ms(20));
-        }
-    }
-    committed
 }
 
 /// Runs clients during random faults, and checks that no command which they saw committed is lost.
@@ -101,9 +60,11 @@ fn run_churn(fixture: &Fixture) {
     // The final log must contain all of it.
     labrt::sleep(ELECTION_TIMEOUT);
     let last = fixture.commit_on_all();
-    let log: BTreeSet<Cmd> = (FIRST..=last)
-        .map(|index| fixture.wait(index, fixture.n, None).expect("no term was asked for"))
-        .collect();
+    let mut log = BTreeSet::new();
+    for index in FIRST_INDEX..=last {
+        fixture.wait_until_applied(index, fixture.n);
+        log.insert(fixture.applied_command(index).expect("all servers have applied it"));
+    }
     for command in &seen_committed {
         assert!(
             log.contains(command),
@@ -113,11 +74,57 @@ fn run_churn(fixture: &Fixture) {
     fixture.finish();
 }
 
+/// Proposes commands until `stop` is set. Returns the commands that it saw committed.
+fn run_client(fixture: &Fixture, me: u64, stop: &AtomicBool) -> Vec<Cmd> {
+    let mut committed = Vec::new();
+    while !stop.load(Ordering::SeqCst) {
+        let command = random_command();
+        let Some(index) = propose_everywhere(fixture, &command) else {
+            // Each client has a pause of its own, so that they do not retry in step.
+            labrt::sleep(ms(79 + 17 * me));
+            continue;
+        };
+
+        if is_applied_soon(fixture, index, &command) {
+            committed.push(command);
+        }
+
+        // This test is about crashes, not load. Without this pause, a run has three times the RPCs.
+        if !full_load() {
+            labrt::sleep(ms(20));
+        }
+    }
+    committed
+}
+
+/// Offers the command to every server, because several may believe that they lead. Returns the
+/// index from the last one that accepts it.
+fn propose_everywhere(fixture: &Fixture, command: &Cmd) -> Option<u64> {
+    let mut index = None;
+    for server in 0..fixture.n {
+        if let Some(proposal) = fixture.propose(server, command) {
+            index = Some(proposal.index);
+        }
+    }
+    index
+}
+
+/// Waits briefly for `command` at `index`. A later leader may have put another command there.
+fn is_applied_soon(fixture: &Fixture, index: u64, command: &Cmd) -> bool {
+    for pause in [10, 20, 50, 100, 200].map(ms) {
+        if let Some(applied) = fixture.applied_command(index) {
+            return applied == *command;
+        }
+        labrt::sleep(pause);
+    }
+    false
+}
+
 /// May disconnect one server, bring one back, and shut one down. Returns are more likely than
 /// failures, so that there is often a majority.
 fn inject_random_faults(fixture: &Fixture) {
     if percent_chance(20) {
-        fixture.cut(labrt::random_range(0..fixture.n));
+        fixture.disconnect(labrt::random_range(0..fixture.n));
     }
     if percent_chance(50) {
         bring_back(fixture, labrt::random_range(0..fixture.n));
@@ -125,7 +132,7 @@ fn inject_random_faults(fixture: &Fixture) {
     if percent_chance(20) {
         let server = labrt::random_range(0..fixture.n);
         if fixture.is_up(server) {
-            fixture.down(server);
+            fixture.shut_down(server);
         }
     }
 }
@@ -135,5 +142,5 @@ fn bring_back(fixture: &Fixture, server: usize) {
     if !fixture.is_up(server) {
         fixture.restart(server);
     }
-    fixture.join(server);
+    fixture.reconnect(server);
 }

@@ -1,12 +1,16 @@
 //! Part 3B, beyond the course: entries that conflict, and commands that are proposed concurrently.
 //!
-//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `cut`
-//! and `join` disconnect and reconnect a server, `split` partitions the network, and `attempts`
-//! repeats a scenario, which may give up by returning `None`.
+//! A scenario returns `None` if it cannot set up its situation, which is not a failure. After each
+//! attempt, `try_scenario` restores the links and checks that all servers can still commit. Figures
+//! and sections are those of the extended Raft paper.
 
 use tester::{TestOptions, lab_test};
 
-use crate::harness::{Fixture, NORMAL_CLOCK, ms, poll, random_command, third_server};
+use crate::harness::{
+    Fixture, NORMAL_CLOCK, Proposal, heartbeats, holds_within, ms, poll, random_command, secs,
+    third_server,
+};
+use crate::servers::Cmd;
 
 /// A follower replaces an entry that conflicts with the leader's. It must also remove all entries
 /// after it, even those of a later term (AppendEntries, rule 3).
@@ -24,35 +28,35 @@ use crate::harness::{Fixture, NORMAL_CLOCK, ms, poll, random_command, third_serv
 fn entries_behind_a_replaced_one_go_3b() {
     lab_test!(|| {
         let fixture = Fixture::reliable("Test (3B): entries behind a replaced one", 5);
-        fixture.attempts(2, replace_first_of_two_entries);
+        fixture.try_scenario(2, replace_first_of_two_entries);
         fixture.finish();
     });
 }
 
-/// Plays the four terms of the diagram. Returns `None` if another server than planned leads.
+/// Plays the four terms of the diagram. Returns `None` if an unexpected server leads.
 fn replace_first_of_two_entries(fixture: &Fixture) -> Option<()> {
     let a = fixture.leader();
     let [b, c, d, e] = fixture.others(a);
     let apart: [&[usize]; 3] = [&[a], &[b], &[c, d, e]];
 
     // T1 to T3: A and B lead in turn, and each appends entries that nobody else gets.
-    fixture.split(&apart);
-    let (index, _) = fixture.start(a, &random_command())?;
+    fixture.partition(&apart);
+    let index = fixture.propose(a, &random_command())?.index;
     fixture.elect(b, &[b, c, d])?;
-    fixture.split(&apart);
-    fixture.start(b, &random_command())?;
+    fixture.partition(&apart);
+    fixture.propose(b, &random_command())?;
     fixture.elect(a, &[a, c, d, e])?;
-    fixture.split(&apart);
-    fixture.start(a, &random_command())?;
+    fixture.partition(&apart);
+    fixture.propose(a, &random_command())?;
 
     // T4: B replaces A's first entry, which must remove the second one too.
     fixture.elect(b, &[b, c, d])?;
-    fixture.split(&[&[a, b, c, d]]);
-    labrt::sleep(ms(1000)); // ten heartbeats: A has the log of B now
+    fixture.partition(&[&[a, b, c, d]]);
+    labrt::sleep(heartbeats(10)); // for B to repair A's log
 
     // The index of A's next entry shows how long its log is.
     fixture.elect(a, &[a, c, d])?;
-    let (next, _) = fixture.start(a, &random_command())?;
+    let next = fixture.propose(a, &random_command())?.index;
     assert!(
         next <= index + 1,
         "S{a}'s next entry gets index {next}, though the test let S{b} reach it for 1 s to \
@@ -77,16 +81,16 @@ fn a_long_wrong_log_is_repaired_soon_3b() {
 
         // Two leaders fill the same indexes, but only the second one can commit.
         let deposed = fixture.leader();
-        fixture.cut(deposed);
+        fixture.disconnect(deposed);
         fixture.propose_many(deposed, ENTRIES);
         let successor = fixture.leader();
         fixture.propose_many(successor, ENTRIES);
         let last = fixture.commit_on_majority();
 
         // The first one returns over slow links.
-        fixture.cluster.network().set_latency(ms(20)..=ms(20));
-        fixture.join(deposed);
-        let repaired = poll(ms(50), ms(3000), || fixture.count_applied(last) == 3);
+        fixture.set_latency(ms(20));
+        fixture.reconnect(deposed);
+        let repaired = poll(ms(50), secs(3), || fixture.count_applied(last) == 3);
         assert!(
             repaired,
             "not all servers have applied entry {last} 3 s after the return of S{deposed}, which \
@@ -110,21 +114,8 @@ fn commands_that_come_together_get_their_own_indexes_3b() {
         let leader = fixture.leader();
 
         for _ in 0..5 {
-            let mut tasks = Vec::new();
-            for _ in 0..10 {
-                let fixture = fixture.clone();
-                tasks.push(tester::spawn(move || {
-                    let command = random_command();
-                    Some((fixture.start(leader, &command)?, command))
-                }));
-            }
-            let accepted: Vec<_> = tasks
-                .into_iter()
-                .filter_map(|task| task.join().expect("a panic ends the run"))
-                .collect();
-
-            for ((index, term), command) in accepted {
-                if let Some(applied) = fixture.wait(index, 3, Some(term)) {
+            for (Proposal { index, term }, command) in propose_concurrently(&fixture, leader) {
+                if let Some(applied) = fixture.wait_until_applied_in_term(index, 3, term) {
                     assert_eq!(
                         applied, command,
                         "`propose` returned index {index}, but another command is applied there"
@@ -134,6 +125,20 @@ fn commands_that_come_together_get_their_own_indexes_3b() {
         }
         fixture.finish();
     });
+}
+
+/// Proposes random commands from ten tasks at once, and returns those that the leader accepts.
+fn propose_concurrently(fixture: &Fixture, leader: usize) -> Vec<(Proposal, Cmd)> {
+    let mut tasks = Vec::new();
+    for _ in 0..10 {
+        let fixture = fixture.clone();
+        tasks.push(tester::spawn(move || {
+            let command = random_command();
+            let proposal = fixture.propose(leader, &command)?;
+            Some((proposal, command))
+        }));
+    }
+    tasks.into_iter().filter_map(|task| task.join().expect("a panic ends the run")).collect()
 }
 
 /// A follower lacks entries, so it rejects the new leader's heartbeats. Its replies are lost, so
@@ -151,14 +156,13 @@ fn rejected_entries_restart_the_timer_3b() {
 
         // One follower misses an entry.
         fixture.delay_elections(follower);
-        fixture.cut(follower);
+        fixture.disconnect(follower);
         fixture.commit_on_majority();
 
         // The other follower is elected, so its heartbeats name that entry as prevLogIndex.
         fixture.isolate_all();
         fixture.allow_requests(leader, old);
-        let leads = || fixture.is_leader(leader);
-        if fixture.within_secs(3, leads).is_some() {
+        if holds_within(secs(3), || fixture.is_leader(leader)) {
             check_stays_a_follower(
                 &fixture,
                 leader,
@@ -179,19 +183,22 @@ pub fn check_stays_a_follower(
     follower: usize,
     expected_requests: &str,
 ) {
-    fixture.split(&[&[leader, third_server(leader, follower)], &[follower]]);
-    fixture.lose_answers(leader, follower);
-    fixture.join(follower);
-    labrt::sleep(ms(300));
+    fixture.partition(&[&[leader, third_server(leader, follower)], &[follower]]);
+    fixture.drop_replies(leader, follower);
+    fixture.reconnect(follower);
+    labrt::sleep(heartbeats(3));
     fixture.set_clock_rate(follower, NORMAL_CLOCK);
 
     // Three seconds cover several election timeouts.
     let term = |server| fixture.term_of(server);
     let before = term(leader);
-    let requests_before = fixture.group().rpc_count(follower);
-    labrt::sleep(ms(3000));
-    let requests = fixture.group().rpc_count(follower) - requests_before;
-    if term(leader) == before && term(follower) > before {
+    let requests_before = fixture.requests_received(follower);
+    labrt::sleep(secs(3));
+    let requests = fixture.requests_received(follower) - requests_before;
+
+    // If the leader's term has changed too, the follower may only have adopted it.
+    let has_started_election = term(leader) == before && term(follower) > before;
+    if has_started_election {
         assert!(
             requests > 0,
             "S{follower} has had no request for 3 s, though the test lets S{leader} reach it\n\

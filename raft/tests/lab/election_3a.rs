@@ -1,4 +1,6 @@
 //! Part 3A: leader election.
+//!
+//! Server numbers wrap around, so `leader + 1` is always another server.
 
 use tester::lab_test;
 
@@ -11,7 +13,7 @@ use crate::harness::{ELECTION_TIMEOUT, Fixture, ms};
 fn initial_election_3a() {
     lab_test!(|| {
         let fixture = Fixture::reliable("Test (3A): initial election", 3);
-        fixture.leader();
+        fixture.expect_leader();
 
         // Once the followers have heard of the election, all servers must agree on the term.
         labrt::sleep(ms(50));
@@ -33,7 +35,7 @@ fn initial_election_3a() {
                 .info("warning", "warning: term changed even though there were no failures");
         }
 
-        fixture.leader();
+        fixture.expect_leader();
         fixture.finish();
     });
 }
@@ -49,24 +51,24 @@ fn re_election_3a() {
         let first_leader = fixture.leader();
 
         // The two other servers replace a leader that is disconnected.
-        fixture.cut(first_leader);
-        fixture.leader();
+        fixture.disconnect(first_leader);
+        fixture.expect_leader();
 
         // The old leader reconnects. This should not disturb the new one.
-        fixture.join(first_leader);
+        fixture.reconnect(first_leader);
         let second_leader = fixture.leader();
 
         // The only server that remains connected has no majority, so it must not be elected.
-        fixture.cut(second_leader);
-        fixture.cut(second_leader + 1);
+        fixture.disconnect(second_leader);
+        fixture.disconnect(second_leader + 1);
         labrt::sleep(2 * ELECTION_TIMEOUT);
         fixture.no_leader();
 
         // With a second server there is a majority again, and the third must not prevent a leader.
-        fixture.join(second_leader + 1);
-        fixture.leader();
-        fixture.join(second_leader);
-        fixture.leader();
+        fixture.reconnect(second_leader + 1);
+        fixture.expect_leader();
+        fixture.reconnect(second_leader);
+        fixture.expect_leader();
         fixture.finish();
     });
 }
@@ -78,21 +80,21 @@ fn re_election_3a() {
 fn many_elections_3a() {
     lab_test!(|| {
         let fixture = Fixture::reliable("Test (3A): multiple elections", 7);
-        fixture.leader();
+        fixture.expect_leader();
 
         for _ in 0..9 {
             let victims: [usize; 3] = std::array::from_fn(|_| labrt::random_range(0..fixture.n));
             for server in victims {
-                fixture.cut(server);
+                fixture.disconnect(server);
             }
             // Either the present leader is still connected, or the remaining four servers elect a
             // new one.
-            fixture.leader();
+            fixture.expect_leader();
             for server in victims {
-                fixture.join(server);
+                fixture.reconnect(server);
             }
         }
-        fixture.leader();
+        fixture.expect_leader();
         fixture.finish();
     });
 }

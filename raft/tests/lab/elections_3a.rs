@@ -1,12 +1,12 @@
 //! Part 3A, beyond the course: typical mistakes with election timers and votes.
 //!
-//! In the fixture (`harness.rs`), `cut` and `join` disconnect and reconnect a server, `split`
-//! partitions the network, and `soon` waits up to a second for a condition.
+//! A scenario returns `None` if it cannot set up its situation, which is not a failure. Figures and
+//! sections are those of the extended Raft paper.
 
 use labrpc::LinkFaults;
 use tester::{TestOptions, lab_test};
 
-use crate::harness::{Fixture, NORMAL_CLOCK, heartbeats, ms, poll, slow_link};
+use crate::harness::{Fixture, NORMAL_CLOCK, heartbeats, ms, poll, secs, slow_link, wait_up_to};
 
 /// Each message takes 30 ms. Servers that time out together vote for themselves before they learn
 /// of each other, so only random timeouts can end the split votes (§5.2). A candidate that loses
@@ -37,9 +37,9 @@ fn split_votes_end_3a() {
             }
 
             // Force the next election.
-            fixture.cut(leader);
-            fixture.leader();
-            fixture.join(leader);
+            fixture.disconnect(leader);
+            fixture.expect_leader();
+            fixture.reconnect(leader);
         }
         fixture.finish();
     });
@@ -54,34 +54,40 @@ fn a_candidate_follows_the_leader_of_its_term_3a() {
     lab_test!(|| {
         let fixture = Fixture::reliable("Test (3A): a candidate that has lost", 5);
         for _ in 0..3 {
-            let old = fixture.leader();
-            let [late, others @ ..] = fixture.others::<4>(old);
-
-            // Three servers elect a leader, while an isolated one runs for the same term.
-            fixture.split(&[&others, &[late], &[old]]);
-            let term = |server| fixture.peers.state(server).map(|(term, _)| term);
-            let leader = || fixture.leader_now().filter(|&server| server != old);
-            let has_lost =
-                || fixture.peers.is_candidate(late) && term(late) == leader().and_then(term);
-
-            // The winner's heartbeats must end that candidacy.
-            if fixture.soon(has_lost).is_some()
-                && let Some(leader) = leader()
-            {
-                fixture.allow_requests(leader, late);
-                labrt::sleep(ms(500));
-                assert!(
-                    !has_lost(),
-                    "S{late} is still a candidate, or is one again, 500 ms after the test let the \
-                     requests of S{leader}, then the leader of its term, reach it\n\
-                     hint: does a leader send heartbeats to all servers, and does a candidate \
-                     follow the leader of its term (Figure 2)?"
-                );
-            }
+            let _ = let_loser_hear_winner(&fixture);
             fixture.heal();
         }
         fixture.finish();
     });
+}
+
+/// Checks that heartbeats end a lost candidacy. Returns `None` if the candidate and the next leader
+/// are not in the same term.
+fn let_loser_hear_winner(fixture: &Fixture) -> Option<()> {
+    let old = fixture.leader();
+    let [loser, majority @ ..] = fixture.others::<4>(old);
+    let successor = || fixture.leader_now().filter(|&server| server != old);
+    let runs_against_successor = || {
+        fixture.peers.is_candidate(loser)
+            && Some(fixture.term_of(loser)) == successor().map(|leader| fixture.term_of(leader))
+    };
+
+    // Three servers elect a leader, while an isolated one runs for the same term.
+    fixture.partition(&[&majority, &[loser], &[old]]);
+    wait_up_to(secs(1), runs_against_successor)?;
+    let leader = successor()?;
+
+    // The winner's heartbeats must end that candidacy.
+    fixture.allow_requests(leader, loser);
+    labrt::sleep(heartbeats(5));
+    assert!(
+        !runs_against_successor(),
+        "S{loser} is still a candidate, or is one again, 500 ms after the test let the requests of \
+         S{leader}, then the leader of its term, reach it\n\
+         hint: does a leader send heartbeats to all servers, and does a candidate follow the \
+         leader of its term (Figure 2)?"
+    );
+    Some(())
 }
 
 /// A deposed leader still reaches all servers, but nothing reaches it. So it sends heartbeats of a
@@ -94,7 +100,7 @@ fn heartbeats_of_an_earlier_term_hold_up_nobody_3a() {
     lab_test!(|| {
         let fixture = Fixture::reliable("Test (3A): heartbeats of an earlier term", 5);
         let old = fixture.leader();
-        fixture.cut(old);
+        fixture.disconnect(old);
         let new = fixture.leader();
 
         // The old leader returns, but gets no message from which it could learn the new term.
@@ -106,31 +112,35 @@ fn heartbeats_of_an_earlier_term_hold_up_nobody_3a() {
             );
             fixture.block_requests(server, old);
         }
-        fixture.join(old);
+        fixture.reconnect(old);
 
         // The three others must notice that the new leader is gone.
-        fixture.cut(new);
-        let elected = poll(ms(50), ms(5000), || {
-            (0..5).any(|server| server != old && server != new && fixture.is_leader(server))
-        });
-        assert!(
-            elected,
-            "no leader within 5 s after the test cut off the leader S{new}, and let the requests \
-             of the earlier leader S{old} through{}",
-            if (0..5)
-                .any(|server| server != old && server != new && fixture.peers.is_candidate(server))
-            {
-                ", though there is a candidate"
-            } else {
-                "\nhint: do heartbeats of an earlier term restart the election timer?"
-            }
-        );
+        fixture.disconnect(new);
+        check_others_elect_a_leader(&fixture, old, new);
 
         fixture.heal();
-        fixture.join(new);
-        fixture.leader();
+        fixture.reconnect(new);
+        fixture.expect_leader();
         fixture.finish();
     });
+}
+
+/// Checks that a server other than these two former leaders is elected within 5 s.
+fn check_others_elect_a_leader(fixture: &Fixture, old: usize, new: usize) {
+    let others = || (0..fixture.n).filter(|&server| server != old && server != new);
+    if poll(ms(50), secs(5), || others().any(|server| fixture.is_leader(server))) {
+        return;
+    }
+
+    let explanation = if others().any(|server| fixture.peers.is_candidate(server)) {
+        ", though there is a candidate"
+    } else {
+        "\nhint: do heartbeats of an earlier term restart the election timer?"
+    };
+    panic!(
+        "no leader within 5 s after the test cut off the leader S{new}, and let the requests of \
+         the earlier leader S{old} through{explanation}"
+    );
 }
 
 /// A vote reaches its candidate only after the candidate has moved on to a later term. It must not
@@ -166,7 +176,7 @@ fn votes_of_an_earlier_term_elect_nobody_3a() {
             }
             fixture.heal();
         }
-        fixture.leader();
+        fixture.expect_leader();
         fixture.finish();
     });
 }
@@ -186,7 +196,7 @@ fn a_vote_restarts_the_timer_3a() {
             let [candidate, voter] = fixture.others(third);
 
             // If the voter's timer expires, the third server elects it, which the test can see.
-            fixture.split(&[&[candidate], &[voter], &[third]]);
+            fixture.partition(&[&[candidate], &[voter], &[third]]);
             fixture.allow_requests(voter, third);
             ask_without_answers(&fixture, candidate, voter);
 
@@ -211,7 +221,7 @@ fn a_vote_restarts_the_timer_3a() {
             fixture.set_clock_rate(candidate, NORMAL_CLOCK);
             fixture.heal();
         }
-        fixture.leader();
+        fixture.expect_leader();
         fixture.finish();
     });
 }
@@ -227,27 +237,27 @@ fn requests_of_an_earlier_term_hold_up_nobody_3a() {
         let fixture = Fixture::with_paper_rules("Test (3A): requests of earlier terms", 5);
         let _ = ask_in_earlier_terms(&fixture);
         fixture.heal();
-        fixture.leader();
+        fixture.expect_leader();
         fixture.finish();
     });
 }
 
 /// Puts a voter many terms ahead of a candidate, and checks that its timer still expires. Returns
-/// `None` if another server than planned leads.
+/// `None` if an unexpected server leads.
 fn ask_in_earlier_terms(fixture: &Fixture) -> Option<()> {
     let old_leader = fixture.leader();
     let [ahead, voter, candidate, follower] = fixture.others(old_leader);
 
     // A server that is alone with a fast clock starts an election every 0.1 s.
-    fixture.split(&[&[ahead], &[old_leader, follower, voter, candidate]]);
+    fixture.partition(&[&[ahead], &[old_leader, follower, voter, candidate]]);
     fixture.set_clock_rate(ahead, 4 * NORMAL_CLOCK);
-    labrt::sleep(ms(4000));
+    labrt::sleep(secs(4));
     fixture.elect(ahead, &[ahead, old_leader, follower])?;
 
     // The candidate, which is far behind, begins to ask the voter.
-    fixture.split(&[&[ahead, old_leader, follower], &[voter], &[candidate]]);
+    fixture.partition(&[&[ahead, old_leader, follower], &[voter], &[candidate]]);
     ask_without_answers(fixture, candidate, voter);
-    labrt::sleep(ms(1000)); // until sleeps that began at the normal rate have ended
+    labrt::sleep(secs(1)); // until sleeps that began at the normal rate have ended
 
     // The voter learns of the high term from its leader, and has not voted in that term.
     fixture.allow_requests(ahead, voter);
@@ -257,7 +267,7 @@ fn ask_in_earlier_terms(fixture: &Fixture) -> Option<()> {
     // The voter must time out, unless the candidate has caught up with its term.
     let term = |server| fixture.term_of(server);
     let term_before = term(voter);
-    labrt::sleep(ms(2000));
+    labrt::sleep(secs(2));
     assert!(
         term(voter) > term_before || term(candidate) >= term_before,
         "S{voter} has started no election for 2 s, in which only S{candidate}, which is in an \
@@ -281,20 +291,21 @@ fn an_answer_of_a_later_term_ends_a_candidacy_3a() {
         let term = |server| fixture.term_of(server);
 
         // An isolated server with a fast clock gets many terms ahead.
-        fixture.split(&[&[leader, candidate], &[ahead]]);
+        fixture.partition(&[&[leader, candidate], &[ahead]]);
         fixture.set_clock_rate(ahead, 4 * NORMAL_CLOCK);
-        labrt::sleep(ms(3000));
+        labrt::sleep(secs(3));
         fixture.set_clock_rate(ahead, NORMAL_CLOCK);
         let term_before = term(candidate);
         let later_term = term(ahead);
 
         // A candidate that has begun a second election must have seen a reply to its first.
-        fixture.split(&[&[leader], &[candidate], &[ahead]]);
+        fixture.partition(&[&[leader], &[candidate], &[ahead]]);
         fixture.allow_requests(candidate, ahead);
-        labrt::sleep(ms(2000));
+        labrt::sleep(secs(2));
         let term_after = term(candidate);
+        let has_run_at_most_once = term_after <= term_before + 1;
         assert!(
-            term_after <= term_before + 1 || term_after >= later_term,
+            has_run_at_most_once || term_after >= later_term,
             "S{ahead} has reached T{later_term}, but S{candidate} is only in T{term_after}, 2 s \
              after the test let it call S{ahead}\n\
              hint: does a reply carry its sender's term? A later term counts in any message \
@@ -302,7 +313,7 @@ fn an_answer_of_a_later_term_ends_a_candidacy_3a() {
         );
 
         fixture.heal();
-        fixture.leader();
+        fixture.expect_leader();
         fixture.finish();
     });
 }
@@ -310,6 +321,6 @@ fn an_answer_of_a_later_term_ends_a_candidacy_3a() {
 /// Delivers the requests of `from` to `to`, but drops the replies. Also speeds up the clock of
 /// `from`, so that it starts several elections a second.
 fn ask_without_answers(fixture: &Fixture, from: usize, to: usize) {
-    fixture.lose_answers(from, to);
+    fixture.drop_replies(from, to);
     fixture.set_clock_rate(from, 3 * NORMAL_CLOCK);
 }

@@ -4,15 +4,13 @@
 //! Disk faults are planned by counting writes from now on, so `fail_write(1, …)` begins with the
 //! next one. `TornWrite` says how much of that write still reaches the disk.
 //!
-//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `cut`
-//! and `join` disconnect and reconnect a server, and `down` shuts a server down. Server numbers
-//! wrap around.
+//! Figures and sections are those of the extended Raft paper.
 
 use labrt::{Persister, TornWrite, WriteError};
-use raft::{Options, Raft};
+use raft::{Options, Raft, Role};
 use tester::lab_test;
 
-use crate::harness::{ELECTION_TIMEOUT, Fixture, ms, random_command};
+use crate::harness::{ELECTION_TIMEOUT, Fixture, ms, random_command, secs};
 
 /// All writes of one server fail, and one of the other servers is cut off. No new entry can then
 /// reach a majority of the disks, whether the server with the bad disk leads or follows.
@@ -22,17 +20,18 @@ use crate::harness::{ELECTION_TIMEOUT, Fixture, ms, random_command};
 fn a_copy_on_a_failed_disk_does_not_count() {
     lab_test!(|| {
         // The disk fails at the leader first, and then, in a new cluster, at a follower.
-        for offset in [0, 1] {
+        for faulty_role in [Role::Leader, Role::Follower] {
             let fixture = Fixture::reliable("Test: a disk that fails", 3);
             let last = fixture.commit_on_all();
             let leader = fixture.leader();
+            let [follower, absent] = fixture.others(leader);
 
-            fixture.cut(leader + 2);
-            let faulty = (leader + offset) % 3;
+            fixture.disconnect(absent);
+            let faulty = if faulty_role == Role::Leader { leader } else { follower };
             fixture.disk(faulty).fail_write(1, WriteError::Io, TornWrite::Nothing);
 
-            let _ = fixture.start(leader, &random_command());
-            labrt::sleep(ms(1000));
+            fixture.propose(leader, &random_command());
+            labrt::sleep(secs(1));
             assert!(
                 fixture.count_applied(last + 1) == 0,
                 "committed before it is saved: the test makes the writes of S{faulty} fail, and \
@@ -57,10 +56,10 @@ fn a_vote_on_a_failed_disk_does_not_count() {
         fixture.delay_elections(voter);
         fixture.disk(voter).fail_write(1, WriteError::Io, TornWrite::Nothing);
 
-        fixture.cut(leader);
+        fixture.disconnect(leader);
         labrt::sleep(2 * ELECTION_TIMEOUT);
         assert!(
-            fixture.peers.state(candidate).is_some_and(|(_, leads)| !leads),
+            fixture.is_up(candidate) && !fixture.is_leader(candidate),
             "S{candidate} is elected, although S{leader} is cut off and S{voter} cannot save a \
              vote\n\
              hint: is a vote granted although its write has failed (Figure 2)?"
@@ -81,18 +80,18 @@ fn any_write_may_be_the_last_one() {
         for fatal_write in 1..=6 {
             fixture.approach_snapshot(2);
             let leader = fixture.leader();
-            let follower = (leader + 1) % 3;
+            let follower = fixture.next_server(leader);
 
             // The second of these commands causes the snapshot.
             fixture.disk(follower).crash_in_write(fatal_write, TornWrite::Everything);
             for _ in 0..4 {
-                let _ = fixture.start(leader, &random_command());
+                fixture.propose(leader, &random_command());
                 labrt::sleep(ms(20));
             }
 
             // Whatever is on the disk now, the follower must restart from it and catch up.
             if fixture.group().crash_server(follower).is_err() {
-                fixture.down(follower); // a crash needs the simulator, so shut it down instead
+                fixture.shut_down(follower); // a crash needs the simulator, so shut it down instead
             }
             fixture.restart(follower);
             fixture.commit_on_all();

@@ -3,9 +3,6 @@
 //! Leaders fail so quickly that most entries reach only some servers, and later leaders find logs
 //! with uncommitted entries of many terms. The tests need no assertion of their own, because the
 //! fixture fails as soon as two servers apply different commands at one index.
-//!
-//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `cut`
-//! and `join` disconnect and reconnect a server, and `down` shuts a server down.
 
 mod seeds;
 
@@ -24,7 +21,10 @@ const REORDERING_FROM_ROUND: usize = 200;
 /// A pause between two crashes. Most pauses are too short for an agreement; some last half an
 /// election timeout.
 fn pause_randomly() {
-    let max_ms = if percent_chance(10) { ELECTION_TIMEOUT.as_millis() as u64 / 2 } else { 13 };
+    const SHORT_PAUSE_MS: u64 = 13;
+    const LONG_PAUSE_MS: u64 = ELECTION_TIMEOUT.as_millis() as u64 / 2;
+
+    let max_ms = if percent_chance(10) { LONG_PAUSE_MS } else { SHORT_PAUSE_MS };
     labrt::sleep(ms(labrt::random_range(0..max_ms)));
 }
 
@@ -42,13 +42,13 @@ fn figure8_3c() {
             // Whichever server accepts a command crashes soon afterwards.
             let mut leader = None;
             for server in (0..fixture.n).filter(|&server| fixture.is_up(server)) {
-                if fixture.start(server, &random_command()).is_some() {
+                if fixture.propose(server, &random_command()).is_some() {
                     leader = Some(server);
                 }
             }
             pause_randomly();
             if let Some(leader) = leader {
-                fixture.down(leader);
+                fixture.shut_down(leader);
                 available -= 1;
             }
 
@@ -103,7 +103,7 @@ fn make_logs_diverge() -> Fixture {
         // Disconnected leaders get commands too, which makes their logs diverge further.
         let mut leader = None;
         for server in 0..fixture.n {
-            if fixture.start(server, &small_command()).is_some() && fixture.is_connected(server) {
+            if fixture.propose(server, &small_command()).is_some() && fixture.is_connected(server) {
                 leader = Some(server);
             }
         }
@@ -111,21 +111,22 @@ fn make_logs_diverge() -> Fixture {
         if let Some(leader) = leader
             && percent_chance(50)
         {
-            fixture.cut(leader);
+            fixture.disconnect(leader);
             available -= 1;
         }
 
+        // As in `figure8_3c`, keep only a bare majority connected.
         if available < MAJORITY {
             let server = labrt::random_range(0..fixture.n);
             if !fixture.is_connected(server) {
-                fixture.join(server);
+                fixture.reconnect(server);
                 available += 1;
             }
         }
     }
 
     for server in (0..fixture.n).filter(|&server| !fixture.is_connected(server)) {
-        fixture.join(server);
+        fixture.reconnect(server);
     }
     fixture
 }

@@ -6,6 +6,9 @@
 //! * A leader returns no index twice in one term (3B, 2).
 //! * A saved snapshot is neither deleted nor replaced by an older one (3D, 2 and 6).
 //!
+//! "3B, 1" stands for requirement 1 in the guide to part 3B. The tests' service (`servers.rs`)
+//! records every proposal and every delivery here.
+//!
 //! A violation is reported only at the end of the test, because the test's own checks know the
 //! situation and describe it better. A repeated index is the exception, because they would see only
 //! a missing commit. Recording never switches tasks, so it does not change the run.
@@ -26,6 +29,13 @@ struct Entry {
     index: u64,
     term: u64,
     command: Command,
+}
+
+impl Entry {
+    /// Whether both describe one log entry, regardless of who described it and when.
+    fn is_same_entry(&self, other: &Entry) -> bool {
+        self.index == other.index && self.term == other.term && self.command == other.command
+    }
 }
 
 /// Identifies a proposal. A correct Raft never accepts two with the same identifier.
@@ -71,12 +81,15 @@ impl History {
         let index = proposed.index.get();
         let term = proposed.term.get();
         let entry = Entry { server, at: run_time(), index, term, command: command.clone() };
-        let Some(earlier) = self.proposed.lock().insert(ProposalId { server, term, index }, entry)
-        else {
-            return;
-        };
+        let earlier = self.proposed.lock().insert(ProposalId { server, term, index }, entry);
+        if let Some(earlier) = earlier {
+            Self::report_repeated_index(earlier, command);
+        }
+    }
 
-        // The server has already given this index to another proposal of the same term.
+    /// Reports that a server has given `command` the index and the term of an `earlier` proposal.
+    fn report_repeated_index(earlier: Entry, command: Command) {
+        let Entry { server, index, term, .. } = earlier;
         let observed = format!(
             "two calls of `propose` at S{server} have both returned index {index} in T{term}"
         );
@@ -158,35 +171,20 @@ impl History {
         let proposed = self.proposed.lock();
         let delivered = self.delivered.lock();
         for proposal in proposed.values() {
-            let Entry { server, at, index, term, .. } = *proposal;
-            let Some(entry) = entry_at(&delivered, index) else { continue };
+            let Some(delivery) = entry_at(&delivered, proposal.index) else { continue };
 
             // The same term must mean the same command. The same command may have another term only
             // if it was also proposed in that term.
-            let explains_delivery = |other: &Entry| {
-                other.index == index && other.term == entry.term && other.command == entry.command
-            };
-            let is_same_command = proposal.command == entry.command;
-            let what = if term == entry.term && !is_same_command {
-                "another command"
-            } else if term != entry.term
-                && is_same_command
-                && !proposed.values().any(explains_delivery)
-            {
-                "that command"
+            let is_same_command = proposal.command == delivery.command;
+            let is_mismatch = if proposal.term == delivery.term {
+                !is_same_command
             } else {
-                continue;
+                is_same_command && !proposed.values().any(|other| other.is_same_entry(delivery))
             };
-
-            let before = format!("`propose` at S{server} has returned index {index} and T{term}");
-            let then = format!("S{} delivers {what} at {index} with T{}", entry.server, entry.term);
-            let observed = format!("{before}, but {then}");
-            self.defer_violation(
-                Finding::new("`propose` returns the index and the term of its entry", observed)
-                    .step(at, node(server), before)
-                    .step(entry.at, node(entry.server), then),
-            );
-            return;
+            if is_mismatch {
+                self.defer_violation(describe_mismatch(proposal, delivery));
+                return;
+            }
         }
     }
 
@@ -198,4 +196,19 @@ impl History {
             Findings::of_run().record_violation(finding);
         }
     }
+}
+
+/// Describes a delivery that contradicts what `propose` has returned for the same index.
+fn describe_mismatch(proposal: &Entry, delivery: &Entry) -> Finding {
+    let Entry { server, index, term, .. } = *proposal;
+    let command =
+        if proposal.command == delivery.command { "that command" } else { "another command" };
+    let promise = format!("`propose` at S{server} has returned index {index} and T{term}");
+    let outcome =
+        format!("S{} delivers {command} at {index} with T{}", delivery.server, delivery.term);
+
+    let observed = format!("{promise}, but {outcome}");
+    Finding::new("`propose` returns the index and the term of its entry", observed)
+        .step(proposal.at, node(server), promise)
+        .step(delivery.at, node(delivery.server), outcome)
 }

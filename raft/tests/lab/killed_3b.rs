@@ -1,13 +1,10 @@
 //! Part 3B, beyond the course: servers that are killed. Some are still reachable, like a process
 //! that is slow to exit.
-//!
-//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, and
-//! `down` shuts a server down.
 
 use raft::{Index, ProposeError, Role};
 use tester::{assert_eq, lab_test};
 
-use crate::harness::{Fixture, heartbeats, ms, poll, random_command};
+use crate::harness::{Fixture, Proposal, heartbeats, ms, poll, random_command, secs};
 use crate::servers::SNAPSHOT_INTERVAL;
 
 /// A service learns that its Raft has stopped because the apply channel closes, even if it still
@@ -23,9 +20,9 @@ fn a_killed_server_closes_its_channel_3b() {
         // Keep a handle to each Raft, so that dropping it cannot be what closes the channel.
         let handles: Vec<_> = (0..3).filter_map(|server| fixture.peers.raft(server)).collect();
         for server in 0..3 {
-            fixture.down(server);
+            fixture.shut_down(server);
         }
-        let closed = poll(ms(50), ms(2000), || fixture.peers.open_channels() == 0);
+        let closed = poll(ms(50), secs(2), || fixture.peers.open_channels() == 0);
         assert!(closed, "the apply channel of a server is still open 2 s after `kill`");
 
         drop(handles);
@@ -42,13 +39,13 @@ fn killed_servers_make_no_majority_3b() {
         fixture.commit_on_all();
         let leader = fixture.leader();
         for other in (0..3).filter(|&server| server != leader) {
-            fixture.peers.raft(other).expect("the server is running").kill();
+            fixture.raft(other).kill();
         }
 
         // The leader must not be able to commit.
-        let (index, term) =
-            fixture.start(leader, &random_command()).expect("the last leader rejects a command");
-        labrt::sleep(ms(3000));
+        let Proposal { index, term } =
+            fixture.propose(leader, &random_command()).expect("the last leader rejects a command");
+        labrt::sleep(secs(3));
         let count = fixture.count_applied(index);
         assert!(
             count == 0,
@@ -94,9 +91,9 @@ pub fn use_a_killed_server(fixture: &Fixture, victim: Victim) -> (usize, u64) {
     let mut last_index = fixture.commit_on_all();
     let killed = match victim {
         Victim::Leader => fixture.leader(),
-        Victim::Follower => (fixture.leader() + 1) % 3,
+        Victim::Follower => fixture.next_server(fixture.leader()),
     };
-    let raft = fixture.peers.raft(killed).expect("the server is running");
+    let raft = fixture.raft(killed);
     let disk = fixture.disk(killed);
     raft.kill();
     labrt::sleep(ms(100)); // for a save that was in progress

@@ -1,14 +1,13 @@
 //! Part 3B, beyond the course: replies that arrive after the leader's state has changed.
 //!
-//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `cut`
-//! and `join` disconnect and reconnect a server, `split` partitions the network, `soon` waits up to
-//! a second for a condition, and `attempts` repeats a scenario, which may give up by returning
-//! `None`. Server numbers wrap around.
+//! A scenario returns `None` if it cannot set up its situation, which is not a failure. After each
+//! attempt, `try_scenario` restores the links and checks that all servers can still commit. Figures
+//! and sections are those of the extended Raft paper.
 
 use tester::lab_test;
 
 use crate::budgets::IDLE_BYTES;
-use crate::harness::{Fixture, ms, random_command};
+use crate::harness::{Fixture, Proposal, heartbeats, ms, random_command, secs, wait_up_to};
 use crate::servers::Cmd;
 
 /// A leader is deposed, its entries are replaced, and it becomes leader again. Then a reply from
@@ -27,38 +26,38 @@ fn answers_of_an_earlier_term_commit_nothing_3b() {
     lab_test!(|| {
         let fixture = Fixture::reliable("Test (3B): late answers", 5);
         let rounds = if labrt::is_simulated() { 12 } else { 1 };
-        fixture.attempts(rounds, deliver_reply_of_earlier_term);
+        fixture.try_scenario(rounds, deliver_reply_of_earlier_term);
         fixture.finish();
     });
 }
 
-/// Plays the three terms of the diagram. Returns `None` if another server than planned leads.
+/// Plays the three terms of the diagram. Returns `None` if an unexpected server leads.
 fn deliver_reply_of_earlier_term(fixture: &Fixture) -> Option<()> {
     let a = fixture.leader();
     let [b, c, d, e] = fixture.others(a);
 
     // A appends two entries. Long reordering holds back most replies that are sent while it is on.
-    fixture.split(&[&[a, b], &[c, d, e]]);
-    fixture.start(a, &random_command())?;
-    labrt::sleep(ms(20));
+    fixture.partition(&[&[a, b], &[c, d, e]]);
+    fixture.propose(a, &random_command())?;
+    labrt::sleep(ms(20)); // for the first reply to arrive
     fixture.cluster.set_long_reordering(true);
-    fixture.start(a, &random_command())?;
-    labrt::sleep(ms(5));
+    fixture.propose(a, &random_command())?;
+    labrt::sleep(ms(5)); // for the reply to be sent, and so held back
     fixture.cluster.set_long_reordering(false);
 
     // C replaces both entries on all servers.
     fixture.elect(c, &[c, d, e])?;
-    let (replaced, _) = fixture.start(c, &random_command())?;
+    let replaced = fixture.propose(c, &random_command())?.index;
     labrt::sleep(ms(20));
     fixture.heal();
-    fixture.soon(|| fixture.count_applied(replaced) == 5)?;
+    wait_up_to(secs(1), || fixture.count_applied(replaced) == 5)?;
 
     // A leads again, and reuses the index that B's late reply acknowledges.
     fixture.elect(a, &[a, b, d, e])?;
-    fixture.split(&[&[a, d], &[b, c, e]]);
-    let (index, _) = fixture.start(a, &random_command())?;
+    fixture.partition(&[&[a, d], &[b, c, e]]);
+    let index = fixture.propose(a, &random_command())?.index;
     assert_eq!(index, replaced + 1, "the index of a proposal");
-    labrt::sleep(ms(1500));
+    labrt::sleep(ms(1500)); // for the late reply to arrive
     assert!(
         fixture.count_applied(index) == 0,
         "S{a} has committed entry {index} without a majority\n\
@@ -80,49 +79,59 @@ fn a_late_answer_proves_what_its_request_had_3b() {
         fixture.commit_on_all();
         let leader = fixture.leader();
         for _ in 0..3 {
-            // Hold back the replies for one entry, and replicate 50 kB after it.
-            fixture.cluster.set_long_reordering(true);
-            let _ = fixture.start(leader, &random_command());
-            labrt::sleep(ms(5));
-            fixture.cluster.set_long_reordering(false);
-            for _ in 0..50 {
-                let _ = fixture.start(leader, &Cmd::Text(tester::randstring(1000)));
-            }
-            fixture.commit_on_all();
-            labrt::sleep(ms(100));
+            check_nothing_is_sent_again(&fixture, leader);
+        }
+        check_nothing_commits_without_followers(&fixture, leader);
 
-            // When the late replies arrive, the leader must keep sending only heartbeats.
-            let bytes_before = fixture.cluster.bytes_total();
-            let rpcs_before = fixture.cluster.rpc_total();
-            labrt::sleep(ms(2500)); // longer than any reply is held back
-            let bytes = fixture.cluster.bytes_total() - bytes_before;
-            let rpcs = fixture.cluster.rpc_total() - rpcs_before;
-            assert!(
-                bytes <= rpcs * IDLE_BYTES,
-                "{bytes} bytes for {rpcs} RPCs, although all servers have all entries\n\
-                 hint: does a late answer move `matchIndex` back (Figure 2, Leaders)?"
-            );
-        }
-
-        // If the late replies have raised `matchIndex`, the leader now commits without followers.
-        for offset in 1..3 {
-            fixture.cut(leader + offset);
-        }
-        if let Some((index, _)) = fixture.start(leader, &random_command()) {
-            labrt::sleep(ms(100));
-            let count = fixture.count_applied(index);
-            assert!(
-                count == 0,
-                "S{leader} has committed entry {index}, which no other server has\n\
-                 hint: does a late answer count only for the entries of its request (Figure 2, \
-                 Leaders)?"
-            );
-        }
-
-        for offset in 1..3 {
-            fixture.join(leader + offset);
-        }
         fixture.commit_on_all();
         fixture.finish();
     });
+}
+
+/// Delays some replies, and checks that they do not lower the leader's `matchIndex`.
+fn check_nothing_is_sent_again(fixture: &Fixture, leader: usize) {
+    // Hold back the replies for one entry, and replicate 50 kB after it.
+    fixture.cluster.set_long_reordering(true);
+    fixture.propose(leader, &random_command());
+    labrt::sleep(ms(5)); // for the reply to be sent, and so held back
+    fixture.cluster.set_long_reordering(false);
+    for _ in 0..50 {
+        fixture.propose(leader, &Cmd::Text(tester::randstring(1000)));
+    }
+    fixture.commit_on_all();
+    labrt::sleep(heartbeats(1));
+
+    // When the late replies arrive, the leader must keep sending only heartbeats.
+    let bytes_before = fixture.cluster.bytes_total();
+    let rpcs_before = fixture.cluster.rpc_total();
+    labrt::sleep(ms(2500)); // longer than any reply is held back
+    let bytes = fixture.cluster.bytes_total() - bytes_before;
+    let rpcs = fixture.cluster.rpc_total() - rpcs_before;
+    assert!(
+        bytes <= rpcs * IDLE_BYTES,
+        "{bytes} bytes for {rpcs} RPCs, although all servers have all entries\n\
+         hint: does a late answer move `matchIndex` back (Figure 2, Leaders)?"
+    );
+}
+
+/// If late replies have raised `matchIndex`, the leader counts copies that do not exist. It then
+/// commits an entry although both followers are disconnected.
+fn check_nothing_commits_without_followers(fixture: &Fixture, leader: usize) {
+    for follower in fixture.others::<2>(leader) {
+        fixture.disconnect(follower);
+    }
+    if let Some(Proposal { index, .. }) = fixture.propose(leader, &random_command()) {
+        labrt::sleep(heartbeats(1));
+        let count = fixture.count_applied(index);
+        assert!(
+            count == 0,
+            "S{leader} has committed entry {index}, which no other server has\n\
+             hint: does a late answer count only for the entries of its request (Figure 2, \
+             Leaders)?"
+        );
+    }
+
+    for follower in fixture.others::<2>(leader) {
+        fixture.reconnect(follower);
+    }
 }

@@ -1,14 +1,16 @@
 //! Rules for elections that the course's tests do not cover.
 //!
-//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `cut`
-//! and `join` disconnect and reconnect a server, `split` partitions the network, `soon` waits up to
-//! a second for a condition, and `attempts` repeats a scenario, which may give up by returning
-//! `None`.
+//! A scenario returns `None` if it cannot set up its situation, which is not a failure. After each
+//! attempt, `try_scenario` restores the links and checks that all servers can still commit. Figures
+//! and sections are those of the extended Raft paper.
+
+use std::time::Duration;
 
 use tester::lab_test;
 
 use crate::harness::{
-    ELECTION_TIMEOUT, FAST_CLOCK, Fixture, NORMAL_CLOCK, ms, poll, random_command, slow_link,
+    ELECTION_TIMEOUT, FAST_CLOCK, Fixture, NORMAL_CLOCK, Proposal, heartbeats, ms, poll,
+    random_command, secs, slow_link, wait_up_to,
 };
 
 /// Two of four servers elect no leader (§5.2), even if a slow voter answers several requests.
@@ -21,9 +23,8 @@ fn half_of_a_group_elects_nobody_3a() {
         let leader = fixture.leader();
 
         // A round trip between the two leaderless servers takes long enough for a repeated request.
-        let with_leader = [leader, (leader + 1) % 4];
-        let leaderless = [(leader + 2) % 4, (leader + 3) % 4];
-        fixture.split(&[&with_leader, &leaderless]);
+        let [follower, leaderless @ ..] = fixture.others::<3>(leader);
+        fixture.partition(&[&[leader, follower], &leaderless]);
         fixture.set_link(leaderless[0], leaderless[1], slow_link(ms(110)));
 
         // Watch them for two election timeouts.
@@ -39,7 +40,7 @@ fn half_of_a_group_elects_nobody_3a() {
         }
 
         fixture.heal();
-        fixture.leader();
+        fixture.expect_leader();
         fixture.finish();
     });
 }
@@ -55,9 +56,10 @@ fn half_of_a_group_commits_nothing_3b() {
         fixture.commit_on_all();
         let leader = fixture.leader();
 
-        fixture.split(&[&[leader, (leader + 1) % 4], &[(leader + 2) % 4, (leader + 3) % 4]]);
-        if let Some((index, _)) = fixture.start(leader, &random_command()) {
-            labrt::sleep(ms(300));
+        let [follower, other_half @ ..] = fixture.others::<3>(leader);
+        fixture.partition(&[&[leader, follower], &other_half]);
+        if let Some(Proposal { index, .. }) = fixture.propose(leader, &random_command()) {
+            labrt::sleep(heartbeats(3));
             let count = fixture.count_applied(index);
             if count > 0 {
                 tester::violation!(
@@ -78,29 +80,29 @@ fn half_of_a_group_commits_nothing_3b() {
 /// Catches: terms that are compared only in requests.
 #[test]
 fn an_answer_of_a_later_term_deposes_a_leader_3a() {
+    const POLL_INTERVAL: Duration = ms(20);
     lab_test!(|| {
         let fixture = Fixture::reliable("Test (3A): a leader that gets answers only", 3);
         let old = fixture.leader();
-        let (old_term, _) = fixture.peers.state(old).expect("the server is running");
+        let old_term = fixture.term_if_up(old).expect("the server is running");
 
         // The others elect a new leader. The old one can then call them, but they cannot call it.
-        fixture.cut(old);
-        fixture.leader();
+        fixture.disconnect(old);
+        fixture.expect_leader();
         for other in fixture.others::<2>(old) {
             fixture.block_requests(other, old);
         }
-        fixture.join(old);
+        fixture.reconnect(old);
 
         // It has two seconds to step down. Its calls are counted only to explain a failure.
         let name = fixture.group().server_name(old).to_string();
         let calls = || fixture.cluster.network().traffic_of(&name).calls;
         let calls_before = calls();
         let leads_its_old_term = || fixture.led_term(old) == Some(old_term);
-        for _ in 0..100 {
-            if !leads_its_old_term() {
-                break;
-            }
-            labrt::sleep(ms(20));
+        let mut waited = Duration::ZERO;
+        while waited < secs(2) && leads_its_old_term() {
+            labrt::sleep(POLL_INTERVAL);
+            waited += POLL_INTERVAL;
         }
 
         let cause = if calls() > calls_before {
@@ -113,7 +115,7 @@ fn an_answer_of_a_later_term_deposes_a_leader_3a() {
         assert!(!leads_its_old_term(), "S{old} still leads term {old_term}, {cause}");
 
         fixture.heal();
-        fixture.leader();
+        fixture.expect_leader();
         fixture.finish();
     });
 }
@@ -132,17 +134,17 @@ fn a_server_that_cannot_win_holds_up_nobody_3b() {
         let [behind, up_to_date] = fixture.others(leader);
 
         // One follower misses an entry, and returns with a fast clock when the leader is gone.
-        fixture.cut(behind);
+        fixture.disconnect(behind);
         let last = fixture.commit_on_majority();
         fixture.set_clock_rate(behind, FAST_CLOCK);
-        fixture.cut(leader);
-        fixture.join(behind);
-        let elected =
-            poll(ms(50), ms(5000), || fixture.is_leader(up_to_date) || fixture.is_leader(behind));
+        fixture.disconnect(leader);
+        fixture.reconnect(behind);
+        let is_elected =
+            poll(ms(50), secs(5), || fixture.is_leader(up_to_date) || fixture.is_leader(behind));
 
         // `behind` may be a legitimate leader by now, if `up_to_date` has led in between and has
         // sent it the entry. So check that it has the entry.
-        if let Some((next_index, _)) = fixture.start(behind, &random_command())
+        if let Some(Proposal { index: next_index, .. }) = fixture.propose(behind, &random_command())
             && next_index <= last
         {
             tester::violation!(
@@ -151,13 +153,13 @@ fn a_server_that_cannot_win_holds_up_nobody_3b() {
             );
         }
         assert!(
-            elected,
+            is_elected,
             "no leader within 5 s: S{behind} cannot win, and S{up_to_date} is not elected\n\
              hint: does only a granted vote restart the election timer (Figure 2, Followers)?",
         );
 
         fixture.set_clock_rate(behind, NORMAL_CLOCK);
-        fixture.join(leader);
+        fixture.reconnect(leader);
         fixture.commit_on_all();
         fixture.finish();
     });
@@ -172,26 +174,30 @@ fn a_server_that_cannot_win_holds_up_nobody_3b() {
 fn a_server_without_a_committed_entry_does_not_win_3b() {
     lab_test!(|| {
         let fixture = Fixture::reliable("Test (3B): a commit that only the leader knows", 3);
-        fixture.attempts(3, |fixture| {
-            let leader = fixture.leader();
-            let [up_to_date, behind] = fixture.others(leader);
-
-            // Take the leader away as soon as it has committed, before its next heartbeat.
-            fixture.split(&[&[leader, up_to_date], &[behind]]);
-            let (index, _) = fixture.start(leader, &random_command())?;
-            fixture.soon(|| fixture.count_applied(index) > 0)?;
-            fixture.elect(behind, &[up_to_date, behind])?;
-
-            // This election is legitimate if `up_to_date` has led first and has passed the entry
-            // on. So check whether the new leader has the entry.
-            let (next_index, _) = fixture.start(behind, &random_command())?;
-            if next_index <= index {
-                tester::violation!(
-                    "S{behind} was elected without entry {index}, which S{leader} committed"
-                );
-            }
-            Some(())
-        });
+        fixture.try_scenario(3, try_to_elect_outdated_server);
         fixture.finish();
     });
+}
+
+/// Gives the server without the entry a head start in the next election. Returns `None` if it is
+/// not elected, which is the usual outcome.
+fn try_to_elect_outdated_server(fixture: &Fixture) -> Option<()> {
+    let leader = fixture.leader();
+    let [up_to_date, behind] = fixture.others(leader);
+
+    // Take the leader away as soon as it has committed, before its next heartbeat.
+    fixture.partition(&[&[leader, up_to_date], &[behind]]);
+    let index = fixture.propose(leader, &random_command())?.index;
+    wait_up_to(secs(1), || fixture.count_applied(index) > 0)?;
+    fixture.elect(behind, &[up_to_date, behind])?;
+
+    // This election is legitimate if `up_to_date` has led first and has passed the entry
+    // on. So check whether the new leader has the entry.
+    let next_index = fixture.propose(behind, &random_command())?.index;
+    if next_index <= index {
+        tester::violation!(
+            "S{behind} was elected without entry {index}, which S{leader} committed"
+        );
+    }
+    Some(())
 }

@@ -1,7 +1,7 @@
 //! Part 3C: a server's term, vote and log survive a crash.
 //!
-//! In the fixture (`harness.rs`), `cut` and `join` disconnect and reconnect a server, and `down`
-//! shuts a server down. Server numbers wrap around.
+//! Server numbers wrap around, so `leader + 1` is always another server. `commit(command, n)` fails
+//! the test unless `n` servers apply the command.
 
 use tester::lab_test;
 
@@ -23,20 +23,20 @@ fn persist1_3c() {
 
         // The leader restarts immediately.
         let first_leader = fixture.leader();
-        fixture.down(first_leader);
+        fixture.shut_down(first_leader);
         fixture.restart(first_leader);
         fixture.commit(&Cmd::Int(13), fixture.n);
 
         // The leader misses the fourth entry while it is down, and must catch up.
         let second_leader = fixture.leader();
-        fixture.down(second_leader);
+        fixture.shut_down(second_leader);
         fixture.commit(&Cmd::Int(14), fixture.n - 1);
         fixture.restart(second_leader);
-        fixture.wait(4, fixture.n, None);
+        fixture.wait_until_applied(4, fixture.n);
 
         // A follower misses an entry while it is down.
-        let follower = (fixture.leader() + 1) % fixture.n;
-        fixture.down(follower);
+        let follower = fixture.next_server(fixture.leader());
+        fixture.shut_down(follower);
         fixture.commit(&Cmd::Int(15), fixture.n - 1);
         fixture.restart(follower);
         fixture.commit(&Cmd::Int(16), fixture.n);
@@ -51,30 +51,28 @@ fn persist1_3c() {
 fn persist2_3c() {
     lab_test!(|| {
         let fixture = Fixture::reliable("Test (3C): more persistence", 5);
-        let mut index = 1;
-        for _ in 0..5 {
-            fixture.commit(&Cmd::Int(10 + index), fixture.n);
-            index += 1;
+        for round in 0..5 {
+            // The commands count up from 11, three in each round.
+            let [first, second, third] = [11, 12, 13].map(|value| Cmd::Int(value + 3 * round));
+            fixture.commit(&first, fixture.n);
 
             // Two followers miss an entry.
             let leader = fixture.leader();
-            fixture.down(leader + 1);
-            fixture.down(leader + 2);
-            fixture.commit(&Cmd::Int(10 + index), fixture.n - 2);
-            index += 1;
+            fixture.shut_down(leader + 1);
+            fixture.shut_down(leader + 2);
+            fixture.commit(&second, fixture.n - 2);
 
             // Only those two run for a while, and cannot elect a leader.
-            fixture.down(leader);
-            fixture.down(leader + 3);
-            fixture.down(leader + 4);
+            fixture.shut_down(leader);
+            fixture.shut_down(leader + 3);
+            fixture.shut_down(leader + 4);
             fixture.restart(leader + 1);
             fixture.restart(leader + 2);
             labrt::sleep(ELECTION_TIMEOUT);
 
             // One server with the entry completes the majority, and must win the election.
             fixture.restart(leader + 3);
-            fixture.commit(&Cmd::Int(10 + index), fixture.n - 2);
-            index += 1;
+            fixture.commit(&third, fixture.n - 2);
 
             fixture.restart(leader + 4);
             fixture.restart(leader);
@@ -98,13 +96,13 @@ fn persist3_3c() {
 
         // One follower misses command 102.
         let leader = fixture.leader();
-        fixture.cut(leader + 2);
+        fixture.disconnect(leader + 2);
         fixture.commit(&Cmd::Int(102), 2);
 
         // Both servers with that command crash. The leader returns, and must still have it.
-        fixture.down(leader);
-        fixture.down(leader + 1);
-        fixture.join(leader + 2);
+        fixture.shut_down(leader);
+        fixture.shut_down(leader + 1);
+        fixture.reconnect(leader + 2);
         fixture.restart(leader);
         fixture.commit(&Cmd::Int(103), 2);
 
@@ -127,8 +125,8 @@ fn unreliable_agree_3c() {
         for round in 1..50 {
             for client in 0..4 {
                 let fixture = fixture.clone();
-                tasks
-                    .push(labrt::spawn(move || fixture.commit(&Cmd::Int(100 * round + client), 1)));
+                let command = Cmd::Int(100 * round + client);
+                tasks.push(labrt::spawn(move || fixture.commit(&command, 1)));
             }
             fixture.commit(&Cmd::Int(round), 1);
         }

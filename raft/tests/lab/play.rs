@@ -2,12 +2,16 @@
 //! 2, 3, …, each at its own time. The user may schedule further numbers. The test does not require
 //! any progress, so any fault is allowed. The invariants are checked as in every run.
 //!
+//! The *schedule* lists the faults and the user's numbers with their times, and the *nemesis* is
+//! the task that injects those faults. The user edits the schedule on a page that shows the run.
+//!
 //! Editing the schedule at some point in time must not change the run before that point. So the
 //! number of tasks and clients at the start does not depend on the schedule, and neither do the
 //! times of the numbers.
 
 mod scenes;
 
+use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +22,8 @@ use labrt::{Condvar, Mutex};
 use raft::{ApplyMsg, Options, Raft};
 use tester::nemesis::{self, Limits, Nemesis, Schedule};
 use tester::{
-    Client, Cluster, ClusterOptions, GROUP_0, Hosted, ServerName, ServerSetup, hosted, lab_test,
+    Client, Cluster, ClusterOptions, GROUP_0, Group, Hosted, ServerName, ServerSetup, hosted,
+    lab_test,
 };
 
 use crate::harness::ms;
@@ -39,6 +44,12 @@ const CALL_TIMEOUT: Duration = ms(400);
 
 /// The beginning of the message of a `todo!`.
 const TODO_MESSAGE: &str = "not yet implemented";
+
+/// The page's number for the client that adds 1, 2, 3, …. The user's operations get the next ones.
+const COUNTING_CLERK: i64 = 0;
+
+/// The latest Raft of each server, or `None` before its first start.
+type Rafts = Mutex<Vec<Option<Raft>>>;
 
 /// The numbers that a server has applied, in the order of the log.
 #[derive(Default)]
@@ -82,7 +93,7 @@ fn play() {
 fn play_schedule(schedule: &Schedule) {
     tester::describe_commands::<u64>();
     let servers = schedule.servers;
-    let rafts: Arc<Mutex<Vec<Option<Raft>>>> = Arc::new(Mutex::new(vec![None; servers]));
+    let rafts: Arc<Rafts> = Arc::new(Mutex::new(vec![None; servers]));
     let started = Arc::clone(&rafts);
     let options = ClusterOptions::new(servers).tuning(schedule.tuning());
     let cluster = Cluster::new(options, move |setup| {
@@ -94,13 +105,9 @@ fn play_schedule(schedule: &Schedule) {
     cluster.begin("play");
 
     let group = cluster.group(0);
-    // Only responsive servers are asked, because a Raft may hold its lock while its disk hangs.
-    let leads = move |&server: &usize| {
-        let raft = rafts.lock()[server].clone().filter(|_| group.is_responsive(server));
-        raft.is_some_and(|raft| raft.state().is_leader())
-    };
-    let leader = move || (0..servers).find(&leads);
-    let nemesis = Nemesis::start_within(&cluster, GROUP_0, schedule, None, leader);
+    let find_leader = move || (0..servers).find(|&server| is_leader(&rafts, &group, server));
+    let no_budgets = None; // clients may have to wait for any length of time
+    let nemesis = Nemesis::start_within(&cluster, GROUP_0, schedule, no_budgets, find_leader);
 
     let clients = [add_counting, add_scheduled].map(|run| {
         let client = cluster.make_client();
@@ -112,6 +119,13 @@ fn play_schedule(schedule: &Schedule) {
         client.join().expect("it ends with the schedule");
     }
     cluster.end();
+}
+
+/// Whether a server claims to lead. Only responsive servers are asked, because a Raft may hold its
+/// lock while its disk hangs.
+fn is_leader(rafts: &Rafts, group: &Group, server: usize) -> bool {
+    let raft = rafts.lock()[server].clone().filter(|_| group.is_responsive(server));
+    raft.is_some_and(|raft| raft.state().is_leader())
 }
 
 /// Starts a server: its Raft, and the list of what Raft has committed.
@@ -150,14 +164,17 @@ fn propose(raft: &Raft, number: u64) -> Result<u64, String> {
     match catch_unwind(AssertUnwindSafe(|| raft.propose(command))) {
         Ok(Ok(proposed)) => Ok(proposed.index.get()),
         Ok(Err(error)) => Err(error.to_string()),
-        Err(panic) => {
-            let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
-            match text.or_else(|| panic.downcast_ref::<String>().cloned()) {
-                Some(text) if text.starts_with(TODO_MESSAGE) => Err(text),
-                _ => resume_unwind(panic),
-            }
-        }
+        Err(panic) => match panic_message(panic.as_ref()) {
+            Some(message) if message.starts_with(TODO_MESSAGE) => Err(message.to_owned()),
+            _ => resume_unwind(panic),
+        },
     }
+}
+
+/// The message of a panic, whose payload is a `&str` for a literal and otherwise a `String`.
+fn panic_message(payload: &(dyn Any + Send)) -> Option<&str> {
+    let literal = payload.downcast_ref::<&str>().copied();
+    literal.or_else(|| payload.downcast_ref::<String>().map(String::as_str))
 }
 
 /// Adds 1, 2, 3, … until the schedule ends. If adding one number takes long, the numbers whose time
@@ -174,7 +191,7 @@ fn add_counting(client: &Client, schedule: &Schedule) {
         labrt::sleep_until(due);
 
         // Try one server after the other, until one commits the number.
-        record_operation(client, 0, number, || {
+        record_operation(client, COUNTING_CLERK, number, || {
             loop {
                 match add_at_server(client, server, number) {
                     Err(reason) if labrt::now() < end && !reason.starts_with(TODO_MESSAGE) => {
@@ -194,10 +211,9 @@ fn add_scheduled(client: &Client, schedule: &Schedule) {
     let mut placed = schedule.placed.clone();
     placed.sort_by_key(|operation| operation.at_ms);
 
-    // Each number gets a task of its own, so that a slow one does not delay the next. Clerk 0 is
-    // the counting client.
+    // Each number gets a task of its own, so that a slow one does not delay the next.
     let mut tasks = Vec::new();
-    for (operation, clerk) in placed.into_iter().zip(1..) {
+    for (operation, clerk) in placed.into_iter().zip(COUNTING_CLERK + 1..) {
         labrt::sleep_until(start + ms(operation.at_ms));
         let client = client.clone();
         let number = operation.value.unwrap_or_default();

@@ -1,13 +1,13 @@
 //! Beyond the course: slow disks. While a write is in progress, a server has state that exists only
 //! in memory, and other tasks may be waiting for its lock.
 //!
-//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `cut`
-//! and `join` disconnect and reconnect a server, and `attempts` repeats a scenario, which may give
-//! up by returning `None`. Server numbers wrap around.
+//! A scenario returns `None` if it cannot set up its situation, which is not a failure. After each
+//! attempt, `try_scenario` restores the links and checks that all servers can still commit. Server
+//! numbers wrap around, so `leader + 1` is always another server.
 
 use tester::lab_test;
 
-use crate::harness::{Fixture, ms, random_command};
+use crate::harness::{Fixture, Proposal, ms, random_command};
 
 /// The disk of a leader hangs, and one of the two other servers is cut off. An entry is then on one
 /// disk of three. It is not committed, because the leader may still lose its copy (Ongaro's
@@ -20,23 +20,26 @@ fn a_copy_in_memory_does_not_count() {
         let fixture = Fixture::reliable("Test: a leader whose disk hangs", 3);
         let last = fixture.commit_on_all();
         let leader = fixture.leader();
-        fixture.cut(leader + 1);
+        fixture.disconnect(leader + 1);
         let disk = fixture.disk(leader);
         disk.set_hanging(true);
 
         // If a Raft holds its lock while it saves, the call returns only when the write completes.
         let proposing = {
             let fixture = fixture.clone();
-            tester::spawn(move || fixture.start(leader, &random_command()))
+            tester::spawn(move || fixture.propose(leader, &random_command()))
         };
         labrt::sleep(ms(250));
-        let copies = fixture.count_applied(last + 1);
-        assert!(copies == 0, "committed before it is saved: it can be on one disk of three only");
+        let applied_by = fixture.count_applied(last + 1);
+        assert!(
+            applied_by == 0,
+            "committed before it is saved: it can be on one disk of three only"
+        );
 
         // Once the write completes, the cluster must recover.
         disk.set_hanging(false);
         proposing.join().expect("the proposal has ended");
-        fixture.join(leader + 1);
+        fixture.reconnect(leader + 1);
         fixture.commit_on_all();
         fixture.finish();
     });
@@ -50,7 +53,7 @@ fn a_copy_in_memory_does_not_count() {
 fn a_deposed_leader_accepts_nothing_in_the_next_term() {
     lab_test!(|| {
         let fixture = Fixture::reliable("Test: proposals to a leader that is deposed", 3);
-        fixture.attempts(4, propose_while_stepping_down);
+        fixture.try_scenario(4, propose_while_stepping_down);
         fixture.finish();
     });
 }
@@ -62,7 +65,7 @@ fn propose_while_stepping_down(fixture: &Fixture) -> Option<()> {
 
     // The others elect a new leader, without the old one noticing.
     let old = fixture.leader();
-    let (old_term, _) = fixture.peers.state(old)?;
+    let old_term = fixture.term_if_up(old)?;
     let [successor, voter] = fixture.others(old);
     fixture.elect(successor, &[successor, voter])?;
     let new_term = fixture.led_term(successor)?;
@@ -95,7 +98,7 @@ fn propose_until_rejected(fixture: &Fixture, server: usize) -> Option<u64> {
 
     let mut latest_term = None;
     for _ in 0..MAX_PROPOSALS {
-        let Some((_, term)) = fixture.start(server, &random_command()) else { break };
+        let Some(Proposal { term, .. }) = fixture.propose(server, &random_command()) else { break };
         latest_term = latest_term.max(Some(term));
     }
     latest_term

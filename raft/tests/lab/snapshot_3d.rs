@@ -3,14 +3,13 @@
 //! The service on each server takes a snapshot every ten commands. Raft must then discard the
 //! entries that it covers, and send the snapshot to any follower that still needs them.
 //!
-//! In the fixture (`harness.rs`), `cut` and `join` disconnect and reconnect a server, and `down`
-//! shuts a server down.
+//! `commit(command, n)` fails the test unless `n` servers apply the command.
 
 use std::time::Duration;
 
 use tester::lab_test;
 
-use crate::harness::{Fixture, ms, random_command};
+use crate::harness::{Fixture, heartbeats, ms, random_command};
 use crate::servers::SNAPSHOT_INTERVAL;
 
 /// The limit for the size of the saved Raft state, in bytes.
@@ -36,32 +35,33 @@ fn commit_bursts(fixture: &Fixture, fault: Fault) {
     let mut leader = fixture.leader();
     for round in 0..30 {
         // In every third round, the victim is the leader itself.
-        let follower = (leader + 1) % fixture.n;
-        let (victim, sender) = if round % 3 == 1 { (leader, follower) } else { (follower, leader) };
+        let follower = fixture.next_server(leader);
+        let (victim, proposer) =
+            if round % 3 == 1 { (leader, follower) } else { (follower, leader) };
         match fault {
             Fault::Nothing => {}
-            Fault::Disconnect => fixture.cut(victim),
-            Fault::Crash => fixture.down(victim),
+            Fault::Disconnect => fixture.disconnect(victim),
+            Fault::Crash => fixture.shut_down(victim),
         }
         if fault != Fault::Nothing {
             fixture.commit(&random_command(), fixture.n - 1);
             // Wait until the leader considers the victim unreachable. Until then, a leader may keep
             // the entries that the victim needs, and would not have to send a snapshot.
-            labrt::sleep(ms(100));
+            labrt::sleep(heartbeats(1));
         }
 
         // The burst usually causes a snapshot, which must keep the saved state small.
-        fixture.propose_many(sender, random_burst_size());
+        fixture.propose_many(proposer, random_burst_size());
         // Without a victim, all servers must keep up, so that no snapshot needs to be sent.
         let reachable = if fault == Fault::Nothing { fixture.n } else { fixture.n - 1 };
         fixture.commit(&random_command(), reachable);
-        let size = fixture.log_size();
+        let size = fixture.largest_saved_state();
         assert!(size < MAX_LOG_SIZE, "log size too large: {size} bytes, limit {MAX_LOG_SIZE}");
 
         // The victim returns, and may need a snapshot to catch up.
         match fault {
             Fault::Nothing => continue,
-            Fault::Disconnect => fixture.join(victim),
+            Fault::Disconnect => fixture.reconnect(victim),
             Fault::Crash => fixture.restart(victim),
         }
         fixture.commit_on_all();
@@ -184,24 +184,24 @@ fn a_snapshot_is_sent_again_once_its_server_is_back() {
         let title = "Test: a snapshot for a server that comes and goes";
         let fixture = Fixture::reliable_with_snapshots(title, 3);
         fixture.commit_on_all();
-        let server = (fixture.leader() + 1) % 3;
+        let server = fixture.next_server(fixture.leader());
         for _ in 0..8 {
             // The server misses more than a snapshot interval.
-            fixture.cut(server);
-            for _ in 0..12 {
+            fixture.disconnect(server);
+            for _ in 0..SNAPSHOT_INTERVAL + 2 {
                 fixture.commit_on_majority();
             }
 
             // It returns for about one heartbeat, so that the leader may begin to send the
             // snapshot.
-            fixture.join(server);
+            fixture.reconnect(server);
             labrt::sleep(Duration::from_micros(labrt::random_range(90_000..110_000)));
-            fixture.cut(server);
+            fixture.disconnect(server);
             labrt::sleep(ms(1500));
 
             // A call to a disconnected server takes up to 7 s to fail. After that, it must catch
             // up.
-            fixture.join(server);
+            fixture.reconnect(server);
             labrt::sleep(ms(7500));
             fixture.commit_without_retry(&random_command(), 3);
         }

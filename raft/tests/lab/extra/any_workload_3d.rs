@@ -1,13 +1,17 @@
 //! Part 3D: the seed chooses the number of servers, the commands and the outages, and not only the
 //! timing.
-//!
-//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `cut`
-//! and `join` disconnect and reconnect a server, and `down` shuts a server down.
+
+use std::ops::Range;
 
 use tester::{any_text, lab_test};
 
 use crate::harness::{Fixture, ms, random_command};
 use crate::servers::{Cmd, SNAPSHOT_INTERVAL};
+
+/// Most outages last for about an election timeout at most.
+const SHORT_OUTAGE_MS: Range<u64> = 0..700;
+/// One outage outlasts every call, which fails after 7 s at the latest.
+const LONG_OUTAGE_MS: Range<u64> = 8000..20_000;
 
 /// A short text, a long one, or `Cmd::Int(0)`, which puts many equal commands into the log.
 fn any_command() -> Cmd {
@@ -38,34 +42,45 @@ fn any_workload_3d() {
         let first_leader = fixture.leader();
         let long_round = labrt::random_range(0..rounds);
         for round in 0..rounds {
-            // Take a minority away, beginning with the first leader.
             let minority_size = labrt::random_range(1..=(servers - 1) / 2);
-            for server in first_leader..first_leader + minority_size {
-                if labrt::random_bool(0.5) { fixture.cut(server) } else { fixture.down(server) }
-            }
-            fixture.commit(&random_command(), servers - minority_size);
-
-            // A leader that is cut off gets commands too. It cannot commit them, so they must be
-            // overwritten later.
-            for _ in 0..labrt::random_range(SNAPSHOT_INTERVAL..=3 * SNAPSHOT_INTERVAL) {
-                for server in 0..servers {
-                    let _ = fixture.start(server, &any_command());
-                }
-            }
-            fixture.commit(&random_command(), servers - minority_size);
-
-            // One outage lasts longer than any call, and the others about an election timeout at
-            // most.
+            let minority = first_leader..first_leader + minority_size;
             let is_long = round == long_round && labrt::is_simulated();
-            let outage_ms = if is_long { 8000..20_000 } else { 0..700 };
-            labrt::sleep(ms(labrt::random_range(outage_ms)));
-
-            // The minority returns, and must catch up.
-            for server in first_leader..first_leader + minority_size {
-                if fixture.is_up(server) { fixture.join(server) } else { fixture.restart(server) }
-            }
-            fixture.commit_on_all();
+            let outage_ms = if is_long { LONG_OUTAGE_MS } else { SHORT_OUTAGE_MS };
+            commit_during_outage(&fixture, minority, outage_ms);
         }
         fixture.finish();
     });
+}
+
+/// Takes the `minority` away while the others commit, and for a random time afterwards.
+fn commit_during_outage(fixture: &Fixture, minority: Range<usize>, outage_ms: Range<u64>) {
+    for server in minority.clone() {
+        if labrt::random_bool(0.5) {
+            fixture.disconnect(server);
+        } else {
+            fixture.shut_down(server);
+        }
+    }
+    let remaining = fixture.n - minority.len();
+    fixture.commit(&random_command(), remaining);
+
+    // A leader that is cut off gets commands too. It cannot commit them, so they must be
+    // overwritten later.
+    for _ in 0..labrt::random_range(SNAPSHOT_INTERVAL..=3 * SNAPSHOT_INTERVAL) {
+        for server in 0..fixture.n {
+            fixture.propose(server, &any_command());
+        }
+    }
+    fixture.commit(&random_command(), remaining);
+    labrt::sleep(ms(labrt::random_range(outage_ms)));
+
+    // The minority returns, and must catch up.
+    for server in minority {
+        if fixture.is_up(server) {
+            fixture.reconnect(server);
+        } else {
+            fixture.restart(server);
+        }
+    }
+    fixture.commit_on_all();
 }

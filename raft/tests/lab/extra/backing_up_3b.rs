@@ -1,15 +1,14 @@
 //! Part 3B: a new leader must search a long way back for the last entry that a follower shares.
 //!
-//! In the fixture (`harness.rs`), `cut` and `join` disconnect and reconnect a server, `split`
-//! partitions the network, and `attempts` repeats a scenario, which may give up by returning
-//! `None`.
+//! A scenario returns `None` if it cannot set up its situation, which is not a failure. After each
+//! attempt, `try_scenario` restores the links and checks that all servers can still commit.
 
 use std::time::Duration;
 
 use tester::{fatal, lab_test};
 
-use super::{status, three_servers};
-use crate::harness::{Fixture, ms, slow_link, third_server};
+use super::three_servers;
+use crate::harness::{Fixture, holds_within, ms, secs, slow_link, third_server, wait_up_to};
 
 /// The latency of every link while a log is repaired, so that a round trip takes 40 ms.
 const LATENCY: Duration = ms(20);
@@ -28,7 +27,7 @@ fn a_new_leader_backs_up_quickly_3b() {
 
         // Two leaders fill the same indexes, but only the second one can commit.
         let diverged = fixture.leader();
-        fixture.cut(diverged);
+        fixture.disconnect(diverged);
         fixture.propose_many(diverged, ENTRIES);
         let second_leader = fixture.leader();
         fixture.propose_many(second_leader, ENTRIES);
@@ -36,17 +35,13 @@ fn a_new_leader_backs_up_quickly_3b() {
 
         // Of the two that remain, only `third_leader` has a log with which it can win.
         let third_leader = third_server(diverged, second_leader);
-        fixture.cut(second_leader);
-        fixture.cluster.network().set_latency(LATENCY..=LATENCY);
-        fixture.join(diverged);
+        fixture.disconnect(second_leader);
+        fixture.set_latency(LATENCY);
+        fixture.reconnect(diverged);
 
-        let is_elected =
-            fixture.within_secs(5, || status(&fixture, third_leader).is_leader()).is_some();
-        if is_elected
-            && fixture
-                .within_secs(3, || fixture.peers.last_applied(diverged) >= last_index)
-                .is_none()
-        {
+        let is_elected = holds_within(secs(5), || fixture.status(third_leader).is_leader());
+        let is_repaired = || fixture.peers.last_applied(diverged) >= last_index;
+        if is_elected && !holds_within(secs(3), is_repaired) {
             fatal!(
                 "S{diverged}, which the test gave {ENTRIES} wrong entries, has not applied the \
                  right ones 3 s after the election of S{third_leader}; that is time for 75 round \
@@ -56,7 +51,7 @@ fn a_new_leader_backs_up_quickly_3b() {
             );
         }
 
-        fixture.join(second_leader);
+        fixture.reconnect(second_leader);
         fixture.commit_on_all();
         fixture.finish();
     });
@@ -70,45 +65,51 @@ fn a_new_leader_backs_up_quickly_3b() {
 fn a_leader_backs_up_within_an_older_term_3b() {
     lab_test!(|| {
         let fixture = three_servers("Test (3B): a conflict of two terms");
-        fixture.attempts(1, conflict_in_two_terms);
+        fixture.try_scenario(1, conflict_in_two_terms);
         fixture.finish();
     });
 }
 
 /// Gives one server uncommitted entries of two terms, and times the repair of its log. Returns
-/// `None` if another server than planned leads.
+/// `None` if an unexpected server leads.
+///
+/// ```text
+///   diverged   [ 300 entries of T1 ][ 310 entries of T3 ]
+///   others     [ 300 entries of T4 ]
+/// ```
 fn conflict_in_two_terms(fixture: &Fixture) -> Option<()> {
     const ENTRIES: u64 = 300;
 
     // An isolated leader appends the first run of entries, while the others enter a later term.
     let diverged = fixture.leader();
-    let voter = (diverged + 1) % 3;
-    let term = status(fixture, diverged).term;
-    fixture.split(&[&[diverged]]);
+    let voter = fixture.next_server(diverged);
+    let term = fixture.status(diverged).term;
+    fixture.partition(&[&[diverged]]);
     fixture.try_propose_many(diverged, ENTRIES)?;
-    fixture.within_secs(2, || status(fixture, voter).term > term)?;
+    wait_up_to(secs(2), || fixture.status(voter).term > term)?;
 
     // It is elected again over a slow link, which is cut before it can send any entries.
     fixture.set_link(diverged, voter, slow_link(LATENCY));
-    fixture.within_secs(5, || fixture.leads_after(diverged, term.get()))?;
-    fixture.split(&[&[diverged]]);
+    wait_up_to(secs(5), || fixture.leads_after(diverged, term.get()))?;
+    fixture.partition(&[&[diverged]]);
     fixture.try_propose_many(diverged, ENTRIES + 10)?;
 
     // The others commit as many entries as the first run has.
-    fixture.cut(diverged);
+    fixture.disconnect(diverged);
     let second_leader = fixture.leader();
     fixture.try_propose_many(second_leader, ENTRIES - 1)?;
     let last_index = fixture.commit_on_majority();
 
     // Their leader is cut off, so the third server must be elected and repair the long log.
-    fixture.cut(second_leader);
+    fixture.disconnect(second_leader);
     fixture.heal();
-    fixture.cluster.network().set_latency(LATENCY..=LATENCY);
-    fixture.join(diverged);
+    fixture.set_latency(LATENCY);
+    fixture.reconnect(diverged);
     let third_leader = third_server(diverged, second_leader);
-    if fixture.within_secs(5, || status(fixture, third_leader).is_leader()).is_some()
-        && fixture.within_secs(10, || fixture.peers.last_applied(diverged) >= last_index).is_none()
-    {
+
+    let is_elected = holds_within(secs(5), || fixture.status(third_leader).is_leader());
+    let is_repaired = || fixture.peers.last_applied(diverged) >= last_index;
+    if is_elected && !holds_within(secs(10), is_repaired) {
         fatal!(
             "S{diverged}, which the test gave wrong entries of two terms, has not applied index \
              {last_index} 10 s after the election of S{third_leader}; that is time for 250 round \
@@ -118,6 +119,6 @@ fn conflict_in_two_terms(fixture: &Fixture) -> Option<()> {
         );
     }
 
-    fixture.join(second_leader);
+    fixture.reconnect(second_leader);
     Some(())
 }

@@ -1,9 +1,8 @@
 //! Parts 3B and 3D: a follower gets a request whose entries go beyond the leader's commit index
 //! (AppendEntries, step 5).
 //!
-//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `split`
-//! partitions the network, `soon` waits up to a second for a condition, and `attempts` repeats a
-//! scenario, which may give up by returning `None`.
+//! A scenario returns `None` if it cannot set up its situation, which is not a failure. After each
+//! attempt, `try_scenario` restores the links and checks that all servers can still commit.
 
 use std::time::Duration;
 
@@ -11,9 +10,9 @@ use tester::lab_test;
 
 use super::three_servers_with_snapshots;
 use crate::harness::{
-    Fixture, NORMAL_CLOCK, delayed_requests, heartbeats, ms, random_command, slow_link,
+    Fixture, NORMAL_CLOCK, delayed_requests, heartbeats, ms, random_command, secs, slow_link,
+    wait_up_to,
 };
-use crate::snapshots_late_3d::propose_past_a_snapshot;
 
 /// One request tells a follower of a committed entry, and brings a second entry, which only two of
 /// five servers then have.
@@ -23,25 +22,28 @@ use crate::snapshots_late_3d::propose_past_a_snapshot;
 fn a_follower_commits_no_more_than_its_leader_3b() {
     lab_test!(|| {
         let fixture = Fixture::reliable("Test (3B): a commit and a new entry together", 5);
-        fixture.attempts(2, |fixture| {
-            let leader = fixture.leader();
-            let follower = (leader + 1) % 5;
-
-            // The first entry is committed without the follower.
-            fixture.block_requests(leader, follower);
-            let (index, _) = fixture.start(leader, &random_command())?;
-            fixture.soon(|| fixture.peers.last_applied(leader) >= index)?;
-
-            // The leader appends the second entry, and then reaches only that follower.
-            fixture.split(&[&[leader]]);
-            let (index, _) = fixture.start(leader, &random_command())?;
-            fixture.split(&[&[leader, follower]]);
-            labrt::sleep(heartbeats(3));
-            fixture.no_agreement(index);
-            Some(())
-        });
+        fixture.try_scenario(2, send_commit_with_new_entry);
         fixture.finish();
     });
+}
+
+/// Checks that nobody applies the second entry. Returns `None` if the leader changes.
+fn send_commit_with_new_entry(fixture: &Fixture) -> Option<()> {
+    let leader = fixture.leader();
+    let follower = fixture.next_server(leader);
+
+    // The first entry is committed without the follower.
+    fixture.block_requests(leader, follower);
+    let index = fixture.propose(leader, &random_command())?.index;
+    wait_up_to(secs(1), || fixture.peers.last_applied(leader) >= index)?;
+
+    // The leader appends the second entry, and then reaches only that follower.
+    fixture.partition(&[&[leader]]);
+    let index = fixture.propose(leader, &random_command())?.index;
+    fixture.partition(&[&[leader, follower]]);
+    labrt::sleep(heartbeats(3));
+    fixture.no_agreement(index);
+    Some(())
 }
 
 /// A follower has applied entry 11 when two delayed requests arrive: entries up to 12 with the
@@ -53,7 +55,7 @@ fn a_follower_commits_no_more_than_its_leader_3b() {
 fn late_entries_make_no_snapshot_new_3d() {
     lab_test!(|| {
         let fixture = three_servers_with_snapshots("Test (3D): late entries, then a late snapshot");
-        fixture.attempts(2, |fixture| {
+        fixture.try_scenario(2, |fixture| {
             let leader = fixture.leader();
             let followers = fixture.others::<2>(leader);
 
@@ -80,6 +82,8 @@ fn delay_entries_and_a_snapshot(fixture: &Fixture, leader: usize) -> Option<()> 
     const DELAY: Duration = ms(1500);
 
     let [follower, other] = fixture.others(leader);
+
+    // Each link stays open for a little more than a heartbeat interval, so that a request uses it.
     let open_link_for = |to, faults, duration| {
         fixture.set_link(leader, to, faults);
         labrt::sleep(duration);
@@ -87,22 +91,22 @@ fn delay_entries_and_a_snapshot(fixture: &Fixture, leader: usize) -> Option<()> 
     };
 
     // The leader appends entries past its next snapshot, and cannot send them yet.
-    fixture.split(&[&[leader]]);
-    let (committed, _) = propose_past_a_snapshot(fixture, leader)?;
+    fixture.partition(&[&[leader]]);
+    let (committed, _) = fixture.propose_past_a_snapshot(leader)?;
 
     // While the reply that commits these entries is in flight, the leader sends them to the
     // follower, with one more entry and with its old commit index.
     open_link_for(other, slow_link(ms(150)), ms(150));
-    fixture.start(leader, &random_command())?;
+    fixture.propose(leader, &random_command())?;
     open_link_for(follower, delayed_requests(DELAY), ms(130));
 
     // Once they are committed, the leader takes its snapshot and sends that too.
-    fixture.soon(|| fixture.peers.last_applied(leader) >= committed)?;
+    wait_up_to(secs(1), || fixture.peers.last_applied(leader) >= committed)?;
     open_link_for(follower, delayed_requests(DELAY), ms(150));
 
     // The follower catches up, and is cut off before it learns that the last entry is committed.
     fixture.set_link(leader, follower, slow_link(ms(20)));
-    fixture.soon(|| fixture.peers.last_applied(follower) >= committed)?;
+    wait_up_to(secs(1), || fixture.peers.last_applied(follower) >= committed)?;
     fixture.block_requests(leader, follower);
     labrt::sleep(DELAY + ms(100)); // the delayed requests arrive
     Some(())

@@ -3,7 +3,7 @@
 use labrt::{TornWrite, WriteError};
 use tester::lab_test;
 
-use super::{status, three_servers};
+use super::three_servers;
 use crate::harness::{ELECTION_TIMEOUT, NORMAL_CLOCK};
 
 /// A candidate cannot save its new term, so it must not ask for votes in that term.
@@ -20,16 +20,15 @@ fn a_candidate_with_a_failed_disk_asks_nobody() {
 
         // The candidate loses its leader and times out, but from its next write on, all fail.
         fixture.disk(candidate).fail_write(1, WriteError::Io, TornWrite::Nothing);
-        fixture.cut(leader);
+        fixture.disconnect(leader);
         let newest_term_before =
-            [0, 1, 2].map(|server| status(&fixture, server).term).into_iter().max();
+            [0, 1, 2].map(|server| fixture.status(server).term).into_iter().max();
         labrt::sleep(ELECTION_TIMEOUT);
 
         // The voter can know the candidate's new term only from a RequestVote.
-        let voter_term = status(&fixture, voter).term;
+        let voter_term = fixture.status(voter).term;
         assert!(
-            Some(voter_term) <= newest_term_before
-                || status(&fixture, candidate).term != voter_term,
+            Some(voter_term) <= newest_term_before || fixture.status(candidate).term != voter_term,
             "S{voter} has entered T{}, the term of S{candidate}, whose writes all fail\n\
              hint: does a candidate ask for votes although it could not save its term?",
             voter_term.get()

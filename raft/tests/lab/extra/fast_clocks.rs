@@ -15,7 +15,7 @@ use labrt::sim::{self, Pauses};
 use tester::{lab_test, require_simulator};
 
 use super::{STALL, three_servers, three_servers_with_snapshots};
-use crate::harness::{Fixture, ms, random_command};
+use crate::harness::{Fixture, NORMAL_CLOCK, Proposal, ms, random_command, secs};
 use crate::servers::{Cmd, SNAPSHOT_INTERVAL};
 
 /// For six seconds, stalls tasks at about half of the points where they can stall. Each second,
@@ -32,7 +32,7 @@ fn stall_with_fast_clocks(
             fixture.set_clock_rate(server, labrt::random_range(rates.clone()));
         }
         set_links(second);
-        labrt::sleep(ms(1000));
+        labrt::sleep(secs(1));
     }
 
     sim::set_pauses(None);
@@ -51,15 +51,15 @@ fn elections_fit_into_a_stall_3a() {
         let fixture = three_servers("Test (3A): elections within a stall");
 
         // At 60 to 120 times their speed, the timers expire several times during a stall.
-        stall_with_fast_clocks(&fixture, 6000..=12_000, |second| {
+        stall_with_fast_clocks(&fixture, 60 * NORMAL_CLOCK..=120 * NORMAL_CLOCK, |second| {
             let is_clockwise = second.is_multiple_of(2);
             for server in 0..3 {
-                fixture.set_requests(server, server + 1, is_clockwise);
-                fixture.set_requests(server, server + 2, !is_clockwise);
+                fixture.set_requests_allowed(server, server + 1, is_clockwise);
+                fixture.set_requests_allowed(server, server + 2, !is_clockwise);
             }
         });
 
-        fixture.leader();
+        fixture.expect_leader();
         fixture.finish();
     });
 }
@@ -70,7 +70,7 @@ fn propose_until(fixture: &Fixture, server: usize, is_over: &AtomicBool) -> Vec<
     let mut accepted = Vec::new();
     while !is_over.load(Ordering::SeqCst) {
         let command = random_command();
-        if let Some((index, _)) = fixture.start(server, &command) {
+        if let Some(Proposal { index, .. }) = fixture.propose(server, &command) {
             accepted.push((command, index));
         }
         labrt::sleep(ms(labrt::random_range(0..40)));
@@ -87,7 +87,7 @@ fn propose_with_fast_clocks(fixture: &Fixture) {
         let is_over = Arc::clone(&is_over);
         tester::spawn(move || propose_until(&fixture, server, &is_over))
     });
-    stall_with_fast_clocks(fixture, 500..=2500, |_second| {});
+    stall_with_fast_clocks(fixture, 5 * NORMAL_CLOCK..=25 * NORMAL_CLOCK, |_second| {});
     is_over.store(true, Ordering::SeqCst);
 
     let mut promised_indexes = BTreeMap::new();
@@ -101,9 +101,14 @@ fn propose_with_fast_clocks(fixture: &Fixture) {
         last_index = last_index.max(fixture.commit_on_all());
     }
 
-    // A command may be lost, but if it is delivered, then at the index that `propose` returned.
+    check_indexes(fixture, last_index, &promised_indexes);
+    fixture.finish();
+}
+
+/// A command may be lost, but if it is delivered, it must have the index that `propose` returned.
+fn check_indexes(fixture: &Fixture, last_index: u64, promised_indexes: &BTreeMap<Cmd, u64>) {
     for index in 1..=last_index {
-        if let (_, Some(command)) = fixture.peers.committed(index)
+        if let Some(command) = fixture.applied_command(index)
             && let Some(&promised) = promised_indexes.get(&command)
             && promised != index
         {
@@ -114,7 +119,6 @@ fn propose_with_fast_clocks(fixture: &Fixture) {
             );
         }
     }
-    fixture.finish();
 }
 
 /// Leaders change while proposals and requests are stalled.

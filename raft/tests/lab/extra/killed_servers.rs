@@ -1,13 +1,11 @@
 //! A server is killed, but requests and calls still reach it.
 //!
-//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `split`
-//! partitions the network, `down` shuts a server down, and `soon` waits up to a second for a
-//! condition.
+//! Figures and sections are those of the extended Raft paper.
 
 use tester::lab_test;
 
-use super::{status, three_servers, three_servers_with_snapshots};
-use crate::harness::{ms, random_command};
+use super::{three_servers, three_servers_with_snapshots};
+use crate::harness::{Proposal, holds_within, ms, random_command, secs, wait_up_to};
 use crate::killed_3b::{Victim, use_a_killed_server};
 
 /// A leader adopts a later term from a candidate that it cannot vote for, and is killed with its
@@ -25,25 +23,25 @@ fn a_killed_server_casts_no_unused_vote_3b() {
         let [behind, candidate] = fixture.others(killed);
 
         // One follower misses an entry, and then deposes the leader without getting its vote.
-        fixture.split(&[&[behind], &[killed, candidate]]);
+        fixture.partition(&[&[behind], &[killed, candidate]]);
         fixture.block_requests(candidate, killed);
-        if let Some((index, term)) = fixture.start(killed, &random_command()) {
-            let _ = fixture.soon(|| fixture.peers.last_applied(killed) >= index);
+        if let Some(Proposal { index, term }) = fixture.propose(killed, &random_command()) {
+            wait_up_to(secs(1), || fixture.peers.last_applied(killed) >= index);
             fixture.allow_requests(behind, killed);
-            let _ = fixture.soon(|| status(&fixture, killed).term.get() > term);
+            wait_up_to(secs(1), || fixture.status(killed).term.get() > term);
         }
 
-        fixture.peers.raft(killed).expect("the server is running").kill();
+        fixture.raft(killed).kill();
         labrt::sleep(ms(100)); // for a save that was in progress
         let disk_state = || (fixture.disk(killed).raft_state_size(), fixture.disk(killed).header());
         let before = disk_state();
-        let old_term = status(&fixture, candidate).term;
+        let old_term = fixture.status(candidate).term;
 
         // The other follower has the whole log, so a live server would vote for it.
-        fixture.split(&[&[behind], &[killed, candidate]]);
+        fixture.partition(&[&[behind], &[killed, candidate]]);
         let is_elected = || fixture.leads_after(candidate, old_term.get());
         assert!(
-            fixture.within_secs(2, is_elected).is_none(),
+            !holds_within(secs(2), is_elected),
             "S{candidate} is elected, although it can reach only S{killed}, which is killed\n\
              hint: does a killed server grant a vote in its current term?"
         );
@@ -82,10 +80,10 @@ fn a_killed_server_confirms_no_snapshot() {
         let fixture = three_servers_with_snapshots("Test: a snapshot for a killed server");
         let (killed, last_index) = use_a_killed_server(&fixture, Victim::Follower);
 
-        fixture.down(killed);
+        fixture.shut_down(killed);
         fixture.restart(killed);
         assert!(
-            fixture.within_secs(10, || fixture.peers.last_applied(killed) >= last_index).is_some(),
+            holds_within(secs(10), || fixture.peers.last_applied(killed) >= last_index),
             "S{killed} has not applied index {last_index} within 10 s of its restart; {}\n\
              hint: does the leader take a killed server's reply to InstallSnapshot for a success?",
             fixture.peers.applied_up_to()
@@ -105,13 +103,13 @@ fn a_killed_follower_is_not_flooded() {
     lab_test!(|| {
         let fixture = three_servers("Test: a killed follower rejects everything");
         fixture.commit_on_all();
-        let killed = (fixture.leader() + 1) % 3;
-        fixture.peers.raft(killed).expect("the server is running").kill();
+        let killed = fixture.next_server(fixture.leader());
+        fixture.raft(killed).kill();
         fixture.commit_on_majority();
 
-        let before = fixture.rpcs();
-        labrt::sleep(ms(2000));
-        let rpcs = fixture.rpcs() - before;
+        let before = fixture.total_requests();
+        labrt::sleep(secs(2));
+        let rpcs = fixture.total_requests() - before;
         assert!(
             rpcs <= MAX_RPCS,
             "too many RPCs ({rpcs}) in two idle seconds while S{killed} is killed, at most \

@@ -1,20 +1,19 @@
 //! Part 3D: a request is delayed until its term is over, so it is rejected. By then, its sender is
 //! the leader again, in a later term.
 //!
-//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `split`
-//! partitions the network, `soon` waits up to a second for a condition, and `attempts` repeats a
-//! scenario, which may give up by returning `None`.
+//! A scenario returns `None` if it cannot set up its situation, which is not a failure. After each
+//! attempt, `try_scenario` restores the links and checks that all servers can still commit.
 
 use std::time::Duration;
 
-use raft::Role;
+use raft::{Role, Status, Term};
 use tester::{Finding, Findings, lab_test, run_time};
 
-use super::{
-    commit_up_to_a_snapshot, server_name, status, three_servers_with_snapshots, took_role_at,
-};
+use super::evidence::{ServerEvidence, server_name, took_role_at};
+use super::{commit_up_to_a_snapshot, three_servers_with_snapshots};
 use crate::harness::{
-    FAST_CLOCK, Fixture, NORMAL_CLOCK, SLOW_CLOCK, delayed_requests, ms, random_command,
+    FAST_CLOCK, Fixture, NORMAL_CLOCK, SLOW_CLOCK, delayed_requests, holds_within, ms,
+    random_command, secs, wait_up_to,
 };
 
 /// For how long the network holds the requests back. That is enough for two elections.
@@ -43,7 +42,7 @@ fn a_refusal_of_an_earlier_term_confirms_nothing_3d() {
     lab_test!(|| {
         let fixture = three_servers_with_snapshots("Test (3D): late refusals");
         for rpc in [Rpc::AppendEntries, Rpc::InstallSnapshot] {
-            fixture.attempts(2, |fixture| {
+            fixture.try_scenario(2, |fixture| {
                 let leader = fixture.leader();
                 let outcome = refuse_late(fixture, leader, rpc);
                 fixture.reset_clocks();
@@ -54,15 +53,15 @@ fn a_refusal_of_an_earlier_term_confirms_nothing_3d() {
     });
 }
 
-/// Plays the diagram with `leader` as A. Returns `None` if other servers than planned lead, as they
+/// Plays the diagram with `leader` as A. Returns `None` if unexpected servers lead, as they
 /// do with pre-vote.
 fn refuse_late(fixture: &Fixture, leader: usize, rpc: Rpc) -> Option<()> {
     let [follower, voter] = fixture.others(leader);
-    let old_term = status(fixture, leader).term;
+    let old_term = fixture.status(leader).term;
 
     // The follower falls behind. It can ask only the leader for a vote, and the voter can ask
     // nobody.
-    fixture.split(&[&[leader, voter]]);
+    fixture.partition(&[&[leader, voter]]);
     fixture.allow_requests(follower, leader);
     fixture.block_requests(voter, leader);
     let missed_index = match rpc {
@@ -76,20 +75,7 @@ fn refuse_late(fixture: &Fixture, leader: usize, rpc: Rpc) -> Option<()> {
     labrt::sleep(ms(150)); // for a heartbeat
     fixture.block_requests(leader, follower);
 
-    // The follower times out and deposes the leader.
-    fixture.soon(|| status(fixture, leader).term > old_term)?;
-    fixture.block_requests(follower, leader);
-
-    // The leader wins the next term, because slow clocks keep the others from getting ahead.
-    for server in [follower, voter] {
-        fixture.set_clock_rate(server, SLOW_CLOCK);
-    }
-    fixture.set_clock_rate(leader, FAST_CLOCK);
-    fixture.soon(|| status(fixture, leader).is_leader())?;
-    for server in [leader, voter] {
-        fixture.set_clock_rate(server, NORMAL_CLOCK);
-    }
-    let re_elected = status(fixture, leader);
+    let re_elected = depose_and_re_elect(fixture, leader, old_term)?;
 
     // Wait until the delayed request has arrived and has been rejected.
     labrt::sleep((sent_at + DELAY + ms(300)).saturating_sub(run_time()));
@@ -100,10 +86,11 @@ fn refuse_late(fixture: &Fixture, leader: usize, rpc: Rpc) -> Option<()> {
     labrt::sleep(ms(200)); // for a heartbeat to restart the follower's timer
     fixture.set_clock_rate(follower, NORMAL_CLOCK);
     // A new leader may commit earlier entries only together with one of its own (§5.4.2).
-    fixture.start(leader, &random_command())?;
+    fixture.propose(leader, &random_command())?;
+
     let has_caught_up =
-        fixture.within_secs(4, || fixture.peers.last_applied(follower) >= missed_index);
-    if has_caught_up.is_none() && status(fixture, leader) == re_elected {
+        holds_within(secs(4), || fixture.peers.last_applied(follower) >= missed_index);
+    if !has_caught_up && fixture.status(leader) == re_elected {
         let old_term = old_term.get();
         let new_term = re_elected.term.get();
         let failure = LeftBehind {
@@ -121,15 +108,40 @@ fn refuse_late(fixture: &Fixture, leader: usize, rpc: Rpc) -> Option<()> {
     Some(())
 }
 
+/// Takes the leader from T1 to T3 of the diagram, and returns its new status. The follower's clock
+/// stays slow, so that it starts no further election.
+fn depose_and_re_elect(fixture: &Fixture, leader: usize, old_term: Term) -> Option<Status> {
+    let [follower, voter] = fixture.others(leader);
+
+    // The follower times out and deposes the leader.
+    wait_up_to(secs(1), || fixture.status(leader).term > old_term)?;
+    fixture.block_requests(follower, leader);
+
+    // The leader wins the next term, because slow clocks keep the others from getting ahead.
+    for server in [follower, voter] {
+        fixture.set_clock_rate(server, SLOW_CLOCK);
+    }
+    fixture.set_clock_rate(leader, FAST_CLOCK);
+    wait_up_to(secs(1), || fixture.status(leader).is_leader())?;
+    for server in [leader, voter] {
+        fixture.set_clock_rate(server, NORMAL_CLOCK);
+    }
+    Some(fixture.status(leader))
+}
+
 /// A follower has not caught up after it rejected a delayed request.
 struct LeftBehind {
     leader: usize,
     follower: usize,
     rpc: Rpc,
+    /// The entry that the follower still lacks.
     missed_index: u64,
+    /// The term of the delayed request.
     old_term: u64,
+    /// The term in which the leader got the rejection.
     new_term: u64,
     sent_at: Duration,
+    /// When the leader could reach the follower again.
     connected_at: Duration,
 }
 
@@ -152,9 +164,9 @@ impl LeftBehind {
                 nodes,
                 format!("the test delays requests of S{leader} to S{follower} in T{old_term}"),
             )
-            .step(
+            .event(
                 elected_at,
-                [server_name(leader)],
+                leader,
                 format!("S{leader} has been deposed, and now leads T{new_term}"),
             )
             .step(self.sent_at + DELAY, nodes, "the delay of these requests ends")

@@ -3,7 +3,7 @@
 use labrpc::LinkFaults;
 use tester::lab_test;
 
-use crate::harness::{Fixture, ms, random_command};
+use crate::harness::{Fixture, ms, random_command, secs};
 
 /// A request with one entry is delayed until the follower has five later entries too. The request
 /// conflicts with none of them, so the follower must keep them (AppendEntries, 3). The test needs
@@ -15,13 +15,13 @@ fn a_late_request_removes_no_entry_3b() {
         fixture.commit_on_all();
         for _ in 0..3 {
             let leader = fixture.leader();
-            let follower = (leader + 1) % 3;
+            let follower = fixture.next_server(leader);
 
             // The network holds back the request with the first entry.
             let held_up = ms(800)..=ms(900);
             let delayed = LinkFaults { long_delay: 1.0, held_up, ..LinkFaults::default() };
             fixture.set_link(leader, follower, delayed);
-            let _ = fixture.start(leader, &random_command());
+            fixture.propose(leader, &random_command());
             labrt::sleep(ms(20)); // for the request to leave
             fixture.set_link(leader, follower, LinkFaults::default());
 
@@ -30,7 +30,7 @@ fn a_late_request_removes_no_entry_3b() {
             fixture.commit_on_all();
 
             // The old request arrives, and must leave the log as it is.
-            labrt::sleep(ms(1000));
+            labrt::sleep(secs(1));
         }
         fixture.commit_on_all();
         fixture.finish();

@@ -1,12 +1,9 @@
 //! Part 3D: servers that have a snapshot enter a later term.
-//!
-//! In the fixture (`harness.rs`), `soon` waits up to a second for a condition, and `attempts`
-//! repeats a scenario, which may give up by returning `None`.
 
 use tester::lab_test;
 
-use super::{BACKGROUND_SAVE, replace_leader, status, three_servers_with_snapshots};
-use crate::harness::{Fixture, third_server};
+use super::{BACKGROUND_SAVE, replace_leader, three_servers_with_snapshots};
+use crate::harness::{Fixture, secs, third_server, wait_up_to};
 use crate::servers::SNAPSHOT_INTERVAL;
 
 /// A leader is replaced. One server runs for election, one votes, and the deposed leader adopts the
@@ -18,7 +15,7 @@ use crate::servers::SNAPSHOT_INTERVAL;
 fn a_new_term_is_saved_with_the_snapshot_3d() {
     lab_test!(|| {
         let fixture = three_servers_with_snapshots("Test (3D): a new term after a snapshot");
-        fixture.attempts(2, change_term_after_snapshot);
+        fixture.try_scenario(2, change_term_after_snapshot);
         fixture.finish();
     });
 }
@@ -40,9 +37,9 @@ fn change_term_after_snapshot(fixture: &Fixture) -> Option<()> {
 
     // The two followers hold an election, and the old leader hears of it afterwards.
     let new_leader = replace_leader(fixture, old_leader)?;
-    let term = status(fixture, new_leader).term;
+    let term = fixture.status(new_leader).term;
     fixture.allow_requests(new_leader, old_leader);
-    fixture.soon(|| status(fixture, old_leader).term >= term)?;
+    wait_up_to(secs(1), || fixture.status(old_leader).term >= term)?;
 
     for server in [old_leader, new_leader, third_server(old_leader, new_leader)] {
         assert!(

@@ -2,8 +2,8 @@
 
 use tester::{Findings, fatal, lab_test};
 
-use super::{status, three_servers};
-use crate::harness::{NORMAL_CLOCK, ms};
+use super::three_servers;
+use crate::harness::{NORMAL_CLOCK, holds_within, secs};
 
 /// A server that lacks an entry has a fast clock, so it asks for a vote in a new term more often
 /// than the voter's timer can expire. The voter hears no leader, and must start an election (Figure
@@ -19,20 +19,20 @@ fn a_later_term_alone_restarts_no_timer_3b() {
         let [behind, voter] = fixture.others(leader);
 
         // One follower misses an entry, and starts elections at five times the usual rate.
-        fixture.cut(behind);
+        fixture.disconnect(behind);
         fixture.set_clock_rate(behind, 5 * NORMAL_CLOCK);
         let missed = fixture.commit_on_majority();
-        labrt::sleep(ms(1000)); // until sleeps that began at the normal rate have ended
+        labrt::sleep(secs(1)); // until sleeps that began at the normal rate have ended
         let has_same_leader = fixture.leader_now() == Some(leader);
 
         // Now the voter hears only that server. Any request in return shows that it has timed out.
-        fixture.cut(leader);
-        fixture.join(behind);
-        let requests_before = fixture.group().rpc_count(behind);
-        let first_term = status(&fixture, behind).term.get();
-        let has_asked = || fixture.group().rpc_count(behind) > requests_before;
-        if has_same_leader && fixture.within_secs(3, has_asked).is_none() {
-            let last_term = status(&fixture, behind).term.get();
+        fixture.disconnect(leader);
+        fixture.reconnect(behind);
+        let requests_before = fixture.requests_received(behind);
+        let first_term = fixture.status(behind).term.get();
+        let has_asked = || fixture.requests_received(behind) > requests_before;
+        if has_same_leader && !holds_within(secs(3), has_asked) {
+            let last_term = fixture.status(behind).term.get();
             Findings::of_run().hint_unless_explained(
                 "does a refused vote of a later term reset the election timer? Only a granted one \
                  may (Figure 2, Followers)",

@@ -5,31 +5,38 @@
 //! so nobody repairs its log. Finally the other of the two goes down, and the next leader has the
 //! entries only if the holder has kept them.
 //!
-//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `split`
-//! partitions the network, `down` shuts a server down, `soon` waits up to a second for a condition,
-//! and `attempts` repeats a scenario, which may give up by returning `None`.
+//! A scenario returns `None` if it cannot set up its situation, which is not a failure. After each
+//! attempt, `try_scenario` restores the links and checks that all servers can still commit. Figures
+//! and sections are those of the extended Raft paper.
 
 use std::time::Duration;
 
 use tester::{Finding, Findings, lab_test, run_time};
 
-use super::saved_3c::restart_once;
+use super::evidence::{ServerEvidence, server_name};
 use super::{
-    commit_up_to_a_snapshot, replace_leader, server_name, status, three_servers,
+    commit_up_to_a_snapshot, replace_leader, restart_once, three_servers,
     three_servers_with_snapshots,
 };
 use crate::causes::has_saved;
 use crate::harness::{
-    FAST_CLOCK, Fixture, NORMAL_CLOCK, ms, random_command, slow_link, third_server,
+    FAST_CLOCK, Fixture, NORMAL_CLOCK, Proposal, ms, random_command, secs, slow_link, third_server,
+    wait_up_to,
 };
+use crate::servers::Cmd;
 
 /// Why the holder must reject the requests.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Reason {
+    /// Its entry at the leader's prevLogIndex has another term.
     Conflict,
+    /// Its log ends before the leader's prevLogIndex.
     ShortLog,
+    /// The entries come from a deposed leader.
     OldEntries,
+    /// The snapshot comes from a deposed leader.
     OldSnapshot,
+    /// The candidate that asks for its vote lacks the committed entries.
     OutdatedCandidate,
 }
 
@@ -68,7 +75,7 @@ fn a_rejected_request_removes_no_committed_entry_3c() {
         for reason in
             [Reason::Conflict, Reason::ShortLog, Reason::OldEntries, Reason::OutdatedCandidate]
         {
-            fixture.attempts(1, |fixture| reject_and_check_log(fixture, reason));
+            fixture.try_scenario(1, |fixture| reject_and_check_log(fixture, reason));
         }
         fixture.finish();
     });
@@ -81,140 +88,131 @@ fn a_rejected_request_removes_no_committed_entry_3c() {
 fn a_rejected_snapshot_removes_no_committed_entry_3d() {
     lab_test!(|| {
         let fixture = three_servers_with_snapshots("Test (3D): the log after a rejected snapshot");
-        fixture.attempts(1, |fixture| reject_and_check_log(fixture, Reason::OldSnapshot));
+        fixture.try_scenario(1, |fixture| reject_and_check_log(fixture, Reason::OldSnapshot));
         fixture.finish();
     });
 }
 
-/// One attempt. `None` if a step takes too long. The check at the end is Leader Completeness
-/// (Figure 3), so it also holds for a Raft that sends other requests than planned.
+/// The last of the committed entries, and the part that each server plays for it.
+struct CommittedEntry {
+    command: Cmd,
+    index: u64,
+    term: u64,
+    /// When both `holder` and `other` had delivered it.
+    committed_at: Duration,
+    /// The server that has the entry, and must keep it while it rejects requests.
+    holder: usize,
+    /// The second server with the entry, which is shut down in the end.
+    other: usize,
+    /// A deposed leader that lacks the entry.
+    behind: usize,
+}
+
+/// The requests that the holder has had to reject.
+struct Rejection {
+    reason: Reason,
+    sender: usize,
+    sent_at: Duration,
+    /// Whether the committed entry was found on the holder's disk before these requests.
+    was_entry_saved: bool,
+}
+
+/// Runs the scenario of this file once. Returns `None` if a step takes too long.
 fn reject_and_check_log(fixture: &Fixture, reason: Reason) -> Option<()> {
+    let entry = commit_on_two_servers(fixture, reason)?;
+    let sender = restart_holder(fixture, reason, &entry)?;
+    let rejection = provoke_rejections(fixture, reason, sender, &entry);
+    let outcome = check_next_leader_has_entry(fixture, &entry, &rejection);
+    fixture.restart(entry.other);
+    outcome
+}
+
+/// Replaces the leader, and commits two entries without it.
+fn commit_on_two_servers(fixture: &Fixture, reason: Reason) -> Option<CommittedEntry> {
     let behind = fixture.leader_now()?;
     if reason == Reason::OldSnapshot {
         // The server that misses the snapshot cannot win the next election, so it is the holder.
-        fixture.split(&[&[behind, (behind + 1) % 3]]);
+        fixture.partition(&[&[behind, fixture.next_server(behind)]]);
         commit_up_to_a_snapshot(fixture, behind)?;
     }
 
     // Two servers commit entries that the deposed leader, `behind`, lacks.
     let leader = replace_leader(fixture, behind)?;
-    let _ = fixture.start(behind, &random_command());
+    fixture.propose(behind, &random_command());
     // With two entries, the log of `behind` is too short as well as wrong.
     let command = random_command();
-    fixture.start(leader, &random_command())?;
-    let (index, term) = fixture.start(leader, &command)?;
-    fixture.soon(|| fixture.peers.committed(index) == (2, Some(command.clone())))?;
+    fixture.propose(leader, &random_command())?;
+    let Proposal { index, term } = fixture.propose(leader, &command)?;
+    wait_up_to(secs(1), || fixture.peers.committed(index) == (2, Some(command.clone())))?;
     let voter = third_server(behind, leader);
     let committed_at =
         fixture.peers.delivered_at(leader, index).max(fixture.peers.delivered_at(voter, index));
 
-    // The holder restarts. While it is down, another server gets ready to send the request.
-    fixture.isolate_all();
     let holder = if reason == Reason::OldSnapshot { voter } else { leader };
     let other = third_server(behind, holder);
+    Some(CommittedEntry { command, index, term, committed_at, holder, other, behind })
+}
+
+/// Restarts the holder, so that it forgets its commit index. While it is down, another server gets
+/// ready to send the requests. Returns that server.
+fn restart_holder(fixture: &Fixture, reason: Reason, entry: &CommittedEntry) -> Option<usize> {
+    fixture.isolate_all();
     if reason == Reason::Conflict {
-        fixture.start(holder, &random_command())?;
+        // This is entry 4 of the diagram, which the next leader will not have.
+        fixture.propose(entry.holder, &random_command())?;
         labrt::sleep(ms(100)); // a task may save in the background
     }
-    fixture.down(holder);
-    let sender = prepare_sender(fixture, reason, other, behind);
-    fixture.restart(holder);
-    let sender = sender?;
 
-    // The holder rejects a few requests, and nobody hears its replies.
-    let had_saved = has_saved(&fixture.disk(holder), &command.encode());
-    let sent_at = run_time();
-    let requests = fixture.group().rpc_count(holder);
-    fixture.lose_answers(sender, holder);
-    let _ = fixture.within_secs(2, || fixture.group().rpc_count(holder) >= requests + 4);
-    if reason == Reason::OutdatedCandidate {
-        fixture.set_clock_rate(behind, NORMAL_CLOCK);
-    }
-
-    // Now only the holder can have the entries. The next leader's first index shows if it has them.
-    fixture.down(other);
-    fixture.split(&[&[holder, behind]]);
-    let down_at = run_time();
-    let leads = |&server: &usize| fixture.leads_after(server, term);
-    let elected = || [holder, behind].into_iter().find(leads);
-    if fixture.within_secs(5, || elected().is_some()).is_some()
-        && let Some(new_leader) = elected()
-        && let Some((next_index, new_term)) = fixture.start(new_leader, &random_command())
-        && next_index <= index
-    {
-        let failure = LostEntry {
-            reason,
-            holder,
-            other,
-            behind,
-            sender,
-            new_leader,
-            new_term,
-            index,
-            next_index,
-            had_saved,
-            committed_at,
-            sent_at,
-            down_at,
-        };
-        failure.report();
-    }
-    fixture.restart(other);
-    Some(())
+    fixture.shut_down(entry.holder);
+    let sender = prepare_sender(fixture, reason, entry.other, entry.behind);
+    fixture.restart(entry.holder);
+    sender
 }
 
-/// A server was elected without the committed entry at `index`.
-struct LostEntry {
+/// Lets a few requests of `sender` reach the holder, and drops the replies.
+fn provoke_rejections(
+    fixture: &Fixture,
     reason: Reason,
-    holder: usize,
-    other: usize,
-    behind: usize,
     sender: usize,
-    new_leader: usize,
-    new_term: u64,
-    index: u64,
-    next_index: u64,
-    had_saved: bool,
-    committed_at: Duration,
-    sent_at: Duration,
-    down_at: Duration,
+    entry: &CommittedEntry,
+) -> Rejection {
+    let holder = entry.holder;
+    let was_entry_saved = has_saved(&fixture.disk(holder), &entry.command.encode());
+    let sent_at = run_time();
+
+    let requests_before = fixture.requests_received(holder);
+    fixture.drop_replies(sender, holder);
+    wait_up_to(secs(2), || fixture.requests_received(holder) >= requests_before + 4);
+    if reason == Reason::OutdatedCandidate {
+        fixture.set_clock_rate(sender, NORMAL_CLOCK); // `prepare_sender` has sped it up
+    }
+    Rejection { reason, sender, sent_at, was_entry_saved }
 }
 
-impl LostEntry {
-    /// Fails the test, with these observations as the steps of its report.
-    fn report(self) {
-        let Self { holder, other, behind, sender, new_leader, new_term, index, next_index, .. } =
-            self;
-        let observed = format!(
-            "S{new_leader} was elected in T{new_term} without entry {index}, which S{holder} and \
-             S{other} have delivered"
-        );
-        let both = [holder, other].map(server_name);
-        let request = self.reason.request();
-        let sent = format!("S{holder} has restarted, and S{sender} should now send it {request}");
+/// Shuts down the other server with the entry, so that only the holder can have it, and checks the
+/// next leader. This is Leader Completeness (Figure 3), so it also holds for a Raft that has sent
+/// other requests than planned.
+fn check_next_leader_has_entry(
+    fixture: &Fixture,
+    entry: &CommittedEntry,
+    rejection: &Rejection,
+) -> Option<()> {
+    let remaining = [entry.holder, entry.behind];
+    fixture.shut_down(entry.other);
+    fixture.partition(&[&remaining]);
+    let down_at = run_time();
 
-        let mut finding = Finding::new("a leader has every committed entry", observed)
-            .nodes([holder, other, behind].map(server_name))
-            .step(
-                self.committed_at,
-                both,
-                format!("S{holder} and S{other} have now delivered entry {index}"),
-            )
-            .step(self.sent_at, [sender, holder].map(server_name), sent)
-            .step(self.down_at, [server_name(other)], format!("S{other} is shut down"))
-            .step(
-                run_time(),
-                [server_name(new_leader)],
-                format!("S{new_leader} gives index {next_index} to a new command"),
-            );
-        if self.had_saved {
-            finding = finding.hint(format!(
-                "S{holder} had the entry on its disk. Does it remove entries when it rejects \
-                 {request}, or vote for a server that lacks them (§5.4.1)?"
-            ));
-        }
-        Findings::of_run().fail(finding);
+    let find_leader =
+        || remaining.into_iter().find(|&server| fixture.leads_after(server, entry.term));
+    wait_up_to(secs(5), || find_leader().is_some())?;
+    let new_leader = find_leader()?;
+
+    // The index of the leader's next entry shows how long its log is.
+    let next = fixture.propose(new_leader, &random_command())?;
+    if next.index <= entry.index {
+        report_lost_entry(entry, rejection, down_at, new_leader, next);
     }
+    Some(())
 }
 
 /// Returns the server whose next requests the holder must reject for this `reason`, or `None` if it
@@ -224,7 +222,7 @@ fn prepare_sender(fixture: &Fixture, reason: Reason, other: usize, behind: usize
         Reason::Conflict | Reason::ShortLog => lead_with_a_longer_log(fixture, other, behind),
         Reason::OldEntries | Reason::OldSnapshot => Some(behind),
         Reason::OutdatedCandidate => {
-            fixture.down(behind);
+            fixture.shut_down(behind);
             fixture.restart(behind);
             fixture.set_clock_rate(behind, FAST_CLOCK); // so that its term overtakes the holder's
             Some(behind)
@@ -236,9 +234,9 @@ fn prepare_sender(fixture: &Fixture, reason: Reason, other: usize, behind: usize
 /// begin with that entry as prevLogIndex. Returns `server`, or `None` if it is not elected.
 fn lead_with_a_longer_log(fixture: &Fixture, server: usize, voter: usize) -> Option<usize> {
     elect_without_repair(fixture, server, voter)?;
-    fixture.start(server, &random_command())?;
+    fixture.propose(server, &random_command())?;
     labrt::sleep(ms(100)); // a task may save in the background
-    fixture.down(server);
+    fixture.shut_down(server);
     fixture.restart(server);
     elect_without_repair(fixture, server, voter)?;
     Some(server)
@@ -249,8 +247,43 @@ fn lead_with_a_longer_log(fixture: &Fixture, server: usize, voter: usize) -> Opt
 fn elect_without_repair(fixture: &Fixture, server: usize, voter: usize) -> Option<()> {
     fixture.set_link(server, voter, slow_link(ms(40)));
     fixture.set_clock_rate(server, FAST_CLOCK);
-    let elected = fixture.within_secs(3, || status(fixture, server).is_leader());
+    let elected = wait_up_to(secs(3), || fixture.status(server).is_leader());
     fixture.block_requests(server, voter);
     fixture.set_clock_rate(server, NORMAL_CLOCK);
     elected
+}
+
+/// Fails the test because `new_leader` has put its `next` command in place of a committed entry.
+fn report_lost_entry(
+    entry: &CommittedEntry,
+    rejection: &Rejection,
+    down_at: Duration,
+    new_leader: usize,
+    next: Proposal,
+) {
+    let CommittedEntry { holder, other, behind, index, .. } = *entry;
+    let sender = rejection.sender;
+    let request = rejection.reason.request();
+    let observed = format!(
+        "S{new_leader} was elected in T{} without entry {index}, which S{holder} and S{other} have \
+         delivered",
+        next.term
+    );
+    let committed = format!("S{holder} and S{other} have now delivered entry {index}");
+    let sent = format!("S{holder} has restarted, and S{sender} should now send it {request}");
+    let reused = format!("S{new_leader} gives index {} to a new command", next.index);
+
+    let mut finding = Finding::new("a leader has every committed entry", observed)
+        .servers([holder, other, behind])
+        .step(entry.committed_at, [holder, other].map(server_name), committed)
+        .step(rejection.sent_at, [sender, holder].map(server_name), sent)
+        .event(down_at, other, format!("S{other} is shut down"))
+        .event(run_time(), new_leader, reused);
+    if rejection.was_entry_saved {
+        finding = finding.hint(format!(
+            "S{holder} had the entry on its disk. Does it remove entries when it rejects \
+             {request}, or vote for a server that lacks them (§5.4.1)?"
+        ));
+    }
+    Findings::of_run().fail(finding);
 }

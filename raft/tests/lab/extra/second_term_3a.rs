@@ -1,11 +1,11 @@
 //! Part 3A: a server that has led and stepped down is elected again.
 //!
-//! In the fixture (`harness.rs`), `cut` and `join` disconnect and reconnect a server, and `soon`
-//! waits up to a second for a condition.
+//! A scenario returns `None` if it cannot set up its situation, which is not a failure. Figures and
+//! sections are those of the extended Raft paper.
 
 use tester::lab_test;
 
-use crate::harness::{FAST_CLOCK, Fixture, NORMAL_CLOCK, ms};
+use crate::harness::{FAST_CLOCK, Fixture, NORMAL_CLOCK, holds_within, ms, secs, wait_up_to};
 
 /// A leader sends heartbeats after each election that it wins (Figure 2, Leaders).
 ///
@@ -14,14 +14,13 @@ use crate::harness::{FAST_CLOCK, Fixture, NORMAL_CLOCK, ms};
 fn a_re_elected_leader_sends_heartbeats_3a() {
     lab_test!(|| {
         let fixture = Fixture::with_paper_rules("Test (3A): a former leader leads again", 3);
-        // Calls over a cut link fail soon, so that a limit on calls in flight delays no request.
-        fixture.cluster.set_long_delays(false);
+        fixture.fail_lost_calls_quickly();
 
         for _ in 0..2 {
             let _ = depose_and_re_elect(&fixture);
             fixture.heal();
         }
-        fixture.leader();
+        fixture.expect_leader();
         fixture.finish();
     });
 }
@@ -34,10 +33,10 @@ fn depose_and_re_elect(fixture: &Fixture) -> Option<()> {
     let first_term = fixture.led_term(leader)?;
 
     // The others elect a successor, and the leader steps down when it returns.
-    fixture.cut(leader);
-    fixture.leader();
-    fixture.join(leader);
-    fixture.soon(|| !fixture.is_leader(leader))?;
+    fixture.disconnect(leader);
+    fixture.expect_leader();
+    fixture.reconnect(leader);
+    wait_up_to(secs(1), || !fixture.is_leader(leader))?;
     labrt::sleep(ms(200)); // for the tasks of its first term to exit
 
     // From now on, it is the only server whose requests arrive.
@@ -46,18 +45,20 @@ fn depose_and_re_elect(fixture: &Fixture) -> Option<()> {
         fixture.allow_requests(leader, other);
     }
     fixture.set_clock_rate(leader, FAST_CLOCK);
-    let elected = fixture.within_secs(5, || fixture.is_leader(leader));
+    let is_elected = holds_within(secs(5), || fixture.is_leader(leader));
     fixture.set_clock_rate(leader, NORMAL_CLOCK);
-    elected?;
+    if !is_elected {
+        return None;
+    }
     let term = fixture.led_term(leader)?;
 
     // Once the last RequestVote has arrived, any further request is a heartbeat.
     labrt::sleep(ms(200));
-    let request_counts = || others.map(|other| fixture.group().rpc_count(other));
+    let request_counts = || others.map(|other| fixture.requests_received(other));
     let before = request_counts();
-    let heard = fixture.within_secs(3, || request_counts() != before);
+    let has_sent_heartbeat = holds_within(secs(3), || request_counts() != before);
     assert!(
-        heard.is_some() || fixture.led_term(leader) != Some(term),
+        has_sent_heartbeat || fixture.led_term(leader) != Some(term),
         "S{leader} leads T{term}, but has sent no heartbeat for 3 s; it has already led \
          T{first_term} and stepped down (Figure 2, Leaders)\n\
          hint: do the heartbeats start again after each election that a server wins?"

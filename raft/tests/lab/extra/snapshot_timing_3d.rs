@@ -1,20 +1,22 @@
 //! Part 3D: a server's state changes while a snapshot is being taken or sent.
 //!
-//! In the fixture (`harness.rs`), `cut` and `join` disconnect and reconnect a server, `split`
-//! partitions the network, `soon` waits up to a second for a condition, and `attempts` repeats a
-//! scenario, which may give up by returning `None`.
+//! A scenario returns `None` if it cannot set up its situation, which is not a failure. After each
+//! attempt, `try_scenario` restores the links and checks that all servers can still commit.
+
+mod failures;
 
 use std::time::Duration;
 
 use labrpc::LinkFaults;
-use raft::Role;
-use tester::{Finding, Findings, lab_test, run_time};
+use tester::{Findings, lab_test, run_time};
 
-use super::{
-    commit_up_to_a_snapshot, server_name, status, three_servers_with_snapshots, took_role_at,
+use self::failures::StillCandidate;
+use super::{commit_up_to_a_snapshot, three_servers_with_snapshots};
+use crate::harness::{
+    Fixture, NORMAL_CLOCK, SLOW_CLOCK, delayed_requests, holds_within, ms, secs, slow_link,
+    wait_up_to,
 };
-use crate::harness::{Fixture, NORMAL_CLOCK, SLOW_CLOCK, ms, slow_link};
-use crate::servers::SNAPSHOT_INTERVAL;
+use crate::servers::is_snapshot_index;
 
 /// Makes calls time out quickly, so that a limit on calls in flight blocks no request.
 fn short_timeout() -> LinkFaults {
@@ -40,23 +42,23 @@ fn a_snapshot_has_the_term_of_its_last_entry_3d() {
         }
 
         // One server misses an entry, and takes its snapshot once its term is the highest.
-        let isolated = (fixture.leader() + 1) % 3;
-        fixture.split(&[&[isolated], &[(isolated + 1) % 3, (isolated + 2) % 3]]);
-        fixture.cut(isolated);
+        let isolated = fixture.next_server(fixture.leader());
+        let majority = fixture.others::<2>(isolated);
+        fixture.partition(&[&[isolated], &majority]);
+        fixture.disconnect(isolated);
         let missed = fixture.commit_on_majority();
-        let newest_term = fixture.term_of(isolated + 1).max(fixture.term_of(isolated + 2));
+        let newest_term = fixture.term_of(majority[0]).max(fixture.term_of(majority[1]));
         // A Raft that always uses pre-vote stays in its term, and passes.
-        let _ = fixture.within_secs(3, || fixture.term_of(isolated) > newest_term);
+        wait_up_to(secs(3), || fixture.term_of(isolated) > newest_term);
         let taken_in = fixture.term_of(isolated);
         let last_index = fixture.peers.take_snapshot(isolated);
 
         // It can ask for votes, but no leader can send it the entry that it lacks.
-        for offset in 1..3 {
-            fixture.allow_requests(isolated, isolated + offset);
+        for voter in majority {
+            fixture.allow_requests(isolated, voter);
         }
-        fixture.join(isolated);
-        let leads = || fixture.leads_after(isolated, newest_term);
-        if fixture.within_secs(3, leads).is_some() {
+        fixture.reconnect(isolated);
+        if holds_within(secs(3), || fixture.leads_after(isolated, newest_term)) {
             tester::violation!(
                 "S{isolated} was elected without entry {missed}, which is committed, after it \
                  took a snapshot up to {last_index} in T{taken_in} (§5.4.1)\n\
@@ -80,9 +82,9 @@ fn a_snapshot_has_the_term_of_its_last_entry_3d() {
 fn a_reply_confirms_only_the_snapshot_that_was_sent_3d() {
     lab_test!(|| {
         let fixture = three_servers_with_snapshots("Test (3D): a newer snapshot before the reply");
-        fixture.attempts(2, |fixture| {
+        fixture.try_scenario(2, |fixture| {
             let leader = fixture.leader();
-            let follower = (leader + 1) % 3;
+            let follower = fixture.next_server(leader);
             // An election would reset the leader's matchIndex.
             fixture.set_clock_rate(follower, SLOW_CLOCK);
             let outcome = overtake_a_reply(fixture, leader, follower);
@@ -103,7 +105,7 @@ fn overtake_a_reply(fixture: &Fixture, leader: usize, follower: usize) -> Option
     let older = commit_up_to_a_snapshot(fixture, leader)?;
     let slow = slow_link(ms(200));
     fixture.set_link(leader, follower, slow.clone());
-    fixture.soon(|| fixture.peers.last_applied(follower) >= older)?;
+    wait_up_to(secs(1), || fixture.peers.last_applied(follower) >= older)?;
 
     // The reply is now in flight, and no request with the newer snapshot gets through.
     fixture.set_link(leader, follower, LinkFaults { cut_requests: true, ..slow });
@@ -122,7 +124,8 @@ fn a_snapshot_ends_a_candidacy_3d() {
         fixture.commit_on_all();
         let leader = fixture.leader();
         let _ = send_to_a_candidate(&fixture, leader);
-        // This is so that a stub fails even if the attempt has ended early.
+
+        // If the scenario has given up early, a Raft whose `snapshot` is a `todo!` must still fail.
         fixture.peers.take_snapshot(leader);
         fixture.finish();
     });
@@ -134,73 +137,30 @@ fn send_to_a_candidate(fixture: &Fixture, old_leader: usize) -> Option<()> {
     let [candidate, winner] = fixture.others(old_leader);
 
     // An isolated server becomes a candidate.
-    fixture.split(&[&[old_leader, winner], &[candidate]]);
-    fixture.soon(|| fixture.peers.is_candidate(candidate))?;
+    fixture.partition(&[&[old_leader, winner], &[candidate]]);
+    wait_up_to(secs(1), || fixture.peers.is_candidate(candidate))?;
     fixture.set_clock_rate(candidate, NORMAL_CLOCK / 4); // so that it stays in this term
-    let before = status(fixture, candidate);
+    let before = fixture.status(candidate);
     let ran_at = run_time();
 
     // Another server wins the same term, and takes a snapshot.
     fixture.block_requests(old_leader, winner);
-    fixture.soon(|| status(fixture, winner).is_leader())?;
+    wait_up_to(secs(1), || fixture.status(winner).is_leader())?;
     let last_index = commit_up_to_a_snapshot(fixture, winner)?;
-    if status(fixture, winner).term != before.term {
+    if fixture.status(winner).term != before.term {
         return None;
     }
 
     // The snapshot reaches the candidate.
     let connected_at = run_time();
-    fixture.lose_answers(winner, candidate); // otherwise AppendEntries would follow
-    fixture.soon(|| fixture.peers.last_applied(candidate) >= last_index)?;
-    if fixture.soon(|| status(fixture, candidate) != before).is_none() {
+    fixture.drop_replies(winner, candidate); // otherwise AppendEntries would follow
+    wait_up_to(secs(1), || fixture.peers.last_applied(candidate) >= last_index)?;
+    if !holds_within(secs(1), || fixture.status(candidate) != before) {
         let term = before.term.get();
         let failure = StillCandidate { candidate, winner, term, last_index, ran_at, connected_at };
         failure.report(fixture);
     }
     Some(())
-}
-
-/// A candidate has installed a snapshot from the winner of its term, without stepping down.
-struct StillCandidate {
-    candidate: usize,
-    winner: usize,
-    term: u64,
-    last_index: u64,
-    ran_at: Duration,
-    connected_at: Duration,
-}
-
-impl StillCandidate {
-    /// Fails the test, with these observations as the steps of its report.
-    fn report(self, fixture: &Fixture) {
-        let Self { candidate, winner, term, last_index, ran_at, .. } = self;
-        let observed = format!(
-            "S{candidate} has applied entry {last_index} from S{winner}, which has won T{term}, \
-             and is still a candidate in that term"
-        );
-        let ran_at = took_role_at(fixture, candidate, term, Role::Candidate).min(ran_at);
-
-        let finding = Finding::new("a candidate follows the leader of its term", observed)
-            .not_safety()
-            .nodes([candidate, winner].map(server_name))
-            .step(
-                ran_at,
-                [server_name(candidate)],
-                format!("S{candidate} is a candidate in T{term}"),
-            )
-            .step(
-                self.connected_at,
-                [server_name(winner)],
-                format!("S{winner} leads, and can now reach S{candidate}"),
-            )
-            .step(
-                run_time(),
-                [server_name(candidate)],
-                format!("S{candidate} is still a candidate"),
-            )
-            .hint("does an InstallSnapshot of its own term end a candidacy too?");
-        Findings::of_run().fail(finding);
-    }
 }
 
 /// Several InstallSnapshot requests queue up at a paused follower. When it resumes, each one
@@ -213,12 +173,12 @@ impl StillCandidate {
 fn a_snapshot_follows_one_that_is_not_yet_delivered_3d() {
     lab_test!(|| {
         let fixture = three_servers_with_snapshots("Test (3D): snapshots in quick succession");
-        fixture.attempts(12, |fixture| {
+        fixture.try_scenario(12, |fixture| {
             let leader = fixture.leader();
-            let follower = (leader + 1) % 3;
+            let follower = fixture.next_server(leader);
 
             fixture.group().pause(follower);
-            // Otherwise it would wake up to an election.
+            // Its clock almost stops, or its election timer would expire during the pause.
             fixture.set_clock_rate(follower, NORMAL_CLOCK / 100);
             let outcome = queue_snapshots(fixture, leader, follower);
 
@@ -241,8 +201,8 @@ fn queue_snapshots(fixture: &Fixture, leader: usize, follower: usize) -> Option<
         fixture.block_requests(leader, follower);
         commit_up_to_a_snapshot(fixture, leader)?;
         fixture.set_link(leader, follower, short_timeout());
-        let before = fixture.group().rpc_count(follower);
-        fixture.soon(|| fixture.group().rpc_count(follower) > before)?;
+        let before = fixture.requests_received(follower);
+        wait_up_to(secs(1), || fixture.requests_received(follower) > before)?;
     }
     Some(())
 }
@@ -256,31 +216,37 @@ fn a_snapshot_may_be_one_entry_ahead_3d() {
     lab_test!(|| {
         let fixture = three_servers_with_snapshots("Test (3D): a snapshot of one more entry");
         for has_entry in [false, true] {
-            fixture.attempts(1, |fixture| {
-                // Commit on all servers until the next command will cause a snapshot.
-                while !(fixture.commit_on_all() + 2).is_multiple_of(SNAPSHOT_INTERVAL) {}
-                let leader = fixture.leader_now()?;
-                let follower = (leader + 1) % 3;
-                let term = status(fixture, leader).term.get();
-
-                // The leader hears nothing from the follower about that command.
-                let faults =
-                    LinkFaults { cut_requests: !has_entry, cut_replies: true, ..short_timeout() };
-                fixture.set_link(leader, follower, faults);
-                fixture.set_clock_rate(follower, SLOW_CLOCK); // so that it starts no election
-                let last_index = commit_up_to_a_snapshot(fixture, leader);
-                labrt::sleep(ms(1000)); // a leader may keep entries for a follower for a while
-
-                // Only the snapshot can bring the follower up to date now.
-                fixture.allow_requests(leader, follower);
-                labrt::sleep(ms(200)); // for a heartbeat to restart its timer
-                fixture.set_clock_rate(follower, NORMAL_CLOCK);
-                fixture.wait(last_index?, 3, Some(term))?;
-                Some(())
-            });
+            fixture.try_scenario(1, |fixture| miss_last_commit_of_snapshot(fixture, has_entry));
         }
         fixture.finish();
     });
+}
+
+/// Checks that a follower catches up when it has missed only the last commit before a snapshot.
+/// With `has_entry`, it receives that entry, but its reply is lost.
+fn miss_last_commit_of_snapshot(fixture: &Fixture, has_entry: bool) -> Option<()> {
+    // Commit on all servers until the next command will cause a snapshot.
+    let mut committed = fixture.commit_on_all();
+    while !is_snapshot_index(committed + 1) {
+        committed = fixture.commit_on_all();
+    }
+    let leader = fixture.leader_now()?;
+    let follower = fixture.next_server(leader);
+    let term = fixture.status(leader).term.get();
+
+    // The leader hears nothing from the follower about that command.
+    let faults = LinkFaults { cut_requests: !has_entry, cut_replies: true, ..short_timeout() };
+    fixture.set_link(leader, follower, faults);
+    fixture.set_clock_rate(follower, SLOW_CLOCK); // so that it starts no election
+    let last_index = commit_up_to_a_snapshot(fixture, leader);
+    labrt::sleep(secs(1)); // a leader may keep entries for a follower for a while
+
+    // Only the snapshot can bring the follower up to date now.
+    fixture.allow_requests(leader, follower);
+    labrt::sleep(ms(200)); // for a heartbeat to restart its timer
+    fixture.set_clock_rate(follower, NORMAL_CLOCK);
+    fixture.wait_until_applied_in_term(last_index?, 3, term)?;
+    Some(())
 }
 
 /// The network holds back a heartbeat and a snapshot until the follower has gone further.
@@ -297,9 +263,9 @@ fn an_old_heartbeat_makes_no_snapshot_new_3d() {
     lab_test!(|| {
         let fixture =
             three_servers_with_snapshots("Test (3D): an old heartbeat, then an old snapshot");
-        fixture.attempts(1, |fixture| {
+        fixture.try_scenario(1, |fixture| {
             let leader = fixture.leader_now()?;
-            let follower = (leader + 1) % 3;
+            let follower = fixture.next_server(leader);
             // An election would make the old requests harmless.
             fixture.set_clock_rate(follower, SLOW_CLOCK);
             let outcome = hold_back_requests(fixture, leader, follower);
@@ -313,9 +279,13 @@ fn an_old_heartbeat_makes_no_snapshot_new_3d() {
 /// Sends the requests of the diagram. Returns `None` if the leader changes, or if a step takes too
 /// long.
 fn hold_back_requests(fixture: &Fixture, leader: usize, follower: usize) -> Option<()> {
+    /// Long enough for the follower to catch up before the first delayed request arrives.
     const DELAY: Duration = ms(1500);
+
+    // Delays the requests that the leader sends during `time`, and drops all later ones. Each such
+    // window lasts at least one heartbeat interval, so that it catches a request.
     let hold_back_for = |time| {
-        let held = LinkFaults { long_delay: 1.0, held_up: DELAY..=DELAY, ..short_timeout() };
+        let held = LinkFaults { patience: short_timeout().patience, ..delayed_requests(DELAY) };
         fixture.set_link(leader, follower, held);
         labrt::sleep(time);
         fixture.block_requests(leader, follower);
@@ -327,16 +297,16 @@ fn hold_back_requests(fixture: &Fixture, leader: usize, follower: usize) -> Opti
     hold_back_for(ms(200));
 
     // A leader may send its snapshot only in answer to a rejection, so let one request through.
-    let requests = fixture.group().rpc_count(follower);
+    let requests_before = fixture.requests_received(follower);
     fixture.set_link(leader, follower, slow_link(ms(40)));
-    fixture.soon(|| fixture.group().rpc_count(follower) > requests)?;
+    wait_up_to(secs(1), || fixture.requests_received(follower) > requests_before)?;
     hold_back_for(ms(100));
     let all_arrived_at = run_time() + DELAY + ms(50);
 
     // The follower catches up, and applies two entries beyond the snapshot.
     fixture.allow_requests(leader, follower);
     let last_index = fixture.propose_many(leader, 2)?;
-    fixture.soon(|| fixture.peers.last_applied(follower) >= last_index)?;
+    wait_up_to(secs(1), || fixture.peers.last_applied(follower) >= last_index)?;
 
     // A new heartbeat between the old requests would raise the commit index again.
     fixture.block_requests(leader, follower);

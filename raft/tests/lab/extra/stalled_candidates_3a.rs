@@ -11,6 +11,8 @@
 //! ```
 //!
 //! No other request arrives anywhere, so only the candidate can tell the voters about a term.
+//!
+//! Figures and sections are those of the extended Raft paper.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +21,8 @@ use labrt::sim::{self, Pauses};
 use raft::Role;
 use tester::{Finding, Findings, lab_test, run_time, stall_tasks};
 
-use super::{STALL, server_name, took_role_at};
+use super::STALL;
+use super::evidence::{ServerEvidence, server_name, took_role_at};
 use crate::harness::{Fixture, NORMAL_CLOCK, ms, slow_link};
 
 /// For how long a test watches the elections.
@@ -42,7 +45,7 @@ impl Scenario {
         let fixture = Fixture::with_paper_rules(title, 4);
         let leader = fixture.leader();
         let [candidate, ahead, voter] = fixture.others(leader);
-        fixture.cluster.set_long_delays(false); // otherwise thousands of calls would be blocked
+        fixture.fail_lost_calls_quickly(); // otherwise thousands of calls would be blocked
         fixture.isolate_all();
         Scenario { fixture, candidate, ahead, voters: [leader, voter] }
     }
@@ -64,14 +67,9 @@ impl Scenario {
         // Raft's tasks stall at half of the points where they can.
         let stalling = stall_tasks("raft/src", 2, STALL);
         watch(|| {
-            let previous_term =
-                std::mem::replace(&mut current_term, self.fixture.term_of(candidate));
-            // Only a jump of several terms proves that the candidate has adopted the term, and that
-            // the voters cannot have reached it through elections of their own.
-            let is_far_behind = |term: u64| current_term > term + 2;
-            let is_jump = is_far_behind(previous_term)
-                && voters.iter().all(|&voter| is_far_behind(self.fixture.term_of(voter)));
-            if is_jump && self.term_as_follower(candidate) == Some(current_term) {
+            let previous_term = current_term;
+            current_term = self.fixture.term_of(candidate);
+            if self.has_adopted(previous_term, current_term) {
                 adopted.insert(current_term, run_time());
             }
 
@@ -84,6 +82,16 @@ impl Scenario {
             }
         });
         drop(stalling);
+    }
+
+    /// Whether the candidate has certainly entered `current_term` as a follower. Only a jump of
+    /// several terms proves this, and also that the voters cannot have reached that term through
+    /// elections of their own.
+    fn has_adopted(&self, previous_term: u64, current_term: u64) -> bool {
+        let is_far_behind = |term: u64| current_term > term + 2;
+        is_far_behind(previous_term)
+            && self.voters.iter().all(|&voter| is_far_behind(self.fixture.term_of(voter)))
+            && self.term_as_follower(self.candidate) == Some(current_term)
     }
 
     /// Fails the test because the candidate has sent `voter` a request of a `term` in which it was
@@ -99,8 +107,8 @@ impl Scenario {
         let learnt = format!("S{candidate} has learnt of T{term} from S{ahead}'s reply");
 
         let finding = Finding::new("a follower sends no requests", observed)
-            .nodes([candidate, voter].map(server_name))
-            .step(adopted_at, [server_name(candidate)], learnt)
+            .servers([candidate, voter])
+            .event(adopted_at, candidate, learnt)
             .last_call(server_name(candidate), server_name(voter))
             .hint(
                 "are the arguments of a request built under the same lock as the role is checked? \
@@ -138,22 +146,22 @@ fn watch(mut check: impl FnMut()) {
 fn a_candidate_leads_only_the_term_that_it_won_3a() {
     lab_test!(|| {
         let scenario = Scenario::new("Test (3A): a term ends while its winner stalls");
-        let Scenario { fixture, candidate, ahead, voters } = &scenario;
+        let Scenario { ref fixture, candidate, ahead, voters } = scenario;
 
         // The latency lets the test see a leader before the voters hear from it. The later term
         // arrives a few milliseconds after the votes.
-        for &voter in voters {
-            fixture.set_link(*candidate, voter, slow_link(ms(5)));
+        for voter in voters {
+            fixture.set_link(candidate, voter, slow_link(ms(5)));
         }
-        fixture.set_link(*candidate, *ahead, slow_link(ms(9)));
+        fixture.set_link(candidate, ahead, slow_link(ms(9)));
         // An election times out after about one stall.
-        fixture.set_clock_rate(*candidate, 15 * NORMAL_CLOCK);
-        fixture.set_clock_rate(*ahead, 60 * NORMAL_CLOCK);
+        fixture.set_clock_rate(candidate, 15 * NORMAL_CLOCK);
+        fixture.set_clock_rate(ahead, 60 * NORMAL_CLOCK);
 
         sim::set_pauses(Some(Pauses { one_in: 2, longest: STALL }));
         watch(|| {
-            let Some(term) = fixture.led_term(*candidate) else { return };
-            let [first_voter, second_voter] = *voters;
+            let Some(term) = fixture.led_term(candidate) else { return };
+            let [first_voter, second_voter] = voters;
             assert!(
                 fixture.term_of(first_voter) >= term || fixture.term_of(second_voter) >= term,
                 "S{candidate} leads T{term} without the votes of a majority: S{first_voter} and \
@@ -176,15 +184,15 @@ fn a_candidate_leads_only_the_term_that_it_won_3a() {
 fn a_follower_asks_for_no_votes_3a() {
     lab_test!(|| {
         let scenario = Scenario::new("Test (3A): a term ends while a request stalls");
-        let Scenario { fixture, candidate, ahead, voters } = &scenario;
+        let Scenario { ref fixture, candidate, ahead, voters } = scenario;
 
         // The votes are lost, so the candidate never wins, and sends only RequestVote.
-        for &voter in voters {
-            fixture.lose_answers(*candidate, voter);
+        for voter in voters {
+            fixture.drop_replies(candidate, voter);
         }
-        fixture.allow_requests(*candidate, *ahead);
-        fixture.set_clock_rate(*candidate, 2 * NORMAL_CLOCK);
-        fixture.set_clock_rate(*ahead, 10 * NORMAL_CLOCK);
+        fixture.allow_requests(candidate, ahead);
+        fixture.set_clock_rate(candidate, 2 * NORMAL_CLOCK);
+        fixture.set_clock_rate(ahead, 10 * NORMAL_CLOCK);
 
         scenario.watch_for_requests_of_a_follower();
         scenario.finish();
@@ -199,16 +207,16 @@ fn a_follower_asks_for_no_votes_3a() {
 fn a_follower_sends_no_heartbeats_3a() {
     lab_test!(|| {
         let scenario = Scenario::new("Test (3A): a term ends while a heartbeat stalls");
-        let Scenario { fixture, candidate, ahead, voters } = &scenario;
+        let Scenario { ref fixture, candidate, ahead, voters } = scenario;
 
-        for &voter in voters {
-            fixture.allow_requests(*candidate, voter);
+        for voter in voters {
+            fixture.allow_requests(candidate, voter);
         }
         // The votes usually arrive first, and the higher term less than a stall later.
         let latency = STALL / 2;
-        fixture.set_link(*candidate, *ahead, slow_link(latency));
-        fixture.set_clock_rate(*candidate, 4 * NORMAL_CLOCK);
-        fixture.set_clock_rate(*ahead, 30 * NORMAL_CLOCK);
+        fixture.set_link(candidate, ahead, slow_link(latency));
+        fixture.set_clock_rate(candidate, 4 * NORMAL_CLOCK);
+        fixture.set_clock_rate(ahead, 30 * NORMAL_CLOCK);
 
         scenario.watch_for_requests_of_a_follower();
         scenario.finish();

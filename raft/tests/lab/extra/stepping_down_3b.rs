@@ -1,15 +1,16 @@
 //! Part 3B: a leader steps down while stalled callers are inside `propose`.
 //!
-//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, and
-//! `attempts` repeats a scenario, which may give up by returning `None`.
+//! A scenario returns `None` if it cannot set up its situation, which is not a failure. After each
+//! attempt, `try_scenario` restores the links and checks that all servers can still commit.
 
 use std::time::Duration;
 
 use labrt::sim::{self, Pauses};
 use tester::{Finding, Findings, lab_test, require_simulator, run_time};
 
-use super::{STALL, replace_leader, server_name, three_servers};
-use crate::harness::{Fixture, random_command};
+use super::evidence::ServerEvidence;
+use super::{STALL, replace_leader, three_servers};
+use crate::harness::{Fixture, Proposal, random_command};
 
 /// The number of tasks that propose at the same time.
 const CALLERS: usize = 8;
@@ -25,7 +26,7 @@ fn a_leader_is_deposed_during_proposals_3b() {
     lab_test!(|| {
         require_simulator("stall tasks");
         let fixture = three_servers("Test (3B): a leader is deposed during proposals");
-        fixture.attempts(3, depose_during_proposals);
+        fixture.try_scenario(3, depose_during_proposals);
         fixture.finish();
     });
 }
@@ -46,7 +47,11 @@ fn depose_during_proposals(fixture: &Fixture) -> Option<()> {
         let fixture = fixture.clone();
         callers.push(tester::spawn(move || {
             for _ in 0..PROPOSALS_PER_CALLER {
-                let Some((_, accepted_term)) = fixture.start(old, &random_command()) else { break };
+                let Some(Proposal { term: accepted_term, .. }) =
+                    fixture.propose(old, &random_command())
+                else {
+                    break;
+                };
                 if accepted_term == term {
                     Findings::of_run().fail(describe_wrong_acceptance(old, new, term, elected_at));
                 }
@@ -68,21 +73,9 @@ fn describe_wrong_acceptance(old: usize, new: usize, term: u64, elected_at: Dura
     let observed = format!("`propose` at S{old} accepts a command in T{term}, which S{new} leads");
     Finding::new("`propose` returns `NotLeader` unless it leads", observed)
         .not_safety()
-        .nodes([old, new].map(server_name))
-        .step(
-            elected_at,
-            [server_name(new)],
-            format!("S{new} leads T{term}, and S{old} does not know"),
-        )
-        .step(
-            elected_at,
-            [server_name(old)],
-            format!("S{old} is reconnected during many proposals"),
-        )
-        .step(
-            run_time(),
-            [server_name(old)],
-            format!("`propose` at S{old} returns an index in T{term}"),
-        )
+        .servers([old, new])
+        .event(elected_at, new, format!("S{new} leads T{term}, and S{old} does not know"))
+        .event(elected_at, old, format!("S{old} is reconnected during many proposals"))
+        .event(run_time(), old, format!("`propose` at S{old} returns an index in T{term}"))
         .hint("does `propose` hold the lock from the check of the role to the append?")
 }

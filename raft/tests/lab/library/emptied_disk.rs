@@ -4,10 +4,8 @@
 //! neither vote nor count towards a majority until it has recovered the log from a current leader.
 //! Where a test has no assertion, the fixture and the invariant checker notice a lost entry.
 //!
-//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `cut`
-//! and `join` disconnect and reconnect a server, `split` partitions the network, `down` shuts a
-//! server down, `soon` waits up to a second for a condition, and `attempts` repeats a scenario,
-//! which may give up by returning `None`.
+//! A scenario returns `None` if it cannot set up its situation, which is not a failure. After each
+//! attempt, `try_scenario` restores the links and checks that all servers can still commit.
 
 use labrpc::LinkFaults;
 use raft::consensus::Rules;
@@ -17,11 +15,13 @@ use tester::{ClusterOptions, assert_eq, lab_test};
 
 use super::start_tuned;
 use crate::harness::{
-    ELECTION_TIMEOUT, Fixture, NORMAL_CLOCK, ms, poll, random_command, slow_link,
+    ELECTION_TIMEOUT, Fixture, NORMAL_CLOCK, Proposal, ms, poll, random_command, secs, slow_link,
+    wait_up_to,
 };
-use crate::servers::Cmd;
+use crate::servers::{Cmd, Snapshots};
 
-/// The default rules. They are spelt out, because the gallery also tries other defaults.
+/// The default rules. They are spelt out, because these tests also run against variants of Raft
+/// with other defaults (`maintenance/gallery`).
 const DEFAULT_RULES: Rules = Rules { pre_vote: true, check_quorum: true, recovery: true };
 
 /// Recovery without pre-vote and check-quorum, so a deposed leader keeps acting as the leader.
@@ -33,7 +33,7 @@ fn start_with_rules(title: &str, servers: usize, rules: Rules) -> Fixture {
 
 /// Shuts a peer down, empties its disk, and starts it again.
 fn restart_with_empty_disk(fixture: &Fixture, server: usize) {
-    fixture.down(server);
+    fixture.shut_down(server);
     fixture.disk(server).save(Vec::new(), None).expect("a disk without faults");
     fixture.restart(server);
 }
@@ -45,7 +45,8 @@ fn check_group_waits_for(fixture: &Fixture, leader: usize, index: u64, command: 
 
     fixture.restart(leader);
     fixture.commit_on_all();
-    assert_eq!(fixture.wait(index, 3, None), Some(command));
+    fixture.wait_until_applied(index, 3);
+    assert_eq!(fixture.applied_command(index), Some(command));
     fixture.finish();
 }
 
@@ -60,49 +61,59 @@ fn an_emptied_disk_loses_no_committed_entry() {
         let leader = fixture.leader();
         let [emptied, behind] = fixture.others(leader);
 
-        fixture.cut(behind);
+        fixture.disconnect(behind);
         let command = random_command();
         let index = fixture.commit(&command, 2);
 
-        fixture.down(leader);
+        fixture.shut_down(leader);
         restart_with_empty_disk(&fixture, emptied);
         check_group_waits_for(&fixture, leader, index, command);
     });
 }
 
-/// As above, but the wiped server is led to start an election before it has heard of the group's
-/// history. With its own vote, it would take itself for new, and later elect the server that lacks
-/// the entry. `provoke` wipes the second server that it is given, and stops the first, which leads.
-fn check_own_vote_loses_no_entry(title: &str, rules: Rules, provoke: fn(&Fixture, usize, usize)) {
-    let fixture = start_with_rules(title, 3, rules);
+/// A committed entry that only two of three servers have.
+///
+/// The next two tests wipe the disk of one of them, and tempt it to start an election before it has
+/// heard of the group's history. After voting for itself, it would take the group for a new one,
+/// and later elect the server that lacks the entry.
+struct EntryOnTwoServers {
+    leader: usize,
+    /// The follower with the entry, which is going to lose its disk.
+    emptied: usize,
+    index: u64,
+    command: Cmd,
+}
+
+/// Partitions one follower away, and commits an entry without it.
+fn commit_on_two_servers(fixture: &Fixture) -> EntryOnTwoServers {
     fixture.commit_on_all();
     let leader = fixture.leader();
     let [emptied, behind] = fixture.others(leader);
 
-    fixture.split(&[&[leader, emptied], &[behind]]);
+    fixture.partition(&[&[leader, emptied], &[behind]]);
     let command = random_command();
     let index = fixture.commit(&command, 2);
-
-    provoke(&fixture, leader, emptied);
-    fixture.heal();
-    check_group_waits_for(&fixture, leader, index, command);
+    EntryOnTwoServers { leader, emptied, index, command }
 }
 
 /// The leader asks the wiped server to take over, and fails just after it has sent that request.
 #[test]
 fn a_transfer_to_an_emptied_server_loses_no_entry() {
     lab_test!(|| {
-        let title = "Test: a transfer to an emptied server";
-        check_own_vote_loses_no_entry(title, DEFAULT_RULES, |fixture, leader, emptied| {
-            restart_with_empty_disk(fixture, emptied);
-            let raft = fixture.peers.raft(leader).expect("the server is running");
-            let target = emptied as u32;
-            fixture.cluster.group(0).node(leader).spawn_detached("operator", move || {
-                let _ = raft.call(|raft| raft.transfer_leadership(Some(ServerId::new(target))));
-            });
-            labrt::sleep(ms(20));
-            fixture.down(leader);
+        let fixture = start_with_rules("Test: a transfer to an emptied server", 3, DEFAULT_RULES);
+        let EntryOnTwoServers { leader, emptied, index, command } = commit_on_two_servers(&fixture);
+
+        restart_with_empty_disk(&fixture, emptied);
+        let raft = fixture.raft(leader);
+        let target = ServerId::new(emptied as u32);
+        fixture.group().node(leader).spawn_detached("operator", move || {
+            let _ = raft.call(|raft| raft.transfer_leadership(Some(target)));
         });
+        labrt::sleep(ms(20)); // for the request to leave
+        fixture.shut_down(leader);
+
+        fixture.heal();
+        check_group_waits_for(&fixture, leader, index, command);
     });
 }
 
@@ -111,16 +122,16 @@ fn a_transfer_to_an_emptied_server_loses_no_entry() {
 fn an_emptied_server_without_pre_vote_loses_no_entry() {
     lab_test!(|| {
         let rules = Rules { pre_vote: false, ..DEFAULT_RULES };
-        check_own_vote_loses_no_entry(
-            "Test: an emptied server without pre-vote",
-            rules,
-            |fixture, leader, emptied| {
-                fixture.down(leader);
-                restart_with_empty_disk(fixture, emptied);
-                fixture.isolate_all();
-                labrt::sleep(ms(1000));
-            },
-        );
+        let fixture = start_with_rules("Test: an emptied server without pre-vote", 3, rules);
+        let EntryOnTwoServers { leader, emptied, index, command } = commit_on_two_servers(&fixture);
+
+        fixture.shut_down(leader);
+        restart_with_empty_disk(&fixture, emptied);
+        fixture.isolate_all();
+        labrt::sleep(ELECTION_TIMEOUT);
+
+        fixture.heal();
+        check_group_waits_for(&fixture, leader, index, command);
     });
 }
 
@@ -129,23 +140,25 @@ fn an_emptied_server_without_pre_vote_loses_no_entry() {
 #[test]
 fn a_refilled_server_counts_again() {
     lab_test!(|| {
-        for snapshots in [false, true] {
+        for snapshots in [Snapshots::Off, Snapshots::On] {
             let title = "Test: a server with an emptied disk is refilled";
             let options =
                 ClusterOptions::new(3).tuning(Tuning { rules: DEFAULT_RULES, ..Tuning::default() });
-            let fixture = Fixture::with_options(title, options, 3, snapshots);
+            let fixture = Fixture::with_options(title, options, snapshots);
+
+            // This is enough for two snapshots, and for some entries after them.
             for _ in 0..25 {
                 fixture.commit_on_all();
             }
 
             for _ in 0..3 {
                 let leader = fixture.leader();
-                restart_with_empty_disk(&fixture, (leader + 1) % 3);
+                restart_with_empty_disk(&fixture, fixture.next_server(leader));
                 fixture.commit_on_all();
                 labrt::sleep(ELECTION_TIMEOUT); // for the recovery to complete
 
                 // Without the leader, a majority needs the recovered server.
-                fixture.down(leader);
+                fixture.shut_down(leader);
                 fixture.commit_on_majority();
                 fixture.restart(leader);
                 fixture.commit_on_all();
@@ -169,38 +182,46 @@ fn a_deposed_leader_commits_nothing_with_an_emptied_server() {
             let fixture =
                 start_with_rules("Test: an emptied disk and a deposed leader", 3, RECOVERY_ONLY);
             fixture.commit_on_all();
-            let deposed = fixture.leader();
-            let [emptied, leader] = fixture.others(deposed);
-
-            if fixture.elect(leader, &[emptied, leader]).is_some()
-                && let Some((index, _)) = fixture.start(leader, &random_command())
-                && fixture.soon(|| fixture.count_applied(index) == 2).is_some()
-            {
-                // The wiped server hears only the deposed leader, which tries a write and a read.
-                fixture.split(&[&[deposed, emptied], &[leader]]);
-                restart_with_empty_disk(&fixture, emptied);
-                let _ = fixture.start(deposed, &random_command());
-                let raft = fixture.peers.raft(deposed).expect("the server is running");
-                let read = raft.call(|raft| raft.read_index(ms(700)));
-                assert!(
-                    read.is_err(),
-                    "S{deposed} was deposed and answers a read, confirmed by S{emptied}, which has \
-                     lost its disk and with it the new term"
-                );
-                labrt::sleep(ms(800));
-
-                for _ in 0..restarts {
-                    fixture.down(emptied);
-                    fixture.restart(emptied);
-                    labrt::sleep(ms(1500));
-                }
-            }
+            let _ = expose_to_deposed_leader(&fixture, restarts);
 
             fixture.heal();
             fixture.commit_on_all();
             fixture.finish();
         }
     });
+}
+
+/// Leaves a wiped server alone with a deposed leader, and then restarts it `restarts` times.
+/// Returns `None` if the planned successor is not elected, or commits nothing.
+fn expose_to_deposed_leader(fixture: &Fixture, restarts: usize) -> Option<()> {
+    let deposed = fixture.leader();
+    let [emptied, leader] = fixture.others(deposed);
+
+    // A new leader commits an entry, without the old one noticing.
+    fixture.elect(leader, &[emptied, leader])?;
+    let index = fixture.propose(leader, &random_command())?.index;
+    wait_up_to(secs(1), || fixture.count_applied(index) == 2)?;
+
+    // The wiped server hears only the deposed leader, which tries a write and a read.
+    fixture.partition(&[&[deposed, emptied], &[leader]]);
+    restart_with_empty_disk(fixture, emptied);
+    fixture.propose(deposed, &random_command());
+    let raft = fixture.raft(deposed);
+    let read = raft.call(|raft| raft.read_index(ms(700)));
+    assert!(
+        read.is_err(),
+        "S{deposed} was deposed and answers a read, confirmed by S{emptied}, which has lost its \
+         disk and with it the new term"
+    );
+
+    // After each start, leave time for a wrong recovery to complete and for the write to commit.
+    labrt::sleep(ms(800));
+    for _ in 0..restarts {
+        fixture.shut_down(emptied);
+        fixture.restart(emptied);
+        labrt::sleep(ms(1500));
+    }
+    Some(())
 }
 
 /// Two of three servers have an entry. One of them fails, and the other one loses its disk. The
@@ -215,15 +236,15 @@ fn a_member_does_not_vote_for_an_emptied_server() {
         let leader = fixture.leader();
         let [emptied, member] = fixture.others(leader);
 
-        fixture.cut(member);
+        fixture.disconnect(member);
         fixture.commit_on_majority();
-        fixture.down(leader);
+        fixture.shut_down(leader);
 
         // A request from `member` would show the server with the empty disk that the group is not
         // new.
         fixture.block_requests(member, emptied);
         restart_with_empty_disk(&fixture, emptied);
-        labrt::sleep(ms(3000));
+        labrt::sleep(3 * ELECTION_TIMEOUT);
         fixture.no_leader();
 
         fixture.allow_requests(member, emptied);
@@ -249,13 +270,15 @@ fn a_half_refilled_server_elects_nobody() {
         let [emptied, behind] = fixture.others(leader);
 
         // Two servers commit a log that takes ten requests to send.
-        fixture.cut(behind);
+        fixture.disconnect(behind);
         let mut last = 0;
         for number in 0..10_000 {
-            let Some((index, _)) = fixture.start(leader, &Cmd::Int(number)) else { break };
+            let Some(Proposal { index, .. }) = fixture.propose(leader, &Cmd::Int(number)) else {
+                break;
+            };
             last = index;
         }
-        fixture.wait(last, 2, None);
+        fixture.wait_until_applied(last, 2);
 
         // Ten round trips take 1.2 s, so the leader fails shortly before the recovery ends.
         let slow = slow_link(ms(60));
@@ -264,8 +287,8 @@ fn a_half_refilled_server_elects_nobody() {
         }
         restart_with_empty_disk(&fixture, emptied);
         labrt::sleep(ms(1200));
-        fixture.down(leader);
-        labrt::sleep(ms(2000));
+        fixture.shut_down(leader);
+        labrt::sleep(2 * ELECTION_TIMEOUT);
         if fixture.count_applied(last) == 1 {
             fixture.no_leader(); // nobody else has got the whole log meanwhile
         }
@@ -294,38 +317,41 @@ fn a_half_refilled_server_elects_nobody() {
 fn a_vote_of_before_the_loss_costs_no_entry() {
     lab_test!(|| {
         let fixture = start_with_rules("Test: a vote of before the loss", 5, RECOVERY_ONLY);
-        fixture.attempts(15, |fixture| {
-            let leader = fixture.leader_now()?;
-            let [follower, voter, emptied, candidate] = fixture.others(leader);
-            let (term, _) = fixture.peers.state(leader)?;
-
-            // The candidate times out, and can ask only the server that will lose its disk.
-            fixture.split(&[&[leader, follower, voter], &[emptied], &[candidate]]);
-            fixture.allow_requests(candidate, emptied);
-            fixture.set_clock_rate(leader, 4 * NORMAL_CLOCK);
-            fixture.cluster.set_long_reordering(true); // holds back the vote
-            let is_in_later_term = |server: usize| fixture.term_of(server) > term;
-            let asked = poll(ms(1), ms(700), || is_in_later_term(candidate));
-            fixture.cluster.set_long_reordering(false);
-            labrt::sleep(ms(2));
-
-            // That server gets the log from the old leader, which then tries to commit with it.
-            // Finally the candidate asks for the last vote that it needs.
-            if asked && is_in_later_term(emptied) {
-                restart_with_empty_disk(fixture, emptied);
-                fixture.allow_requests(leader, emptied);
-                labrt::sleep(ms(150));
-                fixture.block_requests(leader, voter);
-                let _ = fixture.start(leader, &random_command());
-                labrt::sleep(ms(10));
-                fixture.allow_requests(candidate, voter);
-                labrt::sleep(ms(500));
-            }
-            fixture.set_clock_rate(leader, NORMAL_CLOCK);
-            Some(())
-        });
+        fixture.try_scenario(15, lose_disk_while_vote_is_in_flight);
         fixture.finish();
     });
+}
+
+/// Plays the diagram. The network delays the vote at random, so this takes many attempts.
+fn lose_disk_while_vote_is_in_flight(fixture: &Fixture) -> Option<()> {
+    let leader = fixture.leader_now()?;
+    let [follower, voter, emptied, candidate] = fixture.others(leader);
+    let term = fixture.term_if_up(leader)?;
+
+    // The candidate times out, and can ask only the server that will lose its disk.
+    fixture.partition(&[&[leader, follower, voter], &[emptied], &[candidate]]);
+    fixture.allow_requests(candidate, emptied);
+    fixture.set_clock_rate(leader, 4 * NORMAL_CLOCK); // for frequent heartbeats
+    fixture.cluster.set_long_reordering(true); // holds back the vote
+    let is_in_later_term = |server: usize| fixture.term_of(server) > term;
+    let asked = poll(ms(1), ms(700), || is_in_later_term(candidate));
+    fixture.cluster.set_long_reordering(false);
+    labrt::sleep(ms(2)); // for the request to be handled
+
+    // That server gets the log from the old leader, which then tries to commit with it.
+    // Finally the candidate asks for the last vote that it needs.
+    if asked && is_in_later_term(emptied) {
+        restart_with_empty_disk(fixture, emptied);
+        fixture.allow_requests(leader, emptied);
+        labrt::sleep(ms(150)); // for the log to arrive
+        fixture.block_requests(leader, voter);
+        fixture.propose(leader, &random_command());
+        labrt::sleep(ms(10)); // for a wrong commit
+        fixture.allow_requests(candidate, voter);
+        labrt::sleep(ms(500)); // for the election to end
+    }
+    fixture.set_clock_rate(leader, NORMAL_CLOCK);
+    Some(())
 }
 
 /// A wiped server knows least just after its restart, so about a quarter of the random schedules

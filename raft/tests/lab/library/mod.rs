@@ -14,11 +14,11 @@ use raft::consensus::Rules;
 use tester::ClusterOptions;
 
 use crate::harness::Fixture;
+use crate::servers::Snapshots;
 
 /// Starts servers with this tuning, whose services take no snapshots.
 fn start_tuned(title: &str, servers: usize, tuning: Tuning) -> Fixture {
-    let snapshots = false;
-    Fixture::with_options(title, ClusterOptions::new(servers).tuning(tuning), servers, snapshots)
+    Fixture::with_options(title, ClusterOptions::new(servers).tuning(tuning), Snapshots::Off)
 }
 
 /// Starts servers with pre-vote and check-quorum, whatever `LAB_RULES` selects.

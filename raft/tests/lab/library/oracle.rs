@@ -1,6 +1,6 @@
 //! Tests of the oracle, which checks availability and the use of resources. It must find the
 //! weaknesses of the paper's plain rules, and must report nothing for the usual rules in hours of
-//! virtual time.
+//! virtual time. The usual rules add pre-vote and check-quorum to those of the Raft paper.
 
 use std::time::Duration;
 
@@ -70,6 +70,7 @@ fn run_with_lasting_faults(time: Duration) {
                     up_to_us: 200_000,
                 }),
             ],
+            // The rest, such as the clients, is that of a schedule with seed 1 and five servers.
             ..Lasting::DeafServer.schedule(1, &[5])
         };
         run_schedule(&schedule, Some(limit));

@@ -4,14 +4,14 @@
 //! Two extensions keep that number low. With *pre-vote*, a server asks whether it could win before
 //! it enters a new term. With *check-quorum*, a leader steps down if no majority answers it.
 //!
-//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `cut`
-//! and `join` disconnect and reconnect a server, `split` partitions the network, and `attempts`
-//! repeats a scenario, which may give up by returning `None`. Server numbers wrap around.
+//! A scenario returns `None` if it cannot set up its situation, which is not a failure. After each
+//! attempt, `try_scenario` restores the links and checks that all servers can still commit. Server
+//! numbers wrap around, so `leader + 1` is always another server.
 
 use tester::lab_test;
 
 use super::start_with_pre_vote;
-use crate::harness::{ms, random_command};
+use crate::harness::{holds_within, ms, random_command, secs};
 
 /// A server that receives no requests cannot know that there is a leader. Its requests for
 /// pre-votes must change nothing, even once it receives requests again, because the others still
@@ -27,11 +27,11 @@ fn a_server_that_hears_nobody_deposes_nobody() {
         let before = fixture.peers.state(leader);
 
         // One follower gets no requests for many election timeouts, but can still send its own.
-        let deaf = (leader + 1) % 3;
+        let deaf = fixture.next_server(leader);
         for other in (0..3).filter(|&other| other != deaf) {
             fixture.block_requests(other, deaf);
         }
-        labrt::sleep(ms(5000));
+        labrt::sleep(secs(5));
         fixture.heal();
         labrt::sleep(ms(500));
 
@@ -54,9 +54,9 @@ fn a_returning_server_costs_no_election() {
         let before = fixture.peers.state(leader);
 
         for away in [leader + 1, leader + 2] {
-            fixture.cut(away);
+            fixture.disconnect(away);
             labrt::sleep(ms(if labrt::is_simulated() { 20_000 } else { 2000 }));
-            fixture.join(away);
+            fixture.reconnect(away);
             fixture.commit_on_all();
         }
 
@@ -77,19 +77,19 @@ fn a_leader_without_a_majority_steps_down() {
         let leader = fixture.leader();
 
         // One follower remains. The longest election timeout is 600 ms.
-        for offset in 1..=3 {
-            fixture.cut(leader + offset);
+        for follower in fixture.others::<3>(leader) {
+            fixture.disconnect(follower);
         }
         labrt::sleep(ms(1200));
         assert!(
-            fixture.peers.state(leader).is_some_and(|(_, leads)| !leads),
+            fixture.is_up(leader) && !fixture.is_leader(leader),
             "S{leader} still leads 1.2 s after it has lost its majority (check-quorum)"
         );
 
-        for offset in 1..=3 {
-            fixture.join(leader + offset);
+        for follower in fixture.others::<3>(leader) {
+            fixture.reconnect(follower);
         }
-        fixture.leader();
+        fixture.expect_leader();
         fixture.finish();
     });
 }
@@ -108,20 +108,19 @@ fn a_rival_that_cannot_win_holds_up_nobody() {
         let rival = 0;
         let up_to_date = 1;
         let behind = 2;
-        fixture.cut(behind);
+        fixture.disconnect(behind);
         fixture.commit_on_majority();
 
         // The rival's requests keep arriving, but it never learns the result.
-        fixture.split(&[&[rival], &[up_to_date], &[behind]]);
-        fixture.lose_answers(rival, up_to_date);
-        fixture.join(behind);
+        fixture.partition(&[&[rival], &[up_to_date], &[behind]]);
+        fixture.drop_replies(rival, up_to_date);
+        fixture.reconnect(behind);
         labrt::sleep(ms(1500)); // nobody leads any more
 
         // The third server would vote for any up-to-date server that asks.
         fixture.allow_requests(up_to_date, behind);
-        let leads = || fixture.is_leader(up_to_date);
         assert!(
-            fixture.within_secs(3, leads).is_some(),
+            holds_within(secs(3), || fixture.is_leader(up_to_date)),
             "S{up_to_date} is not elected within 3 s, although it reaches S{behind}, whose log is \
              older\n\
              hint: does it give way again and again to S{rival}, which cannot win? Or has the old \
@@ -137,20 +136,20 @@ fn a_rival_that_cannot_win_holds_up_nobody() {
 fn an_answer_to_a_pre_vote_brings_the_later_term() {
     lab_test!(|| {
         let fixture = start_with_pre_vote("Test: a later term against a longer log", 3);
-        fixture.attempts(2, |fixture| {
+        fixture.try_scenario(2, |fixture| {
             let longer_log = fixture.leader();
             let [later_term, gone] = fixture.others(longer_log);
 
             // The old leader gets the longer log, and its successor the later term.
-            fixture.split(&[&[longer_log], &[later_term, gone]]);
-            fixture.start(longer_log, &random_command())?;
+            fixture.partition(&[&[longer_log], &[later_term, gone]]);
+            fixture.propose(longer_log, &random_command())?;
             fixture.elect(later_term, &[later_term, gone])?;
             fixture.isolate_all();
-            labrt::sleep(ms(1000)); // nobody leads any more
+            labrt::sleep(secs(1)); // nobody leads any more
 
-            fixture.split(&[&[longer_log, later_term], &[gone]]);
+            fixture.partition(&[&[longer_log, later_term], &[gone]]);
             assert!(
-                fixture.within_secs(3, || fixture.leader_now().is_some()).is_some(),
+                holds_within(secs(3), || fixture.leader_now().is_some()),
                 "no leader within 3 s, although S{longer_log} and S{later_term} are connected\n\
                  hint: does S{longer_log} enter the later term of the answers to its pre-votes \
                  (Figure 2, All Servers)?"

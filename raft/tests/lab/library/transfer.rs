@@ -3,8 +3,7 @@
 //! The leader stops accepting proposals, brings the target's log up to date, and sends it a
 //! TimeoutNow request, which makes it start an election immediately.
 //!
-//! In the fixture (`harness.rs`), `start` proposes a command at one server without waiting, `cut`
-//! and `join` disconnect and reconnect a server, and `down` shuts a server down.
+//! Server numbers wrap around, so `leader + 1` is always another server.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,6 +16,7 @@ use tester::{OnNode, assert_eq, lab_test};
 
 use super::start_with_pre_vote;
 use crate::harness::{Fixture, heartbeats, ms, random_command, slow_link};
+use crate::servers::Peers;
 
 /// The longest election timeout, after which a leader gives up a transfer.
 const TRANSFER_TIMEOUT: Duration = ms(600);
@@ -50,7 +50,7 @@ fn leadership_moves_to_the_server_that_is_named() {
             assert!(took < MAX_HANDOVER_TIME, "the transfer took {took:?}");
 
             // The roles have changed by the time that the call returns.
-            assert!(fixture.start(target, &random_command()).is_some(), "{target} leads");
+            assert!(fixture.propose(target, &random_command()).is_some(), "{target} leads");
             assert_eq!(raft.propose("late"), Err(ProposeError::NotLeader));
             fixture.commit_on_all();
         }
@@ -66,8 +66,8 @@ fn a_transfer_to_a_server_that_is_cut_off_ends() {
         let fixture = Fixture::reliable("Test: leadership transfer to a server that is cut off", 3);
         fixture.commit_on_all();
         let leader = fixture.leader();
-        let target = (leader + 1) % 3;
-        fixture.cut(target);
+        let target = fixture.next_server(leader);
+        fixture.disconnect(target);
         let raft = fixture.peers.raft(leader).expect("it leads");
 
         // While the transfer is in progress, the leader rejects proposals.
@@ -93,7 +93,7 @@ fn a_transfer_to_a_server_that_is_cut_off_ends() {
         );
 
         fixture.commit_without_retry(&random_command(), 2);
-        fixture.join(target);
+        fixture.reconnect(target);
         fixture.finish();
     });
 }
@@ -107,7 +107,7 @@ fn a_lost_request_to_take_over_is_repeated() {
         fixture.commit_on_all();
         let leader = fixture.leader();
         let raft = fixture.peers.raft(leader).expect("it leads");
-        let target = (leader + 1) % 3;
+        let target = fixture.next_server(leader);
 
         // The link is cut only while the first request is sent.
         fixture.block_requests(leader, target);
@@ -131,16 +131,16 @@ fn a_target_that_lags_gets_the_log_first() {
         for lag in [1, 1, 1, 20] {
             fixture.commit_on_all();
             let leader = fixture.leader();
-            let target = (leader + 1) % 3;
-            fixture.cut(target);
+            let target = fixture.next_server(leader);
+            fixture.disconnect(target);
             for _ in 0..lag {
                 fixture.commit_on_majority();
             }
-            fixture.join(target);
+            fixture.reconnect(target);
 
             // The target must win the very next term.
-            let (term, _) = fixture.peers.state(leader).expect("the server is running");
-            let raft = fixture.peers.raft(leader).expect("the server is running");
+            let term = fixture.term_if_up(leader).expect("the server is running");
+            let raft = fixture.raft(leader);
             let result = transfer_to(&raft, target);
             assert_eq!(result, Ok(()), "the transfer to S{target}, which lacks {lag} entries");
             assert_eq!(
@@ -167,11 +167,11 @@ fn a_target_that_learns_of_it_late_does_not_win() {
         for _ in 0..3 {
             fixture.commit_on_all();
             let leader = fixture.leader();
-            let target = (leader + 1) % 3;
+            let target = fixture.next_server(leader);
 
             // The request takes longer than the leader waits for the transfer.
             fixture.set_link(leader, target, slow_link(TRANSFER_TIMEOUT + ms(300)));
-            let raft = fixture.peers.raft(leader).expect("the server is running");
+            let raft = fixture.raft(leader);
             assert!(
                 transfer_to(&raft, target).is_err(),
                 "S{target} has deposed a live leader before it was asked to take over (§4.2.3, \
@@ -184,7 +184,8 @@ fn a_target_that_learns_of_it_late_does_not_win() {
             labrt::sleep(ms(600)); // for the request to arrive, and the election to end
             fixture.set_link(leader, target, LinkFaults::default());
             fixture.commit_on_all();
-            assert_eq!(fixture.wait(index, 3, None), Some(command), "the entry at {index}");
+            fixture.wait_until_applied(index, 3);
+            assert_eq!(fixture.applied_command(index), Some(command), "the entry at {index}");
         }
         fixture.finish();
     });
@@ -202,14 +203,10 @@ fn a_transfer_without_a_target_chooses_a_server_that_answers() {
             fixture.commit_on_all();
             let leader = fixture.leader();
             let dead = (leader + offset) % 3;
-            fixture.down(dead);
+            fixture.shut_down(dead);
             labrt::sleep(heartbeats(5)); // for the leader to notice the silence
 
-            let result = fixture
-                .peers
-                .raft(leader)
-                .expect("the server is running")
-                .call(|raft| raft.transfer_leadership(None));
+            let result = fixture.raft(leader).call(|raft| raft.transfer_leadership(None));
             assert_eq!(result, Ok(()), "a transfer to any server, while S{dead} is down");
             fixture.finish();
         }
@@ -227,11 +224,11 @@ fn a_polite_shutdown_hands_over_first() {
             let leader = fixture.leader();
             let started_at = labrt::now();
             fixture.peers.raft(leader).expect("it leads").call(Raft::shutdown);
-            fixture.down(leader);
+            fixture.shut_down(leader);
 
             // Another server must accept a command without any waiting.
             let leads = |server| {
-                fixture.is_up(server) && fixture.start(server, &random_command()).is_some()
+                fixture.is_up(server) && fixture.propose(server, &random_command()).is_some()
             };
             assert!((0..5).any(leads), "nobody has taken over");
             let took = started_at.elapsed();
@@ -254,31 +251,19 @@ fn one_leader_in_a_term_at_any_moment() {
         let fixture = Fixture::reliable("Test: asking for the leader during transfers", 3);
         fixture.commit_on_all();
 
-        // Each observer polls one server, and records the terms that it claims to lead.
-        let leaders: Arc<Mutex<BTreeMap<u64, usize>>> = Arc::default();
-        let should_stop = Arc::new(Mutex::new(false));
-        let spawn_observer = |server: usize| {
+        let watch = Arc::new(LeaderWatch::default());
+        let mut observers = Vec::new();
+        for server in [0, 1, 2].repeat(OBSERVERS_PER_SERVER) {
             let peers = Arc::clone(&fixture.peers);
-            let leaders = Arc::clone(&leaders);
-            let should_stop = Arc::clone(&should_stop);
-            tester::spawn(move || {
-                while !*should_stop.lock() {
-                    if let Some((term, true)) = peers.state(server) {
-                        let leader = *leaders.lock().entry(term).or_insert(server);
-                        assert_eq!(leader, server, "term {term} has two leaders");
-                    }
-                    labrt::sleep(ms(1));
-                }
-            })
-        };
-        let observers: Vec<_> =
-            (0..3 * OBSERVERS_PER_SERVER).map(|number| spawn_observer(number % 3)).collect();
+            let watch = Arc::clone(&watch);
+            observers.push(tester::spawn(move || watch.observe(&peers, server)));
+        }
 
         // Pass the leadership round in a circle.
         let mut leader = fixture.leader();
         for _ in 0..30 {
-            let target = (leader + 1) % 3;
-            let raft = fixture.peers.raft(leader).expect("the server is running");
+            let target = fixture.next_server(leader);
+            let raft = fixture.raft(leader);
             // There may have been an election in the meantime.
             match transfer_to(&raft, target) {
                 Ok(()) => leader = target,
@@ -286,10 +271,30 @@ fn one_leader_in_a_term_at_any_moment() {
             }
         }
 
-        *should_stop.lock() = true;
+        *watch.should_stop.lock() = true;
         for task in observers {
             task.join().unwrap();
         }
         fixture.finish();
     });
+}
+
+/// What the tasks that observe the servers' roles share.
+#[derive(Default)]
+struct LeaderWatch {
+    leader_by_term: Mutex<BTreeMap<u64, usize>>,
+    should_stop: Mutex<bool>,
+}
+
+impl LeaderWatch {
+    /// Polls one server, and fails if it claims a term that another server has claimed.
+    fn observe(&self, peers: &Peers, server: usize) {
+        while !*self.should_stop.lock() {
+            if let Some((term, true)) = peers.state(server) {
+                let leader = *self.leader_by_term.lock().entry(term).or_insert(server);
+                assert_eq!(leader, server, "term {term} has two leaders");
+            }
+            labrt::sleep(ms(1));
+        }
+    }
 }

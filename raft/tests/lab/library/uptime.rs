@@ -8,7 +8,7 @@ use tester::{Cluster, ClusterOptions, TestOptions, lab_test};
 
 use super::start_tuned;
 use crate::harness::Fixture;
-use crate::servers::Peers;
+use crate::servers::{Peers, Snapshots};
 
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 
@@ -22,8 +22,9 @@ fn elections_go_on_after_ten_years() {
     let options = TestOptions::default().time_limit(11 * YEAR);
     lab_test!(options, || {
         tester::require_simulator("let years pass");
-        let snapshots = false;
-        let peers = Peers::new(3, snapshots);
+
+        // The fixture's constructors would also make lost calls slow, so it is built by hand.
+        let peers = Peers::new(3, Snapshots::Off);
         let starter = Arc::clone(&peers);
         let options = ClusterOptions::new(3).time_limit(11 * YEAR);
         let cluster = Cluster::new(options, move |setup| starter.start(setup));
@@ -37,9 +38,9 @@ fn elections_go_on_after_ten_years() {
 
             // The election timers must still expire when the leader is gone.
             let leader = fixture.leader();
-            fixture.cut(leader);
+            fixture.disconnect(leader);
             fixture.commit_on_majority();
-            fixture.join(leader);
+            fixture.reconnect(leader);
             fixture.commit_on_all();
         }
         fixture.finish();
@@ -50,7 +51,7 @@ fn elections_go_on_after_ten_years() {
 fn freeze_servers(fixture: &Fixture, duration: Duration) {
     let mut tasks = Vec::new();
     for server in 0..fixture.n {
-        let raft = fixture.peers.raft(server).expect("the server is running");
+        let raft = fixture.raft(server);
         tasks.push(tester::spawn(move || {
             raft.call(|raft| raft.inspect(|_| labrt::sleep(duration)))
         }));

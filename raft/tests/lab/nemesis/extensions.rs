@@ -4,14 +4,14 @@
 //! The parent module runs the clients and checks the result. Its *oracle* also limits how long
 //! clients may wait during the faults, but only in the tests that pass it budgets.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
 use raft::ServerId;
-use tester::nemesis::{self, Lasting, Limits, Schedule, Target};
+use tester::nemesis::{self, Lasting, Limits, Target};
 use tester::oracle::Budgets;
 use tester::{Cluster, lab_test};
 
-use super::{Prepare, RunOptions, run, run_schedule};
+use super::{Context, Prepare, RunOptions, run, run_schedule};
 use crate::harness::ms;
 use crate::servers::Peers;
 
@@ -26,7 +26,9 @@ fn nemesis_emptied_disk_raft() {
     lab_test!(|| {
         let schedule = nemesis::schedule(&Limits::default().empty_disks(true));
         let mut tuning = schedule.tuning();
-        tuning.rules.pre_vote &= !schedule.seed.is_multiple_of(4);
+        if schedule.seed.is_multiple_of(4) {
+            tuning.rules.pre_vote = false;
+        }
         let options = RunOptions { disturb: Some(transfer_to_restarted), ..RunOptions::default() };
         run(&schedule, tuning, options);
     });
@@ -79,7 +81,7 @@ fn nemesis_slow_disks_raft() {
 
 /// Asks a random server to transfer its leadership to a random target, several times a second,
 /// until `stop` is set.
-fn transfer_at_random(cluster: &Cluster, peers: &Peers, _: &Schedule, stop: &AtomicBool) {
+fn transfer_at_random(Context { cluster, peers, stop, .. }: &Context) {
     while !stop.load(Ordering::SeqCst) {
         labrt::sleep(ms(labrt::random_range(30..500)));
         let leader = labrt::random_range(0..cluster.n());
@@ -88,7 +90,7 @@ fn transfer_at_random(cluster: &Cluster, peers: &Peers, _: &Schedule, stop: &Ato
 }
 
 /// Asks for a transfer to each server that has just restarted, before its first heartbeat.
-fn transfer_to_restarted(cluster: &Cluster, peers: &Peers, schedule: &Schedule, _: &AtomicBool) {
+fn transfer_to_restarted(Context { cluster, peers, schedule, .. }: &Context) {
     let start = labrt::now();
     for (restarted_at, restarted) in schedule.restarts() {
         labrt::sleep_until(start + restarted_at + ms(1));
@@ -109,7 +111,8 @@ fn request_transfer(cluster: &Cluster, peers: &Peers, leader: usize, target: usi
     });
 }
 
-/// Defines tests under a fault that lasts for the whole run. Raft must continue to commit.
+/// Defines tests of three or five servers under a fault that lasts for the whole run. Raft must
+/// continue to commit. The variants of [`Lasting`] describe the faults.
 macro_rules! lasting {
     ($($name:ident: $kind:ident,)*) => {$(
         #[test]

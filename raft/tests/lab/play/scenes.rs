@@ -59,6 +59,8 @@ fn states_at(changes: &[StateChange], at_ms: u64) -> Vec<State> {
 
 /// A scene of 5 s, in which servers 3 and 4 are cut off for 2 s.
 const LOST_ELECTION: &str = include_str!("../scenes/1-lose-an-election.json");
+
+// These values follow from the scene's file.
 const FAULT_BEGINS_MS: u64 = 1500;
 const JUST_BEFORE_END_MS: u64 = 4990;
 const MINORITY: [u32; 2] = [3, 4];
@@ -85,7 +87,7 @@ fn check_minority_loses(scene: &str, fault_ms: u64) {
 
     // By the end of the fault, the minority is several terms ahead.
     let before = states_at(&changes, FAULT_BEGINS_MS + fault_ms - 1);
-    let majority_term = before[0].term;
+    let majority_term = before[0].term; // server 0 is in the majority
     let minority_terms = MINORITY.map(|server| before[server as usize].term);
     assert!(minority_terms.iter().all(|&term| term > majority_term + 1), "{before:?}");
 
