@@ -26,7 +26,7 @@ ROOT = HERE.parents[2]
 KINDS = SAFETY, PANIC, FIGURE_2, BUDGET = "safety", "panic", "Figure 2", "budget"
 
 # The service of the tests, which checks the commands and snapshots that Raft delivers.
-SERVICE = "raft/tests/lab/servers.rs"
+SERVICE = ("raft/tests/lab/servers.rs", "raft/tests/lab/servers/")
 
 # Checks of the course's limits for RPCs, bytes and time.
 OVER_BUDGET = re.compile(r"too many|too large|at most \d|are allowed|requests can be answered")
