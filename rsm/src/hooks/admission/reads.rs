@@ -1,41 +1,68 @@
 //! Admission control for reads without a log entry. Unlike a request in the log, a read can still
 //! be refused when its turn comes, so there is no limit on how many may wait.
+//!
+//! Reads and writes take turns on one machine, so a flood of reads could stop the writes. A read is
+//! therefore refused once it has waited behind other reads for a third of the server's timeout.
+//! After one expensive read, that rule alone would refuse all the others together, and leave the
+//! machine idle until their clerks retry. So the last few reads may wait for a whole timeout.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use labrpc::{Method, Responder};
 
+use super::meter::Meter;
 use crate::shared::Shared;
 use crate::{Rsm, StateMachine};
 
-/// Returns the function that runs `read` when it is the turn of a read that has just arrived.
-///
-/// That function returns `None` instead once the read has waited behind other reads for a third of
-/// the timeout, so that reads cannot stop the writes. But after one expensive read, that would
-/// refuse all the others together, and the machine would be idle until their clerks are back. So
-/// the last few may wait for a whole timeout.
+/// Records the arrival of a read, and returns the function to call when its turn comes. That
+/// function runs `read`, or returns `None` if the read is refused.
 pub(crate) fn prepare_read<M: StateMachine, R, F: FnOnce(&M) -> R>(
     shared: &Shared<M>,
     read: F,
 ) -> impl FnOnce(&Shared<M>, &M) -> Option<R> + use<M, R, F> {
-    let meter = &shared.hooks.admission.meter;
-    let timeout = shared.timeout();
-    let confirmation_time = shared.raft.confirmation_time();
-    // The total time of the reads before this one, and of those that run while it is confirmed.
-    let read_time_at_start = meter.total_read_time() + confirmation_time;
-    // How long a refused clerk needs for a round trip, a pause and another confirmation.
-    let retry_time = 2 * confirmation_time + timeout / 4;
-    let read_number = meter.count_read();
-
+    let waiting = WaitingRead::arrive(shared);
     move |shared, machine| {
         let meter = &shared.hooks.admission.meter;
-        let waited = meter.total_read_time().saturating_sub(read_time_at_start);
-        let is_among_last = || meter.work_after_read(read_number) < retry_time;
-        let may_run = waited <= timeout / 3 || (waited <= timeout && is_among_last());
-        if !may_run {
+        if !waiting.may_run(meter) {
             return None;
         }
         Some(meter.time_read(|| read(machine)))
+    }
+}
+
+/// A read that waits for Raft to confirm this server's leadership, and then for the machine.
+struct WaitingRead {
+    /// Reads are numbered in their order of arrival.
+    number: u64,
+    timeout: Duration,
+    /// The time that the machine had spent on all reads when this one arrived, plus the time of a
+    /// confirmation. Only what it spends beyond that has delayed this read.
+    read_time_at_start: Duration,
+    /// How long a refused clerk needs for a round trip, a pause and another confirmation.
+    retry_time: Duration,
+}
+
+impl WaitingRead {
+    fn arrive<M: StateMachine>(shared: &Shared<M>) -> WaitingRead {
+        let meter = &shared.hooks.admission.meter;
+        let timeout = shared.timeout();
+        let confirmation_time = shared.raft.confirmation_time();
+        WaitingRead {
+            timeout,
+            read_time_at_start: meter.total_read_time() + confirmation_time,
+            retry_time: 2 * confirmation_time + timeout / 4,
+            number: meter.count_read(),
+        }
+    }
+
+    fn may_run(&self, meter: &Meter) -> bool {
+        let waited = meter.total_read_time().saturating_sub(self.read_time_at_start);
+        if waited <= self.timeout / 3 {
+            return true;
+        }
+        // A late read still runs if the machine would be out of work before its clerk is back.
+        waited <= self.timeout && meter.work_after_read(self.number) < self.retry_time
     }
 }
 
@@ -51,13 +78,9 @@ impl<M: StateMachine> Rsm<M> {
             return caller.respond(&reply);
         }
 
-        // Wait for the lock after all, unless another entry is sure to come.
+        // Without a next entry the response would never be sent, so wait for the lock in that case.
         let next = self.shared.pending.lock().applied.next();
-        let state = self.shared.hooks.admission.state.lock();
-        // A single request proves nothing, because it may have been executed just now.
-        let is_entry_coming = state.admitted.len() + state.queue.len() > 1;
-        drop(state);
-        if !is_entry_coming {
+        if !self.expects_another_entry() {
             return caller.respond(&self.with_machine(read));
         }
 
@@ -67,5 +90,12 @@ impl<M: StateMachine> Rsm<M> {
                 caller.respond(&rsm.with_machine(read));
             }
         });
+    }
+
+    /// Whether clients have a request in progress that is yet to be executed. A single request
+    /// proves nothing, because it may have been executed just now.
+    fn expects_another_entry(&self) -> bool {
+        let state = self.shared.hooks.admission.state.lock();
+        state.admitted.len() + state.queue.len() > 1
     }
 }

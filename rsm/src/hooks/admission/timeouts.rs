@@ -3,11 +3,18 @@
 //! A request that waits too long in the queue is refused, and has no effect. One that waits too
 //! long in the log times out, and may still take effect. Requests have no timers of their own: one
 //! check fails all that are overdue, and schedules the next check.
+//!
+//! | the request is | on a leader, it may wait | on a former leader |
+//! |---|---|---|
+//! | *queued* outside the log | 0.1 to 0.5 timeouts | not at all |
+//! | *admitted* to the log | one timeout | one timeout, but at most [`REQUEST_TIMEOUT`] (1 s) |
+//! | admitted, and the server makes progress | ten timeouts | ten timeouts |
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use labrt::Instant;
+use raft::Index;
 
 use super::{Queued, State};
 use crate::marks::Mark;
@@ -57,9 +64,8 @@ impl<M: StateMachine> Rsm<M> {
         if state.next_check == Some(scheduled) {
             state.next_check = None;
         }
-        self.shared.schedule(state, now);
+        self.shared.unlock_and_schedule(state, now);
 
-        // `schedule` has released the lock, so the callbacks can run.
         for then in timed_out {
             Mark::CallerTimedOut.reach();
             then(Err(SubmitFailure::proposed(SubmitError::TimedOut)));
@@ -103,10 +109,14 @@ impl<M: StateMachine> State<M> {
 
         let shortest_timeout = timeout.min(REQUEST_TIMEOUT);
         // The wait in the queue may be as short as a tenth of the timeout, so check twice as often.
-        let mut check_at = now + shortest_timeout / 20;
-        if self.queue.is_empty() {
-            check_at = check_at.max(self.oldest_admission()? + shortest_timeout);
-        }
+        let earliest = now + shortest_timeout / 20;
+        let check_at = if self.queue.is_empty() {
+            // Nothing is due before the oldest request in the log, and without one, nothing at all.
+            let admitted_at = self.oldest_admission()?;
+            earliest.max(admitted_at + shortest_timeout)
+        } else {
+            earliest
+        };
 
         if self.next_check.is_some_and(|scheduled| scheduled <= check_at) {
             return None;
@@ -125,16 +135,20 @@ impl<M: StateMachine> Shared<M> {
         let limit = if is_leader { timeout } else { timeout.min(REQUEST_TIMEOUT) };
         let oldest_admission = self.hooks.admission.state.lock().oldest_admission();
 
-        // The timeout is meant for a leader that is cut off. If entries are being committed, or the
-        // request waits for an upgrade, an answer is on its way, and a retry would only add work.
-        let is_working = || {
-            self.hooks.admission.meter.latest_entry_began().elapsed() < limit
-                || self.hooks.format.awaits_announcement()
-                || self.raft.inspect(|node| node.last_delivered(node.commit())) > applied
-        };
-        if oldest_admission.is_some_and(|since| since.elapsed() >= limit) && is_working() {
+        // The timeout is meant for a leader that is cut off. On one that is merely slow, an answer
+        // is on its way, and a retry would only add work.
+        let is_overdue = oldest_admission.is_some_and(|since| since.elapsed() >= limit);
+        if is_overdue && self.makes_progress(limit, applied) {
             return TIMEOUTS_WHILE_EXECUTING * timeout;
         }
         limit
+    }
+
+    /// Whether this server has begun an entry within the last `period`, is completing a rolling
+    /// upgrade for which requests wait, or has committed entries after `applied` to execute.
+    fn makes_progress(&self, period: Duration, applied: Index) -> bool {
+        self.hooks.admission.meter.latest_entry_began().elapsed() < period
+            || self.hooks.format.awaits_announcement()
+            || self.raft.inspect(|node| node.last_delivered(node.commit())) > applied
     }
 }
