@@ -57,6 +57,7 @@
 //! event.
 
 mod clerk;
+mod line;
 mod panics;
 mod waiters;
 
@@ -73,10 +74,11 @@ use crate::Rsm;
 use crate::exactly_once::handlers::Hosts;
 use crate::exactly_once::{Answer, Server, Service};
 use crate::sessions::SessionId;
+use line::Waiter;
 #[doc(hidden)] // for the server framework
 pub use panics::is_in_query;
 use panics::run_query;
-use waiters::{Waiter, Waiters};
+use waiters::Waiters;
 
 /// The largest query for which a client can wait, in encoded bytes.
 pub const MAX_WAITING_QUERY_BYTES: usize = 16 << 10;
@@ -221,6 +223,7 @@ fn read_as_leader<H: Hosts, M: Queries, R: 'static>(
             Ok(Some(result)) => on_success(&rsm, caller, result),
             // The read was skipped, because of overload or because the caller has left.
             Ok(None) => caller.refusing(Some(Refusal::Busy)).respond(&Answer::NotLeader),
+            // A new leader must commit an entry before it can confirm the clerk's next attempt.
             Err(ReadError::NothingCommitted) => {
                 rsm.write_first_entry_of_term();
                 caller.respond(&Answer::NotLeader);
