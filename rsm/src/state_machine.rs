@@ -1,4 +1,9 @@
-//! The traits that a service implements.
+//! The two traits that a service implements in order to be replicated.
+//!
+//! [`StateMachine`] executes the requests that Raft has committed. [`Snapshot`] turns the state
+//! into bytes and back, so that Raft can discard old log entries. Most services write only the
+//! first, and get the second by deriving serde's traits. The bytes are then those of [`labgob`],
+//! this project's serialisation format.
 
 use std::any::type_name;
 
@@ -67,39 +72,18 @@ pub trait StateMachine: Snapshot + Send + 'static {
     /// new state are not in memory together.
     fn discard(&mut self) {}
 
-    /// Restores a snapshot from the disk or from the leader. This crate's wrappers around a machine
-    /// override it, because they can recognise the snapshot of an initial state.
-    #[doc(hidden)]
-    fn restore_saved(
-        &mut self,
-        snapshot: &[u8],
-        restoration: crate::hooks::initial_state::Restoration,
-    ) -> Result<(), RestoreError>
-    where
-        Self: Sized,
-    {
-        restoration.replace(self, snapshot)
-    }
-
-    /// The types that the user has written. This crate's wrappers around a machine override it, so
-    /// that error messages don't name the wrapper.
-    #[doc(hidden)]
-    fn user_types() -> crate::hooks::read_back::UserTypes
-    where
-        Self: Sized,
-    {
-        crate::hooks::read_back::UserTypes::of::<Self>()
-    }
-
     /// The version of the machine's behaviour. Increase it when a new build handles an existing
     /// request differently. Until all servers run the new build, `do_op` must still behave as the
     /// old build did: see [`upgraded`](StateMachine::upgraded).
     const VERSION: u32 = 0;
 
-    /// Whether the log records the definitions of requests and state, which rolling upgrades need.
-    /// [`exactly_once`](crate::exactly_once) always does. Without it, you must stop all servers
-    /// before you start a new build. With it, register [`Rsm::services`](crate::Rsm::services), so
-    /// that the members can ask each other about their builds. The default is `VERSION > 0`.
+    /// Whether the machine supports rolling upgrades. If so, the leader *announces* each new
+    /// version, with the definitions of the request and state types, in a log entry. Otherwise, you
+    /// must stop all servers before you start a new build.
+    ///
+    /// The default is `VERSION > 0`, but [`exactly_once`](crate::exactly_once) always announces. If
+    /// this is set, register [`Rsm::services`](crate::Rsm::services), so that the members can ask
+    /// each other about their builds.
     const ANNOUNCES: bool = Self::VERSION > 0;
 
     /// Activates `version`, now that all servers run it or a later one. Every server calls this
@@ -111,10 +95,35 @@ pub trait StateMachine: Snapshot + Send + 'static {
     fn upgraded(&mut self, version: u32) {
         let _ = version;
     }
+
+    /// Internal: restores a snapshot from the disk or from the leader. The wrappers that add
+    /// sessions or a clock to a machine override it. They can tell that a snapshot holds the
+    /// initial state, and then leave the machine alone if it has that state already.
+    #[doc(hidden)]
+    fn restore_saved(
+        &mut self,
+        snapshot: &[u8],
+        restoration: crate::hooks::restoration::Restoration,
+    ) -> Result<(), RestoreError>
+    where
+        Self: Sized,
+    {
+        restoration.replace(self, snapshot)
+    }
+
+    /// Internal: the types to name in error messages. The same wrappers override it, so that a
+    /// message names the type that the user has written, and not the wrapper.
+    #[doc(hidden)]
+    fn user_types() -> crate::hooks::user_types::UserTypes
+    where
+        Self: Sized,
+    {
+        crate::hooks::user_types::UserTypes::of::<Self>()
+    }
 }
 
 /// A state that can be written to bytes and read back. All types with serde's traits implement it
-/// automatically.
+/// automatically. If you implement it by hand, only `snapshot` and `restore` are required.
 pub trait Snapshot {
     /// The whole state, as bytes.
     fn snapshot(&self) -> Vec<u8>;
@@ -133,9 +142,12 @@ pub trait Snapshot {
         0
     }
 
-    /// The definitions of the values that [`snapshot`](Snapshot::snapshot) writes with labgob, in
-    /// order. With the default, an empty list, a snapshot must not change before
-    /// [`StateMachine::upgraded`].
+    /// For rolling upgrades: the definitions of the values that [`snapshot`](Snapshot::snapshot)
+    /// writes with labgob, in order. A *definition* lists the fields and variants of a type, and a
+    /// [`labgob::Fingerprint`] identifies it. Servers compare them to find out what a build adds.
+    ///
+    /// With the default, an empty list, a new build must keep the format of its snapshots until
+    /// [`StateMachine::upgraded`] is called.
     fn definitions() -> Vec<labgob::Description>
     where
         Self: Sized,
@@ -150,24 +162,29 @@ pub trait Snapshot {
         Vec::new()
     }
 
-    /// Like [`snapshot`](Snapshot::snapshot), or [`snapshot_as`](Snapshot::snapshot_as) if `older`
-    /// is given, but returns an error instead of panicking if the state cannot be encoded.
+    /// For rolling upgrades: like [`snapshot`](Snapshot::snapshot), but writes each value with its
+    /// older definition, without the new fields, so that servers of an older build can read it.
+    fn snapshot_as(&self, definitions: &[labgob::Fingerprint]) -> Vec<u8> {
+        let _ = definitions;
+        self.snapshot()
+    }
+
+    /// Internal: the method through which a server takes snapshots. It stands for
+    /// [`snapshot`](Snapshot::snapshot), or for [`snapshot_as`](Snapshot::snapshot_as) if `older`
+    /// is given, but can return an error instead of panicking if the state cannot be encoded.
     #[doc(hidden)]
     fn try_snapshot(
         &self,
         older: Option<&[labgob::Fingerprint]>,
     ) -> Result<Vec<u8>, labgob::Error> {
-        Ok(older.map_or_else(|| self.snapshot(), |definitions| self.snapshot_as(definitions)))
-    }
-
-    /// Like [`snapshot`](Snapshot::snapshot), but writes these older definitions, for servers that
-    /// run an older build.
-    fn snapshot_as(&self, definitions: &[labgob::Fingerprint]) -> Vec<u8> {
-        let _ = definitions;
-        self.snapshot()
+        match older {
+            Some(definitions) => Ok(self.snapshot_as(definitions)),
+            None => Ok(self.snapshot()),
+        }
     }
 }
 
+/// The snapshot of a serde type is a single labgob value: the state itself.
 impl<S: Serialize + DeserializeOwned + 'static> Snapshot for S {
     fn snapshot(&self) -> Vec<u8> {
         labgob::encode_with_limit(self, labgob::NO_LIMIT)
@@ -197,12 +214,13 @@ impl<S: Serialize + DeserializeOwned + 'static> Snapshot for S {
         older: Option<&[labgob::Fingerprint]>,
     ) -> Result<Vec<u8>, labgob::Error> {
         let encode_current = || labgob::encode_with_limit(self, labgob::NO_LIMIT);
+        // The snapshot has one value, so only a list of exactly one definition can describe it.
         let Some([definition]) = older else { return encode_current() };
 
         match labgob::encode_as(self, *definition, labgob::NewFields::Drop, labgob::NO_LIMIT) {
             Ok(snapshot) => Ok(snapshot),
             // The machine has stored a new variant in an old field before the upgrade, which it
-            // must not do.
+            // must not do. Fall back to a snapshot that at least this build can read.
             Err(error) => {
                 let snapshot = encode_current()?;
                 log::error!(target: "rsm", "older builds cannot read the state: {error}");
@@ -212,10 +230,8 @@ impl<S: Serialize + DeserializeOwned + 'static> Snapshot for S {
     }
 
     fn snapshot_as(&self, definitions: &[labgob::Fingerprint]) -> Vec<u8> {
-        self.try_snapshot(Some(definitions)).unwrap_or_else(|error| {
-            let name = type_name::<S>();
-            panic!("{name} cannot be encoded: {error}")
-        })
+        self.try_snapshot(Some(definitions))
+            .unwrap_or_else(|error| panic!("{} cannot be encoded: {error}", type_name::<S>()))
     }
 }
 

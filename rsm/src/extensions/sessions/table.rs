@@ -105,6 +105,11 @@ impl RequestId {
     pub(crate) fn release(self) -> RequestId {
         RequestId { session: self.session, opened: Stamp(u64::MAX), number: 0 }
     }
+
+    /// Whether this id marks a release rather than a request to execute.
+    pub(crate) fn is_release(self) -> bool {
+        self == self.release()
+    }
 }
 
 /// The decision about a request.
@@ -245,6 +250,7 @@ impl<R> Sessions<R> {
     {
         self.advance();
 
+        // Take the session out of its period. Whatever the decision, it then goes into `recent`.
         let RequestId { session, opened, number } = id;
         let last = self.recent.remove(&session).or_else(|| self.older.remove(&session));
         let (admission, last) = match last {
@@ -252,7 +258,8 @@ impl<R> Sessions<R> {
             None if opened < self.known_since || number == 0 => {
                 return Admission::Ended { now: self.now };
             }
-            Some(last) if id == id.release() => {
+            // A release discards the reply, but the number stays, so late copies are recognised.
+            Some(last) if id.is_release() => {
                 (Admission::Ended { now: self.now }, Last { reply: None, ..last })
             }
             Some(last) if number <= last.number => {
@@ -290,7 +297,7 @@ pub struct Client {
     /// The id of the last request.
     last: RequestId,
     /// When the service last confirmed that it knows the session.
-    known: Option<labrt::Instant>,
+    confirmed_at: Option<labrt::Instant>,
 }
 
 /// After a pause of this length, the client renews its session, which costs a round trip. The value
@@ -303,7 +310,7 @@ impl Client {
     pub fn new() -> Client {
         // Two clients have the same session only if they get the same random number out of 2^64.
         let session = SessionId::new(labrt::random_u64());
-        Client { last: RequestId { session, opened: Stamp::ZERO, number: 0 }, known: None }
+        Client { last: RequestId { session, opened: Stamp::ZERO, number: 0 }, confirmed_at: None }
     }
 
     pub(crate) fn session(&self) -> SessionId {
@@ -318,7 +325,7 @@ impl Client {
 
     /// Whether the session must be opened or renewed before the next request.
     pub fn is_stale(&self) -> bool {
-        self.known.is_none_or(|known| known.elapsed() > RENEWAL_AFTER)
+        self.confirmed_at.is_none_or(|time| time.elapsed() > RENEWAL_AFTER)
     }
 
     /// Opens or renews the session. `now` is a time that the service has reported; it may be out of
@@ -335,7 +342,7 @@ impl Client {
 
     /// Records whether the service that answered the last request knows the session.
     pub fn answered(&mut self, known: bool) {
-        self.known = known.then(labrt::now);
+        self.confirmed_at = known.then(labrt::now);
     }
 }
 

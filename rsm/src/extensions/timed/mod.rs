@@ -49,8 +49,8 @@ use labgob::{Description, Fingerprint, NO_LIMIT, RoundTrip};
 
 use crate::exactly_once::handlers::Hosts;
 use crate::exactly_once::{ExactlyOnce, SessionEnded};
-use crate::hooks::initial_state::Restoration;
-use crate::hooks::read_back::UserTypes;
+use crate::hooks::restoration::Restoration;
+use crate::hooks::user_types::UserTypes;
 use crate::queries::Queries;
 use crate::sessions::SESSION_WINDOW;
 use crate::{RestoreError, Snapshot, StateMachine};
@@ -141,12 +141,13 @@ impl<M: Timed> StateMachine for Clocked<M> {
         snapshot: &[u8],
         restoration: Restoration,
     ) -> Result<(), RestoreError> {
-        let service = self.restore_clock(snapshot)?;
+        let service_snapshot = self.restore_clock(snapshot)?;
         if self.clock.has_started() {
-            // Ticks change the state even without requests, so it is not the initial one.
-            return restoration.replace(&mut self.service, service);
+            // The service takes a snapshot without requests for its initial state, and may skip it.
+            // But ticks change the state too, so replace it unconditionally.
+            return restoration.replace(&mut self.service, service_snapshot);
         }
-        self.service.restore_saved(service, restoration)
+        self.service.restore_saved(service_snapshot, restoration)
     }
 
     fn user_types() -> UserTypes {
@@ -165,8 +166,8 @@ impl<M: Timed> Snapshot for Clocked<M> {
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
-        let service = self.restore_clock(snapshot)?;
-        self.service.restore(service)
+        let service_snapshot = self.restore_clock(snapshot)?;
+        self.service.restore(service_snapshot)
     }
 
     fn take_freed_bytes(&mut self) -> usize {
@@ -182,10 +183,14 @@ impl<M: Timed> Snapshot for Clocked<M> {
     }
 
     fn try_snapshot(&self, older: Option<&[Fingerprint]>) -> Result<Vec<u8>, labgob::Error> {
-        // The first definition is that of the clock, and the others belong to the service.
-        let (clock, service) = older.and_then(|older| older.split_at_checked(1)).unzip();
-        let mut bytes = self.service.try_snapshot(service)?;
-        bytes.splice(0..0, self.clock.try_snapshot(clock)?);
+        // During a rolling upgrade, `older` names the type definitions that old servers can read.
+        // The first is that of the clock, and the others belong to the service.
+        let (older_clock, older_service) =
+            older.and_then(|older| older.split_at_checked(1)).unzip();
+
+        // Insert the clock in place, because a second copy of the state could be large.
+        let mut bytes = self.service.try_snapshot(older_service)?;
+        bytes.splice(0..0, self.clock.try_snapshot(older_clock)?);
         Ok(bytes)
     }
 

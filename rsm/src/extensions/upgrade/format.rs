@@ -3,6 +3,10 @@
 //!
 //! A *release* is the version of a machine together with the definitions of its data, and an
 //! *announcement* is the log entry that activates one (see the [parent module](super)).
+//!
+//! A starting server calls [`Format::restore`], [`Format::postpone_error`] and [`Format::check`],
+//! in this order. It then calls [`Format::decode`] for each committed request, and
+//! [`Format::layout`] for each snapshot that it takes.
 
 use std::any::type_name;
 use std::marker::PhantomData;
@@ -14,7 +18,7 @@ use raft::Command;
 
 use super::group::{Layout, Releases};
 use super::release::{Announcement, CanExecute, Incompatible};
-use crate::hooks::initial_state::{Occasion, Restoration};
+use crate::hooks::restoration::{Occasion, Restoration};
 use crate::operation::Operation;
 use crate::reader::guarded;
 use crate::state_machine::{RestoreError, StateMachine};
@@ -85,7 +89,7 @@ impl<M: StateMachine> Format<M> {
     pub(crate) fn serve(&self, service: Service) -> Service {
         let Some(releases) = self.releases().cloned() else { return service };
         service.method::<CanExecute>(move |release| match releases.own.check(&release) {
-            Ok(()) => Ok(releases.group.lock().state()),
+            Ok(()) => Ok(releases.group.lock().state_fingerprints()),
             Err(Incompatible::Newer(reason) | Incompatible::Changed(reason)) => {
                 Err(format!("its build has version {}: {reason}", releases.own.version))
             }
@@ -99,18 +103,19 @@ impl<M: StateMachine> Format<M> {
         restored: Result<(), RestoreError>,
     ) -> Result<(), RestoreError> {
         let Some(releases) = self.releases() else { return restored };
-        releases.group.lock().unreadable = restored.err();
+        releases.group.lock().snapshot_error = restored.err();
         Ok(())
     }
 
     /// Checks that this build can execute the log of a server that is about to start.
     pub(crate) fn check(&self, log: &mut dyn Iterator<Item = &Command>) -> Result<(), String> {
         if let Some(releases) = self.releases() {
-            let unreadable = releases.group.lock().unreadable.take();
-            return releases.check_log::<M>(log, unreadable);
+            let snapshot_error = releases.group.lock().snapshot_error.take();
+            return releases.check_log::<M>(log, snapshot_error);
         }
 
         for command in log {
+            // Decoding runs the user's code, so `guarded` turns a panic into an error.
             let decoded = guarded(|| Operation::<M::Request>::decode(command).map(drop));
             decoded.flatten().map_err(|why| {
                 format!(

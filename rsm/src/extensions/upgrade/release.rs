@@ -1,5 +1,9 @@
-//! A release, and the messages that carry one. Don't rename these types or their fields, because
-//! the names determine fingerprints in stored logs and snapshots.
+//! A release of a service, and the two messages that carry one during a rolling upgrade: the leader
+//! asks each member [`CanExecute`], and then appends an [`Announcement`] to the log.
+//!
+//! A [`Description`] spells out the definition of a type, and its [`Fingerprint`] identifies that
+//! definition in stored logs and snapshots. Names are part of it, so don't rename these types or
+//! their fields.
 
 use labgob::{Change, Description, Fingerprint, NO_LIMIT};
 use labrpc::Method;
@@ -26,8 +30,8 @@ impl Release {
         Release { version: M::VERSION, requests, state: M::definitions() }
     }
 
-    /// The definitions of the values in a snapshot.
-    pub(super) fn state(&self) -> Vec<Fingerprint> {
+    /// The fingerprints of the values in a snapshot, in order.
+    pub(super) fn state_fingerprints(&self) -> Vec<Fingerprint> {
         self.state.iter().map(|description| description.fingerprint).collect()
     }
 
@@ -35,7 +39,7 @@ impl Release {
     pub(super) fn is_same_as(&self, other: &Release) -> bool {
         self.version == other.version
             && self.requests.fingerprint == other.requests.fingerprint
-            && self.state() == other.state()
+            && self.state_fingerprints() == other.state_fingerprints()
     }
 
     /// Checks that a server built for this release can execute the release `other`.
@@ -81,8 +85,9 @@ impl From<Change> for Incompatible {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Announcement {
     pub(super) release: Release,
-    /// The definitions of the state before this entry. Empty if no server has a snapshot with other
-    /// ones, or if the entry repeats the group's release.
+    /// The definitions of the state before this entry. Every server resets the fields that they
+    /// lack. The list is empty, and nothing is reset, if no server has a snapshot with other
+    /// definitions, or if the entry repeats the group's release.
     pub(super) before: Vec<Fingerprint>,
 }
 

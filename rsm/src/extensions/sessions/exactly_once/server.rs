@@ -62,7 +62,8 @@ impl<M: Service> Server<M> {
         Ok(state.machine)
     }
 
-    /// [`Rsm::replay`] for this kind of server.
+    /// Turns a backup into the first snapshot of a new group: executes the log on `disk`, and then
+    /// applies `change` to the machine. See [`Rsm::replay`].
     #[doc(hidden)]
     pub fn replay(
         disk: labrt::Persister,
@@ -82,7 +83,8 @@ impl<M: Service> Server<M> {
     /// The service with the methods `Open` and `Call`.
     pub(crate) fn calls(&self) -> labrpc::Service {
         handlers::service(&self.rsm, |rsm, request, then| {
-            rsm.submit_in_any_order(None, request, then)
+            let timeout = None; // admission control times out the requests of clients
+            rsm.submit_in_any_order(timeout, request, then)
         })
     }
 

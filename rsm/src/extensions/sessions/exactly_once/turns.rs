@@ -67,7 +67,22 @@ impl Queue {
         self.set_aside.pop_last().map(|(_, last)| last)
     }
 
-    /// Learns from a call that had to wait, and whose turn ends now.
+    /// Removes the call `number`. Returns `None` if it is not waiting, because it has a turn.
+    fn remove(&mut self, number: u64) -> Option<Waiter> {
+        self.waiting.remove(&number).or_else(|| self.set_aside.remove(&number))
+    }
+
+    /// Ends a turn. Returns the call that gets it next, or frees it if no call waits.
+    fn pass_turn(&mut self) -> Option<Waiter> {
+        let next = self.pop();
+        if next.is_none() {
+            self.taken -= 1;
+        }
+        next
+    }
+
+    /// Updates `time_needed` from a call that had to wait, and whose turn ends now. A timeout shows
+    /// that calls need more time than this one had, and any other end that its time is enough.
     fn record_turn(&mut self, began: Instant, deadline: Instant) {
         let now = labrt::now();
         let estimate = 2 * (now - began);
@@ -150,14 +165,9 @@ impl Drop for Turn<'_> {
             queue.record_turn(began, self.deadline);
         }
 
-        // A call that is no longer in the queue has a turn, which it passes on or gives back.
-        let own_place =
-            queue.waiting.remove(&self.number).or_else(|| queue.set_aside.remove(&self.number));
+        let own_place = queue.remove(self.number);
         let had_turn = own_place.is_none();
-        let next = if had_turn { queue.pop() } else { None };
-        if had_turn && next.is_none() {
-            queue.taken -= 1;
-        }
+        let next = if had_turn { queue.pass_turn() } else { None };
         if queue.len() == 0 {
             queue.time_needed = Duration::ZERO;
         }

@@ -4,7 +4,9 @@
 //! expires. `request_id(session, opened, number)` identifies a request: `opened` is the time at
 //! which its client last opened or renewed the session, and all copies have the same `number`.
 
-use super::*;
+use std::collections::BTreeSet;
+
+use super::{Admission, Last, RequestId, SessionId, Sessions, Stamp};
 
 fn request_id(session: u64, opened: Stamp, number: u64) -> RequestId {
     RequestId { session: SessionId::new(session), opened, number }
@@ -87,7 +89,7 @@ fn no_copy_is_executed_twice_however_late() {
             (0..CLIENTS).map(|session| request_id(session, Stamp::ZERO, 1)).collect();
         let mut newest_session = 100; // above the ids with which the clients begin
         let mut sent: Vec<RequestId> = Vec::new();
-        let mut executed = std::collections::BTreeSet::new();
+        let mut executed = BTreeSet::new();
 
         for _ in 0..3_000 {
             // Deliver a client's next request, or a late copy of any earlier one.
@@ -98,27 +100,39 @@ fn no_copy_is_executed_twice_however_late() {
             if admission == Admission::Execute {
                 assert!(executed.insert((id.session, id.number)), "{id:?} twice");
             }
-            if !is_new {
-                continue;
-            }
-            sent.push(id);
-
-            // A rejected client either opens a new session or renews the old one.
-            if let Admission::Ended { now } = admission
-                && random.below(2) == 0
-            {
-                newest_session += 1;
-                *next_id = request_id(newest_session, now, 1);
-                continue;
-            }
-            next_id.number += 1;
-            if matches!(admission, Admission::Ended { .. }) || random.below(4) == 0 {
-                // The client asked for the time a few writes ago.
-                let age = random.below(window).min(sessions.now.0);
-                next_id.opened = next_id.opened.max(Stamp(sessions.now.0 - age));
+            if is_new {
+                sent.push(id);
+                *next_id = id_after(id, admission, &sessions, &mut newest_session, &mut random);
             }
         }
     }
+}
+
+/// The id of a client's next request, after the table has decided on its request `last`. A rejected
+/// client either opens a new session or renews the old one, and other clients renew now and then.
+fn id_after(
+    last: RequestId,
+    admission: Admission,
+    sessions: &Sessions,
+    newest_session: &mut u64,
+    random: &mut Random,
+) -> RequestId {
+    let next = RequestId { number: last.number + 1, ..last };
+    if let Admission::Ended { now } = admission {
+        let opens_new_session = random.below(2) == 0;
+        if opens_new_session {
+            *newest_session += 1;
+            return request_id(*newest_session, now, 1);
+        }
+        return renewed(next, sessions, random);
+    }
+    if random.below(4) == 0 { renewed(next, sessions, random) } else { next }
+}
+
+/// `id` after its client has renewed the session, with a time that is less than a window old.
+fn renewed(id: RequestId, sessions: &Sessions, random: &mut Random) -> RequestId {
+    let age = random.below(sessions.window).min(sessions.now.0);
+    RequestId { opened: id.opened.max(Stamp(sessions.now.0 - age)), ..id }
 }
 
 /// The reply to the last request is repeated; an older copy gets none, and is not executed.
@@ -134,6 +148,27 @@ fn the_last_reply_is_repeated() {
     assert_eq!(sessions.admit(request_id(1, Stamp::ZERO, 1)), Admission::Duplicate(None));
 }
 
+/// An id that is made of different parts of the random `bits`. There are few sessions and numbers,
+/// so that duplicates are common.
+fn random_id(bits: u64, now: Stamp) -> RequestId {
+    let age = (bits >> 20) % 20; // often more than two windows of 7
+    let session = (bits >> 33) % 6;
+    let number = 1 + (bits >> 40) % 4;
+    request_id(session, Stamp(now.0.saturating_sub(age)), number)
+}
+
+/// The sessions of both periods with the numbers of their last requests, but without the replies.
+fn last_numbers(sessions: &Sessions<u64>) -> [Vec<(SessionId, u64)>; 2] {
+    [&sessions.recent, &sessions.older]
+        .map(|period| period.iter().map(|(id, last)| (*id, last.number)).collect())
+}
+
+/// The reply that the table holds for a session of the current period.
+fn stored_reply(sessions: &Sessions<u64>, session: SessionId) -> Option<u64> {
+    sessions.recent.get(&session)?.reply
+}
+
+/// A *release* is the message with which a client lets the table discard its stored reply.
 /// Older versions treat a release like any other request with the number 0, as `old` does here.
 /// Both tables must execute the same requests, and hold the same sessions in the same periods.
 #[test]
@@ -143,19 +178,15 @@ fn a_release_drops_the_reply_and_changes_no_decision() {
     let mut bits = 1_u64;
     let mut dropped = 0;
     for _ in 0..5_000 {
-        // Different bits choose the age, the session, the number and the kind of request.
         bits = bits.wrapping_mul(Random::MULTIPLIER).wrapping_add(1);
-        let age = (bits >> 20) % 20; // often more than two windows
-        let session = (bits >> 33) % 6;
-        let number = 1 + (bits >> 40) % 4;
+        let id = random_id(bits, new.now);
         let is_release = bits >> 62 == 0; // one in four
-        let id = request_id(session, Stamp(new.now.0.saturating_sub(age)), number);
 
         if is_release {
             assert!(matches!(new.admit(id.release()), Admission::Ended { .. }));
             assert_ne!(old.admit(RequestId { number: 0, ..id }), Admission::Execute);
-            assert_eq!(new.recent.get(&id.session).and_then(|last| last.reply), None);
-            if old.recent.get(&id.session).is_some_and(|last| last.reply.is_some()) {
+            assert_eq!(stored_reply(&new, id.session), None);
+            if stored_reply(&old, id.session).is_some() {
                 dropped += 1;
             }
         } else {
@@ -167,11 +198,7 @@ fn a_release_drops_the_reply_and_changes_no_decision() {
             }
         }
 
-        let numbers = |sessions: &Sessions<u64>| {
-            [&sessions.recent, &sessions.older]
-                .map(|period| Vec::from_iter(period.iter().map(|(id, last)| (*id, last.number))))
-        };
-        assert_eq!(numbers(&new), numbers(&old));
+        assert_eq!(last_numbers(&new), last_numbers(&old));
     }
     assert!(dropped > 100, "only {dropped} releases found a reply");
 }
@@ -190,6 +217,7 @@ fn impossible_sessions_are_not_restored() {
     };
     assert_eq!(round_trip(&sessions).as_ref(), Ok(&sessions));
 
+    // Each case has the words that the error must contain, and the damage that causes it.
     type Corruption = fn(&mut Sessions<()>);
     let corruptions: [(&str, Corruption); 6] = [
         ("a window of 0", |sessions| sessions.window = 0),

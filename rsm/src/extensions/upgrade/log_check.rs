@@ -1,0 +1,71 @@
+//! Checks that this build can execute the log on a server's disk, before the server starts.
+//!
+//! The log holds requests, and *announcements*, which activate a new release of the service. Every
+//! announcement is checked. Most requests need not be decoded, because each begins with a
+//! [`Fingerprint`] that identifies the definition of its type, so one check covers all that share
+//! it. The exception is a *shallow* fingerprint of an early build, which omits some nested types.
+
+use std::any::type_name;
+use std::collections::BTreeMap;
+
+use labgob::{Fingerprint, NO_LIMIT};
+use raft::Command;
+
+use super::group::Releases;
+use super::release::Announcement;
+use crate::operation::Operation;
+use crate::{Error, RestoreError, StateMachine};
+
+impl Releases {
+    /// Checks the log of a server that is about to start. `snapshot_error` is the error from
+    /// restoring its snapshot, if any.
+    ///
+    /// An incompatible announcement describes a type change best, so any other problem is reported
+    /// only after the whole log has been searched for one.
+    pub(super) fn check_log<M: StateMachine>(
+        &self,
+        commands: &mut dyn Iterator<Item = &Command>,
+        snapshot_error: Option<RestoreError>,
+    ) -> Result<(), String> {
+        let mut first_problem = snapshot_error.map(|error| Error::from(error).to_string());
+        let mut verdicts = BTreeMap::new();
+        for command in commands {
+            let Some(definition) = Fingerprint::of_value(command) else { continue };
+            if Announcement::is_in(command) {
+                let release = Announcement::decode(command)?.release;
+                self.own.check(&release).map_err(|problem| problem.to_string())?;
+            } else if first_problem.is_none() {
+                let needs_decoding = *verdicts
+                    .entry(definition)
+                    .or_insert_with(|| self.needs_decoding::<M>(definition));
+                if needs_decoding {
+                    first_problem = check_request::<M>(command, definition).err();
+                }
+            }
+        }
+        first_problem.map_or(Ok(()), Err)
+    }
+
+    /// Whether requests with this definition must be decoded, either because each of them may be
+    /// ambiguous, or to find out why they are unreadable.
+    fn needs_decoding<M: StateMachine>(&self, definition: Fingerprint) -> bool {
+        let is_shallow = self.own.requests.in_full(definition) != definition;
+        is_shallow || !is_readable::<M>(definition)
+    }
+}
+
+/// Whether this build can read requests that were written with `definition`.
+fn is_readable<M: StateMachine>(definition: Fingerprint) -> bool {
+    definition.is_readable_as::<Operation<M::Request>>()
+}
+
+/// Checks that this build can read both the request in `command` and its `definition`.
+fn check_request<M: StateMachine>(command: &[u8], definition: Fingerprint) -> Result<(), String> {
+    let why = match labgob::decode_with_limit::<Operation<M::Request>>(command, NO_LIMIT) {
+        Ok(_) if is_readable::<M>(definition) => return Ok(()),
+        Ok(_) => String::new(),
+        Err(error) => error.to_string(),
+    };
+    let name = type_name::<M::Request>();
+    Err(format!("this build cannot read requests in the log as {name}: {why}"))
+}

@@ -1,0 +1,182 @@
+//! The path of a request on a leader whose build may be newer than the group's *release*, which is
+//! the version of the machine together with the definitions of its types.
+//!
+//! As long as possible, the leader encodes each request with the group's definitions, so that old
+//! members can read it. A request that needs the new ones, such as a new enum variant, waits for
+//! the *announcement*, the log entry that activates the leader's release:
+//!
+//! ```text
+//!   request ──▶ can all members read it? ── yes ──▶ log
+//!                    │ no                            ▲ yes
+//!                    ▼                               │
+//!                  queue ──▶ try to announce ──▶ can they now? ── no ──▶ refused
+//! ```
+//! A [`Fingerprint`] identifies a definition. Builds up to 0.1.4 wrote *shallow* fingerprints,
+//! which do not cover all nested types, so an entry that has one can be *ambiguous*.
+
+use std::time::Duration;
+
+use labgob::{Fingerprint, NO_LIMIT, NewFields};
+use raft::Term;
+
+use super::announce::newest_command;
+use super::release::Announcement;
+use crate::operation::Operation;
+use crate::{Rsm, StateMachine, SubmitError, SubmitFailure};
+
+/// How to treat an ambiguous entry, at which a server built with version 0.1.5 of rsm would stop.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ambiguity {
+    /// Try an announcement first, which moves the group to full fingerprints.
+    Avoid,
+    /// Write the entry. An announcement has just failed because a member was not ready, so the
+    /// members are even older, and can read it.
+    Accept,
+}
+
+impl<M: StateMachine> Rsm<M> {
+    /// Like [`submit_then`](Rsm::submit_then), for a group whose release may differ from this
+    /// server's. The request queues behind any that wait for an announcement, to keep their order.
+    pub(crate) fn submit_during_upgrade(
+        &self,
+        timeout: Option<Duration>,
+        operation: Operation<M::Request>,
+        then: impl FnOnce(Result<M::Reply, SubmitFailure>) + Send + 'static,
+    ) {
+        if self.releases().waiting.is_empty() {
+            self.submit_or_wait(timeout, operation, then);
+        } else {
+            self.wait_for_announcement(timeout, operation, then);
+        }
+    }
+
+    /// Like [`submit_then`](Rsm::submit_then), for a request whose order does not matter. It skips
+    /// the queue, so it is not delayed while an announcement waits for an absent member.
+    pub(crate) fn submit_in_any_order(
+        &self,
+        timeout: Option<Duration>,
+        request: M::Request,
+        then: impl FnOnce(Result<M::Reply, SubmitFailure>) + Send + 'static,
+    ) {
+        if !self.shared.hooks.format.is_upgrading() || self.leads().is_err() {
+            return self.propose(timeout, request, then);
+        }
+        if let Err(error) = self.shared.hooks.read_back.check_request::<M>(&request) {
+            return then(Err(SubmitFailure::refused(error)));
+        }
+        self.submit_or_wait(timeout, Operation { id: self.shared.ids.next(), request }, then);
+    }
+
+    /// Proposes the operation if all members can read it, and otherwise queues it for an
+    /// announcement.
+    fn submit_or_wait(
+        &self,
+        timeout: Option<Duration>,
+        operation: Operation<M::Request>,
+        then: impl FnOnce(Result<M::Reply, SubmitFailure>) + Send + 'static,
+    ) {
+        match self.encode_for_all(&operation, Ambiguity::Avoid) {
+            Ok(Some(command)) => self.propose_encoded(operation.id, timeout, command, then),
+            Ok(None) => self.wait_for_announcement(timeout, operation, then),
+            Err(error) => then(Err(SubmitFailure::refused(error))),
+        }
+    }
+
+    /// Submits the operation after an attempt to announce this server's release.
+    fn wait_for_announcement(
+        &self,
+        timeout: Option<Duration>,
+        operation: Operation<M::Request>,
+        then: impl FnOnce(Result<M::Reply, SubmitFailure>) + Send + 'static,
+    ) {
+        let rsm = self.clone();
+        let term = self.raft().state().term;
+        let resume = move |attempt| match rsm.encode_after_attempt(&operation, term, attempt) {
+            Ok(command) => rsm.propose_encoded(operation.id, timeout, command, then),
+            Err(error) => then(Err(SubmitFailure::refused(error))),
+        };
+
+        let is_first_to_wait = self.releases().waiting.add(Box::new(resume));
+        if is_first_to_wait {
+            self.spawn_upgrade_task(Rsm::announce_and_resume);
+        }
+    }
+
+    /// Attempts the announcement, and passes the result to all requests that wait for it.
+    fn announce_and_resume(&self) {
+        let attempt = match self.definition_of_requests() {
+            Some(_) => self.upgrade(),
+            None => self.announce_first_release(),
+        };
+        self.releases().waiting.resume(&attempt);
+    }
+
+    /// Encodes an operation that began to wait in `term`. `attempt` is the result of the
+    /// announcement, or `Overloaded` if the queue was full.
+    fn encode_after_attempt(
+        &self,
+        operation: &Operation<M::Request>,
+        term: Term,
+        attempt: Result<(), SubmitError>,
+    ) -> Result<Vec<u8>, SubmitError> {
+        if attempt == Err(SubmitError::Overloaded) {
+            return Err(SubmitError::Overloaded);
+        }
+        if self.raft().state().term != term {
+            return Err(SubmitError::WrongLeader);
+        }
+
+        // Try even if the announcement has failed, because the operation may not need it.
+        let ambiguity = match attempt {
+            Err(SubmitError::NotYet { .. }) => Ambiguity::Accept,
+            _ => Ambiguity::Avoid,
+        };
+        match self.encode_for_all(operation, ambiguity)? {
+            Some(command) => Ok(command),
+            // If the attempt has no error to report, `WrongLeader` makes the client retry.
+            None => Err(attempt.err().unwrap_or(SubmitError::WrongLeader)),
+        }
+    }
+
+    /// Encodes an operation so that all members can read it. Returns `None` if that needs an
+    /// announcement first.
+    fn encode_for_all(
+        &self,
+        operation: &Operation<M::Request>,
+        ambiguity: Ambiguity,
+    ) -> Result<Option<Vec<u8>>, SubmitError> {
+        let Some(definition) = self.definition_of_requests() else { return Ok(None) };
+        self.start_upgrade_if_no_request_will(definition);
+
+        let is_ambiguous = labgob::is_ambiguous::<Operation<M::Request>>;
+        match labgob::encode_as(operation, definition, NewFields::Refuse, NO_LIMIT) {
+            Ok(command) if ambiguity == Ambiguity::Avoid && is_ambiguous(&command) => Ok(None),
+            Ok(command) => Ok(Some(command)),
+            // The request uses a field or a variant that the group's definition lacks.
+            Err(labgob::Error::New { .. }) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Starts the upgrade in the background if the group's `definition` of requests is this
+    /// build's, in full or shallow form. No request of a new kind can trigger it then.
+    fn start_upgrade_if_no_request_will(&self, definition: Fingerprint) {
+        if definition == self.releases().own.requests.fingerprint {
+            self.upgrade_later();
+        } else if Some(definition) == Fingerprint::shallow_of::<Operation<M::Request>>() {
+            self.attempt_in_background(Rsm::upgrade);
+        }
+    }
+
+    /// The definition that the group uses for requests. `None` if neither the log nor a snapshot
+    /// reveals it.
+    fn definition_of_requests(&self) -> Option<Fingerprint> {
+        match newest_command(self.raft()) {
+            Some(command) if Announcement::is_in(&command) => {
+                Some(Announcement::decode(&command).ok()?.release.requests.fingerprint)
+            }
+            Some(command) => Fingerprint::of_value(&command),
+            None => self.releases().group.lock().requests,
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! Checks that a machine's types can be stored, and reports a flaw in terms of the user's own type.
+
+use std::any::type_name;
+
+use labgob::{Coverage, Flaw, RoundTrip};
+
+use crate::StateMachine;
+use crate::exactly_once::Service;
+
+/// [`labgob::check_type`] for one type.
+type TypeCheck = fn() -> Result<Coverage, Flaw>;
+
+/// The user's own types inside a machine that may be one of our wrappers. A flaw that is found in
+/// the wrapper is looked for again in these, so that the message names a type that the user knows.
+pub struct UserTypes {
+    /// The name of the machine's type.
+    pub(super) machine: &'static str,
+    request: TypeCheck,
+    /// Set if the first stored value is the table of sessions, which holds replies.
+    reply: Option<TypeCheck>,
+}
+
+impl UserTypes {
+    /// The types of a machine without a wrapper.
+    pub(crate) fn of<M: StateMachine>() -> UserTypes {
+        let request = labgob::check_type::<M::Request>;
+        UserTypes { machine: type_name::<M>(), request, reply: None }
+    }
+
+    /// The types of a machine that is wrapped in sessions.
+    pub(crate) fn of_service<M: Service>() -> UserTypes {
+        UserTypes { reply: Some(labgob::check_type::<M::Reply>), ..UserTypes::of::<M>() }
+    }
+
+    /// Checks the requests of `M`, which is the machine with all its wrappers.
+    pub(super) fn check_requests<M: StateMachine>(&self) -> Result<Coverage, Flaw> {
+        labgob::check_type::<M::Request>().map_err(|flaw| prefer_inner_flaw(self.request, flaw))
+    }
+
+    /// Checks the types of all stored values, and returns whether they were covered completely.
+    pub(super) fn check_state(&self, machine: &impl StateMachine) -> Result<bool, Flaw> {
+        let mut is_complete = true;
+        for (position, value) in machine.stored_values().into_iter().enumerate() {
+            is_complete &= self.check_stored(position, value)? == Coverage::Complete;
+        }
+        Ok(is_complete)
+    }
+
+    /// Checks the type of the stored value at `position`.
+    pub(super) fn check_stored(
+        &self,
+        position: usize,
+        value: &dyn RoundTrip,
+    ) -> Result<Coverage, Flaw> {
+        value.check_type().map_err(|flaw| match self.reply {
+            Some(check_reply) if position == 0 => prefer_inner_flaw(check_reply, flaw),
+            _ => flaw,
+        })
+    }
+}
+
+/// The flaw that `check_inner` finds in the user's type, or else that of the wrapper around it.
+fn prefer_inner_flaw(check_inner: TypeCheck, wrapper_flaw: Flaw) -> Flaw {
+    check_inner().err().unwrap_or(wrapper_flaw)
+}
