@@ -183,15 +183,19 @@ impl<M: StateMachine> Rsm<M> {
                 drop(pending);
                 ended.call();
             }
-            Err(rejected) => {
-                let then = shared.pending.lock().take(id);
-                if let Some(then) = then {
-                    // If a failed write has stopped Raft, the entry may be on the disk.
-                    let may_take_effect = shared.raft.state().is_stopped();
-                    then(Err(SubmitFailure { error: rejected.into(), may_take_effect }));
-                }
-            }
+            Err(rejected) => self.fail_rejected(id, rejected),
         }
+    }
+
+    /// Fails the caller of the operation `id`, which Raft has rejected, if it still waits.
+    fn fail_rejected(&self, id: OperationId, rejected: raft::ProposeError) {
+        let shared = &self.shared;
+        let then = shared.pending.lock().take(id);
+        let Some(then) = then else { return };
+
+        // If a failed write has stopped Raft, the entry may be on the disk.
+        let may_take_effect = shared.raft.state().is_stopped();
+        then(Err(SubmitFailure { error: rejected.into(), may_take_effect }));
     }
 
     /// Checks whether this server is the leader. It takes no lock, because clients try all servers

@@ -107,6 +107,7 @@ impl Replica<Machine> {
     /// After a restart, a new leader has executed nothing since its snapshot. A session opened at
     /// that old time could have ended before its first write, which would then fail with
     /// [`Error::Maybe`]. So such a leader first commits a Get, and with it the rest of its log.
+    /// `backlog` tells whether it has already executed the entries that it had when it was elected.
     fn time(&self, backlog: &Backlog) -> TimeReply {
         let is_up_to_date = backlog.is_executed(self.rsm()) || self.try_catch_up();
         if !is_up_to_date {
