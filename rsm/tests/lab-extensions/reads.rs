@@ -2,8 +2,8 @@
 //! majority that it still leads, and then waits for its machine to catch up. Every read must end,
 //! whatever happens to the server, and none may return stale data.
 //!
-//! The tests use the lab's counter: `inc` increments it at any server, and `one` submits a request
-//! to the given servers until one of them executes it.
+//! The tests use the lab's counter. `Fixture::inc` increments it at whichever server leads, so a
+//! test's first increment also waits for the election.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -145,13 +145,13 @@ fn reads_see_writes_that_end_during_a_confirmation() {
 /// down after an election timeout, and the remaining reads end then.
 #[test]
 fn reads_of_a_leader_that_is_cut_off_time_out() {
-    /// A generous lower bound. The leader steps down 600 ms after it last heard from a majority,
-    /// which is before `STEP_DOWN + SLACK`, and between the two timeouts.
-    const STEP_DOWN: Duration = Duration::from_millis(350);
+    /// With check-quorum, the leader steps down 600 ms after it last heard from a majority. That
+    /// was some time before it was cut off, so this is a generous lower bound.
+    const EARLIEST_STEP_DOWN: Duration = Duration::from_millis(350);
+    /// This timeout ends before the leader steps down.
     const SHORTER_TIMEOUT: Duration = Duration::from_millis(300);
+    /// This one ends afterwards.
     const LONGER_TIMEOUT: Duration = Duration::from_millis(700);
-    /// How late a read may end. The leader checks timeouts only at each heartbeat.
-    const SLACK: Duration = Duration::from_millis(250);
 
     lab_test!(|| {
         let fixture = Fixture::new("Test reads of a leader that is cut off", None);
@@ -159,32 +159,38 @@ fn reads_of_a_leader_that_is_cut_off_time_out() {
         let leader = fixture.raft_leader();
         fixture.group().disconnect_all(leader);
 
-        let begun = labrt::now();
+        let cut_at = labrt::now();
         let longer_read = start_read(&fixture.server(leader), LONGER_TIMEOUT);
         let shorter_read = start_read(&fixture.server(leader), SHORTER_TIMEOUT);
         let steps_down = fixture.cluster.tuning().rules.check_quorum;
 
-        let check_fails = |read: oneshot::Receiver<Outcome>, error: ReadError, due: Duration| {
-            let outcome = read.recv().unwrap();
-            let cut_off = begun.elapsed();
-            assert_eq!(
-                outcome,
-                Err(error),
-                "a read, {cut_off:?} after its leader has lost its majority"
-            );
-            let took = begun.elapsed();
-            let is_on_time = (due..due + SLACK).contains(&took);
-            assert!(is_on_time, "{} ms became {}", due.as_millis(), took.as_millis());
-        };
-
-        check_fails(shorter_read, ReadError::TimedOut, SHORTER_TIMEOUT);
+        check_read_fails(shorter_read, ReadError::TimedOut, cut_at, SHORTER_TIMEOUT);
         if steps_down {
-            check_fails(longer_read, ReadError::NotLeader, STEP_DOWN);
+            check_read_fails(longer_read, ReadError::NotLeader, cut_at, EARLIEST_STEP_DOWN);
         } else {
-            check_fails(longer_read, ReadError::TimedOut, LONGER_TIMEOUT);
+            check_read_fails(longer_read, ReadError::TimedOut, cut_at, LONGER_TIMEOUT);
         }
         fixture.finish();
     });
+}
+
+/// Checks that a read fails with `error` once its leader has been cut off for the time `due`.
+fn check_read_fails(
+    read: oneshot::Receiver<Outcome>,
+    error: ReadError,
+    cut_at: labrt::Instant,
+    due: Duration,
+) {
+    /// How late a read may end. The leader checks timeouts only at each heartbeat.
+    const SLACK: Duration = Duration::from_millis(250);
+
+    let outcome = read.recv().unwrap();
+    let isolation = cut_at.elapsed();
+    assert_eq!(outcome, Err(error), "a read, {isolation:?} after its leader has lost its majority");
+
+    let took = cut_at.elapsed();
+    let is_on_time = (due..due + SLACK).contains(&took);
+    assert!(is_on_time, "{} ms became {}", due.as_millis(), took.as_millis());
 }
 
 /// A read ends when its leader loses the leadership.
@@ -198,7 +204,7 @@ fn reads_end_with_the_leadership() {
 
         fixture.group().disconnect_all(leader);
         let waiting = start_read(&fixture.server(leader), LONG_TIMEOUT);
-        assert!(fixture.one(Request::Inc, &others).is_some(), "the others go on");
+        assert!(fixture.submit_among(Request::Inc, &others).is_some(), "the others go on");
 
         fixture.group().connect_one(leader);
         let outcome = waiting.recv().unwrap();
@@ -257,7 +263,7 @@ fn reads_wait_for_a_machine_that_is_behind() {
         }
         let mut last = 0;
         for _ in 0..WRITES {
-            match fixture.one(Request::Inc, &[leader]) {
+            match fixture.submit_among(Request::Inc, &[leader]) {
                 Some(Reply::Inc(value)) => last = value,
                 other => panic!("an increment gave {other:?}"),
             }
@@ -342,7 +348,7 @@ fn a_snapshot_ends_all_waits() {
         fixture.inc();
         let leader = fixture.raft_leader();
         let server = fixture.server(leader);
-        let others = [(leader + 1) % SERVERS, (leader + 2) % SERVERS];
+        let others = servers_except(leader);
         slow_down(&server, SLOW_REQUEST);
 
         // The writes are committed, and then the reads are confirmed and wait behind them.
@@ -360,7 +366,7 @@ fn a_snapshot_ends_all_waits() {
         // The others take a snapshot, and send it to the old leader when it returns.
         fixture.group().disconnect_all(leader);
         for _ in 0..WRITES_FOR_SNAPSHOT {
-            assert!(fixture.one(Request::Inc, &others).is_some(), "the others go on");
+            assert!(fixture.submit_among(Request::Inc, &others).is_some(), "the others go on");
         }
         fixture.group().connect_one(leader);
         labrt::sleep(Duration::from_secs(2));

@@ -13,6 +13,9 @@ use tester::{Backend, TestOptions, assert_eq, lab_test};
 use crate::counter::{Reply, Request};
 use crate::harness::{Fixture, SERVERS};
 
+/// The shortest timeout of the callers at a leader that is cut off.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+
 /// A leader that shuts down in an orderly way transfers its leadership first. Its callers get an
 /// error, and another server answers at once, without an election timeout.
 #[test]
@@ -37,7 +40,6 @@ fn a_polite_shutdown_leaves_a_leader_behind() {
 #[test]
 fn a_caller_of_a_leader_that_is_cut_off_is_let_go() {
     lab_test!(|| {
-        const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
         let fixture = Fixture::new("Test submit with a timeout", None);
         fixture.inc();
         let leader = fixture.raft_leader();
@@ -45,33 +47,26 @@ fn a_caller_of_a_leader_that_is_cut_off_is_let_go() {
         fixture.group().partition(&majority, &minority);
 
         // The first caller has a distant deadline, which must not delay the earlier ones.
-        let ended = Arc::new(AtomicUsize::new(0));
         fixture.server(leader).submit_then(Some(20 * REQUEST_TIMEOUT), Request::Dec, drop);
+
+        // The next three have deadlines shortly after that of the last caller.
+        let answered = Arc::new(AtomicUsize::new(0));
         for extra_millis in [100, 200, 300] {
-            let ended = Arc::clone(&ended);
+            let answered = Arc::clone(&answered);
             let timeout = REQUEST_TIMEOUT + Duration::from_millis(extra_millis);
-            let count = move |_| _ = ended.fetch_add(1, Ordering::Relaxed);
-            fixture.server(leader).submit_then(Some(timeout), Request::Dec, count);
+            fixture.server(leader).submit_then(Some(timeout), Request::Dec, move |_| {
+                answered.fetch_add(1, Ordering::Relaxed);
+            });
         }
 
-        // The last caller has the earliest deadline.
-        let begun = labrt::now();
-        let outcome = fixture.server(leader).submit_within(REQUEST_TIMEOUT, Request::Dec);
-        assert_eq!(outcome, Err(SubmitError::TimedOut));
-        assert!(begun.elapsed() >= REQUEST_TIMEOUT, "it gave up after {:?}", begun.elapsed());
-        let took = begun.elapsed();
-        assert!(
-            took < 2 * REQUEST_TIMEOUT,
-            "a caller with a deadline of {REQUEST_TIMEOUT:?} waits {took:?}"
-        );
-
-        // The three deadlines in between must each be checked too.
+        // The last caller times out first, and those three must follow.
+        check_submit_times_out(&fixture, leader);
         labrt::sleep(REQUEST_TIMEOUT);
-        let ended = ended.load(Ordering::Relaxed);
-        assert_eq!(ended, 3, "callers that have an answer, of 3 whose deadlines are over");
+        let answers = answered.load(Ordering::Relaxed);
+        assert_eq!(answers, 3, "callers that have an answer, of 3 whose deadlines are over");
 
         // The entry is overwritten. The same position in the log then belongs to another caller.
-        let Some(Reply::Inc(value)) = fixture.one(Request::Inc, &majority) else {
+        let Some(Reply::Inc(value)) = fixture.submit_among(Request::Inc, &majority) else {
             panic!("no increment in the majority");
         };
         fixture.group().connect_all();
@@ -79,6 +74,20 @@ fn a_caller_of_a_leader_that_is_cut_off_is_let_go() {
         assert_eq!(fixture.inc(), value + 1);
         fixture.finish();
     });
+}
+
+/// Submits a request that cannot be committed, and checks that it times out neither early nor late.
+fn check_submit_times_out(fixture: &Fixture, leader: usize) {
+    let begun = labrt::now();
+    let outcome = fixture.server(leader).submit_within(REQUEST_TIMEOUT, Request::Dec);
+    assert_eq!(outcome, Err(SubmitError::TimedOut));
+
+    assert!(begun.elapsed() >= REQUEST_TIMEOUT, "it gave up after {:?}", begun.elapsed());
+    let took = begun.elapsed();
+    assert!(
+        took < 2 * REQUEST_TIMEOUT,
+        "a caller with a deadline of {REQUEST_TIMEOUT:?} waits {took:?}"
+    );
 }
 
 /// A waiting caller needs neither a task nor a thread. On threads, ten thousand callers of a leader
@@ -109,10 +118,10 @@ fn ten_thousand_callers_wait_without_threads() {
         let new_threads = count_threads().saturating_sub(threads_before);
         assert!(new_threads < MAX_NEW_THREADS, "{new_threads} more threads with {CALLERS} callers");
 
+        // The callbacks may run on another thread, so wait for them after the kill.
         server.kill();
-        let begun = labrt::now();
-        while answered.load(Ordering::SeqCst) < CALLERS && begun.elapsed() < Duration::from_secs(10)
-        {
+        let deadline = labrt::now() + Duration::from_secs(10);
+        while answered.load(Ordering::SeqCst) < CALLERS && labrt::now() < deadline {
             labrt::sleep(Duration::from_millis(10));
         }
         assert_eq!(answered.load(Ordering::SeqCst), CALLERS, "callers that were told");

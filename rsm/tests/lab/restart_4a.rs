@@ -34,7 +34,7 @@ fn restart_replay_4a() {
     lab_test!(|| {
         let fixture = Fixture::new("Test Restart", None);
         increment_across_restart(&fixture);
-        fixture.check_counter(fixture.expected(INCREMENTS + 1), SERVERS);
+        fixture.check_counter(fixture.expected_counter(INCREMENTS + 1), SERVERS);
         fixture.finish();
     });
 }

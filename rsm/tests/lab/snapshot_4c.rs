@@ -1,7 +1,7 @@
 //! Part 4C: the log stays short, and servers continue from snapshots.
 //!
-//! The machine is a counter. `inc` increments it, `expected(n)` is its value after `n` successful
-//! increments, and `check_counter(value, n)` waits until `n` servers have reached `value`.
+//! The machine is a counter, and `expected_counter(n)` is its value after `n` successful calls of
+//! `inc`. `check_counter(value, n)` waits until `n` servers have reached `value`.
 
 use tester::lab_test;
 
@@ -31,7 +31,7 @@ fn snapshot_4c() {
              more than {longest}\n\
              hint: do snapshots come too early, such as after each command?"
         );
-        fixture.check_counter(fixture.expected(INCREMENTS), SERVERS);
+        fixture.check_counter(fixture.expected_counter(INCREMENTS), SERVERS);
 
         // It may exceed the limit briefly, but must not stay above twice that.
         if fixture.group().log_size() > 2 * MAX_RAFT_STATE {
@@ -48,7 +48,7 @@ fn snapshot_4c() {
         fixture.group().shutdown();
         fixture.group().start_servers();
         fixture.inc();
-        fixture.check_counter(fixture.expected(INCREMENTS + 1), SERVERS);
+        fixture.check_counter(fixture.expected_counter(INCREMENTS + 1), SERVERS);
         fixture.finish();
     });
 }
@@ -68,9 +68,9 @@ fn a_delivered_snapshot_is_restored_4c() {
         // Reconnecting the server may cause an election, and a new leader commits no old entry
         // until it has one of its own (§5.4.2). So commit one more request first, which tells the
         // follower that the last increment is committed.
-        fixture.null();
+        fixture.submit_null();
         fixture.group().connect_one(away);
-        fixture.check_counter(fixture.expected(INCREMENTS + 1), SERVERS);
+        fixture.check_counter(fixture.expected_counter(INCREMENTS + 1), SERVERS);
         fixture.finish();
     });
 }

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use tester::lab_test;
 
-use crate::counter::witness::OWN_REPLY;
 use crate::counter::{Reply, Request};
-use crate::harness::{Fixture, SEARCH_TIME, SERVERS, when_done};
+use crate::harness::{Fixture, SEARCH_TIME, SERVERS, notify_when_done};
+use crate::witness::OWN_REPLY_RULE;
 
 /// The number of concurrent callers that a partition or a shutdown interrupts.
 const INTERRUPTED_CALLERS: usize = 100;
@@ -39,7 +39,7 @@ fn concurrent_4a() {
         for caller in callers {
             caller.join().unwrap();
         }
-        fixture.check_counter(fixture.expected(CALLERS as u64), SERVERS);
+        fixture.check_counter(fixture.expected_counter(CALLERS as u64), SERVERS);
         fixture.finish();
     });
 }
@@ -75,17 +75,18 @@ fn leader_partition_4a() {
         let leader = fixture.raft_leader();
         let (majority, minority) = fixture.group().make_partition(leader);
         fixture.group().partition(&majority, &minority);
-        let done = when_done(fixture.spawn(INTERRUPTED_CALLERS, move |fixture| {
+        let done = notify_when_done(fixture.spawn(INTERRUPTED_CALLERS, move |fixture| {
             let outcome = fixture.rsm(leader).call(|rsm| rsm.submit(Request::Dec));
             assert!(
                 outcome.is_err(),
-                "`submit` in a minority returns {outcome:?}; this breaks the rule \"{OWN_REPLY}\""
+                "`submit` in a minority returns {outcome:?}; this breaks the rule \
+                 \"{OWN_REPLY_RULE}\""
             );
         }));
         labrt::sleep(Duration::from_millis(10));
 
         // The majority elects another leader, which commits an increment at the same index.
-        let Some(Reply::Inc(value)) = fixture.one(Request::Inc, &majority) else {
+        let Some(Reply::Inc(value)) = fixture.submit_among(Request::Inc, &majority) else {
             panic!("no `submit` has succeeded in the majority within 10 s");
         };
         labrt::sleep(Duration::from_secs(1));
@@ -111,7 +112,7 @@ fn shutdown_4a() {
 
 /// Shuts down all servers while requests are in progress, and checks that all callers return.
 pub fn shut_down_under_load(fixture: &Fixture) {
-    let done = when_done(fixture.spawn(INTERRUPTED_CALLERS, Fixture::null));
+    let done = notify_when_done(fixture.spawn(INTERRUPTED_CALLERS, Fixture::submit_null));
     labrt::sleep(Duration::from_millis(20));
     fixture.group().shutdown();
 

@@ -1,4 +1,8 @@
 //! Parts 4A and 4C: callers wait at a leader that keeps its role although it has been replaced.
+//!
+//! Their requests are never committed, so each of them must get an error. The tests themselves
+//! check only that they return. Replies are checked by the fixture's *witness*, which knows what
+//! each server has executed, and ends a [`strict`] run at the first wrong one.
 
 use std::time::Duration;
 

@@ -1,7 +1,16 @@
 //! Part 4A: two leaders propose equal requests at the same indexes.
+//!
+//! ```text
+//!   old leader, cut off   Inc Inc Inc Inc   never committed: its callers must get errors
+//!   new leader            Inc Inc Inc Inc   committed, and later copied to the old leader
+//! ```
+//!
+//! The old leader's *reader*, the task that executes committed entries, then meets requests that
+//! look just like those of its own callers.
 
 use std::time::Duration;
 
+use labrt::JoinHandle;
 use rsm::{Rsm, SubmitError};
 use tester::{Finding, Findings, TestOptions, fatal, lab_test, run_time};
 
@@ -9,17 +18,23 @@ use super::{
     PROGRESS_TIME, catch_up, drop_requests_from, heal_links_from, strict, wait_for_callers,
     wait_for_leader,
 };
-use crate::counter::witness::OWN_REPLY;
 use crate::counter::{Counter, Reply, Request};
 use crate::harness::{Conditions, Fixture};
+use crate::witness::OWN_REPLY_RULE;
 
 /// The number of callers of the old leader, and of increments that the new one commits.
 const CALLERS: usize = 4;
 
+/// The pause after the new leader has failed a request.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+/// A task that waits in `submit` at the old leader.
+type Caller = JoinHandle<Result<Reply, SubmitError>>;
+
 /// A reply that a caller of the new leader has got.
 struct Answer {
     reply: Reply,
-    server: usize,
+    new_leader: usize,
     returned_at: Duration,
 }
 
@@ -53,26 +68,49 @@ fn increment(rsm: &Rsm<Counter>) -> Result<Reply, SubmitError> {
 /// Cuts off the leader, submits equal requests to it and to its successor, and reconnects it.
 fn submit_at_two_leaders(fixture: &Fixture) {
     // The election comes first, so that the old leader's callers have no time to give up.
-    let old = wait_for_leader(fixture);
-    fixture.group().disconnect_all(old);
+    let old_leader = wait_for_leader(fixture);
+    fixture.group().disconnect_all(old_leader);
     wait_for_leader(fixture);
 
-    // Submit in pairs. Only the requests at the new leader can be committed.
     let called_at = run_time();
+    let (callers, answers) = submit_in_pairs(fixture, old_leader);
+
+    // Because the old leader's own requests are dropped, it learns of the new term and of these
+    // entries at nearly the same moment.
+    drop_requests_from(fixture, old_leader);
+    fixture.group().connect_one(old_leader);
+    if !wait_for_callers(&callers) {
+        fatal!("`submit` at S{old_leader} still waits long after its server was reconnected");
+    }
+    heal_links_from(fixture, old_leader);
+
+    // No caller of the old leader may have got the reply to a request at the new one.
+    for caller in callers {
+        let Ok(Ok(reply)) = caller.join() else { continue };
+        if let Some(answer) = answers.iter().find(|answer| answer.reply == reply) {
+            fail_shared_reply(fixture, old_leader, called_at, answer);
+        }
+    }
+}
+
+/// Submits an increment to both leaders at the same instant, [`CALLERS`] times. Returns the old
+/// leader's callers, which cannot be answered, and the new leader's answers.
+fn submit_in_pairs(fixture: &Fixture, old_leader: usize) -> (Vec<Caller>, Vec<Answer>) {
     let deadline = labrt::now() + PROGRESS_TIME;
     let mut callers = Vec::new();
     let mut answers = Vec::new();
     while answers.len() < CALLERS && labrt::now() < deadline {
-        let old_rsm = fixture.rsm(old);
-        let new = wait_for_leader(fixture);
+        let old_rsm = fixture.rsm(old_leader);
+        let new_leader = wait_for_leader(fixture);
         if callers.len() < CALLERS {
             callers.push(labrt::spawn_named("submitter", move || old_rsm.call(increment)));
         }
-        match fixture.rsm(new).call(increment) {
-            Ok(reply) => answers.push(Answer { reply, server: new, returned_at: run_time() }),
-            Err(_) => labrt::sleep(Duration::from_millis(20)),
+        match fixture.rsm(new_leader).call(increment) {
+            Ok(reply) => answers.push(Answer { reply, new_leader, returned_at: run_time() }),
+            Err(_) => labrt::sleep(RETRY_PAUSE),
         }
     }
+
     if answers.len() < CALLERS {
         fatal!(
             "of many equal requests at a connected majority, only {} got a reply within {} s",
@@ -80,42 +118,30 @@ fn submit_at_two_leaders(fixture: &Fixture) {
             PROGRESS_TIME.as_secs()
         );
     }
-
-    // Because the old leader's own requests are dropped, it learns of the new term and of these
-    // entries at nearly the same moment.
-    drop_requests_from(fixture, old);
-    fixture.group().connect_one(old);
-    if !wait_for_callers(&callers) {
-        fatal!("`submit` at S{old} still waits long after its server was reconnected");
-    }
-    heal_links_from(fixture, old);
-
-    // No caller of the old leader may have got the reply to a request at the new one.
-    for caller in callers {
-        if let Ok(Ok(reply)) = caller.join()
-            && let Some(answer) = answers.iter().find(|answer| answer.reply == reply)
-        {
-            fail_shared_reply(fixture, old, called_at, answer);
-        }
-    }
+    (callers, answers)
 }
 
 /// Fails the test, because a caller of the old leader has got the same reply as in `answer`.
-fn fail_shared_reply(fixture: &Fixture, old: usize, called_at: Duration, answer: &Answer) -> ! {
-    let Answer { reply, server: other, returned_at } = *answer;
+fn fail_shared_reply(
+    fixture: &Fixture,
+    old_leader: usize,
+    called_at: Duration,
+    answer: &Answer,
+) -> ! {
+    let Answer { reply, new_leader, returned_at } = *answer;
     let observed = format!(
-        "`submit` at the deposed leader S{old} returns {reply:?}, the same reply as an equal \
-         request of another caller has got at S{other}"
+        "`submit` at the deposed leader S{old_leader} returns {reply:?}, the same reply as an \
+         equal request of another caller has got at S{new_leader}"
     );
-    let [old_name, new_name] = [old, other].map(|server| fixture.group().server_name(server));
-    let finding = Finding::new(OWN_REPLY, observed)
+    let submitted = format!("callers submit Inc to S{old_leader}, which is cut off");
+    let answered = format!("another caller gets {reply:?} for its Inc at S{new_leader}");
+
+    let old_name = fixture.group().server_name(old_leader);
+    let new_name = fixture.group().server_name(new_leader);
+    let finding = Finding::new(OWN_REPLY_RULE, observed)
         .nodes([old_name])
-        .step(called_at, [old_name], format!("callers submit Inc to S{old}, which is cut off"))
-        .step(
-            returned_at,
-            [new_name],
-            format!("another caller gets {reply:?} for its Inc at S{other}"),
-        )
+        .step(called_at, [old_name], submitted)
+        .step(returned_at, [new_name], answered)
         .hint(
             "two requests can be equal, and so can the counters and clocks of two servers. What \
              tells the reader that an entry is its caller's?",

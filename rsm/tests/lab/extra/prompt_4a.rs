@@ -9,13 +9,13 @@
 use std::time::Duration;
 
 use labrt::JoinHandle;
-use raft::Role;
+use raft::{Role, Term};
 use rsm::SubmitError;
-use tester::{Finding, Findings, TestOptions, fatal, lab_test, run_time};
+use tester::{Finding, Findings, Group, TestOptions, fatal, lab_test, run_time};
 
 use super::{PROGRESS_TIME, catch_up, drop_replies_to, heal_links_from, strict, wait_until};
-use crate::counter::{Reply, Request};
-use crate::harness::{Conditions, Fixture, REFUSES, SERVERS, TIMEOUT_ERROR};
+use crate::counter::Request;
+use crate::harness::{Conditions, ERROR_KIND_RULE, Fixture, REFUSAL_RULE, SERVERS};
 
 /// How long a server that does not lead may take to refuse a request.
 const REFUSAL_TIME: Duration = Duration::from_millis(40);
@@ -73,60 +73,76 @@ fn check_prompt_refusal(fixture: &Fixture, server: usize) {
     let took = run_time() - called_at;
     let is_prompt_refusal =
         result == Err(SubmitError::WrongLeader) && took <= relaxed_on_threads(REFUSAL_TIME);
-    if !is_prompt_refusal && fixture.state(server) == before {
-        let nodes = [fixture.group().server_name(server)];
-        let millis = took.as_secs_f64() * 1e3;
-        let observed = format!("`submit` at S{server} returns {result:?} after {millis:.1} ms");
-        let finding = Finding::new(REFUSES, observed)
-            .not_safety()
-            .nodes(nodes)
-            .step(called_at, nodes, format!("S{server} is a {:?}", before.role))
-            .step(called_at, nodes, "`submit` is called")
-            .step(run_time(), nodes, format!("`submit` returns {result:?}"));
-        Findings::of_run().fail(finding);
+    if is_prompt_refusal || fixture.state(server) != before {
+        return;
     }
+
+    let nodes = [fixture.group().server_name(server)];
+    let millis = took.as_secs_f64() * 1e3;
+    let observed = format!("`submit` at S{server} returns {result:?} after {millis:.1} ms");
+    let finding = Finding::new(REFUSAL_RULE, observed)
+        .not_safety()
+        .nodes(nodes)
+        .step(called_at, nodes, format!("S{server} is a {:?}", before.role))
+        .step(called_at, nodes, "`submit` is called")
+        .step(run_time(), nodes, format!("`submit` returns {result:?}"));
+    Findings::of_run().fail(finding);
 }
 
 // ---- How soon waiting callers are released ----
 
-/// Starts callers at a leader that cannot commit, and checks that they return soon after `event`.
-/// `cause_event` returns the time at which it has happened, or `None` if it has not.
-fn callers_must_return(
-    fixture: &Fixture,
+/// Tasks that wait in `submit` at a leader that cannot commit.
+struct WaitingCallers {
     leader: usize,
-    event: &str,
-    cause_event: impl FnOnce() -> Option<Duration>,
-) {
-    let called_at = run_time();
-    let callers = fixture.spawn(CALLERS, move |fixture| drop(fixture.submit(leader, Request::Inc)));
-    labrt::sleep(Duration::from_millis(20)); // lets them enter `submit`
-    let event_at = cause_event();
+    called_at: Duration,
+    tasks: Vec<JoinHandle<()>>,
+}
 
-    let count_waiting = || callers.iter().filter(|caller| !caller.is_finished()).count();
-    if wait_until(relaxed_on_threads(RELEASE_TIME), || count_waiting() == 0) {
-        return;
+impl WaitingCallers {
+    fn start(fixture: &Fixture, leader: usize) -> WaitingCallers {
+        let called_at = run_time();
+        let tasks =
+            fixture.spawn(CALLERS, move |fixture| drop(fixture.submit(leader, Request::Inc)));
+        labrt::sleep(Duration::from_millis(20)); // lets them enter `submit`
+        WaitingCallers { leader, called_at, tasks }
     }
 
-    let nodes = [fixture.group().server_name(leader)];
-    let waiting = count_waiting();
-    let Some(event_at) = event_at else {
-        fatal!(
-            "{waiting} callers still wait at S{leader}, but the test has not seen that {event}: {}",
-            fixture.group().situation()
+    /// Checks that all callers return within [`RELEASE_TIME`]. For the report, `event` says what
+    /// should have released them, and `event_at` when the test saw that happen, if it did.
+    fn must_return(self, fixture: &Fixture, event: &str, event_at: Option<Duration>) {
+        let WaitingCallers { leader, called_at, tasks } = self;
+        let count_waiting = || tasks.iter().filter(|task| !task.is_finished()).count();
+        if wait_until(relaxed_on_threads(RELEASE_TIME), || count_waiting() == 0) {
+            return;
+        }
+
+        let nodes = [fixture.group().server_name(leader)];
+        let waiting = count_waiting();
+        let Some(event_at) = event_at else {
+            fatal!(
+                "{waiting} callers still wait at S{leader}, but the test has not seen that \
+                 {event}: {}",
+                fixture.group().situation()
+            );
+        };
+        let observed = format!(
+            "{waiting} of {CALLERS} callers still wait at S{leader} more than 500 ms after {event}"
         );
-    };
-    let observed = format!(
-        "{waiting} of {CALLERS} callers still wait at S{leader} more than 500 ms after {event}"
-    );
-    let finding = Finding::new("callers that cannot be answered return within 500 ms", observed)
-        .not_safety()
-        .nodes(nodes)
-        .caused_at(event_at)
-        .step(called_at, nodes, format!("S{leader} cannot commit, and gets {CALLERS} callers"))
-        .step(event_at, nodes, event)
-        .step(run_time(), nodes, format!("{waiting} callers are still in `submit`"))
-        .with_tasks();
-    Findings::of_run().fail(finding);
+        let finding =
+            Finding::new("callers that cannot be answered return within 500 ms", observed)
+                .not_safety()
+                .nodes(nodes)
+                .caused_at(event_at)
+                .step(
+                    called_at,
+                    nodes,
+                    format!("S{leader} cannot commit, and gets {CALLERS} callers"),
+                )
+                .step(event_at, nodes, event)
+                .step(run_time(), nodes, format!("{waiting} callers are still in `submit`"))
+                .with_tasks();
+        Findings::of_run().fail(finding);
+    }
 }
 
 /// What the next leader does about the entries of a deposed leader's callers.
@@ -171,27 +187,36 @@ fn depose(fixture: &Fixture, successor: Successor) {
         Successor::Inherits => drop_replies_to(fixture, leader),
     }
 
-    callers_must_return(fixture, leader, "its Raft has seen a higher term", || {
-        if successor == Successor::Inherits {
-            labrt::sleep(Duration::from_millis(150)); // the entries may wait for a heartbeat
-            group.disconnect_all(leader);
-            heal_links_from(fixture, leader);
-        }
+    let callers = WaitingCallers::start(fixture, leader);
+    if successor == Successor::Inherits {
+        // Cut the leader off only once its followers have the entries, which may take a heartbeat.
+        labrt::sleep(Duration::from_millis(150));
+        group.disconnect_all(leader);
+        heal_links_from(fixture, leader);
+    }
 
-        // Reconnect the old leader once it has a successor, so that it sees the new term.
-        let is_successor = |server| server != leader && fixture.state(server).is_leader();
-        wait_until(PROGRESS_TIME, || (0..SERVERS).any(is_successor));
-        group.connect_one(leader);
-        if !wait_until(PROGRESS_TIME, || fixture.state(leader).term > old_term) {
-            return None;
-        }
+    // Reconnect the old leader once it has a successor, so that it sees the new term.
+    let is_successor = |server| server != leader && fixture.state(server).is_leader();
+    wait_until(PROGRESS_TIME, || (0..SERVERS).any(is_successor));
+    group.connect_one(leader);
+    let deposed_at = wait_for_step_down(fixture, &group, leader, old_term);
+    callers.must_return(fixture, "its Raft has seen a higher term", deposed_at);
+}
 
-        // Find the exact moment at which it stepped down, for the report.
-        let mut later_terms = old_term.get() + 1..=fixture.state(leader).term.get();
-        let deposed_at =
-            later_terms.find_map(|term| group.took_role_at(leader, term, Role::Follower));
-        Some(deposed_at.unwrap_or_else(run_time))
-    });
+/// Waits until `leader` has left `old_term`. Returns the moment at which it stepped down, or `None`
+/// if it has not done so in time.
+fn wait_for_step_down(
+    fixture: &Fixture,
+    group: &Group,
+    leader: usize,
+    old_term: Term,
+) -> Option<Duration> {
+    if !wait_until(PROGRESS_TIME, || fixture.state(leader).term > old_term) {
+        return None;
+    }
+    let mut later_terms = old_term.get() + 1..=fixture.state(leader).term.get();
+    let deposed_at = later_terms.find_map(|term| group.took_role_at(leader, term, Role::Follower));
+    Some(deposed_at.unwrap_or_else(run_time))
 }
 
 /// Catches: callers that are not woken when the apply channel closes, and rely on a long timeout.
@@ -202,32 +227,63 @@ fn callers_of_a_killed_leader_return_soon_4a() {
         catch_up(&fixture);
 
         let leader = fixture.disconnect_leader();
-        callers_must_return(&fixture, leader, "its Raft has been killed", || {
-            fixture.group().shutdown_server(leader);
-            Some(run_time())
-        });
+        let callers = WaitingCallers::start(&fixture, leader);
+        fixture.group().shutdown_server(leader);
+        callers.must_return(&fixture, "its Raft has been killed", Some(run_time()));
 
         // Callers that arrive after the kill must not wait either.
         let called_at = run_time();
-        callers_must_return(
-            &fixture,
-            leader,
-            "they have called a server that was already killed",
-            || Some(called_at),
-        );
+        let event = "they have called a server that was already killed";
+        WaitingCallers::start(&fixture, leader).must_return(&fixture, event, Some(called_at));
         fixture.finish();
     });
 }
 
 // ---- Which error a caller gets ----
 
-/// Submits an increment on a new task, which returns the outcome and the time of its arrival.
-fn spawn_caller(
-    fixture: &Fixture,
+/// A call of `submit` that has returned an error.
+struct FailedCall {
     server: usize,
-) -> JoinHandle<(Result<Reply, SubmitError>, Duration)> {
-    let fixture = fixture.clone();
-    labrt::spawn_named("submitter", move || (fixture.submit(server, Request::Inc), run_time()))
+    error: SubmitError,
+    returned_at: Duration,
+}
+
+impl FailedCall {
+    /// Fails the test, because a running server must not return this error. The report begins with
+    /// the steps in `setup`, which the test took at `setup_at`.
+    fn fail_test(&self, fixture: &Fixture, setup_at: Duration, setup: &[&str]) -> ! {
+        let FailedCall { server, error, returned_at } = self;
+        let nodes = [fixture.group().server_name(*server)];
+        let observed = format!("S{server} is running, but its `submit` returns {error:?}");
+        let mut finding = Finding::new(ERROR_KIND_RULE, observed).not_safety().nodes(nodes);
+        for &step in setup {
+            finding = finding.step(setup_at, nodes, step);
+        }
+        let last_step = format!("`submit` returns {error:?}");
+        Findings::of_run().fail(finding.step(*returned_at, nodes, last_step))
+    }
+}
+
+/// A task that submits one increment, and keeps the error, if any.
+struct Caller(JoinHandle<Option<FailedCall>>);
+
+impl Caller {
+    fn start(fixture: &Fixture, server: usize) -> Caller {
+        let fixture = fixture.clone();
+        Caller(labrt::spawn_named("submitter", move || {
+            let outcome = fixture.submit(server, Request::Inc);
+            let returned_at = run_time();
+            outcome.err().map(|error| FailedCall { server, error, returned_at })
+        }))
+    }
+
+    /// Waits for the call. Returns `None` if it succeeds, or is still waiting after `timeout`.
+    fn failure_within(self, timeout: Duration) -> Option<FailedCall> {
+        if !wait_until(timeout, || self.0.is_finished()) {
+            return None;
+        }
+        self.0.join().ok()?
+    }
 }
 
 /// Catches: `ShutDown` from a server that has merely lost its leadership.
@@ -237,23 +293,18 @@ fn a_deposed_leader_reports_no_shutdown_4a() {
         let fixture = Fixture::with("Test the error of a deposed leader", strict(None));
         catch_up(&fixture);
 
-        let old = fixture.disconnect_leader();
+        let leader = fixture.disconnect_leader();
         let cut_at = run_time();
-        let caller = spawn_caller(&fixture, old);
-        fixture.inc();
-        fixture.group().connect_one(old);
+        let caller = Caller::start(&fixture, leader);
+        fixture.inc(); // waits until the others have elected a successor
+        fixture.group().connect_one(leader);
 
-        if wait_until(PROGRESS_TIME, || caller.is_finished())
-            && let Ok((Err(SubmitError::ShutDown), returned_at)) = caller.join()
+        let failure = caller.failure_within(PROGRESS_TIME);
+        if let Some(call) = failure
+            && call.error == SubmitError::ShutDown
         {
-            let nodes = [fixture.group().server_name(old)];
-            let observed = format!("S{old} is running, but its `submit` returns ShutDown");
-            let finding = Finding::new(TIMEOUT_ERROR, observed)
-                .not_safety()
-                .nodes(nodes)
-                .step(cut_at, nodes, format!("S{old} is cut off, and `submit` is called"))
-                .step(returned_at, nodes, "`submit` returns ShutDown");
-            Findings::of_run().fail(finding);
+            let setup = format!("S{leader} is cut off, and `submit` is called");
+            call.fail_test(&fixture, cut_at, &[&setup]);
         }
         catch_up(&fixture);
         fixture.finish();
@@ -273,22 +324,16 @@ fn a_timeout_is_no_shutdown_4a() {
         let leader = fixture.raft_leader();
         let cut_at = run_time();
         drop_replies_to(&fixture, leader);
-        let caller = spawn_caller(&fixture, leader);
+        let caller = Caller::start(&fixture, leader);
 
         // A timeout in `submit` is optional, so a caller that is still waiting passes too.
-        if wait_until(Duration::from_secs(3), || caller.is_finished())
-            && let Ok((Err(error), returned_at)) = caller.join()
-            && !matches!(error, SubmitError::TimedOut | SubmitError::WrongLeader)
+        let failure = caller.failure_within(Duration::from_secs(3));
+        if let Some(call) = failure
+            && !matches!(call.error, SubmitError::TimedOut | SubmitError::WrongLeader)
         {
-            let nodes = [fixture.group().server_name(leader)];
-            let observed = format!("S{leader} is running, but its `submit` returns {error:?}");
-            let finding = Finding::new(TIMEOUT_ERROR, observed)
-                .not_safety()
-                .nodes(nodes)
-                .step(cut_at, nodes, format!("the leader S{leader} gets no replies"))
-                .step(cut_at, nodes, "`submit` is called, and cannot be answered")
-                .step(returned_at, nodes, format!("`submit` returns {error:?}"));
-            Findings::of_run().fail(finding);
+            let fault = format!("the leader S{leader} gets no replies");
+            let setup = [&fault, "`submit` is called, and cannot be answered"];
+            call.fail_test(&fixture, cut_at, &setup);
         }
 
         // The entry is committed now, and must be executed only once.

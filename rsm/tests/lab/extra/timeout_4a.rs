@@ -6,7 +6,7 @@ use tester::{fatal, lab_test};
 
 use super::{PROGRESS_TIME, strict, wait_for_callers};
 use crate::counter::Request;
-use crate::harness::{Conditions, Fixture, LEADER_REPLIES};
+use crate::harness::{Conditions, Fixture, LEADER_REPLY_RULE};
 
 const CALLERS: usize = 100;
 
@@ -47,7 +47,7 @@ fn submit_without_early_error(fixture: &Fixture, leader: usize) {
     {
         fatal!(
             "`submit` at S{leader} returns {error:?} after {:.1} ms, although S{leader} \
-             has led all that time; this breaks the rule \"{LEADER_REPLIES}\"\n\
+             has led all that time; this breaks the rule \"{LEADER_REPLY_RULE}\"\n\
              hint: does `submit` have a timeout of less than 500 ms?",
             waited.as_secs_f64() * 1e3
         );

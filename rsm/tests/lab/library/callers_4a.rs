@@ -1,5 +1,8 @@
 //! Part 4A: callers whose leader is deposed, restarted or shut down while they wait. Each caller
 //! soon gets either the answer to its own request or an error.
+//!
+//! The servers replicate a counter, and an increment returns the new value, so no two callers may
+//! get the same answer. Each test repeats its scenario for a few rounds, to meet several schedules.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -54,6 +57,8 @@ fn await_outcome(caller: &oneshot::Receiver<Answer>, after: &str) -> Option<u64>
 /// increments may get the same answer.
 #[test]
 fn callers_of_deposed_leaders_4a() {
+    const ROUNDS: usize = 4;
+
     lab_test!(|| {
         let fixture = Fixture::new("Test callers of deposed leaders", None);
         let mut answers = BTreeSet::from([fixture.inc()]);
@@ -64,14 +69,14 @@ fn callers_of_deposed_leaders_4a() {
             );
         };
 
-        for _ in 0..4 {
+        for _ in 0..ROUNDS {
             let leader = fixture.raft_leader();
             let others: Vec<usize> = (0..SERVERS).filter(|&server| server != leader).collect();
             fixture.group().disconnect_all(leader);
             let waiting = submit(&fixture, leader, CALLERS);
 
             for _ in 0..REPLACEMENTS {
-                match fixture.one(Request::Inc, &others) {
+                match fixture.submit_among(Request::Inc, &others) {
                     Some(Reply::Inc(value)) => record_unique(value),
                     other => panic!("an increment gave {other:?}"),
                 }
@@ -92,10 +97,12 @@ fn callers_of_deposed_leaders_4a() {
 /// Shuts down a leader whose callers cannot be answered.
 #[test]
 fn shutdown_with_callers_4a() {
+    const ROUNDS: usize = 3;
+
     lab_test!(|| {
         let fixture = Fixture::new("Test shutdown with callers", None);
         fixture.inc();
-        for _ in 0..3 {
+        for _ in 0..ROUNDS {
             let leader = fixture.raft_leader();
             fixture.group().disconnect_all(leader);
             let waiting = submit(&fixture, leader, CALLERS);
@@ -146,11 +153,13 @@ fn submit_throughout_term(
 /// before their callers are in the list of waiting callers. These callers must get an error, too.
 #[test]
 fn callers_that_come_while_the_leader_is_deposed_4a() {
+    const ROUNDS: usize = 5;
+    const TASKS: usize = 6;
+
     lab_test!(|| {
-        const TASKS: usize = 6;
         let fixture = Fixture::new("Test callers during a deposition", None);
         fixture.inc();
-        for _ in 0..5 {
+        for _ in 0..ROUNDS {
             let leader = fixture.raft_leader();
             let term = fixture.server(leader).raft().state().term;
             set_links_from(
