@@ -18,7 +18,7 @@ use crate::single::{Announcement, Single};
 /// Defines one build of a counter, with this version. Each of the given fields counts the requests,
 /// so a reset shows as a lower count.
 macro_rules! build {
-    ($build:ident, $version:expr, [$($field:ident)*]) => {
+    ($build:ident, version: $version:expr, fields: [$($field:ident)*]) => {
         #[derive(Clone, Default, Serialize, Deserialize)]
         #[serde(rename = "Counter")]
         struct $build {
@@ -48,21 +48,31 @@ macro_rules! build {
     };
 }
 
-build!(First, 0, [old]);
-build!(Second, 1, [old new]);
-build!(SameVersion, 0, [old new]);
+build!(First, version: 0, fields: [old]);
+build!(Second, version: 1, fields: [old new]);
+build!(SameVersion, version: 0, fields: [old new]);
 
-/// Sends a request, and returns `[upgrades, old]`, or `[upgrades, old, new]` in a later build.
-fn increment(single: &Single) -> Vec<u64> {
+/// The state of a counter of any build.
+#[derive(PartialEq, Debug)]
+struct Counts {
+    upgrades: u64,
+    old: u64,
+    /// `None` in the first build, which lacks this field.
+    new: Option<u64>,
+}
+
+/// Sends a request, and returns the state after it.
+fn increment(single: &Single) -> Counts {
     let clerk = Clerk::<First>::new(single.ends()).unwrap();
-    clerk.call_until(labrt::now() + Duration::from_secs(20), ()).unwrap()
+    let reply = clerk.call_until(labrt::now() + Duration::from_secs(20), ()).unwrap();
+    Counts { upgrades: reply[0], old: reply[1], new: reply.get(2).copied() }
 }
 
 /// A group that has executed one request, and whose server has just begun to lead with build `M`.
 fn about_to_upgrade<M: Service + Default>() -> (Single, Server<M>) {
     let single = Single::new();
     single.restart::<First>();
-    assert_eq!(increment(&single), [0, 1]);
+    assert_eq!(increment(&single), Counts { upgrades: 0, old: 1, new: None });
     let server = single.restart();
     (single, server)
 }
@@ -90,25 +100,37 @@ fn upgrade<M: Service>(server: &Server<M>) {
 }
 
 /// Leaders of release 0.1.4 could repeat an announcement. Such a log must still lead to the same
-/// state, so the expected counts, `[upgrades, old, new]`, are those that 0.1.4 computes.
+/// state, so the expected counts are those that 0.1.4 computes.
 #[test]
 fn a_log_that_announces_a_release_twice_keeps_its_meaning() {
     for_seeds(1, |_| {
         let (single, server) = about_to_upgrade::<Second>();
         server.rsm().upgrade().unwrap();
-        assert_eq!(increment(&single), [1, 2, 1]);
+        assert_eq!(increment(&single), Counts { upgrades: 1, old: 2, new: Some(1) });
 
         // Repeat the new release's announcement, and then both announcements.
         let raft = server.rsm().raft();
         let [first, second] = &Announcement::all_in(raft)[..] else { panic!("other entries") };
         second.write_to(raft);
-        assert_eq!(increment(&single), [1, 3, 1], "the new field is reset again");
+        assert_eq!(
+            increment(&single),
+            Counts { upgrades: 1, old: 3, new: Some(1) },
+            "the new field is reset again"
+        );
         first.write_to(raft);
         second.write_to(raft);
-        assert_eq!(increment(&single), [2, 4, 1], "the release ends, and begins again");
+        assert_eq!(
+            increment(&single),
+            Counts { upgrades: 2, old: 4, new: Some(1) },
+            "the release ends, and begins again"
+        );
 
         single.restart::<Second>();
-        assert_eq!(increment(&single), [2, 5, 2], "after a replay");
+        assert_eq!(
+            increment(&single),
+            Counts { upgrades: 2, old: 5, new: Some(2) },
+            "after a replay"
+        );
         single.end();
     });
 }
@@ -145,7 +167,9 @@ fn the_first_entry_of_a_term_takes_no_release_back() {
     });
 }
 
-/// Until it has executed the first entry, the leader knows of no release but its own.
+/// A restarted leader learns which release is active only by replaying its log. Requests that come
+/// before that must not make it assume that its own release is active, or it would never announce
+/// that release, and the new field would never be reset.
 #[test]
 fn a_leader_that_replays_its_log_does_not_take_its_release_for_that_of_the_group() {
     for_seeds(20, |_| {

@@ -1,4 +1,7 @@
 //! A server runs for as long as the program holds some part of it, and no longer.
+//!
+//! Such a part is an [`Rsm`] handle, its RPC services, or a handle to its Raft. Dropping the last
+//! one must stop all of the server's tasks, and answer the callers that still wait.
 
 use std::time::Duration;
 
@@ -82,8 +85,11 @@ fn a_server_stops_with_its_last_handle_or_service() {
 /// queue. The test repeats the scenario, so that it meets several orders of the two.
 #[test]
 fn a_dropped_server_still_calls_back_for_its_queued_requests() {
+    const ROUNDS: usize = 20;
+    const REQUESTS: u8 = 50;
+
     lab_test!(|| {
-        for _ in 0..20 {
+        for _ in 0..ROUNDS {
             let rsm = Rsm::start(single_server_options(), Nothing::default()).unwrap();
             while !rsm.raft().state().is_leader() {
                 labrt::sleep(Duration::from_millis(50));
@@ -92,7 +98,7 @@ fn a_dropped_server_still_calls_back_for_its_queued_requests() {
             // With room for only one request in the log, the others wait in the queue.
             rsm.set_max_unexecuted(1);
             let mut outcomes = Vec::new();
-            for request in 0..50 {
+            for request in 0..REQUESTS {
                 let (sender, receiver) = labrt::oneshot::channel();
                 rsm.submit_for_client(request, move |outcome| _ = sender.send(outcome));
                 outcomes.push(receiver);

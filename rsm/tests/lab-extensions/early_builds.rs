@@ -5,6 +5,10 @@
 //! *shallow* fingerprints do not cover the map's values, whereas today's *full* ones do. Data with
 //! a shallow fingerprint is *ambiguous* if an older definition of the type could have written it
 //! too.
+//!
+//! No early build runs here. The tests imitate one by encoding with shallow fingerprints, mostly
+//! against a group of one server ([`Single`]). An [`Announcement`] is the log entry that tells a
+//! group which fingerprints to use from then on.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -42,19 +46,22 @@ impl From<Name> for String {
     }
 }
 
-/// A machine that stores its request, and returns it.
+/// A map whose shallow fingerprint does not cover `T`.
+type ByName<T> = BTreeMap<Name, T>;
+
+/// A machine that merges each request into its map, and replies with the whole map.
 #[derive(Default, PartialEq, Debug, Serialize, Deserialize)]
-struct Store<T>(BTreeMap<Name, T>);
+struct Store<T>(ByName<T>);
 
 /// The types that a [`Store`] can hold.
 trait Value: Clone + Default + PartialEq + Serialize + DeserializeOwned + Send + 'static {}
 impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned + Send + 'static> Value for T {}
 
 impl<T: Value> StateMachine for Store<T> {
-    type Request = BTreeMap<Name, T>;
-    type Reply = BTreeMap<Name, T>;
+    type Request = ByName<T>;
+    type Reply = ByName<T>;
 
-    fn do_op(&mut self, request: BTreeMap<Name, T>) -> BTreeMap<Name, T> {
+    fn do_op(&mut self, request: ByName<T>) -> ByName<T> {
         self.0.extend(request);
         self.0.clone()
     }
@@ -65,7 +72,7 @@ impl<T: Value> Service for Store<T> {
 }
 
 /// A map with the only valid key.
-pub fn single_entry<T>(value: T) -> BTreeMap<Name, T> {
+pub fn single_entry<T>(value: T) -> ByName<T> {
     BTreeMap::from([(Name("anna".into()), value)])
 }
 
@@ -83,41 +90,42 @@ fn call<M: Service>(
 /// [`Byte`] instead of a `u8`, which changes the full fingerprint, but neither the bytes nor the
 /// shallow fingerprint.
 #[derive(Serialize, Deserialize)]
-struct Renamed;
+struct EarlyStore;
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 struct Byte(u8);
 
-impl StateMachine for Renamed {
-    type Request = BTreeMap<Name, u8>;
-    type Reply = BTreeMap<Name, Byte>;
+impl StateMachine for EarlyStore {
+    type Request = ByName<u8>;
+    type Reply = ByName<Byte>;
 
     fn do_op(&mut self, _: Self::Request) -> Self::Reply {
         unreachable!("it has no server")
     }
 }
 
-impl Service for Renamed {
+impl Service for EarlyStore {
     const NAME: &'static str = "Store";
 }
 
+/// A server tells the two kinds of clerk apart by their request numbers (see [`LAST_SHALLOW`]).
 #[test]
 fn only_an_early_clerk_gets_shallow_replies() {
     for_seeds(1, |_| {
         let single = Single::new();
         let server = single.restart::<Store<u8>>();
 
-        // An early clerk numbers its requests from 1, and so gets replies that `Renamed` can read.
+        // An early clerk numbers its requests from 1, so `EarlyStore` can read its replies.
         let end = single.ends().remove(0);
         let mut early = Client::new();
         let mut call_early = || {
             let args = Numbered { id: early.next_request(), request: single_entry(7) };
-            end.call::<Call<Renamed>>(&args)
+            end.call::<Call<EarlyStore>>(&args)
         };
         assert_eq!(call_early(), Ok(Answer::Done(single_entry(Byte(7)))));
 
-        // Today's clerk gets the full fingerprint, which exposes the wrong type of `Renamed`.
-        let outcome = call::<Renamed>(single.ends(), single_entry(8));
+        // Today's clerk gets the full fingerprint, which exposes the wrong type of `EarlyStore`.
+        let outcome = call::<EarlyStore>(single.ends(), single_entry(8));
         assert!(matches!(outcome, Err(CallError::Unreadable(_))), "{outcome:?}");
         assert_eq!(call::<Store<u8>>(single.ends(), BTreeMap::new()), Ok(single_entry(8)));
 
@@ -142,7 +150,7 @@ fn request_numbers_above_2_to_the_63_ask_for_full_fingerprints() {
         let mut client = Client::new();
         let mut is_shallow = |number| {
             let id = RequestId { number, ..client.next_request() };
-            end.call::<Call<Renamed>>(&Numbered { id, request: single_entry(7) }).is_ok()
+            end.call::<Call<EarlyStore>>(&Numbered { id, request: single_entry(7) }).is_ok()
         };
         assert!(is_shallow(LAST_SHALLOW));
         assert!(!is_shallow(LAST_SHALLOW + 1));
@@ -157,7 +165,7 @@ fn a_clerk_reads_the_replies_of_an_early_server() {
         let cluster = Cluster::new(ClusterOptions::new(1), |_| {
             let answer = |args: Numbered<_>, caller: Responder<Call<Store<u8>>>| {
                 assert_eq!(args.id.number, LAST_SHALLOW + 1, "a new clerk's first number");
-                let shallow = Fingerprint::shallow_of::<Answer<BTreeMap<Name, u8>>>().unwrap();
+                let shallow = Fingerprint::shallow_of::<Answer<ByName<u8>>>().unwrap();
                 caller.respond_as(&Answer::Done(args.request), shallow);
             };
             let service = labrpc::Service::new("Store")
@@ -184,12 +192,18 @@ struct Payment {
 
 type Ledger = (Vec<Payment>, Vec<u8>);
 
-/// A value whose bytes have two readings under a shallow fingerprint. For a `Payment` without the
-/// field `fee`, the fee of 1 is the length of the second list, whose length of 0 is its element.
-fn ambiguous() -> BTreeMap<Name, Ledger> {
+/// A value whose [`Ledger`] has two readings under a shallow fingerprint:
+///
+/// ```text
+///   encoded numbers   1        5        1        0
+///   with `fee`        length   amount   fee      length     ([{ amount: 5, fee: 1 }], [])
+///   without `fee`     length   amount   length   element    ([{ amount: 5 }], [0])
+/// ```
+fn ambiguous() -> ByName<Ledger> {
     single_entry((vec![Payment { amount: 5, fee: 1 }], Vec::new()))
 }
 
+/// A server must be able to restore the snapshots that it writes for the sake of early members.
 #[test]
 fn an_ambiguous_snapshot_is_written_for_early_builds_and_read_back() {
     let shallow = Fingerprint::shallow_of::<Store<Ledger>>().unwrap();
@@ -208,11 +222,11 @@ struct OperationId(u64);
 #[derive(Serialize, Deserialize)]
 struct Operation {
     id: OperationId,
-    request: Numbered<BTreeMap<Name, Ledger>>,
+    request: Numbered<ByName<Ledger>>,
 }
 
 /// Appends a request to the leader's log with a shallow fingerprint, as an early build would.
-fn propose_shallow(leader: &Server<Store<Ledger>>, request: Numbered<BTreeMap<Name, Ledger>>) {
+fn propose_shallow(leader: &Server<Store<Ledger>>, request: Numbered<ByName<Ledger>>) {
     let shallow = Fingerprint::shallow_of::<Operation>().unwrap();
     let operation = Operation { id: OperationId(1), request };
     let command = labgob::encode_as(&operation, shallow, NewFields::Drop, NO_LIMIT).unwrap();
@@ -246,13 +260,14 @@ fn announce_early_release(server: &Server<Store<Ledger>>) {
     let mut early = Announcement::all_in(raft).remove(0);
     let release = &mut early.release;
     release.requests.fingerprint = Fingerprint::shallow_of::<Operation>().unwrap();
-    let sessions = Fingerprint::shallow_of::<Sessions<BTreeMap<Name, Ledger>>>();
+    let sessions = Fingerprint::shallow_of::<Sessions<ByName<Ledger>>>();
     release.state[0].fingerprint = sessions.unwrap();
     release.state[1].fingerprint = Fingerprint::shallow_of::<Store<Ledger>>().unwrap();
     early.write_to(raft);
     labrt::sleep(Duration::from_secs(1));
 }
 
+/// Ambiguous data must survive the switch to full fingerprints, and a replay of that switch.
 #[test]
 fn a_group_leaves_shallow_fingerprints_with_an_ambiguous_request_and_state() {
     for_seeds(1, |_| {

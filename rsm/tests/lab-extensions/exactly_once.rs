@@ -1,5 +1,8 @@
 //! The service layer with any machine: no request is executed twice, sessions end, and deadlines
 //! are respected.
+//!
+//! A clerk numbers its requests within a *session*. The servers remember each session's latest
+//! request and reply, so they can answer a retry without executing it again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,6 +39,9 @@ impl Service for Tickets {
 /// A session window of more requests than a test sends, so that no session expires.
 const LONG_WINDOW: u64 = 1000;
 
+/// So small that the sessions often pass through a snapshot.
+const MAX_RAFT_STATE: usize = 1000;
+
 #[derive(PartialEq)]
 enum Network {
     Reliable,
@@ -48,7 +54,7 @@ fn start_cluster(window: u64, network: Network) -> (Cluster, Servers<Server<Tick
     let options = ClusterOptions::new(GROUP_SIZE).reliable(network == Network::Reliable);
     let (cluster, servers) = cluster_with_handles(options, move |setup, servers| {
         let me = setup.me;
-        let options = server_options(setup, Some(1000));
+        let options = server_options(setup, Some(MAX_RAFT_STATE));
         let server = Server::start_with_window(options, Tickets::default(), window)
             .unwrap_or_else(|error| panic!("server {me}: {error}"));
         servers.insert(me, server.clone());
@@ -131,7 +137,7 @@ fn sessions_of_departed_clients_are_freed() {
     lab_test!(|| {
         const WINDOW: u64 = 10;
         let (cluster, servers) = start_cluster(WINDOW, Network::Reliable);
-        for number in 1..=50 {
+        for number in 1..=5 * WINDOW {
             assert_eq!(new_clerk(&cluster).call(()), Ok(number), "a new client each time");
         }
 
@@ -153,6 +159,10 @@ fn sessions_of_departed_clients_are_freed() {
 /// Without a majority, a call with a deadline ends at its deadline.
 #[test]
 fn a_call_ends_at_its_deadline() {
+    const TIMEOUT: Duration = Duration::from_millis(700);
+    const EARLY_MARGIN: Duration = Duration::from_millis(10);
+    const LATE_MARGIN: Duration = Duration::from_millis(200);
+
     lab_test!(|| {
         let (cluster, _) = start_cluster(LONG_WINDOW, Network::Reliable);
         let clerk = new_clerk(&cluster);
@@ -161,20 +171,25 @@ fn a_call_ends_at_its_deadline() {
         cluster.group(0).shutdown_server(0);
         cluster.group(0).shutdown_server(1);
         let begun = labrt::now();
-        let outcome = clerk.call_until(begun + Duration::from_millis(700), ());
+        let outcome = clerk.call_until(begun + TIMEOUT, ());
 
         assert_eq!(outcome, Err(CallError::TimedOut));
-        let took = begun.elapsed().as_millis();
-        assert!((690..900).contains(&took), "{took} ms");
+        let took = begun.elapsed();
+        let on_time = TIMEOUT - EARLY_MARGIN..TIMEOUT + LATE_MARGIN;
+        assert!(on_time.contains(&took), "{} ms", took.as_millis());
         cluster.end();
     });
 }
 
-/// A snapshot changes no answer, also not to repeated requests and to those of ended sessions.
+/// A machine that is restored from a snapshot gives the same answers as the original, even to
+/// repeated requests and to those of expired sessions.
 #[test]
 fn a_snapshot_has_all_answers() {
+    const WINDOW: u64 = 20;
+    const CALLS: u64 = 15 * WINDOW;
+
     lab_test!(|| {
-        let new_machine = || ExactlyOnce::new(Tickets::default(), 20);
+        let new_machine = || ExactlyOnce::new(Tickets::default(), WINDOW);
         let restart = |machine: &ExactlyOnce<Tickets>| {
             let mut restarted = new_machine();
             restarted.restore(&machine.snapshot()).expect("the machine rejects its own snapshot");
@@ -183,7 +198,7 @@ fn a_snapshot_has_all_answers() {
 
         // Four sessions each repeat their last request, or send the next one, at random.
         let mut numbers = [1; 4];
-        let calls = (0..300).map(|_| {
+        let calls = (0..CALLS).map(|_| {
             let session = labrt::random_range(0..numbers.len());
             numbers[session] += labrt::random_range(0..2);
             let number = numbers[session];

@@ -15,6 +15,12 @@ use crate::support::{GROUP_SIZE, Servers, cluster_with_handles, server_options};
 /// Long enough for an election and a commit, even on a loaded machine.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The snapshot at which `restore` panics.
+const POISONED_SNAPSHOT: &[u8] = b"panic";
+
+/// The smallest request that adds one.
+const ADD: Request = Request::Add(Vec::new());
+
 #[derive(Clone, Serialize, Deserialize)]
 enum Request {
     /// Adds one to the count. The bytes only make the request larger.
@@ -52,21 +58,29 @@ impl Snapshot for FaultyCounter {
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
-        assert_ne!(snapshot, b"panic", "a fault of restoring");
+        assert_ne!(snapshot, POISONED_SNAPSHOT, "a fault of restoring");
         self.count.restore(snapshot)
     }
 }
 
-/// Starts three servers. The one with the index `snapshot_panics_on` panics at its first snapshot.
-fn start_cluster(
-    max_raft_state: Option<usize>,
-    snapshot_panics_on: Option<usize>,
-) -> (Cluster, Servers<Rsm<FaultyCounter>>) {
+/// Whether the servers of a test take snapshots.
+#[derive(Clone, Copy, PartialEq)]
+enum Snapshots {
+    Off,
+    /// They take frequent ones, and the server with this index panics at its first.
+    PanicOn(usize),
+}
+
+fn start_cluster(snapshots: Snapshots) -> (Cluster, Servers<Rsm<FaultyCounter>>) {
+    let max_raft_state = match snapshots {
+        Snapshots::Off => None,
+        Snapshots::PanicOn(_) => Some(500),
+    };
     let cluster_options = ClusterOptions::new(GROUP_SIZE);
     let (cluster, servers) = cluster_with_handles(cluster_options, move |setup, servers| {
         let me = setup.me;
         let machine =
-            FaultyCounter { me, count: 0, snapshot_panics: snapshot_panics_on == Some(me) };
+            FaultyCounter { me, count: 0, snapshot_panics: snapshots == Snapshots::PanicOn(me) };
         let rsm = Rsm::start(server_options(setup, max_raft_state), machine)
             .unwrap_or_else(|error| panic!("server {me}: {error}"));
         servers.insert(me, rsm.clone());
@@ -82,9 +96,7 @@ fn add(servers: &Servers<Rsm<FaultyCounter>>) -> Option<u64> {
     let begun = labrt::now();
     while begun.elapsed() < REQUEST_TIMEOUT {
         for server in servers.all() {
-            if let Ok(count) =
-                server.submit_within(Duration::from_secs(1), Request::Add(Vec::new()))
-            {
+            if let Ok(count) = server.submit_within(Duration::from_secs(1), ADD) {
                 return Some(count);
             }
         }
@@ -111,7 +123,7 @@ fn on_threads(body: impl Fn() + Clone + Send + Sync + 'static) {
 #[test]
 fn a_leader_whose_machine_panics_stops() {
     on_threads(|| {
-        let (cluster, servers) = start_cluster(None, None);
+        let (cluster, servers) = start_cluster(Snapshots::Off);
         assert!(add(&servers).is_some());
 
         let leader = find_leader(&servers);
@@ -121,7 +133,7 @@ fn a_leader_whose_machine_panics_stops() {
         assert_eq!(caller.join().unwrap(), Err(SubmitError::ShutDown));
 
         assert!(!failing.raft().state().is_leader(), "a server that failed must not lead");
-        let later = failing.submit(Request::Add(Vec::new()));
+        let later = failing.submit(ADD);
         assert_eq!(later, Err(SubmitError::ShutDown));
         assert!(add(&servers).is_some(), "two of three servers are well");
         cluster.cleanup();
@@ -132,16 +144,15 @@ fn a_leader_whose_machine_panics_stops() {
 #[test]
 fn a_server_whose_snapshot_panics_stops() {
     on_threads(|| {
-        let (cluster, servers) = start_cluster(Some(500), Some(0));
+        let (cluster, servers) = start_cluster(Snapshots::PanicOn(0));
         for _ in 0..50 {
             assert!(add(&servers).is_some(), "two of three servers are well");
         }
 
         // A follower applies commands later than its leader; on a busy machine, much later.
         let failing = servers.all()[0].clone();
-        let small = || Request::Add(Vec::new());
         let begun = labrt::now();
-        while failing.submit_within(REQUEST_TIMEOUT, small()) != Err(SubmitError::ShutDown) {
+        while failing.submit_within(REQUEST_TIMEOUT, ADD) != Err(SubmitError::ShutDown) {
             assert!(begun.elapsed() < REQUEST_TIMEOUT, "it still serves");
             labrt::sleep(Duration::from_millis(20));
         }
@@ -149,26 +160,25 @@ fn a_server_whose_snapshot_panics_stops() {
     });
 }
 
+/// Runs a Raft of one server, without a machine, until it has saved [`POISONED_SNAPSHOT`].
+fn save_poisoned_snapshot(peers: Vec<labrpc::ClientEnd>, persister: labrt::Persister) {
+    let options = raft::Options { peers, me: 0, persister, tuning: Default::default() };
+    let (raft, applied) = raft::Raft::start(options).unwrap();
+    while raft.propose("entry").is_err() {
+        labrt::sleep(Duration::from_millis(10));
+    }
+    raft.snapshot(applied.recv().unwrap().index(), POISONED_SNAPSHOT.to_vec());
+    raft.kill();
+}
+
 /// If `restore` panics while a server starts, `Rsm::start` returns the panic's message as an error.
 #[test]
 fn a_server_whose_restore_panics_does_not_start() {
     on_threads(|| {
-        // Use Raft alone to save the snapshot that makes the machine panic.
         let network = labrpc::Network::new();
         let peers = vec![network.make_end("self").unwrap()];
         let persister = labrt::Persister::new();
-        let options = raft::Options {
-            peers: peers.clone(),
-            me: 0,
-            persister: persister.clone(),
-            tuning: Default::default(),
-        };
-        let (raft, applied) = raft::Raft::start(options).unwrap();
-        while raft.propose("entry").is_err() {
-            labrt::sleep(Duration::from_millis(10));
-        }
-        raft.snapshot(applied.recv().unwrap().index(), b"panic".to_vec());
-        raft.kill();
+        save_poisoned_snapshot(peers.clone(), persister.clone());
 
         let machine = FaultyCounter { me: 0, count: 0, snapshot_panics: false };
         let options =
@@ -187,7 +197,7 @@ fn a_server_whose_restore_panics_does_not_start() {
 #[test]
 fn requests_have_a_limit() {
     lab_test!(|| {
-        let (cluster, servers) = start_cluster(None, None);
+        let (cluster, servers) = start_cluster(Snapshots::Off);
         assert_eq!(add(&servers), Some(1));
         let server = servers.all()[find_leader(&servers)].clone();
 
@@ -210,11 +220,11 @@ fn requests_have_a_limit() {
 #[test]
 fn a_submit_after_a_kill_is_told() {
     lab_test!(|| {
-        let (cluster, servers) = start_cluster(None, None);
+        let (cluster, servers) = start_cluster(Snapshots::Off);
         assert!(add(&servers).is_some());
         for server in servers.all() {
             server.kill();
-            assert_eq!(server.submit(Request::Add(Vec::new())), Err(SubmitError::ShutDown));
+            assert_eq!(server.submit(ADD), Err(SubmitError::ShutDown));
             let read = server.read(REQUEST_TIMEOUT, |machine| machine.count);
             assert_eq!(read, Err(rsm::ReadError::ShutDown));
         }

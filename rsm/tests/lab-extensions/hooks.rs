@@ -15,30 +15,52 @@ use crate::support::{
     GROUP_SIZE, Servers, cluster_with_handles, new_client_ends, restart_all, server_options,
 };
 
-/// A limit for the Raft state that no test's log reaches. A request that frees this many bytes
-/// causes a snapshot all the same.
+/// A limit for the Raft state that no test's log reaches.
 const LARGE_LIMIT: usize = 1 << 20;
+/// A limit at which snapshots become due faster than they are written.
+const SMALL_LIMIT: usize = 500;
 
-/// Counts requests, and records the other calls.
+/// An ordinary request. A request to a [`Spy`] is the number of bytes that it claims to free.
+const FREES_NOTHING: usize = 0;
+/// A request that frees enough to cause a snapshot, even under [`LARGE_LIMIT`].
+const FREES_MUCH: usize = LARGE_LIMIT;
+
+/// How long it takes to write a snapshot. The machine keeps executing requests meanwhile.
+const WRITE_TIME: Duration = Duration::from_millis(50);
+/// Long enough for a follower to execute an answered request, but less than [`WRITE_TIME`].
+const FOLLOWER_LAG: Duration = Duration::from_millis(20);
+
+/// Something that rsm has made a [`Spy`] do.
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum Call {
+    BeginSnapshot { of_copy: bool },
+    EndSnapshot,
+    Discard,
+    Restore,
+}
+
+/// A machine that counts requests, and records the calls of its other methods.
 #[derive(Clone, Default)]
 struct Spy {
     count: u64,
+    /// Whether `copy_to_save` has made this machine.
     is_copy: bool,
+    /// The bytes that were freed and not reported yet.
     freed: usize,
-    /// The calls of this machine and of its copies. A snapshot adds two: its start and its end.
-    calls: Arc<Mutex<Vec<&'static str>>>,
+    /// Shared between a machine and its copies.
+    calls: Arc<Mutex<Vec<Call>>>,
 }
 
 impl Snapshot for Spy {
     fn snapshot(&self) -> Vec<u8> {
-        self.calls.lock().push(if self.is_copy { "snapshot of a copy" } else { "snapshot" });
-        labrt::sleep(Duration::from_millis(50)); // the machine goes on meanwhile
-        self.calls.lock().push("written");
+        self.calls.lock().push(Call::BeginSnapshot { of_copy: self.is_copy });
+        labrt::sleep(WRITE_TIME);
+        self.calls.lock().push(Call::EndSnapshot);
         self.count.snapshot()
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
-        self.calls.lock().push("restore");
+        self.calls.lock().push(Call::Restore);
         self.count.restore(snapshot)
     }
 
@@ -63,7 +85,7 @@ impl StateMachine for Spy {
     }
 
     fn discard(&mut self) {
-        self.calls.lock().push("discard");
+        self.calls.lock().push(Call::Discard);
         self.count = 0;
     }
 }
@@ -89,13 +111,13 @@ fn start_cluster(max_raft_state: usize) -> (Cluster, Servers<Server<Spy>>, Clerk
 /// What a [`Spy`] has seen.
 struct Observed {
     count: u64,
-    calls: Vec<&'static str>,
+    calls: Vec<Call>,
 }
 
 impl Observed {
-    /// The number of snapshots that it has written, provided that it has restored none.
+    /// The number of snapshots that it has finished writing or has restored.
     fn snapshots(&self) -> usize {
-        self.calls.len() / 2
+        self.calls.iter().filter(|call| matches!(call, Call::EndSnapshot | Call::Restore)).count()
     }
 }
 
@@ -106,20 +128,26 @@ fn observe(servers: &Servers<Server<Spy>>, index: usize) -> Observed {
     Observed { count: spy.count, calls: spy.calls.lock().clone() }
 }
 
+/// A copy is written in the background while the machine moves on, so its snapshot must get the
+/// index at which it was copied.
 #[test]
 fn copies_are_written_one_at_a_time_and_belong_to_their_index() {
+    /// Enough for several snapshots.
+    const REQUESTS: u64 = 150;
+
     lab_test!(|| {
-        let (cluster, servers, clerk) = start_cluster(500);
+        let (cluster, servers, clerk) = start_cluster(SMALL_LIMIT);
         let group = cluster.group(0);
 
-        // With this small limit, snapshots become due faster than they are written.
+        // Each snapshot must end before the next one begins, however early that is due.
         group.shutdown_server(2);
-        for count in 1..=150 {
-            assert_eq!(clerk.call(0), Ok(count));
+        for count in 1..=REQUESTS {
+            assert_eq!(clerk.call(FREES_NOTHING), Ok(count));
             labrt::sleep(Duration::from_millis(1));
         }
         let Observed { calls, .. } = observe(&servers, 0);
-        let in_turn = calls.chunks(2).all(|pair| pair == ["snapshot of a copy", "written"]);
+        let one_snapshot = [Call::BeginSnapshot { of_copy: true }, Call::EndSnapshot];
+        let in_turn = calls.chunks(2).all(|pair| pair == one_snapshot);
         assert!(
             in_turn && calls.len() > 2,
             "copies overlap, or fewer than two are written: {calls:?}"
@@ -129,14 +157,18 @@ fn copies_are_written_one_at_a_time_and_belong_to_their_index() {
         group.start_server(2);
         group.connect_one(2);
         let Observed { count, calls } = observe(&servers, 2);
-        assert_eq!(&calls[..2], ["discard", "restore"], "the calls for a delivered snapshot");
-        assert_eq!(count, 150, "S2 has the wrong state after it has restored a snapshot");
+        assert_eq!(
+            &calls[..2],
+            [Call::Discard, Call::Restore],
+            "the calls for a delivered snapshot"
+        );
+        assert_eq!(count, REQUESTS, "S2 has the wrong state after it has restored a snapshot");
 
         // If a snapshot had the wrong index, a restart would skip or repeat requests.
         restart_all(&group);
-        assert_eq!(clerk.call(0), Ok(151));
+        assert_eq!(clerk.call(FREES_NOTHING), Ok(REQUESTS + 1));
         for server in 0..GROUP_SIZE {
-            assert_eq!(observe(&servers, server).count, 151);
+            assert_eq!(observe(&servers, server).count, REQUESTS + 1);
         }
         cluster.end();
     });
@@ -147,19 +179,19 @@ fn a_demand_and_freed_bytes_each_cause_one_snapshot() {
     lab_test!(|| {
         let (cluster, servers, clerk) = start_cluster(LARGE_LIMIT);
 
-        // The second request frees nothing, and must not cause another snapshot.
-        let snapshots_after = |freed| {
-            for freed in [freed, 0] {
-                clerk.call(freed).unwrap();
+        // An ordinary request follows each one, and must not cause another snapshot.
+        let snapshots_after = |first_request| {
+            for request in [first_request, FREES_NOTHING] {
+                clerk.call(request).unwrap();
                 labrt::sleep(Duration::from_secs(1));
             }
             observe(&servers, 0).snapshots()
         };
 
-        assert_eq!(snapshots_after(0), 0);
+        assert_eq!(snapshots_after(FREES_NOTHING), 0);
         servers.get(0).rsm().take_snapshot();
-        assert_eq!(snapshots_after(0), 1, "snapshots after a demand");
-        assert_eq!(snapshots_after(LARGE_LIMIT), 2, "snapshots after freed bytes");
+        assert_eq!(snapshots_after(FREES_NOTHING), 1, "snapshots after a demand");
+        assert_eq!(snapshots_after(FREES_MUCH), 2, "snapshots after freed bytes");
         cluster.end();
     });
 }
@@ -170,20 +202,23 @@ fn a_snapshot_that_is_due_during_another_needs_no_further_request() {
     lab_test!(TestOptions::default().without_pauses(), || {
         let (cluster, servers, clerk) = start_cluster(LARGE_LIMIT);
         let server = servers.get(0);
-
-        // The second snapshot is caused by freed bytes in one round, and by a demand in the other.
-        for (round, is_demanded) in [(1, false), (2, true)] {
-            clerk.call(LARGE_LIMIT).unwrap();
-            if is_demanded {
-                labrt::sleep(Duration::from_millis(20)); // until S0 has begun to write
-                server.rsm().take_snapshot();
-            }
-            clerk.call(if is_demanded { 0 } else { LARGE_LIMIT }).unwrap();
-
-            assert_eq!(observe(&servers, 0).snapshots(), 2 * round, "the number of snapshots");
+        let check_snapshots = |expected: usize| {
+            assert_eq!(observe(&servers, 0).snapshots(), expected, "the number of snapshots");
             let (base, last) = server.rsm().raft().inspect(|node| (node.base(), node.last()));
             assert_eq!(base, last, "the second snapshot must cover the whole log");
-        }
+        };
+
+        // The second snapshot is caused by freed bytes.
+        clerk.call(FREES_MUCH).unwrap();
+        clerk.call(FREES_MUCH).unwrap();
+        check_snapshots(2);
+
+        // Of the next two, the second is caused by a demand.
+        clerk.call(FREES_MUCH).unwrap();
+        labrt::sleep(FOLLOWER_LAG);
+        server.rsm().take_snapshot();
+        clerk.call(FREES_NOTHING).unwrap();
+        check_snapshots(4);
         cluster.end();
     });
 }
@@ -197,18 +232,19 @@ fn a_delayed_snapshot_does_not_use_up_a_later_demand() {
         let server = servers.get(0);
 
         // The second request's snapshot has to wait for that of the first.
-        clerk.call(LARGE_LIMIT).unwrap();
-        clerk.call(LARGE_LIMIT).unwrap();
-        labrt::sleep(Duration::from_millis(20)); // until S0 has executed both
+        clerk.call(FREES_MUCH).unwrap();
+        clerk.call(FREES_MUCH).unwrap();
+        labrt::sleep(FOLLOWER_LAG);
         server.rsm().take_snapshot();
         assert_eq!(observe(&servers, 0).snapshots(), 2, "the snapshots before the next entry");
 
-        clerk.call(0).unwrap();
+        clerk.call(FREES_NOTHING).unwrap();
         assert_eq!(observe(&servers, 0).snapshots(), 3, "the snapshots after it");
         cluster.end();
     });
 }
 
+/// `requests!` writes the `impl StateMachine` itself, so it must let its user add optional methods.
 #[test]
 fn the_macro_for_requests_takes_further_items() {
     #[derive(Default, Serialize, Deserialize)]

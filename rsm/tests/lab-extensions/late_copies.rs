@@ -12,7 +12,7 @@ use rsm::{Snapshot as _, StateMachine};
 use serde::{Deserialize, Serialize};
 use tester::lab_test;
 
-/// The length of a period of sessions, in requests.
+/// An idle session expires after one to two times this many requests.
 const WINDOW: u64 = 5;
 
 /// The requests that were executed. Each has a number of its own.
@@ -45,6 +45,8 @@ fn restored_from(machine: &ExactlyOnce<Executed>) -> ExactlyOnce<Executed> {
     restored
 }
 
+/// Mixes new requests, copies of recent ones, and restarts at random. Once a session has expired,
+/// the machine must reject its copies, and not take them for the start of a new session.
 #[test]
 fn no_copy_is_executed_however_late_it_is() {
     lab_test!(|| {

@@ -71,11 +71,13 @@ fn options(group: &Group) -> Options {
     }
 }
 
+/// Slows down the link from the group's client to its only server.
 fn delay_requests(group: &Group) {
     let faults = LinkFaults { latency: DELAY, ..LinkFaults::default() };
     group.network().set_link("client>S0", faults).unwrap();
 }
 
+/// The request is a plain RPC, which `Rsm::serve` submits.
 #[test]
 fn a_late_rpc_is_executed() {
     lab_test!(|| {
@@ -96,6 +98,7 @@ fn a_late_rpc_is_executed() {
     });
 }
 
+/// The request comes from a clerk, which has opened its session with an earlier increment.
 #[test]
 fn a_late_request_of_a_session_is_executed() {
     lab_test!(|| {

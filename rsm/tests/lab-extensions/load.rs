@@ -1,6 +1,10 @@
 //! A load that rises to ten times the capacity of a service, and falls again. The tests of kvraft,
 //! shardkv and kvd use this file too. It checks each kind of clerk in one environment, whereas
 //! `cluster/wire/tests/progress` checks rsm in many.
+//!
+//! [`rise_and_fall`] first measures the capacity in a *closed loop*, where each client waits for a
+//! reply before its next call. That cannot overload a service, so it then switches to an *open
+//! loop*, where calls start at a fixed rate whether or not earlier ones have been answered.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,6 +18,9 @@ pub const MAX_RAFT_STATE: usize = 4000;
 
 /// The load of each step, as a multiple of the capacity.
 const LOADS: [f64; 5] = [0.5, 1.0, 2.0, 10.0, 0.5];
+
+/// The index of the highest load in [`LOADS`]. The service must recover during the next step.
+const PEAK_STEP: usize = 3;
 
 /// How long each load lasts.
 const STEP: Duration = Duration::from_secs(10);
@@ -34,6 +41,28 @@ pub type Client = Box<dyn FnMut(Instant) -> bool + Send>;
 /// time, and so change the capacity.
 pub fn options() -> TestOptions {
     TestOptions::default().without_pauses().time_limit(Duration::from_secs(300))
+}
+
+/// Measures the capacity of the service of `group`, overloads it, and checks what it answers.
+/// Callers give up after `timeout`. `new_client` gets a different number each time.
+pub fn rise_and_fall(
+    name: &str,
+    group: &Group,
+    timeout: Duration,
+    new_client: impl Fn(usize) -> Client,
+) {
+    if !tester::simulator_can("measure the capacity of a service") {
+        return;
+    }
+
+    let mut clients = (0..).map(new_client);
+    let end = labrt::now() + STEP;
+    let calls = closed_loop(clients.by_ref().take(MEASURING_CLIENTS), end);
+    let capacity = answer_rate(&calls, end - SETTLING, end);
+
+    let summary = open_loop(&mut clients, group, capacity, timeout).summarize(capacity, timeout);
+    summary.print(name);
+    summary.check();
 }
 
 /// A call that has returned, with an answer or at its deadline.
@@ -81,6 +110,20 @@ struct Measurements {
 }
 
 impl Measurements {
+    fn summarize(&self, capacity: f64, timeout: Duration) -> Summary {
+        let share_of_capacity =
+            |&end: &Instant| answer_rate(&self.calls, end - (STEP - SETTLING), end) / capacity;
+        let first_step = self.began..self.step_ends[0];
+        let after_recovery = self.step_ends[PEAK_STEP] + SETTLING..self.step_ends[PEAK_STEP + 1];
+        Summary {
+            capacity,
+            shares: self.step_ends.iter().map(share_of_capacity).collect(),
+            slowest_before: self.slowest_call(first_step, timeout),
+            slowest_after: self.slowest_call(after_recovery, timeout),
+            log_bytes: self.max_log_bytes,
+        }
+    }
+
     /// The duration of the slowest call that began in `period`. An unanswered one took `timeout`.
     fn slowest_call(&self, period: Range<Instant>, timeout: Duration) -> Duration {
         self.calls
@@ -129,47 +172,43 @@ fn open_loop(
     Measurements { calls, began, step_ends, max_log_bytes }
 }
 
-/// Measures the capacity of the service of `group`, overloads it, and checks what it answers.
-/// Callers give up after `timeout`. `new_client` gets a different number each time.
-pub fn rise_and_fall(
-    name: &str,
-    group: &Group,
-    timeout: Duration,
-    new_client: impl Fn(usize) -> Client,
-) {
-    if !tester::simulator_can("measure the capacity of a service") {
-        return;
-    }
+/// How a service has coped with the load.
+struct Summary {
+    /// The answers per second in the closed loop.
+    capacity: f64,
+    /// The rate of answers in each step, as a share of the capacity.
+    shares: Vec<f64>,
+    /// The slowest call of the first step.
+    slowest_before: Duration,
+    /// The slowest call once the service has had time to recover from the peak.
+    slowest_after: Duration,
+    /// The largest size of any server's log.
+    log_bytes: usize,
+}
 
-    let mut clients = (0..).map(new_client);
-    let end = labrt::now() + STEP;
-    let calls = closed_loop(clients.by_ref().take(MEASURING_CLIENTS), end);
-    let capacity = answer_rate(&calls, end - SETTLING, end);
-
-    let measured = open_loop(&mut clients, group, capacity, timeout);
-    let share_of_capacity =
-        |&end: &Instant| answer_rate(&measured.calls, end - (STEP - SETTLING), end) / capacity;
-    let shares: Vec<f64> = measured.step_ends.iter().map(share_of_capacity).collect();
-    let [first_end, .., overload_end, last_end] = measured.step_ends[..] else {
-        unreachable!("the overload lies between two other steps")
-    };
-    let before = measured.slowest_call(measured.began..first_end, timeout);
-    let after = measured.slowest_call(overload_end + SETTLING..last_end, timeout);
-    let log_bytes = measured.max_log_bytes;
-
-    println!(
-        "overload of {name}: capacity {capacity:.0}/s; at {LOADS:?} times that it answers \
-         {shares:.2?}; slowest call {before:.0?} before, {after:.0?} from 5 s after; \
-         log {log_bytes} bytes"
-    );
-
-    // The service must keep answering, recover soon, and keep its log short.
-    for (load, share) in LOADS.into_iter().zip(shares) {
-        assert!(
-            share >= MIN_ANSWERED * load.min(1.0),
-            "at {load} times its capacity it answers {share:.2}"
+impl Summary {
+    fn print(&self, name: &str) {
+        let Summary { capacity, shares, slowest_before, slowest_after, log_bytes } = self;
+        println!(
+            "overload of {name}: capacity {capacity:.0}/s; at {LOADS:?} times that it answers \
+             {shares:.2?}; slowest call {slowest_before:.0?} before, {slowest_after:.0?} from 5 s \
+             after; log {log_bytes} bytes"
         );
     }
-    assert!(after < Duration::from_secs(1), "5 s after the overload, a call takes {after:?}");
-    assert!(log_bytes <= 2 * MAX_RAFT_STATE, "the log has reached {log_bytes} bytes");
+
+    /// The service must keep answering, recover soon, and keep its log short.
+    fn check(self) {
+        let Summary { shares, slowest_after, log_bytes, .. } = self;
+        for (load, share) in LOADS.into_iter().zip(shares) {
+            assert!(
+                share >= MIN_ANSWERED * load.min(1.0),
+                "at {load} times its capacity it answers {share:.2}"
+            );
+        }
+        assert!(
+            slowest_after < Duration::from_secs(1),
+            "5 s after the overload, a call takes {slowest_after:?}"
+        );
+        assert!(log_bytes <= 2 * MAX_RAFT_STATE, "the log has reached {log_bytes} bytes");
+    }
 }

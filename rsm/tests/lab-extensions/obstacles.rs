@@ -13,7 +13,10 @@ use crate::support::{GROUP_SIZE, Servers, cluster_with_handles, new_client_ends,
 /// The server whose machine fails to restore any snapshot.
 const BROKEN_SERVER: usize = 2;
 
-/// Returns consecutive numbers.
+/// A request that takes no time to execute.
+const INSTANT_REQUEST: u64 = 0;
+
+/// A machine that sleeps for as long as each request says, and returns consecutive numbers.
 struct Tickets {
     me: usize,
     count: u64,
@@ -72,14 +75,15 @@ fn start_cluster(
 fn a_request_that_outlasts_the_timeout_of_its_server_is_not_rejected() {
     lab_test!(|| {
         let (cluster, servers, clerk) = start_cluster("Test: a slow request", None);
-        assert_eq!(clerk.call(0), Ok(1));
+        assert_eq!(clerk.call(INSTANT_REQUEST), Ok(1));
 
         // A server waits ten timeouts for the execution of a committed request, here 1 s.
         for server in servers.all() {
             server.rsm().set_timeout(Duration::from_millis(100));
         }
-        let outcome = clerk.call(1500);
-        let next = clerk.call(0);
+        let slow_request_millis = 1500;
+        let outcome = clerk.call(slow_request_millis);
+        let next = clerk.call(INSTANT_REQUEST);
 
         if let Err(CallError::Rejected(why)) = &outcome {
             assert_eq!(next, Ok(2), "a request was executed, but got Rejected: {why}");
@@ -100,7 +104,7 @@ fn a_task_that_gives_up_takes_no_turn_of_another() {
 
     lab_test!(TestOptions::default().without_pauses(), || {
         let (cluster, _, clerk) = start_cluster("Test: a queue at a shared clerk", None);
-        assert_eq!(clerk.call(0), Ok(1));
+        assert_eq!(clerk.call(INSTANT_REQUEST), Ok(1));
 
         let clerk = Arc::new(clerk);
         let call_after = |delay: Duration, timeout: Duration| {
@@ -123,15 +127,20 @@ fn a_task_that_gives_up_takes_no_turn_of_another() {
     });
 }
 
+/// If the server kept running, it would execute the later entries on the wrong state.
 #[test]
 fn a_server_that_cannot_restore_a_delivered_snapshot_stops() {
+    const MAX_RAFT_STATE: usize = 500;
+    const MISSED_REQUESTS: u64 = 50;
+
     lab_test!(|| {
-        let (cluster, servers, clerk) = start_cluster("Test: an unreadable snapshot", Some(500));
+        let (cluster, servers, clerk) =
+            start_cluster("Test: an unreadable snapshot", Some(MAX_RAFT_STATE));
 
         // The server misses so many requests that it needs a snapshot.
         cluster.group(0).disconnect_all(BROKEN_SERVER);
-        for count in 1..=50 {
-            assert_eq!(clerk.call(0), Ok(count));
+        for count in 1..=MISSED_REQUESTS {
+            assert_eq!(clerk.call(INSTANT_REQUEST), Ok(count));
             // The leader keeps the entries for a follower that has been silent only for a moment.
             labrt::sleep(Duration::from_millis(40));
         }
@@ -144,7 +153,7 @@ fn a_server_that_cannot_restore_a_delivered_snapshot_stops() {
             assert!(is_in_time, "S{BROKEN_SERVER} cannot restore a snapshot, and does not stop");
             labrt::sleep(Duration::from_millis(50));
         }
-        assert_eq!(clerk.call(0), Ok(51), "the two others go on");
+        assert_eq!(clerk.call(INSTANT_REQUEST), Ok(MISSED_REQUESTS + 1), "the two others go on");
         cluster.end();
     });
 }

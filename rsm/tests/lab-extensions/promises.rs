@@ -30,7 +30,8 @@ impl Service for Tickets {
     const NAME: &'static str = "Tickets";
 }
 
-/// The length of a period of sessions, in requests.
+/// Servers recognise a retry by its clerk's *session*. An idle session expires after one to two
+/// times this many requests of other clerks.
 const WINDOW: u64 = 10;
 
 /// Enough requests to expire every idle session, which lasts for at most two windows.
@@ -80,6 +81,8 @@ fn the_first_call_after_a_restart_has_a_reply() {
     });
 }
 
+/// Without the session, servers cannot tell whether they have executed a request before. That
+/// matters only to a call that is in progress when the session expires.
 #[test]
 fn a_session_that_ends_during_a_call_gives_unknown_and_after_a_pause_no_error() {
     lab_test!(|| {
@@ -173,46 +176,54 @@ fn a_request_whose_reply_is_unreadable_does_not_count_as_rejected() {
 #[test]
 fn only_a_refusal_of_the_arguments_counts_as_rejected() {
     use labrpc::CallError::{Decode, Encode, Remote};
-    let source = || labgob::Error::TooLarge { limit: 1 };
-    for part in ["arguments", "reply"] {
-        for error in
-            [Encode { what: part, source: source() }, Decode { what: part, source: source() }]
-        {
-            for error in [Remote(error.to_string()), error] {
-                let outcome = CallError::from(labrpc::Unanswered::Rejected(error));
-                let is_rejected = matches!(outcome, CallError::Rejected(_));
-                assert_eq!(is_rejected, part == "arguments", "{outcome:?}");
-            }
-        }
+
+    /// Each way in which this part of a call can fail: here, or as the text of a remote server.
+    fn errors_about(what: &'static str) -> [labrpc::CallError; 4] {
+        let encode = Encode { what, source: labgob::Error::TooLarge { limit: 1 } };
+        let decode = Decode { what, source: labgob::Error::TooLarge { limit: 1 } };
+        [Remote(encode.to_string()), encode, Remote(decode.to_string()), decode]
+    }
+    let outcome_of = |error| CallError::from(labrpc::Unanswered::Rejected(error));
+
+    for outcome in errors_about("arguments").map(outcome_of) {
+        assert!(matches!(outcome, CallError::Rejected(_)), "{outcome:?}");
+    }
+    for outcome in errors_about("reply").map(outcome_of) {
+        assert!(!matches!(outcome, CallError::Rejected(_)), "{outcome:?}");
     }
 }
 
+/// A clerk sends one request at a time. A call must time out even while it waits for its turn.
 #[test]
 fn tasks_that_share_a_clerk_keep_their_deadlines_and_their_order() {
+    const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
+    const OUTAGE: Duration = Duration::from_secs(5);
+    const LONG_TIMEOUT: Duration = Duration::from_secs(60);
+
     lab_test!(|| {
         let cluster = start_cluster();
         let (client, clerk) = client_and_clerk::<Tickets>(&cluster);
         let clerk = Arc::new(clerk);
         client.disconnect_all();
 
-        let call = |seconds| {
-            labrt::sleep(Duration::from_millis(100));
+        let start_call = |timeout: Duration| {
+            labrt::sleep(Duration::from_millis(100)); // lets the previous call join the queue
             let clerk = Arc::clone(&clerk);
             let begun = labrt::now();
-            let deadline = begun + Duration::from_secs(seconds);
+            let deadline = begun + timeout;
             tester::spawn(move || (clerk.call_until(deadline, String::new()), begun.elapsed()))
         };
 
-        // Four calls queue up during an outage of 5 s. Only one has a shorter deadline.
-        let first = call(60);
-        let hurried = call(1);
-        let second = call(60);
-        let third = call(60);
-        labrt::sleep(Duration::from_secs(5));
+        // Four calls queue up during the outage, and only one reaches its deadline.
+        let first = start_call(LONG_TIMEOUT);
+        let hurried = start_call(SHORT_TIMEOUT);
+        let second = start_call(LONG_TIMEOUT);
+        let third = start_call(LONG_TIMEOUT);
+        labrt::sleep(OUTAGE);
         client.connect_all();
 
         let (outcome, took) = hurried.join().unwrap();
-        assert_eq!((outcome, took.as_secs()), (Err(CallError::TimedOut), 1));
+        assert_eq!((outcome, took.as_secs()), (Err(CallError::TimedOut), SHORT_TIMEOUT.as_secs()));
         let tickets =
             [first, second, third].map(|call| call.join().unwrap()).map(|(ticket, _took)| ticket);
         assert_eq!(tickets, [Ok(1), Ok(2), Ok(3)]);

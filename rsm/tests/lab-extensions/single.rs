@@ -58,7 +58,9 @@ type AnyServer = Box<dyn Any + Send>;
 /// Starts a server of one build, and returns it with what the cluster hosts for it.
 type StartServer = fn(Options) -> (AnyServer, Box<dyn Hosted>);
 
-/// What [`Single::restart`] exchanges with the cluster's callback that starts the server.
+/// What [`Single::restart`] exchanges with the cluster's callback that starts the server. There is
+/// only one callback for all builds, so it cannot name their types. `restart` therefore leaves it a
+/// function to call, and downcasts the server that it finds here afterwards.
 #[derive(Default)]
 struct Slot {
     /// The build of the next start. While it is `None`, no server runs.

@@ -61,6 +61,11 @@ pub fn server_options(setup: ServerSetup, max_raft_state: Option<usize>) -> Opti
     Options { peers, me, persister, max_raft_state, tuning }
 }
 
+/// A service without methods, for a server whose tests submit requests through its handle.
+pub fn empty_service() -> labrpc::Service {
+    labrpc::Service::new("None")
+}
+
 /// Adds a client to the network, and returns its ends to all servers.
 pub fn new_client_ends(cluster: &Cluster) -> Vec<ClientEnd> {
     cluster.make_client().ends_to(&cluster.group(0).server_names())

@@ -82,8 +82,10 @@ pub fn start_with_sessions(sessions: usize, title: &str) -> (Cluster, Client, Ar
     (cluster, client, Arc::new(clerk))
 }
 
+/// The requests that have been executed so far, in their order.
 pub fn read_journal(clerk: &Clerk<Journal>) -> Vec<usize> {
-    clerk.wait_within(AMPLE_TIME, 0).unwrap()
+    let min_length = 0;
+    clerk.wait_within(AMPLE_TIME, min_length).unwrap()
 }
 
 /// A link whose only fault is this delay in each direction.

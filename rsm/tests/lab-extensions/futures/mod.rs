@@ -32,11 +32,15 @@ use fixture::{
 
 const MS: Duration = Duration::from_millis(1);
 
+/// As many sessions as a `daemon::Client` has.
+const MANY_SESSIONS: usize = 64;
+
 /// The seed of the simulations that need no cluster.
 const SEED: u64 = 1;
 
 // ---- Replies and wake-ups ----
 
+/// The reply to a [`Record`] is not a position, but whether it is the first entry of the journal.
 #[test]
 fn a_typed_request_has_its_reply_in_every_form() {
     lab_test!(|| {
@@ -80,7 +84,8 @@ fn a_future_waits_for_an_answer_across_a_restart() {
         let mut executor = Executor::new();
         executor.spawn(async { clerk.wait_async(1).await.map(Some) });
         executor.spawn(clerk.query_async(1));
-        assert_eq!(executor.run(Duration::from_secs(5)), 1);
+        let pending = executor.run(Duration::from_secs(5));
+        assert_eq!(pending, 1);
 
         // The query has returned without an answer, whereas the wait must survive the restart.
         cluster.group(0).shutdown();
@@ -113,7 +118,9 @@ fn cancelled_calls_leave_the_others_executed_exactly_once() {
         let mut executor = Executor::new();
         let clerk = &*clerk;
         for request in 0..CALLS {
-            executor.spawn(async move { (request, clerk.call_async(request).await) });
+            executor.spawn(async move {
+                FinishedCall { request, position: clerk.call_async(request).await }
+            });
             executor.run(random_range(0..60) * MS);
 
             // Pick one of the latest calls, because the older ones have probably returned.
@@ -128,18 +135,28 @@ fn cancelled_calls_leave_the_others_executed_exactly_once() {
         assert_eq!(executor.run(AMPLE_TIME), 0, "calls that have not returned");
         sleep(Duration::from_secs(3)); // for the delayed copies
 
-        let journal = read_journal(clerk);
-        let distinct: BTreeSet<_> = journal.iter().collect();
-        assert_eq!(distinct.len(), journal.len(), "a request was executed twice: {journal:?}");
-
+        check_executed_once(&read_journal(clerk), &executor.outputs);
         let spared = CALLS / SPARE_EVERY;
         assert!((spared..CALLS).contains(&executor.outputs.len()), "some calls are cancelled");
-        for (request, reply) in executor.outputs {
-            let executed = journal.get(reply.unwrap());
-            assert_eq!(executed, Some(&request), "a call got the reply to another request");
-        }
         cluster.end();
     });
+}
+
+/// A call that was not cancelled.
+struct FinishedCall {
+    request: usize,
+    position: Result<usize, CallError>,
+}
+
+/// Checks that no request is in the journal twice, and that each call has got its own position.
+fn check_executed_once(journal: &[usize], calls: &[FinishedCall]) {
+    let distinct: BTreeSet<_> = journal.iter().collect();
+    assert_eq!(distinct.len(), journal.len(), "a request was executed twice: {journal:?}");
+
+    for FinishedCall { request, position } in calls {
+        let executed = journal.get(*position.as_ref().unwrap());
+        assert_eq!(executed, Some(request), "a call got the reply to another request");
+    }
 }
 
 /// A future is dropped after its request has been executed. The next request uses the same session,
@@ -156,7 +173,8 @@ fn the_session_of_a_cancelled_call_carries_the_next_one() {
         let mut executor = Executor::new();
         let [sent, queued] = [11, 12].map(|request| executor.spawn(clerk.call_async(request)));
         executor.spawn(clerk.call_async(13));
-        assert_eq!(executor.run(one_way + one_way / 2), 3);
+        let pending = executor.run(one_way + one_way / 2);
+        assert_eq!(pending, 3);
 
         // This gives the turn to `queued`, which is dropped before it notices.
         executor.cancel(sent);
@@ -173,7 +191,8 @@ fn calls_that_are_cancelled_during_an_outage_leave_nothing_behind() {
     const CALLS: usize = 600;
 
     lab_test!(exact_timing(), || {
-        let (cluster, _client, clerk) = start_with_sessions(64, "Test: 600 cancelled calls");
+        let (cluster, _client, clerk) =
+            start_with_sessions(MANY_SESSIONS, "Test: 600 cancelled calls");
         cluster.group(0).shutdown();
 
         let tasks = Node::current().live_tasks();
@@ -343,7 +362,7 @@ fn futures_and_blocking_calls_share_one_queue() {
 fn a_crowd_of_futures_needs_three_polls_for_each_call() {
     lab_test!(exact_timing(), || {
         const CALLS: usize = 1000;
-        let (cluster, _client, clerk) = start_with_sessions(64, "Test: 1000 futures");
+        let (cluster, _client, clerk) = start_with_sessions(MANY_SESSIONS, "Test: 1000 futures");
         let mut executor = Executor::new();
         for request in 0..CALLS {
             executor.spawn(clerk.call_async(request));
@@ -376,6 +395,7 @@ fn switches_per_turn(tasks: u64) -> u64 {
     run.report.switches / TURNS
 }
 
+/// Catches: a queue that wakes all waiting tasks whenever a turn ends.
 #[test]
 fn a_turn_wakes_one_task_however_many_are_waiting() {
     let few = switches_per_turn(4);
@@ -423,8 +443,14 @@ fn a_call_with_too_little_time_left_is_passed_over() {
 /// A call of any kind, reduced to its error so that all kinds have the same type.
 type BoxedCall = Pin<Box<dyn Future<Output = Option<CallError>> + Send>>;
 
-/// Checks that a clerk sends `sent` calls of one kind, queues `queued` more, and rejects the next.
-fn check_limits(sent: usize, queued: usize, call: fn(Arc<Clerk<Journal>>) -> BoxedCall) {
+/// How many calls of one kind a clerk sends at a time, and how many more it queues.
+struct Limits {
+    sent: usize,
+    queued: usize,
+}
+
+/// Checks that a clerk accepts calls of one kind up to its limits, and rejects the next.
+fn check_limits(Limits { sent, queued }: Limits, call: fn(Arc<Clerk<Journal>>) -> BoxedCall) {
     let run = sim::run(sim::Config::new(SEED), move || {
         let network = Arc::new(SilentNetwork::default());
         let clerk = Arc::new(Clerk::new(vec![labrpc::ClientEnd::new(network.clone())]).unwrap());
@@ -448,13 +474,13 @@ fn check_limits(sent: usize, queued: usize, call: fn(Arc<Clerk<Journal>>) -> Box
 
 #[test]
 fn each_kind_of_future_has_a_bound() {
-    check_limits(1, MAX_QUEUED_CALLS, |clerk| {
+    check_limits(Limits { sent: 1, queued: MAX_QUEUED_CALLS }, |clerk| {
         Box::pin(async move { clerk.call_async(0).await.err() })
     });
-    check_limits(MAX_ASYNC_QUERIES, MAX_QUEUED_CALLS, |clerk| {
+    check_limits(Limits { sent: MAX_ASYNC_QUERIES, queued: MAX_QUEUED_CALLS }, |clerk| {
         Box::pin(async move { clerk.query_async(0).await.err() })
     });
-    check_limits(MAX_ASYNC_WAITS, 0, |clerk| {
+    check_limits(Limits { sent: MAX_ASYNC_WAITS, queued: 0 }, |clerk| {
         Box::pin(async move { clerk.wait_async(0).await.err() })
     });
 }

@@ -65,6 +65,9 @@ pub enum Late {
     Late,
 }
 
+/// For tests that need a type without a flaw, and stop before [`FIRST_LATE`].
+pub type Sound = Late;
+
 impl Item for Late {
     fn new(number: u64) -> Late {
         if number < FIRST_LATE { Late::Early } else { Late::Late }

@@ -9,6 +9,7 @@
 //! different flaw: [`Status`] is misread, [`Any`] cannot be encoded, [`Late`] fails only from the
 //! request [`FIRST_LATE`] on, and [`Order`] hides its flaw from the check at the start.
 
+mod chain;
 mod items;
 
 use std::collections::BTreeMap;
@@ -29,7 +30,8 @@ use tester::{Cluster, ClusterOptions, hosted};
 use crate::early_builds::{Name, single_entry};
 use crate::seeds::for_seeds;
 use crate::support::new_client_ends;
-use items::{Any, FIRST_LATE, Item, Late, Order, Status};
+use chain::{TOO_DEEP, first, grown};
+use items::{Any, FIRST_LATE, Item, Late, Order, Sound, Status};
 
 /// The size of the Raft state at which a snapshot is due, in bytes.
 const MAX_RAFT_STATE: usize = 1000;
@@ -40,7 +42,8 @@ const FULL_LOG: u64 = 100;
 /// More requests than any test sends, so that no session expires.
 const SESSION_WINDOW: u64 = 1000;
 
-// The two ways in which a `Shop` has its snapshots encoded.
+// A server encodes a snapshot either from the machine itself, or in the background from a copy.
+// These are booleans because an enum cannot be a const parameter.
 const IN_PLACE: bool = false;
 const FROM_COPY: bool = true;
 
@@ -117,6 +120,18 @@ fn start<M: StateMachine>(
     Ok(rsm)
 }
 
+/// Submits the client's next request to a machine with sessions, which must execute it.
+fn call<M: Service>(
+    rsm: &Rsm<ExactlyOnce<M>>,
+    client: &mut Client,
+    request: M::Request,
+) -> M::Reply {
+    rsm.submit(Numbered { id: client.next_request(), request })
+        .expect("the only server leads")
+        .expect("the session has not expired")
+        .expect("a new request has a reply")
+}
+
 /// Starts a service from `disk`, sends the requests with these numbers, and stops it. Each reply
 /// must show that all items are intact, so a further call checks what this one has stored.
 fn run_service<M: Service<Request = u64, Reply = usize>>(
@@ -128,8 +143,8 @@ fn run_service<M: Service<Request = u64, Reply = usize>>(
     let rsm = start(disk, snapshots, ExactlyOnce::new(machine, SESSION_WINDOW)).unwrap();
     let mut client = Client::new();
     for request in numbers {
-        let reply = rsm.submit(Numbered { id: client.next_request(), request });
-        assert_eq!(reply, Ok(Ok(Some(request as usize + 1))));
+        let intact_items = call(&rsm, &mut client, request);
+        assert_eq!(intact_items, request as usize + 1);
     }
     labrt::sleep(Duration::from_secs(1));
     rsm.kill();
@@ -203,7 +218,9 @@ fn a_refusal_names_the_type_of_the_user_and_no_wrapper() {
     }
 
     for_seeds(1, |_| {
-        for refusal in [refusal::<Any, Late>(), refusal::<Late, Any>()] {
+        let of_flawed_request = refusal::<Any, Sound>();
+        let of_flawed_reply = refusal::<Sound, Any>();
+        for refusal in [of_flawed_request, of_flawed_reply] {
             assert!(refusal.contains("stored: `Any` needs a self-describing"), "{refusal}");
         }
     });
@@ -314,45 +331,8 @@ fn any_machine_reads_back_its_first_snapshot() {
 
 // ---- States that are nested too deeply ----
 
-/// A number of links at which a chain exceeds labgob's limit for nested values.
-const TOO_DEEP: usize = 300;
-
-/// A build of a machine whose state gains a level with each request.
-macro_rules! chain_build {
-    ($build:ident, $version:expr, { $($field:tt)* }) => {
-        mod $build {
-            use super::*;
-
-            #[derive(Default, Serialize, Deserialize)]
-            pub struct Link(Option<Box<Link>>);
-
-            #[derive(Default, Serialize, Deserialize)]
-            pub struct Chain { first: Link, $($field)* }
-
-            impl StateMachine for Chain {
-                type Request = u64;
-                /// The number of links.
-                type Reply = usize;
-                const VERSION: u32 = $version;
-
-                fn do_op(&mut self, _: u64) -> usize {
-                    self.first = Link(Some(Box::new(std::mem::take(&mut self.first))));
-                    std::iter::successors(self.first.0.as_ref(), |link| link.0.as_ref()).count()
-                }
-            }
-
-            impl Service for Chain {
-                const NAME: &'static str = "Chain";
-            }
-        }
-    };
-}
-
-chain_build!(first, 0, {});
-chain_build!(grown, 1, { #[serde(default)] new: u8 });
-
-/// A plain machine reads back only its first snapshot, so the later ones fail in the encoder, as
-/// those of a large state do.
+/// Each request nests a `Chain` one level deeper. A machine without sessions reads back only its
+/// first snapshot, so it is the encoder that must notice the depth, as it must for a large state.
 #[test]
 fn a_state_that_becomes_too_deep_keeps_its_log() {
     for_seeds(1, |_| {
@@ -383,8 +363,8 @@ fn a_state_that_is_too_deep_can_be_upgraded() {
             start(&disk, Snapshots::Off, ExactlyOnce::new(grown::Chain::default(), SESSION_WINDOW))
                 .unwrap();
         assert_eq!(rsm.upgrade(), Ok(()));
-        let request = Numbered { id: Client::new().next_request(), request: 0 };
-        assert_eq!(rsm.submit(request), Ok(Ok(Some(TOO_DEEP + 1))));
+        let links = call(&rsm, &mut Client::new(), 0);
+        assert_eq!(links, TOO_DEEP + 1);
         rsm.kill();
     });
 }
@@ -442,15 +422,16 @@ fn a_hand_written_snapshot_repairs_an_existing_group() {
 
 // ---- Restarts without sessions ----
 
-/// A leader's first entry may repeat the last request, which this machine would execute again.
+/// A new leader may fill the first entry of its term with a copy of the last request. Without
+/// sessions, that copy would be executed again, so the leader must write no such entry.
 #[test]
 fn a_machine_without_announcements_gets_no_first_entry() {
     for_seeds(1, |_| {
         let disk = Persister::new();
-        let rsm = start(&disk, Snapshots::Off, empty_shop::<Late>()).unwrap();
+        let rsm = start(&disk, Snapshots::Off, empty_shop::<Sound>()).unwrap();
         assert_eq!(rsm.submit(0), Ok(1));
         rsm.kill();
-        let rsm = start(&disk, Snapshots::Off, empty_shop::<Late>()).unwrap();
+        let rsm = start(&disk, Snapshots::Off, empty_shop::<Sound>()).unwrap();
 
         rsm.write_first_entry_of_term();
         assert_eq!(rsm.submit(1), Ok(2), "no request is executed twice");

@@ -1,60 +1,36 @@
-//! A clerk that is used again while one of its calls is in progress.
+//! How a clerk manages its session while tasks share it, and when the last of them drops it.
 //!
-//! A session remembers only its latest request, so a request that was overtaken by the next one
-//! would be taken for a duplicate and never executed. The tasks therefore have to take turns.
-//! When the last of them has dropped the clerk, it releases its reply.
+//! **Taking turns.** A session remembers only its latest request, so a request that was overtaken
+//! by the next one would be taken for a duplicate and never executed. Tasks that share a clerk
+//! therefore have to take turns.
 //!
-//! Servers keep the last reply of each session, in case its request is repeated. A *release* is a
-//! request with the number 0 that makes them discard it. Clerks send one for replies above 1 KiB.
+//! **Releasing replies.** Servers keep the last reply of each session, in case its request is
+//! repeated. A *release* is a special request that makes them discard it. A clerk sends one when it
+//! is dropped, if that reply is larger than 1 KiB.
+//!
+//! The service is a [`Journal`]: a call appends a letter, and returns the whole text. In a new
+//! [`Fixture`], that text is "a".
+
+mod fixture;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use labrpc::{ClientEnd, LinkFaults};
 use labrt::future::block_on;
 use labrt::{JoinHandle, Mutex, Node, sleep};
-use rsm::exactly_once::{Answer, Call, CallError, Clerk, Numbered, Open, Server, Service};
-use rsm::queries::Queries;
-use rsm::sessions::Stamp;
-use rsm::{Snapshot as _, StateMachine};
-use serde::{Deserialize, Serialize};
-use tester::{
-    Client, Cluster, ClusterOptions, ServerSetup, TestOptions, assert_eq, hosted, lab_test,
-};
+use rsm::Snapshot as _;
+use rsm::exactly_once::{Call, CallError, Clerk, Server};
+use tester::{TestOptions, assert_eq, lab_test};
 
-use crate::support::{GROUP_SIZE, new_client_ends, server_options};
+use fixture::{
+    Fixture, Journal, LARGE_REPLY, Outcome, ReceivedRelease, new_clerk, older_servers,
+    recording_ends, servers_with_journal,
+};
 
 /// The latency of a slow link. A call over it takes at least twice as long.
 const SLOW_LATENCY: Duration = Duration::from_millis(400);
 /// Long enough for every call of these tests.
 const AMPLE_TIME: Duration = Duration::from_secs(10);
-
-/// Appends each request to a text, and replies with the text so far.
-#[derive(Default, Serialize, Deserialize)]
-struct Journal(String);
-
-impl StateMachine for Journal {
-    type Request = char;
-    type Reply = String;
-
-    fn do_op(&mut self, letter: char) -> String {
-        self.0.push(letter);
-        self.0.clone()
-    }
-}
-
-impl Service for Journal {
-    const NAME: &'static str = "Journal";
-}
-
-impl Queries for Journal {
-    type Query = ();
-    type Answer = String;
-
-    fn query(&self, (): &()) -> Option<String> {
-        Some(self.0.clone())
-    }
-}
 
 /// Turns off the simulator's random pauses, for tests that measure times.
 fn exact_timing() -> TestOptions {
@@ -62,44 +38,6 @@ fn exact_timing() -> TestOptions {
 }
 
 // ---- Taking turns ----
-
-type Outcome = Result<String, CallError>;
-
-/// Three servers and a shared clerk, whose links `client` controls.
-struct Fixture {
-    cluster: Cluster,
-    client: Client,
-    clerk: Arc<Clerk<Journal>>,
-}
-
-impl Fixture {
-    /// A clerk that has written `a`, so that it knows the leader and has a session.
-    fn new(title: &str) -> Fixture {
-        let cluster = Cluster::new(ClusterOptions::new(GROUP_SIZE), move |setup: ServerSetup| {
-            let options = server_options(setup, None);
-            let server = Server::start(options, Journal::default()).unwrap();
-            vec![hosted(server.services_with_queries(), move || server.kill())]
-        });
-        cluster.begin(title);
-        let client = cluster.make_client();
-        let clerk = Clerk::new(client.ends_to(&cluster.group(0).server_names())).unwrap();
-        assert_eq!(clerk.call('a'), Ok("a".to_owned()));
-        Fixture { cluster, client, clerk: Arc::new(clerk) }
-    }
-
-    fn set_latency(&self, latency: Duration) {
-        self.client.set_links(&LinkFaults { latency, ..LinkFaults::default() });
-    }
-
-    /// Starts a call on a task of its own, and gives it time to join the queue.
-    fn start_call(&self, letter: char, timeout: Duration) -> JoinHandle<Outcome> {
-        let clerk = Arc::clone(&self.clerk);
-        let deadline = labrt::now() + timeout;
-        let call = tester::spawn(move || clerk.call_until(deadline, letter));
-        sleep(Duration::from_millis(10));
-        call
-    }
-}
 
 #[track_caller]
 fn assert_reply(call: JoinHandle<Outcome>, journal: &str) {
@@ -171,30 +109,8 @@ fn a_query_does_not_wait_for_a_call() {
 
 // ---- Releasing replies ----
 
-/// The length of a journal whose replies are large enough to be released.
-const LARGE_REPLY: usize = 2000;
-
-/// The size of the Raft state at which a server takes a snapshot.
-const MAX_RAFT_STATE: usize = 2000;
-
-/// Starts three servers whose journals begin with this many letters. The returned function gives
-/// the server that was started last.
-fn servers_with_journal(letters: usize) -> (Cluster, impl Fn() -> Server<Journal>) {
-    let last = Arc::new(Mutex::new(None));
-    let started = Arc::clone(&last);
-    let cluster = Cluster::new(ClusterOptions::new(GROUP_SIZE), move |setup: ServerSetup| {
-        let options = server_options(setup, Some(MAX_RAFT_STATE));
-        let server = Server::start(options, Journal("-".repeat(letters))).unwrap();
-        *started.lock() = Some(server.clone());
-        vec![hosted(server.services_with_queries(), move || server.kill())]
-    });
-    cluster.begin("Test: clerks that are dropped");
-    (cluster, move || last.lock().clone().unwrap())
-}
-
-fn new_clerk(cluster: &Cluster) -> Clerk<Journal> {
-    Clerk::new(new_client_ends(cluster)).unwrap()
-}
+/// The request number that marks a release. No ordinary request has it.
+const RELEASE_NUMBER: u64 = 0;
 
 /// Whether the state has any reply of a journal that began with [`LARGE_REPLY`] letters. A reply is
 /// a copy of the journal, so it doubles the size of the snapshot.
@@ -209,6 +125,7 @@ fn a_dropped_clerk_releases_a_large_reply_with_one_entry_and_a_small_one_with_no
     /// The clerks that make one call each, and are then dropped.
     const DROPPED: usize = 20;
     const CALLS: usize = STAYING_CALLS + DROPPED;
+    const CLERKS: usize = 1 + DROPPED;
 
     struct Case {
         /// The initial length of the journal, and so roughly the size of each reply.
@@ -219,9 +136,6 @@ fn a_dropped_clerk_releases_a_large_reply_with_one_entry_and_a_small_one_with_no
     let small = Case { letters: 500, releases: 0 };
 
     for Case { letters, releases } in [large, small] {
-        let entries = (CALLS + releases) as u64;
-        let replies_kept = 1 + DROPPED - releases;
-
         lab_test!(exact_timing(), move || {
             let (cluster, server) = servers_with_journal(letters);
             let staying = new_clerk(&cluster);
@@ -233,18 +147,19 @@ fn a_dropped_clerk_releases_a_large_reply_with_one_entry_and_a_small_one_with_no
             }
             sleep(Duration::from_secs(1));
 
-            // The sessions' clock counts entries. The snapshot has one copy of the journal for the
-            // state, and one for each reply.
-            let (now, bytes) = server()
+            // Each call and each release is one log entry, which the sessions' clock counts.
+            let (entries, bytes) = server
+                .get()
                 .rsm()
-                .with_machine(|state| (state.sessions().now(), state.snapshot().len()));
-            assert_eq!(now.get(), entries, "the entries for replies of {letters} bytes");
-            let approximate_copy_bytes = letters + DROPPED;
-            assert_eq!(
-                bytes / approximate_copy_bytes,
-                1 + replies_kept,
-                "the copies in {bytes} bytes"
-            );
+                .with_machine(|state| (state.sessions().now().get(), state.snapshot().len()));
+            let expected_entries = (CALLS + releases) as u64;
+            assert_eq!(entries, expected_entries, "the entries for replies of {letters} bytes");
+
+            // The snapshot holds the journal itself, and a copy for each reply that is kept.
+            let approximate_journal_bytes = letters + DROPPED;
+            let copies = bytes / approximate_journal_bytes;
+            let replies_kept = CLERKS - releases;
+            assert_eq!(copies, 1 + replies_kept, "the copies in {bytes} bytes");
             cluster.end();
         });
     }
@@ -272,7 +187,7 @@ fn dropping_a_clerk_takes_no_time_and_starts_no_task() {
         let has_crashed = node.crash().is_ok(); // only the simulator can crash a node
         if has_crashed {
             sleep(2 * SLOW_LATENCY);
-            let entries = server().rsm().with_machine(|state| state.sessions().now().get());
+            let entries = server.get().rsm().with_machine(|state| state.sessions().now().get());
             let calls = 3; // one of each clerk
             assert_eq!(entries, calls + 1, "the callback sends a release, and the crash does not");
         }
@@ -308,38 +223,23 @@ fn release_replies_waits_for_a_leader_and_leaves_the_clerk_usable() {
         group.connect_all();
         assert_eq!(clerk.release_replies(AMPLE_TIME), Ok(()));
         sleep(SLOW_LATENCY);
-        assert!(!keeps_a_reply(&server()));
+        assert!(!keeps_a_reply(&server.get()));
 
         // The next call uses a new session, which keeps its reply again.
         assert!(clerk.call('b').unwrap().ends_with("-ab"));
         sleep(SLOW_LATENCY);
-        assert!(keeps_a_reply(&server()));
-        let sessions = server().rsm().with_machine(|state| state.sessions().len());
+        assert!(keeps_a_reply(&server.get()));
+        let sessions = server.get().rsm().with_machine(|state| state.sessions().len());
         assert_eq!(sessions, 2, "a late copy of the release must not meet a later call");
 
         assert_eq!(block_on(assert_send(clerk.release_replies_async(AMPLE_TIME))), Ok(()));
         sleep(SLOW_LATENCY);
-        assert!(!keeps_a_reply(&server()));
+        assert!(!keeps_a_reply(&server.get()));
 
         group.shutdown();
         assert_eq!(clerk.release_replies(SLOW_LATENCY), Ok(()), "nothing is left to release");
         cluster.end();
     });
-}
-
-/// Passes calls on, and keeps the arguments of each `Call`.
-struct RecordingTransport {
-    end: ClientEnd,
-    calls: Arc<Mutex<Vec<Numbered<char>>>>,
-}
-
-impl labrpc::Transport for RecordingTransport {
-    fn send(&self, request: labrpc::Request, answer: labrpc::Answer) {
-        if let Ok(call) = labgob::decode(&request.args) {
-            self.calls.lock().push(call);
-        }
-        self.end.forward(request, answer);
-    }
 }
 
 /// A copy of every request and every release arrives again after a restart from a snapshot.
@@ -350,22 +250,17 @@ fn a_released_request_is_not_executed_again() {
         let group = cluster.group(0);
         let sent = Arc::new(Mutex::new(Vec::new()));
         let ends = cluster.make_client().ends_to(&group.server_names());
-        let record = |end: &ClientEnd| {
-            ClientEnd::new(Arc::new(RecordingTransport {
-                end: end.clone(),
-                calls: Arc::clone(&sent),
-            }))
-        };
 
         // Each clerk sends one request, and then a release when it is dropped.
         let mut expected = "-".repeat(LARGE_REPLY);
         for letter in 'a'..='z' {
             expected.push(letter);
-            let clerk = Clerk::<Journal>::new(ends.iter().map(record).collect()).unwrap();
+            let clerk = Clerk::<Journal>::new(recording_ends(&ends, &sent)).unwrap();
             assert_eq!(clerk.call(letter).as_ref(), Ok(&expected));
         }
         sleep(Duration::from_secs(3));
 
+        // All servers restart, and restore their sessions from a snapshot.
         assert!(group.snapshot_size() > 0);
         group.shutdown();
         group.start_servers();
@@ -375,7 +270,7 @@ fn a_released_request_is_not_executed_again() {
 
         // Sending all of that again must not change the journal.
         let copies = sent.lock().clone();
-        assert!(copies.iter().any(|copy| copy.id.number == 0), "no release was sent");
+        assert!(copies.iter().any(|copy| copy.id.number == RELEASE_NUMBER), "no release was sent");
         for copy in copies {
             for end in &ends {
                 let _ = end.call::<Call<Journal>>(&copy);
@@ -386,34 +281,21 @@ fn a_released_request_is_not_executed_again() {
     });
 }
 
-/// These servers answer as those before 0.1.9 do, whose leader logs each copy of a release.
+/// Servers before 0.1.9 do not know releases, and their leader logs each copy of one. So a clerk
+/// must not keep retrying, and its release must not pass for a valid request.
 #[test]
 fn older_servers_get_one_release_each_which_they_cannot_execute() {
-    lab_test!(exact_timing(), || {
-        let releases = Arc::new(Mutex::new(Vec::new()));
-        let received = Arc::clone(&releases);
-        let cluster = Cluster::new(ClusterOptions::new(GROUP_SIZE), move |setup: ServerSetup| {
-            let received = Arc::clone(&received);
-            let me = setup.me;
-            let service = labrpc::Service::new(Journal::NAME)
-                .method::<Open<Journal>>(|()| Answer::Done(Stamp::ZERO))
-                .method::<Call<Journal>>(move |args| {
-                    if args.id.number == 1 {
-                        return Answer::Done("-".repeat(LARGE_REPLY));
-                    }
-                    received.lock().push((me, args.id.number, args.id.opened.get()));
-                    Answer::NotLeader
-                });
-            vec![hosted([service], || {})]
-        });
-        cluster.begin("Test: a release for older servers");
+    const IMPOSSIBLE_TIME: u64 = u64::MAX;
 
+    lab_test!(exact_timing(), || {
+        let (cluster, releases) = older_servers();
         new_clerk(&cluster).call('a').unwrap();
         sleep(AMPLE_TIME);
 
-        // Each server has got one request with the number 0 and an impossible time.
+        let release_at =
+            |server| ReceivedRelease { server, number: RELEASE_NUMBER, opened: IMPOSSIBLE_TIME };
         releases.lock().sort_unstable();
-        assert_eq!(*releases.lock(), [0, 1, 2].map(|server| (server, 0, u64::MAX)));
+        assert_eq!(*releases.lock(), [0, 1, 2].map(release_at));
         cluster.end();
     });
 }

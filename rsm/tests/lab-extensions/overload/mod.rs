@@ -2,24 +2,26 @@
 //!
 //! A leader admits only a *window* of unexecuted requests to its log. Further ones wait in a queue
 //! for up to half the server's timeout of 1 s, and are then refused without any effect.
+//!
+//! The request `work_for(millis)` keeps the machine busy for that long, and its reply is the number
+//! of requests so far. A new [`Fixture`] has executed one already, so a test's first reply is 2.
+
+mod fixture;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use labrpc::{Method, Refusal, Servers};
-use labrt::oneshot::{self, Receiver};
-use rsm::exactly_once::{Clerk, Server, Service};
-use rsm::{Rsm, SubmitError, SubmitFailure};
-use serde::{Deserialize, Serialize};
+use labrpc::Refusal;
+use rsm::exactly_once::{Clerk, Server};
+use rsm::{Rsm, SubmitError};
 use tester::{Cluster, ClusterOptions, assert_eq, hosted, lab_test};
 
 use crate::load::{self, MAX_RAFT_STATE};
-use crate::support::{
-    GROUP_SIZE, cluster_with_handles, new_client_ends, server_id, server_options,
+use crate::support::{GROUP_SIZE, new_client_ends, server_id, server_options};
+use fixture::{
+    Attempt, Fixture, Outcome, Reply, SECOND, Sleeper, Slow, Work, ask, attempt, work_for,
 };
-
-const SECOND: Duration = Duration::from_secs(1);
 
 /// The number of requests that a window admits after an idle period.
 const MIN_WINDOW: usize = 64;
@@ -27,137 +29,9 @@ const MIN_WINDOW: usize = 64;
 /// The duration of a request in the tests that build up a backlog, in milliseconds.
 const WORK_MILLIS: u64 = 40;
 
-/// Executes [`Work`], and replies with the number of requests so far.
-#[derive(Default, Serialize, Deserialize)]
-struct Slow(u64);
-
-/// A request that keeps the machine busy for this long.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-struct Work {
-    millis: u64,
-}
-
-impl rsm::Request<Slow> for Work {
-    type Reply = u64;
-
-    fn execute(self, machine: &mut Slow) -> u64 {
-        labrt::sleep(Duration::from_millis(self.millis));
-        machine.0 += 1;
-        machine.0
-    }
-}
-
-rsm::requests! {
-    enum Request for Slow => Reply { Work(Work) }
-}
-
-fn work_for(millis: u64) -> Request {
-    Request::Work(Work { millis })
-}
-
-/// Submits a [`Work`]. The reply is the machine's count, or `None` after any error.
-struct WorkRpc;
-
-impl Method for WorkRpc {
-    const SERVICE: &'static str = "Slow";
-    const METHOD: &'static str = "Work";
-    type Args = Work;
-    type Reply = Option<u64>;
-}
-
-/// Three servers, one of which leads and has executed a request. So a test's first reply is 2.
-struct Fixture {
-    cluster: Cluster,
-    servers: Vec<Rsm<Slow>>,
-    leader: usize,
-}
-
-impl Fixture {
-    fn new(tuning: raft::Tuning) -> Fixture {
-        let cluster_options = ClusterOptions::new(GROUP_SIZE).tuning(tuning);
-        let (cluster, servers) = cluster_with_handles(cluster_options, move |setup, servers| {
-            let me = setup.me;
-            let options = server_options(setup, Some(MAX_RAFT_STATE));
-            let rsm = Rsm::start(options, Slow::default()).unwrap();
-            servers.insert(me, rsm.clone());
-            let service = rsm.serve::<WorkRpc>(labrpc::Service::new("Slow"), Result::ok);
-            vec![hosted(rsm.services(service), move || rsm.kill())]
-        });
-        cluster.begin("Test: a slow machine");
-
-        assert!(ask(&Servers::new(new_client_ends(&cluster)).unwrap(), 0) != Outcome::Unanswered);
-        let servers: Vec<Rsm<Slow>> = servers.all();
-        let leader = servers.iter().position(|rsm| rsm.raft().state().is_leader()).unwrap();
-        Fixture { cluster, servers, leader }
-    }
-
-    fn clerk(&self) -> Servers {
-        Servers::new(new_client_ends(&self.cluster)).unwrap()
-    }
-
-    /// Submits a client's request at the leader. Its outcome arrives on the returned channel.
-    fn submit_at_leader(&self, request: Request) -> Receiver<Result<Reply, SubmitFailure>> {
-        let (sender, receiver) = oneshot::channel();
-        self.servers[self.leader]
-            .submit_for_client(request, move |outcome| _ = sender.send(outcome));
-        receiver
-    }
-
-    /// Submits `count` requests together, and returns how many of them entered the log at once.
-    fn submit_burst(&self, server: usize, count: usize, millis: u64) -> usize {
-        let rsm = &self.servers[server];
-        let last_index = || rsm.raft().inspect(|node| node.last().index);
-        let before = last_index();
-        for _ in 0..count {
-            rsm.submit_for_client(work_for(millis), drop);
-        }
-        last_index().distance_from(before)
-    }
-
-    /// Ends the test, after a wait that outlasts the largest backlog of any test, which is 4 s.
-    fn finish(self) {
-        labrt::sleep(5 * SECOND);
-        self.cluster.end();
-    }
-}
-
-/// The outcome of [`ask`], with the machine's count if there is a reply.
-#[derive(PartialEq, Debug)]
-enum Outcome {
-    ProposedOnce(u64),
-    Retried(u64),
-    Unanswered,
-}
-
-/// Sends a request that takes `millis`, and retries for up to 20 s.
-fn ask(clerk: &Servers, millis: u64) -> Outcome {
-    let deadline = labrt::now() + 20 * SECOND;
-    match clerk.ask_until::<WorkRpc, _>(deadline, &Work { millis }, |reply| reply) {
-        Ok(answered) if answered.first_try => Outcome::ProposedOnce(answered.answer),
-        Ok(answered) => Outcome::Retried(answered.answer),
-        Err(_) => Outcome::Unanswered,
-    }
-}
-
 // ---- Sustained overload ----
 
-/// A slow machine for a service with sessions. A request is its duration in milliseconds.
-#[derive(Default, Serialize, Deserialize)]
-struct Sleeper(u8);
-
-impl rsm::StateMachine for Sleeper {
-    type Request = u64;
-    type Reply = ();
-
-    fn do_op(&mut self, millis: u64) {
-        labrt::sleep(Duration::from_millis(millis));
-    }
-}
-
-impl Service for Sleeper {
-    const NAME: &'static str = "Sleeper";
-}
-
+/// [`load::rise_and_fall`] applies up to ten times the service's capacity, and makes the checks.
 #[test]
 fn exactly_once_keeps_answering_under_overload() {
     lab_test!(load::options(), || {
@@ -167,7 +41,9 @@ fn exactly_once_keeps_answering_under_overload() {
             vec![hosted(server.services(), move || server.kill())]
         });
         cluster.begin("Test: a slow machine with sessions");
-        load::rise_and_fall("exactly_once", &cluster.group(0), 3 * SECOND, |_| {
+
+        let call_timeout = 3 * SECOND;
+        load::rise_and_fall("exactly_once", &cluster.group(0), call_timeout, |_| {
             let clerk = Clerk::<Sleeper>::new(new_client_ends(&cluster)).unwrap();
             Box::new(move |deadline| clerk.call_until(deadline, WORK_MILLIS).is_ok())
         });
@@ -192,20 +68,23 @@ fn a_window_that_is_not_used_closes() {
         let fixture = Fixture::new(raft::Tuning::default());
 
         // Many cheap requests open the window.
-        fixture.submit_burst(fixture.leader, WARM_UP, 0);
+        fixture.submit_burst(fixture.leader, WARM_UP, work_for(0));
         labrt::sleep(SECOND / 2);
-        let admitted = fixture.submit_burst(fixture.leader, PROBE, 0);
+        let admitted = fixture.submit_burst(fixture.leader, PROBE, work_for(0));
         assert!(admitted == PROBE, "the window has not opened");
 
         // Once the server has been idle for more than twice its timeout, the window has closed.
         labrt::sleep(3 * SECOND);
-        assert_eq!(fixture.submit_burst(fixture.leader, PROBE, 0), MIN_WINDOW);
+        assert_eq!(fixture.submit_burst(fixture.leader, PROBE, work_for(0)), MIN_WINDOW);
         fixture.finish();
     });
 }
 
+/// The window limits all unexecuted entries, and not only those that this leader has proposed.
 #[test]
 fn a_new_leader_counts_the_backlog_that_it_inherits() {
+    const BURST: usize = 20;
+
     lab_test!(load::options(), || {
         let fixture = Fixture::new(raft::Tuning::default());
         let old_leader = &fixture.servers[fixture.leader];
@@ -220,15 +99,13 @@ fn a_new_leader_counts_the_backlog_that_it_inherits() {
         old_leader.transfer_leadership(Some(server_id(successor))).unwrap();
 
         // The backlog fills the window, so only the first request of a burst is admitted.
-        assert_eq!(
-            fixture.submit_burst(successor, 20, WORK_MILLIS),
-            1,
-            "requests that were admitted behind 3 s of work"
-        );
+        let admitted = fixture.submit_burst(successor, BURST, work_for(WORK_MILLIS));
+        assert_eq!(admitted, 1, "requests that were admitted behind 3 s of work");
         fixture.finish();
     });
 }
 
+/// Reads need no log entry, but they occupy the machine, so the leader must shed them too.
 #[test]
 fn reads_are_skipped_under_overload_and_when_their_caller_has_gone() {
     const READ_TIME: Duration = Duration::from_millis(100);
@@ -288,10 +165,11 @@ fn queued_requests_keep_their_order_and_the_rest_is_refused() {
             Ok(Reply::Work(count)) => Ok(count),
             Err(failure) => Err((failure.error, failure.may_take_effect)),
         });
-        let refused = Err((SubmitError::Overloaded, false));
+        let may_take_effect = false;
+        let refused = Err((SubmitError::Overloaded, may_take_effect));
         assert_eq!(outcomes.collect::<Vec<_>>(), [Ok(2), Ok(3), Ok(4), refused.clone(), refused]);
         assert_eq!(
-            ask(&fixture.clerk(), 0),
+            ask(&fixture.clerk(), Work { millis: 0 }),
             Outcome::ProposedOnce(5),
             "a refused request was executed"
         );
@@ -312,7 +190,7 @@ fn the_queue_gives_way_to_a_slow_log() {
 
         // One request fills the window. After the pause it is still running, beyond the timeout.
         leader.set_max_unexecuted(1);
-        fixture.submit_burst(fixture.leader, 1, 1500);
+        fixture.submit_burst(fixture.leader, 1, work_for(1500));
         labrt::sleep(Duration::from_millis(1200));
 
         // The next one is refused in less than half the time that it would normally be queued.
@@ -332,10 +210,13 @@ fn a_request_may_take_longer_than_the_timeout() {
         let fixture = Fixture::new(raft::Tuning::default());
 
         // This request outlasts only the server's timeout.
-        assert_eq!(ask(&fixture.clerk(), 1100), Outcome::ProposedOnce(2));
+        assert_eq!(ask(&fixture.clerk(), Work { millis: 1100 }), Outcome::ProposedOnce(2));
 
         // This one would outlast the clerk's default of 2 s too.
-        assert_eq!(ask(&fixture.clerk().with_timeout(10 * SECOND), 4000), Outcome::ProposedOnce(3));
+        assert_eq!(
+            ask(&fixture.clerk().with_timeout(10 * SECOND), Work { millis: 4000 }),
+            Outcome::ProposedOnce(3)
+        );
         fixture.finish();
     });
 }
@@ -346,18 +227,21 @@ fn a_longer_timeout_lets_a_slow_commit_finish() {
         let fixture = Fixture::new(raft::Tuning::paper());
         let group = fixture.cluster.group(0);
         let leader = &fixture.servers[fixture.leader];
-        let to_leader = new_client_ends(&fixture.cluster).swap_remove(fixture.leader);
-        let work = || to_leader.attempt::<WorkRpc>(10 * SECOND, &Work { millis: 0 });
+        let to_leader = fixture.end_to_leader();
 
-        // A commit now takes longer than the default timeout. `work` returns the reply and the
-        // refusal, if any.
+        // Slow disks make a commit take longer than the default timeout.
         for follower in (0..GROUP_SIZE).filter(|server| *server != fixture.leader) {
             group.persister(follower).set_write_time(Duration::from_millis(1200));
         }
-        assert_eq!(work(), (Ok(None), None), "it has timed out, and may take effect");
+        assert_eq!(
+            attempt(&to_leader),
+            Attempt::Uncertain,
+            "it has timed out, and may take effect"
+        );
 
+        // The next reply shows that the first request has taken effect too.
         leader.set_timeout(5 * SECOND);
-        assert_eq!(work(), (Ok(Some(3)), None));
+        assert_eq!(attempt(&to_leader), Attempt::Executed(3));
         fixture.finish();
     });
 }
@@ -371,15 +255,13 @@ fn a_full_leader_that_is_cut_off_sends_its_clerks_on() {
     lab_test!(load::options(), || {
         let fixture = Fixture::new(raft::Tuning::paper());
         fixture.servers[fixture.leader].set_max_unexecuted(1);
-        let to_leader = new_client_ends(&fixture.cluster).swap_remove(fixture.leader);
-        let work = || to_leader.attempt::<WorkRpc>(10 * SECOND, &Work { millis: 0 });
+        let to_leader = fixture.end_to_leader();
         let (majority, minority) = fixture.cluster.group(0).make_partition(fixture.leader);
         fixture.cluster.group(0).partition(&majority, &minority);
 
-        // The first request fills the window and times out, so the second one is refused. `work`
-        // returns the reply and the refusal, if any.
-        assert_eq!(work(), (Ok(None), None));
-        assert_eq!(work(), (Ok(None), Some(Refusal::NotLeader)));
+        // The first request fills the window and times out, so the second one is refused.
+        assert_eq!(attempt(&to_leader), Attempt::Uncertain);
+        assert_eq!(attempt(&to_leader), Attempt::Refused(Refusal::NotLeader));
         fixture.finish();
     });
 }
@@ -405,14 +287,13 @@ fn a_refusal_reaches_its_own_caller() {
 fn wrong_leader_says_whether_the_request_was_proposed() {
     lab_test!(load::options(), || {
         let fixture = Fixture::new(raft::Tuning::paper());
-        let submit = |rsm: Rsm<Slow>| {
-            let outcome = rsm.try_submit(None, work_for(0));
-            outcome.err().map(|failure| (failure.error, failure.may_take_effect))
-        };
+        let submit = |rsm: Rsm<Slow>| rsm.try_submit(None, work_for(0));
 
         // A follower proposes nothing, so the request cannot take effect.
         let follower = fixture.servers[(fixture.leader + 1) % GROUP_SIZE].clone();
-        assert_eq!(submit(follower), Some((SubmitError::WrongLeader, false)));
+        let failure = submit(follower).unwrap_err();
+        assert_eq!(failure.error, SubmitError::WrongLeader);
+        assert!(!failure.may_take_effect);
 
         let group = fixture.cluster.group(0);
         let leader = fixture.servers[fixture.leader].clone();
@@ -422,7 +303,9 @@ fn wrong_leader_says_whether_the_request_was_proposed() {
         let waiting = tester::spawn(move || submit(leader));
         labrt::sleep(2 * SECOND);
         group.connect_all();
-        assert_eq!(waiting.join().unwrap(), Some((SubmitError::WrongLeader, true)));
+        let failure = waiting.join().unwrap().unwrap_err();
+        assert_eq!(failure.error, SubmitError::WrongLeader);
+        assert!(failure.may_take_effect);
         fixture.finish();
     });
 }

@@ -1,140 +1,21 @@
-//! Groups whose members change (§6).
+//! Groups whose members change (§6 of the Raft paper).
 //!
 //! A server joins as a *learner*, which receives the log but counts towards no majority, and is
-//! then promoted to a *voter*. The machine is the counter of the lab's tests.
+//! then promoted to a *voter*. Each test begins with the voters S0, S1 and S2, while S3 and S4 run
+//! and wait to be added. The machine is the counter of the lab's tests.
+
+mod fixture;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use labrpc::ClientEnd;
 use raft::consensus::{ChangeRejected, Member, MemberKind};
-use raft::{Change, ChangeError, ChangeMembers, ListMembers, ServerId};
-use rsm::{Options, Rsm, SubmitError};
-use tester::{Cluster, ClusterOptions, Hosted, ServerSetup, assert_eq, hosted, lab_test};
+use raft::{Change, ChangeError, ListMembers};
+use tester::{assert_eq, hosted, lab_test};
 
-use crate::counter::{Counter, Reply, Request};
-use crate::support::{
-    GROUP_SIZE, Servers, add_learner, cluster_with_handles, member_directory, new_client_ends,
-    restart_server, server_id,
-};
-
-/// S0, S1 and S2 are the first members. S3 and S4 run too, and wait to be added.
-const SERVERS: usize = 5;
-
-/// A leader commits a request in this time, or steps down.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The pause between two searches for a leader, and how many of them add up to 10 s.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
-const MAX_POLLS: usize = 1000;
-
-/// Starts a server whose log is so short that it takes frequent snapshots.
-fn start_server(setup: ServerSetup, servers: &Servers<Rsm<Counter>>) -> Vec<Box<dyn Hosted>> {
-    let ServerSetup { peers, me, persister, tuning, .. } = setup;
-    let options = Options { peers: Vec::new(), me, persister, max_raft_state: Some(500), tuning };
-    let directory = member_directory(me, peers);
-
-    let rsm = Rsm::start_changing(options, directory, Counter::default())
-        .unwrap_or_else(|error| panic!("server {me}: {error}"));
-    servers.insert(me, rsm.clone());
-    let services = rsm.services(labrpc::Service::new("None"));
-    vec![hosted(services, move || rsm.kill())]
-}
-
-type StartServer = fn(ServerSetup, &Servers<Rsm<Counter>>) -> Vec<Box<dyn Hosted>>;
-
-/// Five running servers, of which the first three are members at the start.
-struct Fixture {
-    cluster: Cluster,
-    servers: Servers<Rsm<Counter>>,
-    /// Client ends to all servers.
-    ends: Vec<ClientEnd>,
-}
-
-impl Fixture {
-    fn new(title: &str) -> Fixture {
-        Fixture::with_servers(title, start_server)
-    }
-
-    fn with_servers(title: &str, start_server: StartServer) -> Fixture {
-        let options = ClusterOptions::new(SERVERS).tuning(raft::Tuning::default());
-        let (cluster, servers) = cluster_with_handles(options, start_server);
-        cluster.begin(title);
-        let ends = new_client_ends(&cluster);
-        Fixture { cluster, servers, ends }
-    }
-
-    fn rsm(&self, server: usize) -> Rsm<Counter> {
-        self.servers.get(server)
-    }
-
-    /// Waits until a server leads, and returns its index.
-    fn wait_for_leader(&self) -> usize {
-        for _ in 0..MAX_POLLS {
-            let leads = |server: &usize| self.rsm(*server).raft().state().is_leader();
-            if let Some(leader) = (0..SERVERS).find(leads) {
-                return leader;
-            }
-            labrt::sleep(POLL_INTERVAL);
-        }
-        panic!("no server leads for 10 s")
-    }
-
-    /// Asks all servers for the change, until it is committed.
-    fn commit_change(&self, change: &Change) {
-        const MAX_ROUNDS: usize = 200; // at least 20 s, with the pause after each call
-
-        let mut last_error = None;
-        for end in self.ends.iter().cycle().take(MAX_ROUNDS * SERVERS) {
-            if let Ok(reply) = end.call::<ChangeMembers>(change) {
-                match reply {
-                    Ok(()) => return,
-                    Err(ChangeError::Rejected(ChangeRejected::NotLeader)) => {}
-                    Err(error) => last_error = Some(error),
-                }
-            }
-            labrt::sleep(Duration::from_millis(20));
-        }
-        panic!("{change:?} is not accepted: {last_error:?}")
-    }
-
-    fn restart(&self, server: usize) {
-        restart_server(&self.cluster.group(0), server);
-    }
-
-    /// Tries the servers in turn until one increments the counter, and returns the new sum.
-    fn increment(&self) -> u64 {
-        const MAX_ROUNDS: usize = 300; // at least 7.5 s, with the pause after each attempt
-
-        for server in (0..SERVERS).cycle().take(MAX_ROUNDS * SERVERS) {
-            match self.rsm(server).submit_within(REQUEST_TIMEOUT, Request::Inc) {
-                Ok(Reply::Inc(sum)) => return sum,
-                Err(SubmitError::TimedOut) => {
-                    let voters = self.voters(server);
-                    panic!(
-                        "S{server} leads, but commits nothing in {REQUEST_TIMEOUT:?}; voters: \
-                         {voters:?}"
-                    )
-                }
-                _ => {}
-            }
-            labrt::sleep(Duration::from_millis(5));
-        }
-        panic!("no request is accepted")
-    }
-
-    /// The voters according to this server's log.
-    fn voters(&self, server: usize) -> Vec<usize> {
-        let members = self.rsm(server).raft().inspect(|node| node.members());
-        members.voters.iter().map(ServerId::get).collect()
-    }
-
-    fn add_voter(&self, server: usize) {
-        self.commit_change(&add_learner(server));
-        self.commit_change(&Change::Promote(server_id(server)));
-    }
-}
+use crate::support::{GROUP_SIZE, add_learner, server_id};
+use fixture::{Fixture, REQUEST_TIMEOUT, SERVERS, start_server};
 
 /// Increments the counter until `should_stop` is set, and checks that each sum is larger than the
 /// previous one, so that no entry is lost. Returns the last sum.
@@ -322,8 +203,8 @@ fn errors_name_the_obstacle() {
     });
 }
 
-/// A server of an older build would hand the new entries to its service. So nothing changes while
-/// there is one.
+/// A server of an older build would mistake a change of the members for a request to its service.
+/// The leader must therefore refuse all changes, and say which server needs an upgrade.
 #[test]
 fn an_older_build_is_named() {
     lab_test!(|| {
@@ -333,11 +214,9 @@ fn an_older_build_is_named() {
             2 => vec![hosted([labrpc::Service::new("Raft")], || {})],
             _ => start_server(setup, servers),
         });
-        let leader = (0..MAX_POLLS).find_map(|_| {
-            labrt::sleep(POLL_INTERVAL);
-            [0, 1].into_iter().find(|server| fixture.rsm(*server).raft().state().is_leader())
-        });
-        let leader = fixture.rsm(leader.expect("S0 and S1 are a majority"));
+        let leader_index =
+            fixture.wait_for_leader_among(&[0, 1]).expect("S0 and S1 are a majority");
+        let leader = fixture.rsm(leader_index);
 
         let change = add_learner(3);
         let changed = leader.raft().change_members(&change, Duration::from_secs(1));

@@ -2,135 +2,32 @@
 //!
 //! A *query* returns the leader's current answer without a log entry. A *wait* blocks until there
 //! is an answer: the leader holds the call for up to a second, and the clerk then renews it.
+//!
+//! The service is a [`Counter`], which each call increments. The query `at_least(n)` has no answer
+//! until the counter has reached `n`, and from then on returns its value. The fixture's `query` and
+//! `spawn_waiter` take that `n` too.
+
+mod fixture;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use labrt::Mutex;
-use rsm::StateMachine;
-use rsm::exactly_once::{CallError, Clerk, Server, Service};
-use rsm::queries::{MAX_WAITING_QUERY_BYTES, Queries};
-use serde::{Deserialize, Serialize};
+use rsm::exactly_once::{CallError, Clerk, Server};
+use rsm::queries::MAX_WAITING_QUERY_BYTES;
 use tester::{Cluster, ClusterOptions, ServerSetup, assert_eq, hosted, lab_test};
 
 use crate::executor::Executor;
-use crate::support::{
-    GROUP_SIZE, Servers, cluster_with_handles, new_client_ends, restart_all, server_options,
-};
+use crate::support::{GROUP_SIZE, restart_all, server_options};
+use fixture::{Counter, Fixture, PANICKING_QUERY, at_least, hanging_server};
 
 /// Long enough for the answer to reach a waiter that a request has woken.
 const WAKE_TIME: Duration = Duration::from_millis(20);
 
-/// The size of the Raft state at which a server takes a snapshot.
-const MAX_RAFT_STATE: usize = 2000;
-
-/// Counts its requests.
-#[derive(Default, Serialize, Deserialize)]
-struct Counter(usize);
-
-impl StateMachine for Counter {
-    type Request = ();
-    type Reply = ();
-
-    fn do_op(&mut self, (): ()) {
-        self.0 += 1;
-    }
-}
-
-impl Service for Counter {
-    const NAME: &'static str = "Counter";
-}
-
-impl Queries for Counter {
-    /// Has an answer once the count has reached the string's length. A string lets the tests vary a
-    /// query's size and kind too.
-    type Query = String;
-    type Answer = usize;
-    const MAX_WAITERS: usize = 3;
-
-    fn query(&self, query: &String) -> Option<usize> {
-        assert_ne!(query, "panic", "a bug in a query");
-        (self.0 >= query.len()).then_some(self.0)
-    }
-
-    /// Clients compete for the answer to a [`contested`] query.
-    fn waiters_to_wake(query: &String, _: &usize) -> usize {
-        if query.starts_with('1') { 1 } else { usize::MAX }
-    }
-}
-
-/// A query whose answer goes to all waiters once the counter has reached `count`.
-fn at_least(count: usize) -> String {
-    "x".repeat(count)
-}
-
-/// Like [`at_least`], but only one waiter at a time is woken.
-fn contested(count: usize) -> String {
-    "1".repeat(count)
-}
-
-/// The current leader of the group.
-struct Leader {
-    server: usize,
-    log_length: u64,
-}
-
-/// Three servers that answer queries and take snapshots, and a clerk.
-struct Fixture {
-    cluster: Cluster,
-    servers: Servers<Server<Counter>>,
-    clerk: Arc<Clerk<Counter>>,
-}
-
-impl Fixture {
-    fn new() -> Fixture {
-        labrt::sim::set_pauses(Some(labrt::sim::Pauses::NONE)); // the tests measure times
-        let cluster_options = ClusterOptions::new(GROUP_SIZE);
-        let (cluster, servers) = cluster_with_handles(cluster_options, move |setup, servers| {
-            let me = setup.me;
-            let options = server_options(setup, Some(MAX_RAFT_STATE));
-            let server = Server::start(options, Counter::default()).unwrap();
-            servers.insert(me, server.clone());
-            vec![hosted(server.services_with_queries(), move || server.kill())]
-        });
-        cluster.begin("Test: queries");
-        let ends = new_client_ends(&cluster);
-        Fixture { cluster, servers, clerk: Arc::new(Clerk::new(ends).unwrap()) }
-    }
-
-    fn leader(&self) -> Leader {
-        let servers = self.servers.all();
-        let server =
-            servers.iter().position(|server| server.rsm().raft().state().is_leader()).unwrap();
-        let log_length = servers[server].rsm().raft().inspect(|node| node.last().index.get());
-        Leader { server, log_length }
-    }
-
-    /// Queries the counter. The answer is `None` if it has not reached `count` yet.
-    fn query(&self, count: usize) -> Result<Option<usize>, CallError> {
-        self.clerk.query_until(labrt::now() + Duration::from_secs(10), at_least(count))
-    }
-
-    /// Waits until a leader answers queries. The counter must still be 0.
-    #[track_caller]
-    fn wait_until_ready(&self) {
-        assert_eq!(self.query(0), Ok(Some(0)));
-    }
-
-    /// Starts a task that waits for up to `timeout` until the counter has reached `count`.
-    fn spawn_waiter(
-        &self,
-        count: usize,
-        timeout: Duration,
-    ) -> labrt::JoinHandle<Result<usize, CallError>> {
-        let clerk = Arc::clone(&self.clerk);
-        let deadline = labrt::now() + timeout;
-        labrt::spawn(move || clerk.wait_until(deadline, at_least(count)))
-    }
-}
-
 // ---- Queries ----
 
+/// A leader must commit one entry of its own term before it knows that its state is current. After
+/// that, queries must not make the log grow.
 #[test]
 fn queries_need_one_entry_for_each_leader_also_in_a_new_group() {
     lab_test!(|| {
@@ -227,7 +124,7 @@ fn servers_without_queries_reject_them_unless_one_has_been_upgraded() {
 fn a_query_that_panics_fails_a_simulation() {
     let outcome = tester::run(tester::Backend::Sim, 1, &Default::default(), || {
         let fixture = Fixture::new();
-        let _ = fixture.clerk.query("panic".to_owned());
+        let _ = fixture.clerk.query(PANICKING_QUERY.to_owned());
         fixture.cluster.end();
     });
     let report = outcome.verdict.report();
@@ -282,6 +179,7 @@ fn waits_are_bounded_in_time_number_and_size() {
                 Ok(Err(CallError::Rejected(_)))
             )
         };
+        // The query for a count takes that many bytes, so this one is too large.
         assert!(is_rejected(MAX_WAITING_QUERY_BYTES + 1));
 
         // Three waiters take all `MAX_WAITERS` places, until they time out.
@@ -325,15 +223,9 @@ fn a_waiter_keeps_its_place_when_it_renews_its_call() {
         let whole_second = (0..HOLD_MILLIS).step_by(100);
         let around_renewal = (RENEWAL_MILLIS - 5..RENEWAL_MILLIS + 60).step_by(2);
         for (count, millis) in (1..).zip(whole_second.chain(around_renewal)) {
-            let wait = || {
-                let client = fixture.cluster.make_client();
-                let leader = fixture.cluster.group(0).server_name(fixture.leader().server);
-                let ends = client.ends_to(&[leader]);
-                labrt::spawn(move || Clerk::<Counter>::new(ends).unwrap().wait(contested(count)))
-            };
-            let first = wait();
+            let first = fixture.spawn_competitor(count);
             labrt::sleep(Duration::from_millis(HEAD_START_MILLIS));
-            let second = wait();
+            let second = fixture.spawn_competitor(count);
 
             labrt::sleep(Duration::from_millis(millis));
             fixture.clerk.call(()).unwrap();
@@ -352,13 +244,10 @@ fn a_wait_that_ends_without_an_answer_keeps_the_leader() {
         let fixture = Fixture::new();
 
         // The clerk knows two servers: the leader, and a stand-in that never replies in time.
-        let group = labrpc::Group::new(1);
-        let hangs = labrpc::LinkFaults { latency: Duration::from_secs(60), ..Default::default() };
-        group.hosts()[0].serve([]);
-        group.network().set_link("client>S0", hangs).unwrap();
+        let hanging = hanging_server();
         fixture.wait_until_ready();
         let leader = fixture.cluster.group(0).server_name(fixture.leader().server);
-        let ends = [fixture.cluster.make_client().ends_to(&[leader]), group.ends()].concat();
+        let ends = [fixture.cluster.make_client().ends_to(&[leader]), hanging.ends()].concat();
         let clerk = Clerk::<Counter>::new(ends).unwrap();
         let next_call = || clerk.query_within(Duration::from_secs(1), at_least(0));
 

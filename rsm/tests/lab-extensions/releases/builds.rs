@@ -1,0 +1,83 @@
+//! Four successive builds of a ticket office, for the tests of rolling upgrades.
+//!
+//! Each build is a module of its own, so that its types can have the same names as in the others,
+//! just as they would in successive versions of a program.
+
+use rsm::StateMachine;
+use rsm::exactly_once::Service;
+use serde::{Deserialize, Serialize};
+
+/// The state of any build.
+#[derive(Clone, PartialEq, Debug)]
+pub struct State {
+    /// The number of requests so far. Each gets the next number as its reply, or *ticket*.
+    pub tickets: u64,
+    /// The version of each call of `upgraded`, and the number of tickets before it.
+    pub upgrades: Vec<(u32, u64)>,
+    /// The fields that builds 1, 2 and 3 have added, as far as this build has them.
+    pub counters: Vec<u64>,
+}
+
+/// A build of a machine that answers every request with the next number. Each further field counts
+/// requests, so it shows when it was reset.
+macro_rules! build {
+    ($build:ident, version: $version:expr, requests: [$($variant:ident)*],
+     fields: [$($field:ident)*]) => {
+        pub mod $build {
+            use super::*;
+
+            #[derive(Clone, Serialize, Deserialize)]
+            pub enum Request { Old, $($variant),* }
+
+            #[derive(Clone, Default, Serialize, Deserialize)]
+            pub struct Office {
+                tickets: u64,
+                /// Each call of `upgraded`, with the number of tickets before it.
+                upgrades: Vec<(u32, u64)>,
+                $(#[serde(default)] $field: u64,)*
+            }
+
+            impl StateMachine for Office {
+                type Request = Request;
+                type Reply = u64;
+                const VERSION: u32 = $version;
+
+                fn do_op(&mut self, _: Request) -> u64 {
+                    $(self.$field += 1;)*
+                    self.tickets += 1;
+                    self.tickets
+                }
+
+                fn upgraded(&mut self, version: u32) {
+                    self.upgrades.push((version, self.tickets));
+                }
+
+                /// Covers both ways of taking a snapshot: from a copy, and in place.
+                fn copy_to_save(&self) -> Option<Office> {
+                    self.tickets.is_multiple_of(2).then(|| self.clone())
+                }
+
+                fn discard(&mut self) {
+                    *self = Office::default();
+                }
+            }
+
+            impl Service for Office {
+                const NAME: &'static str = "Office";
+            }
+
+            pub fn read_state(Office { tickets, upgrades, $($field),* }: &Office) -> State {
+                let counters = vec![$(*$field),*];
+                State { tickets: *tickets, upgrades: upgrades.clone(), counters }
+            }
+        }
+    };
+}
+
+build!(build_0, version: 0, requests: [], fields: []);
+// Build 1 has a new version but no new request, so it is activated once all servers have it.
+build!(build_1, version: 1, requests: [], fields: [a]);
+// Build 2 adds a request, so it is activated when that is first sent.
+build!(build_2, version: 2, requests: [Third], fields: [a b]);
+// Build 3 adds another request, and keeps the version.
+build!(build_3, version: 2, requests: [Third Fourth], fields: [a b c]);
