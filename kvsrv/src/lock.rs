@@ -9,8 +9,8 @@
 //! effect, the client reads the value again: every lock object writes a name of its own, so the
 //! value shows who has the lock.
 //!
-//! A late copy of an old Put does no harm. A client ends a Put only when it has been answered, and
-//! from then on the key has a higher version than the Put names.
+//! Once a Put has been answered, a late copy of it does no harm, because the key then has a higher
+//! version than the Put names. Only [`Lock::acquire_until`] can leave a Put unanswered.
 
 use std::time::Duration;
 

@@ -54,11 +54,13 @@ fn put_concurrent_reliable_2() {
             move |id, clerk, stop| harness.one_client_put(id as i64, clerk, &[KEY.to_owned()], stop)
         });
 
-        // The key's version must equal the sum of these counts, and the history be linearizable.
+        // The harness adds these counts to `total`, which must then equal the key's version.
         let clerk = harness.make_clerk();
         let mut total = ClientResult::default();
         let is_reliable = true;
         harness.check_put_concurrent(&clerk, KEY, &results, &mut total, is_reliable);
+
+        // Porcupine checks that the history of all calls is linearizable.
         harness.check_porcupine();
         harness.cleanup();
     });

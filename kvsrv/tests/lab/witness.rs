@@ -1,6 +1,8 @@
 //! The *witness* sees each request of a clerk and its reply. In every simulated run, it checks two
-//! requirements of the lab's guide: a clerk gives each request 500 ms before it retries (3), and it
-//! reports a rejected Put as `ErrMaybe` if and only if that was a retry (4).
+//! requirements of the lab's guide (`docs/labs/2-key-value-server.md`):
+//!
+//! - Requirement 3: a clerk gives each request 500 ms before it retries.
+//! - Requirement 4: it reports a rejected Put as `ErrMaybe` if and only if that was a retry.
 //!
 //! ```text
 //!   test or lock ──▶ CheckedClerk ──▶ the solution's clerk ──▶ Recorder ──▶ network
@@ -95,6 +97,25 @@ struct OpenCalls {
     has_own_tasks: bool,
 }
 
+impl OpenCalls {
+    /// Adds a request to the call of the task that sends it.
+    fn add_request(
+        &mut self,
+        task: u64,
+        sent_at: Duration,
+        is_put: bool,
+        status: Arc<Mutex<Status>>,
+    ) {
+        let Some(requests) = self.by_task.get_mut(&task) else {
+            self.has_own_tasks = true;
+            return;
+        };
+        let overlaps_previous =
+            requests.last().is_some_and(|last| last.status() == Status::InFlight);
+        requests.push(SentRequest { sent_at, is_put, overlaps_previous, status });
+    }
+}
+
 /// The client end of one clerk, which records each request and forwards it to the server.
 struct Recorder {
     server: ClientEnd,
@@ -123,18 +144,9 @@ impl Transport for Recorder {
         };
         let is_put = request.method == Put::METHOD;
         let status = Arc::new(Mutex::new(Status::InFlight));
+        self.calls.lock().add_request(task.number, task.time, is_put, Arc::clone(&status));
 
-        let mut calls = self.calls.lock();
-        if let Some(requests) = calls.by_task.get_mut(&task.number) {
-            let overlaps_previous =
-                requests.last().is_some_and(|last| last.status() == Status::InFlight);
-            let status = Arc::clone(&status);
-            requests.push(SentRequest { sent_at: task.time, is_put, overlaps_previous, status });
-        } else {
-            calls.has_own_tasks = true;
-        }
-        drop(calls);
-
+        // The outcome is recorded before the clerk sees it, so it is known when the call returns.
         let record_and_answer = Answer::from_fn(move |outcome| {
             let put_reply = match &outcome {
                 Ok(bytes) if is_put => labgob::decode::<PutReply>(bytes).ok(),

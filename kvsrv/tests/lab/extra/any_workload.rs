@@ -1,4 +1,5 @@
-//! The seed chooses the clients, their keys and values, and the outages, and not only the timing.
+//! A randomised test of the clerk and the server. The seed of a run chooses not only the timing,
+//! but also the clients, their keys and values, and the outages of the network.
 //!
 //! These clients run in the background, and must get through every outage with a linearizable
 //! history. During each outage, the test also makes two calls that must give up at their deadline.
@@ -36,7 +37,9 @@ fn any_workload_2() {
         let workload = AnyWorkload::versioned(&harness, labrt::random_range(1..=MAX_CLIENTS));
 
         let lost_replies = LinkFaults { cut_replies: true, ..LinkFaults::default() };
-        cause_outage(&harness, LinkFaults { cut_requests: true, ..lost_replies.clone() });
+        let all_lost =
+            LinkFaults { cut_requests: true, cut_replies: true, ..LinkFaults::default() };
+        cause_outage(&harness, all_lost);
         cause_outage(&harness, lost_replies);
         slow_down_network(&harness);
         workload.finish();
@@ -63,7 +66,7 @@ fn cause_outage(harness: &KvHarness, faults: LinkFaults) {
 
 /// Delays all messages for a while. The harness fails the test if a clerk retries too early.
 fn slow_down_network(harness: &KvHarness) {
-    /// A reply takes twice as long, which is still less than any timeout that the guide allows.
+    /// A round trip takes twice as long, which is less than the 500 ms that a clerk must wait.
     const LATENCY: Duration = Duration::from_millis(175);
     const SLOW_TIME: Duration = Duration::from_secs(1);
 

@@ -113,7 +113,9 @@ fn run_waiter(clerk: &FailingClerk, case: Case, deadline: Instant) -> WaiterResu
     let acquired = lock.acquire_until(deadline);
     let time_left = deadline - labrt::now();
 
-    clerk.end_outage();
+    // Tell the test that the call has returned, and end the outage.
+    *clerk.progress.lock() = Progress { has_returned: true, ..Progress::default() };
+    clerk.repair_link();
     WaiterResults { acquired, time_left, released: lock.release() }
 }
 
@@ -171,7 +173,8 @@ struct ClerkCall {
     deadline: Instant,
 }
 
-/// How far the waiter's `acquire_until` has got.
+/// How far the waiter's `acquire_until` has got. [`run_waiter`] starts the countdown to the outage,
+/// the [`FailingClerk`] advances it, and the test's own task watches in [`wait_for_return`].
 #[derive(Default)]
 struct Progress {
     /// `None` before and after `acquire_until`, when no outage may begin.
@@ -209,9 +212,7 @@ impl FailingClerk {
         }
     }
 
-    /// Tells the test that `acquire_until` has returned, and repairs the link.
-    fn end_outage(&self) {
-        *self.progress.lock() = Progress { has_returned: true, ..Progress::default() };
+    fn repair_link(&self) {
         self.clerk.client().set_links(&LinkFaults::default());
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use kvapi::{Clerk, Error, Version};
 use kvsrv::{Lock, NotHeld};
-use labrt::Instant;
+use labrt::{Instant, JoinHandle};
 use tester::kv::{KvHarness, TestClerk};
 use tester::{Facts, run_time};
 
@@ -75,6 +75,16 @@ pub fn release_with_a_lost_reply(harness: &KvHarness) {
         .nodes([&holder_node, &successor_node])
         .step(acquired_at, [&holder_node], acquisition)
         .step(release_called_at, [&holder_node], format!("{holder_node} calls release"));
+    check_releases(story, released, successor, &successor_node);
+}
+
+/// Checks the result of the first holder's `release`, and then waits for that of its successor.
+fn check_releases(
+    story: Facts,
+    released: Result<(), NotHeld>,
+    successor: JoinHandle<Turn>,
+    successor_node: &str,
+) {
     if let Err(error) = released {
         story.fatal(format!(
             "the holder of the lock {LOCK_NAME} calls release, and gets {error:?}\n\
@@ -85,7 +95,7 @@ pub fn release_with_a_lost_reply(harness: &KvHarness) {
     let turn = KvHarness::join(successor);
     if let Err(error) = turn.released {
         let acquisition = format!("{successor_node} acquires the lock");
-        story.step(turn.acquired_at, [&successor_node], acquisition).fatal(format!(
+        story.step(turn.acquired_at, [successor_node], acquisition).fatal(format!(
             "the next holder of the lock {LOCK_NAME} calls release, and gets {error:?}\n\
              hint: after ErrMaybe, has the first holder's release freed the lock again?"
         ));
