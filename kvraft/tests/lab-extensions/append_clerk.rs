@@ -1,4 +1,7 @@
 //! The clerk of the service with Put, Append and Get: its deadlines, limits and number of calls.
+//!
+//! Calls through the harness must succeed, and are checked for linearizability. `clerk.bare()`
+//! bypasses the harness, for calls that are meant to fail.
 
 use std::time::Duration;
 
@@ -14,12 +17,17 @@ use crate::harness::Servers;
 /// deadline. A write that times out during that wait is never sent.
 #[test]
 fn a_deadline_holds_behind_the_write_of_another_task() {
+    const OUTAGE: Duration = Duration::from_secs(6);
+    const TIMEOUT: Duration = Duration::from_secs(1);
+    /// Well below the outage, but with room for a loaded machine.
+    const MAX_WAIT: Duration = Duration::from_secs(4);
+
     lab_test!(|| {
         let (harness, _) = Servers::new(3).set_up();
         let clerk = harness.make_clerk();
         harness.put(&clerk, "k", "a");
 
-        // The first write is stuck for 6 s, because the clerk reaches no server.
+        // The first write is stuck during an outage, in which the clerk reaches no server.
         clerk.client().disconnect_all();
         let stuck_write = tester::spawn({
             let harness = harness.clone();
@@ -28,17 +36,17 @@ fn a_deadline_holds_behind_the_write_of_another_task() {
         });
         let client = clerk.client().clone();
         tester::spawn(move || {
-            labrt::sleep(Duration::from_secs(6));
+            labrt::sleep(OUTAGE);
             client.connect_all();
         });
-        labrt::sleep(Duration::from_millis(500));
+        labrt::sleep(Duration::from_millis(500)); // until the first write has begun
 
-        // The second must give up long before that. The bound leaves room for a loaded machine.
+        // The second write must give up long before the outage ends.
         let began = labrt::now();
-        let outcome = clerk.bare().append_until(began + Duration::from_secs(1), "k", "c");
+        let outcome = clerk.bare().append_until(began + TIMEOUT, "k", "c");
         let waited = began.elapsed();
         assert_eq!(outcome, Err(Error::TimedOut));
-        assert!(waited < Duration::from_secs(4), "a deadline of 1 s took {waited:.1?}");
+        assert!(waited < MAX_WAIT, "a deadline of {} s took {waited:.1?}", TIMEOUT.as_secs());
 
         // It has left no trace, and the clerk still works.
         stuck_write.join().unwrap();
@@ -64,15 +72,17 @@ fn a_write_that_is_too_large_is_not_sent() {
     });
 }
 
-/// Only the first write has to ask for the time, which opens the session.
+/// Servers detect duplicates within a clerk's *session*. Opening it takes one RPC, which asks for
+/// the service's logical time. After that, each write must be a single RPC.
 #[test]
 fn a_write_in_an_open_session_is_one_call() {
     lab_test!(|| {
         let (cluster, clerk) = with_a_server_that_accepts_everything();
-        for _ in 0..10 {
+        let writes = 10;
+        for _ in 0..writes {
             assert_eq!(clerk.append("k", "v"), Ok(()));
         }
-        assert_eq!(cluster.rpc_total(), 1 + 10);
+        assert_eq!(cluster.rpc_total(), 1 + writes);
     });
 }
 

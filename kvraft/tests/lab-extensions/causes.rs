@@ -1,6 +1,11 @@
 //! A clerk reports what has happened, and nothing else: it neither doubts an outcome that is
 //! certain, nor presents a failure as an answer.
+//!
+//! If the retry of a Put is rejected, its first copy may have taken effect, so the clerk normally
+//! has to report `ErrMaybe`. But a server can attach a *refusal* to its reply, which promises that
+//! it did not execute the request. A copy that was refused is no reason for doubt.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +17,7 @@ use tester::{Cluster, TestOptions, assert_eq, lab_test};
 
 use crate::harness::Servers;
 
-/// The ends from a new client to all servers.
+/// Creates a client, and returns its connections to all servers.
 fn new_ends(cluster: &Cluster) -> Vec<ClientEnd> {
     cluster.make_client().ends_to(&cluster.group(0).server_names())
 }
@@ -24,12 +29,13 @@ struct WithoutRefusals {
 
 impl Transport for WithoutRefusals {
     fn send(&self, request: Request, answer: Answer) {
+        // Unlike `from_fn_with_refusal`, `from_fn` receives only the reply itself.
         self.end.forward(request, Answer::from_fn(|reply| answer.give(reply)));
     }
 }
 
-/// A follower attaches a refusal to its reply, which promises that the Put had no effect. So the
-/// leader's `ErrVersion` is certain although the clerk has retried, unless that refusal is missing.
+/// A follower refuses a Put, so the leader's `ErrVersion` is certain although the clerk has
+/// retried.
 #[test]
 fn a_follower_causes_no_maybe_unless_its_reply_is_ambiguous() {
     lab_test!(TestOptions::default().without_pauses(), || {
@@ -38,12 +44,13 @@ fn a_follower_causes_no_maybe_unless_its_reply_is_ambiguous() {
         assert_eq!(put(new_ends(harness.cluster())), Ok(()));
 
         // The key now exists, so the same Put must fail, whichever server it reaches first.
-        for first in 0..5 {
+        for first in 0..harness.cluster().n() {
             let mut ends = new_ends(harness.cluster());
             ends.rotate_left(first);
 
             assert_eq!(put(ends.clone()), Err(Error::Version), "beginning with S{first}");
 
+            // Without refusals, only a clerk that asks the leader first can be certain.
             let drop_refusals = |end| ClientEnd::new(Arc::new(WithoutRefusals { end }));
             let expected = if first == replicas.leader() { Error::Version } else { Error::Maybe };
             assert_eq!(put(ends.into_iter().map(drop_refusals).collect()), Err(expected));
@@ -52,7 +59,8 @@ fn a_follower_causes_no_maybe_unless_its_reply_is_ambiguous() {
     });
 }
 
-/// Both services call themselves `KVServer`, but their replies to a Get differ.
+/// A clerk of the append service asks servers of the versioned service. Both services have the name
+/// `KVServer`, so the Get is handled, but the clerk must not take the foreign reply for a value.
 #[test]
 fn the_reply_of_another_service_is_no_answer() {
     lab_test!(|| {
@@ -72,14 +80,14 @@ fn the_reply_of_another_service_is_no_answer() {
 /// is too long to exist.
 #[test]
 fn get_does_not_turn_an_error_into_the_empty_string() {
-    /// Returns its results from last to first.
+    /// A clerk whose Gets return these results, one after another.
     struct Scripted {
-        results: labrt::Mutex<Vec<Result<String, Error>>>,
+        results: labrt::Mutex<VecDeque<Result<String, Error>>>,
     }
 
     impl kvapi::append::Clerk for Scripted {
         fn get_until(&self, _: labrt::Instant, _: &str) -> Result<String, Error> {
-            self.results.lock().pop().expect("the script has ended")
+            self.results.lock().pop_front().expect("the script has ended")
         }
 
         fn put_until(&self, _: labrt::Instant, _: &str, _: &str) -> Result<(), Error> {
@@ -91,7 +99,7 @@ fn get_does_not_turn_an_error_into_the_empty_string() {
         }
     }
 
-    let script = vec![Err(Error::TooLarge), Ok("a".to_owned()), Err(Error::TooLarge)];
+    let script = VecDeque::from([Err(Error::TooLarge), Ok("a".to_owned()), Err(Error::TooLarge)]);
     let clerk = Scripted { results: labrt::Mutex::new(script) };
 
     // The first call retries after its error. The second accepts it, because its key is too long.

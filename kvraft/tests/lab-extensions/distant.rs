@@ -1,12 +1,14 @@
-//! Servers that are far from each other: the intervals of [`raft::Tuning::for_links_of`], and the
-//! largest distance for the usual intervals.
+//! Tests of servers that are far from each other.
+//!
+//! If messages take too long for Raft's election timeout, no leader lasts. These tests check up to
+//! which latency the default intervals work, and that [`Tuning::for_links_of`] covers longer ones.
 
 use std::time::Duration;
 
 use kvapi::{Clerk as _, Version};
 use labrpc::LinkFaults;
 use raft::Tuning;
-use tester::{TestOptions, assert_eq, lab_test};
+use tester::{Group, TestOptions, assert_eq, lab_test};
 
 use crate::harness::Servers;
 
@@ -16,26 +18,32 @@ const WRITING_TIME: Duration = Duration::from_secs(20);
 /// What a write may take beyond one round trip between servers, mostly for the client's own RPC.
 const WRITE_OVERHEAD: Duration = Duration::from_millis(10);
 
-/// One client writes for 20 s while each message between servers takes `one_way`. A leader must be
+/// Delays every message between two servers by `latency`. The links of clients stay fast.
+fn set_latency_between_servers(group: &Group, latency: Duration) {
+    for from in 0..group.n() {
+        for to in (0..group.n()).filter(|&to| to != from) {
+            group.set_link(from, to, LinkFaults { latency, ..LinkFaults::default() });
+        }
+    }
+}
+
+/// One client keeps writing while each message between servers takes `one_way`. A leader must be
 /// elected and stay, and a write must take one round trip.
 fn check_stable_service(one_way: Duration, tuning: Tuning) {
     lab_test!(TestOptions::default().without_pauses(), move || {
         let servers = Servers { tuning: Some(tuning), ..Servers::new(3) };
         let (harness, replicas) = servers.start_versioned("Test: distant servers");
-        let group = harness.cluster().group(0);
-        let slow_link = LinkFaults { latency: one_way, ..LinkFaults::default() };
-        for (from, to) in [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)] {
-            group.set_link(from, to, slow_link.clone());
-        }
+        set_latency_between_servers(&harness.cluster().group(0), one_way);
 
         let clerk = harness.make_clerk();
         assert_eq!(clerk.put("k", "v", Version::ZERO), Ok(()));
         // The first leader may have been elected before the links became slow.
         labrt::sleep(Duration::from_secs(5));
 
-        let term = || replicas.rafts().values().map(|raft| raft.state().term).max();
+        // Any election during the writes would raise the term.
+        let highest_term = || replicas.rafts().values().map(|raft| raft.state().term).max();
         let began = labrt::now();
-        let term_before = term();
+        let term_before = highest_term();
         let mut writes = 0;
         while began.elapsed() < WRITING_TIME {
             writes += 1;
@@ -45,7 +53,7 @@ fn check_stable_service(one_way: Duration, tuning: Tuning) {
         let mean_latency = began.elapsed() / u32::try_from(writes).expect("a few hundred");
         println!("{one_way:?} one way: a write takes {mean_latency:?}");
         assert!(mean_latency < one_way * 2 + WRITE_OVERHEAD, "a write takes {mean_latency:?}");
-        assert_eq!(term(), term_before, "a new term with {one_way:?} one way");
+        assert_eq!(highest_term(), term_before, "a new term with {one_way:?} one way");
         harness.cleanup();
     });
 }

@@ -2,19 +2,28 @@
 //! leader, and never return old data.
 //!
 //! With [`Reads::ReadIndex`], a leader answers from its own state once a majority has confirmed its
-//! leadership (§8). That state could be stale in three cases, each of which has a test here.
+//! leadership (§8 of the Raft paper). A server's state could be stale in three cases, each of which
+//! has a test here:
+//!
+//! 1. It has just been elected, and does not know yet which entries are committed.
+//! 2. It has been deposed without noticing.
+//! 3. It is a follower.
+//!
+//! `harness.check` reads a key through a clerk, whereas `replicas` bypasses the network.
 
 use std::time::Duration;
 
 use kvapi::Clerk as _;
 use kvraft::{Reads, append};
 use tester::kv::GenericTest;
-use tester::{assert_eq, lab_test};
+use tester::{Client, ServerName, assert_eq, lab_test};
 
 use crate::harness::{MAX_RAFT_STATE, Servers};
 
 /// A timeout that no read of these tests reaches.
 const LONG_TIMEOUT: Duration = Duration::from_secs(60);
+
+// ---- Ordinary workloads ----
 
 /// Runs the course's common scenario on the append service, with Gets that bypass the log.
 fn run_with_read_index(test: &GenericTest) {
@@ -62,7 +71,7 @@ fn read_index_in_the_versioned_service() {
             ..GenericTest::new("ReadIndex")
         };
         let (harness, _) =
-            Servers::of(&test).set_up_versioned_with(&test.title(), test.random_keys, |server| {
+            Servers::of(&test).start_versioned_with(&test.title(), test.random_keys, |server| {
                 server.with_reads(Reads::ReadIndex)
             });
 
@@ -81,7 +90,7 @@ fn read_index_writes_nothing() {
         let clerk = harness.make_clerk();
         harness.put(&clerk, "k", "v");
 
-        let raft = replicas.server(replicas.leader()).rsm().raft().clone();
+        let raft = replicas.raft(replicas.leader());
         let last_entry = raft.inspect(|node| node.last());
         let saved_bytes = raft.persist_bytes();
         for _ in 0..1000 {
@@ -92,6 +101,16 @@ fn read_index_writes_nothing() {
         assert_eq!(raft.persist_bytes(), saved_bytes);
         harness.cleanup();
     });
+}
+
+// ---- Servers whose state may be stale ----
+
+/// Sends a Get straight to `server`, without a clerk's retries, and checks that it is turned away.
+#[track_caller]
+fn check_get_is_rejected(client: &Client, server: ServerName) {
+    let args = append::GetArgs { key: "k".to_owned() };
+    let reply = client.call::<append::Get>(server, &args).unwrap();
+    assert_eq!(reply.outcome, Err(kvapi::Error::WrongLeader));
 }
 
 /// First case: a leader that has committed no entry of its term may not know which entries its
@@ -111,11 +130,10 @@ fn a_new_leader_serves_no_stale_read() {
         let leader = replicas.leader();
         group.disconnect_all(leader);
         clerk.client().disconnect(group.server_name(leader));
-        let new_leader = replicas.leader_besides(leader);
+        let new_leader = replicas.wait_for_leader_besides(leader);
 
         // There were no writes in its term, so its commit index may be too low.
-        let early_read =
-            replicas.server(new_leader).rsm().raft().read_index(Duration::from_secs(1));
+        let early_read = replicas.raft(new_leader).read_index(Duration::from_secs(1));
         assert!(
             early_read.is_err(),
             "not linearizable: a new leader answers reads before it knows what is committed"
@@ -134,9 +152,7 @@ fn a_new_leader_serves_no_stale_read() {
 #[test]
 fn a_deposed_leader_serves_no_stale_read() {
     lab_test!(|| {
-        let tuning = Some(raft::Tuning::paper());
-        let (harness, replicas) =
-            Servers { tuning, ..Servers::new(5) }.set_up_reading(Reads::ReadIndex);
+        let (harness, replicas) = Servers::new(5).on_plain_raft().set_up_reading(Reads::ReadIndex);
         let group = harness.cluster().group(0);
         harness.cluster().begin("Test: a deposed leader's read");
         let clerk = harness.make_clerk();
@@ -149,19 +165,13 @@ fn a_deposed_leader_serves_no_stale_read() {
         group.partition(&majority, &minority);
         let in_majority = harness.make_clerk_to(&majority);
         harness.put(&in_majority, "k", "new");
-        assert!(
-            replicas.server(leader).rsm().raft().state().is_leader(),
-            "it knows of no other leader"
-        );
+        assert!(replicas.raft(leader).state().is_leader(), "it knows of no other leader");
 
         // The old leader must answer neither a direct read nor an RPC.
         let get_value = |machine: &append::Machine| machine.get("k");
         let answer = replicas.server(leader).rsm().read(Duration::from_millis(200), get_value);
         assert_eq!(answer, Err(rsm::ReadError::TimedOut));
-        let client = harness.cluster().make_client();
-        let args = append::GetArgs { key: "k".to_owned() };
-        let reply = client.call::<append::Get>(group.server_name(leader), &args).unwrap();
-        assert_eq!(reply.outcome, Err(kvapi::Error::WrongLeader));
+        check_get_is_rejected(&harness.cluster().make_client(), group.server_name(leader));
 
         // A clerk that asks this server first must get its answer from the majority.
         harness.check(&clerk, "k", "new");
@@ -183,14 +193,14 @@ fn a_follower_serves_no_read() {
 
         let leader = replicas.leader();
         let client = harness.cluster().make_client();
-        for server in (0..3).filter(|&server| server != leader) {
-            let args = append::GetArgs { key: "k".to_owned() };
-            let reply = client.call::<append::Get>(group.server_name(server), &args).unwrap();
-            assert_eq!(reply.outcome, Err(kvapi::Error::WrongLeader));
+        for follower in (0..group.n()).filter(|&server| server != leader) {
+            check_get_is_rejected(&client, group.server_name(follower));
         }
         harness.cleanup();
     });
 }
+
+// ---- Reads that wait for a majority ----
 
 /// A pending read ends when its leader loses the leadership, and when the server stops.
 #[test]
@@ -201,21 +211,19 @@ fn a_pending_read_ends_with_the_leader() {
         harness.cluster().begin("Test: pending reads");
         let clerk = harness.make_clerk();
         harness.put(&clerk, "k", "v");
-        let spawn_read = |server, timeout| {
-            let raft = replicas.server(server).rsm().raft().clone();
-            tester::spawn(move || raft.read_index(timeout))
-        };
+        let spawn_read =
+            |raft: raft::Raft, timeout| tester::spawn(move || raft.read_index(timeout));
 
         // At a leader that is cut off, a read waits until its timeout.
         let leader = replicas.leader();
         group.disconnect_all(leader);
-        let long_read = spawn_read(leader, LONG_TIMEOUT);
-        let short_read = spawn_read(leader, Duration::from_millis(100));
+        let long_read = spawn_read(replicas.raft(leader), LONG_TIMEOUT);
+        let short_read = spawn_read(replicas.raft(leader), Duration::from_millis(100));
         let timed_out = short_read.join().unwrap();
         assert_eq!(timed_out, Err(raft::ReadError::TimedOut), "the read of a cut-off leader");
 
         // A read with more time ends when that leader steps down.
-        let _ = replicas.leader_besides(leader);
+        replicas.wait_for_leader_besides(leader);
         group.connect_one(leader);
         let deposed = long_read.join().unwrap();
         assert_eq!(deposed, Err(raft::ReadError::NotLeader), "the read of a deposed leader");
@@ -223,11 +231,8 @@ fn a_pending_read_ends_with_the_leader() {
         // A read also ends when its server is killed.
         let leader = replicas.leader();
         group.disconnect_all(leader);
-        let raft = replicas.server(leader).rsm().raft().clone();
-        let waiting = {
-            let raft = raft.clone();
-            tester::spawn(move || raft.read_index(LONG_TIMEOUT))
-        };
+        let raft = replicas.raft(leader);
+        let waiting = spawn_read(raft.clone(), LONG_TIMEOUT);
         labrt::sleep(Duration::from_millis(50)); // let the read begin to wait
         raft.kill();
         assert!(waiting.join().unwrap().is_err());

@@ -10,15 +10,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use kvraft::append::{
-    Change, GetArgs, KvServer, Machine, PutAppendArgs, Reply, Request, RequestId, SessionId, Stamp,
+    Change, GetArgs, KvServer, PutAppendArgs, Reply, Request, RequestId, SessionId, Stamp,
 };
 use raft::InstallSnapshot;
 use raft::messages::InstallSnapshotArgs;
 use tester::kv::ELECTION_TIMEOUT;
-use tester::kv::append::{AppendHarness, check_concurrent_appends, element};
-use tester::{Group, assert_eq, lab_test};
+use tester::kv::append::{AppendHarness, TestClerk, check_concurrent_appends, element};
+use tester::{assert_eq, lab_test};
 
-use crate::harness::{Running, Servers};
+use crate::harness::Servers;
+use crate::power_cuts::{CrashPoint, SavedIn, SingleServer};
 
 /// A `max_raft_state` of one byte, which every command exceeds.
 const SNAPSHOT_AFTER_EVERY_COMMAND: Option<usize> = Some(1);
@@ -36,9 +37,10 @@ fn append_request(session: u64, number: u64, key: &str, text: String) -> Request
 
 // ---- Retries and timeouts ----
 
-/// The last Append before a restart was in the value twice. The servers had executed it but had not
-/// recorded its number, or had lost the record with the snapshot. So the clerk's repetition after
-/// the restart was new to them.
+/// An Append that is retried across a restart must take effect once.
+///
+/// The mistake: the servers executed it without recording its number, or left that record out of
+/// the snapshot. So the clerk's retry after the restart was new to them.
 #[test]
 fn the_last_append_before_a_restart_is_not_doubled() {
     const CLIENTS: usize = 3;
@@ -87,10 +89,10 @@ fn the_last_append_before_a_restart_is_not_doubled() {
     }
 }
 
-/// The clerk continued to use the leader that it knew after this leader was cut off with a
-/// minority. A call without a reply did not make the clerk try another server, so the test of the
-/// majority's progress hung. Here the clerk can even reach the old leader, which accepts its
+/// A clerk must find the majority, even if it can still reach an old leader that accepts its
 /// requests but cannot commit them.
+///
+/// The mistake: a call without a reply did not make the clerk try another server, so it hung.
 #[test]
 fn a_clerk_leaves_a_leader_that_is_cut_off() {
     /// Enough for an election and for the clerk's timeout at the old leader.
@@ -117,7 +119,7 @@ fn a_clerk_leaves_a_leader_that_is_cut_off() {
 
         // If the leader cannot be reached at all, the missing reply must make the clerk try another
         // server, too.
-        let leader = replicas.leader_besides(leader);
+        let leader = replicas.wait_for_leader_besides(leader);
         clerk.client().disconnect(group.server_name(leader));
         group.connect_all();
         group.disconnect_all(leader);
@@ -128,11 +130,11 @@ fn a_clerk_leaves_a_leader_that_is_cut_off() {
     });
 }
 
-/// Two threads removed the same waiter. A handler whose time was over removed its request from a
-/// map at the same time as the applying thread, and Go ends a program that does this. In this test
-/// requests time out at the moment of their execution, and every caller must get the result of its
-/// own request. (A handler must not remove a later waiter at the same position either;
-/// `rsm::pending` has a test for this.)
+/// Requests time out at the moment of their execution, and every caller must still get the result
+/// of its own request. (`rsm::pending` tests the related case of a later waiter at the same index.)
+///
+/// The mistake: a handler that had timed out removed its entry from the map of waiting requests at
+/// the same time as the applying thread, which crashes a Go program.
 #[test]
 fn a_waiter_is_cleared_once() {
     lab_test!(|| {
@@ -152,8 +154,7 @@ fn a_waiter_is_cleared_once() {
             .collect();
         let executed: u64 = callers.into_iter().map(AppendHarness::join).sum();
 
-        // The log keeps its order: requests that were proposed before the Get are executed before
-        // it.
+        // Even an Append that has timed out is in the log before its Get, so all must be seen.
         assert_eq!(executed, CALLERS * CALLS);
         harness.cleanup();
     });
@@ -162,14 +163,16 @@ fn a_waiter_is_cleared_once() {
 /// Appends to `calls` new keys, with timeouts that race with the execution, and reads each key
 /// back. Returns how many of the Appends the reads have seen.
 fn append_with_racing_timeouts(server: &KvServer, session: u64, calls: u64) -> u64 {
+    /// Most timeouts are zero, because a single server executes a request as soon as it arrives.
+    const TIMEOUTS_MICROS: [u64; 4] = [0, 0, 0, 100];
+
     let mut executed = 0;
     for number in 1..=calls {
-        // Three timeouts in four are zero, because a single server executes a request at the moment
-        // of its arrival.
-        let timeout_micros = if labrt::random_range(0..4_u64) == 3 { 100 } else { 0 };
+        let choice = labrt::random_range(0..TIMEOUTS_MICROS.len() as u64);
+        let timeout = Duration::from_micros(TIMEOUTS_MICROS[choice as usize]);
         let key = format!("{session}/{number}");
         let append = append_request(session, number, &key, key.clone());
-        let _ = server.rsm().submit_within(Duration::from_micros(timeout_micros), append);
+        let _ = server.rsm().submit_within(timeout, append);
 
         // The Get has no timeout, so it must be answered, and with the value of its own key.
         let value = match server.rsm().submit(Request::Get(GetArgs { key: key.clone() })) {
@@ -186,10 +189,10 @@ fn append_with_racing_timeouts(server: &KvServer, session: u64, calls: u64) -> u
 
 // ---- Snapshots ----
 
-/// The service took a snapshot while it held the lock under which it applied commands, and waited
-/// for itself. Or it waited for Raft, while Raft waited for the service to receive the next
-/// command. Here there is a snapshot after every command, with many clients and readers, and all of
-/// them must make progress.
+/// Many clients and readers must make progress, although every command causes a snapshot.
+///
+/// The mistake: a deadlock. The service took a snapshot while it held the lock under which it
+/// applied commands, or it waited for Raft while Raft waited to deliver the next command.
 #[test]
 fn taking_snapshots_and_applying_do_not_wait_for_each_other() {
     lab_test!(|| {
@@ -213,9 +216,9 @@ fn taking_snapshots_and_applying_do_not_wait_for_each_other() {
 
         // Meanwhile, compete for the locks of the machine and of Raft on every server.
         for _ in 0..INSPECTIONS {
-            for server in 0..3 {
-                let _ = replicas.server(server).rsm().with_machine(|machine| machine.get("k"));
-                let _ = replicas.server(server).rsm().raft().persist_bytes();
+            for server in 0..harness.cluster().n() {
+                let _ = replicas.with_machine(server, |machine| machine.get("k"));
+                let _ = replicas.raft(server).persist_bytes();
             }
             labrt::sleep(Duration::from_millis(1));
         }
@@ -229,9 +232,11 @@ fn taking_snapshots_and_applying_do_not_wait_for_each_other() {
     });
 }
 
-/// Index arithmetic ignored the trimmed part of the log. The result was an index out of range in
-/// AppendEntries, or a wrong entry in a message. Here followers lag behind by different amounts,
-/// the log is trimmed every few commands, and leaders change.
+/// All servers must reach the same value, although followers lag behind by different amounts, the
+/// log is trimmed every few commands, and leaders change.
+///
+/// The mistake: index arithmetic ignored the trimmed part of the log. The result was an index out
+/// of range in AppendEntries, or a wrong entry in a message.
 #[test]
 fn indexes_are_right_after_the_log_was_trimmed() {
     /// This many bytes hold only a few Appends.
@@ -249,8 +254,10 @@ fn indexes_are_right_after_the_log_was_trimmed() {
         let mut written = 0;
         for round in 1..=ROUNDS {
             // The two followers take turns at being cut off.
-            let follower = (replicas.leader() + 1 + round % 2) % 3;
+            let offset_from_leader = 1 + round % 2;
+            let follower = (replicas.leader() + offset_from_leader) % group.n();
             group.disconnect_all(follower);
+
             // The lag grows with each round, from less than the distance between two snapshots to
             // more than that.
             for _ in 0..round * 2 {
@@ -272,21 +279,18 @@ fn indexes_are_right_after_the_log_was_trimmed() {
         let expected = elements(0, written);
         harness.check(&clerk, "k", &expected);
         labrt::sleep(ELECTION_TIMEOUT);
-        for server in 0..3 {
-            let value = replicas.server(server).rsm().with_machine(|machine| machine.get("k"));
+        for server in 0..group.n() {
+            let value = replicas.with_machine(server, |machine| machine.get("k"));
             assert_eq!(value.as_deref(), Some(&expected), "server {server}");
         }
         harness.cleanup();
     });
 }
 
-/// A server saved its snapshot and its trimmed log in two steps, and crashed in between. At the
-/// next start the log overlaps the snapshot, and commands in both must be executed only once.
+/// A server saves its snapshot and its trimmed log in two steps. After a crash in between, the log
+/// overlaps the snapshot, and the commands in both must still be executed only once.
 ///
-/// Power cuts strike while a command is saved, executed and included in a snapshot. All of this
-/// takes no virtual time. It is not enough to check that an append is in the value once, because
-/// its session would hide a second execution. So the service's count of writes must be correct,
-/// too. Threads have no power cuts, so servers are shut down normally there.
+/// Only the simulator can cut the power at such a moment. On threads, the server is shut down.
 #[test]
 fn a_crash_between_snapshot_and_trimmed_log_repeats_nothing() {
     lab_test!(|| {
@@ -295,112 +299,50 @@ fn a_crash_between_snapshot_and_trimmed_log_repeats_nothing() {
         const MAX_ROUNDS: usize = 300;
         let (harness, replicas) =
             Servers { max_raft_state: SNAPSHOT_AFTER_EVERY_COMMAND, ..Servers::new(1) }.set_up();
-        let group = harness.cluster().group(0);
+        let server = SingleServer { group: harness.cluster().group(0), replicas };
         harness.cluster().begin("Test: crash between the snapshot and the trimmed log");
 
-        // There is no history, because most of the writes are sent without a clerk.
+        // `bare` keeps calls out of the checked history, which would lack the direct writes below.
         let clerk = harness.make_clerk();
         clerk.bare().append("k", "").expect("a new session");
-        let count_writes =
-            || replicas.server(0).rsm().with_machine(|machine| machine.sessions().now().get());
 
-        let mut has_crashed_between = false;
-        let crash_points = [CrashPoint::BetweenSaves, CrashPoint::Random].into_iter().cycle();
-        for (round, crash_point) in crash_points.take(MAX_ROUNDS).enumerate() {
-            if round >= MIN_ROUNDS && (has_crashed_between || !labrt::is_simulated()) {
+        // In the simulator, go on until at least one crash has hit the moment between the saves.
+        let mut needs_overlap = labrt::is_simulated();
+        for round in 0..MAX_ROUNDS {
+            if round >= MIN_ROUNDS && !needs_overlap {
                 break;
             }
-            labrt::sleep(Duration::from_millis(10));
-            let disk_before = DiskSizes::measure(&group);
-            let writes_before = count_writes();
-
-            let request = || append_request(1, round as u64 + 1, "k", element(0, round));
-            crash_during(request(), crash_point, &group, &replicas, &disk_before);
-            let disk = DiskSizes::measure(&group);
-            let is_in_log = disk.log > disk_before.log;
-            let is_in_snapshot = disk.snapshot > disk_before.snapshot;
-            has_crashed_between |= is_in_log && is_in_snapshot;
-
-            // Restart, and retry until the server leads again.
-            group.start_server(0);
-            group.connect_one(0);
-            while replicas.server(0).rsm().submit(request()) != Ok(Reply::Write(Ok(()))) {
-                labrt::sleep(Duration::from_millis(20));
+            let saved_in = check_append_across_crash(&server, &clerk, round);
+            if saved_in.log && saved_in.snapshot {
+                needs_overlap = false;
             }
-
-            // The service counts the retry, and the first copy if it was saved in either place.
-            assert_eq!(clerk.bare().get("k"), elements(0, round + 1), "round {round}");
-            let expected_writes = if is_in_log || is_in_snapshot { 2 } else { 1 };
-            assert_eq!(count_writes() - writes_before, expected_writes, "round {round}");
         }
 
-        if labrt::is_simulated() {
-            assert!(has_crashed_between, "no crash came between the two writes");
-        }
+        assert!(!needs_overlap, "no crash came between the two writes");
         harness.cleanup();
     });
 }
 
-/// The bytes on the disk of a group's only server.
-struct DiskSizes {
-    log: usize,
-    snapshot: usize,
-}
+/// Crashes the server during an Append, restarts it, and retries the Append. Returns where the
+/// first copy had been saved at the time of the crash.
+fn check_append_across_crash(server: &SingleServer, clerk: &TestClerk, round: usize) -> SavedIn {
+    const SESSION: u64 = 1;
 
-impl DiskSizes {
-    fn measure(group: &Group) -> DiskSizes {
-        DiskSizes { log: group.log_size(), snapshot: group.snapshot_size() }
-    }
-}
+    labrt::sleep(Duration::from_millis(10)); // until the previous round's snapshot is saved
+    let disk_before = server.disk_sizes();
+    let writes_before = server.count_writes();
 
-/// When a server crashes while it works on a request.
-#[derive(Clone, Copy)]
-enum CrashPoint {
-    /// When the request is in the new snapshot, and has not yet been trimmed from the log.
-    BetweenSaves,
-    /// After a random number of task switches.
-    Random,
-}
+    let request = append_request(SESSION, round as u64 + 1, "k", element(0, round));
+    let crash_point = [CrashPoint::BetweenSaves, CrashPoint::Random][round % 2];
+    let saved_in = server.crash_during(request.clone(), crash_point, &disk_before);
+    server.restart_and_retry(&request);
+    assert_eq!(clerk.bare().get("k"), elements(0, round + 1), "round {round}");
 
-/// Submits a request to the group's only server, and crashes that server at `crash_point`.
-fn crash_during(
-    request: Request,
-    crash_point: CrashPoint,
-    group: &Group,
-    replicas: &Running<Machine>,
-    disk_before: &DiskSizes,
-) {
-    /// This task may miss the moment between the saves, so its wait needs a bound.
-    const MAX_SWITCHES_UNTIL_SAVED: i32 = 60;
-    const MAX_RANDOM_SWITCHES: i32 = 25;
-
-    // Run on the server's node, so that the request ends with the power cut.
-    let server = replicas.server(0);
-    replicas.node(0).spawn_detached("append", move || {
-        let _ = server.rsm().submit(request);
-    });
-
-    match crash_point {
-        CrashPoint::BetweenSaves => {
-            for _ in 0..MAX_SWITCHES_UNTIL_SAVED {
-                if group.log_size() > disk_before.log
-                    && group.snapshot_size() > disk_before.snapshot
-                {
-                    break;
-                }
-                labrt::yield_now();
-            }
-        }
-        CrashPoint::Random => {
-            for _ in 0..labrt::random_range(0..MAX_RANDOM_SWITCHES) {
-                labrt::yield_now();
-            }
-        }
-    }
-
-    if group.crash_server(0).is_err() {
-        group.shutdown_server(0);
-    }
+    // Duplicate detection would hide a second execution from the value, but not from the count of
+    // writes. That includes the retry, and the first copy if it was saved in either place.
+    let expected_writes = if saved_in.log || saved_in.snapshot { 2 } else { 1 };
+    assert_eq!(server.count_writes() - writes_before, expected_writes, "round {round}");
+    saved_in
 }
 
 /// A snapshot of the leader arrives late, when the service has already executed more commands than
@@ -425,7 +367,7 @@ fn a_late_snapshot_does_not_take_the_service_back() {
             harness.append(&clerk, "k", &element(0, number));
         }
         let leader = replicas.leader();
-        let raft = replicas.server(leader).rsm().raft().clone();
+        let raft = replicas.raft(leader);
         let old_snapshot = raft
             .inspect(|node| node.snapshot().cloned())
             .expect("Raft has a snapshot after 5 commands");
@@ -439,13 +381,13 @@ fn a_late_snapshot_does_not_take_the_service_back() {
         let (term, id) = raft.inspect(|node| (node.term(), node.id()));
         assert!(raft.state().is_leader(), "nothing has happened that deposes a leader");
         let args = InstallSnapshotArgs { term, leader: id, snapshot: old_snapshot };
-        for follower in (0..3).filter(|&server| server != leader) {
+        for follower in (0..group.n()).filter(|&server| server != leader) {
             let client = harness.cluster().make_client();
             client
                 .call::<InstallSnapshot>(group.server_name(follower), &args)
                 .expect("a reliable network");
             labrt::sleep(INSTALL_TIME);
-            let value = replicas.server(follower).rsm().with_machine(|machine| machine.get("k"));
+            let value = replicas.with_machine(follower, |machine| machine.get("k"));
             assert_eq!(value.as_deref(), Some(&expected), "server {follower} went back");
         }
 
@@ -457,9 +399,10 @@ fn a_late_snapshot_does_not_take_the_service_back() {
     });
 }
 
-/// The threshold for snapshots was meant to be two thirds of the limit, but the integer division
-/// `2 / 3` made it zero, so every command caused a snapshot. There must be several commands between
-/// two snapshots, and no more state than the limit allows.
+/// There must be several commands between two snapshots, and no more state than the limit allows.
+///
+/// The mistake: the threshold was meant to be two thirds of the limit, but the integer division
+/// `2 / 3` made it zero, so every command caused a snapshot.
 #[test]
 fn the_snapshot_threshold_is_not_zero() {
     lab_test!(|| {
@@ -470,7 +413,7 @@ fn the_snapshot_threshold_is_not_zero() {
             Servers { max_raft_state: Some(LIMIT), ..Servers::new(1) }.set_up();
         harness.cluster().begin("Test: commands to a snapshot");
         let clerk = harness.make_clerk();
-        let raft = replicas.server(0).rsm().raft().clone();
+        let raft = replicas.raft(0);
 
         // Each snapshot moves the beginning of the log, so count the different beginnings.
         let mut log_bases = BTreeSet::new();

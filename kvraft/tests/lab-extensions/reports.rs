@@ -7,19 +7,26 @@ use tester::kv::GenericTest;
 
 use crate::harness::{MAX_RAFT_STATE, generic, set_up};
 
-/// Fails the check of the snapshot size on purpose, by storing 20,000 bytes where 500 are allowed.
+const MAX_SNAPSHOT_BYTES: usize = 500;
+
+/// Fails on purpose, by storing far more than [`MAX_SNAPSHOT_BYTES`].
 fn exceed_snapshot_limit() {
+    const KEYS: usize = 200;
+    const VALUE_BYTES: usize = 100;
+
     let test = GenericTest { max_raft_state: Some(MAX_RAFT_STATE), ..GenericTest::new("a report") };
     let (harness, _) = set_up(&test);
     let clerk = harness.make_clerk();
     let group = harness.cluster().group(0);
-    for key in 0..200 {
-        harness.put_at_least_once(&clerk, &key.to_string(), &"v".repeat(100), Version::ZERO);
+
+    let value = "v".repeat(VALUE_BYTES);
+    for key in 0..KEYS {
+        harness.put_at_least_once(&clerk, &key.to_string(), &value, Version::ZERO);
     }
 
     // A snapshot of exactly the allowed size passes, so only the second check fails.
     group.check_snapshot_size(group.snapshot_size());
-    group.check_snapshot_size(500);
+    group.check_snapshot_size(MAX_SNAPSHOT_BYTES);
 }
 
 /// The story also gives the size of the server's first snapshot, which shows the growth.
@@ -31,13 +38,16 @@ fn a_snapshot_over_the_limit_is_told_with_the_first_one() {
 
     let judgement = runner::judge(&test, &TestOptions::default(), &settings, exceed_snapshot_limit);
 
+    // The report begins with "snapshot too large (SIZE > LIMIT)". The sizes depend on the encoding,
+    // so only the text around them is compared.
     let failure = &judgement.failures[0];
-    assert!(failure.report[0].contains(" > 500)"), "{:?}", failure.report);
+    let limit = format!(" > {MAX_SNAPSHOT_BYTES})");
+    assert!(failure.report[0].contains(&limit), "{:?}", failure.report);
     assert!(failure.story.join("\n").contains("bytes), its first"), "{:?}", failure.story);
 }
 
 /// Runs a correct service through losses, partitions, restarts and snapshots.
-fn troubled_service() {
+fn run_with_all_faults() {
     tester::lab_test!(|| {
         generic(&GenericTest {
             clients: 2,
@@ -50,15 +60,19 @@ fn troubled_service() {
     });
 }
 
-/// Under one seed, checks the stories that a failure at two random moments would get.
+/// Interrupts a correct run at random moments, and checks the stories that a failure would get.
 #[test]
 fn a_correct_run_is_never_accused() {
-    runner::audit_stories(1, 2, troubled_service);
+    let seeds = 1;
+    let moments_per_seed = 2;
+    runner::audit_stories(seeds, moments_per_seed, run_with_all_faults);
 }
 
-/// Repeats that audit under ten seeds, at ten moments each.
+/// A longer search for a false accusation.
 #[test]
 #[ignore = "endurance"]
 fn many_correct_runs_are_never_accused() {
-    runner::audit_stories(10, 10, troubled_service);
+    let seeds = 10;
+    let moments_per_seed = 10;
+    runner::audit_stories(seeds, moments_per_seed, run_with_all_faults);
 }

@@ -13,8 +13,18 @@ impl<M: StateMachine> Running<M> {
         self.replica(server).call(Replica::clone)
     }
 
+    /// A handle to a server's Raft. Calls run on the caller's node.
+    pub fn raft(&self, server: usize) -> raft::Raft {
+        self.server(server).rsm().raft().clone()
+    }
+
+    /// Looks at a server's state machine.
+    pub fn with_machine<T>(&self, server: usize, inspect: impl FnOnce(&M) -> T) -> T {
+        self.server(server).rsm().with_machine(inspect)
+    }
+
     /// Waits for a leader other than `old`, and returns its number.
-    pub fn leader_besides(&self, old: usize) -> usize {
+    pub fn wait_for_leader_besides(&self, old: usize) -> usize {
         const POLL_INTERVAL: Duration = Duration::from_millis(10);
         const MAX_POLLS: usize = 1000;
 

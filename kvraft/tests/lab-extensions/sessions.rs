@@ -1,8 +1,11 @@
 //! Sessions end in the order of the log, and later requests of an ended session are rejected.
 //!
-//! A session holds the number of a client's last write. It ends after one to two *windows* of other
-//! clients' writes, and these tests choose tiny windows. `clerk.bare()` makes calls that the
-//! harness does not record in its history.
+//! A session holds the number of a client's last write, so that the servers can detect duplicates.
+//! To bound their memory, they count writes in *windows* of a fixed size, and end a session after
+//! one to two windows without a write of its client. A later request of that session could be a
+//! duplicate, so it must be rejected. These tests choose tiny windows.
+//!
+//! The harness checks a history of all calls for linearizability, except those of `clerk.bare()`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -21,7 +24,11 @@ use tester::kv::ELECTION_TIMEOUT;
 use tester::kv::append::{AppendHarness, element};
 use tester::{Group, assert_eq, check_snapshots, lab_test};
 
-use crate::harness::Servers;
+use crate::harness::{Running, Servers};
+
+/// Values for `max_raft_state`, the size of the log in bytes that causes a snapshot.
+const SNAPSHOT_AFTER_EVERY_COMMAND: Option<usize> = Some(1);
+const FREQUENT_SNAPSHOTS: Option<usize> = Some(500);
 
 /// The Append with this `number` in a session that was opened before any write.
 fn append_args(session: u64, number: u64, key: &str, value: &str) -> PutAppendArgs {
@@ -39,7 +46,7 @@ fn send_to_leader(
 ) -> Result<(), PutAppendError> {
     let client = harness.cluster().make_client();
     let mut decided = Vec::new();
-    for server in 0..3 {
+    for server in 0..group.n() {
         if let Ok(reply) = client.call::<PutAppend>(group.server_name(server), args)
             && reply.outcome != Err(PutAppendError::WrongLeader)
         {
@@ -54,65 +61,71 @@ fn send_to_leader(
 /// without snapshots, and all servers have the same sessions. Active clients are not affected.
 #[test]
 fn a_late_duplicate_of_an_ended_session_is_refused() {
-    for max_raft_state in [None, Some(1)] {
-        lab_test!(move || {
-            const WINDOW: u64 = 20;
-            let (harness, replicas) =
-                Servers { max_raft_state, ..Servers::new(3) }.set_up_with(Reads::Logged, WINDOW);
-            let group = harness.cluster().group(0);
-            harness.cluster().begin("Test: a late duplicate of an ended session");
-            let clerk = harness.make_clerk();
-            let idle_clerk = harness.make_clerk();
-            harness.append(&idle_clerk, "idle", "a");
-            harness.append(&clerk, "k", "");
-
-            // A third client writes once, and repeats its request.
-            let unused_session = 77;
-            let late = append_args(unused_session, 1, "late", "once");
-            let send_copy = || send_to_leader(&harness, &group, &late);
-            assert_eq!(send_copy(), Ok(()));
-            assert_eq!(send_copy(), Ok(()), "a repetition while the session lives");
-
-            // Two windows of other writes end its session.
-            for number in 0..2 * WINDOW {
-                harness.append(&clerk, "k", &number.to_string());
-            }
-            let answer = send_copy();
-            assert!(
-                matches!(answer, Err(PutAppendError::SessionEnded { .. })),
-                "a late duplicate of an ended session gets {answer:?}"
-            );
-
-            // The rule also holds after a restart.
-            group.shutdown();
-            group.start_servers();
-            harness.append(&clerk, "k", "!");
-            let answer = send_copy();
-            assert!(
-                matches!(answer, Err(PutAppendError::SessionEnded { .. })),
-                "after a restart, a late duplicate of an ended session gets {answer:?}: the \
-                 sessions are lost"
-            );
-            // Not recorded in the history, like the requests that are sent without a clerk.
-            assert_eq!(clerk.bare().get("late"), "once", "the late duplicate was executed");
-
-            // A client that was idle for as long opens a new session, and its caller notices
-            // nothing. Its Get finds the leader, so that the Append is sent only once.
-            harness.check(&idle_clerk, "idle", "a");
-            harness.append(&idle_clerk, "idle", "b");
-            harness.check(&idle_clerk, "idle", "ab");
-
-            // Once the followers have caught up, they have ended the same sessions.
-            labrt::sleep(ELECTION_TIMEOUT);
-            let sessions = |server| {
-                replicas.server(server).rsm().with_machine(|machine| machine.sessions().clone())
-            };
-            assert_eq!(sessions(0), sessions(1));
-            assert_eq!(sessions(0), sessions(2));
-            assert!(sessions(0).len() as u64 <= 2 * WINDOW);
-            harness.cleanup();
-        });
+    for max_raft_state in [None, SNAPSHOT_AFTER_EVERY_COMMAND] {
+        lab_test!(move || check_late_duplicate(max_raft_state));
     }
+}
+
+fn check_late_duplicate(max_raft_state: Option<usize>) {
+    const WINDOW: u64 = 20;
+
+    let (harness, replicas) =
+        Servers { max_raft_state, ..Servers::new(3) }.set_up_with(Reads::Logged, WINDOW);
+    let group = harness.cluster().group(0);
+    harness.cluster().begin("Test: a late duplicate of an ended session");
+    let clerk = harness.make_clerk();
+    let idle_clerk = harness.make_clerk();
+    harness.append(&idle_clerk, "idle", "a");
+    harness.append(&clerk, "k", "");
+
+    // A third client writes once, and repeats its request.
+    let unused_session = 77;
+    let late = append_args(unused_session, 1, "late", "once");
+    let send_copy = || send_to_leader(&harness, &group, &late);
+    assert_eq!(send_copy(), Ok(()));
+    assert_eq!(send_copy(), Ok(()), "a repetition while the session lives");
+
+    // Two windows of other writes end its session.
+    for number in 0..2 * WINDOW {
+        harness.append(&clerk, "k", &number.to_string());
+    }
+    let answer = send_copy();
+    assert!(
+        matches!(answer, Err(PutAppendError::SessionEnded { .. })),
+        "a late duplicate of an ended session gets {answer:?}"
+    );
+
+    // The rule also holds after a restart.
+    group.shutdown();
+    group.start_servers();
+    harness.append(&clerk, "k", "!");
+    let answer = send_copy();
+    assert!(
+        matches!(answer, Err(PutAppendError::SessionEnded { .. })),
+        "after a restart, a late duplicate of an ended session gets {answer:?}: the sessions are \
+         lost"
+    );
+    // The history lacks the third client's write, so it must not have this read either.
+    assert_eq!(clerk.bare().get("late"), "once", "the late duplicate was executed");
+
+    // A client that was idle for as long opens a new session, and its caller notices
+    // nothing. Its Get finds the leader, so that the Append is sent only once.
+    harness.check(&idle_clerk, "idle", "a");
+    harness.append(&idle_clerk, "idle", "b");
+    harness.check(&idle_clerk, "idle", "ab");
+
+    check_servers_have_same_sessions(&replicas, WINDOW);
+    harness.cleanup();
+}
+
+/// Checks that all three servers have ended the same sessions, and keep two windows at most.
+fn check_servers_have_same_sessions(replicas: &Running<Machine>, window: u64) {
+    labrt::sleep(ELECTION_TIMEOUT); // until the followers have caught up
+
+    let sessions = |server| replicas.with_machine(server, |machine| machine.sessions().clone());
+    assert_eq!(sessions(0), sessions(1));
+    assert_eq!(sessions(0), sessions(2));
+    assert!(sessions(0).len() as u64 <= 2 * window);
 }
 
 /// Clients come and go all the time, on an unreliable network with restarts, and some of their
@@ -124,7 +137,7 @@ fn appends_are_executed_once_while_sessions_end() {
         const APPENDS: usize = 20;
         const WINDOW: u64 = 3;
         let (harness, _) =
-            Servers { reliable: false, max_raft_state: Some(500), ..Servers::new(3) }
+            Servers { reliable: false, max_raft_state: FREQUENT_SNAPSHOTS, ..Servers::new(3) }
                 .set_up_with(Reads::Logged, WINDOW);
         let group = harness.cluster().group(0);
         harness.cluster().begin("Test: sessions end while clients append");
@@ -178,7 +191,7 @@ fn a_client_that_was_idle_writes_with_certainty() {
             // The server that the idle clerk knows becomes a follower, and its session ends.
             let old_leader = replicas.leader();
             group.disconnect_all(old_leader);
-            replicas.leader_besides(old_leader);
+            replicas.wait_for_leader_besides(old_leader);
             group.connect_one(old_leader);
             for number in 0..3 * WINDOW {
                 harness.append(&clerk, "k", &number.to_string());
@@ -214,36 +227,34 @@ fn the_first_append_after_a_restart_has_a_known_result() {
 
 // ---- The clerk, against fake servers ----
 
-/// The network duplicates a message. One copy is executed, but its answer is lost. The other copy
-/// arrives after the session has ended, and the clerk receives only its rejection. Or the clerk
-/// first asked a server that does not lead. In both cases the rejection does not prove that the
-/// request was not executed, so the clerk must not write again. The same holds for a write that is
-/// too large.
+/// A rejection does not prove that a write had no effect. The network may have duplicated the
+/// request, so that one copy was executed, and the clerk sees only the rejection of the other. So
+/// the clerk must report the error, and must not write again in a new session.
 #[test]
 fn a_refusal_is_not_taken_for_a_promise() {
     let ended = PutAppendError::SessionEnded { now: Stamp::ZERO };
-    let cases = [
-        (FirstAsked::Leader, ended, Error::Maybe),
-        (FirstAsked::Follower, ended, Error::Maybe),
-        (FirstAsked::Leader, PutAppendError::TooLarge, Error::TooLarge),
-    ];
-    for (first_asked, rejection, expected) in cases {
-        lab_test!(move || {
-            let network = Network::new();
-            let writes = Arc::new(AtomicUsize::new(0));
-            let follower = serve(&network, "follower", fake_follower());
-            let leader = serve(&network, "leader", fake_leader(rejection, Arc::clone(&writes)));
-            let ends = match first_asked {
-                FirstAsked::Leader => vec![leader, follower],
-                FirstAsked::Follower => vec![follower, leader],
-            };
+    lab_test!(move || check_write_is_sent_once(FirstAsked::Leader, ended, Error::Maybe));
+    lab_test!(move || check_write_is_sent_once(FirstAsked::Follower, ended, Error::Maybe));
 
-            let clerk = Clerk::new(ends).unwrap();
-            let deadline = labrt::now() + Duration::from_secs(5);
-            assert_eq!(clerk.append_until(deadline, "k", "v"), Err(expected));
-            assert_eq!(writes.load(Ordering::SeqCst), 1, "the clerk wrote again");
-        });
-    }
+    let too_large = PutAppendError::TooLarge;
+    lab_test!(move || check_write_is_sent_once(FirstAsked::Leader, too_large, Error::TooLarge));
+}
+
+/// Checks that a clerk turns the leader's `rejection` into the `expected` error, without a retry.
+fn check_write_is_sent_once(first_asked: FirstAsked, rejection: PutAppendError, expected: Error) {
+    let network = Network::new();
+    let writes = Arc::new(AtomicUsize::new(0));
+    let follower = serve(&network, "follower", fake_follower());
+    let leader = serve(&network, "leader", fake_leader(rejection, Arc::clone(&writes)));
+    let ends = match first_asked {
+        FirstAsked::Leader => vec![leader, follower],
+        FirstAsked::Follower => vec![follower, leader],
+    };
+
+    let clerk = Clerk::new(ends).unwrap();
+    let deadline = labrt::now() + Duration::from_secs(5);
+    assert_eq!(clerk.append_until(deadline, "k", "v"), Err(expected));
+    assert_eq!(writes.load(Ordering::SeqCst), 1, "the clerk wrote again");
 }
 
 /// The server that comes first in the clerk's list.
@@ -285,27 +296,36 @@ fn serve(network: &Network, name: &str, service: Service) -> ClientEnd {
 #[test]
 fn a_snapshot_has_all_answers() {
     const WRITES: usize = 300;
-    const SESSIONS: usize = 4;
     const WINDOW: u64 = 40;
 
     lab_test!(|| {
-        let too_large = "x".repeat(kvapi::MAX_VALUE_BYTES + 1);
-        let mut numbers = [0; SESSIONS];
-        let draw_write = |position: usize| {
-            // Half of the writes repeat their session's last number, often after writes of other
-            // sessions. Numbers begin at 1. The write in the middle is too large.
-            let session = labrt::random_range(0..SESSIONS);
-            numbers[session] += labrt::random_range(0..2);
-            let value =
-                if position == WRITES / 2 { too_large.clone() } else { position.to_string() };
-            append_args(session as u64, numbers[session].max(1), "k", &value)
-        };
-
         let execute =
             |machine: &mut Machine, args| (execute_twice(machine, args), machine.get("k"));
+
+        // This compares two machines, one of which is restored from a snapshot after each write.
         let machine = Machine::new(Sessions::new(WINDOW));
-        check_snapshots(machine, restart_from_snapshot, execute, (0..WRITES).map(draw_write));
+        check_snapshots(machine, restart_from_snapshot, execute, random_writes(WRITES));
     });
+}
+
+/// Appends from a few sessions. Half of them repeat their session's last number, often after writes
+/// of other sessions. The one in the middle is too large.
+fn random_writes(count: usize) -> impl Iterator<Item = PutAppendArgs> {
+    const SESSIONS: usize = 4;
+
+    let mut last_numbers = [0; SESSIONS];
+    (0..count).map(move |position| {
+        let session = labrt::random_range(0..SESSIONS);
+        last_numbers[session] += labrt::random_range(0..2);
+        let number = last_numbers[session].max(1); // a session's numbers begin at 1
+
+        let value = if position == count / 2 {
+            "x".repeat(kvapi::MAX_VALUE_BYTES + 1)
+        } else {
+            position.to_string()
+        };
+        append_args(session as u64, number, "k", &value)
+    })
 }
 
 fn restart_from_snapshot(machine: &Machine) -> Machine {

@@ -2,22 +2,19 @@
 //! next (group commit), so throughput should grow with the number of clients.
 //!
 //! The figures come from the simulation, so they are the same on every machine. They are measured
-//! without pauses, because pauses cost virtual time.
+//! without the simulator's random pauses of tasks, because those cost virtual time.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use kvapi::{Clerk as _, Version};
-use tester::kv::KvHarness;
+use labrt::{Instant, JoinHandle};
+use tester::kv::{TestClerk, append};
 use tester::{Cluster, TestOptions, assert_eq, lab_test};
 
-use crate::harness::{Servers, Versioned};
+use crate::harness::Servers;
 
-fn start(servers: Servers, title: &str) -> (KvHarness, Versioned) {
-    let random_keys = true;
-    servers.set_up_versioned(title, random_keys)
-}
+const SERVERS: usize = 3;
+const SMALL_VALUE: &str = "a value of some bytes";
 
 /// Ends a test without checking its history, since these tests only measure.
 fn finish(cluster: &Cluster) {
@@ -29,48 +26,64 @@ fn finish(cluster: &Cluster) {
 
 /// The number of Puts per second. Each client writes to its own key without a pause, for two
 /// seconds. `disks` contains the time that a write takes on each server, beginning with the leader.
-fn puts_per_second(clients: usize, disks: [Duration; 3]) -> u64 {
+fn puts_per_second(clients: usize, disks: [Duration; SERVERS]) -> u64 {
     const SECONDS: u64 = 2;
-    let (harness, replicas) = start(Servers::new(3), "slow disks");
+    let (harness, replicas) = Servers::new(SERVERS).start_versioned("slow disks");
 
     // The first Put waits for a leader.
     let first_clerk = harness.make_clerk();
     assert_eq!(first_clerk.put("first", "value", Version::ZERO), Ok(()));
     let leader = replicas.leader();
     for (offset, write_time) in disks.into_iter().enumerate() {
-        harness.cluster().group(0).persister((leader + offset) % 3).set_write_time(write_time);
+        harness
+            .cluster()
+            .group(0)
+            .persister((leader + offset) % SERVERS)
+            .set_write_time(write_time);
     }
 
-    let completed = Arc::new(AtomicU64::new(0));
     let end = labrt::now() + Duration::from_secs(SECONDS);
-    let clients: Vec<_> = (0..clients)
-        .map(|client| {
-            let clerk = harness.make_clerk();
-            let completed = Arc::clone(&completed);
-            tester::spawn(move || {
-                let key = format!("key {client}");
-                for version in 0.. {
-                    let put = clerk.put(&key, "a value of some bytes", Version::new(version));
-                    if labrt::now() >= end {
-                        return;
-                    }
-                    assert_eq!(put, Ok(()));
-                    completed.fetch_add(1, Ordering::Relaxed);
-                }
-            })
-        })
-        .collect();
-    for client in clients {
-        client.join().unwrap();
-    }
+    let puts = sum_over_clients(clients, |key| {
+        let clerk = harness.make_clerk();
+        tester::spawn(move || count_versioned_puts(&clerk, &key, end))
+    });
 
     finish(harness.cluster());
-    completed.load(Ordering::Relaxed) / SECONDS
+    puts / SECONDS
+}
+
+/// Starts concurrent clients, each with a key of its own, and adds up the counts that they return.
+fn sum_over_clients(clients: usize, spawn_client: impl Fn(String) -> JoinHandle<u64>) -> u64 {
+    let tasks: Vec<_> = (0..clients).map(|client| spawn_client(format!("key {client}"))).collect();
+    tasks.into_iter().map(|task| task.join().unwrap()).sum()
+}
+
+/// Keeps writing a new key of the versioned service, and counts the Puts that return before `end`.
+fn count_versioned_puts(clerk: &TestClerk, key: &str, end: Instant) -> u64 {
+    let mut puts = 0;
+    loop {
+        let result = clerk.put(key, SMALL_VALUE, Version::new(puts));
+        if labrt::now() >= end {
+            return puts;
+        }
+        assert_eq!(result, Ok(()));
+        puts += 1;
+    }
+}
+
+/// Keeps writing a key of the append service, and counts the Puts that begin before `end`.
+fn count_unversioned_puts(clerk: &append::TestClerk, key: &str, end: Instant) -> u64 {
+    let mut puts = 0;
+    while labrt::now() < end {
+        assert_eq!(clerk.bare().put(key, SMALL_VALUE), Ok(()));
+        puts += 1;
+    }
+    puts
 }
 
 /// Three disks that all take this long for a write.
-fn equal_disks(millis: u64) -> [Duration; 3] {
-    [Duration::from_millis(millis); 3]
+fn equal_disks(millis: u64) -> [Duration; SERVERS] {
+    [Duration::from_millis(millis); SERVERS]
 }
 
 /// One write to the disk contains the requests of all clients that have arrived in the meantime.
@@ -130,36 +143,26 @@ fn one_slow_follower_costs_little() {
 fn four_hundred_clients_share_the_writes_of_a_slow_disk() {
     const CLIENTS: usize = 400;
     const SECONDS: u64 = 5;
+    /// A disk makes 200 writes per second here, so each must carry 20 Puts on average.
+    const MIN_PUTS_PER_SECOND: u64 = 4_000;
+
     lab_test!(TestOptions::default().without_pauses(), || {
-        let (harness, _) = Servers::new(3).set_up();
+        let (harness, _) = Servers::new(SERVERS).set_up();
         harness.cluster().begin("Test: 400 clients, 5 ms a write");
         harness.append(&harness.make_clerk(), "first", "value");
-        for server in 0..3 {
+        for server in 0..SERVERS {
             harness.cluster().group(0).persister(server).set_write_time(Duration::from_millis(5));
         }
 
-        let completed = Arc::new(AtomicU64::new(0));
         let end = labrt::now() + Duration::from_secs(SECONDS);
-        let clients: Vec<_> = (0..CLIENTS)
-            .map(|client| {
-                let clerk = harness.make_clerk();
-                let completed = Arc::clone(&completed);
-                tester::spawn(move || {
-                    let key = format!("key {client}");
-                    while labrt::now() < end {
-                        assert_eq!(clerk.bare().put(&key, "a value of some bytes"), Ok(()));
-                        completed.fetch_add(1, Ordering::Relaxed);
-                    }
-                })
-            })
-            .collect();
-        for client in clients {
-            client.join().unwrap();
-        }
+        let total_puts = sum_over_clients(CLIENTS, |key| {
+            let clerk = harness.make_clerk();
+            tester::spawn(move || count_unversioned_puts(&clerk, &key, end))
+        });
 
-        let puts = completed.load(Ordering::Relaxed) / SECONDS;
+        let puts = total_puts / SECONDS;
         println!("{CLIENTS} clients, 5 ms a write: {puts} Puts a second");
-        assert!(puts >= 4_000, "{puts} Puts a second");
+        assert!(puts >= MIN_PUTS_PER_SECOND, "{puts} Puts a second");
         finish(harness.cluster());
     });
 }
@@ -176,13 +179,13 @@ fn long_run_options() -> TestOptions {
 #[test]
 fn a_leader_with_a_slow_disk_is_replaced_once_at_most() {
     lab_test!(long_run_options(), || {
-        let (harness, replicas) = start(Servers::new(3), "a slow leader");
+        let (harness, replicas) = Servers::new(SERVERS).start_versioned("a slow leader");
         let clerk = harness.make_clerk();
         assert_eq!(clerk.put("k", "v", Version::ZERO), Ok(()));
         let leader = replicas.leader();
         let highest_term =
             || replicas.rafts().values().map(|raft| raft.state().term.get()).max().unwrap();
-        let before = highest_term();
+        let term_before = highest_term();
 
         harness.cluster().group(0).persister(leader).set_write_time(Duration::from_millis(500));
         let end = labrt::now() + Duration::from_secs(60);
@@ -192,7 +195,7 @@ fn a_leader_with_a_slow_disk_is_replaced_once_at_most() {
             version += 1;
         }
 
-        let changes = highest_term() - before;
+        let changes = highest_term() - term_before;
         println!("leader at 500 ms a write, for 60 s: {} Puts, {changes} more terms", version - 1);
         assert!(changes <= 1, "{changes} more terms");
         finish(harness.cluster());
@@ -208,19 +211,19 @@ fn a_dead_follower_costs_little() {
     const MISSED_BYTES: usize = VALUES * VALUE_BYTES;
 
     lab_test!(long_run_options(), || {
-        let servers = Servers { max_raft_state: Some(VALUE_BYTES), ..Servers::new(3) };
-        let (harness, replicas) = start(servers, "a dead follower");
+        let servers = Servers { max_raft_state: Some(VALUE_BYTES), ..Servers::new(SERVERS) };
+        let (harness, replicas) = servers.start_versioned("a dead follower");
         let clerk = harness.make_clerk();
         assert_eq!(clerk.put("k", "v", Version::ZERO), Ok(()));
 
         // The follower misses a megabyte, nearly all of which ends up in the snapshot.
-        let follower = (replicas.leader() + 1) % 3;
+        let follower = (replicas.leader() + 1) % SERVERS;
         harness.cluster().group(0).shutdown_server(follower);
         let value = "v".repeat(VALUE_BYTES);
         for number in 0..VALUES {
             assert_eq!(clerk.put(&format!("key {number}"), &value, Version::ZERO), Ok(()));
         }
-        labrt::sleep(Duration::from_secs(20));
+        labrt::sleep(Duration::from_secs(20)); // let the traffic settle before it is measured
         assert!(harness.cluster().group(0).snapshot_size() >= MISSED_BYTES * 9 / 10);
 
         // An idle minute must cost less than two transfers of that snapshot.
@@ -234,13 +237,19 @@ fn a_dead_follower_costs_little() {
 }
 
 /// Entries that wait for the disk count towards the limit of the log, too. Otherwise the log would
-/// stay long if no command comes after the disk works again (`nemesis_5c`, seed 1224).
+/// stay long if no command comes after the disk works again. `nemesis_5c` meets this case only by
+/// chance, as it did under seed 1224.
 #[test]
 fn a_log_is_trimmed_after_its_disk_has_hung() {
     const LIMIT: usize = 1000;
+    /// The course allows the log to exceed its limit by this factor.
+    const SLACK_FACTOR: usize = 8;
+    /// Their values alone take more than the course allows.
+    const PUTS: u64 = 400;
+
     lab_test!(TestOptions::default().without_pauses(), || {
-        let servers = Servers { max_raft_state: Some(LIMIT), ..Servers::new(3) };
-        let (harness, replicas) = start(servers, "a log behind a disk that hangs");
+        let servers = Servers { max_raft_state: Some(LIMIT), ..Servers::new(SERVERS) };
+        let (harness, replicas) = servers.start_versioned("a log behind a disk that hangs");
         let clerk = harness.make_clerk();
         assert_eq!(clerk.put("k", "v", Version::ZERO), Ok(()));
 
@@ -249,16 +258,16 @@ fn a_log_is_trimmed_after_its_disk_has_hung() {
         let leader = replicas.leader();
         let disk = group.persister(leader);
         disk.set_hanging(true);
-        for version in 1..=400 {
-            assert_eq!(clerk.put("k", "a value of some bytes", Version::new(version)), Ok(()));
+        for version in 1..=PUTS {
+            assert_eq!(clerk.put("k", SMALL_VALUE, Version::new(version)), Ok(()));
         }
 
-        // Its disk recovers, but no further command arrives. The course allows 8 times the limit.
+        // Its disk recovers, but no further command arrives.
         group.disconnect_all(leader);
         disk.set_hanging(false);
         labrt::sleep(Duration::from_secs(1));
         let bytes = disk.raft_state_size();
-        assert!(bytes <= 8 * LIMIT, "the log still has {bytes} bytes");
+        assert!(bytes <= SLACK_FACTOR * LIMIT, "the log still has {bytes} bytes");
         finish(harness.cluster());
     });
 }

@@ -1,8 +1,11 @@
-//! Every wait ends: tests with deadlines, leaders that are cut off, and requests that are too
-//! large.
+//! No call may wait forever. A clerk must leave a leader that is cut off, give up at its deadline,
+//! and reject a request that is too large ever to succeed.
 //!
-//! The "early service" is the one with Put, Append and Get. `clerk.bare()` makes calls that the
-//! harness does not record in its history.
+//! The crate has two services. The Puts of the *versioned* one name a version. The other has Put,
+//! Append and Get, and test names call it the *early service*, after the course's earlier editions.
+//!
+//! `harness.cleanup()` checks the history of the calls that went through the harness. A test whose
+//! writes bypass it, as those of `clerk.bare()` do, cleans up only the cluster.
 
 use std::time::Duration;
 
@@ -33,7 +36,7 @@ fn a_leader_that_is_cut_off_keeps_no_client() {
             let servers = Servers::new(5);
             let random_keys = false;
             let (harness, replicas) =
-                servers.set_up_versioned_with("Test: cut off", random_keys, move |server| {
+                servers.start_versioned_with("Test: cut off", random_keys, move |server| {
                     server.with_reads(reads)
                 });
             let clerk = harness.make_clerk();
@@ -110,13 +113,26 @@ fn short_deadline() -> Instant {
 /// Checks that two calls with a [`short_deadline`] have ended neither early nor much too late.
 #[track_caller]
 fn check_two_timeouts_since(began: Instant) {
-    const MAX_EARLY_MS: u128 = 10;
-    const MAX_LATE_MS: u128 = 300;
+    const MAX_EARLY: Duration = Duration::from_millis(10);
+    const MAX_LATE: Duration = Duration::from_millis(300);
 
-    let took = began.elapsed().as_millis();
-    let timeout = SHORT_TIMEOUT.as_millis();
-    let allowed = (2 * timeout - MAX_EARLY_MS)..(2 * timeout + MAX_LATE_MS);
-    assert!(allowed.contains(&took), "two calls of {timeout} ms took {took} ms");
+    let took = began.elapsed();
+    let expected = 2 * SHORT_TIMEOUT;
+    assert!(
+        (expected - MAX_EARLY..expected + MAX_LATE).contains(&took),
+        "two calls of {} ms took {} ms",
+        SHORT_TIMEOUT.as_millis(),
+        took.as_millis()
+    );
+}
+
+/// Two of a group's three servers.
+const MAJORITY: [usize; 2] = [0, 1];
+
+fn shut_down_majority(cluster: &Cluster) {
+    for server in MAJORITY {
+        cluster.group(0).shutdown_server(server);
+    }
 }
 
 /// Without a majority, calls end at their deadlines, and report that the result is unknown.
@@ -126,8 +142,7 @@ fn calls_end_at_their_deadlines() {
         let (harness, _) = set_up(&GenericTest { servers: 3, ..GenericTest::new("deadlines") });
         let clerk = harness.make_clerk();
         assert_eq!(harness.put(&clerk, "k", "v", Version::ZERO), Ok(()));
-        harness.cluster().group(0).shutdown_server(0);
-        harness.cluster().group(0).shutdown_server(1);
+        shut_down_majority(harness.cluster());
 
         let began = labrt::now();
         assert_eq!(clerk.get_until(short_deadline(), "k"), Err(Error::TimedOut));
@@ -147,8 +162,7 @@ fn calls_of_the_early_service_end_at_their_deadlines() {
         let (harness, _) = Servers::new(3).set_up();
         let clerk = harness.make_clerk();
         harness.append(&clerk, "k", "a");
-        harness.cluster().group(0).shutdown_server(0);
-        harness.cluster().group(0).shutdown_server(1);
+        shut_down_majority(harness.cluster());
 
         let began = labrt::now();
         let read = clerk.bare().get_until(short_deadline(), "k");
@@ -160,9 +174,9 @@ fn calls_of_the_early_service_end_at_their_deadlines() {
         assert_eq!(clerk.bare().append_until(short_deadline(), "k", "b"), Err(Error::TimedOut));
         check_two_timeouts_since(began);
 
-        // The append was sent and may still take effect. The next one has its own number.
+        // The Append that timed out may still take effect, and the next one must in either case.
         let group = harness.cluster().group(0);
-        for server in [0, 1] {
+        for server in MAJORITY {
             group.start_server(server);
         }
         group.connect_all();
@@ -182,9 +196,8 @@ fn a_clerk_goes_on_after_lost_answers() {
         let clerk = harness.make_clerk();
         harness.append(&clerk, "k", "a");
 
-        harness
-            .cluster()
-            .set_client_links(LinkFaults { cut_replies: true, ..LinkFaults::default() });
+        let no_replies = LinkFaults { cut_replies: true, ..LinkFaults::default() };
+        harness.cluster().set_client_links(no_replies);
         assert_eq!(clerk.bare().append_until(short_deadline(), "k", "b"), Err(Error::TimedOut));
 
         harness.cluster().set_client_links(LinkFaults::default());
@@ -237,21 +250,23 @@ fn tasks_that_share_a_clerk_lose_no_append() {
 /// Keys and values that are too long are rejected at once and change nothing.
 #[test]
 fn what_is_too_large_is_refused() {
+    /// This leaves room only for the heartbeats that Raft sends meanwhile.
+    const MAX_BYTES_SENT: u64 = 10_000;
+
     lab_test!(|| {
         let (harness, _) = set_up(&GenericTest { servers: 3, ..GenericTest::new("limits") });
         let clerk = harness.make_clerk();
         assert_eq!(harness.put(&clerk, "k", "v", Version::ZERO), Ok(()));
 
-        let sent = harness.cluster().bytes_total();
+        let bytes_before = harness.cluster().bytes_total();
         let value = "v".repeat(MAX_VALUE_BYTES + 1);
         assert_eq!(clerk.put("k", &value, Version::new(1)), Err(Error::TooLarge));
         let key = "k".repeat(MAX_KEY_BYTES + 1);
         assert_eq!(clerk.put(&key, "v", Version::ZERO), Err(Error::TooLarge));
         assert_eq!(clerk.get(&key), Err(Error::TooLarge));
 
-        // The bound leaves room only for heartbeats.
-        let sent = harness.cluster().bytes_total() - sent;
-        assert!(sent < 10_000, "{sent} bytes were sent");
+        let sent = harness.cluster().bytes_total() - bytes_before;
+        assert!(sent < MAX_BYTES_SENT, "{sent} bytes were sent");
         harness.check_get(&clerk, "k", "v", Version::new(1));
         harness.cleanup();
     });
@@ -262,20 +277,19 @@ fn what_is_too_large_is_refused() {
 fn a_value_does_not_grow_beyond_the_limit() {
     lab_test!(|| {
         let mut machine = Machine::default();
-        let mut append = |number, bytes: usize| {
+        let append = |number, text| {
             let write = RequestId { session: SessionId::new(1), opened: Stamp::ZERO, number };
-            let change = Change::Append("v".repeat(bytes));
-            PutAppendArgs { write, key: "k".to_owned(), change }.execute(&mut machine)
+            PutAppendArgs { write, key: "k".to_owned(), change: Change::Append(text) }
         };
+        let up_to_limit = append(1, "v".repeat(MAX_VALUE_BYTES));
+        let one_more_byte = append(2, "v".to_owned());
+        let mut execute = |args: &PutAppendArgs| args.clone().execute(&mut machine);
 
-        assert_eq!(append(1, MAX_VALUE_BYTES), Ok(()));
-        assert_eq!(append(2, 1), Err(PutAppendError::TooLarge), "an Append beyond the limit");
-        assert_eq!(
-            append(2, 1),
-            Err(PutAppendError::TooLarge),
-            "a repeated Append beyond the limit"
-        );
-        assert_eq!(append(1, MAX_VALUE_BYTES), Ok(()), "an old copy of an Append that has fitted");
+        let too_large = Err(PutAppendError::TooLarge);
+        assert_eq!(execute(&up_to_limit), Ok(()));
+        assert_eq!(execute(&one_more_byte), too_large, "an Append beyond the limit");
+        assert_eq!(execute(&one_more_byte), too_large, "a repeated Append beyond the limit");
+        assert_eq!(execute(&up_to_limit), Ok(()), "an old copy of an Append that has fitted");
         assert_eq!(machine.get("k").map(|value| value.len()), Some(MAX_VALUE_BYTES));
     });
 }

@@ -3,6 +3,13 @@
 //! A linearizability check cannot blame a clerk that is merely too cautious. So [`CheckedClerk`]
 //! wraps the solution's clerk, and an [`ObservedEnd`] on each connection notes what it sent and
 //! got. A *rejection* is `ErrNoKey` or `ErrVersion`: a final answer, which must end the call.
+//!
+//! ```text
+//!   test ─▶ CheckedClerk ─▶ the solution's clerk ─▶ ObservedEnd ─▶ server
+//!                └── resets and checks ─▶ CallRecord ◀─ updates ─┘
+//! ```
+//!
+//! A mistake becomes a [`Finding`], which has the broken rule and the steps for the failure report.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -35,27 +42,27 @@ const DEADLINE_SLACK: Duration = Duration::from_millis(200);
 /// It also explains a call that never returns because the clerk ignores the answer.
 pub struct CheckedClerk {
     clerk: versioned::Clerk,
-    /// Its node, as a finding names it.
+    /// The name of the clerk's node in a failure report.
     node: String,
-    call: Arc<parking_lot::Mutex<Call>>,
+    record: Arc<parking_lot::Mutex<CallRecord>>,
 }
 
 impl CheckedClerk {
     /// Creates the solution's clerk for these `servers`, which `client` reaches.
     pub fn new(client: &Client, servers: Vec<ClientEnd>) -> CheckedClerk {
         let node = format!("client-{}", client.number());
-        let call = Arc::default();
+        let record = Arc::default();
         let observe = |end| {
             ClientEnd::new(Arc::new(ObservedEnd {
                 end,
                 node: node.clone(),
-                call: Arc::clone(&call),
+                record: Arc::clone(&record),
                 findings: Findings::of_run(),
             }))
         };
 
         let clerk = versioned::Clerk::new(servers.into_iter().map(observe).collect());
-        CheckedClerk { clerk: clerk.expect("there are servers"), node, call }
+        CheckedClerk { clerk: clerk.expect("there are servers"), node, record }
     }
 
     /// Makes a call, and fails the test unless its requests and its duration justify its result.
@@ -68,21 +75,24 @@ impl CheckedClerk {
     ) -> Result<T, Error> {
         let began = run_time();
         let is_endless = deadline == labrpc::NEVER;
-        let this_call = Call { key: key.to_owned(), began, is_endless, ..Call::default() };
-        let previous_call = std::mem::replace(&mut *self.call.lock(), this_call);
+        let this_call =
+            CallRecord { key: key.to_owned(), began, is_endless, ..CallRecord::default() };
+        let previous_call = std::mem::replace(&mut *self.record.lock(), this_call);
 
         let result = call();
         let timed_out = matches!(result, Err(Error::TimedOut));
-        self.call.lock().is_answered = !timed_out;
+        self.record.lock().is_answered = !timed_out;
 
-        // A clerk that does not know the leader may be about to ask all servers concurrently.
+        // Only a clerk that knew the leader can be blamed for `ErrMaybe`. Any other may be about to
+        // ask all servers concurrently, and would then be right to doubt the first reply.
         let knows_leader = previous_call.is_answered;
         if knows_leader && matches!(result, Err(Error::Maybe)) {
-            let finding = self.call.lock().needless_maybe_finding(&self.node);
+            let finding = self.record.lock().needless_maybe_finding(&self.node);
             if let Some(finding) = finding {
                 Findings::of_run().fail(finding);
             }
         }
+
         if timed_out && deadline - labrt::now() > DEADLINE_SLACK {
             Findings::of_run().fail(early_timeout_finding(&self.node, method, began));
         }
@@ -122,17 +132,19 @@ fn early_timeout_finding(node: &str, method: &str, began: Duration) -> Finding {
         .hint("does the clerk limit its attempts, or pass on the timeout of a server?")
 }
 
-/// The latest call of a clerk.
+/// What has been observed of a clerk's latest call.
 #[derive(Default)]
-struct Call {
+struct CallRecord {
     key: String,
     began: Duration,
     /// Whether it has no deadline, so that only an answer can end it.
     is_endless: bool,
     /// Whether it has returned an answer.
     is_answered: bool,
+    /// The number of requests that it has sent, to all servers together.
     requests: usize,
-    /// When the first request of a Put was answered with `ErrVersion`.
+    /// When the first request of a Put was answered with `ErrVersion`. Each call has a cell of its
+    /// own, so that a late reply cannot change the record of the next call.
     first_rejected_at: Arc<OnceLock<Duration>>,
     /// The times at which the state machine's rejection has reached the clerk.
     rejections: Vec<Duration>,
@@ -140,7 +152,7 @@ struct Call {
     finding: Option<Finding>,
 }
 
-impl Call {
+impl CallRecord {
     /// The finding for a call that keeps sending `method` although the answer is `error`.
     fn ignored_answer_finding(&self, node: &str, method: &str, error: Error) -> Finding {
         let call_text = format!("{method}({:?})", self.key);
@@ -186,25 +198,26 @@ struct ObservedEnd {
     end: ClientEnd,
     node: String,
     /// The simulator does not know this lock, so it is never held during a call into the network.
-    call: Arc<parking_lot::Mutex<Call>>,
+    record: Arc<parking_lot::Mutex<CallRecord>>,
     findings: Findings,
 }
 
 impl Transport for ObservedEnd {
     fn send(&self, request: Request, answer: Answer) {
-        let mut call = self.call.lock();
-        call.requests += 1;
-        let request_number = call.requests;
-        let first_rejected_at = Arc::clone(&call.first_rejected_at);
-        // Without a deadline, a call that ignores its answer would hang until the test's time
-        // limit.
-        let fatal_finding = if call.is_endless { call.finding.clone() } else { None };
-        drop(call);
+        let mut record = self.record.lock();
+        record.requests += 1;
+        let request_number = record.requests;
+        let first_rejected_at = Arc::clone(&record.first_rejected_at);
+        // A call that ignores its answer and has no deadline would hang, so it is stopped here.
+        let fatal_finding = if record.is_endless { record.finding.clone() } else { None };
+        drop(record);
 
         if let Some(finding) = fatal_finding {
             self.findings.fail(finding);
         }
 
+        // Only two kinds of reply are decoded: the first to a Put, which may make its outcome
+        // certain, and those to a call that has sent suspiciously many requests.
         if request_number == 1 && request.method == Put::METHOD {
             self.forward_watching_errors(request, answer, move |error| {
                 if error == Error::Version {
@@ -222,7 +235,7 @@ impl Transport for ObservedEnd {
 impl ObservedEnd {
     /// Forwards a request, and records a finding once the clerk has ignored too many rejections.
     fn forward_counting_rejections(&self, request: Request, answer: Answer) {
-        let call = Arc::clone(&self.call);
+        let record = Arc::clone(&self.record);
         let node = self.node.clone();
         let findings = self.findings.clone();
         let method = request.method;
@@ -234,11 +247,11 @@ impl ObservedEnd {
                 return;
             }
 
-            let mut call = call.lock();
-            call.rejections.push(run_time());
-            if call.rejections.len() == MAX_IGNORED_REJECTIONS {
-                let finding = call.ignored_answer_finding(&node, method, error);
-                call.finding = Some(finding.clone());
+            let mut record = record.lock();
+            record.rejections.push(run_time());
+            if record.rejections.len() == MAX_IGNORED_REJECTIONS {
+                let finding = record.ignored_answer_finding(&node, method, error);
+                record.finding = Some(finding.clone());
                 findings.record(finding);
             }
         });

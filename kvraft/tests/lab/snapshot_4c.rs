@@ -1,14 +1,16 @@
 //! Part 4C: the key/value service with a limit for the saved Raft state.
 //!
 //! Servers must replace their logs with snapshots to stay near the limit. Most tests run one
-//! scenario with different parameters, which [`GenericTest`] describes.
+//! scenario, [`generic`], in which clients compete for keys while the faults that [`GenericTest`]
+//! selects occur. The harness records every operation, and `check_porcupine` checks that history
+//! for linearizability. The titles are the course's, including their stray spaces.
 
 mod slow_follower;
 
 use std::time::Duration;
 
 use kvapi::Version;
-use tester::kv::{GenericTest, KvHarness};
+use tester::kv::{GenericTest, KvHarness, TestClerk};
 use tester::lab_test;
 
 use crate::harness::{MAX_RAFT_STATE, generic, set_up, speed};
@@ -24,11 +26,14 @@ const SLACK: usize = 8;
 /// The course's generous bound for a snapshot that holds one short key.
 const MAX_SNAPSHOT_BYTES: usize = 500;
 
+/// The time that servers get to take a snapshot, which they may do in a task of its own.
+const SNAPSHOT_TIME: Duration = Duration::from_secs(1);
+
 /// Fails the test if any server's saved Raft state stays far beyond the limit.
 fn check_log_size(harness: &KvHarness) {
     let group = harness.cluster().group(0);
     if group.log_size() > SLACK * MAX_RAFT_STATE {
-        labrt::sleep(Duration::from_secs(1)); // snapshots may have a task of their own
+        labrt::sleep(SNAPSHOT_TIME);
     }
 
     let size = group.log_size();
@@ -38,56 +43,69 @@ fn check_log_size(harness: &KvHarness) {
     );
 }
 
+/// A key, with the value and the version that a Get must return for it.
+struct Entry {
+    key: String,
+    value: String,
+    version: Version,
+}
+
+impl Entry {
+    /// Writes a key that does not exist yet.
+    #[track_caller]
+    fn create(harness: &KvHarness, clerk: &TestClerk, key: &str, value: &str) -> Entry {
+        let version = harness.put_at_least_once(clerk, key, value, Version::ZERO);
+        Entry { key: key.to_owned(), value: value.to_owned(), version }
+    }
+
+    /// Fails the test unless `clerk` reads back what was written.
+    #[track_caller]
+    fn check(&self, harness: &KvHarness, clerk: &TestClerk) {
+        harness.check_get(clerk, &self.key, &self.value, self.version);
+    }
+}
+
 /// A server that was cut off receives the state as a snapshot, and answers requests from it.
 #[test]
 fn snapshot_rpc_4c() {
+    const MISSED_PUTS: usize = 50;
+
     lab_test!(|| {
         let (harness, _) =
             set_up(&GenericTest { clients: 0, servers: 3, ..with_snapshots("4C SnapshotsRPC") });
         let group = harness.cluster().group(0);
         harness.cluster().begin("Test: InstallSnapshot RPC (4C)");
         let clerk = harness.make_clerk();
-        let version_a = harness.put_at_least_once(&clerk, "a", "A", Version::ZERO);
-        harness.check_get(&clerk, "a", "A", version_a);
+        let before_partition = Entry::create(&harness, &clerk, "a", "A");
+        before_partition.check(&harness, &clerk);
 
         // S2 misses so many Puts that the others discard the entries which it lacks.
         group.partition(&[0, 1], &[2]);
-        let mut versions = Vec::new();
-        let version_b = {
-            let majority_clerk = harness.make_clerk_to(&[0, 1]);
-            for key in (0..50).map(|number| number.to_string()) {
-                versions.push(harness.put_at_least_once(
-                    &majority_clerk,
-                    &key,
-                    &key,
-                    Version::ZERO,
-                ));
-            }
-            labrt::sleep(Duration::from_secs(1));
-            harness.put_at_least_once(&majority_clerk, "b", "B", Version::ZERO)
-        };
+        let majority_clerk = harness.make_clerk_to(&[0, 1]);
+        let mut missed = Vec::new();
+        for key in (0..MISSED_PUTS).map(|number| number.to_string()) {
+            missed.push(Entry::create(&harness, &majority_clerk, &key, &key));
+        }
+        labrt::sleep(SNAPSHOT_TIME);
+        let after_snapshot = Entry::create(&harness, &majority_clerk, "b", "B");
         check_log_size(&harness);
 
         // Now the majority needs the server that lags behind, and only a snapshot can bring it up
         // to date.
         group.partition(&[0, 2], &[1]);
-        let version_c = {
-            let majority_clerk = harness.make_clerk_to(&[0, 2]);
-            let version_c = harness.put_at_least_once(&majority_clerk, "c", "C", Version::ZERO);
-            harness.put_at_least_once(&majority_clerk, "d", "D", Version::ZERO);
-            harness.check_get(&majority_clerk, "a", "A", version_a);
-            harness.check_get(&majority_clerk, "b", "B", version_b);
-            harness.check_get(&majority_clerk, "1", "1", versions[1]);
-            harness.check_get(&majority_clerk, "49", "49", versions[49]);
-            version_c
-        };
+        let majority_clerk = harness.make_clerk_to(&[0, 2]);
+        let after_catch_up = Entry::create(&harness, &majority_clerk, "c", "C");
+        Entry::create(&harness, &majority_clerk, "d", "D");
+        for entry in [&before_partition, &after_snapshot, &missed[1], &missed[MISSED_PUTS - 1]] {
+            entry.check(&harness, &majority_clerk);
+        }
 
         // Now all servers are connected again.
         group.partition(&[0, 1, 2], &[]);
-        let version_e = harness.put_at_least_once(&clerk, "e", "E", Version::ZERO);
-        harness.check_get(&clerk, "c", "C", version_c);
-        harness.check_get(&clerk, "e", "E", version_e);
-        harness.check_get(&clerk, "1", "1", versions[1]);
+        let after_healing = Entry::create(&harness, &clerk, "e", "E");
+        for entry in [&after_catch_up, &after_healing, &missed[1]] {
+            entry.check(&harness, &clerk);
+        }
         harness.check_porcupine();
         harness.cleanup();
     });
@@ -96,6 +114,8 @@ fn snapshot_rpc_4c() {
 /// Neither the log nor the snapshots grow with the number of operations.
 #[test]
 fn snapshot_size_4c() {
+    const ROUNDS: usize = 200;
+
     lab_test!(|| {
         let (harness, _) = set_up(&GenericTest {
             clients: 0,
@@ -106,7 +126,7 @@ fn snapshot_size_4c() {
 
         // These operations fill the log many times, while the state stays the same size.
         let mut version = Version::ZERO;
-        for _ in 0..200 {
+        for _ in 0..ROUNDS {
             for value in ["0", "1"] {
                 version = harness.put_at_least_once(&clerk, "x", value, version);
                 harness.check_get(&clerk, "x", value, version);
@@ -135,7 +155,7 @@ fn snapshot_recover_4c() {
     }));
 }
 
-/// The Puts of twenty concurrent clients survive the same restarts.
+/// The Puts of twenty concurrent clients survive restarts from snapshots.
 #[test]
 fn snapshot_recover_many_clients_4c() {
     lab_test!(|| generic(&GenericTest {

@@ -1,5 +1,9 @@
 //! The memory that a server uses for clients that no longer exist. This test has a process of its
 //! own, because it counts all allocated memory.
+//!
+//! To detect duplicates, a server keeps a *session* for each client. Its logical time counts
+//! writes, and it ends a session that has been idle for one to two *windows* of [`SESSION_WINDOW`]
+//! writes. So its memory must stay bounded, however many clients come and go.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,28 +36,16 @@ fn a_million_idle_clients_leave_little_behind() {
     let options = TestOptions::default().time_limit(TIME_LIMIT).without_pauses();
     lab_test!(options.one_run_at_a_time(), || {
         let (cluster, server) = start_single_server("Test: memory of a million idle clients");
-        let logical_time = || server.rsm().with_machine(|machine| machine.sessions().now());
-        let session_count = || server.rsm().with_machine(|machine| machine.sessions().len());
         let allocated_before = MEMORY.allocated();
 
-        let mut peak_sessions = 0;
-        let mut now = logical_time();
-        for client in 0..CLIENTS {
-            if client % CLIENTS_PER_SAMPLE == 0 {
-                labrt::sleep(Duration::from_millis(1));
-                // A real clerk asks for the time before its first write, too.
-                now = logical_time();
-                peak_sessions = peak_sessions.max(session_count());
-            }
-            put_in_new_session(&server, now);
-        }
+        let peak_sessions = run_clients(&server);
         labrt::sleep(Duration::from_secs(1));
 
         let kept = MEMORY.allocated().saturating_sub(allocated_before);
         println!(
             "at most {peak_sessions} sessions, now {}; {} KiB kept",
-            session_count(),
-            kept >> 10
+            session_count(&server),
+            kept / 1024
         );
         assert!(kept < MAX_KEPT_BYTES, "{kept} bytes kept for idle clients");
 
@@ -67,6 +59,28 @@ fn a_million_idle_clients_leave_little_behind() {
         drop(server);
         cluster.cleanup();
     });
+}
+
+/// Lets each client make its Put, and returns the largest number of sessions that was seen.
+fn run_clients(server: &KvServer) -> usize {
+    let logical_time = || server.rsm().with_machine(|machine| machine.sessions().now());
+
+    let mut peak_sessions = 0;
+    let mut now = logical_time();
+    for client in 0..CLIENTS {
+        if client % CLIENTS_PER_SAMPLE == 0 {
+            labrt::sleep(Duration::from_millis(1));
+            // A real clerk asks for the time before its first write, too.
+            now = logical_time();
+            peak_sessions = peak_sessions.max(session_count(server));
+        }
+        put_in_new_session(server, now);
+    }
+    peak_sessions
+}
+
+fn session_count(server: &KvServer) -> usize {
+    server.rsm().with_machine(|machine| machine.sessions().len())
 }
 
 /// Starts a group of one server, and waits until it has elected itself.

@@ -1,7 +1,8 @@
 //! Part 3B of the editions 2018 to 2021: Put, Append and Get with a limit for the saved Raft state.
 //!
 //! Servers must replace their logs with snapshots to stay near the limit. Most tests run one
-//! scenario with different parameters, which [`GenericTest`] describes.
+//! scenario, [`generic`], in which clients append and read while the faults that [`GenericTest`]
+//! selects occur. The harness records every operation, and checks the history for linearizability.
 
 use tester::kv::append::AppendHarness;
 use tester::kv::{ELECTION_TIMEOUT, GenericTest};
@@ -11,7 +12,7 @@ use super::{generic, speed};
 use crate::harness::{MAX_RAFT_STATE, Servers};
 
 /// When it is checked, the saved Raft state may exceed its limit by this factor.
-const SLACK: usize = 8;
+const SLACK_FACTOR: usize = 8;
 
 /// The course's generous bound for a snapshot that holds one short key and one clerk.
 const MAX_SNAPSHOT_BYTES: usize = 500;
@@ -24,13 +25,16 @@ fn with_snapshots() -> GenericTest {
 /// Fails the test if any server's saved Raft state is far beyond the limit.
 fn check_log_size(harness: &AppendHarness) {
     let size = harness.cluster().group(0).log_size();
-    let bound = SLACK * MAX_RAFT_STATE;
-    assert!(size <= bound, "logs were not trimmed ({size} > {SLACK}*{MAX_RAFT_STATE})");
+    let bound = SLACK_FACTOR * MAX_RAFT_STATE;
+    assert!(size <= bound, "logs were not trimmed ({size} > {SLACK_FACTOR}*{MAX_RAFT_STATE})");
 }
 
 /// A server that was cut off receives the state as a snapshot, and answers requests from it.
 #[test]
 fn snapshot_rpc_kv3b() {
+    /// These Puts write the keys "0" to "49", each with itself as the value.
+    const MISSED_PUTS: usize = 50;
+
     lab_test!(|| {
         let (harness, _) = Servers::of(&GenericTest { servers: 3, ..with_snapshots() }).set_up();
         let group = harness.cluster().group(0);
@@ -42,7 +46,7 @@ fn snapshot_rpc_kv3b() {
         // S2 misses so many Puts that the others discard the entries which it lacks.
         group.partition(&[0, 1], &[2]);
         let majority_clerk = harness.make_clerk_to(&[0, 1]);
-        for key in (0..50).map(|number| number.to_string()) {
+        for key in (0..MISSED_PUTS).map(|number| number.to_string()) {
             harness.put(&majority_clerk, &key, &key);
         }
         labrt::sleep(ELECTION_TIMEOUT);
@@ -72,13 +76,15 @@ fn snapshot_rpc_kv3b() {
 /// Neither the log nor the snapshots grow with the number of operations.
 #[test]
 fn snapshot_size_kv3b() {
+    const ROUNDS: usize = 200;
+
     lab_test!(|| {
         let (harness, _) = Servers::of(&GenericTest { servers: 3, ..with_snapshots() }).set_up();
         let clerk = harness.make_clerk();
         harness.cluster().begin("Test: snapshot size is reasonable (3B)");
 
         // These operations fill the log many times, while the state stays the same size.
-        for _ in 0..200 {
+        for _ in 0..ROUNDS {
             for value in ["0", "1"] {
                 harness.put(&clerk, "x", value);
                 harness.check(&clerk, "x", value);
@@ -103,7 +109,7 @@ fn snapshot_recover_kv3b() {
     lab_test!(|| generic(&GenericTest { crash: true, ..with_snapshots() }));
 }
 
-/// The writes of twenty concurrent clients survive the same restarts.
+/// The writes of twenty concurrent clients survive restarts from snapshots.
 #[test]
 fn snapshot_recover_many_clients_kv3b() {
     lab_test!(|| generic(&GenericTest { clients: 20, crash: true, ..with_snapshots() }));
@@ -138,7 +144,7 @@ fn snapshot_unreliable_recover_concurrent_partition_kv3b() {
     }));
 }
 
-/// The same faults with fifteen clients on fifteen keys of seven servers.
+/// Fifteen clients share fifteen keys on seven servers, through losses, restarts and partitions.
 #[test]
 fn snapshot_unreliable_recover_concurrent_partition_linearizable_kv3b() {
     lab_test!(|| generic(&GenericTest {

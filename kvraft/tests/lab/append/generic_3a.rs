@@ -1,9 +1,9 @@
 //! Part 3A of the editions 2018 to 2021: Put, Append and Get without snapshots. The same tests run
 //! a second time with a limit that causes a snapshot after every command.
 //!
-//! Most tests are one scenario with different parameters ([`tester::kv::GenericTest`]).
-
-use std::time::Duration;
+//! Most tests run one scenario, [`generic`], in which clients append and read while the faults that
+//! [`GenericTest`] selects occur. The harness checks their history for linearizability. Two
+//! scenarios with fixed steps, [`one_key`] and [`one_partition`], follow the list of tests.
 
 use tester::kv::append::{AppendHarness, check_concurrent_appends, element};
 use tester::kv::{ELECTION_TIMEOUT, GenericTest};
@@ -11,10 +11,11 @@ use tester::lab_test;
 
 use super::{generic, speed};
 use crate::harness::Servers;
+use crate::minority::MinorityCalls;
 
-/// Creates the tests of 3A, and the same tests with `maxraftstate` = 1, from one list of
-/// parameters.
-macro_rules! parts_3a {
+/// Defines two tests for each entry of the form `first_name, second_name: scenario(parameters);`.
+/// Both run the scenario, and the second one passes the parameters through [`with_limit_1`].
+macro_rules! tests_without_and_with_snapshots {
     ($($(#[$doc:meta])* $name:ident, $with_limit:ident: $run:ident($test:expr);)*) => {$(
         $(#[$doc])*
         #[test]
@@ -46,43 +47,56 @@ fn many_clients() -> GenericTest {
     GenericTest { clients: 5, ..GenericTest::new("3A") }
 }
 
-parts_3a! {
+tests_without_and_with_snapshots! {
     /// One client, no faults.
     basic_kv3a, basic_kvlimit1: generic(one_client());
+
     /// A thousand appends. Each takes less than a third of a heartbeat interval.
     speed_kv3a, speed_kvlimit1: speed(GenericTest { servers: 3, ..one_client() });
+
     /// Five clients.
     concurrent_kv3a, concurrent_kvlimit1: generic(many_clients());
+
     /// Five clients over a network that loses requests and replies.
     unreliable_kv3a, unreliable_kvlimit1:
         generic(GenericTest { reliable: false, ..many_clients() });
+
     /// Five clients append to one key over a lossy network.
     unreliable_one_key_kv3a, unreliable_one_key_kvlimit1:
-        one_key(GenericTest { servers: 3, reliable: false, ..one_client() });
+        one_key(GenericTest { servers: 3, reliable: false, ..many_clients() });
+
     /// The majority makes progress, and the minority does not. Its requests complete after the
     /// partition has healed.
     one_partition_kv3a, one_partition_kvlimit1: one_partition(one_client());
+
     /// One client while partitions come and go.
     many_partitions_one_client_kv3a, many_partitions_one_client_kvlimit1:
         generic(GenericTest { partitions: true, ..one_client() });
+
     /// Five clients while partitions come and go.
     many_partitions_many_clients_kv3a, many_partitions_many_clients_kvlimit1:
         generic(GenericTest { partitions: true, ..many_clients() });
+
     /// One client, all servers restarted three times.
     persist_one_client_kv3a, persist_one_client_kvlimit1:
         generic(GenericTest { crash: true, ..one_client() });
+
     /// Five clients, all servers restarted three times.
     persist_concurrent_kv3a, persist_concurrent_kvlimit1:
         generic(GenericTest { crash: true, ..many_clients() });
-    /// The same over a lossy network.
+
+    /// Restarts over a lossy network, so the servers must recognise retries after a restart.
     persist_concurrent_unreliable_kv3a, persist_concurrent_unreliable_kvlimit1:
         generic(GenericTest { crash: true, reliable: false, ..many_clients() });
+
     /// Restarts and partitions.
     persist_partition_kv3a, persist_partition_kvlimit1:
         generic(GenericTest { crash: true, partitions: true, ..many_clients() });
-    /// The same over a lossy network.
+
+    /// Restarts and partitions over a lossy network.
     persist_partition_unreliable_kv3a, persist_partition_unreliable_kvlimit1:
         generic(GenericTest { crash: true, partitions: true, reliable: false, ..many_clients() });
+
     /// All faults at once, with fifteen clients on fifteen keys of seven servers.
     persist_partition_unreliable_linearizable_kv3a,
     persist_partition_unreliable_linearizable_kvlimit1:
@@ -100,7 +114,6 @@ parts_3a! {
 /// Clients append to the same key concurrently. The value must hold each Append once, and those of
 /// each client in order.
 fn one_key(test: &GenericTest) {
-    const CLIENTS: usize = 5;
     const APPENDS: usize = 10;
 
     let (harness, _) = Servers::of(test).set_up();
@@ -108,7 +121,8 @@ fn one_key(test: &GenericTest) {
     let clerk = harness.make_clerk();
     harness.put(&clerk, "k", "");
 
-    let clients = harness.spawn_clients(CLIENTS, {
+    // Each `element` is a unique text, and here they all have the same length.
+    let clients = harness.spawn_clients(test.clients, {
         let harness = harness.clone();
         move |me, clerk| {
             for number in 0..APPENDS {
@@ -121,23 +135,20 @@ fn one_key(test: &GenericTest) {
     }
 
     let value = harness.get(&clerk, "k");
-    check_concurrent_appends(&value, &[APPENDS; CLIENTS]);
-    assert_eq!(value.len(), CLIENTS * APPENDS * element(0, 0).len(), "{value}");
+    check_concurrent_appends(&value, &vec![APPENDS; test.clients]);
+    assert_eq!(value.len(), test.clients * APPENDS * element(0, 0).len(), "{value}");
     harness.cleanup();
 }
 
-/// How long the calls in the minority are watched, during which they must not return.
-const MINORITY_WAIT: Duration = Duration::from_secs(1);
-
-/// The time that they get to return, after the partition has healed and an election has passed.
-const COMPLETION_TIME: Duration = Duration::from_secs(3);
-
-/// Puts the leader into a minority, and makes calls on both sides before the partition heals.
+/// Puts the leader into a minority, and makes calls on both sides before the partition heals. The
+/// values 13 to 16 are written in this order, but 15 waits in the minority and takes effect last.
 fn one_partition(test: &GenericTest) {
+    const KEY: &str = "1";
+
     let (harness, replicas) = Servers::of(test).set_up();
     let group = harness.cluster().group(0);
     let clerk = harness.make_clerk();
-    harness.put(&clerk, "1", "13");
+    harness.put(&clerk, KEY, "13");
 
     harness.cluster().begin("Test: progress in majority (3A)");
     let (majority, minority) = group.make_partition(replicas.leader());
@@ -145,35 +156,28 @@ fn one_partition(test: &GenericTest) {
     let majority_clerk = harness.make_clerk_to(&majority);
     let minority_writer = harness.make_clerk_to(&minority);
     let minority_reader = harness.make_clerk_to(&minority);
-    harness.put(&majority_clerk, "1", "14");
-    harness.check(&majority_clerk, "1", "14");
+    harness.put(&majority_clerk, KEY, "14");
+    harness.check(&majority_clerk, KEY, "14");
     harness.cluster().end();
 
     harness.cluster().begin("Test: no progress in minority (3A)");
-    let (put_done, put_result) = labrt::oneshot::channel();
-    let (get_done, get_result) = labrt::oneshot::channel();
-    tester::spawn({
+    let put = {
         let harness = harness.clone();
         let clerk = minority_writer.clone();
-        move || {
-            harness.put(&clerk, "1", "15");
-            let _ = put_done.send(());
-        }
-    });
-    tester::spawn({
+        move || harness.put(&clerk, KEY, "15")
+    };
+    let get = {
         let harness = harness.clone();
         let clerk = minority_reader.clone();
-        move || {
-            let _ = get_done.send(harness.get(&clerk, "1"));
-        }
-    });
-    let early = put_result.recv_timeout(MINORITY_WAIT);
-    assert!(early.is_err(), "a Put in the minority completed");
-    assert!(get_result.try_recv().is_err(), "a Get in the minority completed");
+        move || harness.get(&clerk, KEY)
+    };
+    let minority_calls = MinorityCalls::start(put, get);
+    minority_calls.check_blocked();
 
-    harness.check(&majority_clerk, "1", "14");
-    harness.put(&majority_clerk, "1", "16");
-    harness.check(&majority_clerk, "1", "16");
+    // The majority is not affected by the Put that waits in the minority.
+    harness.check(&majority_clerk, KEY, "14");
+    harness.put(&majority_clerk, KEY, "16");
+    harness.check(&majority_clerk, KEY, "16");
     harness.cluster().end();
 
     harness.cluster().begin("Test: completion after heal (3A)");
@@ -181,12 +185,9 @@ fn one_partition(test: &GenericTest) {
     minority_writer.client().connect_all();
     minority_reader.client().connect_all();
     labrt::sleep(ELECTION_TIMEOUT);
-    let put = put_result.recv_timeout(COMPLETION_TIME);
-    assert!(put.is_ok(), "the Put did not complete within 3 s after the partition healed");
-    // The course's test checks the Get only once and continues. This one also gives it 3 s.
-    let got = get_result.recv_timeout(COMPLETION_TIME);
-    assert!(got.is_ok(), "the Get did not complete within 3 s after the partition healed");
+    minority_calls.expect_completion();
+
     // The delayed Put is executed after the one that overtook it, and only once.
-    harness.check(&clerk, "1", "15");
+    harness.check(&clerk, KEY, "15");
     harness.cleanup();
 }

@@ -1,5 +1,8 @@
 //! Parts 4B and 4C: the seed chooses the group, the clerks, their keys and values, and the outages,
 //! and not only the timing.
+//!
+//! [`AnyWorkload`] runs clerks that read and write arbitrary text, while the test takes the leader
+//! away several times. The harness then checks the history of all operations for linearizability.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -8,7 +11,7 @@ use std::time::Duration;
 use labrpc::LinkFaults;
 use rsm::StateMachine;
 use tester::kv::{AnyWorkload, Api, Harness};
-use tester::{Cluster, lab_test};
+use tester::{Cluster, Group, lab_test};
 
 use crate::harness::{MAX_RAFT_STATE, Running, Servers};
 
@@ -33,6 +36,29 @@ impl Outage {
             _ => Outage::LeaderInMinority,
         }
     }
+
+    /// Lets the outage last for `duration`, and then restores all servers and links.
+    fn inflict<M: StateMachine>(self, group: &Group, replicas: &Running<M>, duration: Duration) {
+        match self {
+            Outage::AllServersStop => {
+                group.shutdown();
+                labrt::sleep(duration);
+                group.start_servers();
+            }
+            Outage::LeaderStops => {
+                let leader = replicas.leader();
+                group.shutdown_server(leader);
+                labrt::sleep(duration);
+                group.start_server(leader);
+            }
+            Outage::LeaderInMinority => {
+                let (majority, minority) = group.make_partition(replicas.leader());
+                group.partition(&majority, &minority);
+                labrt::sleep(duration);
+            }
+        }
+        group.connect_all();
+    }
 }
 
 /// Causes four outages, of which one is long. Each comes after a second without faults, so a call
@@ -48,38 +74,23 @@ pub fn cause_random_outages<M: StateMachine>(cluster: &Cluster, replicas: &Runni
     let long_outage = labrt::random_range(0..OUTAGES);
     for outage in 0..OUTAGES {
         labrt::sleep(Duration::from_secs(1));
+
+        // On threads, a long outage would cost real time.
         let is_long = outage == long_outage && labrt::is_simulated();
         let millis = labrt::random_range(if is_long { LONG_MS } else { SHORT_MS });
-        let wait = || labrt::sleep(Duration::from_millis(millis));
-
-        match Outage::random() {
-            Outage::AllServersStop => {
-                group.shutdown();
-                wait();
-                group.start_servers();
-            }
-            Outage::LeaderStops => {
-                let leader = replicas.leader();
-                group.shutdown_server(leader);
-                wait();
-                group.start_server(leader);
-            }
-            Outage::LeaderInMinority => {
-                let (majority, minority) = group.make_partition(replicas.leader());
-                group.partition(&majority, &minority);
-                wait();
-            }
-        }
-        group.connect_all();
+        Outage::random().inflict(&group, replicas, Duration::from_millis(millis));
     }
 }
 
 /// Restarts all servers, because the outages may not have made any leader restore a snapshot.
-/// Returns the keys that the clerks have used.
-pub fn restart_all<A: Api>(harness: &Harness<A>) -> BTreeSet<String> {
-    let group = harness.cluster().group(0);
+pub fn restart_all(cluster: &Cluster) {
+    let group = cluster.group(0);
     group.shutdown();
     group.start_servers();
+}
+
+/// The keys of all operations so far.
+pub fn used_keys<A: Api>(harness: &Harness<A>) -> BTreeSet<String> {
     harness.log().ops().iter().map(|op| op.request.key().to_owned()).collect()
 }
 
@@ -88,12 +99,12 @@ pub fn restart_all<A: Api>(harness: &Harness<A>) -> BTreeSet<String> {
 fn any_workload(title: &str, max_raft_state: Option<usize>) {
     let (harness, replicas) = random_servers(max_raft_state).start_versioned(title);
 
-    // A few requests are held up until well after their calls have failed.
-    let second = Duration::from_secs(1);
+    // One request in twenty is held up, and arrives well after its RPC has timed out.
+    let rpc_timeout = Duration::from_secs(1);
     harness.cluster().set_client_links(LinkFaults {
         long_delay: 0.05,
-        held_up: second..=10 * second,
-        patience: Some(second),
+        held_up: rpc_timeout..=10 * rpc_timeout,
+        patience: Some(rpc_timeout),
         ..LinkFaults::default()
     });
 
@@ -105,7 +116,8 @@ fn any_workload(title: &str, max_raft_state: Option<usize>) {
     // Read every key from a state that has been restored from a snapshot.
     if max_raft_state.is_some() {
         let clerk = harness.make_clerk();
-        for key in restart_all(&harness) {
+        restart_all(harness.cluster());
+        for key in used_keys(&harness) {
             let _ = harness.get(&clerk, &key); // its result is checked as part of the history
         }
     }

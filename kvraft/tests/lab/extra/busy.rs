@@ -19,6 +19,7 @@ use tester::{Group, lab_test};
 
 use crate::harness::{MAX_RAFT_STATE, Servers, Versioned};
 
+// Coverage points: `reach` counts an occurrence, and `declare` lists the points even at zero.
 labrt::marks! {
     enum Overlap in "an operation overlaps" {
         Partition = "a partition",
@@ -39,6 +40,58 @@ const OPS_BETWEEN_FAULTS: u64 = 10;
 const LATE_CLIENTS: u64 = 5;
 /// The latency of the calls to a server that has returned, so that it takes a while to catch up.
 const CATCH_UP_LATENCY: Duration = Duration::from_millis(80);
+
+/// The history must be linearizable, although many operations overlap a partition or a crash.
+#[test]
+fn clients_work_through_faults_4b() {
+    lab_test!(|| run_through_faults("Test: busy clients, partitions, crashes (4B)", None, None));
+}
+
+/// Without pre-vote and check-quorum, a leader in a minority keeps its role, and a server that
+/// returns deposes the leader. If your Raft has neither, this is a second run of the same test.
+#[test]
+fn clients_work_through_faults_on_plain_raft_4b() {
+    let title = "Test: busy clients, partitions, crashes, plain Raft (4B)";
+    lab_test!(move || run_through_faults(title, None, Some(Tuning::paper())));
+}
+
+/// The servers that return catch up from snapshots, while the clients keep working.
+#[test]
+fn clients_work_through_faults_4c() {
+    let title = "Test: busy clients, partitions, crashes, snapshots (4C)";
+    lab_test!(move || run_through_faults(title, Some(MAX_RAFT_STATE), None));
+}
+
+/// Servers catch up from snapshots, on a Raft without pre-vote and check-quorum.
+#[test]
+fn clients_work_through_faults_on_plain_raft_4c() {
+    let title = "Test: busy clients, partitions, crashes, snapshots, plain Raft (4C)";
+    lab_test!(move || run_through_faults(title, Some(MAX_RAFT_STATE), Some(Tuning::paper())));
+}
+
+/// Lets a partition and a crash hit the leader first, and then a random server. Finally all servers
+/// crash. The clients complete a few operations between the faults.
+fn run_through_faults(title: &str, max_raft_state: Option<usize>, tuning: Option<Tuning>) {
+    let mut busy =
+        BusyCluster::start(title, Servers { max_raft_state, tuning, ..Servers::new(SERVERS) });
+    let faults = [BusyCluster::partition, BusyCluster::crash_minority];
+
+    for fault in faults {
+        busy.wait_for_ops(OPS_BETWEEN_FAULTS);
+        let leader = busy.replicas.leader();
+        fault(&mut busy, leader);
+    }
+    for fault in faults {
+        busy.wait_for_ops(OPS_BETWEEN_FAULTS);
+        fault(&mut busy, labrt::random_range(0..SERVERS));
+    }
+
+    busy.crash_all();
+    busy.wait_for_ops(2 * OPS_BETWEEN_FAULTS);
+    busy.finish();
+}
+
+// ---- The clients ----
 
 /// What the clients share.
 #[derive(Default)]
@@ -79,6 +132,8 @@ impl Workload {
     }
 }
 
+// ---- The cluster and its faults ----
+
 /// The time during which a fault was in force.
 struct FaultPeriod {
     kind: Overlap,
@@ -99,8 +154,11 @@ struct BusyCluster {
     group: Group,
     has_snapshots: bool,
     workload: Arc<Workload>,
+    /// One clerk for each client. A partition changes which servers they can reach.
     clerks: Vec<TestClerk>,
+    /// The tasks that run the workload.
     clients: Vec<JoinHandle<()>>,
+    /// The faults that have ended so far.
     faults: Vec<FaultPeriod>,
 }
 
@@ -155,20 +213,23 @@ impl BusyCluster {
         }
         self.harness.check_porcupine();
 
-        let ops = self.harness.log().ops();
-        for &kind in Overlap::ALL {
-            let mut count = 0;
-            for op in &ops {
-                if self.faults.iter().any(|fault| fault.kind == kind && fault.overlaps(op)) {
-                    kind.reach();
-                    count += 1;
-                }
-            }
-            if count > 0 {
-                runner::current().line(&format!("  {}: {count} times", kind.text()));
-            }
-        }
+        report_overlaps(&self.harness.log().ops(), &self.faults);
         self.harness.cleanup();
+    }
+}
+
+/// Prints how many operations have overlapped each kind of fault, and records that as coverage.
+fn report_overlaps(ops: &[Op], faults: &[FaultPeriod]) {
+    for &kind in Overlap::ALL {
+        let overlaps = |op| faults.iter().any(|fault| fault.kind == kind && fault.overlaps(op));
+        let count = ops.iter().filter(|&op| overlaps(op)).count();
+
+        for _ in 0..count {
+            kind.reach();
+        }
+        if count > 0 {
+            runner::current().line(&format!("  {}: {count} times", kind.text()));
+        }
     }
 }
 
@@ -181,8 +242,9 @@ impl BusyCluster {
         self.group.partition(&majority, &minority);
         self.divide_clerks(&majority, &minority);
 
-        // A client of the minority waits in its first operation, which may be linearized before
-        // anything that the majority does. So further clients arrive there during the partition.
+        // The minority's client is stuck in an operation that began before the majority's writes,
+        // so an old value would be a legal answer for it. Only clients that arrive later can expose
+        // a stale read.
         let ops_between_arrivals = OPS_PER_FAULT / (LATE_CLIENTS + 1);
         let mut late_clerks = Vec::new();
         let mut late_clients = Vec::new();
@@ -197,6 +259,7 @@ impl BusyCluster {
         self.wait_for_ops(ops_between_arrivals);
         self.faults.push(FaultPeriod { kind: Overlap::Partition, time: begin..labrt::now() });
 
+        // Heal the partition, which lets the late clients finish.
         for clerk in self.clerks.iter().chain(&late_clerks) {
             clerk.client().connect_all();
         }
@@ -262,10 +325,13 @@ impl BusyCluster {
         }
     }
 
-    /// Lets the clients work for a while, and for longer if one of `behind` still expects a
-    /// snapshot. `installed` of them have one already. Returns the time of the last new one.
+    /// Lets the clients work while the servers that are `behind` catch up. `installed` is how many
+    /// of those had received a snapshot before they were reconnected.
+    ///
+    /// Returns when the last of the others was seen to get its snapshot, or `None` if none did.
     fn wait_for_catch_up(&self, behind: &[usize], mut installed: usize) -> Option<Instant> {
         const OPS_PER_POLL: u64 = 5;
+        /// The clients work for this long even if no snapshot is expected.
         const MIN_POLLS: u64 = 4;
         /// A server may catch up without a snapshot, so give up after the length of two faults.
         const MAX_POLLS: u64 = 2 * OPS_PER_FAULT / OPS_PER_POLL;
@@ -298,48 +364,4 @@ impl BusyCluster {
             }
         }
     }
-}
-
-/// Lets a partition and a crash hit the leader first, and then a random server. Finally all servers
-/// crash. The clients complete a few operations between the faults.
-fn run_through_faults(title: &str, max_raft_state: Option<usize>, tuning: Option<Tuning>) {
-    let mut busy =
-        BusyCluster::start(title, Servers { max_raft_state, tuning, ..Servers::new(SERVERS) });
-    for hits_leader in [true, false] {
-        for fault in [BusyCluster::partition, BusyCluster::crash_minority] {
-            busy.wait_for_ops(OPS_BETWEEN_FAULTS);
-            let server =
-                if hits_leader { busy.replicas.leader() } else { labrt::random_range(0..SERVERS) };
-            fault(&mut busy, server);
-        }
-    }
-
-    busy.crash_all();
-    busy.wait_for_ops(2 * OPS_BETWEEN_FAULTS);
-    busy.finish();
-}
-
-#[test]
-fn clients_work_through_faults_4b() {
-    lab_test!(|| run_through_faults("Test: busy clients, partitions, crashes (4B)", None, None));
-}
-
-/// Without pre-vote and check-quorum, a leader in a minority keeps its role, and a server that
-/// returns deposes the leader. If your Raft has neither, this is a second run of the same test.
-#[test]
-fn clients_work_through_faults_on_plain_raft_4b() {
-    let title = "Test: busy clients, partitions, crashes, plain Raft (4B)";
-    lab_test!(move || run_through_faults(title, None, Some(Tuning::paper())));
-}
-
-#[test]
-fn clients_work_through_faults_4c() {
-    let title = "Test: busy clients, partitions, crashes, snapshots (4C)";
-    lab_test!(move || run_through_faults(title, Some(MAX_RAFT_STATE), None));
-}
-
-#[test]
-fn clients_work_through_faults_on_plain_raft_4c() {
-    let title = "Test: busy clients, partitions, crashes, snapshots, plain Raft (4C)";
-    lab_test!(move || run_through_faults(title, Some(MAX_RAFT_STATE), Some(Tuning::paper())));
 }

@@ -16,14 +16,19 @@ struct Round {
     puts_first: bool,
 }
 
+/// The leader keeps running in a minority.
 const CUT_OFF: &[Round] = &[
     Round { absence: Absence::CutOff, puts_first: false },
     Round { absence: Absence::CutOff, puts_first: true },
 ];
+
+/// The leader is paused during the election. In the second round, its clock all but stops, too.
 const PAUSED: &[Round] = &[
     Round { absence: Absence::Paused, puts_first: false },
     Round { absence: Absence::Suspended, puts_first: false },
 ];
+
+/// The leader's clock runs so slowly that a lease would outlast the election.
 const SLOW_CLOCK: &[Round] = &[Round { absence: Absence::SlowClock, puts_first: false }];
 
 /// Deposes a leader in each round, and checks that it does not answer from its stale state.
@@ -32,13 +37,10 @@ fn depose(title: &str, max_raft_state: Option<usize>, rounds: &[Round]) {
     let servers = Servers { max_raft_state, ..Servers::new(5) }.on_plain_raft();
     let (harness, replicas) = servers.start_versioned(title);
 
-    let leads = |server: usize| replicas.rafts()[&server].state().is_leader();
+    let is_leader = |server: usize| replicas.rafts()[&server].state().is_leader();
     for &Round { absence, puts_first } in rounds {
-        DeposedLeader { absence, puts_first, max_raft_state }.run(
-            &harness,
-            &harness.cluster().group(0),
-            leads,
-        );
+        let scenario = DeposedLeader { absence, puts_first, max_raft_state };
+        scenario.run(&harness, &harness.cluster().group(0), is_leader);
     }
     harness.cleanup();
 }
@@ -62,8 +64,9 @@ fn a_deposed_leader_has_a_slow_clock_4b() {
     lab_test!(|| depose("Test: a deposed leader with a slow clock (4B)", None, SLOW_CLOCK));
 }
 
-/// In the tests of 4C, the old leader has taken snapshots, and catches up from a snapshot that
-/// covers the indexes at which its callers wait.
+// The tests of 4C repeat these three cases. The old leader has now taken snapshots, and catches up
+// from a snapshot that covers the log indexes at which its callers wait.
+
 #[test]
 fn a_deposed_leader_is_cut_off_4c() {
     let title = "Test: snapshots, a deposed leader that is cut off (4C)";

@@ -1,5 +1,10 @@
-//! Parts 4B and 4C: a call is interrupted at a chosen moment. [`Scenarios`] describes each case,
-//! and the mistakes that it catches.
+//! Parts 4B and 4C: a call is interrupted at a chosen moment, by a lost reply or a new leader.
+//!
+//! The clerk must then report only what it knows. For example, the retry of a Put that has taken
+//! effect is rejected, but `ErrVersion` would tell the caller that nothing was written.
+//!
+//! The steps and the checks are in [`Scenarios`], because several labs share them. [`Meanwhile`]
+//! says what happens between a lost reply and the retry.
 
 use tester::kv::{Meanwhile, Scenarios};
 use tester::lab_test;
@@ -36,6 +41,7 @@ fn a_put_is_retried_after_a_fault_4b() {
 #[test]
 fn a_put_outlives_its_leader_4b() {
     lab_test!(|| run("Test: a deposed Put (4B)", Servers::new(3), |scenarios| {
+        // The second round starts from the leader and the clerk that the first has left.
         for _ in 0..2 {
             scenarios.outlive_a_leader();
         }
@@ -46,6 +52,7 @@ fn a_put_outlives_its_leader_4b() {
 #[test]
 fn a_put_is_retried_at_the_next_leader_4b() {
     lab_test!(|| run("Test: a retry at the next leader (4B)", Servers::new(3), |scenarios| {
+        // A few rounds move the leader in both directions in the clerk's list of servers.
         for _ in 0..4 {
             scenarios.retry_at_the_next_leader();
         }

@@ -8,6 +8,9 @@ use tester::{Finding, Findings, Group, lab_test, run_time};
 
 use crate::harness::{MAX_RAFT_STATE, Servers};
 
+/// In a single round, a solution that counts commands could take its snapshot in time by chance.
+const ROUNDS: usize = 2;
+
 /// The Puts of one round. Together, their values exceed twice the limit.
 const PUTS: usize = 5;
 const VALUE_BYTES: usize = MAX_RAFT_STATE / 2;
@@ -21,9 +24,8 @@ fn a_few_large_puts_cause_a_snapshot_4c() {
         let clerk = harness.make_clerk();
         let group = harness.cluster().group(0);
 
-        // In a single round, a snapshot that is taken by count could come in time by chance.
         let mut version = Version::ZERO;
-        for _ in 0..2 {
+        for _ in 0..ROUNDS {
             let began_at = run_time();
             for _ in 0..PUTS {
                 let value = tester::randstring(VALUE_BYTES);
@@ -32,14 +34,19 @@ fn a_few_large_puts_cause_a_snapshot_4c() {
             let ended_at = run_time();
 
             labrt::sleep(Duration::from_secs(1)); // snapshots may have a task of their own
-            for server in 0..3 {
-                if group.persister(server).raft_state_size() > 2 * MAX_RAFT_STATE {
-                    Findings::of_run().fail(long_log_finding(&group, server, began_at..ended_at));
-                }
-            }
+            check_logs_are_trimmed(&group, began_at..ended_at);
         }
         harness.cleanup();
     });
+}
+
+/// Fails the test if a server has saved more than twice the limit. `round` is when the Puts ran.
+fn check_logs_are_trimmed(group: &Group, round: Range<Duration>) {
+    for server in 0..group.n() {
+        if group.persister(server).raft_state_size() > 2 * MAX_RAFT_STATE {
+            Findings::of_run().fail(long_log_finding(group, server, round));
+        }
+    }
 }
 
 /// The finding for a server that has not trimmed its log after the Puts of this `round`.

@@ -6,6 +6,7 @@ mod deposed;
 mod interrupted;
 mod large_state_4c;
 mod large_values_4c;
+mod metered_clerk;
 mod pace_4b;
 mod plain_raft_4c;
 mod restored_4c;

@@ -10,7 +10,11 @@ use kvapi::Version;
 use tester::kv::{Answer, KvHarness};
 use tester::{Finding, Findings, lab_test};
 
-use crate::harness::{MAX_RAFT_STATE, Reading, Servers, in_words, legible, read_at};
+use crate::harness::{MAX_RAFT_STATE, Servers};
+use crate::readings::{Reading, describe_found, excerpt, read_at};
+
+const SERVERS: usize = 3;
+const ALL_SERVERS: [usize; SERVERS] = [0, 1, 2];
 
 /// Each round overwrites this many keys, and creates as many new ones.
 const KEYS_PER_ROUND: usize = 5;
@@ -28,7 +32,7 @@ type Written = BTreeMap<String, (String, Version)>;
 
 /// Starts three servers that take snapshots.
 fn set_up(title: &str) -> KvHarness {
-    let servers = Servers { max_raft_state: Some(MAX_RAFT_STATE), ..Servers::new(3) };
+    let servers = Servers { max_raft_state: Some(MAX_RAFT_STATE), ..Servers::new(SERVERS) };
     let (harness, _) = servers.start_versioned(title);
     harness
 }
@@ -47,16 +51,26 @@ fn write_round(harness: &KvHarness, servers: &[usize], round: usize, written: &m
     labrt::sleep(SNAPSHOT_TIME);
 }
 
-/// Lets `server` lead, and compares its answers with the Puts. For the report, `history` says what
-/// has happened to it.
-fn check_state_of(harness: &KvHarness, server: usize, written: &Written, history: &str) {
-    // Bring the server up to date: this majority cannot commit the Get before it has the whole log.
+/// The two servers other than `server`.
+fn peers_of(server: usize) -> [usize; 2] {
+    [(server + 1) % SERVERS, (server + 2) % SERVERS]
+}
+
+/// Waits until `server` has the whole log, by making a Get in a majority that depends on it.
+fn bring_up_to_date(harness: &KvHarness, server: usize) {
     let group = harness.cluster().group(0);
-    let majority = [server, (server + 1) % 3];
-    group.partition(&majority, &[(server + 2) % 3]);
-    let clerk = harness.make_clerk_to(&majority);
+    let [partner, outsider] = peers_of(server);
+    group.partition(&[server, partner], &[outsider]);
+
+    let clerk = harness.make_clerk_to(&[server, partner]);
     let _ = harness.get(&clerk, "absent");
     group.connect_all();
+}
+
+/// Lets `server` lead, and compares its answers with the Puts. In the report, `what_happened`
+/// follows the server's name, as in "S1 has restarted".
+fn check_state_of(harness: &KvHarness, server: usize, written: &Written, what_happened: &str) {
+    bring_up_to_date(harness, server);
 
     let keys: Vec<String> = written.keys().cloned().collect();
     let mut mismatches = Vec::new();
@@ -67,34 +81,28 @@ fn check_state_of(harness: &KvHarness, server: usize, written: &Written, history
     }
 
     if !mismatches.is_empty() {
-        Findings::of_run().fail(wrong_state_finding(
-            harness,
-            server,
-            history,
-            &mismatches,
-            keys.len(),
-        ));
+        let wrong_state = WrongState { server, what_happened, keys_read: keys.len(), mismatches };
+        Findings::of_run().fail(wrong_state.finding(harness));
     }
 }
 
-/// Each server in turn has old values, and misses their replacement.
+// ---- The tests ----
+
+/// Each server in turn is cut off while its values are overwritten. The snapshot that it then
+/// receives must replace the state that it already has.
 #[test]
 fn a_snapshot_replaces_a_used_state_4c() {
     lab_test!(|| {
         let harness = set_up("Test: a snapshot for a used machine (4C)");
         let mut written = Written::new();
-        write_round(&harness, &[0, 1, 2], 0, &mut written);
+        write_round(&harness, &ALL_SERVERS, 0, &mut written);
 
-        for lagging in 0..3 {
-            let others = [(lagging + 1) % 3, (lagging + 2) % 3];
+        let what_happened = format!("was cut off during {PUTS_PER_ROUND} Puts");
+        for (round, lagging) in (1..).zip(ALL_SERVERS) {
+            let others = peers_of(lagging);
             harness.cluster().group(0).partition(&others, &[lagging]);
-            write_round(&harness, &others, lagging + 1, &mut written);
-            check_state_of(
-                &harness,
-                lagging,
-                &written,
-                &format!("was cut off during {PUTS_PER_ROUND} Puts"),
-            );
+            write_round(&harness, &others, round, &mut written);
+            check_state_of(&harness, lagging, &written, &what_happened);
         }
         harness.cleanup();
     });
@@ -107,7 +115,7 @@ fn a_snapshot_has_all_keys_and_versions_4c() {
         let harness = set_up("Test: all keys after a restart (4C)");
         let mut written = Written::new();
         for round in 0..2 {
-            write_round(&harness, &[0, 1, 2], round, &mut written);
+            write_round(&harness, &ALL_SERVERS, round, &mut written);
             harness.cluster().group(0).shutdown();
             harness.cluster().group(0).start_servers();
             let server = round; // a different one each time
@@ -167,6 +175,8 @@ fn boundary_values_survive_a_snapshot_4c() {
     });
 }
 
+// ---- The failure report ----
+
 /// A key for which a Get has not returned what the last Put left.
 struct Mismatch<'a> {
     key: &'a str,
@@ -181,42 +191,55 @@ impl Mismatch<'_> {
     }
 }
 
-/// Reports the first of the `mismatches`, which were found among `key_count` keys at `server`.
-fn wrong_state_finding(
-    harness: &KvHarness,
+/// A server that has given at least one wrong answer.
+struct WrongState<'a> {
     server: usize,
-    history: &str,
-    mismatches: &[Mismatch],
-    key_count: usize,
-) -> Finding {
-    let first = &mismatches[0];
-    let key = legible(first.key);
-    let found = in_words(&first.reading.found);
-    let expected = in_words(&Ok(first.expected.clone()));
-    let observed = format!(
-        "S{server} {history}, and Get({key}) returns {found} there; the last Put left \
-         {expected} ({} of {key_count} keys are wrong)",
-        mismatches.len()
-    );
+    what_happened: &'a str,
+    keys_read: usize,
+    mismatches: Vec<Mismatch<'a>>,
+}
 
-    let node = [harness.cluster().group(0).server_name(server)];
-    let rule = "a Get sees the latest and whole state, also after a snapshot";
-    let mut finding = Finding::new(rule, observed).nodes(node);
-    if let Some(acknowledged_at) = last_acknowledgement(harness, first.key) {
-        let no_nodes: [&str; 0] = [];
-        let text = format!("a Put is acknowledged, and leaves {key} = {expected}");
-        finding = finding.step(acknowledged_at, no_nodes, text);
+impl WrongState<'_> {
+    /// Describes the first mismatch, with the Put and the Get as the steps of the report.
+    fn finding(&self, harness: &KvHarness) -> Finding {
+        let &WrongState { server, what_happened, keys_read, ref mismatches } = self;
+        let first = &mismatches[0];
+        let key = excerpt(first.key);
+        let found = describe_found(&first.reading.found);
+        let expected = describe_found(&Ok(first.expected.clone()));
+        let observed = format!(
+            "S{server} {what_happened}, and Get({key}) returns {found} there; the last Put left \
+             {expected} ({} of {keys_read} keys are wrong)",
+            mismatches.len()
+        );
+
+        let node = [harness.cluster().group(0).server_name(server)];
+        let rule = "a Get sees the latest and whole state, also after a snapshot";
+        let mut finding = Finding::new(rule, observed).nodes(node);
+        if let Some(acknowledged_at) = last_acknowledgement(harness, first.key) {
+            let no_nodes: [&str; 0] = [];
+            let text = format!("a Put is acknowledged, and leaves {key} = {expected}");
+            finding = finding.step(acknowledged_at, no_nodes, text);
+        }
+        let text = format!("S{server} has answered Get({key}) with {found}");
+        finding = finding.step(first.reading.returned_at, node, text);
+
+        match self.likely_cause() {
+            Some(hint) => finding.hint(hint),
+            None => finding,
+        }
     }
-    let text = format!("S{server} has answered Get({key}) with {found}");
-    finding = finding.step(first.reading.returned_at, node, text);
 
-    // A few wrong keys get no hint, because rsm could also have skipped or repeated commands.
-    if mismatches.len() > 1 && mismatches.iter().all(Mismatch::is_only_in_version) {
-        finding.hint("the values are right: does the snapshot have the versions, too?")
-    } else if mismatches.len() >= KEYS_PER_ROUND {
-        finding.hint("is the snapshot restored, and does `restore` replace the whole state?")
-    } else {
-        finding
+    /// A few wrong keys get no hint, because rsm could also have skipped or repeated commands.
+    fn likely_cause(&self) -> Option<&'static str> {
+        let wrong_keys = self.mismatches.len();
+        if wrong_keys > 1 && self.mismatches.iter().all(Mismatch::is_only_in_version) {
+            Some("the values are right: does the snapshot have the versions, too?")
+        } else if wrong_keys >= KEYS_PER_ROUND {
+            Some("is the snapshot restored, and does `restore` replace the whole state?")
+        } else {
+            None
+        }
     }
 }
 

@@ -1,16 +1,18 @@
 //! Part 4B: which server a clerk asks, when it moves on to the next one, and when it gives up.
 //!
 //! A [`metered_clerk`] is the solution's clerk, together with a record of the requests that it
-//! sends.
+//! sends. Calls through the harness go into a history that is checked for linearizability at the
+//! end, so a test can ignore their results. "Catches" lists the mistakes that a test exposes.
 
 use std::time::Duration;
 
 use kvapi::{Clerk as _, Error, Version};
 use labrpc::LinkFaults;
 use tester::kv::KvHarness;
-use tester::{Finding, Findings, TestOptions, fatal, lab_test, run_time};
+use tester::{Finding, Findings, ServerName, TestOptions, fatal, lab_test, run_time};
 
-use super::pace_4b::{SentRequest, check_calls_time_out, metered_clerk};
+use super::metered_clerk::{SentRequest, metered_clerk};
+use super::pace_4b::check_calls_time_out;
 use crate::harness::{Servers, Versioned};
 
 /// The two kinds of call. A clerk may have a retry loop for each, so the tests try both.
@@ -20,13 +22,20 @@ enum Method {
     Put,
 }
 
-/// Fails the test if a call without a deadline has returned although no server has decided it.
+/// Makes a call that changes nothing. Fails the test if it returns before a server has decided it.
 #[track_caller]
-fn check_decided(method: Method, result: Result<(), Error>) {
+fn call_without_deadline(clerk: &impl kvapi::Clerk, method: Method) {
+    let result = match method {
+        Method::Get => clerk.get("k").map(drop),
+        // The Put is rejected, because the key does not exist.
+        Method::Put => clerk.put("k", "v", Version::new(1)),
+    };
     if let Err(error @ (Error::WrongLeader | Error::TimedOut)) = result {
         fatal!("a {method:?} without a deadline gave {error}, while all servers are up");
     }
 }
+
+// ---- Which server a clerk asks first ----
 
 /// The leader has each position in a clerk's list in turn, and the clerk finds it with a Get or
 /// with a Put. Catches: a clerk that remembers the wrong position, or only in one kind of call.
@@ -36,7 +45,7 @@ fn a_clerk_stays_with_the_leader_4b() {
         let (harness, replicas) = Servers::new(5).start_versioned("Test: the same leader (4B)");
         let _ = harness.get(&harness.make_clerk(), "k"); // waits for a leader
 
-        for first_server in 0..5 {
+        for first_server in 0..harness.cluster().n() {
             for method in [Method::Get, Method::Put] {
                 check_clerk_remembers_leader(&harness, &replicas, first_server, method);
             }
@@ -45,7 +54,7 @@ fn a_clerk_stays_with_the_leader_4b() {
     });
 }
 
-/// Makes four calls through a new clerk whose list begins with `first_server`. Once the clerk has
+/// Makes a few calls through a new clerk whose list begins with `first_server`. Once the clerk has
 /// found the leader, each call must go there first.
 fn check_clerk_remembers_leader(
     harness: &KvHarness,
@@ -53,53 +62,80 @@ fn check_clerk_remembers_leader(
     first_server: usize,
     method: Method,
 ) {
-    let mut servers = harness.cluster().group(0).server_names();
+    const CALLS: usize = 4;
+
+    let group = harness.cluster().group(0);
+    let mut servers = group.server_names();
     servers.rotate_left(first_server);
     let (clerk, pace) = metered_clerk(&harness.cluster().make_client(), &servers);
-    let call_and_take_requests = || {
-        let result = match method {
-            Method::Get => clerk.get("k").map(drop),
-            // The Put changes nothing, because the key does not exist.
-            Method::Put => clerk.put("k", "v", Version::new(1)),
-        };
-        check_decided(method, result);
-        std::mem::take(&mut pace.lock().sent)
+    let make_call = |number| {
+        call_without_deadline(&clerk, method);
+        let sent = std::mem::take(&mut pace.lock().sent);
+        FinishedCall { method, number, sent, returned_at: run_time() }
     };
 
     let raft_states = || replicas.rafts().values().map(|raft| raft.state()).collect::<Vec<_>>();
     let states_before = raft_states();
-    let leader = harness.cluster().group(0).server_name(replicas.leader());
+    let leader = group.server_name(replicas.leader());
 
-    let mut sent = call_and_take_requests();
-    for call_number in 2..=4 {
-        let knew_leader = sent.iter().any(|request| request.to == leader);
-        let answered_at = run_time();
-        sent = call_and_take_requests();
-        let Some(first) = sent.first() else { continue };
+    let mut previous = make_call(1);
+    for number in 2..=CALLS {
+        let call = make_call(number);
+        let has_left_leader = previous.has_asked(leader) && call.began_elsewhere_than(leader);
 
         // A clerk rightly moves on after an election, and on threads after a very late reply.
-        let has_left_leader = knew_leader && first.to != leader;
-        if !has_left_leader || raft_states() != states_before || !labrt::is_simulated() {
-            continue;
-        }
-
-        let asked = first.to.index;
-        let observed = format!(
-            "a clerk has sent a {method:?} to S{}, which still leads, but it sends \
-             its next {method:?} to S{asked} first",
-            leader.index
-        );
-        let finding =
-            Finding::new("a clerk starts with the server that last answered it", observed)
-                .not_safety()
-                .nodes([leader, first.to])
-                .step(answered_at, [leader], format!("{method:?} {} returns", call_number - 1))
-                .step(first.at, [first.to], format!("{method:?} {call_number} goes to S{asked}"))
-                .step(run_time(), [leader], format!("it took {} requests", sent.len()))
+        if has_left_leader && raft_states() == states_before && labrt::is_simulated() {
+            let finding = forgotten_leader_finding(leader, &previous, &call)
                 .scenario(format!("the clerk's list of servers begins with S{first_server}"));
-        Findings::of_run().fail(finding);
+            Findings::of_run().fail(finding);
+        }
+        previous = call;
     }
 }
+
+/// A call that has returned, with the requests that the clerk sent for it.
+struct FinishedCall {
+    method: Method,
+    /// A clerk's calls are counted from 1.
+    number: usize,
+    sent: Vec<SentRequest>,
+    returned_at: Duration,
+}
+
+impl FinishedCall {
+    fn has_asked(&self, server: ServerName) -> bool {
+        self.sent.iter().any(|request| request.to == server)
+    }
+
+    fn began_elsewhere_than(&self, server: ServerName) -> bool {
+        self.sent.first().is_some_and(|request| request.to != server)
+    }
+}
+
+/// The finding for a `call` that did not begin at the leader which the `previous` one had found.
+fn forgotten_leader_finding(
+    leader: ServerName,
+    previous: &FinishedCall,
+    call: &FinishedCall,
+) -> Finding {
+    let FinishedCall { method, number, sent, .. } = call;
+    let first = sent[0];
+    let asked = first.to.index;
+    let observed = format!(
+        "a clerk has sent a {method:?} to S{}, which still leads, but it sends its next \
+         {method:?} to S{asked} first",
+        leader.index
+    );
+
+    Finding::new("a clerk starts with the server that last answered it", observed)
+        .not_safety()
+        .nodes([leader, first.to])
+        .step(previous.returned_at, [leader], format!("{method:?} {} returns", previous.number))
+        .step(first.at, [first.to], format!("{method:?} {number} goes to S{asked}"))
+        .step(run_time(), [leader], format!("it took {} requests", sent.len()))
+}
+
+// ---- How long a clerk waits ----
 
 /// The leader's reply takes 400 ms. Catches: a timeout so short that a Put which takes effect
 /// returns `ErrMaybe`, or never returns, although nothing fails. Also catches a shorter timeout for
@@ -114,7 +150,7 @@ fn a_clerk_waits_for_a_slow_reply_4b() {
         let client = harness.cluster().make_client();
         let group = harness.cluster().group(0);
         let (clerk, pace) = metered_clerk(&client, &group.server_names());
-        check_decided(Method::Get, clerk.get("k").map(drop));
+        call_without_deadline(&clerk, Method::Get); // the clerk now knows the leader
         let leader_state =
             || replicas.replica(replicas.leader()).call(|replica| replica.rsm().raft().state());
 
@@ -132,12 +168,10 @@ fn a_clerk_waits_for_a_slow_reply_4b() {
 
             // The clerk must not leave a stable leader before its reply can have arrived.
             let sent = std::mem::take(&mut pace.lock().sent);
-            if let [first, second, ..] = sent[..]
-                && first.to == leader
-                && second.to != leader
-                && leader_state() == state_before
-                && second.at - first.at < 2 * LATENCY
-            {
+            let [first, second, ..] = sent[..] else { continue };
+            let has_left_leader = first.to == leader && second.to != leader;
+            let is_too_soon = second.at < first.at + 2 * LATENCY;
+            if has_left_leader && leader_state() == state_before && is_too_soon {
                 Findings::of_run().fail(early_retry_finding(method, first, second, result));
             }
         }
@@ -187,6 +221,8 @@ fn a_clerk_retries_until_a_distant_deadline_4b() {
     });
 }
 
+// ---- Leaders that are killed ----
+
 /// The leader's Raft is killed, but its handlers are still reached, and `submit` gives them an
 /// error other than `WrongLeader`. Catches: a handler that turns such an error into an answer.
 #[test]
@@ -221,8 +257,9 @@ fn a_put_outlives_a_killed_leader_4b() {
         let _ = harness.get(&clerk, "k"); // the clerk now knows the leader
         labrt::sleep(Duration::from_millis(250)); // until the followers have caught up
 
+        // Let the leader replicate a Put that it cannot commit, and then kill it.
         let leader = replicas.leader();
-        for peer in 0..3 {
+        for peer in 0..harness.cluster().n() {
             let faults = LinkFaults { cut_replies: true, ..LinkFaults::default() };
             harness.cluster().group(0).set_link(leader, peer, faults);
         }

@@ -7,7 +7,7 @@
 use tester::kv::AnyWorkload;
 use tester::lab_test;
 
-use crate::extra::any_workload::{cause_random_outages, random_servers, restart_all};
+use crate::extra::any_workload::{cause_random_outages, random_servers, restart_all, used_keys};
 use crate::harness::MAX_RAFT_STATE;
 
 /// Lets up to twenty clerks write arbitrary text during random outages, and checks their history.
@@ -22,7 +22,8 @@ fn any_workload(title: &str, max_raft_state: Option<usize>) {
     // Read every key from a state that has been restored from a snapshot.
     if max_raft_state.is_some() {
         let clerk = harness.make_clerk();
-        for key in restart_all(&harness) {
+        restart_all(harness.cluster());
+        for key in used_keys(&harness) {
             harness.get(&clerk, &key); // its result is checked as part of the history
         }
     }

@@ -4,19 +4,19 @@
 //! stage collects the steps of each scenario, and lists them in the report if a check fails.
 //! "Catches" introduces the mistakes in a solution that a test is meant to expose.
 
-use std::ops::Range;
 use std::time::Duration;
 
-use kvapi::Error;
 use kvapi::append::Clerk as _;
 use labrpc::LinkFaults;
 use tester::kv::append::AppendHarness;
-use tester::{Finding, TestOptions, lab_test, run_time};
+use tester::{Finding, ServerName, TestOptions, lab_test, run_time};
 
-use super::stage::{
-    ANSWER_TIME, Call, Hints, NO_DETECTION, NO_STALE_GET, Stage, THROUGH_THE_LOG, Write, short_name,
-};
+use super::calls::{Call, Write};
+use super::retries::NO_DETECTION;
+use super::stage::{ANSWER_TIME, Stage, short_name};
 use super::tap::{SentRequest, TappedClerk};
+use super::timing::{ReturnedCall, check_retries};
+use super::wrong_values::{Hints, stale_get_finding};
 use crate::harness::Servers;
 
 /// The one-way latency of a link that is so slow that its server seems silent to a clerk.
@@ -33,18 +33,13 @@ fn equal_writes_all_count_kv3a() {
         let clerk_a = stage.clerk("clerk A");
         let write = Write::Append("a");
 
-        stage.write(&clerk_a, write, "key");
         let hint = "it was the clerk's first write, and the key was absent";
-        stage.expect_value("key", "a", &write.describe("key"), Hints::if_lost(hint));
+        stage.write_and_expect(&clerk_a, write, "key", "a", Hints::if_lost(hint));
 
         stage.write(&clerk_a, write, "key");
         let hint = "what distinguishes the clerk's second call from a retry of its first?";
-        stage.expect_value(
-            "key",
-            "aa",
-            &format!("a second {}", write.describe("key")),
-            Hints::if_lost(hint),
-        );
+        let call_text = format!("a second {}", write.describe("key"));
+        stage.expect_value("key", "aa", &call_text, Hints::if_lost(hint));
         stage.finish();
     });
 }
@@ -66,6 +61,7 @@ fn each_clerk_has_its_own_id_kv3a() {
         let write = Write::Append("a");
         let mut earlier_writes = Vec::new();
         for (number, clerk) in clerks.iter().enumerate() {
+            // All keys have the same length, so that the requests can be compared byte by byte.
             let key = format!("key{number:03}");
             stage.next_scenario();
             stage.add_step(created_at, &[&clerk.node()], &text);
@@ -114,30 +110,15 @@ fn a_write_follows_one_that_timed_out_kv3a() {
         let mut stage = Stage::new("Test: writes after a deadline (3A)");
         let clerk_a = stage.clerk("clerk A");
 
-        // The hint below fits only a solution that copes with these writes when none times out.
+        // Try the writes without a timeout first, so that simpler mistakes get their own hints.
         stage.write(&clerk_a, Write::Put("a"), "key");
-        stage.write(&clerk_a, Write::Append("b"), "key");
-        stage.expect_value("key", "ab", &Write::Append("b").describe("key"), Hints::default());
+        stage.write_and_expect(&clerk_a, Write::Append("b"), "key", "ab", Hints::default());
         stage.retry_write(&clerk_a, Write::Append, "key0", NO_DETECTION, |_, _| {});
 
         let put = Call::Write(Write::Put("-"));
-        let cases = [
-            ("key1", put, Loss::Replies),
-            ("key2", put, Loss::Requests),
-            ("key3", Call::Get, Loss::Replies),
-        ];
-        for (key, call, loss) in cases {
-            stage.next_scenario();
-            stage.write(&clerk_a, Write::Put("a"), key);
-            stage.expect_value(key, "a", &Write::Put("a").describe(key), Hints::default());
-
-            time_out_on_another_key(&mut stage, &clerk_a, call, loss);
-
-            stage.write(&clerk_a, Write::Append("b"), key);
-            let hint = "the call before it got no reply: which number does the next write get, \
-                        and which numbers does the state machine accept?";
-            stage.expect_value(key, "ab", &Write::Append("b").describe(key), Hints::if_lost(hint));
-        }
+        check_write_after_timeout(&mut stage, &clerk_a, "key1", put, Loss::Replies);
+        check_write_after_timeout(&mut stage, &clerk_a, "key2", put, Loss::Requests);
+        check_write_after_timeout(&mut stage, &clerk_a, "key3", Call::Get, Loss::Replies);
 
         // The numbers that the servers have seen now have a gap, which must not hide a retry.
         let hint = "an earlier write of this clerk timed out without reaching a server: does the \
@@ -153,6 +134,24 @@ enum Loss {
     Replies,
 }
 
+/// Writes `key` twice, and lets `call` time out in between. Both writes must take effect.
+fn check_write_after_timeout(
+    stage: &mut Stage,
+    clerk_a: &TappedClerk,
+    key: &str,
+    call: Call,
+    loss: Loss,
+) {
+    stage.next_scenario();
+    stage.write_and_expect(clerk_a, Write::Put("a"), key, "a", Hints::default());
+
+    time_out_on_another_key(stage, clerk_a, call, loss);
+
+    let hint = "the call before it got no reply: which number does the next write get, and which \
+                numbers does the state machine accept?";
+    stage.write_and_expect(clerk_a, Write::Append("b"), key, "ab", Hints::if_lost(hint));
+}
+
 /// Lets a call of clerk A run into its deadline, and then repairs the clerk's links.
 fn time_out_on_another_key(stage: &mut Stage, clerk_a: &TappedClerk, call: Call, loss: Loss) {
     /// Enough for a request that does arrive to be executed.
@@ -160,7 +159,7 @@ fn time_out_on_another_key(stage: &mut Stage, clerk_a: &TappedClerk, call: Call,
 
     let lost = match loss {
         Loss::Replies => {
-            clerk_a.lose_replies_from("other");
+            clerk_a.lose_replies_starting_with("other");
             "replies"
         }
         Loss::Requests => {
@@ -171,11 +170,16 @@ fn time_out_on_another_key(stage: &mut Stage, clerk_a: &TappedClerk, call: Call,
     let result = call.make(clerk_a, "other", labrt::now() + TIME_LIMIT);
 
     let text = format!("clerk A's {lost} are lost: {} returns {result:?}", call.describe("other"));
-    stage.add_step(run_time(), &[&clerk_a.node()], text);
+    stage.add_step_now(&[&clerk_a.node()], text);
     clerk_a.reconnect();
 }
 
 // ---- Clerks that get no answer ----
+
+/// Links on which a reply takes ten seconds.
+fn silent_links() -> LinkFaults {
+    LinkFaults { latency: SILENT_LATENCY, ..LinkFaults::default() }
+}
 
 /// No server replies for a while, and the deadline is centuries away. Catches: a timeout that is
 /// too long, even if only that of Gets, or that is a share of the time left.
@@ -189,9 +193,8 @@ fn a_clerk_waits_two_seconds_at_most_kv3a() {
 
         for call in [Call::Write(Write::Append("b")), Call::Get] {
             stage.next_scenario();
-            clerk_a
-                .client
-                .set_links(&LinkFaults { latency: SILENT_LATENCY, ..LinkFaults::default() });
+            clerk_a.client.set_links(&silent_links());
+
             let began = run_time();
             let call_text = call.describe("key");
             let text = format!("clerk A calls {call_text}, and every reply takes ten seconds");
@@ -219,24 +222,17 @@ fn a_call_returns_at_its_deadline_kv3a() {
         let mut stage = Stage::new("Test: silent servers (3A)");
         let clerk_a = stage.clerk("clerk A");
         stage.write_quietly(&clerk_a, Write::Put("a"), "key");
-        clerk_a.client.set_links(&LinkFaults { latency: SILENT_LATENCY, ..LinkFaults::default() });
+        clerk_a.client.set_links(&silent_links());
 
         // The guide allows 200 ms, but a loaded machine can delay a thread for much longer.
         let slack = if labrt::is_simulated() { Duration::from_millis(200) } else { SILENT_LATENCY };
         for call in [Call::Get, Call::Write(Write::Put("b")), Call::Write(Write::Append("c"))] {
             let began = run_time();
             let result = call.make(&clerk_a, "key", labrt::now() + LIMIT);
-            let ended = run_time();
-            if result != Err(Error::TimedOut) || (ended - began).abs_diff(LIMIT) > slack {
-                let returned = ReturnedCall {
-                    caller: &clerk_a,
-                    call,
-                    limit: LIMIT,
-                    time: began..ended,
-                    result,
-                };
-                returned.fail_for_missed_deadline(&mut stage);
-            }
+            let time = began..run_time();
+
+            let returned = ReturnedCall { caller: &clerk_a, call, limit: LIMIT, time, result };
+            returned.check_timed_out(&mut stage, slack);
         }
         stage.finish();
     });
@@ -254,20 +250,7 @@ fn a_call_outlasts_a_long_outage_kv3a() {
         let clerk_a = stage.clerk("clerk A");
         stage.write(&clerk_a, Write::Put("a"), "key");
 
-        // Begin the outage, and schedule its end.
-        stage.group.shutdown();
-        let began = run_time();
-        stage.add_step(
-            began,
-            &[&clerk_a.node()],
-            format!("all servers are shut down for {OUTAGE:?}"),
-        );
-        let group = stage.group.clone();
-        tester::spawn(move || {
-            labrt::sim::exempt_from_stalls();
-            labrt::sleep(OUTAGE);
-            group.start_servers();
-        });
+        let began = begin_outage(&mut stage, &clerk_a, OUTAGE);
 
         // The time limit has room for only one outage, so two clerks make the calls concurrently.
         let limit = OUTAGE + ANSWER_TIME;
@@ -279,11 +262,10 @@ fn a_call_outlasts_a_long_outage_kv3a() {
         // Both calls must retry steadily throughout the outage, and then succeed.
         for ((caller, call), task) in calls.into_iter().zip(tasks) {
             let (result, ended) = AppendHarness::join(task);
-            if ended - began < OUTAGE {
-                let returned =
-                    ReturnedCall { caller: &caller, call, limit, time: began..ended, result };
-                returned.fail_for_giving_up(&mut stage);
-            }
+            let returned =
+                ReturnedCall { caller: &caller, call, limit, time: began..ended, result };
+            returned.check_outlasted(&mut stage, OUTAGE);
+
             let hint = "do the clerk's pauses grow with each attempt?";
             check_retries(&mut stage, &caller, began..ended, hint);
             stage.expect_answer(&caller, &call.describe("key"), began..ended, result);
@@ -293,6 +275,24 @@ fn a_call_outlasts_a_long_outage_kv3a() {
     });
 }
 
+/// Shuts all servers down, and schedules their restart. Returns the time of the shutdown.
+fn begin_outage(stage: &mut Stage, clerk_a: &TappedClerk, duration: Duration) -> Duration {
+    stage.group.shutdown();
+    let began = run_time();
+    let text = format!("all servers are shut down for {duration:?}");
+    stage.add_step(began, &[&clerk_a.node()], text);
+
+    let group = stage.group.clone();
+    tester::spawn(move || {
+        labrt::sim::exempt_from_stalls(); // the outage must end on time
+        labrt::sleep(duration);
+        group.start_servers();
+    });
+    began
+}
+
+// ---- Leaders that cannot commit ----
+
 /// First, the server that a clerk believes to be the leader is cut off from its followers. Later,
 /// such a server is shut down. Catches: a clerk that stays with a server that does not answer.
 #[test]
@@ -301,30 +301,27 @@ fn a_clerk_leaves_a_silent_server_kv3a() {
         let mut stage = Stage::with(Servers::new(3).on_plain_raft(), "Test: a silent leader (3A)");
         let clerk_a = stage.clerk("clerk A");
 
-        let cut_off: fn(&tester::Group, usize) = |group, server| group.disconnect_all(server);
-        let faults = [
-            ("key1", "cut off from its followers", cut_off),
-            ("key2", "shut down", |group, server| group.shutdown_server(server)),
-        ];
-        for (key, fault, inject_fault) in faults {
-            // With this write, the clerk learns who leads.
-            stage.next_scenario();
-            stage.group.connect_all();
-            let leader = stage.wait_for_leader();
-            stage.write(&clerk_a, Write::Append("a"), key);
-            stage.expect_value(key, "a", &Write::Append("a").describe(key), Hints::default());
+        let leader = let_clerk_find_leader(&mut stage, &clerk_a, "key1");
+        let text = format!("the leader {} is cut off from its followers", short_name(leader));
+        stage.add_step_now(&[&leader], text);
+        stage.group.disconnect_all(leader.index);
+        stage.write_and_expect(&clerk_a, Write::Append("b"), "key1", "ab", Hints::default());
 
-            stage.add_step(
-                run_time(),
-                &[&leader],
-                format!("the leader {} is {fault}", short_name(leader)),
-            );
-            inject_fault(&stage.group, leader.index);
-            stage.write(&clerk_a, Write::Append("b"), key);
-            stage.expect_value(key, "ab", &Write::Append("b").describe(key), Hints::default());
-        }
+        let leader = let_clerk_find_leader(&mut stage, &clerk_a, "key2");
+        stage.add_step_now(&[&leader], format!("the leader {} is shut down", short_name(leader)));
+        stage.group.shutdown_server(leader.index);
+        stage.write_and_expect(&clerk_a, Write::Append("b"), "key2", "ab", Hints::default());
         stage.finish();
     });
+}
+
+/// Begins a scenario on a healed network. Clerk A appends "a" to `key`, and so learns who leads.
+fn let_clerk_find_leader(stage: &mut Stage, clerk_a: &TappedClerk, key: &str) -> ServerName {
+    stage.next_scenario();
+    stage.group.connect_all();
+    let leader = stage.wait_for_leader();
+    stage.write_and_expect(clerk_a, Write::Append("a"), key, "a", Hints::default());
+    leader
 }
 
 /// Clerk A reaches only a leader that has been replaced without knowing it. Catches: a Get that is
@@ -332,7 +329,7 @@ fn a_clerk_leaves_a_silent_server_kv3a() {
 /// acknowledged before it is committed, even if only because it seems to change nothing.
 #[test]
 fn a_deposed_leader_answers_nothing_kv3a() {
-    // A server may fall back on its own state only after a timeout.
+    /// Long enough to catch a server that falls back on its own state only after a timeout.
     const LONG_WAIT: Duration = Duration::from_secs(4);
     const SHORT_WAIT: Duration = Duration::from_millis(500);
     lab_test!(|| {
@@ -341,136 +338,63 @@ fn a_deposed_leader_answers_nothing_kv3a() {
         let clerk_b = stage.reader.clone();
         stage.write(&clerk_a, Write::Put("a"), "key");
 
-        // Isolate the leader together with clerk A, and change the value in the majority.
-        let old_leader = stage.wait_for_leader();
-        stage.group.disconnect_all(old_leader.index);
-        let text = format!(
-            "the leader {} is cut off, and clerk A reaches only it",
-            short_name(old_leader)
-        );
-        stage.add_step(run_time(), &[&old_leader], text);
-        clerk_a.client.disconnect_all();
-        clerk_a.client.connect_to(&[old_leader]);
-        clerk_b.client.disconnect(old_leader);
+        // The majority elects another leader, and changes the value.
+        let minority = Minority::isolate(&mut stage, &clerk_a);
         stage.write(&clerk_b, Write::Put("b"), "key");
 
         // The old leader must answer no Get.
-        for (key, wait) in [("key", LONG_WAIT), ("absent", SHORT_WAIT)] {
-            if let Ok(found) = clerk_a.clerk.get_until(labrt::now() + wait, key) {
-                let observed = format!(
-                    "Get({key}) returns {found:?} at the old leader {}",
-                    short_name(old_leader)
-                );
-                stage.add_step(run_time(), &[&old_leader, &clerk_a.node()], &observed);
-                stage.fail(Finding::new(NO_STALE_GET, observed).hint(THROUGH_THE_LOG));
-            }
-        }
+        minority.check_get_fails(&mut stage, "key", LONG_WAIT);
+        minority.check_get_fails(&mut stage, "absent", SHORT_WAIT);
 
         // Nor may it acknowledge a write, not even of the value that it already has.
-        for (write, wait) in [(Write::Put("a"), SHORT_WAIT), (Write::Append("c"), LONG_WAIT)] {
-            if write.call(&clerk_a, "key", labrt::now() + wait).is_ok() {
-                let observed = format!(
-                    "{} returns OK at the old leader {}",
-                    write.describe("key"),
-                    short_name(old_leader)
-                );
-                stage.add_step(
-                    run_time(),
-                    &[&clerk_a.node(), &old_leader],
-                    format!("clerk A: {observed}"),
-                );
-                let text = format!("clerk B: Get(key) returns {:?}", stage.read("key"));
-                stage.add_step(run_time(), &[&clerk_b.node()], text);
-                let rule = "a server without a majority acknowledges no write";
-                stage.fail(Finding::new(rule, observed));
-            }
-        }
+        minority.check_write_fails(&mut stage, Write::Put("a"), SHORT_WAIT);
+        minority.check_write_fails(&mut stage, Write::Append("c"), LONG_WAIT);
         stage.finish();
     });
 }
 
-// ---- Checks and reports of timing ----
+/// A leader and clerk A, which can reach only each other.
+struct Minority<'a> {
+    leader: ServerName,
+    clerk_a: &'a TappedClerk,
+}
 
-/// Fails the test if `caller` has sent no request for longer than the guide allows, during a call
-/// that took this `time`.
-#[track_caller]
-fn check_retries(
-    stage: &mut Stage,
-    caller: &TappedClerk,
-    time: Range<Duration>,
-    hint: &'static str,
-) {
-    /// 2 s for one server, 100 ms for a pause, and some slack.
-    const MAX_GAP: Duration = Duration::from_millis(2500);
+impl<'a> Minority<'a> {
+    /// Cuts the current leader and clerk A off from the other servers and from clerk B.
+    fn isolate(stage: &mut Stage, clerk_a: &'a TappedClerk) -> Minority<'a> {
+        let leader = stage.wait_for_leader();
+        stage.group.disconnect_all(leader.index);
+        let name = short_name(leader);
+        let text = format!("the leader {name} is cut off, and clerk A reaches only it");
+        stage.add_step_now(&[&leader], text);
 
-    let mut sent = caller.sent_since(time.start);
-    sent.retain(|request| request.at <= time.end);
+        clerk_a.client.disconnect_all();
+        clerk_a.client.connect_to(&[leader]);
+        stage.reader.client.disconnect(leader);
+        Minority { leader, clerk_a }
+    }
 
-    for (position, request) in sent.iter().enumerate() {
-        let gap_end = sent.get(position + 1).map_or(time.end, |next| next.at);
-        let gap = gap_end - request.at;
-        if gap <= MAX_GAP {
-            continue;
+    /// Fails the test if the leader answers a Get within `timeout`.
+    fn check_get_fails(&self, stage: &mut Stage, key: &str, timeout: Duration) {
+        let Ok(found) = self.clerk_a.clerk.get_until(labrt::now() + timeout, key) else { return };
+
+        let name = short_name(self.leader);
+        let observed = format!("Get({key}) returns {found:?} at the old leader {name}");
+        stage.add_step_now(&[&self.leader, &self.clerk_a.node()], &observed);
+        stage.fail(stale_get_finding(observed));
+    }
+
+    /// Fails the test if the leader acknowledges a write within `timeout`.
+    fn check_write_fails(&self, stage: &mut Stage, write: Write, timeout: Duration) {
+        if write.call(self.clerk_a, "key", labrt::now() + timeout).is_err() {
+            return;
         }
 
-        let server = short_name(request.to);
-        let text = format!("{} sends a request to {server}", caller.name);
-        stage.add_step(request.at, &[&caller.node(), &request.to], text);
-        stage.add_step(gap_end, &[&caller.node()], "it has sent nothing since");
-
-        let seconds = gap.as_secs_f64();
-        let observed =
-            format!("after a request to {server}, the clerk sends nothing for {seconds:.1} s");
-        stage.fail(
-            Finding::new("a clerk tries again within 2.1 s", observed).not_safety().hint(hint),
-        );
-    }
-}
-
-/// What a report needs to know about a call that has returned at the wrong time.
-struct ReturnedCall<'a> {
-    caller: &'a TappedClerk,
-    call: Call,
-    /// The time from the start of the call to its deadline.
-    limit: Duration,
-    time: Range<Duration>,
-    result: Result<(), Error>,
-}
-
-impl ReturnedCall<'_> {
-    #[track_caller]
-    fn fail_for_missed_deadline(&self, stage: &mut Stage) -> ! {
-        let result = self.result.map_or_else(|error| error.to_string(), |()| "OK".to_owned());
-        let took = self.time.end - self.time.start;
-        let outcome = format!("returns {result} after {} ms", took.as_millis());
-        self.add_steps(stage, &outcome);
-
-        let call_text = self.call.describe("key");
-        let observed =
-            format!("{call_text} had {:?} while no server replied, and {outcome}", self.limit);
-        stage
-            .fail(Finding::new("a call returns ErrTimedOut at its deadline", observed).not_safety())
-    }
-
-    #[track_caller]
-    fn fail_for_giving_up(&self, stage: &mut Stage) -> ! {
-        let seconds = (self.time.end - self.time.start).as_secs_f64();
-        let requests = self.caller.sent_since(self.time.start).len();
-        let outcome =
-            format!("returns {:?} after {seconds:.1} s and {requests} requests", self.result);
-        self.add_steps(stage, &outcome);
-
-        let call_text = self.call.describe("key");
-        let observed =
-            format!("{call_text} had {:?} while no server was up, and {outcome}", self.limit);
-        stage.fail(Finding::new("a call retries until its deadline", observed).not_safety())
-    }
-
-    fn add_steps(&self, stage: &mut Stage, outcome: &str) {
-        let ReturnedCall { caller, call, limit, time, .. } = self;
-        let text =
-            format!("{} calls {}, with a deadline in {limit:?}", caller.name, call.describe("key"));
-        stage.add_step(time.start, &[&caller.node()], text);
-        stage.add_step(time.end, &[&caller.node()], format!("the call {outcome}"));
+        let name = short_name(self.leader);
+        let observed = format!("{} returns OK at the old leader {name}", write.describe("key"));
+        stage.add_step_now(&[&self.clerk_a.node(), &self.leader], format!("clerk A: {observed}"));
+        let text = format!("clerk B: Get(key) returns {:?}", stage.read("key"));
+        stage.add_step_now(&[&stage.reader.node()], text);
+        stage.fail(Finding::new("a server without a majority acknowledges no write", observed));
     }
 }

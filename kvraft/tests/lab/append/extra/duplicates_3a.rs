@@ -4,6 +4,10 @@
 //! [`Stage::retry_write`], which loses the reply to a write, runs the test's fault, and then lets
 //! the retry through. They check a plain retry first, so that their more specific hints are shown
 //! only to a solution that handles the simple case.
+//!
+//! The [`Stage`] runs the servers, and reads the results through a second clerk, B. The steps that
+//! a test adds to it appear in the report if a check fails. "Catches" lists the mistakes that a
+//! test exposes, and "the table" is whatever a solution keeps to detect duplicates.
 
 use std::time::Duration;
 
@@ -11,8 +15,21 @@ use kvapi::append::Clerk as _;
 use labrpc::LinkFaults;
 use tester::{ServerName, lab_test, run_time};
 
-use super::stage::{ANSWER_TIME, DUPLICATE_GET, Hints, PendingWrite, Stage, Write, short_name};
+use super::calls::{Call, PendingWrite, Write};
+use super::retries::DUPLICATE_GET;
+use super::stage::{ANSWER_TIME, Stage, short_name};
 use super::tap::{SentRequest, TappedClerk};
+use super::wrong_values::Hints;
+
+/// The key of a test's main scenario. The plain retry before it uses another one.
+const KEY: &str = "key2";
+
+/// Restarts all servers. The report shows this step at the `leader`.
+fn restart_all(stage: &mut Stage, leader: ServerName) {
+    stage.add_step_now(&[&leader], "all servers restart");
+    stage.group.shutdown();
+    stage.group.start_servers();
+}
 
 // ---- The second copy follows the execution of the first ----
 
@@ -36,7 +53,7 @@ fn a_put_is_retried_kv3a() {
         stage.check_plain_retry(&clerk_a);
 
         let hint = "a retried Append was recognised: is a Put treated in the same way?";
-        stage.retry_write(&clerk_a, Write::Put, "key2", hint, |_, _| {});
+        stage.retry_write(&clerk_a, Write::Put, KEY, hint, |_, _| {});
         stage.finish();
     });
 }
@@ -58,9 +75,10 @@ fn a_put_of_the_same_value_is_recorded_kv3a() {
             let Some(copy) = stage.write(&clerk_a, put, key) else { continue };
             stage.write(&clerk_b, Write::Put("b"), key);
 
+            // A second copy of clerk A's Put must not bring the old value back.
             let text =
                 format!("the network delivers another copy of clerk A's {}", put.describe(key));
-            stage.add_step(run_time(), &[&clerk_a.node(), &copy.to], text);
+            stage.add_step_now(&[&clerk_a.node(), &copy.to], text);
             clerk_a.deliver_again(&copy, copy.to);
             let hint = "its first copy left the value as it was: is such a write recorded too?";
             let call_text = format!("a late copy of {}", put.describe(key));
@@ -89,14 +107,9 @@ fn a_retry_reaches_the_next_leader_kv3a() {
         stage.check_plain_retry(&clerk_a);
 
         let hint = "the same leader recognises a retry: do the followers learn what it knows?";
-        stage.retry_write(&clerk_a, Write::Append, "key2", hint, |stage, old_leader| {
-            let stopped_at = run_time();
+        stage.retry_write(&clerk_a, Write::Append, KEY, hint, |stage, old_leader| {
+            stage.add_step_now(&[&old_leader], format!("{} is shut down", short_name(old_leader)));
             stage.group.shutdown_server(old_leader.index);
-            stage.add_step(
-                stopped_at,
-                &[&old_leader],
-                format!("{} is shut down", short_name(old_leader)),
-            );
             stage.wait_for_leader();
         });
         stage.finish();
@@ -112,11 +125,7 @@ fn a_retry_arrives_after_a_restart_kv3a() {
         stage.check_plain_retry(&clerk_a);
 
         let hint = "a running server recognises a retry: does replaying the log teach it the same?";
-        stage.retry_write(&clerk_a, Write::Append, "key2", hint, |stage, leader| {
-            stage.add_step(run_time(), &[&leader], "all servers restart");
-            stage.group.shutdown();
-            stage.group.start_servers();
-        });
+        stage.retry_write(&clerk_a, Write::Append, KEY, hint, restart_all);
         stage.finish();
     });
 }
@@ -125,18 +134,20 @@ fn a_retry_arrives_after_a_restart_kv3a() {
 /// clerks or requests.
 #[test]
 fn a_retry_arrives_after_many_other_writes_kv3a() {
+    /// Enough to push clerk A out of a table that has room for a hundred.
     const CLERKS: usize = 150;
+
     lab_test!(|| {
         let mut stage = Stage::new("Test: a retry after many other writes (3A)");
         let clerk_a = stage.clerk("clerk A");
         stage.check_plain_retry(&clerk_a);
 
         let hint = "a prompt retry was recognised: does the state machine forget clerks?";
-        stage.retry_write(&clerk_a, Write::Append, "key2", hint, |stage, leader| {
+        stage.retry_write(&clerk_a, Write::Append, KEY, hint, |stage, leader| {
             for _ in 0..CLERKS {
-                stage.write_quietly(&stage.clerk("another clerk"), Write::Put("-"), "other");
+                stage.write_unrelated_key(&stage.clerk("another clerk"));
             }
-            stage.add_step(run_time(), &[&leader], format!("{CLERKS} other clerks have written"));
+            stage.add_step_now(&[&leader], format!("{CLERKS} other clerks have written"));
         });
         stage.finish();
     });
@@ -146,7 +157,7 @@ fn a_retry_arrives_after_many_other_writes_kv3a() {
 
 /// The hint for a solution that executes both of two copies that are in the log together.
 const CHECKED_TOO_EARLY: &str = "a second copy can arrive before the first is executed: are \
-                          duplicates detected before `submit`, or in `do_op`?";
+                                 duplicates detected before `submit`, or in `do_op`?";
 
 /// Sets the faults of the leader's calls to its followers.
 fn set_links_to_followers(stage: &Stage, leader: ServerName, faults: &LinkFaults) {
@@ -167,29 +178,26 @@ fn a_retry_follows_its_first_copy_into_the_log_kv3a() {
 
         // Let the clerk find the leader, and then keep the leader from committing anything.
         let leader = stage.wait_for_leader();
-        stage.write_quietly(&clerk_a, Write::Put("-"), "other");
-        set_links_to_followers(
-            &stage,
-            leader,
-            &LinkFaults { cut_replies: true, ..LinkFaults::default() },
-        );
+        stage.write_unrelated_key(&clerk_a);
+        let no_replies = LinkFaults { cut_replies: true, ..LinkFaults::default() };
+        set_links_to_followers(&stage, leader, &no_replies);
 
         // Stop the leader when it has replicated the write, but before the clerk's timeout.
         let write = Write::Append("a");
-        let began = run_time();
-        let pending = PendingWrite::begin(&clerk_a, write, "key2");
+        let pending = PendingWrite::begin(&clerk_a, write, KEY);
         labrt::sleep(Duration::from_millis(250));
         stage.group.shutdown_server(leader.index);
 
-        let call_text = write.describe("key2");
+        let call_text = write.describe(KEY);
         let name = short_name(leader);
         let text = format!("clerk A calls {call_text}, while {name} is the leader");
-        stage.add_step(began, &[&clerk_a.node(), &leader], text);
+        stage.add_step(pending.began, &[&clerk_a.node(), &leader], text);
         let text = format!("{name} is shut down before any follower's acknowledgement reaches it");
-        stage.add_step(run_time(), &[&leader], text);
+        stage.add_step_now(&[&leader], text);
 
-        let hints = Hints::of_retry(stage.join_retry(pending), CHECKED_TOO_EARLY);
-        stage.expect_value("key2", "a", &call_text, hints);
+        // The retry commits both copies, of which only one may take effect.
+        let hints = Hints::of_retry(pending.join_retry(&mut stage), CHECKED_TOO_EARLY);
+        stage.expect_value(KEY, "a", &call_text, hints);
         stage.finish();
     });
 }
@@ -209,51 +217,101 @@ fn two_copies_arrive_together_kv3a() {
         set_links_to_followers(&stage, leader, &LinkFaults { latency, ..LinkFaults::default() });
 
         let write = Write::Append("a");
-        let call_text = write.describe("key2");
-        let pending = PendingWrite::begin(&clerk_a, write, "key2");
+        let call_text = write.describe(KEY);
+        let pending = PendingWrite::begin(&clerk_a, write, KEY);
         if let Some(first) = pending.first_copy_to(leader) {
-            let text = format!("clerk A sends {call_text} to the leader {}", short_name(leader));
-            stage.add_step(
-                first.at,
-                &[&clerk_a.node(), &leader],
-                text + ", whose followers are slow",
-            );
-            stage.add_step(
-                run_time(),
-                &[&leader],
-                "the network delivers a second copy of the request",
-            );
+            let name = short_name(leader);
+            let text =
+                format!("clerk A sends {call_text} to the leader {name}, whose followers are slow");
+            stage.add_step(first.at, &[&clerk_a.node(), &leader], text);
+            stage.add_step_now(&[&leader], "the network delivers a second copy of the request");
             clerk_a.deliver_again(&first, leader);
         }
 
         pending.join(&mut stage);
-        stage.expect_value("key2", "a", &call_text, Hints::if_twice(CHECKED_TOO_EARLY));
+        stage.expect_value(KEY, "a", &call_text, Hints::if_twice(CHECKED_TOO_EARLY));
         stage.finish();
     });
 }
 
 // ---- The second copy follows later requests of its clerk ----
 
-/// A request to `key2` that has been answered, and that the network will deliver again.
+/// Copies of a clerk's earlier requests arrive after its later ones: right away, after many more
+/// writes and a minute, and after a restart. Catches: request numbers that are compared only for
+/// equality, a table entry that an old request can roll back, a table that forgets requests, and
+/// old requests that only the RPC handler filters out, from what it has seen since its start.
+#[test]
+fn a_late_copy_is_ignored_kv3a() {
+    lab_test!(|| {
+        let mut stage = Stage::new("Test: late copies (3A)");
+        let clerk_a = stage.clerk("clerk A");
+        stage.check_plain_retry(&clerk_a);
+
+        // The copies arrive right away.
+        let copies = record_late_copies(&mut stage, &clerk_a);
+        let appended_at = run_time();
+        stage.expect_value(KEY, "ab", "two Appends", Hints::default());
+        let hint = "a retry of the latest write was recognised: what do older requests do?";
+        check_copies_are_ignored(&mut stage, &clerk_a, &copies, hint);
+
+        // They arrive much later. The report of this scenario begins with a summary of the writes.
+        let summary = format!("clerk A has appended \"a\" and \"b\" to {KEY}");
+        stage.next_scenario();
+        stage.add_step(appended_at, &[&clerk_a.node()], &summary);
+        let_old_requests_expire(&mut stage, &clerk_a);
+        let hint = "the same copy was recognised earlier: what have the servers forgotten?";
+        check_copies_are_ignored(&mut stage, &clerk_a, &copies, hint);
+
+        // They arrive after a restart.
+        stage.next_scenario();
+        stage.add_step(appended_at, &[&clerk_a.node()], &summary);
+        let leader = stage.wait_for_leader();
+        restart_all(&mut stage, leader);
+        let hint = "the same copy was recognised before the restart: is that decided in `do_op`?";
+        check_copies_are_ignored(&mut stage, &clerk_a, &copies, hint);
+        stage.finish();
+    });
+}
+
+/// Makes enough writes, and waits long enough, for a table that keeps a hundred writes or a minute
+/// to forget clerk A's earlier requests.
+fn let_old_requests_expire(stage: &mut Stage, clerk_a: &TappedClerk) {
+    const WRITES: usize = 150;
+
+    for _ in 0..WRITES {
+        stage.write_unrelated_key(clerk_a);
+    }
+    // Only simulated time is cheap enough to wait for more than a minute.
+    let idle = Duration::from_secs(if labrt::is_simulated() { 65 } else { 1 });
+    labrt::sleep(idle);
+
+    // A server may clean up its table only when it executes a write.
+    stage.write_unrelated_key(&stage.reader.clone());
+    let text = format!("clerk A has made {WRITES} more writes, and none for {idle:?}");
+    stage.add_step_now(&[&clerk_a.node()], text);
+}
+
+/// A request about [`KEY`] that has been answered, and that the network will deliver again.
 struct LateCopy {
     call_text: String,
     sent: SentRequest,
 }
 
-/// Reads `key2`, appends "a" and "b" to it, and returns a copy of each of the three requests.
+/// Reads [`KEY`], appends "a" and "b" to it, and returns a copy of each of the three requests.
 fn record_late_copies(stage: &mut Stage, clerk_a: &TappedClerk) -> Vec<LateCopy> {
     let mut copies = Vec::new();
 
     let began = run_time();
-    let result = clerk_a.clerk.get_until(labrt::now() + ANSWER_TIME, "key2");
-    stage.expect_answer(clerk_a, "Get(key2)", began..run_time(), result);
+    let result = clerk_a.clerk.get_until(labrt::now() + ANSWER_TIME, KEY);
+    let call_text = Call::Get.describe(KEY);
+    stage.expect_answer(clerk_a, &call_text, began..run_time(), result);
     if let Some(sent) = clerk_a.sent_since(began).pop() {
-        copies.push(LateCopy { call_text: "Get(key2)".to_owned(), sent });
+        copies.push(LateCopy { call_text, sent });
     }
 
     for write in [Write::Append("a"), Write::Append("b")] {
-        if let Some(sent) = stage.write(clerk_a, write, "key2") {
-            copies.push(LateCopy { call_text: write.describe("key2"), sent });
+        if let Some(sent) = stage.write(clerk_a, write, KEY) {
+            copies.push(LateCopy { call_text: write.describe(KEY), sent });
         }
     }
     copies
@@ -270,68 +328,13 @@ fn check_copies_are_ignored(
         let leader = stage.wait_for_leader();
         let text =
             format!("a delayed copy of {call_text} reaches the leader {}", short_name(leader));
-        stage.add_step(run_time(), &[&leader], text);
+        stage.add_step_now(&[&leader], text);
         clerk_a.deliver_again(sent, leader);
         stage.expect_value(
-            "key2",
+            KEY,
             "ab",
             &format!("a late copy of {call_text}"),
             Hints::if_twice(hint),
         );
     }
-}
-
-/// Copies of a clerk's earlier requests arrive after its later ones: right away, after many more
-/// writes and a minute, and after a restart. Catches: request numbers that are compared only for
-/// equality, a table entry that an old request can roll back, a table that forgets requests, and
-/// old requests that only the RPC handler filters out, from what it has seen since its start.
-#[test]
-fn a_late_copy_is_ignored_kv3a() {
-    const WRITES: usize = 150;
-    lab_test!(|| {
-        let mut stage = Stage::new("Test: late copies (3A)");
-        let clerk_a = stage.clerk("clerk A");
-        stage.check_plain_retry(&clerk_a);
-
-        // The copies arrive right away.
-        let copies = record_late_copies(&mut stage, &clerk_a);
-        let appended_at = run_time();
-        stage.expect_value("key2", "ab", "two Appends", Hints::default());
-        let hint = "a retry of the latest write was recognised: what do older requests do?";
-        check_copies_are_ignored(&mut stage, &clerk_a, &copies, hint);
-
-        // They arrive when a table that keeps a hundred writes, or a minute, has forgotten them.
-        stage.next_scenario();
-        stage.add_step(
-            appended_at,
-            &[&clerk_a.node()],
-            "clerk A has appended \"a\" and \"b\" to key2",
-        );
-        for _ in 0..WRITES {
-            stage.write_quietly(&clerk_a, Write::Put("-"), "other");
-        }
-        let idle = Duration::from_secs(if labrt::is_simulated() { 65 } else { 1 });
-        labrt::sleep(idle);
-        // A server may clean up its table only when it executes a write.
-        stage.write_quietly(&stage.reader.clone(), Write::Put("-"), "other");
-        let text = format!("clerk A has made {WRITES} more writes, and none for {idle:?}");
-        stage.add_step(run_time(), &[&clerk_a.node()], text);
-        let hint = "the same copy was recognised earlier: what have the servers forgotten?";
-        check_copies_are_ignored(&mut stage, &clerk_a, &copies, hint);
-
-        // They arrive after a restart.
-        stage.next_scenario();
-        stage.add_step(
-            appended_at,
-            &[&clerk_a.node()],
-            "clerk A has appended \"a\" and \"b\" to key2",
-        );
-        let leader = stage.wait_for_leader();
-        stage.add_step(run_time(), &[&leader], "all servers restart");
-        stage.group.shutdown();
-        stage.group.start_servers();
-        let hint = "the same copy was recognised before the restart: is that decided in `do_op`?";
-        check_copies_are_ignored(&mut stage, &clerk_a, &copies, hint);
-        stage.finish();
-    });
 }

@@ -4,9 +4,13 @@
 //! requests of one clerk (`tap.rs`), and another clerk reads what has become of them (`stage.rs`).
 
 mod any_workload;
+mod calls;
 mod clerks_3a;
 mod duplicates_3a;
 mod interrupted;
+mod retries;
 mod snapshots_3b;
 mod stage;
 mod tap;
+mod timing;
+mod wrong_values;

@@ -2,25 +2,33 @@
 //!
 //! Clerk A's replies are lost, while clerk B, the [`Stage`]'s reader, observes the effects. The
 //! stage collects the steps of each scenario, and lists them in the report if a check fails.
+//! [`Stage::retry_write`] and [`Stage::retry_get`] run their last argument between the first copy
+//! of a request and its retry. "The table" is whatever a solution keeps to detect duplicates.
 
 use std::time::Duration;
 
 use labrpc::LinkFaults;
 use tester::{Finding, Group, lab_test, run_time};
 
-use super::stage::{DUPLICATE_GET, Stage, Write, short_name};
+use super::calls::Write;
+use super::retries::DUPLICATE_GET;
+use super::stage::{Stage, short_name};
 use crate::harness::{MAX_RAFT_STATE, Servers};
 
-/// A stage with three servers that take snapshots.
+const SERVERS: usize = 3;
+
+/// A stage whose servers take snapshots.
 fn with_snapshots(title: &str) -> Stage {
-    Stage::with(Servers { max_raft_state: Some(MAX_RAFT_STATE), ..Servers::new(3) }, title)
+    Stage::with(Servers { max_raft_state: Some(MAX_RAFT_STATE), ..Servers::new(SERVERS) }, title)
 }
 
 /// Fills the log several times, so that only snapshots reflect the earlier writes.
 fn fill_log(stage: &mut Stage) {
-    // The values alone add up to more than three times `MAX_RAFT_STATE`.
-    for _ in 0..60 {
-        let filler = Write::Put("a value that fills the log, so that the servers take snapshots");
+    /// Their values alone add up to more than three times [`MAX_RAFT_STATE`].
+    const PUTS: usize = 60;
+
+    let filler = Write::Put("a value that fills the log, so that the servers take snapshots");
+    for _ in 0..PUTS {
         stage.write_quietly(&stage.reader.clone(), filler, "filler");
     }
     labrt::sleep(Duration::from_millis(200)); // snapshots may have a task of their own
@@ -30,7 +38,7 @@ fn fill_log(stage: &mut Stage) {
 fn restart_from_snapshots(stage: &mut Stage) {
     fill_log(stage);
     let leader = stage.wait_for_leader();
-    stage.add_step(run_time(), &[&leader], "all servers restart, after filling their logs");
+    stage.add_step_now(&[&leader], "all servers restart, after filling their logs");
     stage.group.shutdown();
     stage.group.start_servers();
 }
@@ -66,62 +74,24 @@ fn a_retry_reaches_a_server_that_installed_a_snapshot_kv3b() {
         let clerk_a = stage.clerk("clerk A");
         stage.check_plain_retry(&clerk_a);
 
-        // All servers learn a value that is emptied while one follower is cut off.
-        let clerk_b = stage.reader.clone();
-        stage.write_quietly(&clerk_b, Write::Put("a"), "emptied");
-        labrt::sleep(Duration::from_millis(500)); // until the followers have executed all this
-        let leader = stage.wait_for_leader().index;
-        let lagging = (leader + 1) % 3;
-        let third = (leader + 2) % 3;
-        stage.group.disconnect_all(lagging);
-        stage.write_quietly(&clerk_b, Write::Put(""), "emptied");
-        let emptied_at = run_time();
+        let mut follower = LaggingFollower::miss_an_empty_put(&mut stage);
 
         // Between clerk A's write and its retry, that follower catches up and takes over.
         let hint = "the server knew this clerk before the snapshot: does `restore` replace all \
                     that it knew, with all that the leader knew?";
-        let sole_candidate = format!("only S{lagging}, which was cut off, can now ask for votes");
-        let mut others_muted_at = Duration::ZERO;
         stage.retry_write(&clerk_a, Write::Append, "key2", hint, |stage, _| {
-            fill_log(stage);
-            // Nothing is committed in this majority before `lagging` has caught up.
-            stage.group.partition(&[leader, lagging], &[third]);
-            stage.write_quietly(&stage.reader.clone(), Write::Put("-"), "other");
-
-            mute(&stage.group, [leader, third]);
-            stage.group.connect_all();
-            others_muted_at = run_time();
-            stage.add_step(others_muted_at, &[&stage.group.server_name(lagging)], &sole_candidate);
-            stage.wait_for_leader();
+            follower.install_snapshot(stage);
+            follower.take_over(stage);
         });
 
         // The new leader must also have forgotten the old value of the emptied key.
         stage.next_scenario();
-        let found = stage.read("emptied");
+        let found = stage.read(EMPTIED_KEY);
         if !found.is_empty() {
-            let put = Write::Put("").describe("emptied");
-            let lagging = stage.group.server_name(lagging);
-            let text =
-                format!("clerk B: {put} returns OK, while {} is cut off", short_name(lagging));
-            stage.add_step(emptied_at, &[&clerk_b.node(), &lagging], text);
-            stage.add_step(others_muted_at, &[&lagging], sole_candidate);
-
-            let observed = format!("after {put}, a Get returns the stale value {found:?}");
-            stage.add_step(run_time(), &[&clerk_b.node()], format!("clerk B: {observed}"));
-            let finding = Finding::new("an acknowledged write is not lost", observed);
-            stage.fail(finding.hint("does `restore` keep a key that the machine already has?"));
+            follower.report_stale_value(&mut stage, &found);
         }
         stage.finish();
     });
-}
-
-/// Drops all requests of these servers, so that they can vote but cannot be elected.
-fn mute(group: &Group, servers: [usize; 2]) {
-    for from in servers {
-        for to in 0..3 {
-            group.set_link(from, to, LinkFaults { cut_requests: true, ..LinkFaults::default() });
-        }
-    }
 }
 
 /// Catches: a snapshot format in which some characters have a meaning.
@@ -133,13 +103,13 @@ fn any_text_survives_a_snapshot_kv3b() {
         let clerk_a = stage.clerk("clerk A");
         stage.write_quietly(&clerk_a, Write::Put(TEXT), TEXT);
         let put = format!("Put({TEXT:?}, {TEXT:?})");
-        stage.add_step(run_time(), &[&clerk_a.node()], format!("clerk A: {put} returns OK"));
+        stage.add_step_now(&[&clerk_a.node()], format!("clerk A: {put} returns OK"));
 
         restart_from_snapshots(&mut stage);
         let found = stage.read(TEXT);
         if found != TEXT {
             let observed = format!("after {put} and a restart, a Get returns {found:?}");
-            stage.add_step(run_time(), &[&stage.reader.node()], format!("clerk B gets {found:?}"));
+            stage.add_step_now(&[&stage.reader.node()], format!("clerk B gets {found:?}"));
             stage.fail(Finding::new("an acknowledged write is not lost", observed));
         }
         stage.finish();
@@ -168,4 +138,90 @@ fn snapshots_do_not_grow_with_appends_kv3b() {
         stage.group.check_snapshot_size(MAX_SNAPSHOT_BYTES);
         stage.finish();
     });
+}
+
+// ---- A follower that installs a snapshot ----
+
+/// The key whose value is emptied while the follower is cut off.
+const EMPTIED_KEY: &str = "emptied";
+
+/// A follower that falls behind, catches up by a snapshot, and becomes the leader.
+struct LaggingFollower {
+    index: usize,
+    old_leader: usize,
+    other_follower: usize,
+    /// For the report: when the empty Put returned.
+    emptied_at: Duration,
+    /// For the report: when this server became the only one that can be elected.
+    sole_candidate_since: Option<Duration>,
+}
+
+impl LaggingFollower {
+    /// Lets all servers learn a value, and then empties it while one follower is cut off.
+    fn miss_an_empty_put(stage: &mut Stage) -> LaggingFollower {
+        let clerk_b = stage.reader.clone();
+        stage.write_quietly(&clerk_b, Write::Put("a"), EMPTIED_KEY);
+        labrt::sleep(Duration::from_millis(500)); // until the followers have executed it
+
+        let old_leader = stage.wait_for_leader().index;
+        let index = (old_leader + 1) % SERVERS;
+        stage.group.disconnect_all(index);
+        stage.write_quietly(&clerk_b, Write::Put(""), EMPTIED_KEY);
+
+        LaggingFollower {
+            index,
+            old_leader,
+            other_follower: (old_leader + 2) % SERVERS,
+            emptied_at: run_time(),
+            sole_candidate_since: None,
+        }
+    }
+
+    /// Reconnects the follower after the leader has discarded the entries that it lacks.
+    fn install_snapshot(&self, stage: &mut Stage) {
+        fill_log(stage);
+
+        // This majority cannot commit the write before the follower has caught up.
+        stage.group.partition(&[self.old_leader, self.index], &[self.other_follower]);
+        stage.write_unrelated_key(&stage.reader.clone());
+    }
+
+    /// Forces the election of this server.
+    fn take_over(&mut self, stage: &mut Stage) {
+        mute(&stage.group, [self.old_leader, self.other_follower]);
+        stage.group.connect_all();
+        self.sole_candidate_since = Some(run_time());
+        self.add_takeover_step(stage);
+        stage.wait_for_leader();
+    }
+
+    fn add_takeover_step(&self, stage: &mut Stage) {
+        let since = self.sole_candidate_since.expect("the takeover has begun");
+        let text = format!("only S{}, which was cut off, can now ask for votes", self.index);
+        stage.add_step(since, &[&stage.group.server_name(self.index)], text);
+    }
+
+    /// Fails the test, because a Get has `found` a value for [`EMPTIED_KEY`].
+    fn report_stale_value(&self, stage: &mut Stage, found: &str) -> ! {
+        let clerk_b = stage.reader.node();
+        let server = stage.group.server_name(self.index);
+        let put = Write::Put("").describe(EMPTIED_KEY);
+        let text = format!("clerk B: {put} returns OK, while {} is cut off", short_name(server));
+        stage.add_step(self.emptied_at, &[&clerk_b, &server], text);
+        self.add_takeover_step(stage);
+
+        let observed = format!("after {put}, a Get returns the stale value {found:?}");
+        stage.add_step_now(&[&clerk_b], format!("clerk B: {observed}"));
+        let finding = Finding::new("an acknowledged write is not lost", observed);
+        stage.fail(finding.hint("does `restore` keep a key that the machine already has?"))
+    }
+}
+
+/// Drops all requests of these servers, so that they can vote but cannot be elected.
+fn mute(group: &Group, servers: [usize; 2]) {
+    for from in servers {
+        for to in 0..SERVERS {
+            group.set_link(from, to, LinkFaults { cut_requests: true, ..LinkFaults::default() });
+        }
+    }
 }

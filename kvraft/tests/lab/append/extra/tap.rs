@@ -25,7 +25,7 @@ pub struct SentRequest {
 impl SentRequest {
     /// Whether the request is about this key. labgob writes a string as its plain bytes.
     pub fn mentions(&self, key: &str) -> bool {
-        self.request.args.windows(key.len()).any(|bytes| bytes == key.as_bytes())
+        self.bytes_around(key).is_some()
     }
 
     /// The bytes of the request before and after this key, if it is about the key.
@@ -41,8 +41,8 @@ impl SentRequest {
 struct Record {
     /// All requests so far, oldest first.
     sent: Vec<SentRequest>,
-    /// From the first request about this key on, all replies are lost.
-    loses_replies_from: Option<String>,
+    /// A key. The next request that mentions it makes the clerk's links drop all replies.
+    loss_trigger: Option<String>,
 }
 
 /// A clerk with its network client. Clones are handles to the same clerk.
@@ -77,21 +77,26 @@ impl TappedClerk {
         TappedClerk { name: name.to_owned(), clerk: Arc::new(clerk), client, record }
     }
 
-    /// Its node, as a finding names it.
+    /// The name of the clerk's node in a failure report.
     pub fn node(&self) -> String {
         format!("client-{}", self.client.number())
     }
 
-    /// Its requests from this time on.
+    /// The requests that the clerk has sent at or after `time`, oldest first.
     pub fn sent_since(&self, time: Duration) -> Vec<SentRequest> {
         let sent = &self.record.lock().sent;
         sent[sent.partition_point(|sent| sent.at < time)..].to_vec()
     }
 
+    /// Like [`TappedClerk::sent_since`], but only the requests that mention `key`.
+    pub fn sent_about(&self, key: &str, since: Duration) -> Vec<SentRequest> {
+        self.sent_since(since).into_iter().filter(|sent| sent.mentions(key)).collect()
+    }
+
     /// Drops all replies, starting with the next request about `key`. A clerk may first exchange
     /// other messages, for example to register itself.
-    pub fn lose_replies_from(&self, key: &str) {
-        self.record.lock().loses_replies_from = Some(key.to_owned());
+    pub fn lose_replies_starting_with(&self, key: &str) {
+        self.record.lock().loss_trigger = Some(key.to_owned());
     }
 
     /// Drops all its requests and replies.
@@ -102,7 +107,7 @@ impl TappedClerk {
 
     /// Ends all faults of its links.
     pub fn reconnect(&self) {
-        self.record.lock().loses_replies_from = None;
+        self.record.lock().loss_trigger = None;
         self.client.set_links(&LinkFaults::default());
     }
 
@@ -125,6 +130,7 @@ struct Tap {
 }
 
 impl Transport for Tap {
+    /// Records the request, forwards it, and later records whether it got a reply.
     fn send(&self, request: Request, answer: Answer) {
         let sent = SentRequest {
             at: run_time(),
@@ -132,8 +138,10 @@ impl Transport for Tap {
             request: request.clone(),
             has_reply: false,
         };
+
+        // Update the record, and release its lock before the network is used.
         let mut record = self.record.lock();
-        let begins_loss = record.loses_replies_from.take_if(|key| sent.mentions(key)).is_some();
+        let begins_loss = record.loss_trigger.take_if(|key| sent.mentions(key)).is_some();
         let position = record.sent.len();
         record.sent.push(sent);
         drop(record);

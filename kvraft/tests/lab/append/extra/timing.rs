@@ -1,0 +1,112 @@
+//! Checks of how long a clerk waits: between two requests, and before its call returns.
+//!
+//! The tests in `clerks_3a.rs` withhold all answers from a clerk, and then use these checks. One
+//! that fails adds the relevant steps to the [`Stage`]'s report, and ends the test. Wrong timing
+//! loses no data, so each finding is marked `not_safety`. Times count from the start of the run.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use kvapi::Error;
+use tester::Finding;
+
+use super::calls::Call;
+use super::stage::{Stage, short_name};
+use super::tap::TappedClerk;
+
+/// Fails the test if `caller` has sent no request for longer than the guide allows, during a call
+/// that took this `time`.
+#[track_caller]
+pub fn check_retries(
+    stage: &mut Stage,
+    caller: &TappedClerk,
+    time: Range<Duration>,
+    hint: &'static str,
+) {
+    /// 2 s for one server, 100 ms for a pause, and some slack.
+    const MAX_GAP: Duration = Duration::from_millis(2500);
+
+    let mut sent = caller.sent_since(time.start);
+    sent.retain(|request| request.at <= time.end);
+
+    for (position, request) in sent.iter().enumerate() {
+        let gap_end = sent.get(position + 1).map_or(time.end, |next| next.at);
+        let gap = gap_end - request.at;
+        if gap <= MAX_GAP {
+            continue;
+        }
+
+        let server = short_name(request.to);
+        let text = format!("{} sends a request to {server}", caller.name);
+        stage.add_step(request.at, &[&caller.node(), &request.to], text);
+        stage.add_step(gap_end, &[&caller.node()], "it has sent nothing since");
+
+        let seconds = gap.as_secs_f64();
+        let observed =
+            format!("after a request to {server}, the clerk sends nothing for {seconds:.1} s");
+        stage.fail(
+            Finding::new("a clerk tries again within 2.1 s", observed).not_safety().hint(hint),
+        );
+    }
+}
+
+/// A call about the key `"key"` that has returned, and whose duration is to be checked.
+pub struct ReturnedCall<'a> {
+    pub caller: &'a TappedClerk,
+    pub call: Call,
+    /// The time from the start of the call to its deadline.
+    pub limit: Duration,
+    /// When the call began, and when it returned.
+    pub time: Range<Duration>,
+    pub result: Result<(), Error>,
+}
+
+impl ReturnedCall<'_> {
+    /// Fails the test unless the call has timed out within `slack` of its deadline.
+    #[track_caller]
+    pub fn check_timed_out(&self, stage: &mut Stage, slack: Duration) {
+        let took = self.time.end - self.time.start;
+        if self.result == Err(Error::TimedOut) && took.abs_diff(self.limit) <= slack {
+            return;
+        }
+
+        let result = self.result.map_or_else(|error| error.to_string(), |()| "OK".to_owned());
+        let outcome = format!("returns {result} after {} ms", took.as_millis());
+        self.add_steps(stage, &outcome);
+
+        let call_text = self.call.describe("key");
+        let observed =
+            format!("{call_text} had {:?} while no server replied, and {outcome}", self.limit);
+        let finding = Finding::new("a call returns ErrTimedOut at its deadline", observed);
+        stage.fail(finding.not_safety())
+    }
+
+    /// Fails the test if the call has given up during an `outage` that began together with it.
+    #[track_caller]
+    pub fn check_outlasted(&self, stage: &mut Stage, outage: Duration) {
+        let took = self.time.end - self.time.start;
+        if took >= outage {
+            return;
+        }
+
+        let seconds = took.as_secs_f64();
+        let requests = self.caller.sent_since(self.time.start).len();
+        let outcome =
+            format!("returns {:?} after {seconds:.1} s and {requests} requests", self.result);
+        self.add_steps(stage, &outcome);
+
+        let call_text = self.call.describe("key");
+        let observed =
+            format!("{call_text} had {:?} while no server was up, and {outcome}", self.limit);
+        stage.fail(Finding::new("a call retries until its deadline", observed).not_safety())
+    }
+
+    /// Adds the start and the end of the call to the report.
+    fn add_steps(&self, stage: &mut Stage, outcome: &str) {
+        let ReturnedCall { caller, call, limit, time, .. } = self;
+        let text =
+            format!("{} calls {}, with a deadline in {limit:?}", caller.name, call.describe("key"));
+        stage.add_step(time.start, &[&caller.node()], text);
+        stage.add_step(time.end, &[&caller.node()], format!("the call {outcome}"));
+    }
+}
