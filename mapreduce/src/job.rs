@@ -1,12 +1,17 @@
-//! The files of a job of real processes. All names are relative to the folder of the job.
+//! The files of a job that runs as real processes.
+//!
+//! The coordinator creates the [`Job`] and copies the input into it. Workers find it, and use it as
+//! their [`Files`]. All these processes have the job's folder as their current one:
 //!
 //! ```text
 //!   mr-socket              the coordinator's socket, while it runs
 //!   mr-out-0 …             the output
 //!   .mr-job-<random>/      everything else; removed at the end
 //!       input-0 …          the input in pieces, as UTF-8: one map task each
-//!       sources            the file from which each piece comes
+//!       input-0.mapped …   empty markers, from which the progress is counted
+//!       sources            the file from which each piece comes, as JSON
 //! ```
+//!
 //! Workers write in the hidden folder, and rename their output from there. The next job removes
 //! that folder, so a worker of an interrupted job cannot write into the next one.
 
@@ -16,8 +21,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
-use mapreduce::{App, Directory, Files, Indexer, WordCount};
+use mapreduce::{Directory, Files};
 
+use crate::pieces::split_into_pieces;
+
+/// Joining a name to the empty path leaves it relative to the current folder.
 static CURRENT_FOLDER: Directory = Directory(PathBuf::new());
 
 const HIDDEN_PREFIX: &str = ".mr-job-";
@@ -26,10 +34,6 @@ const PIECE_PREFIX: &str = "input-";
 const SOURCES_FILE: &str = "sources";
 /// The ending of an empty file, which shows that the piece of this name was mapped.
 const MAPPED_SUFFIX: &str = ".mapped";
-
-/// A piece of the input ends with the first word after so many bytes. `App::map` returns all pairs
-/// of a piece at once, which take about 25 times as much memory.
-const PIECE_BYTES: usize = 1 << 20;
 
 /// The job in the current folder.
 pub struct Job {
@@ -44,34 +48,6 @@ pub struct Progress {
     pub mapped: usize,
     /// The number of output files.
     pub written: usize,
-}
-
-/// The applications that a worker process can run.
-#[derive(Clone, Copy)]
-pub enum AppKind {
-    WordCount,
-    Indexer,
-}
-
-/// The names in a folder that `is_wanted` accepts.
-fn list_names(folder: &str, is_wanted: impl Fn(&str) -> bool) -> io::Result<Vec<String>> {
-    let mut names = Vec::new();
-    for entry in fs::read_dir(folder)? {
-        if let Ok(name) = entry?.file_name().into_string()
-            && is_wanted(&name)
-        {
-            names.push(name);
-        }
-    }
-    Ok(names)
-}
-
-/// Fails if the current folder has the socket or the output of another job.
-fn check_folder_is_unused(display_path: &Path) -> Result<()> {
-    if !list_names(".", |name| name.starts_with("mr-"))?.is_empty() {
-        bail!("{0} has files of another job: remove {0}/mr-* first", display_path.display());
-    }
-    Ok(())
 }
 
 impl Job {
@@ -115,19 +91,11 @@ impl Job {
         let mut pieces = Vec::new();
         for file in files {
             let file = file.to_str().context("the name of a file is not UTF-8")?;
-            let text = CURRENT_FOLDER.read(file)?;
-            if text.contains('\0') {
-                bail!("{file}: has zero bytes, so it is no text in UTF-8: convert it with iconv");
-            }
-
-            let mut rest = text.as_str();
-            while !rest.is_empty() {
-                let (piece, after) = rest.split_at(first_piece_length(rest));
+            for piece in split_into_pieces(&read_input(file)?) {
                 let name = format!("{PIECE_PREFIX}{}", pieces.len());
                 fs::write(self.path(&name), piece).with_context(|| format!("a copy of {file}"))?;
                 sources.insert(name.clone(), file);
                 pieces.push(name);
-                rest = after;
             }
         }
 
@@ -147,10 +115,15 @@ impl Job {
         Ok(Progress { mapped, written })
     }
 
-    /// Returns the application of this `kind`, adapted to the pieces of this job.
-    pub fn app(&self, kind: AppKind) -> Result<impl App> {
-        let sources = serde_json::from_str(&self.read(SOURCES_FILE)?)?;
-        Ok(PieceApp { job: self, sources, kind })
+    /// Notes that a piece was mapped. Only the display of progress needs this, so an error does no
+    /// harm.
+    pub fn mark_as_mapped(&self, piece: &str) {
+        let _ = fs::write(self.path(&format!("{piece}{MAPPED_SUFFIX}")), "");
+    }
+
+    /// The input file from which each piece comes, by the name of the piece.
+    pub fn sources(&self) -> Result<BTreeMap<String, String>> {
+        Ok(serde_json::from_str(&self.read(SOURCES_FILE)?)?)
     }
 
     /// Where the file `name` belongs: in the hidden folder, unless it is output.
@@ -160,17 +133,6 @@ impl Job {
         } else {
             format!("{}/{name}", self.name)
         }
-    }
-}
-
-/// The length of the first piece of a text, in bytes. No word is cut.
-fn first_piece_length(text: &str) -> usize {
-    let min_length = text.ceil_char_boundary(PIECE_BYTES);
-    let is_between_words =
-        |character: char| character.is_whitespace() || character.is_ascii_punctuation();
-    match text[min_length..].find(is_between_words) {
-        Some(rest_of_word) => min_length + rest_of_word,
-        None => text.len(),
     }
 }
 
@@ -188,50 +150,33 @@ impl Files for Job {
     }
 }
 
-/// An application whose results do not depend on how the files are cut. It counts the words of a
-/// piece before it writes them, like the combiner in section 4.3 of the MapReduce paper.
-struct PieceApp<'a> {
-    job: &'a Job,
-    /// The input file, by name of the piece.
-    sources: BTreeMap<String, String>,
-    kind: AppKind,
+/// Reads an input file, and rejects one that is not text.
+fn read_input(file: &str) -> Result<String> {
+    let text = CURRENT_FOLDER.read(file)?;
+    // UTF-16 without a byte order mark can pass for UTF-8, but its zero bytes give it away.
+    if text.contains('\0') {
+        bail!("{file}: has zero bytes, so it is no text in UTF-8: convert it with iconv");
+    }
+    Ok(text)
 }
 
-impl App for PieceApp<'_> {
-    fn map(&self, piece: &str, content: &str) -> Vec<(String, String)> {
-        let file = self.sources.get(piece).map_or(piece, String::as_str);
-        let pairs = match self.kind {
-            AppKind::WordCount => count_words(file, content),
-            AppKind::Indexer => Indexer.map(file, content),
-        };
-
-        // This marker only serves the coordinator's line of progress, so an error does no harm.
-        let _ = fs::write(self.job.path(&format!("{piece}{MAPPED_SUFFIX}")), "");
-        pairs
-    }
-
-    fn reduce(&self, key: &str, mut values: Vec<String>) -> String {
-        match self.kind {
-            AppKind::WordCount => {
-                let counts =
-                    values.iter().map(|count| count.parse::<u64>().expect("`map` returns numbers"));
-                counts.sum::<u64>().to_string()
-            }
-            AppKind::Indexer => {
-                // Several pieces of one file may contain the word.
-                values.sort_unstable();
-                values.dedup();
-                Indexer.reduce(key, values)
-            }
+/// The names in a folder that `is_wanted` accepts.
+fn list_names(folder: &str, is_wanted: impl Fn(&str) -> bool) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(folder)? {
+        if let Ok(name) = entry?.file_name().into_string()
+            && is_wanted(&name)
+        {
+            names.push(name);
         }
     }
+    Ok(names)
 }
 
-/// Returns one pair for each distinct word, with the number of its occurrences.
-fn count_words(file: &str, content: &str) -> Vec<(String, String)> {
-    let mut counts: BTreeMap<String, u64> = BTreeMap::new();
-    for (word, _) in WordCount.map(file, content) {
-        *counts.entry(word).or_default() += 1;
+/// Fails if the current folder has the socket or the output of another job.
+fn check_folder_is_unused(display_path: &Path) -> Result<()> {
+    if !list_names(".", |name| name.starts_with("mr-"))?.is_empty() {
+        bail!("{0} has files of another job: remove {0}/mr-* first", display_path.display());
     }
-    counts.into_iter().map(|(word, count)| (word, count.to_string())).collect()
+    Ok(())
 }

@@ -21,7 +21,7 @@
 //! 3. `coordinator.rs` has the [`Coordinator`], which tracks the tasks and assigns them to workers.
 //! 4. `worker.rs` has [`work`], which executes one task after another.
 //! 5. `files.rs` has the storage that all workers share ([`Files`], [`Directory`]).
-//! 6. `main.rs`, `job.rs` and `socket.rs` run the same job as real processes.
+//! 6. `main.rs`, `job.rs`, `pieces.rs` and `socket.rs` run the same job as real processes.
 //!
 //! A crash of the coordinator itself is not tolerated: you have to start the job again.
 #![forbid(unsafe_code)]

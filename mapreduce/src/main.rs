@@ -4,6 +4,7 @@
 //! most 107 bytes. From then on, the path that the user gave appears only in messages.
 
 mod job;
+mod pieces;
 mod socket;
 
 use std::fs;
@@ -17,7 +18,8 @@ use clap::Parser;
 use labrpc::{ClientEnd, Server};
 use mapreduce::{Coordinator, work};
 
-use job::{AppKind, Job, Progress};
+use job::{Job, Progress};
+use pieces::{AppKind, PieceApp};
 use socket::Socket;
 
 /// The coordinator's socket in the folder of the job.
@@ -72,7 +74,8 @@ fn run_worker(folder: &Path, app_kind: AppKind) -> Result<()> {
     let job = Job::find().with_context(no_coordinator)?;
 
     let socket = Socket { path: SOCKET.into(), job: job.name.clone() };
-    let outcome = work(&ClientEnd::new(Arc::new(socket)), &job, &job.app(app_kind)?);
+    let coordinator = ClientEnd::new(Arc::new(socket));
+    let outcome = work(&coordinator, &job, &PieceApp::new(&job, app_kind)?);
 
     // A slow worker finds the job's files removed, which is not its fault.
     if outcome.is_err() && job.has_ended() {
@@ -118,20 +121,23 @@ fn serve_workers(job: &Job, pieces: Vec<String>, folder: &Path) -> Result<()> {
 /// Waits for the end of a job with `maps` map tasks, and prints its progress when that has changed.
 fn report_progress_until_done(coordinator: &Coordinator, job: &Job, maps: usize) -> Result<()> {
     let mut last_reported = Progress::default();
-    for poll in 1_u64.. {
-        let is_done = coordinator.done();
-        if is_done || poll % POLLS_PER_REPORT == 0 {
-            let progress = job.progress()?;
-            if progress != last_reported {
-                let Progress { mapped, written } = progress;
-                eprintln!("{mapped} of {maps} pieces mapped, {written} of {REDUCES} files written");
-                last_reported = progress;
-            }
+    let mut report_if_changed = || {
+        let progress = job.progress()?;
+        if progress != last_reported {
+            let Progress { mapped, written } = progress;
+            eprintln!("{mapped} of {maps} pieces mapped, {written} of {REDUCES} files written");
+            last_reported = progress;
         }
-        if is_done {
-            break;
+        Ok(())
+    };
+
+    let mut polls = 0;
+    while !coordinator.done() {
+        polls += 1;
+        if polls % POLLS_PER_REPORT == 0 {
+            report_if_changed()?;
         }
         labrt::sleep(POLL_INTERVAL);
     }
-    Ok(())
+    report_if_changed()
 }

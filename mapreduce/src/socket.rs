@@ -18,26 +18,29 @@ const MAX_MESSAGE_BYTES: u64 = 1 << 20;
 /// The longest wait for the next bytes of a message.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A request: the job, the service, the method, and the arguments. Workers of other builds send
-/// this tuple too, and a struct would have another fingerprint.
+/// A request on the wire: the job, the service, the method, and the arguments. It must stay a
+/// tuple, because labgob checks the type of each message, and workers of other builds send this.
 type Call = (String, String, String, Vec<u8>);
 
 /// Passes the calls of `job` that arrive at the socket `path` to `server`, until the process ends.
 pub fn serve(path: &Path, job: String, server: Server) -> Result<()> {
     let listener = UnixListener::bind(path)?;
     labrt::spawn_named("socket", move || {
-        loop {
-            // A call that fails here gets no reply, and the worker repeats it.
-            if let Ok((stream, _)) = listener.accept()
-                && let Ok(request) = receive(&stream)
-                && let Ok((callers_job, service, method, args)) = labgob::decode::<Call>(&request)
-                && callers_job == job
-            {
-                server.serve(&service, &method, args, Box::new(WaitingWorker { stream }));
-            }
+        for stream in listener.incoming().flatten() {
+            dispatch(stream, &job, &server);
         }
     });
     Ok(())
+}
+
+/// Reads the request of a new connection, and passes it to `server`. One that is unreadable or
+/// belongs to another job gets no reply, so that its worker retries or gives up.
+fn dispatch(stream: UnixStream, job: &str, server: &Server) {
+    let Ok(request) = receive(&stream) else { return };
+    let Ok((callers_job, service, method, args)) = labgob::decode::<Call>(&request) else { return };
+    if callers_job == job {
+        server.serve(&service, &method, args, Box::new(WaitingWorker { stream }));
+    }
 }
 
 /// A worker that waits for its reply.
