@@ -25,9 +25,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub struct InstrumentedApp {
     inner: Box<dyn App>,
     conditions: Conditions,
+    /// Delays two tasks of one phase, if the conditions ask for that.
     stragglers: Stragglers,
     /// The first task of each phase, if it is meant to fail.
     first_tasks: PerPhase<Option<Mutex<FirstTask>>>,
+    /// Makes workers crash or stall. Its `story` records events for the report of a failed test.
     failures: Arc<Failures>,
     pub observed: Mutex<Observations>,
 }
@@ -39,7 +41,7 @@ pub struct Observations {
     pub maps: BTreeMap<String, MapCalls>,
     /// How often `reduce` was called for each key.
     pub reduces: BTreeMap<String, usize>,
-    /// The number of calls that are taking their time right now.
+    /// The number of calls that are in [`InstrumentedApp::simulate_work`] right now.
     running: usize,
     /// The largest number of those at the same time.
     pub max_parallel: PerPhase<usize>,
@@ -105,18 +107,25 @@ impl InstrumentedApp {
         calls.started
     }
 
-    /// Counts a call of `reduce`, and fails the test if the map phase is not over. The first call
-    /// plans the failures of the reduce phase.
+    /// Counts a call of `reduce`. The first one begins the reduce phase.
     fn begin_reduce_call(&self, key: &str) {
         let mut observed = self.observed.lock();
         if observed.reduces.is_empty() {
-            self.failures.plan(&self.conditions.failures.reduce);
-            if self.conditions.stalls_in_output {
-                self.failures.plan_stall_in_write();
-            }
+            self.plan_reduce_failures();
         }
         *observed.reduces.entry(key.to_owned()).or_default() += 1;
+        self.check_all_files_are_mapped(&observed);
+    }
 
+    /// These cannot be planned at the start of the job, because map tasks would use them up.
+    fn plan_reduce_failures(&self) {
+        self.failures.plan(&self.conditions.failures.reduce);
+        if self.conditions.stalls_in_output {
+            self.failures.plan_stall_in_write();
+        }
+    }
+
+    fn check_all_files_are_mapped(&self, observed: &Observations) {
         if let Some((file, _)) = observed.maps.iter().find(|(_, calls)| calls.returned == 0) {
             self.failures.story.fatal(format!(
                 "reduce begins before all map tasks have ended: {file} is not mapped yet"

@@ -14,8 +14,12 @@ use crate::story::{Execution, Story};
 /// worker may have been slower to begin than the second.
 const MIN_INTERVAL: Duration = Duration::from_secs(9);
 
-/// A worker begins a task at most this long after it got it: one stall, and a healthy worker's 5 s.
-const MAX_START_DELAY: Duration = Duration::from_secs(16 + 5);
+/// The guide's limits for a stall, and for the time that a healthy worker needs for a task.
+const MAX_STALL: Duration = Duration::from_secs(16);
+const MAX_TASK_TIME: Duration = Duration::from_secs(5);
+
+/// A worker begins a task at most this long after it got it.
+const MAX_START_DELAY: Duration = MAX_STALL.saturating_add(MAX_TASK_TIME);
 
 /// Fails the test at the first task that was executed again without a reason.
 pub fn check(story: &Story) {
@@ -38,6 +42,7 @@ fn find_objection(story: &Story, previous: &Execution, repeat: &Execution) -> Op
         return None;
     }
 
+    // A repeat needs both: a worker that has crashed or stalled, and a timeout that has passed.
     let has_timed_out = repeat.began - previous.began >= MIN_INTERVAL;
     match (worker_has_failed, has_timed_out) {
         (true, true) => None,

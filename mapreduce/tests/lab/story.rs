@@ -3,7 +3,13 @@
 //! The tests do not know the solution's messages or task numbers. They see only the calls of `map`
 //! and `reduce` and the files, so the story is told in those terms. A [`Story`] records these
 //! [`Event`]s, and groups them into [`Execution`]s. When a test fails, the most relevant executions
-//! become [`Facts`], which the test framework prints as numbered steps.
+//! become [`Facts`], which the test framework prints as numbered steps. For example, if worker b
+//! crashes and worker c takes over:
+//!
+//! ```text
+//! b begins the map task of x; it crashes at 2.0000 s; map has not returned
+//! c begins the map task of x (execution 2 of this task); map returns at 3.0000 s
+//! ```
 
 use std::cmp::Reverse;
 use std::fmt::{self, Display};
@@ -44,6 +50,128 @@ impl Event {
         matches!(self, Event::Stalls(_) | Event::StallsUntilReduce | Event::Crashes)
     }
 }
+
+/// What the workers of a job have done. Clones are handles to the same record.
+#[derive(Clone, Default)]
+pub struct Story {
+    /// The journal adds the time to each entry.
+    journal: Journal<Entry>,
+}
+
+#[derive(Clone)]
+struct Entry {
+    /// The name of the worker's node.
+    worker: String,
+    event: Event,
+}
+
+impl Story {
+    /// Records an event of the calling worker.
+    pub fn record(&self, event: Event) {
+        self.journal.record(Entry { worker: Node::current().name().to_owned(), event });
+    }
+
+    /// Fails the test with this message, and with the story so far.
+    #[track_caller]
+    pub fn fatal(&self, message: impl Display) -> ! {
+        self.facts(STEPS_MAX).fatal(message)
+    }
+
+    /// Like [`fatal`](Story::fatal), for a failure that concerns a file. The story then includes
+    /// the last writes to it.
+    #[track_caller]
+    pub fn fatal_about(&self, file: &str, message: impl Display) -> ! {
+        /// Enough to show that two workers have written the same file.
+        const WRITES_SHOWN: usize = 2;
+
+        let mut writes = self.journal.entries();
+        writes.retain(|(_, entry)| matches!(&entry.event, Event::Writes(name) if name == file));
+        let last_writes = &writes[writes.len().saturating_sub(WRITES_SHOWN)..];
+
+        let mut facts = self.facts(STEPS_MAX - last_writes.len());
+        for (time, Entry { worker, .. }) in last_writes {
+            facts = facts.step(*time, [worker], format!("{worker} begins to write {file}"));
+        }
+        facts.fatal(message)
+    }
+
+    /// Like [`fatal`](Story::fatal), for a worker that has exited too early. The story then
+    /// includes the last reply that the coordinator gave it.
+    #[track_caller]
+    pub fn fatal_after_exit(&self, worker: &str, message: impl Display) -> ! {
+        let facts = self.facts(STEPS_MAX - 1); // leaves one step for the reply
+        facts.last_call(worker, coordinator_name()).fatal(message)
+    }
+
+    /// Describes up to `max_steps` executions that were disturbed, repeated or not finished.
+    pub fn facts(&self, max_steps: usize) -> Facts {
+        let all = self.executions();
+        let shown = most_relevant(&all, max_steps);
+        let mut facts = Facts::default();
+
+        // A worker that was replaced still reports its task in the end, which often confuses a
+        // coordinator. So show the last such report, too.
+        let last_replaced = shown
+            .iter()
+            .map(|&index| &all[index])
+            .filter(|execution| execution.was_replaced(&all))
+            .max_by_key(|execution| execution.ended);
+        if let Some(Execution { worker, ended: Some(ended), .. }) = last_replaced {
+            // Whatever the solution's messages are, a worker's next request reports its task.
+            facts = facts.next_call(*ended, worker);
+        }
+
+        for index in shown {
+            let execution = &all[index];
+            let text = execution.describe(&all[..index]);
+            facts = facts.step(execution.began, [&execution.worker], text);
+        }
+        facts
+    }
+
+    /// Whether this worker has crashed or begun to stall during this time.
+    pub fn has_fault(&self, worker: &str, during: Range<Duration>) -> bool {
+        self.journal.entries().iter().any(|(time, entry)| {
+            entry.event.is_fault() && entry.worker == worker && during.contains(time)
+        })
+    }
+
+    /// Groups the events so far into executions, in the order in which these began.
+    pub fn executions(&self) -> Vec<Execution> {
+        let mut all: Vec<Execution> = Vec::new();
+        for (time, Entry { worker, event }) in self.journal.entries() {
+            let current = all.iter_mut().rfind(|execution| execution.worker == worker);
+            match (event, current) {
+                // A crashed worker runs on until it next waits, but nobody sees what it does.
+                (_, Some(current)) if current.has_crashed => {}
+                // A reduce task calls `reduce` for each of its keys.
+                (Event::Reduces(_), Some(current)) if current.is_reducing() => {}
+                (Event::Reduces(first_key), _) => {
+                    all.push(Execution::new(worker, Task::Reduce { first_key }, time));
+                }
+                (Event::Maps(file), _) => {
+                    all.push(Execution::new(worker, Task::Map { file }, time))
+                }
+                (event, Some(current)) => current.add_event(time, &event),
+                (_, None) => {}
+            }
+        }
+        all
+    }
+}
+
+/// The indexes of the executions to show: the most relevant first, and among equals the latest.
+fn most_relevant(all: &[Execution], max_steps: usize) -> Vec<usize> {
+    let unusual =
+        all.iter().filter(|execution| execution.relevance(all) != Relevance::Ordinary).count();
+
+    let mut indexes: Vec<usize> = (0..all.len()).collect();
+    indexes.sort_by_key(|&index| Reverse((all[index].relevance(all), index)));
+    indexes.truncate(unusual.clamp(STEPS_MIN, max_steps));
+    indexes
+}
+
+// ---- Executions ----
 
 /// A task, identified by the input of its first call.
 #[derive(PartialEq)]
@@ -160,119 +288,4 @@ impl Execution {
         };
         format!("{} begins {}{repetition}{}{missing_end}", self.worker, self.task, self.details)
     }
-}
-
-/// What the workers of a job have done. Clones are handles to the same record.
-#[derive(Clone, Default)]
-pub struct Story {
-    /// The journal adds the time to each entry.
-    journal: Journal<Entry>,
-}
-
-#[derive(Clone)]
-struct Entry {
-    /// The name of the worker's node.
-    worker: String,
-    event: Event,
-}
-
-impl Story {
-    /// Records an event of the calling worker.
-    pub fn record(&self, event: Event) {
-        self.journal.record(Entry { worker: Node::current().name().to_owned(), event });
-    }
-
-    /// Fails the test with this message, and with the story so far.
-    #[track_caller]
-    pub fn fatal(&self, message: impl Display) -> ! {
-        self.facts(STEPS_MAX).fatal(message)
-    }
-
-    /// Like [`fatal`](Story::fatal), for a failure that concerns a file. The story then includes
-    /// the last two writes to it.
-    #[track_caller]
-    pub fn fatal_about(&self, file: &str, message: impl Display) -> ! {
-        let mut writes = self.journal.entries();
-        writes.retain(|(_, entry)| matches!(&entry.event, Event::Writes(name) if name == file));
-        let last_writes = &writes[writes.len().saturating_sub(2)..];
-
-        let mut facts = self.facts(STEPS_MAX - last_writes.len());
-        for (time, Entry { worker, .. }) in last_writes {
-            facts = facts.step(*time, [worker], format!("{worker} begins to write {file}"));
-        }
-        facts.fatal(message)
-    }
-
-    /// Like [`fatal`](Story::fatal), for a worker that has exited too early. The story then
-    /// includes the last reply that the coordinator gave it.
-    #[track_caller]
-    pub fn fatal_after_exit(&self, worker: &str, message: impl Display) -> ! {
-        self.facts(STEPS_MAX - 1).last_call(worker, coordinator_name()).fatal(message)
-    }
-
-    /// Describes up to `max_steps` executions that were disturbed, repeated or not finished, and
-    /// the last report of one that has ended although its task was handed out again.
-    pub fn facts(&self, max_steps: usize) -> Facts {
-        let all = self.executions();
-        let shown = most_relevant(&all, max_steps);
-        let mut facts = Facts::default();
-
-        let last_replaced = shown
-            .iter()
-            .map(|&index| &all[index])
-            .filter(|execution| execution.was_replaced(&all))
-            .max_by_key(|execution| execution.ended);
-        if let Some(Execution { worker, ended: Some(ended), .. }) = last_replaced {
-            // Whatever the solution's messages are, a worker's next request reports its task.
-            facts = facts.next_call(*ended, worker);
-        }
-
-        for index in shown {
-            let execution = &all[index];
-            let text = execution.describe(&all[..index]);
-            facts = facts.step(execution.began, [&execution.worker], text);
-        }
-        facts
-    }
-
-    /// Whether this worker has crashed or begun to stall during this time.
-    pub fn has_fault(&self, worker: &str, during: Range<Duration>) -> bool {
-        self.journal.entries().iter().any(|(time, entry)| {
-            entry.event.is_fault() && entry.worker == worker && during.contains(time)
-        })
-    }
-
-    /// Groups the events so far into executions, in the order in which these began.
-    pub fn executions(&self) -> Vec<Execution> {
-        let mut all: Vec<Execution> = Vec::new();
-        for (time, Entry { worker, event }) in self.journal.entries() {
-            let current = all.iter_mut().rfind(|execution| execution.worker == worker);
-            match (event, current) {
-                // A crashed worker runs on until it next waits, but nobody sees what it does.
-                (_, Some(current)) if current.has_crashed => {}
-                // A reduce task calls `reduce` for each of its keys.
-                (Event::Reduces(_), Some(current)) if current.is_reducing() => {}
-                (Event::Reduces(first_key), _) => {
-                    all.push(Execution::new(worker, Task::Reduce { first_key }, time));
-                }
-                (Event::Maps(file), _) => {
-                    all.push(Execution::new(worker, Task::Map { file }, time))
-                }
-                (event, Some(current)) => current.add_event(time, &event),
-                (_, None) => {}
-            }
-        }
-        all
-    }
-}
-
-/// The indexes of the executions to show: the most relevant first, and among equals the latest.
-fn most_relevant(all: &[Execution], max_steps: usize) -> Vec<usize> {
-    let unusual =
-        all.iter().filter(|execution| execution.relevance(all) != Relevance::Ordinary).count();
-
-    let mut indexes: Vec<usize> = (0..all.len()).collect();
-    indexes.sort_by_key(|&index| Reverse((all[index].relevance(all), index)));
-    indexes.truncate(unusual.clamp(STEPS_MIN, max_steps));
-    indexes
 }

@@ -1,5 +1,7 @@
 //! Tests of how the `mapreduce` program handles real files: their encodings, large ones that it
 //! cuts into *pieces* for the map tasks, and the leftovers of an interrupted job.
+//!
+//! A test removes its folder only if it passes, so that you can inspect the files after a failure.
 
 use std::fs;
 use std::io::Write as _;
@@ -48,37 +50,42 @@ fn a_word_is_the_same_in_each_encoding() {
     fs::remove_dir_all(&folder).unwrap();
 }
 
-/// The files are Latin-1, gzip, UTF-16 without a byte order mark, and truncated UTF-16. The failed
-/// job must leave nothing behind.
+/// The error must name the file and its problem, and the failed job must leave nothing behind.
 #[test]
 fn a_file_that_is_no_text_is_rejected_by_name() {
     let folder = empty_folder("no-text");
-    let files: [(&str, &[u8], &str); 4] = [
-        ("latin", b"a\nK\xf6ln", "latin: line 2 is not UTF-8"),
-        ("packed", b"\x1f\x8b\x08\0", "packed: line 1 is not UTF-8"),
-        ("unmarked", b"w\0o\0", "unmarked: has zero bytes"),
-        ("cut", b"\xff\xfew\0o", "cut: it begins like UTF-16"),
-    ];
-    for (name, bytes, expected) in files {
+    let check_rejected = |name: &str, bytes: &[u8], expected: &str| {
         fs::write(folder.join(name), bytes).unwrap();
         let error = Process::start(&folder, &["coordinator", "out", name]).expect_failure();
         assert!(error.contains(expected), "{error}");
         assert_eq!(fs::read_dir(folder.join("out")).unwrap().count(), 0);
-    }
+    };
+
+    // Latin-1, and the header of a gzip file.
+    check_rejected("latin", b"a\nK\xf6ln", "latin: line 2 is not UTF-8");
+    check_rejected("packed", b"\x1f\x8b\x08\0", "packed: line 1 is not UTF-8");
+
+    // UTF-16 without its byte order mark, and without its last byte.
+    check_rejected("unmarked", b"w\0o\0", "unmarked: has zero bytes");
+    check_rejected("cut", b"\xff\xfew\0o", "cut: it begins like UTF-16");
     fs::remove_dir_all(&folder).unwrap();
 }
 
-/// 1 MiB is not a multiple of the line length, so splitting the file there would split a word.
+/// Cutting a file into pieces of about 1 MiB must not change the result of either application.
 #[test]
 fn a_large_file_is_mapped_in_pieces_and_only_the_output_remains() {
+    /// 1 MiB is not a multiple of this, so cutting exactly there would split a word.
+    const LINE_BYTES: usize = 1000;
+    /// Enough for three pieces.
+    const LINES: usize = 2500;
+
     let folder = empty_folder("large");
-    // These 2.5 MB make three pieces.
-    let word = "w".repeat(999);
-    fs::write(folder.join("large"), format!("{word}\n").repeat(2500)).unwrap();
+    let word = "w".repeat(LINE_BYTES - "\n".len());
+    fs::write(folder.join("large"), format!("{word}\n").repeat(LINES)).unwrap();
 
     // The counts of the pieces add up.
     let Finished { lines, messages } = run_job(&folder, "counts", "wc", &["large"]);
-    assert_eq!(lines, [format!("{word} 2500")]);
+    assert_eq!(lines, [format!("{word} {LINES}")]);
     assert!(messages.contains("3 of 3 pieces mapped, 10 of 10 files written"), "{messages}");
     assert_eq!(fs::read_dir(folder.join("counts")).unwrap().count(), OUTPUT_FILES);
 
