@@ -46,8 +46,11 @@ pub struct ShardConfig {
     edits: Edits,
 }
 
-/// The joins and leaves that a configuration has had since it was created or read. Each raises the
-/// number, so after two of them the number no longer says which configuration was read.
+/// The joins and leaves that a configuration has had since it was created or read, which
+/// [`ShardConfig::follows`] needs in order to tell what the configuration was computed from.
+///
+/// After one edit, the number says that: configuration 5 comes from the stored configuration 4.
+/// After a second edit, configuration 6 comes from a local 5, which may never have been stored.
 #[derive(Clone, Default)]
 enum Edits {
     #[default]
@@ -59,6 +62,7 @@ enum Edits {
     },
 }
 
+// `PartialEq` and `Debug` are written by hand in order to leave `edits` out.
 impl PartialEq for ShardConfig {
     fn eq(&self, other: &ShardConfig) -> bool {
         let ShardConfig { num, shards, groups, edits: _ } = self;
@@ -159,6 +163,8 @@ impl ShardConfig {
         self.shards.contains(&gid)
     }
 
+    // ---- joins and leaves ----
+
     /// Adds groups and increases the number of the configuration. No shard moves; for that, see
     /// [`join_balance`](ShardConfig::join_balance).
     ///
@@ -177,75 +183,7 @@ impl ShardConfig {
             check_group(&groups, gid, &names)?;
             groups.insert(gid, names);
         }
-        self.edit(groups);
-        Ok(())
-    }
-
-    /// Replaces the groups, and increases the number.
-    fn edit(&mut self, groups: Groups) {
-        let groups_before_last = std::mem::replace(&mut self.groups, groups);
-        self.edits = match self.edits {
-            Edits::None => Edits::One,
-            Edits::One | Edits::Several { .. } => Edits::Several { groups_before_last },
-        };
-        self.num = self.num.next();
-    }
-
-    /// Whether this configuration was computed from `current`.
-    ///
-    /// The number alone does not show that. Two edits of configuration 4 have the number 6, and
-    /// would undo the configuration 5 that another controller has made in the meantime.
-    pub(crate) fn follows(&self, current: &ShardConfig) -> bool {
-        let is_based_on_current = match &self.edits {
-            Edits::None | Edits::One => true,
-            Edits::Several { groups_before_last } => *groups_before_last == current.groups,
-        };
-        is_based_on_current && self.num == current.num.next()
-    }
-
-    /// Checks for mistakes that computing the change from `current` again would not correct. An
-    /// outdated configuration is not one of them; see [`follows`](ShardConfig::follows).
-    pub(crate) fn check_change_from(&self, current: &ShardConfig) -> Result<(), ConfigError> {
-        if self.num > current.num.next() {
-            return Err(ConfigError::SkipsNumbers { current: current.num, new: self.num });
-        }
-        if !self.follows(current) {
-            return Ok(());
-        }
-
-        // A move is addressed by group number, so servers with data must keep their number.
-        for (old_gid, old_names) in current.groups_with_shards() {
-            for (gid, names) in self.groups_with_shards() {
-                let shared_server = names.iter().find(|name| old_names.contains(name));
-                match shared_server {
-                    None if gid == old_gid => return Err(ConfigError::ServersReplaced(gid)),
-                    Some(name) if gid != old_gid => {
-                        return Err(ConfigError::NameTaken { name: name.clone(), gid: old_gid });
-                    }
-                    _ => {}
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// The groups that own at least one shard, with the names of their servers.
-    fn groups_with_shards(&self) -> impl Iterator<Item = (Gid, &Vec<String>)> {
-        let groups = self.groups.iter().map(|(gid, names)| (*gid, names));
-        groups.filter(|(gid, _)| self.is_member(*gid))
-    }
-
-    /// Checks a configuration that was not made by [`join`](ShardConfig::join), for example one
-    /// from a text.
-    ///
-    /// # Errors
-    /// [`ConfigError`], which describes the first invalid group.
-    pub fn check(&self) -> Result<(), ConfigError> {
-        let mut groups = Groups::new();
-        for (gid, names) in &self.groups {
-            check_group(&groups, *gid, names)?;
-            groups.insert(*gid, names.clone());
-        }
+        self.replace_groups(groups);
         Ok(())
     }
 
@@ -263,7 +201,7 @@ impl ShardConfig {
         for gid in leaving {
             groups.remove(gid).ok_or(ConfigError::Absent(*gid))?;
         }
-        self.edit(groups);
+        self.replace_groups(groups);
         Ok(())
     }
 
@@ -291,6 +229,89 @@ impl ShardConfig {
     /// Moves as few shards as possible. Ties go to the lowest group number.
     pub fn rebalance(&mut self) {
         rebalance(&mut self.shards, self.groups.keys().copied());
+    }
+
+    /// Completes a join or a leave: adopts `groups`, counts the edit, and increases the number.
+    fn replace_groups(&mut self, groups: Groups) {
+        let groups_before_last = std::mem::replace(&mut self.groups, groups);
+        self.edits = match self.edits {
+            Edits::None => Edits::One,
+            Edits::One | Edits::Several { .. } => Edits::Several { groups_before_last },
+        };
+        self.num = self.num.next();
+    }
+
+    // ---- validation ----
+
+    /// Checks a configuration that was not made by [`join`](ShardConfig::join), for example one
+    /// from a text.
+    ///
+    /// # Errors
+    /// [`ConfigError`], which describes the first invalid group.
+    pub fn check(&self) -> Result<(), ConfigError> {
+        let mut groups = Groups::new();
+        for (gid, names) in &self.groups {
+            check_group(&groups, *gid, names)?;
+            groups.insert(*gid, names.clone());
+        }
+        Ok(())
+    }
+
+    /// Whether this configuration was computed from `current`.
+    ///
+    /// The number alone does not show that. Two edits of configuration 4 have the number 6, and
+    /// would undo the configuration 5 that another controller has made in the meantime.
+    pub(crate) fn follows(&self, current: &ShardConfig) -> bool {
+        let is_based_on_current = match &self.edits {
+            Edits::None | Edits::One => true,
+            Edits::Several { groups_before_last } => *groups_before_last == current.groups,
+        };
+        is_based_on_current && self.num == current.num.next()
+    }
+
+    /// Checks that this configuration may replace `current`.
+    ///
+    /// One that is merely outdated passes, because that is no mistake of the caller, who only has
+    /// to compute it again. Use [`follows`](ShardConfig::follows) to detect that case.
+    pub(crate) fn check_change_from(&self, current: &ShardConfig) -> Result<(), ConfigError> {
+        if self.num > current.num.next() {
+            return Err(ConfigError::SkipsNumbers { current: current.num, new: self.num });
+        }
+        if !self.follows(current) {
+            return Ok(());
+        }
+
+        for (old_gid, old_servers) in current.groups_with_shards() {
+            self.check_servers_keep_gid(old_gid, old_servers)?;
+        }
+        Ok(())
+    }
+
+    /// Checks that this configuration does not separate `old_gid` from the servers that have its
+    /// data. Moves are computed from group numbers alone, so the data would not follow.
+    fn check_servers_keep_gid(
+        &self,
+        old_gid: Gid,
+        old_servers: &[String],
+    ) -> Result<(), ConfigError> {
+        for (gid, servers) in self.groups_with_shards() {
+            let shared_server = servers.iter().find(|name| old_servers.contains(name));
+            if gid == old_gid && shared_server.is_none() {
+                return Err(ConfigError::ServersReplaced(gid));
+            }
+            if gid != old_gid
+                && let Some(name) = shared_server
+            {
+                return Err(ConfigError::NameTaken { name: name.clone(), gid: old_gid });
+            }
+        }
+        Ok(())
+    }
+
+    /// The groups that own at least one shard, with the names of their servers.
+    fn groups_with_shards(&self) -> impl Iterator<Item = (Gid, &Vec<String>)> {
+        let groups = self.groups.iter().map(|(gid, names)| (*gid, names));
+        groups.filter(|(gid, _)| self.is_member(*gid))
     }
 }
 

@@ -23,7 +23,7 @@
 //! |---|---|---|
 //! | [`ShardClerk`] | the client for applications, which sends each request to the key's group | `clerk.rs` |
 //! | [`ShardConfig`], [`ShardId`], [`Gid`], [`ConfigNum`] | configurations, and how shards are balanced over groups (no I/O) | `config.rs`, `shard.rs`, `rebalance.rs` |
-//! | [`ShardController`] | changes the configuration and moves the shards | `controller/`: the steps in `mod.rs`, their requests in `phases.rs`, the stored record (no I/O) in `record.rs` |
+//! | [`ShardController`] | changes the configuration and moves the shards | `controller/`: the operations in `mod.rs`, their steps in `change.rs` and `sweep.rs`, the requests in `phases.rs`, the stored record (no I/O) in `record.rs` |
 //! | [`group`] | one replicated group, built on `rsm` | `group/`: the rules in `shard_state.rs`, then `machine.rs`, `server.rs` and `clerk.rs` |
 //! | [`messages`] | the requests that a group accepts | `messages.rs` |
 //!

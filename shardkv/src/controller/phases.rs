@@ -1,5 +1,9 @@
 //! The requests that a controller sends to the groups in each [`Phase`] of a change.
 //!
+//! To move a shard, the controller *freezes* it in its old group, which stops serving it, and then
+//! copies its data to the new group. A *Thaw* undoes a Freeze. These requests carry `num`, the
+//! number of the new configuration, by which a group recognises outdated ones.
+//!
 //! | phase | requests |
 //! |---|---|
 //! | `Asking` | a probe to each group that gives or takes a shard |
@@ -11,14 +15,13 @@
 //! beginning. A request is repeated for as long as its group is down. Between the attempts the
 //! controller reads the record in the store, and it stops if another controller has continued.
 
-use kvapi::Error;
 use log::warn;
 
 use super::clerks::Clerks;
 use super::record::{Move, Next, Phase, moves, participants};
 use super::{ControllerError, STEP_LIMIT, ShardController};
 use crate::config::ShardConfig;
-use crate::group::{Decided, GroupClerk};
+use crate::group::{Decided, GroupClerk, Unanswered};
 use crate::messages::{Chunk, CopyArgs, InstallArgs};
 use crate::shard::{Gid, ShardId};
 
@@ -125,6 +128,7 @@ impl<'a> PhaseRunner<'a, '_> {
         let Some(new_servers) = self.next.config.groups().get(&to) else { return Ok(()) };
         let num = self.next.config.num();
 
+        // The cursor is the request for the next chunk: its index, and the last key before it.
         let mut cursor = CopyArgs { shard, num, number: 0, after: None };
         loop {
             let chunk = match source {
@@ -153,11 +157,12 @@ impl<'a> PhaseRunner<'a, '_> {
             let Some(servers) = self.current.groups().get(&from) else { continue };
 
             // A group that rejects a Thaw has lost its disks, so it has no shard to thaw. That must
-            // not fail the withdrawal, so both answers count as a success of the call.
-            let thawed: Result<(), Error> = self.call_group(from, servers, shard, |clerk| {
-                clerk.thaw_shard(STEP_LIMIT, shard, num).map(Ok)
+            // not fail the withdrawal, so the rejection is hidden from `call_group`.
+            let has_shard = self.call_group(from, servers, shard, |clerk| {
+                let answer = clerk.thaw_shard(STEP_LIMIT, shard, num)?;
+                Ok(Ok(answer.is_ok()))
             })?;
-            if thawed.is_err() {
+            if !has_shard {
                 warn!(target: "shardkv", "group {from} has lost shard {shard}");
             }
         }
@@ -180,7 +185,7 @@ impl<'a> PhaseRunner<'a, '_> {
             let is_rejected = match send_request(clerk) {
                 Ok(Ok(reply)) => return Ok(reply),
                 Ok(Err(_rejection)) => true,
-                Err(_unanswered) => false,
+                Err(Unanswered) => false,
             };
 
             // The record must be read after the answer: a group rejects outdated requests only
@@ -199,16 +204,17 @@ impl<'a> PhaseRunner<'a, '_> {
 
 /// Asks a group for a chunk of a shard that it has frozen.
 fn copy_chunk(clerk: &GroupClerk, args: &CopyArgs) -> Decided<Chunk> {
-    let answer = clerk.copy_shard(STEP_LIMIT, args);
-
-    // A group that has restarted executes its log again only when it commits a new entry (§5.4.2),
-    // and a Copy adds none. Repeating the Freeze adds one, so that the next attempt can succeed.
-    if answer.is_err()
-        && let Err(rejection) = clerk.freeze_shard(STEP_LIMIT, args.shard, args.num)?
-    {
-        return Ok(Err(rejection));
+    if let Ok(answer) = clerk.copy_shard(STEP_LIMIT, args) {
+        return Ok(answer);
     }
-    answer
+
+    // The group may have restarted. It then executes its log again only when it commits a new entry
+    // (§5.4.2 of the Raft paper), and a Copy adds none. Repeating the Freeze adds one, so that the
+    // caller's next attempt can succeed.
+    match clerk.freeze_shard(STEP_LIMIT, args.shard, args.num)? {
+        Ok(()) => Err(Unanswered),
+        Err(rejection) => Ok(Err(rejection)),
+    }
 }
 
 /// Tells the operator which group holds up the change.

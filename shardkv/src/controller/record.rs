@@ -1,19 +1,21 @@
-//! The record of the controllers, which is one value in the store, and the functions that change
-//! it. The functions are pure: each returns a changed copy for the controller to store, or `None`
-//! if its transition does not apply, for example because another controller has already made it.
+//! The [`Record`] through which controllers coordinate: the current configuration, the change to
+//! the next one, and the old copies of shards that groups have yet to delete (the *garbage*).
+//!
+//! The methods take a change from configuration n-1 to n through these phases:
 //!
 //! ```text
-//!                           begin(n)                    advance × 3
-//!    {current n-1}  ─────────────────▶  {current n-1,  ─────────────▶  {current n, garbage}
-//!       ▲     ▲                          next n}                              │ remove_garbage
-//!       │     │       withdraw            │   │                               ▼
-//!       │     └─────── (Asking) ──────────┘   │ withdraw (Freezing)      {current n}
-//!       │                                     ▼
-//!       │  = {current n+1, shards as in n-1}  {current n-1, next n+1: Withdrawing n}
-//!       └───────────────────────────────────── advance
+//!                begin            advance              advance                advance
+//!   current n-1 ───────▶ Asking ─────────▶ Freezing ─────────▶ Installing ─────────▶ current n
+//!        ▲                 │                  │
+//!        └─── withdraw ────┘                  │ withdraw
+//!                                             ▼         advance
+//!                                        Withdrawing ───────────▶ current n+1, owners as in n-1
 //! ```
-//! The record is one value under one key, so each change is one Put with a version. If two
-//! controllers make a change at the same time, one of the Puts is rejected.
+//! The methods do no I/O. Each returns a changed copy for the controller to store, or `None` if its
+//! transition does not apply, for example because another controller has already made it.
+//!
+//! The record is one versioned value on a key/value server, the *store*. So if two controllers make
+//! a transition at the same time, the store rejects one of their Puts.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +32,7 @@ pub(crate) const KEY: &str = "shard-configuration";
 pub(crate) struct Record {
     /// The configuration that clerks use.
     pub(crate) current: ShardConfig,
-    /// Whether `current` is the first configuration and its shards are not assigned yet.
+    /// Whether `current` is the first configuration and its group has yet to install the shards.
     pub(crate) unassigned: bool,
     /// The change in progress. Its number is one higher than that of `current`, or two higher when
     /// it withdraws a change.
@@ -60,7 +62,8 @@ pub(crate) enum Phase {
     Freezing,
     /// Shards move. The change can no longer be withdrawn.
     Installing,
-    /// This change thaws shards that another change may have frozen.
+    /// The change to the configuration `change` was withdrawn. The groups are being told to serve
+    /// again any shards that it has frozen.
     Withdrawing { change: ShardConfig },
 }
 
@@ -214,6 +217,7 @@ fn garbage_of_change(old: &ShardConfig, new: &ShardConfig) -> Vec<Garbage> {
     let num = new.num();
     let mut garbage = Vec::new();
 
+    // Each former owner still has the shards that it has given away.
     for (&gid, servers) in old.groups() {
         let given_away = moves(old, new).filter(|moved| moved.from == gid);
         let shards = given_away.map(|moved| moved.shard).collect();

@@ -1,5 +1,9 @@
 //! The state of one shard in one group, and the effect of each request on it.
 //!
+//! A controller moves a shard in three steps: it *freezes* it in the old group, *installs* its data
+//! chunk by chunk in the new group, and *deletes* the old copy. A *Thaw* undoes a Freeze. Each
+//! request carries `n`, the number of the configuration that it belongs to.
+//!
 //! ```text
 //!                      Freeze(n > num)                   Delete(n ≥ num)
 //!   ┌────────┐    num := n                     ┌──────┐    data dropped     ┌──────┐
@@ -123,17 +127,23 @@ impl ShardState {
             Phase::Absent | Phase::Frozen(_) | Phase::Receiving { .. }
                 if is_new_move && chunk.fits_at(0) =>
             {
-                let freed_bytes = self.bytes();
-                let phase = Phase::Receiving { store: VersionedStore::new(), next: 0 };
-                *self = ShardState { num, phase };
-                freed_bytes
+                self.begin_receiving(num)
             }
 
+            // The chunk belongs to another move, or has arrived before its predecessor.
             _ => return Err(Error::WrongGroup),
         };
 
         self.append(chunk);
         Ok(freed_bytes)
+    }
+
+    /// Empties the shard for the move in configuration `num`. Returns the bytes of data dropped.
+    fn begin_receiving(&mut self, num: ConfigNum) -> usize {
+        let freed_bytes = self.bytes();
+        let phase = Phase::Receiving { store: VersionedStore::new(), next: 0 };
+        *self = ShardState { num, phase };
+        freed_bytes
     }
 
     /// Adds the next chunk to a shard that is being received.
