@@ -1,5 +1,6 @@
-//! What the witness has seen of a run: the configurations, who asked for them, which shards were
-//! served, and which servers restarted. When a rule is broken, the report is made from these facts.
+//! What the witness, the checker that watches every lab test, has seen of a run: the
+//! configurations, who asked for them, which shards were served, and which servers restarted. When
+//! a rule is broken, the report is made from these facts.
 //!
 //! A configuration is *proposed* when a controller calls `change_config_to` with it, and
 //! *published* once `query` returns it. The witness cannot decode a solution's RPCs, so it takes
@@ -68,7 +69,9 @@ pub struct Publication {
 pub struct Move {
     pub shard: ShardId,
     pub num: u64,
+    /// The gid of the old owner.
     pub from: u64,
+    /// The gid of the new owner.
     pub to: u64,
 }
 
@@ -164,7 +167,8 @@ impl Facts {
             && self.publications.values().any(|publication| has_group(&publication.config))
     }
 
-    /// The group that has given an answer, unless the clerk has made the answer up.
+    /// The group that has given an answer. `None` if no server has replied, or if the clerk has
+    /// returned something other than the server's error.
     pub fn answering_group(&self, answer: Observation) -> Option<u64> {
         if answer.ignored_error.is_some() {
             return None;
@@ -207,14 +211,18 @@ impl Facts {
         let mut moves = self.moves(shard);
         moves.retain(|shard_move| {
             let ended_at = self.published_at(shard_move.num);
+            // If no proposal was seen, the move counts as a single moment.
             let began_at = self.first_proposed_at(shard_move.num).or(ended_at);
             began_at.is_some_and(|time| time <= end) && ended_at.is_none_or(|time| time >= start)
         });
         moves
     }
 
-    /// The move by which a shard had left the group that gave an answer, if that move was complete
-    /// before the call, and no move back had begun by its end.
+    /// If `answer` came from a former owner of the shard, returns the move that took the shard
+    /// away.
+    ///
+    /// That is certain only if the move was complete before the clerk's call, and no move back to
+    /// the group had begun when the call returned.
     pub fn departure_before(&self, shard: ShardId, answer: Observation) -> Option<Move> {
         let gid = self.answering_group(answer)?;
         let last_move = self

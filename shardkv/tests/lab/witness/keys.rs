@@ -4,6 +4,7 @@
 //! Versions make this cheap. They order all writes of a key, so it is enough to remember the answer
 //! with the highest version, and the Puts that could still show up in later answers.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
@@ -61,7 +62,7 @@ impl Observation {
 
     /// Whether this answer is the better one to quote in a report: it has a higher version than
     /// `newest`, or it shows that the same version has reached another group.
-    fn supersedes(&self, newest: &Observation) -> bool {
+    fn is_better_evidence_than(&self, newest: &Observation) -> bool {
         if self.content.version == newest.content.version {
             self.server.map(|server| server.group) != newest.server.map(|server| server.group)
         } else {
@@ -128,24 +129,30 @@ impl KeyHistory {
             return Some(Violation::Contradiction { earlier, later: answer });
         }
 
-        // The newest answer may have overlapped this one, so a lower version is fine here.
-        let version = answer.content.version;
         if let Some(newest) = self.newest {
-            let has_other_value =
-                version == newest.content.version && answer.content != newest.content;
-            let was_never_put =
-                version > newest.content.version && !self.puts.contains_key(&answer.content);
-            if has_other_value || was_never_put {
+            if !self.is_possible(answer.content, newest.content) {
                 return Some(Violation::Contradiction { earlier: newest, later: answer });
             }
-            if !answer.supersedes(&newest) {
+            if !answer.is_better_evidence_than(&newest) {
                 return None;
             }
         }
 
         self.newest = Some(answer);
-        self.puts.retain(|content, _| content.version >= version);
+        self.puts.retain(|content, _| content.version >= answer.content.version);
         self.find_visible_rejected_put(answer)
+    }
+
+    /// Whether the key can have had `content`, given that it is known to have had `newest`.
+    fn is_possible(&self, content: Content, newest: Content) -> bool {
+        match content.version.cmp(&newest.version) {
+            // The two operations may have overlapped.
+            Ordering::Less => true,
+            // A version has only one value.
+            Ordering::Equal => content == newest,
+            // Some Put must have written the new version.
+            Ordering::Greater => self.puts.contains_key(&content),
+        }
     }
 
     /// A violation, if all Puts that could have written what `read` shows were rejected.

@@ -1,4 +1,5 @@
-//! The sentences that several of the witness's reports share.
+//! The sentences that several failure reports share. They are built from the [`Facts`] that the
+//! witness, the checker that watches every lab test, has collected about the run.
 //!
 //! A report is a [`Finding`]. Its first line names a rule and contains only observations. A guess
 //! about the cause goes into a hint, and only if the run supports it. Below that comes the *story*,
@@ -6,6 +7,15 @@
 //!
 //! The `describe_` functions here return phrases. The `with_` functions add steps to a finding, and
 //! leave it unchanged if the [`Facts`] do not show that the step has happened.
+//!
+//! For example, `with_move` and `with_answer` together add these steps:
+//!
+//! ```text
+//! client-1 begins a change in which shard 3 goes from G1 to G2      the *proposal*
+//! configuration 2 becomes current: G2 owns shard 3                  the *publication*
+//! G1 answers Get(k) with version 4
+//! ```
+//! Throughout, `num` is the number of a configuration, and `G1` is group 1.
 
 use std::fmt;
 use std::time::Duration;
@@ -56,7 +66,7 @@ impl fmt::Display for Restart {
 }
 
 impl Facts {
-    /// A finding without steps, which has the situation of the test as its scenario.
+    /// Begins a report: the broken rule, the observation, and what the test was doing at the time.
     pub fn finding(&self, rule: &'static str, observed: String, hint: Option<&str>) -> Finding {
         let mut finding = Finding::new(rule, observed);
         if let Some(situation) = &self.situation {
@@ -75,7 +85,8 @@ impl Facts {
         let Some(FinishedCall { call, returned_at }) = &self.last_finished_call else {
             return finding;
         };
-        if *returned_at + ATTRIBUTION_WINDOW < run_time() {
+        let is_too_old = *returned_at + ATTRIBUTION_WINDOW < run_time();
+        if is_too_old {
             return finding;
         }
 
@@ -83,11 +94,7 @@ impl Facts {
         let text = format!("{controller} calls {}", call.function);
         finding = finding.step(call.called_at, [&controller], text);
 
-        // This call may be about the unfinished change of another controller.
-        let next_num = self.current_config().map_or(0, |config| config.num().next().get());
-        if self.winning_proposal(next_num).is_some_and(|proposal| proposal.client != call.client) {
-            finding = self.with_change(finding, next_num);
-        }
+        finding = self.with_unfinished_change_of_rival(finding, call.client);
 
         // If the call has returned this very moment, the first line already says so.
         if *returned_at < run_time() {
@@ -95,6 +102,16 @@ impl Facts {
             finding = finding.step(*returned_at, [&controller], text);
         }
         finding
+    }
+
+    /// Adds the change in progress if a controller other than `client` has begun it, because the
+    /// call of `client` may have been meant to finish it.
+    fn with_unfinished_change_of_rival(&self, finding: Finding, client: u64) -> Finding {
+        let next_num = self.current_config().map_or(0, |config| config.num().next().get());
+        match self.winning_proposal(next_num) {
+            Some(proposal) if proposal.client != client => self.with_change(finding, next_num),
+            _ => finding,
+        }
     }
 
     /// Adds the steps in which the change to configuration `num` began and, if it has, completed.
@@ -198,7 +215,8 @@ impl Facts {
 
     // ---- answers ----
 
-    /// Who has given an answer: a group, or else the clerk itself.
+    /// The subject of a sentence about an answer. This is usually a group, such as `G1`. It is the
+    /// clerk if no reply of a group supports what the clerk has returned.
     pub fn describe_source(&self, answer: Observation) -> String {
         let Some(server) = answer.server else {
             return "a clerk that has got no reply, or only ErrWrongLeader,".to_owned();

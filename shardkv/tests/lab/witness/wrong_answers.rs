@@ -5,11 +5,17 @@
 //!
 //! | the answers came from | rule |
 //! |---|---|
-//! | a group that had given the shard away, in either case | a former owner accepts nothing |
+//! | at least one group that had already given the shard away | a former owner accepts nothing |
 //! | the owner before a move, and then the owner after it | a shard arrives whole |
 //! | one group that kept the shard | a group keeps its writes |
 //!
-//! The `with_` methods of [`Facts`] add timed steps to the report's story.
+//! For example, G1 accepts version 5 of a key, the shard moves to G2, and G2 returns version 4. The
+//! write was lost on the way, so the rule is "a shard arrives whole".
+//!
+//! [`Contradiction::investigate`] picks the relevant moves and restarts from the [`Facts`] of the
+//! run. These decide the rule and the hint, and become the timed steps of the report's *story*.
+
+mod rejected_put;
 
 use shardkv::ShardId;
 use tester::Finding;
@@ -17,7 +23,7 @@ use tester::Finding;
 use super::facts::{Facts, Move, Restart};
 use super::keys::{Observation, Violation};
 use super::story::{SNAPSHOT_HINT, describe_key, describe_time};
-use crate::proxy::client_node;
+use rejected_put::explain_rejected_put;
 
 const FORMER_OWNER_HINT: &str = "an old owner has served the shard: was the shard frozen there, in \
     which states of a shard does `do_op` accept a request, and what can bring such a state back?";
@@ -26,8 +32,6 @@ const OVERLAPPING_PUT_HINT: &str = "the Put overlapped the move: does one operat
 const VERSION_HINT: &str =
     "the value is there with another version: do versions move with the values?";
 const MOVE_OR_SNAPSHOT_HINT: &str = "did the move bring all keys, and does a snapshot keep them?";
-const RETRY_HINT: &str = "does the clerk remember each attempt that got no reply or \
-    ErrWrongLeader, also at the next group?";
 
 /// Names the rule that the answers for `key` break, and tells how they came about.
 pub fn explain_violation(facts: &Facts, key: &str, violation: Violation) -> Finding {
@@ -69,21 +73,12 @@ impl<'a> Contradiction<'a> {
             if facts.departure_before(shard, earlier).is_some() { earlier } else { later };
         let departure = facts.departure_before(shard, suspect);
 
+        // Look back as far as the earlier call, or to the departure if that came first.
         let departed_at = departure.and_then(|departure| facts.published_at(departure.num));
         let start = departed_at.map_or(earlier.called_at, |time| time.min(earlier.called_at));
         let moves = facts.moves_during(shard, start, later.returned_at);
 
-        // A former owner may have forgotten in a restart that it had given up the shard, and the
-        // present one may have lost the write in one.
-        let learnt_at = match departure {
-            Some(departure) => facts.first_proposed_at(departure.num).unwrap_or_default(),
-            None => earlier.returned_at,
-        };
-        let restart = suspect
-            .server
-            .and_then(|server| facts.restart_since(server, learnt_at))
-            .filter(|restart| restart.restarted_at <= suspect.returned_at);
-
+        let restart = find_suspect_restart(facts, suspect, departure, earlier);
         Contradiction { facts, key, earlier, later, departure, moves, restart }
     }
 
@@ -111,7 +106,8 @@ impl<'a> Contradiction<'a> {
         self.is_from_old_owner(self.earlier) && self.is_from_new_owner(self.later)
     }
 
-    /// Whether the later answer misses a write, although the group that had it has kept the shard.
+    /// Whether the earlier answer came from a group that has kept the shard, and the later one
+    /// shows no higher version. No move can then be blamed for the missing write.
     fn misses_write_of_owner(&self) -> bool {
         self.facts.answering_group(self.earlier).is_some()
             && !self.is_from_old_owner(self.earlier)
@@ -121,10 +117,10 @@ impl<'a> Contradiction<'a> {
     /// Whether a group has answered after it had handed the shard over. A move need not be complete
     /// for that: it is enough that the old owner was asked after the new one had answered.
     fn has_former_owner_answered(&self) -> bool {
-        let old_follows_new = self.is_from_new_owner(self.earlier)
+        let old_owner_answered_last = self.is_from_new_owner(self.earlier)
             && self.is_from_old_owner(self.later)
             && self.earlier.returned_at <= self.later.called_at;
-        self.departure.is_some() || (old_follows_new && self.misses_write_of_owner())
+        self.departure.is_some() || (old_owner_answered_last && self.misses_write_of_owner())
     }
 
     /// Whether the old owner has accepted the lost Put after the move had begun.
@@ -144,7 +140,7 @@ impl<'a> Contradiction<'a> {
         self.spans_a_move() && new.value_hash == old.value_hash && has_other_version
     }
 
-    // ---- the report ----
+    // ---- the diagnosis ----
 
     /// The narrowest rule that is certainly broken.
     fn rule(&self) -> &'static str {
@@ -179,6 +175,66 @@ impl<'a> Contradiction<'a> {
         }
     }
 
+    // ---- the text of the report ----
+
+    /// The whole report, whose story has the restart, the moves and the two answers.
+    fn to_finding(&self) -> Finding {
+        let Contradiction { facts, key, earlier, later, .. } = *self;
+        let mut finding = facts
+            .finding(self.rule(), self.describe(), self.hint())
+            .calls_with("shard", ShardId::of_key(key));
+
+        if let Some(Restart { server, restarted_at }) = self.restart {
+            let text = format!("{server} restarts from a snapshot");
+            finding = finding.step(restarted_at, [server], text);
+        }
+
+        finding = self.with_moves(finding);
+        finding = facts.with_answer(finding, key, earlier);
+        finding = facts.with_answer(finding, key, later);
+        let servers = [earlier.server, later.server].into_iter().flatten();
+        finding.nodes(servers).caused_at(earlier.called_at)
+    }
+
+    /// Adds the moves to the story. A story has room for only a few steps, so the suspect move is
+    /// told in full, while those before it share one step, and so do those after it.
+    fn with_moves(&self, finding: Finding) -> Finding {
+        let Some(suspect) = self.suspect_move() else { return finding };
+        let Some(position) = self.moves.iter().position(|&other| other == suspect) else {
+            return finding;
+        };
+        let finding = self.facts.with_route(finding, &self.moves[..position]);
+        let finding = self.facts.with_move_and_rpcs(finding, suspect);
+        self.facts.with_route(finding, &self.moves[position + 1..])
+    }
+
+    /// The observations for the first line of the report.
+    fn describe(&self) -> String {
+        let mut clauses = Vec::new();
+        if self.suspect_move().is_some() {
+            clauses.push(self.facts.describe_route(&self.moves));
+            clauses.push(self.describe_answers());
+        } else {
+            clauses.push(self.describe_answers());
+            clauses.extend(self.describe_differing_servers());
+        }
+        if let Some(restart) = self.restart {
+            clauses.push(restart.to_string());
+        }
+        clauses.join("; ")
+    }
+
+    /// Names the servers if two different ones of the same group have answered. That group may
+    /// still have the write, with only one of its servers out of date.
+    fn describe_differing_servers(&self) -> Option<String> {
+        let first = self.earlier.server?;
+        let second = self.later.server?;
+        let is_same_source =
+            self.facts.describe_source(self.earlier) == self.facts.describe_source(self.later);
+        (is_same_source && first != second)
+            .then(|| format!("the first answer came from {first}, the second from {second}"))
+    }
+
     /// For example, `G1 accepted version 5 of k at 1.25 s, G2 returns version 4`.
     fn describe_answers(&self) -> String {
         let Contradiction { facts, key, earlier, later, .. } = *self;
@@ -199,86 +255,22 @@ impl<'a> Contradiction<'a> {
             facts.describe_source(later),
         )
     }
-
-    /// The observations for the first line of the report.
-    fn describe(&self) -> String {
-        let Contradiction { facts, earlier, later, .. } = *self;
-        let has_moved = self.suspect_move().is_some();
-
-        let mut clauses = Vec::new();
-        if has_moved {
-            clauses.push(facts.describe_route(&self.moves));
-        }
-        clauses.push(self.describe_answers());
-
-        // The group may still have the write, if only one of its servers is out of date.
-        if !has_moved
-            && facts.describe_source(earlier) == facts.describe_source(later)
-            && let (Some(first), Some(second)) = (earlier.server, later.server)
-            && first != second
-        {
-            clauses.push(format!("the first answer came from {first}, the second from {second}"));
-        }
-        if let Some(restart) = self.restart {
-            clauses.push(restart.to_string());
-        }
-        clauses.join("; ")
-    }
-
-    /// The whole report, whose story has the restart, the moves and the two answers.
-    fn to_finding(&self) -> Finding {
-        let Contradiction { facts, key, earlier, later, .. } = *self;
-        let mut finding = facts
-            .finding(self.rule(), self.describe(), self.hint())
-            .calls_with("shard", ShardId::of_key(key));
-
-        if let Some(Restart { server, restarted_at }) = self.restart {
-            let text = format!("{server} restarts from a snapshot");
-            finding = finding.step(restarted_at, [server], text);
-        }
-
-        // The suspect move is told in full. Those before it share a step, and so do those after it.
-        if let Some(suspect) = self.suspect_move()
-            && let Some(position) = self.moves.iter().position(|&other| other == suspect)
-        {
-            finding = facts.with_route(finding, &self.moves[..position]);
-            finding = facts.with_move_and_rpcs(finding, suspect);
-            finding = facts.with_route(finding, &self.moves[position + 1..]);
-        }
-
-        finding = facts.with_answer(finding, key, earlier);
-        finding = facts.with_answer(finding, key, later);
-        let servers = [earlier.server, later.server].into_iter().flatten();
-        finding.nodes(servers).caused_at(earlier.called_at)
-    }
 }
 
-/// The report for a `put` that has returned `ErrVersion`, although `read` shows its value.
-fn explain_rejected_put(facts: &Facts, key: &str, put: Observation, read: Observation) -> Finding {
-    const RULE: &str = "a Put that returns ErrVersion has no effect";
-
-    let version = read.content.version;
-    let call = format!("Put({}, version {})", describe_key(key), version - 1);
-    let observed = format!("{call} returned ErrVersion, but version {version} has its value");
-
-    // If the shard moved during the Put, one group has probably executed it, and the next one has
-    // rejected its retry.
-    let moves = facts.moves_during(ShardId::of_key(key), put.called_at, put.returned_at);
-    let finding = match moves.split_first() {
-        None => facts.finding(RULE, observed, None),
-        Some((&first_move, later_moves)) => {
-            let observed = format!("{observed}; {}", facts.describe_route(&moves));
-            let finding = facts.finding(RULE, observed, Some(RETRY_HINT));
-            facts.with_route(facts.with_move_and_rpcs(finding, first_move), later_moves)
-        }
+/// Finds a restart from a snapshot that may explain the `suspect` answer. It must have happened
+/// before that answer, but after the group had learnt what it now seems to have forgotten.
+fn find_suspect_restart(
+    facts: &Facts,
+    suspect: Observation,
+    departure: Option<Move>,
+    earlier: Observation,
+) -> Option<Restart> {
+    let learnt_at = match departure {
+        // A former owner has forgotten that it gave the shard away.
+        Some(departure) => facts.first_proposed_at(departure.num).unwrap_or_default(),
+        // The present owner has forgotten the write that the earlier answer showed.
+        None => earlier.returned_at,
     };
-
-    let clerk = client_node(put.client);
-    let mut rejection = "the Put returns ErrVersion".to_owned();
-    if let Some(server) = put.server {
-        rejection += &format!(" after a reply from G{}", facts.gid_of(server));
-    }
-    let finding = finding.step(put.called_at, [&clerk], format!("{clerk} calls {call}"));
-    let finding = finding.step(put.returned_at, [&clerk], rejection);
-    facts.with_answer(finding, key, read).nodes(read.server)
+    let restart = facts.restart_since(suspect.server?, learnt_at)?;
+    (restart.restarted_at <= suspect.returned_at).then_some(restart)
 }

@@ -58,14 +58,23 @@ pub fn find_false_done(
     called_at: Duration,
 ) -> Option<Finding> {
     let num = requested.num().get();
+
+    // `Done` is wrong if another configuration has got the number, or if none has got it yet.
     let rival = facts.publications.get(&num).filter(|published| published.config != *requested);
-    let evidence = match rival {
+    if rival.is_none() && current_num.get() >= num {
+        return None;
+    }
+
+    let (evidence, publication) = match rival {
         Some(rival) => {
             let difference = describe_difference(requested, &rival.config);
-            format!("another configuration {num} became current: {difference}")
+            let evidence = format!("another configuration {num} became current: {difference}");
+            (evidence, format!("another configuration {num} becomes current"))
         }
-        None if current_num.get() < num => format!("query returns configuration {current_num}"),
-        None => return None,
+        None => {
+            let evidence = format!("query returns configuration {current_num}");
+            (evidence, format!("configuration {num} becomes current"))
+        }
     };
 
     let observed =
@@ -73,11 +82,6 @@ pub fn find_false_done(
     let call = format!("{controller} calls {}", Function::ChangeConfigTo { num });
     let finding = facts.finding("Done means current", observed, None).nodes([controller]);
     let finding = finding.step(called_at, [controller], call);
-
-    let publication = match rival {
-        Some(_) => format!("another configuration {num} becomes current"),
-        None => format!("configuration {num} becomes current"),
-    };
     Some(facts.with_publication(finding, num, publication).nodes([STORE_SERVER]))
 }
 
