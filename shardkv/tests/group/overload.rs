@@ -30,24 +30,32 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(3);
 #[test]
 fn a_group_keeps_answering_under_overload() {
     lab_test!(load::options(), || {
-        let start_store = |_| vec![hosted([kvsrv::KvServer::new().service()], || {})];
         let cluster = Cluster::new(ClusterOptions::new(1), start_store);
         cluster.begin("Test: overload");
         let group = start_group_with_all_shards(&cluster);
 
-        // Each client is a function that makes one request, and returns whether it was answered.
-        // All Puts but the first get `ErrVersion`, which takes a log entry like any other answer.
-        load::rise_and_fall("shardkv", &group, CLIENT_TIMEOUT, |client_number| {
-            let clerk = ShardClerk::new(connect_new_client(&cluster), &STORE_SERVER.to_string());
-            let value = client_number.to_string();
-            Box::new(move |deadline| {
-                let result = clerk.put_until(deadline, "k", &value, Version::ZERO);
-                assert_ne!(result, Err(Error::Maybe), "nothing has failed");
-                result != Err(Error::TimedOut)
-            })
+        load::rise_and_fall("shardkv", &group, CLIENT_TIMEOUT, |number| {
+            new_writer(&cluster, number)
         });
         cluster.end();
     });
+}
+
+/// A client for the scenario: a function that makes one Put, and returns whether it was answered.
+/// All Puts but the first get `ErrVersion`, which takes a log entry like any other answer.
+fn new_writer(cluster: &Cluster, client_number: usize) -> load::Client {
+    let clerk = ShardClerk::new(connect_new_client(cluster), &STORE_SERVER.to_string());
+    let value = client_number.to_string();
+    Box::new(move |deadline| {
+        let result = clerk.put_until(deadline, "k", &value, Version::ZERO);
+        assert_ne!(result, Err(Error::Maybe), "nothing has failed");
+        result != Err(Error::TimedOut)
+    })
+}
+
+/// Starts the server that stores the configuration. It has nothing to clean up when it is killed.
+fn start_store(_setup: ServerSetup) -> Vec<Box<dyn Hosted>> {
+    vec![hosted([kvsrv::KvServer::new().service()], || {})]
 }
 
 /// Starts group 1, and stores the first configuration.
@@ -63,6 +71,7 @@ fn start_group_with_all_shards(cluster: &Cluster) -> Group {
     group
 }
 
+/// Starts a server of the group, with the disk that limits its capacity.
 fn start_slow_server(
     ServerSetup { peers, me, persister, .. }: ServerSetup,
 ) -> Vec<Box<dyn Hosted>> {

@@ -5,25 +5,19 @@
 //! must return without doing harm. The fixture checks throughout that configuration numbers never
 //! fall, and that each number has only one configuration.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use labrt::channel::{self, Receiver, TryRecvError};
-use shardkv::{Change, ConfigNum, Gid, ShardConfig};
-use tester::kv::TestClerk;
-use tester::{assert_eq, fatal, lab_test};
+use shardkv::Change;
+use tester::{assert_eq, lab_test};
 
 use crate::dataset::Dataset;
 use crate::harness::Network::{self, Reliable, Unreliable};
-use crate::harness::{Fixture, PAUSE_AFTER_CHANGE, expect_no_error, group_entry, in_background};
-use crate::witness::Controller;
+use crate::harness::{Fixture, expect_no_error, in_background};
+use crate::takeover::{
+    Partition, SETTLE_TIME, TAKEOVER_RULE, partition_controller, start_controller,
+};
 use crate::writers::Writers;
-
-const TAKEOVER_RULE: &str = "a new controller finishes the change";
-
-/// Long enough for a controller to get as far as it can, and for its requests to arrive.
-const SETTLE_TIME: Duration = Duration::from_secs(1);
 
 // ---- concurrent controllers ----
 
@@ -59,6 +53,7 @@ fn race_controllers(network: Network) {
     drop(stop_tokens);
     labrt::sleep(RACE_TIME);
 
+    // Let every controller finish the round that it has begun.
     for _ in 0..CONTROLLERS {
         stop.send(()).expect("the controllers still run");
     }
@@ -110,6 +105,7 @@ fn partition_controller_join_5c() {
         first_client.disconnect_all();
         labrt::sleep(SETTLE_TIME);
 
+        // The group comes back, so a successor can finish the join.
         fixture.group(gid).start_servers();
         let successor = start_controller(&fixture);
         assert!(
@@ -128,8 +124,7 @@ fn partition_controller_join_5c() {
 }
 
 /// A controller is cut off before its change is stored, so there is nothing to finish. Another
-/// controller makes its own change, and the first one learns that it was overtaken. (This happened
-/// under seed 274 of the test with three unreliable rounds.)
+/// controller makes its own change, and the first one learns that it was overtaken.
 #[test]
 fn a_change_that_was_not_stored_5c() {
     lab_test!(|| {
@@ -168,14 +163,6 @@ fn a_change_that_was_not_stored_5c() {
         fixture.check_dataset(&clerk, &dataset);
         fixture.finish();
     });
-}
-
-/// A new controller whose `init_controller` has returned.
-#[track_caller]
-fn start_controller(fixture: &Fixture) -> Controller {
-    let controller = fixture.make_controller();
-    assert_eq!(controller.init_controller(), Ok(()));
-    controller
 }
 
 // ---- controllers that are cut off in round after round ----
@@ -238,163 +225,4 @@ fn recover_with_writers(network: Network) {
     assert_eq!(fixture.controller.init_controller(), Ok(()));
     writers.finish();
     fixture.finish();
-}
-
-/// Whether a controller that was cut off is connected again after it has been overtaken.
-#[derive(Clone, Copy, PartialEq)]
-pub enum Partition {
-    Heals,
-    Lasts,
-}
-
-/// The change that a controller is about to make.
-#[derive(Clone, Copy)]
-struct Attempt {
-    gid: u64,
-    /// Whether the group joins or leaves.
-    is_join: bool,
-    /// The number of the configuration from which the change starts.
-    base_num: ConfigNum,
-}
-
-/// What the test and the task of the controller that it cuts off tell each other.
-#[derive(Default)]
-struct Victim {
-    last_attempt: labrt::Mutex<Option<Attempt>>,
-    is_cut_off: AtomicBool,
-}
-
-/// One round: a controller is cut off in the middle of a change, and a successor must finish that
-/// change without losing any of `dataset`.
-pub fn partition_controller(
-    fixture: &Fixture,
-    clerk: &TestClerk,
-    dataset: &Dataset,
-    partition: Partition,
-) {
-    /// Varies the step at which the controller gets stuck.
-    const MAX_JITTER_MS: u64 = 400;
-    /// The time in which the reconnected controller can send its outdated requests.
-    const COMEBACK_TIME: Duration = Duration::from_millis(100);
-
-    // The first controller joins and removes groups in the background.
-    let first = start_controller(fixture);
-    let first_client = first.client().clone();
-    let start_num = fixture.config().num();
-    let victim = Arc::new(Victim::default());
-    tester::spawn({
-        let fixture = fixture.clone();
-        let victim = Arc::clone(&victim);
-        move || change_until_cut_off(&fixture, &first, &victim)
-    });
-    labrt::sleep(SETTLE_TIME + Duration::from_millis(labrt::random_range(0..MAX_JITTER_MS)));
-
-    // Its change gets stuck while group 1 is down, and then it is cut off.
-    fixture.group(1).shutdown();
-    labrt::sleep(SETTLE_TIME);
-    victim.is_cut_off.store(true, Ordering::SeqCst);
-    first_client.disconnect_all();
-    if partition == Partition::Heals {
-        labrt::sleep(SETTLE_TIME);
-    }
-    fixture.group(1).start_servers();
-
-    // The successor finishes the change, and removes the group for the next round.
-    let successor = start_controller(fixture);
-    let config = successor.config();
-    check_has_advanced(&config, start_num);
-    let Some(attempt) = *victim.last_attempt.lock() else {
-        fatal!("the controller has not got as far as change_config_to")
-    };
-    check_attempt_is_finished(&config, attempt);
-    if config.is_member(Gid::new(attempt.gid)) {
-        fixture.try_remove_group(&successor, attempt.gid);
-    }
-
-    if partition == Partition::Heals {
-        first_client.connect_all();
-        labrt::sleep(COMEBACK_TIME);
-    }
-    fixture.check_dataset(clerk, dataset);
-    fixture.cluster().delete_client(&first_client);
-    fixture.cluster().delete_client(successor.client());
-}
-
-/// Joins and removes groups, and begins no further change once the controller has been cut off.
-fn change_until_cut_off(fixture: &Fixture, controller: &Controller, victim: &Victim) {
-    let is_cut_off = || victim.is_cut_off.load(Ordering::SeqCst);
-    loop {
-        // A new group joins.
-        let gid = fixture.new_gid();
-        fixture.start_group(gid);
-        let mut config = controller.config();
-        let base_num = config.num();
-        config.join_balance(group_entry(gid)).unwrap();
-        if is_cut_off() {
-            return;
-        }
-        *victim.last_attempt.lock() = Some(Attempt { gid, is_join: true, base_num });
-        let _ = controller.change_config_to(&config).unwrap();
-        if is_cut_off() {
-            return;
-        }
-
-        // The join is superseded if the previous round's controller began a change just before its
-        // client was removed (seed 31 of partition_recovery_unreliable_no_clerk_5c). The course's
-        // test fails in this case.
-        if !controller.is_member(gid) {
-            assert_eq!(controller.init_controller(), Ok(()));
-            continue;
-        }
-        labrt::sleep(PAUSE_AFTER_CHANGE);
-
-        // The group leaves again.
-        let mut config = controller.config();
-        let base_num = config.num();
-        if is_cut_off() || config.leave_balance(&[Gid::new(gid)]).is_err() {
-            return; // the successor removes the group
-        }
-        *victim.last_attempt.lock() = Some(Attempt { gid, is_join: false, base_num });
-        let _ = controller.change_config_to(&config).unwrap();
-        if is_cut_off() {
-            return;
-        }
-
-        if !controller.is_member(gid) {
-            fixture.cluster().exit_group(gid);
-            labrt::sleep(PAUSE_AFTER_CHANGE);
-        }
-    }
-}
-
-/// Checks that the configuration after a takeover is later than the one at the start of the round.
-fn check_has_advanced(config: &ShardConfig, start_num: ConfigNum) {
-    if config.num() <= start_num {
-        fatal!(
-            "after init_controller, query returns configuration {}, although an earlier controller \
-             was set to make changes after configuration {start_num} and was cut off; this breaks \
-             the rule \"{TAKEOVER_RULE}\"",
-            config.num()
-        );
-    }
-}
-
-/// Checks that the configuration after a takeover shows the last change of the first controller.
-fn check_attempt_is_finished(config: &ShardConfig, Attempt { gid, is_join, base_num }: Attempt) {
-    // If the controller was cut off before its change was stored, there is nothing to finish (seed
-    // 274 of partition_recovery_unreliable_no_clerk_5c, in which a group was about to leave; the
-    // course's test fails in this case).
-    let was_stored = config.num() != base_num;
-    let should_be_member = if was_stored { is_join } else { !is_join };
-
-    let is_member = config.is_member(Gid::new(gid));
-    if is_member != should_be_member {
-        fatal!(
-            "after init_controller, G{gid} owns {} in configuration {}, although the last change \
-             that an earlier controller began was its {}; this breaks the rule \"{TAKEOVER_RULE}\"",
-            if is_member { "shards" } else { "no shard" },
-            config.num(),
-            if is_join { "join" } else { "leave" }
-        );
-    }
 }

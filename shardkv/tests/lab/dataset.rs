@@ -1,5 +1,8 @@
 //! Test data for all shards. Most tests write a [`Dataset`] once, let shards move, and then check
 //! that every key still has its value and the version 1.
+//!
+//! Two further helpers show where the data is. One shuts a group down to see which Gets depend on
+//! it, and the other fills a group's log until its data is in a snapshot.
 
 use std::time::Duration;
 
@@ -98,6 +101,7 @@ impl Fixture {
             self.start_get(key.clone(), value.clone(), sender.clone());
         }
 
+        // Collect the Gets that the other groups answer.
         let mut completed = 0;
         while let Ok(FinishedGet { key, expected, result }) = finished.recv_timeout(QUIET_TIME) {
             if result != Ok(expected) {
@@ -113,7 +117,7 @@ impl Fixture {
     }
 
     /// Reads a key on a new task with a new clerk. Reports the result to `finished`, unless the Get
-    /// has timed out after a proper wait.
+    /// has timed out while it waited for the group that is down.
     fn start_get(&self, key: String, expected: String, finished: Sender<FinishedGet>) {
         let kv = self.kv.clone();
         tester::spawn(move || {
@@ -121,8 +125,9 @@ impl Fixture {
             let called_at = labrt::now();
             let result = clerk.get_until(called_at + GET_TIMEOUT, &key).map(|(value, _)| value);
 
-            let has_waited = result == Err(Error::TimedOut) && called_at.elapsed() >= QUIET_TIME;
-            if !has_waited {
+            // A clerk that gives up sooner than this is reported, and fails the check.
+            let was_blocked = result == Err(Error::TimedOut) && called_at.elapsed() >= QUIET_TIME;
+            if !was_blocked {
                 let _ = finished.send(FinishedGet { key, expected, result });
             }
             kv.delete_clerk(&clerk);

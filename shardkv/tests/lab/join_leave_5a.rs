@@ -11,7 +11,7 @@ use tester::kv::TestClerk;
 use tester::{assert_eq, fatal, lab_test};
 
 use crate::dataset::{Dataset, KEYS};
-use crate::harness::{Fixture, GROUPS, Network, group_entry_as};
+use crate::harness::{FIRST_GID, Fixture, GROUPS, Network, group_entry_as};
 use crate::proxy::Proxy;
 
 /// A second group joins. Some of the keys move to it, and the others stay.
@@ -29,7 +29,7 @@ fn join_basic_5a() {
         assert_eq!(new_config.num(), old_config.num().next());
         assert!(new_config.is_member(Gid::new(new_gid)));
 
-        for gid in [1, new_gid] {
+        for gid in [FIRST_GID, new_gid] {
             fixture.check_outage_blocks_gets(gid, &dataset);
             fixture.check_dataset(&clerk, &dataset);
         }
@@ -52,13 +52,14 @@ fn delete_basic_5a() {
         let fixture = Fixture::with_snapshots("Test (5A): delete ...", MAX_RAFT_STATE);
         let clerk = fixture.make_clerk();
         let dataset = fixture.write_sized_dataset(&clerk, KEYS, VALUE_BYTES);
-        let bytes_before = measure_fresh_snapshot(&fixture, &clerk, 1);
+        let bytes_before = measure_fresh_snapshot(&fixture, &clerk, FIRST_GID);
 
         let gid = fixture.new_gid();
         fixture.add_groups(&[gid]);
         labrt::sleep(DELETE_TIME);
 
-        let old_owner_bytes = measure_fresh_snapshot(&fixture, &clerk, 1);
+        // If each key is stored once, the two snapshots together are about as large as before.
+        let old_owner_bytes = measure_fresh_snapshot(&fixture, &clerk, FIRST_GID);
         let new_owner_bytes = measure_fresh_snapshot(&fixture, &clerk, gid);
         if old_owner_bytes + new_owner_bytes > bytes_before + TOLERANCE_BYTES {
             let config = fixture.config();
@@ -93,18 +94,18 @@ fn join_leave_basic_5a() {
         // Two groups share the data.
         let second_gid = fixture.new_gid();
         fixture.add_groups(&[second_gid]);
-        fixture.check_outage_blocks_gets(1, &dataset);
+        fixture.check_outage_blocks_gets(FIRST_GID, &dataset);
         fixture.check_dataset(&clerk, &dataset);
 
         // Once group 1 has left, no key depends on it.
-        assert_eq!(fixture.controller.leave(1), Change::Done);
-        assert!(!fixture.controller.is_member(1), "group 1 is a member after it left");
-        fixture.group(1).shutdown();
+        assert_eq!(fixture.controller.leave(FIRST_GID), Change::Done);
+        assert!(!fixture.controller.is_member(FIRST_GID), "group 1 is a member after it left");
+        fixture.group(FIRST_GID).shutdown();
         fixture.check_dataset(&clerk, &dataset);
 
         // It gets back shards that it has had before, but not all of them.
-        fixture.group(1).start_servers();
-        assert_eq!(fixture.controller.join(1), Change::Done);
+        fixture.group(FIRST_GID).start_servers();
+        assert_eq!(fixture.controller.join(FIRST_GID), Change::Done);
         fixture.check_dataset(&clerk, &dataset);
         fixture.check_outage_blocks_gets(second_gid, &dataset);
         fixture.finish();
@@ -142,7 +143,8 @@ fn check_clerk_finds_group(fixture: &Fixture, clerk: TestClerk, dataset: Dataset
     let gets = fixture.spawn(move |fixture| fixture.check_dataset(&clerk, &dataset));
     if gets.recv_timeout(TIME_LIMIT).is_err() {
         // If a single Get has taken half of the time, the report shows which servers it calls.
-        fixture.witness.report_stuck_call(TIME_LIMIT / 2, Duration::ZERO, Proxy::is_unblocked);
+        let start_of_run = Duration::ZERO;
+        fixture.witness.report_stuck_call(TIME_LIMIT / 2, start_of_run, Proxy::is_unblocked);
         fatal!(
             "the Gets have not finished {} s after group {gid} has joined\n\
              hint: if the group has returned with new servers, does the clerk still call the old \
@@ -164,6 +166,7 @@ fn many_join_leave_unreliable_5a() {
     lab_test!(|| join_and_remove_many_groups(Network::Unreliable));
 }
 
+/// Checks the data after all groups have joined, and again when only group 1 is left.
 fn join_and_remove_many_groups(network: Network) {
     let fixture = Fixture::with_network("Test (5A): many groups join/leave ...", network);
     let clerk = fixture.make_clerk();
@@ -192,7 +195,7 @@ fn shutdown_5a() {
         fixture.check_outage_blocks_gets(new_gids[0], &dataset);
         fixture.check_dataset(&clerk, &dataset);
 
-        let all_gids = [1, new_gids[0], new_gids[1]];
+        let all_gids = [FIRST_GID, new_gids[0], new_gids[1]];
         for gid in all_gids {
             fixture.group(gid).shutdown();
         }

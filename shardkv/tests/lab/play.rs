@@ -46,17 +46,28 @@ fn run_schedule() {
 
     // Every schedule starts with the same number of tasks, so that editing the schedule does not
     // change the run before the edit.
-    let tasks = [write_regularly, start_placed_operations, join_and_leave].map(|activity| {
-        let fixture = fixture.clone();
-        let schedule = schedule.clone();
-        tester::spawn(move || activity(&fixture, &schedule))
-    });
+    let tasks = [
+        spawn_activity(&fixture, &schedule, write_regularly),
+        spawn_activity(&fixture, &schedule, start_placed_operations),
+        spawn_activity(&fixture, &schedule, join_and_leave),
+    ];
 
     nemesis.finish();
     for task in tasks {
         KvHarness::join(task);
     }
     fixture.finish();
+}
+
+/// Runs `activity` on a task of its own.
+fn spawn_activity(
+    fixture: &Fixture,
+    schedule: &Schedule,
+    activity: fn(&Fixture, &Schedule),
+) -> labrt::JoinHandle<()> {
+    let fixture = fixture.clone();
+    let schedule = schedule.clone();
+    tester::spawn(move || activity(&fixture, &schedule))
 }
 
 /// Starts to inject the faults of the schedule.
@@ -98,8 +109,9 @@ fn write_regularly(fixture: &Fixture, schedule: &Schedule) {
     }
 }
 
-/// Starts the operations that the user has added to the schedule. Each has a client that reaches
-/// only the store and one server of group 1, so the operation may never return.
+/// Starts the reads and writes that the user has placed at certain times of the schedule. Each has
+/// a client that reaches only the store and one server of group 1, so the operation may never
+/// return.
 fn start_placed_operations(fixture: &Fixture, schedule: &Schedule) {
     let start = labrt::now();
     let mut operations = schedule.placed.clone();

@@ -35,6 +35,7 @@ fn progress_shutdown_5a() {
             fixture.group(gid).shutdown();
         }
 
+        // The time limit is fair only if the running groups have their usual share of the keys.
         let config = fixture.config();
         check_is_balanced(&config);
         let served = dataset.in_shards(|shard| running_gids.contains(&config.gid_of(shard).get()));
@@ -74,8 +75,9 @@ fn progress_join_5a() {
         let clerk = fixture.make_clerk();
         let dataset = fixture.write_dataset(&clerk);
         fixture.add_groups(&fixture.new_gids(ADDED_GROUPS));
-        let staying = data_beside_moving_shards(&fixture, &dataset, JOINING_GID);
+        let staying = staying_data_of_involved_groups(&fixture, &dataset, JOINING_GID);
 
+        // One task makes the changes, while another counts how many Gets succeed.
         let should_stop = Arc::new(AtomicBool::new(false));
         let changes = fixture.spawn({
             let should_stop = Arc::clone(&should_stop);
@@ -99,19 +101,21 @@ fn progress_join_5a() {
     });
 }
 
-/// The data that stays in place when group `gid` joins and leaves, but whose owner exchanges other
-/// shards with that group. A group that stops serving altogether during a move would block it.
-fn data_beside_moving_shards(fixture: &Fixture, dataset: &Dataset, gid: u64) -> Dataset {
+/// Selects the keys that a careless solution would block while group `gid` joins and leaves. Their
+/// shards stay in place, but belong to groups that exchange other shards with `gid`.
+fn staying_data_of_involved_groups(fixture: &Fixture, dataset: &Dataset, gid: u64) -> Dataset {
     let after_join = fixture.controller.config_after_join(gid);
     let mut after_leave = after_join.clone();
     after_leave.leave_balance(&[Gid::new(gid)]).unwrap();
 
-    let moves = |shard| after_join.gid_of(shard) != after_leave.gid_of(shard);
+    let is_moving = |shard| after_join.gid_of(shard) != after_leave.gid_of(shard);
     let involved_groups: Vec<Gid> = ShardId::all()
-        .filter(|&shard| moves(shard))
+        .filter(|&shard| is_moving(shard))
         .map(|shard| after_leave.gid_of(shard))
         .collect();
-    dataset.in_shards(|shard| !moves(shard) && involved_groups.contains(&after_leave.gid_of(shard)))
+    dataset.in_shards(|shard| {
+        !is_moving(shard) && involved_groups.contains(&after_leave.gid_of(shard))
+    })
 }
 
 /// Adds and removes the group, each time with new servers, until `should_stop` is set.

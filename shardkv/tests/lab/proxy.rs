@@ -10,17 +10,19 @@
 //! A proxy uses an ordinary lock, which the simulator cannot see. So the lock must never be held
 //! while a request is sent or a reply is delivered or dropped, because these may switch tasks.
 
+mod recent;
+
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
-use kvapi::{Error, Get, GetReply, Put, PutReply};
-use labrpc::{Answer, ClientEnd, Method, Request, Transport};
+use labrpc::{Answer, ClientEnd, Request, Transport};
 use labrt::events::{self, Fault};
 use parking_lot::Mutex;
 use shardkv::Connect;
 use tester::{Client, ServerName, run_time};
+
+pub use recent::{RecentCalls, Reply, SentRequest};
 
 /// The server on which controllers store the configuration.
 pub const STORE_SERVER: ServerName = ServerName::new(0, 0);
@@ -31,9 +33,6 @@ const UNKNOWN_SERVER: ServerName = ServerName::new(u64::MAX, 0);
 /// A closed gate holds at most this many calls, and drops older ones. The bound is needed because a
 /// caller whose calls time out sends new calls for as long as the gate is closed.
 const MAX_HELD_CALLS: usize = 64;
-
-/// Errors are short, so longer replies than this are not decoded to look for one.
-const MAX_ERROR_REPLY_BYTES: usize = 64;
 
 /// How a report describes a caller whose gate is closed.
 const STOPPED: &str = "stopped by the test";
@@ -66,63 +65,23 @@ impl fmt::Display for Call {
     }
 }
 
-/// The latest traffic through a proxy. All times are those of [`run_time`].
-#[derive(Clone, Copy, Default)]
-pub struct RecentCalls {
-    /// The last request to a server of a group.
-    pub request: Option<SentRequest>,
-    /// The last reply from a server of a group, not counting `WrongLeader`.
-    pub reply: Option<Reply>,
-    /// The time of the last reply from the store.
-    pub store_replied_at: Option<Duration>,
-}
-
-/// A request that has passed the gate.
-#[derive(Clone, Copy)]
-pub struct SentRequest {
-    pub server: ServerName,
-    pub method: &'static str,
-    pub sent_at: Duration,
-}
-
-/// A reply that has come back through the network.
-#[derive(Clone, Copy)]
-pub struct Reply {
-    pub server: ServerName,
-    pub received_at: Duration,
-    /// The error in the reply, if any. A proxy can decode only replies to the Get and Put of
-    /// `kvapi`.
-    pub error: Option<Error>,
-}
-
-impl RecentCalls {
-    /// The server of a group that was called last.
-    pub fn last_server(&self) -> Option<ServerName> {
-        self.request.map(|request| request.server)
-    }
-
-    fn record_reply(&mut self, server: ServerName, method: &str, reply: &[u8]) {
-        if server == STORE_SERVER {
-            self.store_replied_at = Some(run_time());
-            return;
-        }
-        let error = decode_error(method, reply);
-        if error != Some(Error::WrongLeader) {
-            self.reply = Some(Reply { server, received_at: run_time(), error });
-        }
-    }
-}
-
 /// A call on its way through the proxy. Dropping it tells the caller that the call was lost.
 struct PendingCall {
     call: Call,
     answer: Answer,
 }
 
+/// The state that the clones of a proxy share.
 #[derive(Default)]
 struct State {
+    gate: Gate,
+    routing: Routing,
     recent: RecentCalls,
+}
 
+/// Decides which calls are held back, and keeps them.
+#[derive(Default)]
+struct Gate {
     /// Calls to these servers are counted.
     counted_servers: Vec<ServerName>,
     /// The counted calls so far. The last one may be held.
@@ -132,14 +91,39 @@ struct State {
     is_closed: bool,
     /// The calls that wait at the closed gate, the oldest first.
     held: VecDeque<PendingCall>,
+}
 
+impl Gate {
+    /// Counts a call that arrives at the open gate. Returns whether this call has closed it.
+    fn count(&mut self, call: &Call) -> bool {
+        if self.is_closed || !self.counted_servers.contains(&call.server) {
+            return false;
+        }
+        self.is_closed = self.close_after == Some(self.counted_calls.len());
+        self.counted_calls.push(call.clone());
+        self.is_closed
+    }
+
+    /// Holds a call back. Returns the oldest one if that had to make room.
+    fn hold(&mut self, pending: PendingCall) -> Option<PendingCall> {
+        let is_full = self.held.len() == MAX_HELD_CALLS;
+        let evicted = if is_full { self.held.pop_front() } else { None };
+        self.held.push_back(pending);
+        evicted
+    }
+}
+
+/// Sends calls to other servers than their caller has chosen. A *redirection* stays within the
+/// addressed group, whereas a *diversion* leads to another group.
+#[derive(Default)]
+struct Routing {
     /// Each of these servers receives all calls to its group.
     redirected_to: Vec<ServerName>,
     /// This server receives the calls to all groups.
     diverted_to: Option<ServerName>,
 }
 
-impl State {
+impl Routing {
     /// The server that really receives a call that is addressed to `server`.
     fn destination(&self, server: ServerName) -> ServerName {
         if let Some(target) = self.diverted_to
@@ -204,27 +188,37 @@ impl Proxy {
         self.restart_count(servers, Some(calls));
     }
 
+    /// Closes the gate at the very next call to one of these servers.
+    pub fn close_at_next_call_to(&self, servers: Vec<ServerName>) {
+        self.close_after(0, servers);
+    }
+
+    /// Forgets the counted calls, counts no further ones, and cancels a planned closing.
+    pub fn stop_counting(&self) {
+        self.restart_count(Vec::new(), None);
+    }
+
     fn restart_count(&self, servers: Vec<ServerName>, close_after: Option<usize>) {
-        let mut state = self.state.lock();
-        state.counted_servers = servers;
-        state.counted_calls.clear();
-        state.close_after = close_after;
+        let gate = &mut self.state.lock().gate;
+        gate.counted_servers = servers;
+        gate.counted_calls.clear();
+        gate.close_after = close_after;
     }
 
     /// The calls that were counted, including the one that closed the gate.
     pub fn counted_calls(&self) -> Vec<Call> {
-        self.state.lock().counted_calls.clone()
+        self.state.lock().gate.counted_calls.clone()
     }
 
     // ---- the gate ----
 
     pub fn is_closed(&self) -> bool {
-        self.state.lock().is_closed
+        self.state.lock().gate.is_closed
     }
 
     /// Holds all calls from now on.
     pub fn close(&self) {
-        self.state.lock().is_closed = true;
+        self.state.lock().gate.is_closed = true;
         self.show_condition(Some(STOPPED));
     }
 
@@ -243,7 +237,7 @@ impl Proxy {
     /// Sends the held calls, and drops their replies. The gate stays closed, so it holds the
     /// caller's next attempt.
     pub fn send_and_lose_replies(&self) {
-        let held = self.take_held_calls(&mut self.state.lock());
+        let held = self.release_held_calls(&mut self.state.lock().gate);
         self.show_condition(Some("its reply is lost, and its next calls are held back"));
 
         for PendingCall { call, answer } in held {
@@ -259,19 +253,20 @@ impl Proxy {
 
     /// Opens the gate, and returns the calls that it held.
     fn open_gate(&self) -> VecDeque<PendingCall> {
-        let mut state = self.state.lock();
-        state.is_closed = false;
-        self.take_held_calls(&mut state)
+        let gate = &mut self.state.lock().gate;
+        gate.is_closed = false;
+        self.release_held_calls(gate)
     }
 
     /// Empties the gate, cancels a planned closing, and shows the gate's state in the report.
-    fn take_held_calls(&self, state: &mut State) -> VecDeque<PendingCall> {
-        self.show_condition(state.is_closed.then_some(STOPPED));
-        state.close_after = None;
-        std::mem::take(&mut state.held)
+    fn release_held_calls(&self, gate: &mut Gate) -> VecDeque<PendingCall> {
+        self.show_condition(gate.is_closed.then_some(STOPPED));
+        gate.close_after = None;
+        std::mem::take(&mut gate.held)
     }
 
-    /// Shows among the faults of a report what the gate does to its caller. `None` ends the fault.
+    /// Tells failure reports what the gate is doing to its caller. They list this among the
+    /// injected faults, until a call with `None` ends it.
     fn show_condition(&self, condition: Option<&str>) {
         events::emit(|| Fault::Condition {
             name: "gate".to_owned(),
@@ -280,12 +275,12 @@ impl Proxy {
         });
     }
 
-    // ---- the way of a call ----
+    // ---- routing and forwarding ----
 
     /// From now on, each of these servers receives all calls that are meant for its group, so that
     /// a test can decide which server the caller reaches first.
     pub fn redirect_to(&self, servers: Vec<ServerName>) {
-        self.state.lock().redirected_to = servers;
+        self.state.lock().routing.redirected_to = servers;
     }
 
     /// Undoes [`Proxy::redirect_to`].
@@ -296,37 +291,32 @@ impl Proxy {
     /// From now on, this server receives all calls that are not meant for the store, whichever
     /// group they are meant for.
     pub fn divert_all_groups_to(&self, server: ServerName) {
-        self.state.lock().diverted_to = Some(server);
+        self.state.lock().routing.diverted_to = Some(server);
     }
 
     /// Counts a new call, and then holds it or forwards it.
     fn on_call(&self, pending: PendingCall) {
         let mut state = self.state.lock();
-        if !state.is_closed && state.counted_servers.contains(&pending.call.server) {
-            if state.close_after == Some(state.counted_calls.len()) {
-                state.is_closed = true;
-                self.show_condition(Some(STOPPED));
-            }
-            state.counted_calls.push(pending.call.clone());
+        let has_just_closed = state.gate.count(&pending.call);
+        if has_just_closed {
+            self.show_condition(Some(STOPPED));
         }
 
-        if !state.is_closed {
+        // Both dropping a call and sending one may switch tasks, so release the lock first.
+        if state.gate.is_closed {
+            let evicted = state.gate.hold(pending);
             drop(state);
-            return self.forward(pending);
+            drop(evicted);
+        } else {
+            drop(state);
+            self.forward(pending);
         }
-
-        let is_full = state.held.len() == MAX_HELD_CALLS;
-        let evicted = if is_full { state.held.pop_front() } else { None };
-        state.held.push_back(pending);
-        // Dropping a call wakes its caller, so the lock must be released first.
-        drop(state);
-        drop(evicted);
     }
 
     /// Sends a call that has passed the gate, and records it and its reply.
     fn forward(&self, PendingCall { call, answer }: PendingCall) {
         let method = call.request.method;
-        let server = self.state.lock().destination(call.server);
+        let server = self.state.lock().routing.destination(call.server);
         if server != STORE_SERVER {
             let request = SentRequest { server, method, sent_at: run_time() };
             self.state.lock().recent.request = Some(request);
@@ -358,16 +348,4 @@ impl Transport for ProxyEnd {
 /// The name that the client with this number has in traces and reports.
 pub fn client_node(client: u64) -> String {
     format!("client-{client}")
-}
-
-/// The error in a reply to the Get or Put of `kvapi`. `None` for a success, and for any other RPC.
-fn decode_error(method: &str, reply: &[u8]) -> Option<Error> {
-    if reply.len() > MAX_ERROR_REPLY_BYTES {
-        return None;
-    }
-    match method {
-        Get::METHOD => labgob::decode::<GetReply>(reply).ok()?.outcome.err(),
-        Put::METHOD => labgob::decode::<PutReply>(reply).ok()?.outcome.err(),
-        _ => None,
-    }
 }

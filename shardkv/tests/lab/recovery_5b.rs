@@ -5,18 +5,19 @@
 
 use std::time::Duration;
 
+use labrt::oneshot;
 use tester::{assert_eq, lab_test};
 
-use crate::controllers_5c::{Partition, partition_controller};
-use crate::harness::Fixture;
+use crate::harness::{FIRST_GID, Fixture};
+use crate::takeover::{Partition, partition_controller};
+
+/// The time that a change may take once its groups are up, including their elections. A change that
+/// has not returned after this time is therefore waiting.
+const CHANGE_TIME: Duration = Duration::from_secs(2);
 
 /// A change waits for a group that is down, and continues when the group is back.
 #[test]
 fn join_leave_5b() {
-    /// The time that a change may take once its groups are up, including their elections. A change
-    /// that has not returned after this time is therefore waiting.
-    const CHANGE_TIME: Duration = Duration::from_secs(2);
-
     lab_test!(|| {
         let fixture = Fixture::new("Test (5B): Join/leave while a shardgrp is down...");
         let clerk = fixture.make_clerk();
@@ -24,40 +25,47 @@ fn join_leave_5b() {
         let first_num = fixture.config().num();
 
         // A join waits for the old owner of its shards.
-        fixture.group(1).shutdown();
+        fixture.group(FIRST_GID).shutdown();
         let gid = fixture.new_gid();
         let join = fixture.spawn(move |fixture| fixture.try_add_group(&fixture.controller, gid));
-        assert_eq!(
-            join.recv_timeout(CHANGE_TIME).ok(),
-            None,
-            "a join has returned while the old owner of its shards is down"
-        );
+        assert_still_waits(&join, "a join has returned while the old owner of its shards is down");
 
-        fixture.group(1).start_servers();
-        let Ok(has_joined) = join.recv_timeout(CHANGE_TIME) else {
-            panic!("the join has not ended within {} s", CHANGE_TIME.as_secs());
-        };
+        fixture.group(FIRST_GID).start_servers();
+        let has_joined = wait_for_change(&join, "join");
         assert!(has_joined, "the join has ended, but G{gid} owns no shard");
         assert_eq!(fixture.config().num(), first_num.next());
 
         // A leave waits for the new owner.
         fixture.group(gid).shutdown();
-        let leave = fixture.spawn(|fixture| fixture.try_remove_group(&fixture.controller, 1));
-        assert_eq!(
-            leave.recv_timeout(CHANGE_TIME).ok(),
-            None,
-            "a leave has returned while the new owner of its shards is down"
+        let leave =
+            fixture.spawn(|fixture| fixture.try_remove_group(&fixture.controller, FIRST_GID));
+        assert_still_waits(
+            &leave,
+            "a leave has returned while the new owner of its shards is down",
         );
 
         fixture.group(gid).start_servers();
-        let Ok(has_left) = leave.recv_timeout(CHANGE_TIME) else {
-            panic!("the leave has not ended within {} s", CHANGE_TIME.as_secs());
-        };
+        let has_left = wait_for_change(&leave, "leave");
         assert!(has_left, "the leave has ended, but G1 still owns shards");
 
         fixture.check_dataset(&clerk, &dataset);
         fixture.finish();
     });
+}
+
+/// Fails with `message` if a change in the background returns within [`CHANGE_TIME`].
+#[track_caller]
+fn assert_still_waits(change: &oneshot::Receiver<bool>, message: &str) {
+    assert_eq!(change.recv_timeout(CHANGE_TIME).ok(), None, "{message}");
+}
+
+/// Waits for a change whose groups are up, and returns whether it was made.
+#[track_caller]
+fn wait_for_change(change: &oneshot::Receiver<bool>, name: &str) -> bool {
+    let Ok(was_made) = change.recv_timeout(CHANGE_TIME) else {
+        panic!("the {name} has not ended within {} s", CHANGE_TIME.as_secs());
+    };
+    was_made
 }
 
 /// A new controller finishes the change of a controller that never returns. To everybody else, a

@@ -14,7 +14,7 @@ use tester::lab_test;
 use super::move_fixture::{Edit, GIDS, MoveFixture, long_test, random_gid};
 
 const MAX_CLERKS: usize = 5;
-/// The guide gives a former owner a second to delete its shards.
+/// The lab's guide gives a former owner a second to delete its shards.
 const DELETE_TIME: Duration = Duration::from_millis(1200);
 /// For how long the network may disturb a change. The time limit of the change begins afterwards.
 const FAULT_TIME: Duration = Duration::from_secs(2);
@@ -39,11 +39,7 @@ fn any_workload_5a() {
 
         let mut members = GIDS.to_vec();
         for round in 0..rounds {
-            // A random edit lists every group. Keep those whose membership really changes.
-            let mut edit = fixture.random_edit();
-            let new_members = edit.joins.clone();
-            edit.joins.retain(|gid| !members.contains(gid));
-            edit.leaves.retain(|gid| members.contains(gid));
+            let Round { edit, new_members } = draw_round(&fixture, &members);
             apply_edit(&fixture, &members, &edit);
 
             if round == round_with_long_outage {
@@ -62,6 +58,23 @@ fn any_workload_5a() {
         fixture.check_data();
         fixture.finish();
     });
+}
+
+/// The change that one round makes.
+struct Round {
+    edit: Edit,
+    /// The groups that are in the configuration afterwards.
+    new_members: Vec<u64>,
+}
+
+/// Draws a change of the configuration whose groups are `members`.
+fn draw_round(fixture: &MoveFixture, members: &[u64]) -> Round {
+    // A random edit lists every group as joining or leaving. Keep those that really do so.
+    let mut edit = fixture.random_edit();
+    let new_members = edit.joins.clone();
+    edit.joins.retain(|gid| !members.contains(gid));
+    edit.leaves.retain(|gid| members.contains(gid));
+    Round { edit, new_members }
 }
 
 /// Restarts the groups that rejoin, and makes the change once they and all `members` have leaders.
@@ -124,6 +137,22 @@ fn cause_long_outage(fixture: &MoveFixture, gids: &[u64]) {
     }
 }
 
+enum ShortOutage {
+    GroupIsDown,
+    LeaderIsDown,
+    LeaderIsCutOff,
+}
+
+impl ShortOutage {
+    fn random() -> ShortOutage {
+        match labrt::random_range(0..3) {
+            0 => ShortOutage::GroupIsDown,
+            1 => ShortOutage::LeaderIsDown,
+            _ => ShortOutage::LeaderIsCutOff,
+        }
+    }
+}
+
 /// Briefly shuts down the group, shuts down its leader, or cuts its leader off.
 fn cause_short_outage(fixture: &MoveFixture, gid: u64) {
     /// Some outages end before the group has elected a new leader, and some after that.
@@ -132,18 +161,18 @@ fn cause_short_outage(fixture: &MoveFixture, gid: u64) {
     let group = fixture.group(gid);
     let leader = fixture.wait_for_leader(gid).index;
     let wait = || labrt::sleep(Duration::from_millis(labrt::random_range(0..MAX_OUTAGE_MS)));
-    match labrt::random_range(0..3) {
-        0 => {
+    match ShortOutage::random() {
+        ShortOutage::GroupIsDown => {
             group.shutdown();
             wait();
             group.start_servers();
         }
-        1 => {
+        ShortOutage::LeaderIsDown => {
             group.shutdown_server(leader);
             wait();
             group.start_server(leader);
         }
-        _ => {
+        ShortOutage::LeaderIsCutOff => {
             group.disconnect_all(leader);
             wait();
         }

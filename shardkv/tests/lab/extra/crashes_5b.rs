@@ -1,9 +1,14 @@
 //! Part 5B: a controller or a group fails at each step of a change.
 //!
-//! A *stop* is the index of one of a controller's RPCs, which the controller's proxy holds back. If
-//! the test never opens the proxy again, the controller has in effect crashed there. A successor
-//! then *takes over* with `init_controller`. *Stragglers* are clerks that still call the former
-//! owner after the move, and must not be served by it.
+//! Each test first makes an undisturbed change to list the controller's RPCs, and then repeats the
+//! change with a failure at each of them. The fixture compares every answer of a clerk with the
+//! earlier ones, so reading the data is enough to check it. The tests use these terms:
+//!
+//! - A *stop* is the index of the RPC that the controller's proxy holds back. If the test never
+//!   opens the proxy again, the controller has in effect crashed there.
+//! - A successor *takes over* by calling `init_controller`.
+//! - *Stragglers* are clerks that still call the former owner after the move, and must not be
+//!   served by it.
 
 use std::time::Duration;
 
@@ -13,8 +18,11 @@ use tester::lab_test;
 use super::move_fixture::{
     EMPTY_SHARD, Edit, MoveFixture, Owner, REQUEST_TIME, any_call, long_test, main_key,
 };
+use crate::harness::FIRST_GID;
 use crate::proxy::Call;
 use crate::witness::Controller;
+
+// ---- a controller crashes ----
 
 /// The controller crashes before each of its calls in turn, in three kinds of changes. The
 /// successor of each round is the controller that crashes in the next one.
@@ -55,7 +63,8 @@ fn crash_in_swap(
     let first_crash = format!("a controller crashed {}", crashed.describe_stop());
     fixture.describe(&first_crash);
 
-    if labrt::random_bool(0.5) {
+    let successor_crashes_too = labrt::random_bool(0.5);
+    if successor_crashes_too {
         let second = fixture.make_controller();
         let second_stop = all_stops[labrt::random_range(0..all_stops.len())];
         second.proxy.close_after(second_stop, fixture.leaders_and_store());
@@ -99,6 +108,8 @@ fn crash_in_move_of_empty_shard(
     successor
 }
 
+// ---- a group goes down ----
+
 /// The group that the controller calls goes down. The change must wait, and then complete. So must
 /// `init_controller`, if the old or the new owner is down when it takes over.
 #[test]
@@ -128,6 +139,26 @@ enum Outage {
     ShortAfterCall,
 }
 
+impl Outage {
+    fn downtime(self) -> Duration {
+        match self {
+            Outage::LongBeforeCall => long_downtime(),
+            Outage::ShortAfterCall => REQUEST_TIME,
+        }
+    }
+
+    /// What the test does to group `gid`, for the report of a failure.
+    fn describe(self, gid: u64) -> String {
+        let shutdown = format!("shuts G{gid} down for {:?}", self.downtime());
+        match self {
+            Outage::LongBeforeCall => format!("the test {shutdown}"),
+            Outage::ShortAfterCall => {
+                format!("the test lets that call pass, drops any reply, and {shutdown}")
+            }
+        }
+    }
+}
+
 /// The length of a long outage. It is shortened on threads, where it takes real time.
 fn long_downtime() -> Duration {
     Duration::from_secs(if labrt::is_simulated() { 12 } else { 1 })
@@ -140,22 +171,16 @@ fn shut_down_called_group(fixture: &MoveFixture, stop: usize, outage: Outage) {
 
     // This move may make other calls than the one in which the stops were found. Then use group 1.
     let held_call = change.proxy.counted_calls().pop().filter(Call::is_to_group);
-    let gid = held_call.map_or(1, |call| call.server.group);
-    let (downtime, action) = match outage {
-        Outage::LongBeforeCall => (long_downtime(), "shuts"),
-        Outage::ShortAfterCall => (REQUEST_TIME, "lets that call pass, drops any reply, and shuts"),
-    };
-    fixture.describe(format!(
-        "the controller was stopped {}; the test {action} G{gid} down for {downtime:?}",
-        change.describe_stop()
-    ));
+    let gid = held_call.map_or(FIRST_GID, |call| call.server.group);
+    let place = change.describe_stop();
+    fixture.describe(format!("the controller was stopped {place}; {}", outage.describe(gid)));
 
     if outage == Outage::ShortAfterCall {
         change.execute_and_lose_reply();
     }
     fixture.group(gid).shutdown();
     change.proxy.open();
-    labrt::sleep(downtime);
+    labrt::sleep(outage.downtime());
     fixture.group(gid).start_servers();
 
     fixture.expect_done(change);
@@ -205,6 +230,7 @@ fn check_change_is_finished(fixture: &MoveFixture, requested: &ShardConfig, call
         fixture.witness.fail("a change is recorded before it begins", observed);
     }
 
+    // The successor could have finished the change. No data is lost, so this is no safety rule.
     let observed = format!(
         "init_controller has returned, and query returns configuration {}, not the requested \
          configuration {}",

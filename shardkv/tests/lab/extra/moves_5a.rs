@@ -8,6 +8,8 @@
 //! - An *informed* clerk has cached the present owner, so it asks that group first after a move.
 //! - *Stragglers* are an informed clerk and a held Put, which reach the former owner after a move.
 
+mod cut_off;
+
 use std::time::Duration;
 
 use labrpc::LinkFaults;
@@ -15,16 +17,17 @@ use shardkv::Change;
 use tester::{Group, lab_test};
 
 use super::move_fixture::{
-    BOTH_OWNERS, MOVING_SHARD, MoveFixture, Owner, REQUEST_TIME, Running, Stragglers, any_call,
-    connect_only_to, long_test, main_key,
+    BOTH_OWNERS, MOVING_SHARD, MoveFixture, Owner, Running, Stragglers, any_call, long_test,
 };
 use super::old_requests::OldRequests;
-use crate::dataset::FOLLOWER_LAG;
 use crate::harness::SERVERS;
-use crate::proxy::{Call, STORE_SERVER};
+use crate::proxy::Call;
+use cut_off::{move_past_stale_follower, move_without_the_leader, replace_leader_during_move};
 
 /// After this many moves, each group has been both the old and the new owner.
 const THERE_AND_BACK: usize = 2;
+
+// ---- writes that race with a move ----
 
 /// Two groups swap two shards. At each point where the controller is stopped, the other shards of
 /// both groups are served, and clerks use the moving shard. Then two Puts reach the old group, just
@@ -94,6 +97,22 @@ fn write_around_call(fixture: &MoveFixture, stop: usize, arrival: Arrival) {
     fixture.check_data_and_stragglers(Stragglers { reader: late_reader, put: late_put });
 }
 
+/// Sets the time that a message takes between the servers of a group.
+fn set_latency(group: &Group, latency: Duration) {
+    for from in 0..SERVERS {
+        set_links_from(group, from, &LinkFaults { latency, ..LinkFaults::default() });
+    }
+}
+
+/// Applies `faults` to all RPCs that the server `from` sends within its group.
+fn set_links_from(group: &Group, from: usize, faults: &LinkFaults) {
+    for to in 0..SERVERS {
+        group.set_link(from, to, faults.clone());
+    }
+}
+
+// ---- servers that are cut off ----
+
 /// At each stop, the old or the new owner elects another leader, and clerks then use the moving
 /// shard. Catches: a step that changes only the leader's state, because it bypasses the log.
 #[test]
@@ -108,31 +127,37 @@ fn a_leader_changes_at_each_step_of_a_move_5a() {
     });
 }
 
-fn replace_leader_during_move(fixture: &MoveFixture, stop: usize, owner: Owner) {
-    /// Two servers have usually elected a leader after this time.
-    const ELECTION_TIME: Duration = Duration::from_millis(1500);
-
-    let gid = fixture.gid_in_next_move(owner);
-    let writer = fixture.make_informed_clerk();
-    let reader = fixture.make_informed_clerk();
-    let change = fixture.stop_move_at(stop);
-
-    // The leader is cut off until the others have replaced it, and comes back as a follower.
-    let group = fixture.group(gid);
-    let leader = fixture.wait_for_leader(gid).index;
-    group.disconnect_all(leader);
-    labrt::sleep(ELECTION_TIME);
-    group.connect_one(leader);
-    labrt::sleep(REQUEST_TIME);
-    let place = change.describe_stop();
-    fixture.describe(format!("G{gid}'s leader was cut off with the controller stopped {place}"));
-
-    let operations = fixture.use_moving_shard(&writer, &reader);
-    change.proxy.open();
-    fixture.expect_done(change);
-    operations.finish(fixture);
-    fixture.check_data();
+/// The leader of the old group sends a Put to its followers, and is cut off before it learns that
+/// the Put is committed. The rest of the group hands the shard over. The cut-off leader is still
+/// reachable by clerks. It must not return a stale value, and its `WrongLeader` does not mean that
+/// the Put had no effect.
+#[test]
+fn a_leader_misses_a_move_5a() {
+    lab_test!(long_test(), || {
+        let fixture = MoveFixture::new("Test (5A): a leader misses a move ...");
+        for _ in 0..THERE_AND_BACK {
+            move_without_the_leader(&fixture);
+        }
+        fixture.finish();
+    });
 }
+
+/// A follower is cut off in the middle of a move, and stays there while the shard is written and
+/// moves back. The next move asks that follower first. Catches: a server that answers a step of a
+/// move from its own copy, without going through the log.
+#[test]
+fn a_follower_stays_in_an_old_move_5a() {
+    lab_test!(long_test(), || {
+        let fixture = MoveFixture::new("Test (5A): a follower stays in an old move ...");
+        let clerk = fixture.make_clerk();
+        for stop in fixture.find_stops_at_groups() {
+            move_past_stale_follower(&fixture, &clerk, stop);
+        }
+        fixture.finish();
+    });
+}
+
+// ---- lost replies ----
 
 /// The old group executes a Put, and the reply is lost. The clerk's next attempt arrives after the
 /// move. The new group rejects that attempt because its version is out of date. The first attempt
@@ -203,57 +228,7 @@ fn lose_replies(fixture: &MoveFixture, change: &Running<Change>, count: usize) {
     change.proxy.end_redirection();
 }
 
-/// The leader of the old group sends a Put to its followers, and is cut off before it learns that
-/// the Put is committed. The rest of the group hands the shard over. The cut-off leader is still
-/// reachable by clerks. It must not return a stale value, and its `WrongLeader` does not mean that
-/// the Put had no effect.
-#[test]
-fn a_leader_misses_a_move_5a() {
-    lab_test!(long_test(), || {
-        let fixture = MoveFixture::new("Test (5A): a leader misses a move ...");
-        for _ in 0..THERE_AND_BACK {
-            move_without_the_leader(&fixture);
-        }
-        fixture.finish();
-    });
-}
-
-fn move_without_the_leader(fixture: &MoveFixture) {
-    /// The time in which a leader sends an entry to its followers, at the latest with a heartbeat.
-    const REPLICATION_TIME: Duration = Duration::from_millis(150);
-
-    let Stragglers { reader, put } = fixture.prepare_stragglers();
-    let config = fixture.config_after_move();
-    let leader = fixture.wait_for_leader(fixture.owner_of(MOVING_SHARD));
-    let group = fixture.group(leader.group);
-
-    // The followers store the Put, but the leader never hears of that.
-    let lost_replies = LinkFaults { cut_replies: true, ..LinkFaults::default() };
-    set_links_from(&group, leader.index, &lost_replies);
-    put.proxy.open();
-    labrt::sleep(REPLICATION_TIME);
-    group.disconnect_all(leader.index);
-    set_links_from(&group, leader.index, &LinkFaults::default());
-
-    // The shard moves, and is written in its new group. A call to the old leader may never return,
-    // so keep the controller and the writer away from it.
-    let other_servers = fixture.servers_except(&[leader]);
-    let writer = fixture.make_clerk();
-    connect_only_to(fixture.mover.client(), &other_servers);
-    connect_only_to(writer.client(), &other_servers);
-    fixture.describe(format!("{leader} was cut off from its group as the leader, before the move"));
-    fixture.expect_done(fixture.start_change(&fixture.mover, &config));
-    fixture.write(&writer, &main_key(MOVING_SHARD));
-
-    // The reader asks the old leader, which then returns to its group and ends both requests.
-    let read = fixture.start_read(&reader, &main_key(MOVING_SHARD));
-    read.run_for(REQUEST_TIME);
-    group.connect_one(leader.index);
-    fixture.mover.client().connect_all();
-    fixture.wait_for(read);
-    fixture.wait_for(put);
-    fixture.check_data();
-}
+// ---- late requests ----
 
 /// A shard moves back and forth. After each move, one request of the last three moves arrives
 /// again, and must change nothing.
@@ -308,67 +283,4 @@ fn requests_arrive_during_a_later_move_5a() {
         }
         fixture.finish();
     });
-}
-
-/// A follower is cut off in the middle of a move, and stays there while the shard is written and
-/// moves back. The next move asks that follower first. Catches: a server that answers a step of a
-/// move from its own copy, without going through the log.
-#[test]
-fn a_follower_stays_in_an_old_move_5a() {
-    /// Long enough for the controller to try every server of the group.
-    const SEARCH_TIME: Duration = Duration::from_secs(3);
-
-    lab_test!(long_test(), || {
-        let fixture = MoveFixture::new("Test (5A): a follower stays in an old move ...");
-        let clerk = fixture.make_clerk();
-        let start_move = || fixture.start_change(&fixture.mover, &fixture.config_after_move());
-
-        for stop in fixture.find_stops_at_groups() {
-            // A follower of the old owner executes the steps up to the stop, and no more.
-            let gid = fixture.owner_of(MOVING_SHARD);
-            let group = fixture.group(gid);
-            let first_move = fixture.stop_move_at(stop);
-            labrt::sleep(FOLLOWER_LAG);
-            let follower = fixture.find_follower(gid);
-            group.disconnect_all(follower.index);
-            fixture.describe(format!(
-                "G{gid}.S{} was cut off with the controller stopped {}; two moves later, the test \
-                 lets the controller reach only this server and the store for up to {} s",
-                follower.index,
-                first_move.describe_stop(),
-                SEARCH_TIME.as_secs()
-            ));
-
-            // The shard leaves, is written, and comes back, so the follower's copy is stale.
-            first_move.proxy.open();
-            fixture.expect_done(first_move);
-            fixture.write(&clerk, &main_key(MOVING_SHARD));
-            fixture.expect_done(start_move());
-
-            // The third move goes in the direction of the first, and finds only that follower.
-            connect_only_to(fixture.mover.client(), &[follower, STORE_SERVER]);
-            let third_move = start_move();
-            third_move.run_for(SEARCH_TIME);
-            fixture.mover.client().connect_all();
-            fixture.expect_done(third_move);
-
-            group.connect_one(follower.index);
-            fixture.check_data();
-        }
-        fixture.finish();
-    });
-}
-
-/// Sets the time that a message takes between the servers of a group.
-fn set_latency(group: &Group, latency: Duration) {
-    for from in 0..SERVERS {
-        set_links_from(group, from, &LinkFaults { latency, ..LinkFaults::default() });
-    }
-}
-
-/// Applies `faults` to all RPCs that the server `from` sends within its group.
-fn set_links_from(group: &Group, from: usize, faults: &LinkFaults) {
-    for to in 0..SERVERS {
-        group.set_link(from, to, faults.clone());
-    }
 }

@@ -90,12 +90,9 @@ impl DivertedClerk {
         for _ in 0..MAX_ATTEMPTS {
             self.proxy.divert_all_groups_to(fixture.wait_for_leader(OTHER_GID));
             let called_at = run_time();
-            let deadline = labrt::now() + REQUEST_TIME;
-            let result = match method {
-                Method::Get => self.clerk.get_until(deadline, key).map(drop),
-                Method::Put => self.clerk.put_until(deadline, key, "v", UNREACHED_VERSION),
-            };
+            let result = self.call_briefly(method, key);
 
+            // The proxy remembers the last such reply, which may belong to an earlier method.
             if let Some(reply) = self.proxy.recent_calls().reply
                 && reply.received_at > start
             {
@@ -109,6 +106,15 @@ impl DivertedClerk {
             }
         }
         None
+    }
+
+    /// Makes a call whose deadline leaves enough time for one reply.
+    fn call_briefly(&self, method: Method, key: &str) -> Result<(), Error> {
+        let deadline = labrt::now() + REQUEST_TIME;
+        match method {
+            Method::Get => self.clerk.get_until(deadline, key).map(drop),
+            Method::Put => self.clerk.put_until(deadline, key, "v", UNREACHED_VERSION),
+        }
     }
 }
 

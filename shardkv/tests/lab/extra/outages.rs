@@ -2,6 +2,9 @@
 //!
 //! A clerk must keep trying until its caller's deadline, and no longer. A controller has no
 //! deadline, so it must keep trying until the group is back, and then finish promptly.
+//!
+//! A failure is reported as a [`Finding`]: the broken rule, what was observed, and a timeline of
+//! steps. Breaking these rules loses no data, so the findings are marked as `not_safety`.
 
 use std::time::Duration;
 
@@ -13,7 +16,7 @@ use tester::{Finding, Findings, ServerName, lab_test, run_time};
 
 use super::move_fixture::Method;
 use crate::dataset::Dataset;
-use crate::harness::{Fixture, in_background};
+use crate::harness::{FIRST_GID, Fixture, in_background};
 use crate::witness::Controller;
 
 const KEY: &str = "k";
@@ -29,6 +32,9 @@ struct Returned<T> {
     result: T,
     time: Duration,
 }
+
+/// A Get or Put that has returned. The value of a Get does not matter here.
+type ReturnedRequest = Returned<Result<(), Error>>;
 
 // ---- clerks ----
 
@@ -50,7 +56,7 @@ fn a_request_for_a_group_that_is_down_times_out_5a() {
         let _ = fixture.kv.get(&writer, KEY);
 
         fixture.witness.expect_long_outage();
-        fixture.group(1).shutdown();
+        fixture.group(FIRST_GID).shutdown();
         let down_at = run_time();
         let deadline = labrt::now() + downtime();
         let get = start_request(reader, Method::Get, deadline);
@@ -69,7 +75,7 @@ fn start_request(
     clerk: TestClerk,
     method: Method,
     deadline: Instant,
-) -> oneshot::Receiver<Returned<Result<(), Error>>> {
+) -> oneshot::Receiver<ReturnedRequest> {
     in_background(move || {
         let result = match method {
             Method::Get => clerk.get_until(deadline, KEY).map(drop),
@@ -80,19 +86,27 @@ fn start_request(
 }
 
 /// Checks a request that began at `down_at`. `returned` is `None` if it is still waiting.
-fn check_timed_out(
-    method: Method,
-    down_at: Duration,
-    returned: Option<Returned<Result<(), Error>>>,
-) {
+fn check_timed_out(method: Method, down_at: Duration, returned: Option<ReturnedRequest>) {
     /// How early the call may return, since a clerk may give up instead of pausing beyond its
     /// deadline.
     const EARLY_MARGIN: Duration = Duration::from_millis(200);
 
+    let earliest = down_at + downtime() - EARLY_MARGIN;
+    let has_timed_out =
+        returned.is_some_and(|call| call.result == Err(Error::TimedOut) && call.time >= earliest);
+    if !has_timed_out {
+        Findings::of_run().fail(explain_missed_deadline(method, down_at, returned));
+    }
+}
+
+/// The report for a request that has returned too early, with the wrong result, or not at all.
+fn explain_missed_deadline(
+    method: Method,
+    down_at: Duration,
+    returned: Option<ReturnedRequest>,
+) -> Finding {
     let timeout = downtime();
-    let earliest = down_at + timeout - EARLY_MARGIN;
     let (outcome, time) = match returned {
-        Some(Returned { result: Err(Error::TimedOut), time }) if time >= earliest => return,
         Some(Returned { result, time }) => (format!("returns {result:?}"), time),
         None => ("still waits".to_owned(), run_time()),
     };
@@ -102,13 +116,12 @@ fn check_timed_out(
         timeout.as_secs(),
         (time - down_at).as_millis()
     );
-    let group = [ServerName::new(1, 0)];
-    let finding = Finding::new("a request times out at its deadline", observed)
+    let group = [ServerName::new(FIRST_GID, 0)];
+    Finding::new("a request times out at its deadline", observed)
         .not_safety()
         .step(down_at, group, "G1, which owns all shards, is shut down")
         .step(down_at, group, format!("a {method} begins, with a deadline in {timeout:?}"))
-        .step(time, group, format!("the {method} {outcome}"));
-    Findings::of_run().fail(finding);
+        .step(time, group, format!("the {method} {outcome}"))
 }
 
 // ---- controllers ----
@@ -125,13 +138,13 @@ fn a_change_outlasts_a_long_outage_5b() {
         let (keys, values) = fixture.kv.spread_puts(&clerk, shardkv::SHARDS);
         fixture.start_group(new_gid);
 
-        let old_owner_is_down = Groups { new_gid, down_gid: 1 };
+        let old_owner_is_down = Roles { new_gid, down_gid: FIRST_GID };
         change_during_outage(&fixture, old_owner_is_down, move |controller| {
             controller.join(new_gid)
         });
 
-        let new_owner_is_down = Groups { new_gid, down_gid: new_gid };
-        change_during_outage(&fixture, new_owner_is_down, |controller| controller.leave(1));
+        let new_owner_is_down = Roles { new_gid, down_gid: new_gid };
+        change_during_outage(&fixture, new_owner_is_down, |controller| controller.leave(FIRST_GID));
 
         fixture.check_dataset(&clerk, &Dataset { keys, values });
         fixture.finish();
@@ -140,7 +153,7 @@ fn a_change_outlasts_a_long_outage_5b() {
 
 /// The groups of a change that moves shards away from group 1.
 #[derive(Clone, Copy)]
-struct Groups {
+struct Roles {
     /// The group that gets the shards.
     new_gid: u64,
     /// The group that has the outage.
@@ -152,7 +165,7 @@ struct Timeline {
     down_at: Duration,
     restarted_at: Duration,
     /// Whether the change returned while the group was still down.
-    is_early: bool,
+    is_before_restart: bool,
     /// `None` if the change is still waiting.
     returned: Option<Returned<Change>>,
 }
@@ -160,7 +173,7 @@ struct Timeline {
 /// Starts a change while a group is down. It must wait, and return `Done` soon after the restart.
 fn change_during_outage(
     fixture: &Fixture,
-    groups: Groups,
+    roles: Roles,
     make_change: impl FnOnce(&Controller) -> Change + Send + 'static,
 ) {
     /// How soon the change must finish once the group is back. The lab's guide allows 1.8 s, and
@@ -169,34 +182,36 @@ fn change_during_outage(
     /// The guide gives a former owner a second to delete its shards.
     const DELETE_TIME: Duration = Duration::from_secs(1);
 
-    fixture.group(groups.down_gid).shutdown();
+    // The change must wait for as long as the group is down.
+    fixture.group(roles.down_gid).shutdown();
     let down_at = run_time();
     let change = fixture.spawn(|fixture| make_change(&fixture.controller));
     let returned_early = change.recv_timeout(downtime()).ok();
 
+    // Once the group is back, it must finish promptly.
     let restarted_at = run_time();
-    fixture.group(groups.down_gid).start_servers();
+    fixture.group(roles.down_gid).start_servers();
     let returned = returned_early.or_else(|| change.recv_timeout(RECOVERY_LIMIT).ok());
 
-    let is_early = returned_early.is_some();
+    let is_before_restart = returned_early.is_some();
     let is_done = returned == Some(Change::Done);
-    if is_early || !is_done {
+    if is_before_restart || !is_done {
         let time = fixture.witness.controller_returned_at();
         let returned = returned.map(|result| Returned { result, time });
-        let timeline = Timeline { down_at, restarted_at, is_early, returned };
-        Findings::of_run().fail(explain_failed_change(groups, &timeline));
+        let timeline = Timeline { down_at, restarted_at, is_before_restart, returned };
+        Findings::of_run().fail(explain_failed_change(roles, &timeline));
     }
     labrt::sleep(DELETE_TIME);
 }
 
 /// The report for a change that has returned too early, with the wrong result, or not at all.
-fn explain_failed_change(Groups { new_gid, down_gid }: Groups, timeline: &Timeline) -> Finding {
-    let Timeline { down_at, restarted_at, is_early, returned } = *timeline;
+fn explain_failed_change(Roles { new_gid, down_gid }: Roles, timeline: &Timeline) -> Finding {
+    let Timeline { down_at, restarted_at, is_before_restart, returned } = *timeline;
     let (outcome, time) = match returned {
         Some(Returned { result, time }) => (format!("has returned {result:?}"), time),
         None => ("still waits".to_owned(), run_time()),
     };
-    let when = if is_early {
+    let when = if is_before_restart {
         "before".to_owned()
     } else {
         format!("{} ms after", time.saturating_sub(restarted_at).as_millis())

@@ -1,9 +1,12 @@
-//! Part 5A: a Put is interrupted, and its clerk has to repeat it. If the first copy has taken
-//! effect, the clerk must not return `ErrVersion`, which the fixture checks for every Put.
+//! Part 5A: a Put is interrupted, and its clerk has to repeat it.
+//!
+//! If the first copy has taken effect, the repetition is rejected, because its version is out of
+//! date. The clerk must not pass that `ErrVersion` on, since it would tell the application that the
+//! Put had no effect. The fixture checks this for every Put, so the tests need no assertions.
 //!
 //! A solution has new clerks and handlers in this lab, and may repeat the mistakes of lab 4 in
 //! them. So the first tests run the [`Scenarios`] of lab 4 on a single group. The others hold a Put
-//! back at its clerk's proxy, and release it into a move or an election.
+//! back at its clerk's proxy, and release it into an election or a move.
 
 use std::time::Duration;
 
@@ -15,11 +18,13 @@ use super::move_fixture::{
     BOTH_OWNERS, DELIVERY_TIME, MAX_RAFT_STATE, MOVING_SHARD, MoveFixture, NORMAL_CLOCK_RATE,
     long_test,
 };
-use crate::harness::{Fixture, SERVERS, Setup};
+use crate::harness::{FIRST_GID, Fixture, SERVERS, Setup};
 
 /// How often a test lets a Put outlive its leader. Whether the clerk then gets `WrongLeader` or a
 /// timeout depends on the timing of the election.
 const ELECTION_ROUNDS: usize = 3;
+
+// ---- the scenarios of lab 4 ----
 
 /// Runs scenarios of lab 4 on group 1, which owns all shards.
 fn run_scenarios(title: &str, body: fn(&mut Scenarios)) {
@@ -32,10 +37,10 @@ fn run_scenarios(title: &str, body: fn(&mut Scenarios)) {
     let fixture = Fixture::with_setup(title, setup);
     let raft_of = {
         let fixture = fixture.clone();
-        Box::new(move |server| fixture.raft(1, server))
+        Box::new(move |server| fixture.raft(FIRST_GID, server))
     };
 
-    body(&mut Scenarios::versioned(&fixture.kv, fixture.group(1), raft_of));
+    body(&mut Scenarios::versioned(&fixture.kv, fixture.group(FIRST_GID), raft_of));
     fixture.finish();
 }
 
@@ -44,12 +49,19 @@ fn run_scenarios(title: &str, body: fn(&mut Scenarios)) {
 #[test]
 fn a_put_is_retried_in_its_group_5a() {
     lab_test!(|| run_scenarios("Test (5A): a Put is retried in its group ...", |scenarios| {
+        // This comes first, because it needs a group without keys.
         scenarios.restart_with_an_empty_state(MAX_RAFT_STATE);
+
+        // Puts with a wrong version must fail, both as first requests and as retries.
         scenarios.reject_puts();
+
+        // A Put is executed, and its retry arrives only after each of these events.
         scenarios.lose_a_reply(Meanwhile::Nothing);
         scenarios.lose_a_reply(Meanwhile::NewLeader);
         scenarios.lose_a_reply(Meanwhile::RestartFromSnapshots(MAX_RAFT_STATE));
         scenarios.lose_a_reply(Meanwhile::InstalledSnapshot(MAX_RAFT_STATE));
+
+        // A Put that has timed out must not confuse the clerk's next one.
         scenarios.follow_a_timeout();
     }));
 }
@@ -61,14 +73,12 @@ fn a_put_is_retried_at_the_next_leader_5a() {
     /// Enough for the leader to move both forwards and backwards in the clerk's list.
     const ROUNDS: usize = 6;
 
-    lab_test!(|| run_scenarios(
-        "Test (5A): a Put is retried at the next leader ...",
-        |scenarios| {
-            for _ in 0..ROUNDS {
-                scenarios.retry_at_the_next_leader();
-            }
+    let title = "Test (5A): a Put is retried at the next leader ...";
+    lab_test!(move || run_scenarios(title, |scenarios| {
+        for _ in 0..ROUNDS {
+            scenarios.retry_at_the_next_leader();
         }
-    ));
+    }));
 }
 
 /// Gets and Puts wait at a leader without a majority, until its successor replaces their entries.
@@ -89,11 +99,27 @@ fn a_put_outlives_its_leader_5a() {
     }));
 }
 
+// ---- a Put that is released into an election ----
+
 /// Catches the same mistake as the previous test, on a Raft with pre-vote, where a follower that
 /// returns does not depose its leader. Here both followers store the Put, and then stop hearing
 /// from the leader.
 #[test]
 fn a_put_outlives_an_election_5a() {
+    lab_test!(long_test(), || {
+        tester::require_simulator("change a server's clock");
+        let fixture = MoveFixture::new("Test (5A): a Put outlives an election ...");
+        let gid = fixture.owner_of(MOVING_SHARD);
+        let group = fixture.group(gid);
+        for _ in 0..ELECTION_ROUNDS {
+            replace_leader_during_put(&fixture, gid, &group);
+        }
+        fixture.finish();
+    });
+}
+
+/// Lets one leader of the group replicate a Put, and its successor commit it.
+fn replace_leader_during_put(fixture: &MoveFixture, gid: u64, group: &Group) {
     /// At this rate, in percent, the election ends before the clerk would time out.
     const FAST_CLOCK_RATE: u32 = 400;
     /// The time in which the timers that were set at the normal rate expire.
@@ -101,36 +127,29 @@ fn a_put_outlives_an_election_5a() {
     /// Enough for an election at the fast rate.
     const ELECTION_TIME: Duration = Duration::from_millis(600);
 
-    lab_test!(long_test(), || {
-        tester::require_simulator("change a server's clock");
-        let fixture = MoveFixture::new("Test (5A): a Put outlives an election ...");
-        let gid = fixture.owner_of(MOVING_SHARD);
-        let group = fixture.group(gid);
-        let lost_replies = LinkFaults { cut_replies: true, ..LinkFaults::default() };
-        let lost_requests = LinkFaults { cut_requests: true, ..LinkFaults::default() };
+    let lost_replies = LinkFaults { cut_replies: true, ..LinkFaults::default() };
+    let lost_requests = LinkFaults { cut_requests: true, ..LinkFaults::default() };
 
-        for _ in 0..ELECTION_ROUNDS {
-            let put = fixture.hold_put();
-            set_clock_rates(&group, FAST_CLOCK_RATE);
-            labrt::sleep(OLD_TIMERS_EXPIRE);
-            let leader = fixture.wait_for_leader(gid).index;
+    // The Put waits at its proxy until the servers' timers run fast.
+    let put = fixture.hold_put();
+    set_clock_rates(group, FAST_CLOCK_RATE);
+    labrt::sleep(OLD_TIMERS_EXPIRE);
+    let leader = fixture.wait_for_leader(gid).index;
 
-            // The followers store the Put, but the leader cannot commit it.
-            set_links_to_followers(&group, leader, &lost_replies);
-            put.proxy.open();
-            labrt::sleep(DELIVERY_TIME);
+    // The followers store the Put, but the leader cannot commit it.
+    set_links_to_followers(group, leader, &lost_replies);
+    put.proxy.open();
+    labrt::sleep(DELIVERY_TIME);
 
-            // They miss its heartbeats, and elect a successor that has the Put.
-            set_links_to_followers(&group, leader, &lost_requests);
-            labrt::sleep(ELECTION_TIME);
+    // They miss its heartbeats, and elect a successor that has the Put.
+    set_links_to_followers(group, leader, &lost_requests);
+    labrt::sleep(ELECTION_TIME);
 
-            set_links_to_followers(&group, leader, &LinkFaults::default());
-            set_clock_rates(&group, NORMAL_CLOCK_RATE);
-            fixture.wait_for(put);
-            fixture.check_data();
-        }
-        fixture.finish();
-    });
+    // The network heals, and the clerk's result must agree with what the key holds.
+    set_links_to_followers(group, leader, &LinkFaults::default());
+    set_clock_rates(group, NORMAL_CLOCK_RATE);
+    fixture.wait_for(put);
+    fixture.check_data();
 }
 
 fn set_clock_rates(group: &Group, percent: u32) {
@@ -146,6 +165,8 @@ fn set_links_to_followers(group: &Group, leader: usize, faults: &LinkFaults) {
     }
 }
 
+// ---- a Put that is released into a move ----
+
 /// What becomes of the retry that a clerk sends to the old group after the shard has left.
 #[derive(Clone, Copy)]
 enum Retry {
@@ -158,6 +179,7 @@ enum Retry {
 /// tell it that this is a retry. Catches: a clerk that starts afresh with each group.
 #[test]
 fn a_clerk_remembers_its_put_at_the_next_group_5a() {
+    /// Each round moves the shard there and back.
     const ROUNDS: usize = 2;
 
     lab_test!(long_test(), || {
@@ -170,6 +192,7 @@ fn a_clerk_remembers_its_put_at_the_next_group_5a() {
     });
 }
 
+/// Makes one move between the execution of a Put and its retry.
 fn retry_put_after_move(fixture: &MoveFixture, retry: Retry) {
     /// The time in which a clerk usually gives up on the old group and asks the new one.
     const SEARCH_TIME: Duration = Duration::from_millis(1500);

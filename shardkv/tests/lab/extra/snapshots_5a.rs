@@ -69,50 +69,55 @@ fn restart_before_old_requests(fixture: &MoveFixture) {
     fixture.check_data_and_stragglers(stragglers);
 }
 
+/// How many moves a follower misses: one in each direction.
+const MISSED_MOVES: usize = 2;
+
 /// One server of each group misses a move, receives a snapshot, and becomes the leader. Its state
 /// machine is not empty when the snapshot arrives, so the snapshot must replace the old state,
 /// including the numbers by which it then recognises the requests of earlier moves.
 #[test]
 fn servers_catch_up_from_snapshots_5a() {
-    /// One move in each direction.
-    const MOVES: usize = 2;
-
     lab_test!(long_test(), || {
         let fixture = MoveFixture::new("Test (5A): servers catch up from snapshots ...");
         let mut old_requests = OldRequests::default();
 
-        for _ in 0..MOVES {
-            // Two followers miss a move, whose entries then disappear into snapshots.
-            let stragglers = fixture.prepare_stragglers();
-            let followers = BOTH_OWNERS.map(|gid| fixture.find_follower(gid));
-            for follower in followers {
-                fixture.group(follower.group).disconnect_all(follower.index);
-            }
-            old_requests.move_and_record(&fixture);
-            fixture.check_data();
-            take_snapshots(&fixture);
-
-            // As leaders, they answer from the state that they have restored.
-            fixture.describe(
-                "one server each of G1 and G2 was cut off during a move and enough writes for a \
-                 snapshot; the test reconnects them and tries to make them the leaders",
-            );
-            let stopped_leaders = followers.map(|follower| reconnect_as_leader(&fixture, follower));
-            fixture.check_data_and_stragglers(stragglers);
-            for request in old_requests.of_last_moves(MOVES) {
-                old_requests.resend_after(&fixture, request, "a server had missed a move");
-            }
-            fixture.check_data();
-
-            // The next round needs all servers again.
-            for server in stopped_leaders.into_iter().flatten() {
-                fixture.group(server.group).start_server(server.index);
-                fixture.group(server.group).connect_one(server.index);
-            }
-            fixture.write_staying_shards(&BOTH_OWNERS);
+        for _ in 0..MISSED_MOVES {
+            catch_up_after_missed_move(&fixture, &mut old_requests);
         }
         fixture.finish();
     });
+}
+
+/// Makes a move that one follower of each group misses, and then probes what these two know.
+fn catch_up_after_missed_move(fixture: &MoveFixture, old_requests: &mut OldRequests) {
+    // The followers miss the move, whose entries then disappear into snapshots.
+    let stragglers = fixture.prepare_stragglers();
+    let followers = BOTH_OWNERS.map(|gid| fixture.find_follower(gid));
+    for follower in followers {
+        fixture.group(follower.group).disconnect_all(follower.index);
+    }
+    old_requests.move_and_record(fixture);
+    fixture.check_data();
+    take_snapshots(fixture);
+
+    // As leaders, they answer from the state that they have restored.
+    fixture.describe(
+        "one server each of G1 and G2 was cut off during a move and enough writes for a snapshot; \
+         the test reconnects them and tries to make them the leaders",
+    );
+    let stopped_leaders = followers.map(|follower| reconnect_as_leader(fixture, follower));
+    fixture.check_data_and_stragglers(stragglers);
+    for request in old_requests.of_last_moves(MISSED_MOVES) {
+        old_requests.resend_after(fixture, request, "a server had missed a move");
+    }
+    fixture.check_data();
+
+    // The next round needs all servers again.
+    for server in stopped_leaders.into_iter().flatten() {
+        fixture.group(server.group).start_server(server.index);
+        fixture.group(server.group).connect_one(server.index);
+    }
+    fixture.write_staying_shards(&BOTH_OWNERS);
 }
 
 /// Reconnects a server that has missed entries, and makes it the leader. Returns the previous

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use kvapi::{Clerk as _, Version};
 use shardkv::Change;
+use tester::kv::TestClerk;
 use tester::lab_test;
 
-use crate::harness::{Fixture, in_background};
+use crate::harness::{FIRST_GID, Fixture, in_background};
 
 /// The maximum time of a call while a minority is cut off: an election, plus the time for which the
 /// old leader may leave a request unanswered.
@@ -29,29 +30,14 @@ fn a_leader_that_is_cut_off_keeps_nobody_5a() {
         fixture.start_group(joining_gid);
 
         // Group 1 owns all shards, and loses its leader to a partition.
-        let group = fixture.group(1);
-        let (majority, minority) = group.make_partition(fixture.leader(1));
+        let group = fixture.group(FIRST_GID);
+        let (majority, minority) = group.make_partition(fixture.leader(FIRST_GID));
         group.partition(&majority, &minority);
 
         // The clerk that has written the data asks that leader first.
-        let key = dataset.keys[0].clone();
-        let value = dataset.values[0].clone();
-        let get = fixture.spawn({
-            let key = key.clone();
-            move |fixture| fixture.kv.check_get(&clerk, &key, &value, FIRST_VERSION)
-        });
-        assert!(
-            get.recv_timeout(CALL_LIMIT).is_ok(),
-            "a Get still waits after the leader was cut off"
-        );
-
-        // A new clerk may meet the old leader too, and send its Put twice, so any result will do.
-        let new_clerk = fixture.make_clerk();
-        let put = in_background(move || new_clerk.put(&key, "new", FIRST_VERSION));
-        assert!(
-            put.recv_timeout(CALL_LIMIT).is_ok(),
-            "a Put still waits after the leader was cut off"
-        );
+        let (key, value) = dataset.entries().next().expect("the dataset has keys");
+        check_get_returns(&fixture, clerk, key.clone(), value.clone());
+        check_put_returns(&fixture, key.clone());
 
         // The controller takes half of the shards from the majority.
         let join = fixture.spawn(move |fixture| fixture.controller.join(joining_gid));
@@ -61,4 +47,19 @@ fn a_leader_that_is_cut_off_keeps_nobody_5a() {
         group.connect_all();
         fixture.finish();
     });
+}
+
+/// Checks that `clerk` reads this value within the time limit.
+fn check_get_returns(fixture: &Fixture, clerk: TestClerk, key: String, value: String) {
+    let get =
+        fixture.spawn(move |fixture| fixture.kv.check_get(&clerk, &key, &value, FIRST_VERSION));
+    assert!(get.recv_timeout(CALL_LIMIT).is_ok(), "a Get still waits after the leader was cut off");
+}
+
+/// Checks that the Put of a new clerk returns within the time limit. That clerk may meet the old
+/// leader too, and send its Put twice, so any result will do.
+fn check_put_returns(fixture: &Fixture, key: String) {
+    let clerk = fixture.make_clerk();
+    let put = in_background(move || clerk.put(&key, "new", FIRST_VERSION));
+    assert!(put.recv_timeout(CALL_LIMIT).is_ok(), "a Put still waits after the leader was cut off");
 }

@@ -3,25 +3,24 @@
 //! served.
 //!
 //! All tests but one run [`move_shards_under_faults`], and differ in who injects the faults: a
-//! simple loop in this file, or the test framework's *nemesis*, which follows a schedule and also
-//! checks that a group with a healthy majority keeps answering.
+//! simple loop in [`injector`], or the test framework's *nemesis*, which follows a schedule and
+//! also checks that a group with a healthy majority keeps answering.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+mod controllers;
+mod injector;
+
 use std::time::Duration;
 
 use kvapi::{Error, GetArgs};
-use labrt::oneshot;
-use shardkv::Gid;
-use shardkv::group::GroupClerk;
 use tester::kv::{ClientResult, make_keys};
-use tester::nemesis::{self, LIVENESS, Lasting, Limits, Nemesis, Schedule};
-use tester::{Client, assert_eq, fatal, lab_test};
+use tester::nemesis::{self, LIVENESS, Lasting};
+use tester::{assert_eq, fatal, lab_test};
 
 use crate::dataset::KEYS;
 use crate::harness::Network::{self, Reliable, Unreliable};
-use crate::harness::{Fixture, SERVERS, Setup, group_entry, in_background};
-use crate::witness::Controller;
+use crate::harness::{FIRST_GID, Fixture, SERVERS, Setup};
+use controllers::{reconnect_and_wait, start_and_cut_off_controllers};
+use injector::{Faults, Injector};
 
 /// The groups. None is removed for good: they join and leave, and keep their disks.
 const GIDS: [u64; 3] = [1, 2, 3];
@@ -100,7 +99,7 @@ fn tasks_share_a_clerk_5c() {
         let final_gid = fixture.new_gid();
         let temporary_gid = fixture.new_gid();
         fixture.add_groups(&[final_gid, temporary_gid]);
-        fixture.remove_groups(&[1]);
+        fixture.remove_groups(&[FIRST_GID]);
         fixture.shutdown_leader(final_gid);
         fixture.remove_groups(&[temporary_gid]);
 
@@ -129,13 +128,9 @@ fn move_shards_under_faults(network: Network, faults: Faults) {
     let injector = Injector::start(&fixture, faults);
     let controllers = start_and_cut_off_controllers(&fixture);
 
+    // Repair everything, and complete the change that may have been left unfinished.
     injector.finish();
-    for controller in &controllers {
-        controller.client.connect_all();
-    }
-    for controller in controllers {
-        controller.finished.recv().expect("a controller has failed");
-    }
+    reconnect_and_wait(controllers);
     assert_eq!(fixture.controller.init_controller(), Ok(()));
     // The clients are awaited only now, because one may have been waiting for a shard that no
     // controller was left to move.
@@ -201,182 +196,8 @@ fn check_each_key_is_stored_once(fixture: &Fixture) {
     });
 }
 
-// ---- controllers ----
-
-/// A controller that makes one change in the background.
-struct BusyController {
-    client: Client,
-    finished: oneshot::Receiver<()>,
-}
-
-/// Starts one controller after the other for [`RUN_TIME`], and cuts each off after a random time,
-/// whether it has finished or not.
-fn start_and_cut_off_controllers(fixture: &Fixture) -> Vec<BusyController> {
-    const MAX_CONNECTED_MS: u64 = 1500;
-    const MAX_GAP_MS: u64 = 400;
-    /// This many of the earliest controllers come back during the run, after being overtaken.
-    const RETURNING: usize = 2;
-
-    let mut controllers = Vec::new();
-    let start = labrt::now();
-    while start.elapsed() < RUN_TIME {
-        let controller = fixture.make_controller();
-        let client = controller.client().clone();
-        let finished = in_background(move || make_random_change(&controller));
-        sleep_up_to(MAX_CONNECTED_MS);
-        client.disconnect_all();
-        sleep_up_to(MAX_GAP_MS);
-
-        controllers.push(BusyController { client, finished });
-        if controllers.len() > RETURNING {
-            controllers[labrt::random_range(0..RETURNING)].client.connect_all();
-        }
-    }
-    controllers
-}
-
-/// Lets one group join or leave. The result is not checked, because other tasks make changes, too.
-fn make_random_change(controller: &Controller) {
-    assert_eq!(controller.init_controller(), Ok(()));
-    let mut config = controller.config();
-
-    // The last group cannot leave. It is excluded before the draw, because an unlucky seed could
-    // otherwise choose it every time, and make no change at all.
-    let is_member = |gid: u64| config.groups().contains_key(&Gid::new(gid));
-    let candidates: Vec<u64> =
-        GIDS.into_iter().filter(|&gid| config.groups().len() > 1 || !is_member(gid)).collect();
-    let gid = choose(&candidates);
-
-    if is_member(gid) {
-        config.leave_balance(&[Gid::new(gid)]).unwrap();
-    } else {
-        config.join_balance(group_entry(gid)).unwrap();
-    }
-    let _ = controller.change_config_to(&config).unwrap();
-}
-
-// ---- faults ----
-
-/// The faults of a run, apart from those of its controllers.
-enum Faults {
-    /// Random servers of any group crash or are cut off.
-    OneServerAtATime,
-    /// The nemesis injects server faults into one group, and network faults into all.
-    RandomSchedule,
-    /// The nemesis keeps one group degraded in this way.
-    Lasting(Lasting),
-}
-
-/// The faults while they are being injected.
-struct Injector {
-    nemesis: Option<Nemesis>,
-    /// The task that makes servers fail or, beside a nemesis, the one that probes its group.
-    task: oneshot::Receiver<()>,
-    should_stop: Arc<AtomicBool>,
-}
-
-impl Injector {
-    fn start(fixture: &Fixture, faults: Faults) -> Injector {
-        match faults {
-            Faults::OneServerAtATime => Injector::with_task(fixture, None, fail_servers),
-            Faults::RandomSchedule => {
-                let mut limits = Limits::default();
-                limits.servers = vec![SERVERS];
-                limits.duration_ms = 6000..=9500; // most of `RUN_TIME`
-                Injector::with_nemesis(fixture, &nemesis::schedule(&limits))
-            }
-            Faults::Lasting(kind) => {
-                Injector::with_nemesis(fixture, &nemesis::lasting(kind, &[SERVERS]))
-            }
-        }
-    }
-
-    /// Runs the schedule on a random group.
-    fn with_nemesis(fixture: &Fixture, schedule: &Schedule) -> Injector {
-        let gid = choose(&GIDS);
-        let find_leader = {
-            let fixture = fixture.clone();
-            let group = fixture.group(gid);
-            move || fixture.leader_among(gid, |server| group.is_responsive(server))
-        };
-        let nemesis = Nemesis::start_on(fixture.cluster(), gid, schedule, find_leader);
-        Injector::with_task(fixture, Some(nemesis), move |fixture, should_stop| {
-            probe_group(fixture, gid, should_stop);
-        })
-    }
-
-    /// Runs `body` in the background. It must return soon after its flag is set.
-    fn with_task(
-        fixture: &Fixture,
-        nemesis: Option<Nemesis>,
-        body: impl FnOnce(&Fixture, &AtomicBool) + Send + 'static,
-    ) -> Injector {
-        let should_stop = Arc::new(AtomicBool::new(false));
-        let task = fixture.spawn({
-            let should_stop = Arc::clone(&should_stop);
-            move |fixture| body(fixture, &should_stop)
-        });
-        Injector { nemesis, task, should_stop }
-    }
-
-    /// Waits until all faults have ended, and all servers are back.
-    fn finish(self) {
-        if let Some(nemesis) = self.nemesis {
-            nemesis.finish();
-        }
-        self.should_stop.store(true, Ordering::SeqCst);
-        self.task.recv().expect("the faults end");
-    }
-}
-
-/// Makes one server after the other crash or lose its links for a short time.
-fn fail_servers(fixture: &Fixture, should_stop: &AtomicBool) {
-    const MAX_DOWNTIME_MS: u64 = 300;
-    const MAX_PARTITION_MS: u64 = 600;
-    const MAX_GAP_MS: u64 = 200;
-
-    while !should_stop.load(Ordering::SeqCst) {
-        let group = fixture.group(choose(&GIDS));
-        let server = labrt::random_range(0..SERVERS);
-        if labrt::random_bool(0.5) {
-            // On threads, a server cannot be stopped at an arbitrary point.
-            if group.crash_server(server).is_err() {
-                group.shutdown_server(server);
-            }
-            sleep_up_to(MAX_DOWNTIME_MS);
-            group.start_server(server);
-        } else {
-            group.disconnect_all(server);
-            sleep_up_to(MAX_PARTITION_MS);
-        }
-
-        group.connect_one(server);
-        sleep_up_to(MAX_GAP_MS);
-    }
-}
-
-/// Sends requests to one group, one after the other. The nemesis judges the group's availability by
-/// these requests, because clients of the whole service may also have to wait for other reasons,
-/// such as a controller that is cut off.
-fn probe_group(fixture: &Fixture, gid: u64, should_stop: &AtomicBool) {
-    const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
-    const MAX_GAP_MS: u64 = 200;
-
-    let client = fixture.cluster().make_client();
-    let group = fixture.group(gid);
-    let clerk = GroupClerk::new(client.ends_to(&group.server_names()));
-    let args = GetArgs { key: "probe".to_owned() };
-    while !should_stop.load(Ordering::SeqCst) {
-        // The nemesis sees an unanswered request for as long as this guard lives.
-        let waiting = group.waiting(|| "the probe".to_owned());
-        while !should_stop.load(Ordering::SeqCst) && clerk.get(ATTEMPT_TIMEOUT, &args).is_err() {}
-        drop(waiting);
-        sleep_up_to(MAX_GAP_MS);
-    }
-}
-
 /// One of these groups, chosen by the seed.
-fn choose(gids: &[u64]) -> u64 {
+fn random_gid(gids: &[u64]) -> u64 {
     gids[labrt::random_range(0..gids.len())]
 }
 

@@ -9,7 +9,7 @@ use shardkv::Change;
 use tester::{assert_eq, lab_test};
 
 use crate::dataset::KEYS;
-use crate::harness::{Fixture, SERVERS};
+use crate::harness::{FIRST_GID, Fixture, SERVERS};
 
 /// A change returns when the leader has executed the last Delete. After this time, so have the
 /// followers.
@@ -28,7 +28,7 @@ fn moved_data_is_freed_5b() {
         let new_gid = fixture.new_gid();
         fixture.add_groups(&[new_gid]);
         let config = fixture.config();
-        for gid in [1, new_gid] {
+        for gid in [FIRST_GID, new_gid] {
             assert_eq!(
                 fixture.data_bytes(gid),
                 [dataset.owned_by(&config, gid).bytes(); SERVERS],
@@ -37,10 +37,10 @@ fn moved_data_is_freed_5b() {
         }
 
         // The rest follow, while group 1 keeps running.
-        assert_eq!(fixture.controller.leave(1), Change::Done);
+        assert_eq!(fixture.controller.leave(FIRST_GID), Change::Done);
         labrt::sleep(FOLLOWER_DELAY);
         assert_eq!(
-            fixture.data_bytes(1),
+            fixture.data_bytes(FIRST_GID),
             [0; SERVERS],
             "group 1 has left, and its servers keep these bytes; this breaks the rule \
              \"a former owner deletes the shard\""
@@ -66,10 +66,10 @@ fn moved_data_leaves_the_disk_5b() {
         fixture.write_sized_dataset(&fixture.make_clerk(), KEYS, VALUE_BYTES);
 
         fixture.add_groups(&[fixture.new_gid()]);
-        assert_eq!(fixture.controller.leave(1), Change::Done);
+        assert_eq!(fixture.controller.leave(FIRST_GID), Change::Done);
         labrt::sleep(FOLLOWER_DELAY);
 
-        let bytes = fixture.group(1).snapshot_size();
+        let bytes = fixture.group(FIRST_GID).snapshot_size();
         assert!(bytes < MAX_RAFT_STATE, "group 1 has left and keeps a snapshot of {bytes} bytes");
         fixture.finish();
     });

@@ -55,7 +55,17 @@ pub fn first_shard_of(config: &ShardConfig, gid: u64) -> ShardId {
     ShardId::all().find(|&shard| config.gid_of(shard) == Gid::new(gid)).expect("it owns a shard")
 }
 
-/// Reads and edits the controllers' record as JSON, behind their backs.
+/// The phases in which a test can plant a change. They are stored under these names.
+#[derive(serde::Serialize)]
+pub enum Phase {
+    /// The first shard may be frozen, and the change can still be withdrawn.
+    Freezing,
+    /// Shards may have been installed, so the change can only be finished.
+    Installing,
+}
+
+/// Direct access to the JSON record in which controllers keep their progress. Its field `next` is
+/// the change in progress, and `garbage` lists the shards that groups have yet to delete.
 pub struct StoredRecord {
     store: kvsrv::Clerk,
 }
@@ -77,7 +87,7 @@ impl StoredRecord {
     }
 
     /// Leaves the record as a controller would that exits in this phase of its change to `config`.
-    pub fn plant_change(&self, config: &ShardConfig, phase: &str) {
+    pub fn plant_change(&self, config: &ShardConfig, phase: Phase) {
         let (mut record, version) = self.read();
         record["next"] = json!({ "config": config, "phase": phase });
         self.store.put(RECORD_KEY, &record.to_string(), version).unwrap();

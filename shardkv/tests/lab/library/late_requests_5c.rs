@@ -5,24 +5,24 @@
 //! number of its configuration (`num`). These tests send such requests themselves, through the
 //! clerk of a single group or straight to its state machine.
 
-use std::sync::Arc;
+mod fake_group;
+mod random_requests;
+
 use std::time::Duration;
 
-use kvapi::{Error, Get, GetReply, PutArgs, Version};
-use labrpc::{Method, Service};
+use kvapi::Version;
 use rsm::{Snapshot as _, StateMachine as _};
-use shardkv::group::{GroupClerk, Machine, Request};
-use shardkv::messages::{
-    Chunk, CopyArgs, CopyReply, CopyShard, DeleteArgs, DeleteShard, FreezeArgs, FreezeShard,
-    InstallArgs, InstallShard, ShardReply, ThawArgs,
-};
-use shardkv::{Change, ConfigNum, Gid, Groups, ShardConfig, ShardId};
+use shardkv::group::{GroupClerk, Machine};
+use shardkv::messages::{Chunk, CopyArgs, InstallArgs};
+use shardkv::{Change, ConfigNum, Gid, ShardConfig, ShardId};
 use tester::kv::TestClerk;
-use tester::{ServerName, assert_eq, check_snapshots, hosted, lab_test};
+use tester::{ServerName, assert_eq, check_snapshots, lab_test};
 
 use super::internals::{ACCEPTED, REFUSED, first_shard_of};
 use crate::dataset::Dataset;
-use crate::harness::{Fixture, Setup};
+use crate::harness::{FIRST_GID, Fixture, Setup};
+use fake_group::{FakeGroup, LoggedRequest, RequestLog};
+use random_requests::{random_request, random_step};
 
 /// For how long the test looks for a server that answers one of its requests.
 const CALL_LIMIT: Duration = Duration::from_secs(1);
@@ -113,23 +113,19 @@ fn a_frozen_shard_keeps_its_data_5c() {
         let key = dataset.in_shards(|other| other == shard).keys.remove(0);
 
         // A follower misses a write, and the Freeze of a controller that then disappears.
-        let group = fixture.group(1);
-        let follower = (fixture.leader(1) + 1) % group.n();
+        let group = fixture.group(FIRST_GID);
+        let follower = (fixture.leader(FIRST_GID) + 1) % group.n();
         group.disconnect_all(follower);
         assert_eq!(fixture.kv.put(&clerk, &key, "newer", Version::new(1)), Ok(()));
         let frozen_num = fixture.config().num().next();
-        let owner = fixture.make_group_clerk(1);
+        let owner = fixture.make_group_clerk(FIRST_GID);
         assert_eq!(owner.freeze_shard(CALL_LIMIT, shard, frozen_num), ACCEPTED);
 
         // That follower hands out no copy, whichever configuration a request names.
-        let client = fixture.cluster().make_client();
-        let only_follower = GroupClerk::new(client.ends_to(&[group.server_name(follower)]));
-        for num in [frozen_num, frozen_num.next(), earlier_num, ConfigNum::new(1)] {
-            let first_chunk = CopyArgs { shard, num, number: 0, after: None };
-            let copied = only_follower.copy_shard(CALL_LIMIT, &first_chunk);
-            assert!(copied.is_err(), "a copy of a shard that was not frozen there: {copied:?}");
-        }
+        let nums = [frozen_num, frozen_num.next(), earlier_num, ConfigNum::new(1)];
+        assert_gives_no_copy(&fixture, group.server_name(follower), shard, &nums);
 
+        // The Delete of the first move arrives while the frozen shard is the only copy.
         let late_delete = owner.delete_shard(CALL_LIMIT, shard, earlier_num);
         assert_eq!(late_delete, REFUSED, "a Delete of an old configuration is not refused");
         group.connect_one(follower);
@@ -141,6 +137,17 @@ fn a_frozen_shard_keeps_its_data_5c() {
         assert_eq!(get.recv(), Ok(Ok(("newer".to_owned(), Version::new(2)))));
         fixture.finish();
     });
+}
+
+/// Checks that `server` answers no Copy of the shard for any of these configurations.
+fn assert_gives_no_copy(fixture: &Fixture, server: ServerName, shard: ShardId, nums: &[ConfigNum]) {
+    let client = fixture.cluster().make_client();
+    let clerk = GroupClerk::new(client.ends_to(&[server]));
+    for &num in nums {
+        let first_chunk = CopyArgs { shard, num, number: 0, after: None };
+        let copied = clerk.copy_shard(CALL_LIMIT, &first_chunk);
+        assert!(copied.is_err(), "a copy of a shard that was not frozen there: {copied:?}");
+    }
 }
 
 // ---- the numbers that a controller sends ----
@@ -157,13 +164,15 @@ fn requests_have_the_number_of_their_change_5c() {
     lab_test!(|| {
         let title = "Test (5C): numbers of requests ...";
         let fixture = Fixture::without_groups(title, Setup::default());
+
+        // These groups log the number in each request that they get.
         let log = RequestLog::default();
         for gid in 1..=3 {
             FakeGroup::start(&fixture, gid, &log);
         }
 
         let mut config = ShardConfig::new();
-        config.join_balance(FakeGroup::entry(1)).unwrap();
+        config.join_balance(FakeGroup::entry(FIRST_GID)).unwrap();
         fixture.controller.init_config(&config).unwrap();
 
         for edit in [Edit::Join(2), Edit::Join(3), Edit::Leave(1), Edit::Join(1), Edit::Leave(2)] {
@@ -186,70 +195,10 @@ fn requests_have_the_number_of_their_change_5c() {
     });
 }
 
-struct LoggedRequest {
-    method: &'static str,
-    num: ConfigNum,
-}
+// ---- random requests to one state machine ----
 
-/// The requests of controllers that any of the fake groups has received.
-type RequestLog = Arc<labrt::Mutex<Vec<LoggedRequest>>>;
-
-/// A group of one server without Raft, which logs each request of a controller and executes it.
-#[derive(Clone, Default)]
-struct FakeGroup {
-    machine: Arc<labrt::Mutex<Machine>>,
-    log: RequestLog,
-}
-
-impl FakeGroup {
-    fn start(fixture: &Fixture, gid: u64, log: &RequestLog) {
-        let group = FakeGroup { log: Arc::clone(log), ..FakeGroup::default() };
-        fixture.cluster().make_group_start(gid, 1, move |_| vec![hosted([group.service()], || {})]);
-    }
-
-    /// The group's number and the name of its server, as a join needs them.
-    fn entry(gid: u64) -> Groups {
-        Groups::from([(Gid::new(gid), vec![ServerName::new(gid, 0).to_string()])])
-    }
-
-    fn service(&self) -> Service {
-        let service = Service::new(Get::SERVICE);
-        let service = self.serve_step::<FreezeShard>(service, |args| args.num);
-        let service = self.serve_step::<InstallShard>(service, |args| args.num);
-        let service = self.serve_step::<DeleteShard>(service, |args| args.num);
-
-        // A controller uses a Get to check that the group is up. Any final answer will do.
-        let service = service.method::<Get>(|_| GetReply { outcome: Err(Error::WrongGroup) });
-
-        let group = self.clone();
-        service.method::<CopyShard>(move |args| {
-            group.log.lock().push(LoggedRequest { method: CopyShard::METHOD, num: args.num });
-            let chunk = group.machine.lock().chunk(&args);
-            CopyReply { outcome: chunk.ok_or(Error::WrongLeader) }
-        })
-    }
-
-    /// Adds the handler of the RPC `M`, whose configuration number `num_of` extracts.
-    fn serve_step<M>(&self, service: Service, num_of: fn(&M::Args) -> ConfigNum) -> Service
-    where
-        M: Method<Reply = ShardReply>,
-        M::Args: rsm::Request<Machine, Reply = Result<(), Error>>,
-    {
-        let group = self.clone();
-        service.method::<M>(move |args| {
-            group.log.lock().push(LoggedRequest { method: M::METHOD, num: num_of(&args) });
-            ShardReply { outcome: rsm::Request::execute(args, &mut group.machine.lock()) }
-        })
-    }
-}
-
-// ---- random requests to one machine ----
-
-/// All random requests are about this key and its shard.
-const KEY: &str = "k";
+/// Enough requests to pass through ten configurations.
 const RANDOM_REQUESTS: u64 = 400;
-/// The configuration numbers rise after this many requests, so each number is used many times.
-const REQUESTS_PER_CONFIG: u64 = 40;
 
 /// Restoring a snapshot must not change any answer of a group, including those to late requests of
 /// controllers.
@@ -267,21 +216,6 @@ fn a_snapshot_has_all_answers_5c() {
     });
 }
 
-/// Draws the request with this index. Numbers and versions come from ranges of three, so that a
-/// request is often too old, often just right, and often ahead.
-fn random_request(index: u64) -> Request {
-    let shard = ShardId::of_key(KEY);
-    let num = ConfigNum::new(index / REQUESTS_PER_CONFIG + labrt::random_range(0..3));
-    let version = Version::new(labrt::random_range(0..3));
-    match labrt::random_range(0..8) {
-        0 => Request::Freeze(FreezeArgs { shard, num }),
-        1 => Request::Thaw(ThawArgs { shard, num }),
-        2 | 3 => Request::Install(InstallArgs { shard, chunk: Chunk::empty(), num }),
-        4 => Request::Delete(DeleteArgs { shard, num }),
-        _ => Request::Put(PutArgs { key: KEY.to_owned(), value: index.to_string(), version }),
-    }
-}
-
 /// A controller that gets no reply repeats its request. The copy must get the same answer and
 /// change nothing, also in the middle of a shard with several chunks.
 #[test]
@@ -289,7 +223,7 @@ fn a_repeated_request_gets_the_same_answer_5c() {
     lab_test!(|| {
         let mut machine = Machine::new();
         for index in 0..RANDOM_REQUESTS {
-            let request = random_step(ConfigNum::new(1 + index / REQUESTS_PER_CONFIG));
+            let request = random_step(index);
             let first_reply = machine.do_op(request.clone());
             let state = machine.snapshot();
 
@@ -301,17 +235,4 @@ fn a_repeated_request_gets_the_same_answer_5c() {
             );
         }
     });
-}
-
-/// Draws a step of a move. Most are Installs of one of three chunks, and few chunks are the last,
-/// so that the shard is often partly received.
-fn random_step(num: ConfigNum) -> Request {
-    let shard = ShardId::of_key(KEY);
-    let number = labrt::random_range(0..3);
-    let chunk = Chunk { number, is_last: labrt::random_bool(0.2), ..Chunk::empty() };
-    match labrt::random_range(0..8) {
-        0 => Request::Freeze(FreezeArgs { shard, num }),
-        1 => Request::Delete(DeleteArgs { shard, num }),
-        _ => Request::Install(InstallArgs { shard, chunk, num }),
-    }
 }

@@ -7,7 +7,11 @@
 use shardkv::{Change, ConfigError, ControllerError, Gid, Groups, SHARDS, ShardConfig, ShardId};
 use tester::{assert_eq, lab_test};
 
-use crate::harness::{Fixture, Setup, first_config, group_entry, group_entry_as};
+use crate::harness::{FIRST_GID, Fixture, Setup, first_config, group_entry, group_entry_as};
+
+/// The groups that join group 1, which begins with all shards.
+const SECOND_GID: u64 = 2;
+const THIRD_GID: u64 = 3;
 
 /// An error that concerns all shards names this one.
 const FIRST_SHARD: ShardId = ShardId::new(0).unwrap();
@@ -24,7 +28,7 @@ fn first_configuration_5a() {
         assert_eq!(controller.init_controller(), Err(ControllerError::NotInitialised));
 
         let mut only_group_2 = ShardConfig::new();
-        only_group_2.join_balance(group_entry(2)).unwrap();
+        only_group_2.join_balance(group_entry(SECOND_GID)).unwrap();
         let misplaced = ControllerError::NotInFirstGroup(FIRST_SHARD);
         assert_eq!(controller.init_config(&only_group_2), Err(misplaced));
 
@@ -79,42 +83,56 @@ fn a_group_keeps_its_servers_5a() {
         let fixture = Fixture::new("Test (5A): a group keeps its servers ...");
         let clerk = fixture.make_clerk();
         let dataset = fixture.write_dataset(&clerk);
-        fixture.add_groups(&[2]);
-        fixture.start_group(3);
+        fixture.add_groups(&[SECOND_GID]);
+        fixture.start_group(THIRD_GID);
         let current = fixture.config();
-        let [gid_1, gid_2, gid_3] = [1, 2, 3].map(Gid::new);
         assert_eq!(
             current.shards().map(Gid::get),
             [2, 2, 2, 2, 2, 2, 1, 1, 1, 1, 1, 1],
             "the join has not balanced the shards by giving the first half to group 2"
         );
 
-        // Group 1 gets the servers of group 3, and either keeps its shards or swaps them.
-        let mut replaced = current.groups().clone();
-        replaced.extend(group_entry_as(3, gid_1));
-        let swapped = current.shards().map(|owner| if owner == gid_1 { gid_2 } else { gid_1 });
-        for shards in [current.shards(), &swapped] {
-            let new = handwritten_successor(&current, shards, &replaced);
-            assert_rejected(&fixture, &current, &new, ConfigError::ServersReplaced(gid_1));
-        }
-
-        // The servers of group 1 keep their shards, but are now called group 3.
-        let mut renumbered = group_entry(2);
-        renumbered.extend(group_entry_as(1, gid_3));
-        let shards = current.shards().map(|owner| if owner == gid_1 { gid_3 } else { owner });
-        let new = handwritten_successor(&current, &shards, &renumbered);
-        let name_taken = ConfigError::NameTaken { name: "server-1-0".to_owned(), gid: gid_1 };
-        assert_rejected(&fixture, &current, &new, name_taken);
-
-        // Listing the same servers in another order is harmless.
-        let mut reordered = current.groups().clone();
-        reordered.get_mut(&gid_1).unwrap().swap(0, 1);
-        let new = handwritten_successor(&current, current.shards(), &reordered);
-        assert_eq!(fixture.controller.change_config_to(&new), Ok(Change::Done));
+        check_servers_cannot_be_replaced(&fixture, &current);
+        check_group_cannot_be_renumbered(&fixture, &current);
+        check_servers_can_be_reordered(&fixture, &current);
 
         fixture.check_dataset(&clerk, &dataset);
         fixture.finish();
     });
+}
+
+/// Group 1 gets the servers of group 3, and either keeps its shards or swaps them with group 2.
+fn check_servers_cannot_be_replaced(fixture: &Fixture, current: &ShardConfig) {
+    let mut groups = current.groups().clone();
+    groups.extend(group_entry_as(THIRD_GID, Gid::FIRST));
+    let swapped = current
+        .shards()
+        .map(|owner| if owner == Gid::FIRST { Gid::new(SECOND_GID) } else { Gid::FIRST });
+
+    for shards in [current.shards(), &swapped] {
+        let new = handwritten_successor(current, shards, &groups);
+        assert_rejected(fixture, current, &new, ConfigError::ServersReplaced(Gid::FIRST));
+    }
+}
+
+/// The servers of group 1 keep their shards, but are now called group 3.
+fn check_group_cannot_be_renumbered(fixture: &Fixture, current: &ShardConfig) {
+    let new_gid = Gid::new(THIRD_GID);
+    let mut groups = group_entry(SECOND_GID);
+    groups.extend(group_entry_as(FIRST_GID, new_gid));
+    let shards = current.shards().map(|owner| if owner == Gid::FIRST { new_gid } else { owner });
+
+    let new = handwritten_successor(current, &shards, &groups);
+    let name_taken = ConfigError::NameTaken { name: "server-1-0".to_owned(), gid: Gid::FIRST };
+    assert_rejected(fixture, current, &new, name_taken);
+}
+
+/// Listing the same servers in another order is harmless.
+fn check_servers_can_be_reordered(fixture: &Fixture, current: &ShardConfig) {
+    let mut groups = current.groups().clone();
+    groups.get_mut(&Gid::FIRST).unwrap().swap(0, 1);
+    let new = handwritten_successor(current, current.shards(), &groups);
+    assert_eq!(fixture.controller.change_config_to(&new), Ok(Change::Done));
 }
 
 /// The configuration after `current`, as an operator could write it in the text form.
@@ -148,12 +166,12 @@ fn two_edits_are_not_one_change_5a() {
     lab_test!(|| {
         let fixture = Fixture::new("Test (5A): two edits of one configuration ...");
         let controller = &fixture.controller;
-        fixture.start_group(3);
+        fixture.start_group(THIRD_GID);
 
         // The operator tries to replace group 1 by group 3 in one change.
         let mut edited_twice = fixture.config();
         let base_num = edited_twice.num();
-        edited_twice.join_balance(group_entry(3)).unwrap();
+        edited_twice.join_balance(group_entry(THIRD_GID)).unwrap();
         edited_twice.leave_balance(&[Gid::FIRST]).unwrap();
         let skips = ConfigError::SkipsNumbers { current: base_num, new: edited_twice.num() };
         assert_eq!(
@@ -162,13 +180,13 @@ fn two_edits_are_not_one_change_5a() {
         );
 
         // A join fills the gap in the numbers. Accepting the change now would undo that join.
-        fixture.add_groups(&[2]);
+        fixture.add_groups(&[SECOND_GID]);
         let mut config = fixture.config();
         assert_eq!(controller.change_config_to(&edited_twice), Ok(Change::Superseded));
         assert_eq!(fixture.config(), config);
 
         // The same `ShardConfig` may be edited again and again, if each edit becomes current.
-        config.join_balance(group_entry(3)).unwrap();
+        config.join_balance(group_entry(THIRD_GID)).unwrap();
         assert_eq!(controller.change_config_to(&config), Ok(Change::Done));
         config.leave_balance(&[Gid::FIRST]).unwrap();
         assert_eq!(controller.change_config_to(&config), Ok(Change::Done));

@@ -1,5 +1,5 @@
 //! Mistakes of operators, and the ways to correct them: groups that do not exist, changes that must
-//! be withdrawn, groups that have lost their disks.
+//! be withdrawn, groups that have lost their disks. The last test bounds the cost of a large move.
 //!
 //! The controllers' record in the store takes a change through the phases `Asking` (are all its
 //! groups up?), `Freezing` and `Installing`. A change can be replaced in the first phase, withdrawn
@@ -11,13 +11,15 @@ use std::time::Duration;
 
 use kvapi::{Clerk as _, Error, Version};
 use labrt::oneshot;
+use shardkv::group::GroupClerk;
 use shardkv::messages::CHUNK_BYTES;
-use shardkv::{Change, ControllerError, Gid, ShardId};
+use shardkv::{Change, ConfigNum, ControllerError, Gid, ShardId};
 use tester::{assert_eq, lab_test};
 
-use super::internals::{ACCEPTED, REFUSED, StoredRecord, first_shard_of};
+use super::internals::{ACCEPTED, Phase, REFUSED, StoredRecord, first_shard_of};
 use crate::dataset::keys_in_shard;
-use crate::harness::{Fixture, group_entry, in_background};
+use crate::harness::{FIRST_GID, Fixture, group_entry, in_background};
+use crate::witness::Controller;
 
 // ---- a group that does not exist ----
 
@@ -89,14 +91,14 @@ fn a_change_that_waits_for_nobody_is_replaced_5b() {
 
 // ---- withdrawing a change ----
 
+/// Ample time for a group that is up to answer a request.
+const CALL_LIMIT: Duration = Duration::from_secs(1);
+
 /// A change has frozen its first shard, and its controller has disappeared. After the change is
 /// withdrawn, every shard is served by its old group again. The shards have a new number, so late
 /// requests of the change are rejected.
 #[test]
 fn a_withdrawn_change_gives_shards_back_5b() {
-    /// Ample time for a group that is up to answer a request.
-    const CALL_LIMIT: Duration = Duration::from_secs(1);
-
     lab_test!(|| {
         let fixture = Fixture::new("Test (5B): a change is taken back ...");
         let operator = &fixture.controller;
@@ -111,17 +113,12 @@ fn a_withdrawn_change_gives_shards_back_5b() {
         abandoned.join_balance(group_entry(gid)).unwrap();
         let shard = first_shard_of(&abandoned, gid);
         let client = fixture.cluster().make_client();
-        StoredRecord::new(&client).plant_change(&abandoned, "Freezing");
-        let owner = fixture.group_clerk_on(&client, 1);
+        StoredRecord::new(&client).plant_change(&abandoned, Phase::Freezing);
+        let owner = fixture.group_clerk_on(&client, FIRST_GID);
         assert_eq!(owner.freeze_shard(CALL_LIMIT, shard, abandoned.num()), ACCEPTED);
 
         let frozen_key = dataset.in_shards(|other| other == shard).keys.remove(0);
-        let reader = fixture.make_clerk();
-        let get = in_background(move || reader.get(&frozen_key));
-        assert!(
-            get.recv_timeout(CALL_LIMIT).is_err(),
-            "not linearizable: a frozen shard is served"
-        );
+        let _waiting_get = start_blocked_get(&fixture, frozen_key);
 
         // The withdrawal restores the owners, under the number after that of the change.
         assert!(operator.progress().unwrap().is_some_and(|progress| progress.can_be_withdrawn));
@@ -133,20 +130,39 @@ fn a_withdrawn_change_gives_shards_back_5b() {
             (abandoned.num().next(), original.shards())
         );
 
-        let late_freeze = owner.freeze_shard(CALL_LIMIT, shard, abandoned.num());
-        assert_eq!(late_freeze, REFUSED, "a Freeze of an old configuration is not refused");
+        check_late_requests_are_refused(&owner, shard, abandoned.num());
 
-        // The next change begins. Then the Thaw request of the withdrawal arrives again. If it were
-        // executed, two groups would serve the shard.
-        assert_eq!(owner.freeze_shard(CALL_LIMIT, shard, restored.num().next()), ACCEPTED);
-        let late_thaw = owner.thaw_shard(CALL_LIMIT, shard, restored.num());
-        assert_eq!(late_thaw, REFUSED, "a Thaw of an old configuration is not refused");
-
+        // The same join succeeds at the second attempt.
         assert_eq!(operator.join(gid), Change::Done);
         assert_eq!(operator.withdraw(), Ok(()), "there is nothing to take back");
         fixture.check_dataset(&clerk, &dataset);
         fixture.finish();
     });
+}
+
+/// Starts a Get of a key in a frozen shard, and checks that it has to wait.
+fn start_blocked_get(
+    fixture: &Fixture,
+    key: String,
+) -> oneshot::Receiver<Result<(String, Version), Error>> {
+    let reader = fixture.make_clerk();
+    let get = in_background(move || reader.get(&key));
+    assert!(get.recv_timeout(CALL_LIMIT).is_err(), "not linearizable: a frozen shard is served");
+    get
+}
+
+/// Repeats the Freeze of a withdrawn change, and the Thaw of its withdrawal. Leaves the shard
+/// frozen for the next change.
+fn check_late_requests_are_refused(owner: &GroupClerk, shard: ShardId, withdrawn_num: ConfigNum) {
+    let late_freeze = owner.freeze_shard(CALL_LIMIT, shard, withdrawn_num);
+    assert_eq!(late_freeze, REFUSED, "a Freeze of an old configuration is not refused");
+
+    // The Thaw arrives after the next change has begun. If it were executed, two groups would serve
+    // the shard.
+    let thaw_num = withdrawn_num.next();
+    assert_eq!(owner.freeze_shard(CALL_LIMIT, shard, thaw_num.next()), ACCEPTED);
+    let late_thaw = owner.thaw_shard(CALL_LIMIT, shard, thaw_num);
+    assert_eq!(late_thaw, REFUSED, "a Thaw of an old configuration is not refused");
 }
 
 /// The operator withdraws changes while their controller is executing them. Both write the same
@@ -155,8 +171,6 @@ fn a_withdrawn_change_gives_shards_back_5b() {
 #[test]
 fn a_change_is_withdrawn_while_it_goes_on_5b() {
     const RACES: usize = 20;
-    /// A random delay of up to this length lets the withdrawals meet different phases.
-    const MAX_DELAY_MICROS: u64 = 20_000;
 
     lab_test!(|| {
         let fixture = Fixture::new("Test (5B): withdrawals race with changes ...");
@@ -168,32 +182,43 @@ fn a_change_is_withdrawn_while_it_goes_on_5b() {
         let record = StoredRecord::new(&fixture.cluster().make_client());
 
         for _ in 0..RACES {
-            let controller = fixture.make_controller();
-            let was_member = fixture.controller.is_member(gid);
-            let change = tester::spawn(move || {
-                if was_member { controller.leave(gid) } else { controller.join(gid) }
-            });
-
-            // Each poll is an RPC, so this loop lets time pass until the change is recorded.
-            while !record.has_change_in_progress() && !change.is_finished() {}
-            labrt::sleep(Duration::from_micros(labrt::random_range(0..MAX_DELAY_MICROS)));
-            let withdrawal = operator.withdraw();
-            let is_in_progress = record.has_change_in_progress();
-            assert!(
-                withdrawal.is_err() || !is_in_progress,
-                "a change of the configuration goes on, though it was withdrawn"
-            );
-
-            // Both callers must have been told what has really happened.
-            let result = change.join().unwrap();
-            let is_done = fixture.controller.is_member(gid) != was_member;
-            assert_eq!(is_done, result == Change::Done);
-            assert!(is_done || withdrawal.is_ok(), "{withdrawal:?}, and the change is gone");
+            race_withdrawal(&fixture, &operator, &record, gid);
         }
 
         fixture.check_dataset(&clerk, &dataset);
         fixture.finish();
     });
+}
+
+/// Lets a new controller add or remove group `gid`, while `operator` tries to withdraw that change.
+fn race_withdrawal(fixture: &Fixture, operator: &Controller, record: &StoredRecord, gid: u64) {
+    /// A random delay of up to this length lets the withdrawals meet different phases.
+    const MAX_DELAY_MICROS: u64 = 20_000;
+
+    let controller = fixture.make_controller();
+    let was_member = fixture.controller.is_member(gid);
+    let change =
+        tester::spawn(
+            move || {
+                if was_member { controller.leave(gid) } else { controller.join(gid) }
+            },
+        );
+
+    // Each poll is an RPC, so this loop lets time pass until the change is recorded.
+    while !record.has_change_in_progress() && !change.is_finished() {}
+    labrt::sleep(Duration::from_micros(labrt::random_range(0..MAX_DELAY_MICROS)));
+    let withdrawal = operator.withdraw();
+    let is_in_progress = record.has_change_in_progress();
+    assert!(
+        withdrawal.is_err() || !is_in_progress,
+        "a change of the configuration goes on, though it was withdrawn"
+    );
+
+    // Both callers must have been told what has really happened.
+    let result = change.join().unwrap();
+    let is_done = fixture.controller.is_member(gid) != was_member;
+    assert_eq!(is_done, result == Change::Done);
+    assert!(is_done || withdrawal.is_ok(), "{withdrawal:?}, and the change is gone");
 }
 
 /// Once shards may have been installed, a change can only be finished.
@@ -206,7 +231,8 @@ fn a_change_that_installs_is_not_withdrawn_5b() {
         fixture.start_group(gid);
 
         let config = operator.config_after_join(gid);
-        StoredRecord::new(&fixture.cluster().make_client()).plant_change(&config, "Installing");
+        StoredRecord::new(&fixture.cluster().make_client())
+            .plant_change(&config, Phase::Installing);
         assert_eq!(operator.withdraw(), Err(ControllerError::TooLate(config.num())));
 
         assert_eq!(operator.init_controller(), Ok(()));
@@ -236,18 +262,18 @@ fn a_group_that_comes_back_empty_serves_nothing_5b() {
         // Another group replaces group 1, and accepts a write.
         let gid = fixture.new_gid();
         fixture.add_groups(&[gid]);
-        fixture.remove_groups(&[1]);
+        fixture.remove_groups(&[FIRST_GID]);
         let new_clerk = fixture.make_clerk();
         assert_eq!(fixture.kv.put(&new_clerk, "x", "second", Version::new(1)), Ok(()));
 
         // The outdated clerk finds a leader in the empty group 1, which must send it on.
-        fixture.start_group(1);
+        fixture.start_group(FIRST_GID);
         labrt::sleep(ELECTION_TIME);
         fixture.kv.check_get(&outdated_clerk, "x", "second", Version::new(2));
         assert_eq!(fixture.kv.put(&outdated_clerk, "x", "third", Version::new(2)), Ok(()));
 
         // Group 1 takes all shards back.
-        assert_eq!(fixture.controller.join(1), Change::Done);
+        assert_eq!(fixture.controller.join(FIRST_GID), Change::Done);
         fixture.remove_groups(&[gid]);
         fixture.kv.check_get(&new_clerk, "x", "third", Version::new(3));
         fixture.finish();
@@ -268,7 +294,7 @@ fn the_loss_of_a_group_can_be_accepted_5b() {
         let gid = fixture.new_gid();
         fixture.add_groups(&[gid]);
         let mut config = fixture.config();
-        let surviving = dataset.owned_by(&config, 1);
+        let surviving = dataset.owned_by(&config, FIRST_GID);
         let lost = dataset.owned_by(&config, gid);
         assert!(!lost.keys.is_empty());
         fixture.wipe_group(gid);
@@ -325,10 +351,12 @@ fn a_large_shard_moves_once_5b() {
         fixture.start_group(gid);
         labrt::sleep(SETTLE_TIME);
 
-        // Measure during the move, because copying chunks until the time limit takes a CPU minute.
+        // All shards move to the new group. The traffic is checked while they do, because a
+        // controller that copies for ever would otherwise use a minute of CPU time before it fails.
         let bytes_before = fixture.cluster().bytes_total();
-        let changes = fixture
-            .spawn(move |fixture| [fixture.controller.join(gid), fixture.controller.leave(1)]);
+        let changes = fixture.spawn(move |fixture| {
+            [fixture.controller.join(gid), fixture.controller.leave(FIRST_GID)]
+        });
         let mut results = None;
         while results.is_none() {
             results = changes.recv_timeout(POLL_INTERVAL).ok();

@@ -4,89 +4,32 @@
 //! These runs fail on purpose, although the service is correct: a scenario stops a controller for
 //! good, destroys the disks of a group, or hands the witness answers that are made up. Reports call
 //! the fixture's own controller "controller 1", and the first one of a scenario "controller 2".
+//!
+//! Each test lists phrases that its report must contain in order. In these, `G1` is group 1, `G1.S`
+//! begins the name of one of its servers, and "out of budget" marks a shortened story.
+
+mod judging;
+mod scenarios;
 
 use std::time::Duration;
 
-use kvapi::{Clerk, Version};
-use runner::{Judgement, Mode};
+use kvapi::{Clerk as _, Version};
 use shardkv::{Change, Gid, ShardClerk, ShardId};
-use tester::{Findings, ServerName, TestOptions, fatal, run_time};
+use tester::{Findings, fatal, run_time};
 
-use super::internals::first_shard_of;
-use crate::dataset::keys_in_shard;
-use crate::harness::{Fixture, Network, Setup, group_entry_as};
+use crate::harness::{FIRST_GID, Fixture, Network, Setup, group_entry_as};
 use crate::proxy::{Proxy, STORE_SERVER};
 use crate::witness::WatchedClerk;
 use crate::witness::facts::{Facts, Function};
-use crate::witness::keys::{Content, Observation, Violation};
 use crate::witness::stuck::explain_stuck_call;
-use crate::witness::wrong_answers::explain_violation;
+use judging::{Scenario, assert_in_order, first_report, replayed_report};
+use scenarios::{
+    PAUSE, abandon_a_join, fail_with_stale_read, made_up_write, move_all_shards_to,
+    move_shards_through_two_groups,
+};
 
-/// What happens in a run, which begins with all shards in group 1.
-type Scenario = fn(&Fixture);
-
-/// Runs a scenario under a fixed seed, as if it were a lab test with this name.
-fn judge(name: &str, mode: Mode, scenario: Scenario) -> Judgement {
-    let mut settings = runner::Settings::default();
-    settings.seed = Some(1);
-    settings.mode = mode;
-
-    let test = runner::TestId::new(name, "shardkv");
-    let body = move || scenario(&Fixture::new("Test: a report"));
-    runner::judge(&test, &TestOptions::default(), &settings, body)
-}
-
-/// The report and the story that a failing scenario gets at once. Producing them has a budget, so
-/// the story of a long run is made only from the end of its trace.
-fn first_report(name: &str, scenario: Scenario) -> String {
-    let failure = judge(name, Mode::Once, scenario).failures.remove(0);
-    [failure.report, failure.story].concat().join("\n")
-}
-
-/// The report of a replay, which has no such budget.
-fn replayed_report(name: &str, scenario: Scenario) -> String {
-    judge(name, Mode::Replay { expect: None }, scenario).text
-}
-
-/// Checks that the report contains these phrases in this order.
-#[track_caller]
-fn assert_in_order(report: &str, phrases: &[&str]) {
-    let mut rest = report;
-    for phrase in phrases {
-        let Some((_, after)) = rest.split_once(phrase) else {
-            panic!("{phrase:?} is missing or misplaced in\n{report}");
-        };
-        rest = after;
-    }
-}
-
-/// Lets a second controller begin to move half of the shards to group 2, and holds back its calls
-/// from its first InstallShard on. Returns a key of the first shard that moves, which stays frozen.
-fn abandon_a_join(fixture: &Fixture) -> String {
-    /// Enough for an election, or for the controller to reach its held call.
-    const SETTLE_TIME: Duration = Duration::from_secs(2);
-
-    let gid = fixture.new_gid();
-    let controller = fixture.make_controller();
-    fixture.start_group(gid);
-    let config = fixture.controller.config_after_join(gid);
-    let frozen_shard = first_shard_of(&config, gid);
-    labrt::sleep(SETTLE_TIME);
-
-    // The first call to the new leader only checks that the group is there.
-    let new_leader = fixture.group(gid).server_name(fixture.leader(gid));
-    controller.proxy.close_after(1, vec![new_leader]);
-    tester::spawn(move || controller.change_config_to(&config));
-    labrt::sleep(SETTLE_TIME);
-    keys_in_shard("k", frozen_shard.get()).next().unwrap()
-}
-
-/// Moves all shards to a new group, and removes the groups that had them.
-fn move_all_shards_to(fixture: &Fixture, gid: u64) {
-    let old_gids: Vec<u64> = fixture.config().groups().keys().map(|gid| gid.get()).collect();
-    fixture.add_groups(&[gid]);
-    fixture.remove_groups(&old_gids);
-}
+/// The first group that joins in a scenario.
+const JOINING_GID: u64 = 2;
 
 // ---- calls that do not return ----
 
@@ -101,11 +44,12 @@ fn a_clerk_that_waits_for_a_frozen_shard_tells_of_the_move() {
     };
 
     let report = first_report("frozen_shard", scenario);
-    let steps = ["out of budget: ", "controller 2 begins a change in which", "clerk 0 calls Get("];
-    assert_in_order(&report, &steps);
+    let phrases =
+        ["out of budget: ", "controller 2 begins a change in which", "clerk 0 calls Get("];
+    assert_in_order(&report, &phrases);
     assert!(!report.contains("becomes leader"), "the election was long before:\n{report}");
 
-    let steps = [
+    let phrases = [
         "a reachable owner serves its shard",
         "hint: the move has begun but never ended",
         "controller 2 begins a change in which",
@@ -114,7 +58,7 @@ fn a_clerk_that_waits_for_a_frozen_shard_tells_of_the_move() {
         "clerk 0 calls Get(",
         "has still not returned; it last sent Get to G1.S",
     ];
-    assert_in_order(&replayed_report("frozen_shard", scenario), &steps);
+    assert_in_order(&replayed_report("frozen_shard", scenario), &phrases);
 }
 
 /// A group accepts writes to its new shards, and then forgets them. The move has evidently worked,
@@ -146,16 +90,17 @@ fn a_change_that_another_controller_has_ended_names_that_one() {
     let report = first_report("publisher", |fixture| {
         let key = abandon_a_join(fixture);
         fixture.controller.init_controller().unwrap();
-        fixture.wipe_group(2);
+        fixture.wipe_group(JOINING_GID);
         let _ = fixture.kv.get(&fixture.make_clerk(), &key);
     });
 
-    let steps =
+    let phrases =
         ["controller 2 begins a change", "only controller 1 is at work, in init_controller"];
-    assert_in_order(&report, &steps);
+    assert_in_order(&report, &phrases);
 }
 
-/// The controller's last call to a group is old, and its last reply from the store is new.
+/// A controller last called a group long ago, but has just heard from the store. The report must
+/// not suggest that it is still waiting for that group.
 #[test]
 fn a_controller_that_is_stuck_at_the_store_is_not_said_to_wait_for_a_group() {
     const WAITED: Duration = Duration::from_secs(10);
@@ -212,13 +157,13 @@ fn a_check_after_a_controllers_call_tells_of_it_and_of_the_unfinished_change() {
         fixture.witness.fail("a rule", "an observation".to_owned());
     });
 
-    let steps = [
+    let phrases = [
         "controller 2 begins the change to configuration 2",
         "FreezeShard",
         "controller 1 calls init_config",
         "an observation",
     ];
-    assert_in_order(&report, &steps);
+    assert_in_order(&report, &phrases);
 }
 
 /// The witness is told that a change has returned `Done`, although another one has got its number.
@@ -236,14 +181,15 @@ fn a_false_done_is_told_with_the_controller_that_has_returned_it() {
         fatal!("the end");
     });
 
-    let steps = ["controller 2 calls change_config_to", "another configuration 2 becomes current"];
-    assert_in_order(&report, &steps);
+    let phrases =
+        ["controller 2 calls change_config_to", "another configuration 2 becomes current"];
+    assert_in_order(&report, &phrases);
 }
 
 // ---- wrong answers of clerks ----
 
-/// The witness does not see the first of two equal Puts, so it attributes the value to the second,
-/// which is rejected.
+/// The story of a rejected Put that has taken effect begins with its call. To fake such a Put, a
+/// clerk that the witness does not watch writes the same value first.
 #[test]
 fn a_rejected_put_whose_value_shows_is_told_from_its_call() {
     let report = first_report("rejected_put", |fixture| {
@@ -257,68 +203,49 @@ fn a_rejected_put_whose_value_shows_is_told_from_its_call() {
         fatal!("the end");
     });
 
-    let steps =
+    let phrases =
         ["calls Put(k, version 0)", "ErrVersion after a reply from G1", "G1 answers", "version 1"];
-    assert_in_order(&report, &steps);
+    assert_in_order(&report, &phrases);
 }
-
-/// Keeps two events apart, so that their order in a story is certain.
-const PAUSE: Duration = Duration::from_secs(1);
 
 /// A shard goes from group 1 through group 2 to group 3, and then a Get misses a write. The answers
 /// are made up, because a correct group serves no shard that it has given up.
 #[test]
 fn a_story_follows_a_shard_through_every_move_and_blames_only_a_former_owner() {
-    const ROUTE: [&str; 2] = ["from G1 to G2 in configuration", "then to G3 in configuration"];
+    const LAST_GID: u64 = 3;
 
-    // The first owner misses a write of the last one.
+    // The first owner misses a write of the last one, so it should not have answered at all.
     let report = first_report("route_to_1", |fixture| {
         move_shards_through_two_groups(fixture);
-        fail_with_stale_read(fixture, made_up_write(3), 1);
+        fail_with_stale_read(fixture, made_up_write(LAST_GID), FIRST_GID);
     });
-    let blame = ["a former owner accepts nothing", "from G1 to G2", "G3 becomes the owner"];
-    assert_in_order(&report, &[&ROUTE[..], &blame, &["G3 accepts", "G1 answers"]].concat());
+    let phrases = [
+        "from G1 to G2 in configuration",
+        "then to G3 in configuration",
+        "a former owner accepts nothing",
+        "from G1 to G2",
+        "G3 becomes the owner",
+        "G3 accepts",
+        "G1 answers",
+    ];
+    assert_in_order(&report, &phrases);
 
-    // The last owner misses a write of the first one.
+    // The last owner misses a write of the first one, so the write was lost on the way.
     let report = first_report("route_to_3", |fixture| {
-        let write = made_up_write(1);
+        let write = made_up_write(FIRST_GID);
         move_shards_through_two_groups(fixture);
-        fail_with_stale_read(fixture, write, 3);
+        fail_with_stale_read(fixture, write, LAST_GID);
     });
-    let blame = ["a shard arrives whole", "G1 accepts", "G2 becomes the owner", "G3 owns shard"];
-    assert_in_order(&report, &[&ROUTE[..], &blame, &["G3 answers"]].concat());
-}
-
-fn move_shards_through_two_groups(fixture: &Fixture) {
-    for gid in fixture.new_gids(2) {
-        labrt::sleep(PAUSE);
-        move_all_shards_to(fixture, gid);
-    }
-    labrt::sleep(PAUSE);
-}
-
-/// The answer with which group `gid` would accept a Put at this moment.
-fn made_up_write(gid: u64) -> Observation {
-    Observation {
-        content: Content::new(5, "new"),
-        is_write: true,
-        server: Some(ServerName::new(gid, 0)),
-        ignored_error: None,
-        client: 0,
-        called_at: run_time(),
-        returned_at: run_time(),
-    }
-}
-
-/// Fails the run as if group `reader_gid` had answered a later Get with the version before `write`.
-fn fail_with_stale_read(fixture: &Fixture, write: Observation, reader_gid: u64) {
-    labrt::sleep(PAUSE);
-    let content = Content::new(write.content.version - 1, "old");
-    let read = Observation { content, is_write: false, ..made_up_write(reader_gid) };
-
-    let violation = Violation::Contradiction { earlier: write, later: read };
-    let finding = fixture.witness.with_facts(|facts| explain_violation(facts, "k", violation));
-    Findings::of_run().fail(finding)
+    let phrases = [
+        "from G1 to G2 in configuration",
+        "then to G3 in configuration",
+        "a shard arrives whole",
+        "G1 accepts",
+        "G2 becomes the owner",
+        "G3 owns shard",
+        "G3 answers",
+    ];
+    assert_in_order(&report, &phrases);
 }
 
 // ---- the times of steps ----
@@ -329,7 +256,7 @@ fn a_step_has_the_time_of_its_event() {
     tester::lab_test!(|| {
         let fixture = Fixture::new("Test: the times of steps");
         let clerk = fixture.make_clerk();
-        fixture.start_group(2);
+        fixture.start_group(JOINING_GID);
 
         let before_put = run_time();
         clerk.put("k", "v", Version::ZERO).unwrap();
@@ -338,7 +265,7 @@ fn a_step_has_the_time_of_its_event() {
         clerk.get("k").unwrap();
 
         let before_join = run_time();
-        assert_eq!(fixture.controller.join(2), Change::Done);
+        assert_eq!(fixture.controller.join(JOINING_GID), Change::Done);
         let during_join = before_join..=run_time();
         labrt::sleep(PAUSE);
 
@@ -358,6 +285,7 @@ fn a_correct_run_is_never_accused() {
     runner::audit_stories(SEEDS, MOMENTS, moving_shards);
 }
 
+/// The same check for many more runs and moments.
 #[test]
 #[ignore = "endurance"]
 fn many_correct_runs_are_never_accused() {

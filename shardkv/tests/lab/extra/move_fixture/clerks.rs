@@ -1,10 +1,13 @@
 //! Reads and writes before, during and after a move.
 //!
-//! Nothing here remembers what a key should hold. Every written value is unique, and the witness
-//! compares each answer with the earlier ones, so reading a key is enough to check it. A *write* is
-//! a Get for the version, followed by a Put that is retried until it has taken effect.
+//! Nothing here remembers what a key should hold. Every written value is unique, and the fixture's
+//! checker, the *witness*, compares each answer with the earlier ones, so reading a key is enough
+//! to check it. A *write* is a Get for the version, followed by a Put that is retried until it has
+//! taken effect.
 //!
 //! Every operation runs on a task of its own, so that one that hangs fails the test with a report.
+//!
+//! Tests mostly use the first key of a shard, its *main key*.
 
 use std::fmt;
 use std::sync::atomic::Ordering;
@@ -46,13 +49,13 @@ pub struct Stragglers {
 
 /// Operations on the moving shard that may have to wait until a stopped change has finished.
 #[must_use = "wait for the operations once the change has finished"]
-pub struct ShardUse {
+pub struct PendingOperations {
     write: Running<()>,
     /// Started only if the write did not have to wait.
     read: Option<Running<Version>>,
 }
 
-impl ShardUse {
+impl PendingOperations {
     /// Waits for the operations, which nothing may block any longer.
     pub fn finish(self, fixture: &MoveFixture) {
         fixture.wait_for(self.write);
@@ -120,11 +123,12 @@ impl MoveFixture {
         std::array::from_fn(|index| self.hold_put_of(nth_key(MOVING_SHARD, 1 + index)))
     }
 
+    /// Reads the key's version with a new clerk, and holds the Put that follows.
     fn hold_put_of(&self, key: String) -> Running<()> {
         let clerk = self.make_clerk();
         let version = self.read(&clerk, &key);
 
-        self.proxy_of(&clerk).close_after(0, self.leaders());
+        self.proxy_of(&clerk).close_at_next_call_to(self.leaders());
         let put = self.start_operation(&clerk, move |fixture, clerk| {
             fixture.put_new_value(clerk, &key, version);
         });
@@ -148,17 +152,17 @@ impl MoveFixture {
 
     /// Lets `writer` write to the moving shard while a change is stopped. If that succeeds,
     /// `reader` reads the key, and must not get the old value from the other group.
-    pub fn use_moving_shard(&self, writer: &TestClerk, reader: &TestClerk) -> ShardUse {
+    pub fn use_moving_shard(&self, writer: &TestClerk, reader: &TestClerk) -> PendingOperations {
         let key = main_key(MOVING_SHARD);
         let write = self.start_write(writer, &key);
         write.run_for(REQUEST_TIME);
         if !write.has_returned() {
-            return ShardUse { write, read: None };
+            return PendingOperations { write, read: None };
         }
 
         let read = self.start_read(reader, &key);
         read.run_for(REQUEST_TIME);
-        ShardUse { write, read: Some(read) }
+        PendingOperations { write, read: Some(read) }
     }
 
     // ---- after a move ----
@@ -169,6 +173,7 @@ impl MoveFixture {
         self.wait_for(self.start_operation(&self.make_clerk(), |fixture, clerk| {
             let keys = all_keys();
             let versions: Vec<_> = keys.iter().map(|key| fixture.get_version(clerk, key)).collect();
+            // `all_keys` lists the main key of the moving shard first.
             fixture.put_new_value(clerk, &keys[0], versions[0]);
         }));
     }

@@ -112,26 +112,32 @@ impl MoveFixture {
     /// Draws any members from [`GIDS`], and any owner among them for any shard. The edit lists all
     /// of these members under `joins`, and all other groups under `leaves`.
     pub fn random_edit(&self) -> Edit {
-        /// A change moves none, some or all of the shards that could stay where they are.
-        const MOVE_PROBABILITIES: [f64; 3] = [0.0, 0.3, 1.0];
-
+        // At least one group must remain to own the shards.
         let certain_member = random_gid(&GIDS);
         let (members, others): (Vec<u64>, Vec<u64>) =
             GIDS.into_iter().partition(|&gid| gid == certain_member || labrt::random_bool(0.5));
 
-        let config = self.config();
-        let move_probability = MOVE_PROBABILITIES[labrt::random_range(0..MOVE_PROBABILITIES.len())];
-        let mut new_owners = BTreeMap::new();
-        for (shard, old_owner) in config.shards().iter().enumerate() {
-            let must_move = !members.contains(&old_owner.get());
-            let may_move = must_move || labrt::random_bool(move_probability);
-            let new_owner = random_gid(&members);
-            if may_move && new_owner != old_owner.get() {
-                new_owners.insert(shard, new_owner);
-            }
-        }
+        let new_owners = random_moves(&self.config(), &members);
         Edit { new_owners, joins: members, leaves: others }
     }
+}
+
+/// Draws new owners among `members`: for every shard whose group leaves, and for some others.
+fn random_moves(config: &ShardConfig, members: &[u64]) -> BTreeMap<usize, u64> {
+    /// A change moves none, some or all of the shards that could stay where they are.
+    const MOVE_PROBABILITIES: [f64; 3] = [0.0, 0.3, 1.0];
+
+    let move_probability = MOVE_PROBABILITIES[labrt::random_range(0..MOVE_PROBABILITIES.len())];
+    let mut new_owners = BTreeMap::new();
+    for (shard, old_owner) in config.shards().iter().enumerate() {
+        let must_move = !members.contains(&old_owner.get());
+        let may_move = must_move || labrt::random_bool(move_probability);
+        let new_owner = random_gid(members);
+        if may_move && new_owner != old_owner.get() {
+            new_owners.insert(shard, new_owner);
+        }
+    }
+    new_owners
 }
 
 /// One of these groups, chosen by the seed.

@@ -1,9 +1,17 @@
-//! Runs the functions of controllers in the background, and stops them at chosen calls.
+//! Runs the functions of controllers in the background, and stops them at chosen RPCs.
 //!
-//! A *stop* is an index into the calls that a controller makes to the store and to the leaders
-//! during one change. A test finds the stops in an undisturbed change, and then uses each in a
-//! similar one: the controller's proxy holds that call back, and all later ones, until the test
-//! opens it. The functions without a `controller` argument use the fixture's `mover`.
+//! A *stop* is an index into the calls that a controller makes during one change, to the leaders of
+//! the groups and to the *store*, which keeps the configuration. For example:
+//!
+//! ```text
+//!   stop   0           1           2             3              …
+//!   call   Get store   Put store   Freeze to G1  Install to G2
+//! ```
+//! Each solution makes different calls, so a test finds the stops in an undisturbed change, and
+//! then uses each in a similar one. The controller's proxy holds that call back, and all later
+//! ones, until the test opens it.
+//!
+//! The functions without a `controller` argument use the fixture's default one, the *mover*.
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -41,7 +49,7 @@ impl MoveFixture {
         self.start_function(controller, "init_controller", Controller::init_controller)
     }
 
-    /// Starts the function that reports call `name`. The test fails if it returns an error.
+    /// Runs `function` on a new task. If it returns an error, the test fails and reports `name`.
     fn start_function<T: Send + 'static, E: Debug>(
         &self,
         controller: &Controller,

@@ -15,29 +15,42 @@
 //!     fixture.check_data();
 //! }
 //! ```
-//! Such tests need few assertions of their own. The witness compares all answers and
-//! configurations, and ends the run as soon as one of them breaks a rule.
+//! Such tests need few assertions of their own. The fixture's checker, the *witness*, compares all
+//! answers and configurations, and ends the run as soon as one of them breaks a rule.
+//!
+//! The shards begin with these owners:
+//!
+//! | shard | 0 | 1 | 2 | 3 | 4 | 5 to 11 |
+//! |---|---|---|---|---|---|---|
+//! | group | 2 | 1 | 1 | 2 | 3 | 1 |
+//! | role | [`SECOND_SHARD`] | [`MOVING_SHARD`] | stays | stays | stays | no keys |
+//!
+//! This file builds the fixture. Its other methods are in the submodules, by subject.
 
 mod clerks;
 mod configs;
 mod controllers;
 mod running;
+mod servers;
 
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use tester::{Client, ServerName, TestOptions, fatal};
+use tester::{Client, TestOptions};
 
 use crate::dataset::keys_in_shard;
-use crate::harness::{Fixture, SERVERS, Setup, first_config};
+use crate::harness::{FIRST_GID, Fixture, Setup, first_config};
 use crate::proxy::STORE_SERVER;
 use crate::witness::Controller;
 pub use clerks::{Method, Stragglers};
 pub use configs::{Edit, Owner, random_gid};
 pub use controllers::any_call;
 pub use running::Running;
+pub use servers::connect_only_to;
+
+// ---- groups, shards and keys ----
 
 /// The groups. Each keeps its [`staying_shard`], and group 1 also begins with all unused shards.
 pub const GIDS: [u64; 3] = [1, 2, 3];
@@ -51,6 +64,23 @@ pub const MOVING_SHARD: usize = 1;
 const SECOND_SHARD: usize = 0;
 /// A shard without keys. It begins in group 1.
 pub const EMPTY_SHARD: usize = shardkv::SHARDS - 1;
+
+/// The shard that stays in group `gid`, through which a test can always reach that group.
+pub fn staying_shard(gid: u64) -> usize {
+    MOVING_SHARD + gid as usize
+}
+
+/// Key number `nth` of a shard, counted from 0.
+pub fn nth_key(shard: usize, nth: usize) -> String {
+    keys_in_shard("k", shard).nth(nth).expect("the keys have no end")
+}
+
+/// The key through which tests usually read and write a shard.
+pub fn main_key(shard: usize) -> String {
+    nth_key(shard, 0)
+}
+
+// ---- times and limits ----
 
 /// The time within which a call must return once nothing is blocking it.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
@@ -72,21 +102,6 @@ pub fn long_test() -> TestOptions {
     TestOptions::default().time_limit(TEST_LIMIT)
 }
 
-/// Key number `nth` of a shard, counted from 0.
-pub fn nth_key(shard: usize, nth: usize) -> String {
-    keys_in_shard("k", shard).nth(nth).expect("the keys have no end")
-}
-
-/// The key through which tests usually read and write a shard.
-pub fn main_key(shard: usize) -> String {
-    nth_key(shard, 0)
-}
-
-/// The shard that stays in a group. These shards follow the moving one.
-pub fn staying_shard(gid: u64) -> usize {
-    MOVING_SHARD + gid as usize
-}
-
 /// Drops random cases if there are too many for one run, and keeps the order of the rest. The seed
 /// decides which remain. Fewer remain on threads, where waiting takes real time.
 pub fn sample<T>(mut cases: Vec<T>) -> Vec<T> {
@@ -96,6 +111,8 @@ pub fn sample<T>(mut cases: Vec<T>) -> Vec<T> {
     }
     cases
 }
+
+// ---- the fixture ----
 
 /// A [`Fixture`] with helpers for disturbing moves. Clones are handles to the same one.
 #[derive(Clone)]
@@ -110,6 +127,7 @@ pub struct MoveFixture {
     next_value: Arc<AtomicU64>,
 }
 
+/// Makes the general helpers, such as `make_clerk` and `group`, available as well.
 impl Deref for MoveFixture {
     type Target = Fixture;
 
@@ -131,7 +149,7 @@ impl MoveFixture {
     pub fn with_lost_first_reply(title: &str) -> MoveFixture {
         let fixture = MoveFixture::start_servers(title);
 
-        fixture.mover.proxy.close_after(0, vec![STORE_SERVER]);
+        fixture.mover.proxy.close_at_next_call_to(vec![STORE_SERVER]);
         let init = fixture.start_init_config(first_config());
         fixture.describe("the test drops the store's first reply to init_config");
         init.run_for(CALL_LIMIT);
@@ -152,7 +170,7 @@ impl MoveFixture {
             ..Setup::default()
         };
         let base = Fixture::without_groups(title, setup);
-        base.start_group(1);
+        base.start_group(FIRST_GID);
         for gid in base.new_gids(GIDS.len() - 1) {
             base.start_group(gid);
         }
@@ -167,11 +185,12 @@ impl MoveFixture {
     fn fill_and_distribute_shards(&self) {
         self.write_initial_data();
 
-        let config = self.next_config(&Edit {
-            new_owners: [(SECOND_SHARD, 2), (staying_shard(2), 2), (staying_shard(3), 3)].into(),
-            joins: vec![2, 3],
-            leaves: Vec::new(),
-        });
+        let [_, second_gid, third_gid] = GIDS;
+        let edit = Edit { joins: vec![second_gid, third_gid], ..Edit::default() }
+            .with_move(SECOND_SHARD, second_gid)
+            .with_move(staying_shard(second_gid), second_gid)
+            .with_move(staying_shard(third_gid), third_gid);
+        let config = self.next_config(&edit);
         self.change_to(&self.mover, &config);
         self.check_data();
     }
@@ -180,60 +199,4 @@ impl MoveFixture {
     pub fn describe(&self, situation: impl Into<String>) {
         self.witness.set_situation(situation.into());
     }
-
-    /// Waits until exactly one running server of the group claims to lead it.
-    pub fn wait_for_leader(&self, gid: u64) -> ServerName {
-        const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-        let group = self.group(gid);
-        let claims_to_lead = |&server: &usize| {
-            self.leader_among(gid, |index| index == server && group.is_running(index)).is_some()
-        };
-
-        let start = labrt::now();
-        loop {
-            let leaders: Vec<usize> = (0..SERVERS).filter(claims_to_lead).collect();
-            if let [leader] = leaders[..] {
-                return ServerName::new(gid, leader);
-            }
-            if start.elapsed() > CALL_LIMIT {
-                fatal!(
-                    "in {} s, the test never found exactly one leader in G{gid}: {}",
-                    CALL_LIMIT.as_secs(),
-                    group.situation()
-                );
-            }
-            labrt::sleep(POLL_INTERVAL);
-        }
-    }
-
-    /// Waits for the group's leader, and returns the server after it.
-    pub fn find_follower(&self, gid: u64) -> ServerName {
-        ServerName::new(gid, (self.wait_for_leader(gid).index + 1) % SERVERS)
-    }
-
-    /// The leaders of all three groups. Waits for elections if necessary.
-    pub fn leaders(&self) -> Vec<ServerName> {
-        GIDS.iter().map(|&gid| self.wait_for_leader(gid)).collect()
-    }
-
-    /// The leaders and the store. Only calls to these servers count as steps of a controller.
-    pub fn leaders_and_store(&self) -> Vec<ServerName> {
-        self.leaders().into_iter().chain([STORE_SERVER]).collect()
-    }
-
-    /// The store and the servers of all three groups, without `excluded`.
-    pub fn servers_except(&self, excluded: &[ServerName]) -> Vec<ServerName> {
-        GIDS.iter()
-            .flat_map(|&gid| self.group(gid).server_names())
-            .chain([STORE_SERVER])
-            .filter(|server| !excluded.contains(server))
-            .collect()
-    }
-}
-
-/// Lets a client reach these servers and no others.
-pub fn connect_only_to(client: &Client, servers: &[ServerName]) {
-    client.disconnect_all();
-    client.connect_to(servers);
 }

@@ -16,6 +16,7 @@ use crate::proxy::Proxy;
 /// A call of a clerk or a controller, on a task of its own. Dropping it does not end the call, so a
 /// controller that is left stopped looks as if it had crashed.
 pub struct Running<T> {
+    /// The caller's proxy. Open it to let a stopped call continue.
     pub proxy: Proxy,
     task: JoinHandle<T>,
 }
@@ -46,7 +47,7 @@ impl<T> Running<T> {
     pub fn run_to_stop(self) -> Running<T> {
         self.run_for(CALL_LIMIT);
         if !self.proxy.is_closed() {
-            self.proxy.count_calls_to(Vec::new());
+            self.proxy.stop_counting();
             self.proxy.close();
         }
         self
@@ -70,7 +71,8 @@ impl<T> Running<T> {
 
 impl MoveFixture {
     /// Waits for the result of a call. If a function of the solution takes more than [`CALL_LIMIT`]
-    /// from now on, the witness fails the test and explains what the function is waiting for.
+    /// from now on, the fixture's checker fails the test and explains what the function is waiting
+    /// for.
     pub fn wait_for<T>(&self, running: Running<T>) -> T {
         // The pause doubles, so that quick calls add little time and slow ones need few polls.
         const FIRST_PAUSE: Duration = Duration::from_millis(1);

@@ -1,132 +1,43 @@
 //! Changes whose controller stops partway, after which a group goes down or loses its disks, or
 //! another controller tries to replace the change.
 //!
-//! A test stops a controller at a [`Milestone`] by holding back its next call to the store, does
-//! something in the meantime, and then lets the controller resume.
+//! A test stops a controller at a [`Milestone`], such as `Frozen` or `Published`, by holding back
+//! its next call to the store, which keeps the configuration. It then does something in the
+//! meantime, and lets the controller resume.
+
+mod deletions;
+mod held;
+mod losses;
 
 use std::time::Duration;
 
-use kvapi::{Clerk as _, Error};
-use labrt::oneshot::Receiver;
 use labrt::sleep;
-use shardkv::group::GroupClerk;
-use shardkv::messages::{Chunk, CopyArgs, InstallArgs};
-use shardkv::{Change, ConfigNum, ControllerError, Gid, ShardConfig, ShardId};
+use shardkv::{Change, ControllerError, Gid, ShardConfig};
 use tester::{assert_eq, lab_test};
 
-use crate::dataset::Dataset;
-use crate::harness::{
-    Fixture, SERVERS, Setup, first_config, group_entry, group_entry_as, in_background,
-};
-use crate::library::internals::{ACCEPTED, StoredRecord, first_shard_of};
-use crate::proxy::{Proxy, STORE_SERVER};
-use crate::witness::Controller;
+use crate::harness::{FIRST_GID, Fixture, SERVERS, Setup, group_entry_as};
+use crate::library::internals::{StoredRecord, first_shard_of};
+use deletions::{assert_stores_only_its_shards, make_many_idle_changes, restart_and_replay_log};
+use held::Milestone::{self, Frozen, Installed, Installing, Published, Read, Recorded};
+use held::{hold_change, hold_init_config, hold_takeover};
+use losses::{accept_loss_after_refusal, assert_serves_only, lose_disks, move_part_of_data};
+
+/// The groups that join group 1, which begins with all shards.
+const SECOND_GID: u64 = 2;
+const THIRD_GID: u64 = 3;
 
 /// Long enough for a group to elect a leader, and for its followers to apply the log.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 
-/// The calls to the store with which a controller reads its record: one Get.
-const READ_CALLS: usize = 1;
-/// The calls with which it updates the record: a Get and a Put.
-const UPDATE_CALLS: usize = 2;
-/// In each phase of a change, it reads the record, calls the groups, and updates the record.
-const PHASE_CALLS: usize = READ_CALLS + UPDATE_CALLS;
-
-/// How far a controller has got with a change, in order.
-#[derive(Clone, Copy, PartialEq)]
-enum Milestone {
-    /// The controller has read the record. If another change is in progress, it has also checked
-    /// whether that change's groups answer.
-    Read,
-    /// The change is in the record, but no group has been called.
-    Recorded,
-    /// The first shard is frozen.
-    Frozen,
-    /// The record allows installs, but none has been sent.
-    Installing,
-    /// All shards are installed, but the configuration is not published.
-    Installed,
-    /// The configuration is current, but no Delete has been sent.
-    Published,
-}
-
-use Milestone::{Frozen, Installed, Installing, Published, Read, Recorded};
-
-impl Milestone {
-    /// How many calls to the store `change_config_to` needs to get here, if all groups answer
-    /// promptly. The three phases probe the groups, freeze the first shard, and install all shards.
-    fn store_calls(self) -> usize {
-        match self {
-            Read => READ_CALLS,
-            Recorded => Read.store_calls() + UPDATE_CALLS,
-            Frozen => Recorded.store_calls() + PHASE_CALLS + READ_CALLS,
-            Installing => Frozen.store_calls() + UPDATE_CALLS,
-            Installed => Installing.store_calls() + READ_CALLS,
-            Published => Installed.store_calls() + UPDATE_CALLS,
-        }
-    }
-}
-
-/// A function of a controller whose requests the test holds back.
-struct Held<T> {
-    proxy: Proxy,
-    result: Receiver<Result<T, ControllerError>>,
-}
-
-impl<T: Send + 'static> Held<T> {
-    /// Runs `function` on a new controller, and holds the call that follows its first `calls` calls
-    /// to the store.
-    fn after_store_calls(
-        fixture: &Fixture,
-        calls: usize,
-        function: impl FnOnce(&Controller) -> Result<T, ControllerError> + Send + 'static,
-    ) -> Held<T> {
-        const TIME_LIMIT: Duration = Duration::from_secs(10);
-        const POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-        // A group without a leader would cause additional reads of the record.
-        sleep(SETTLE_TIME);
-        let controller = fixture.make_controller();
-        let proxy = controller.proxy.clone();
-        proxy.close_after(calls, vec![STORE_SERVER]);
-        let result = in_background(move || function(&controller));
-
-        let deadline = labrt::now() + TIME_LIMIT;
-        while !proxy.is_closed() {
-            assert!(labrt::now() < deadline, "the controller made at most {calls} store calls");
-            sleep(POLL_INTERVAL);
-        }
-        Held { proxy, result }
-    }
-
-    /// Lets the function continue, and waits for its result.
-    fn resume(self) -> Result<T, ControllerError> {
-        self.proxy.open();
-        self.result.recv().expect("the controller returns")
-    }
-}
-
-/// Runs the change to `config` up to a milestone.
-fn hold_change(fixture: &Fixture, milestone: Milestone, config: &ShardConfig) -> Held<Change> {
-    let config = config.clone();
-    let change = move |controller: &Controller| controller.change_config_to(&config);
-    Held::after_store_calls(fixture, milestone.store_calls(), change)
-}
-
-/// Lets `init_controller` continue a recorded change up to a milestone. It makes the same calls as
-/// `change_config_to`, except for the update that records the change.
-fn hold_takeover(fixture: &Fixture, milestone: Milestone) -> Held<()> {
-    let calls = milestone.store_calls() - UPDATE_CALLS;
-    Held::after_store_calls(fixture, calls, Controller::init_controller)
-}
-
 // ---- replacing a change ----
 
+/// If this change were replaced, its first shard could stay frozen for ever.
 #[test]
 fn a_change_that_has_frozen_a_shard_is_not_replaced_5b() {
     lab_test!(|| replace_too_late(Frozen));
 }
 
+/// If this change were replaced, two groups could end up serving the same shard.
 #[test]
 fn a_change_that_has_installed_shards_is_not_replaced_5b() {
     lab_test!(|| replace_too_late(Installed));
@@ -141,24 +52,24 @@ fn replace_too_late(milestone: Milestone) {
     let fixture = Fixture::new("Test (5B): a change moves on before it is replaced ...");
     let operator = &fixture.controller;
     let dataset = fixture.write_dataset(&fixture.make_clerk());
-    let config = operator.config_after_join(2);
-    let rival_config = operator.config_after_join(3);
+    let config = operator.config_after_join(SECOND_GID);
+    let rival_config = operator.config_after_join(THIRD_GID);
 
     // Group 2 is not running yet, so the rival finds its join stuck.
-    fixture.start_group(3);
+    fixture.start_group(THIRD_GID);
     let change = hold_change(&fixture, Recorded, &config);
     let rival = hold_change(&fixture, Read, &rival_config);
 
-    fixture.start_group(2);
+    fixture.start_group(SECOND_GID);
     let takeover = hold_takeover(&fixture, milestone);
     let progress = operator.progress().unwrap().expect("the change is in progress");
     assert_eq!(progress.can_be_withdrawn, milestone == Frozen);
 
     // Neither that rival may replace the change, nor a new one that finds the group silent again.
     assert_eq!(rival.resume(), Ok(Change::Superseded), "{FAILURE}");
-    fixture.group(2).shutdown();
+    fixture.group(SECOND_GID).shutdown();
     assert_eq!(operator.change_config_to(&rival_config), Ok(Change::Superseded), "{FAILURE}");
-    fixture.group(2).start_servers();
+    fixture.group(SECOND_GID).start_servers();
 
     assert_eq!(takeover.resume(), Ok(()));
     assert_eq!(change.resume(), Ok(Change::Done));
@@ -174,12 +85,13 @@ fn a_group_that_was_given_up_hands_over_its_data_5b() {
     lab_test!(|| {
         let fixture = Fixture::new("Test (5B): a group that was given up comes back ...");
         let dataset = fixture.write_dataset(&fixture.make_clerk());
-        fixture.add_groups(&[2]);
+        fixture.add_groups(&[SECOND_GID]);
 
-        let change = hold_change(&fixture, Recorded, &fixture.controller.config_after_leave(2));
-        fixture.group(2).shutdown();
-        assert_eq!(fixture.controller.accept_loss(Gid::new(2)), Ok(true));
-        fixture.group(2).start_servers();
+        let change =
+            hold_change(&fixture, Recorded, &fixture.controller.config_after_leave(SECOND_GID));
+        fixture.group(SECOND_GID).shutdown();
+        assert_eq!(fixture.controller.accept_loss(Gid::new(SECOND_GID)), Ok(true));
+        fixture.group(SECOND_GID).start_servers();
 
         assert_eq!(change.resume(), Ok(Change::Done));
         fixture.check_dataset(&fixture.make_clerk(), &dataset);
@@ -194,81 +106,22 @@ fn data_that_has_arrived_survives_an_accepted_loss_5b() {
     lab_test!(|| {
         let fixture = Fixture::new("Test (5B): a group loses its disks during a move ...");
         let dataset = fixture.write_dataset(&fixture.make_clerk());
-        fixture.add_groups(&[2]);
+        fixture.add_groups(&[SECOND_GID]);
         let old_config = fixture.config();
-        let new_config = fixture.controller.config_after_leave(2);
+        let new_config = fixture.controller.config_after_leave(SECOND_GID);
         let change = hold_change(&fixture, Installing, &new_config);
 
         // The test moves a part of the data in the controller's place.
-        let shards_with_several_keys: Vec<ShardId> = ShardId::all()
-            .filter(|&shard| old_config.gid_of(shard) == Gid::new(2))
-            .filter(|&shard| dataset.in_shards(|other| other == shard).keys.len() > 1)
-            .collect();
-        let whole_shard = shards_with_several_keys[0];
-        let partial_shard = shards_with_several_keys[1];
-        let manual = ManualMove::new(&fixture, new_config.num());
-        let mut surviving_keys = dataset.owned_by(&old_config, 1).keys;
-
-        let chunk = manual.freeze_and_copy(whole_shard);
-        surviving_keys.extend(manual.install(whole_shard, chunk));
-
-        let mut chunk = manual.freeze_and_copy(partial_shard);
-        chunk.entries.truncate(1);
-        chunk.is_last = false;
-        surviving_keys.extend(manual.install(partial_shard, chunk));
+        let mut surviving_keys = dataset.owned_by(&old_config, FIRST_GID).keys;
+        surviving_keys.extend(move_part_of_data(&fixture, &dataset, &old_config, new_config.num()));
 
         // The rest is lost.
-        lose_disks(&fixture, 2);
-        accept_loss_after_refusal(&fixture, 2);
+        lose_disks(&fixture, SECOND_GID);
+        accept_loss_after_refusal(&fixture, SECOND_GID);
         assert_eq!(change.resume(), Ok(Change::Done));
         assert_serves_only(&fixture, &dataset, &surviving_keys);
         fixture.finish();
     });
-}
-
-/// Sends the requests that move a shard from group 2 to group 1 in configuration `num`.
-struct ManualMove {
-    new_owner: GroupClerk,
-    old_owner: GroupClerk,
-    num: ConfigNum,
-}
-
-impl ManualMove {
-    fn new(fixture: &Fixture, num: ConfigNum) -> ManualMove {
-        let client = fixture.cluster().make_client();
-        let new_owner = fixture.group_clerk_on(&client, 1);
-        let old_owner = fixture.group_clerk_on(&client, 2);
-        ManualMove { new_owner, old_owner, num }
-    }
-
-    /// Returns the first chunk of the shard, which in these tests is all of it.
-    fn freeze_and_copy(&self, shard: ShardId) -> Chunk {
-        assert_eq!(self.old_owner.freeze_shard(SETTLE_TIME, shard, self.num), ACCEPTED);
-        let args = CopyArgs { shard, num: self.num, number: 0, after: None };
-        self.old_owner.copy_shard(SETTLE_TIME, &args).unwrap().unwrap()
-    }
-
-    /// Installs a chunk, and returns its keys.
-    fn install(&self, shard: ShardId, chunk: Chunk) -> Vec<String> {
-        let args = InstallArgs { shard, chunk, num: self.num };
-        assert_eq!(self.new_owner.install_shard(SETTLE_TIME, &args), ACCEPTED);
-        args.chunk.entries.into_iter().map(|(key, ..)| key).collect()
-    }
-}
-
-/// Checks that these keys of the dataset have their values, and that all others are absent.
-fn assert_serves_only(fixture: &Fixture, dataset: &Dataset, surviving_keys: &[String]) {
-    let clerk = fixture.make_clerk();
-    for (key, value) in dataset.entries() {
-        let expected =
-            if surviving_keys.contains(key) { Ok(value.clone()) } else { Err(Error::NoKey) };
-        let result = clerk.get_until(labrt::now() + 2 * SETTLE_TIME, key).map(|(value, _)| value);
-        assert_eq!(
-            result, expected,
-            "Get({key}) has the wrong result; this breaks the rule \
-             \"after a loss, a shard serves what has arrived\""
-        );
-    }
 }
 
 /// Two groups of one change lose their disks. Accepting one loss does not cover the other.
@@ -277,7 +130,7 @@ fn each_loss_has_to_be_accepted_5b() {
     lab_test!(|| {
         let fixture = Fixture::new("Test (5B): two groups lose their disks ...");
         let dataset = fixture.write_dataset(&fixture.make_clerk());
-        let mut lost_gids = [2, 3];
+        let mut lost_gids = [SECOND_GID, THIRD_GID];
         fixture.add_groups(&lost_gids);
         let old_config = fixture.config();
 
@@ -295,27 +148,9 @@ fn each_loss_has_to_be_accepted_5b() {
         }
 
         assert_eq!(change.resume(), Ok(Change::Done));
-        fixture.check_dataset(&fixture.make_clerk(), &dataset.owned_by(&old_config, 1));
+        fixture.check_dataset(&fixture.make_clerk(), &dataset.owned_by(&old_config, FIRST_GID));
         fixture.finish();
     });
-}
-
-/// Restarts a group with empty disks, and tells the fixture's checks that keys may now be missing.
-fn lose_disks(fixture: &Fixture, gid: u64) {
-    fixture.wipe_group(gid);
-    fixture.witness.forget_keys();
-}
-
-/// Checks that the recorded change cannot get past this group, and then accepts the group's loss.
-#[track_caller]
-fn accept_loss_after_refusal(fixture: &Fixture, lost_gid: u64) {
-    let result = fixture.controller.init_controller();
-    assert!(
-        matches!(result, Err(ControllerError::Refused { gid, .. }) if gid.get() == lost_gid),
-        "init_controller returns {result:?} although group {lost_gid} has lost its data; this \
-         breaks the rule \"no data is given up until its loss is accepted\""
-    );
-    assert_eq!(fixture.controller.accept_loss(Gid::new(lost_gid)), Ok(true));
 }
 
 // ---- deleting moved shards ----
@@ -327,26 +162,31 @@ fn deletion_is_made_up_for_5b() {
     lab_test!(|| {
         let fixture = Fixture::new("Test (5B): deletion is made up for ...");
         let dataset = fixture.write_dataset(&fixture.make_clerk());
-        let bytes_before = fixture.data_bytes(1).into_iter().max().expect("the group has servers");
+        let bytes_before =
+            fixture.data_bytes(FIRST_GID).into_iter().max().expect("the group has servers");
 
-        fixture.start_group(2);
-        let change = hold_change(&fixture, Published, &fixture.controller.config_after_join(2));
-        assert!(fixture.controller.is_member(2), "the controller was stopped before it published");
+        fixture.start_group(SECOND_GID);
+        let change =
+            hold_change(&fixture, Published, &fixture.controller.config_after_join(SECOND_GID));
+        assert!(
+            fixture.controller.is_member(SECOND_GID),
+            "the controller was stopped before it published"
+        );
 
         // The second controller cannot delete anything either.
-        fixture.group(1).shutdown();
+        fixture.group(FIRST_GID).shutdown();
         assert_eq!(fixture.make_controller().init_controller(), Ok(()));
-        restart_and_replay_log(&fixture, 1, &dataset);
+        restart_and_replay_log(&fixture, FIRST_GID, &dataset);
         sleep(SETTLE_TIME);
         assert_eq!(
-            fixture.data_bytes(1),
+            fixture.data_bytes(FIRST_GID),
             [bytes_before; SERVERS],
             "the data bytes of group 1 have changed before any Delete was due to reach it"
         );
 
         // The third one can, and the first one does no harm when it resumes.
         assert_eq!(fixture.make_controller().init_controller(), Ok(()));
-        assert_stores_only_its_shards(&fixture, 1, Gid::FIRST, &dataset);
+        assert_stores_only_its_shards(&fixture, FIRST_GID, Gid::FIRST, &dataset);
         assert_eq!(change.resume(), Ok(Change::Done));
         fixture.check_dataset(&fixture.make_clerk(), &dataset);
         fixture.finish();
@@ -361,15 +201,16 @@ fn a_member_that_was_silent_for_many_changes_deletes_its_shards_5b() {
         let dataset = fixture.write_dataset(&fixture.make_clerk());
 
         // Group 1 gives shards away, and misses the Deletes of this change and of many more.
-        fixture.start_group(2);
-        let change = hold_change(&fixture, Published, &fixture.controller.config_after_join(2));
-        fixture.group(1).shutdown();
+        fixture.start_group(SECOND_GID);
+        let change =
+            hold_change(&fixture, Published, &fixture.controller.config_after_join(SECOND_GID));
+        fixture.group(FIRST_GID).shutdown();
         assert_eq!(change.resume(), Ok(Change::Done));
         make_many_idle_changes(&fixture);
 
-        restart_and_replay_log(&fixture, 1, &dataset);
+        restart_and_replay_log(&fixture, FIRST_GID, &dataset);
         assert_eq!(fixture.controller.init_controller(), Ok(()));
-        assert_stores_only_its_shards(&fixture, 1, Gid::FIRST, &dataset);
+        assert_stores_only_its_shards(&fixture, FIRST_GID, Gid::FIRST, &dataset);
         fixture.finish();
     });
 }
@@ -379,17 +220,19 @@ fn a_member_that_was_silent_for_many_changes_deletes_its_shards_5b() {
 fn a_reused_gid_does_not_wait_for_its_former_servers_5b() {
     /// The number in the names of the new servers.
     const NEW_SERVER_GROUP: u64 = 7;
-    const REUSED_GID: Gid = Gid::new(2);
+    const REUSED_GID: Gid = Gid::new(SECOND_GID);
 
     lab_test!(|| {
         let fixture = Fixture::new("Test (5B): a gid joins again with other servers ...");
         let dataset = fixture.write_dataset(&fixture.make_clerk());
-        fixture.add_groups(&[2]);
+        fixture.add_groups(&[SECOND_GID]);
 
-        let change = hold_change(&fixture, Published, &fixture.controller.config_after_leave(2));
-        fixture.cluster().exit_group(2);
+        let change =
+            hold_change(&fixture, Published, &fixture.controller.config_after_leave(SECOND_GID));
+        fixture.cluster().exit_group(SECOND_GID);
         assert_eq!(change.resume(), Ok(Change::Done));
 
+        // The gid joins again, while the Deletes for its old servers are still outstanding.
         fixture.start_group_as(NEW_SERVER_GROUP, REUSED_GID);
         let mut config = fixture.config();
         config.join_balance(group_entry_as(NEW_SERVER_GROUP, REUSED_GID)).unwrap();
@@ -411,48 +254,6 @@ fn a_reused_gid_does_not_wait_for_its_former_servers_5b() {
         fixture.check_dataset(&fixture.make_clerk(), &dataset);
         fixture.finish();
     });
-}
-
-/// Restarts a group and reads the dataset, whose Gets make the group apply its log again.
-fn restart_and_replay_log(fixture: &Fixture, gid: u64, dataset: &Dataset) {
-    fixture.group(gid).start_servers();
-    fixture.check_dataset(&fixture.make_clerk(), dataset);
-}
-
-/// Makes changes that move no shard: a spare group joins and leaves without rebalancing.
-fn make_many_idle_changes(fixture: &Fixture) {
-    /// More than the number of changes for which a controller keeps asking a group that has left.
-    const CHANGES: usize = 6;
-    const SPARE_GID: u64 = 8;
-
-    fixture.start_group(SPARE_GID);
-    for _ in 0..CHANGES {
-        let mut config = fixture.config();
-        if config.groups().contains_key(&Gid::new(SPARE_GID)) {
-            config.leave(&[Gid::new(SPARE_GID)]).unwrap();
-        } else {
-            config.join(group_entry(SPARE_GID)).unwrap();
-        }
-        assert_eq!(fixture.controller.change_config_to(&config), Ok(Change::Done));
-    }
-}
-
-/// Checks that the servers `server-<server_group>-<i>` store the shards of `gid` and no others.
-#[track_caller]
-fn assert_stores_only_its_shards(
-    fixture: &Fixture,
-    server_group: u64,
-    gid: Gid,
-    dataset: &Dataset,
-) {
-    sleep(SETTLE_TIME);
-    let owned_bytes = dataset.owned_by(&fixture.config(), gid.get()).bytes();
-    assert_eq!(
-        fixture.data_bytes(server_group),
-        [owned_bytes; SERVERS],
-        "group {gid} does not store just the bytes of its shards; this breaks the rule \
-         \"a former owner deletes the shard\""
-    );
 }
 
 // ---- the first configuration ----
@@ -499,10 +300,4 @@ fn a_lost_reply_does_not_hide_another_first_configuration_5b() {
         assert_eq!(fixture.controller.query(), Ok(rival_config));
         fixture.finish();
     });
-}
-
-/// Starts group 1, and holds the Put with which `init_config` would store its configuration.
-fn hold_init_config(fixture: &Fixture) -> Held<()> {
-    fixture.start_group(1);
-    Held::after_store_calls(fixture, 0, |controller| controller.init_config(&first_config()))
 }
