@@ -1,7 +1,8 @@
-//! Encodes and decodes primitive values. This is the only file that uses bincode.
+//! Encodes and decodes primitive values. The codec uses bincode only here.
 //!
-//! bincode is finished and no longer maintained. To replace it, change only the inside of [`Sink`]
-//! and [`Source`]; the rest of the crate only puts and takes primitive values.
+//! bincode is finished and no longer maintained. To replace it, change the inside of this file,
+//! and `has_body` in `round_trip/comparison.rs`. The rest of the crate only puts and takes
+//! primitive values.
 //!
 //! bincode's own serde layer is not used, for three reasons. It does not limit the depth of nested
 //! values, so input from outside could overflow the stack. Its errors do not contain the position

@@ -17,6 +17,34 @@ use crate::fingerprint::Fingerprint;
 use crate::type_info::TypeInfo;
 use crate::{LIMIT, NO_LIMIT, depth};
 
+/// Decodes `bytes`, which must contain exactly one value of at most [`LIMIT`] encoded bytes.
+///
+/// # Errors
+/// The same as for [`Decoder::decode`], and [`Error::Trailing`] if bytes follow the value.
+pub fn decode<T: DeserializeOwned + 'static>(bytes: &[u8]) -> Result<T, Error> {
+    decode_with_limit(bytes, LIMIT)
+}
+
+/// Like [`decode`], with a limit of `limit` encoded bytes. Use it for large values written by
+/// [`encode_with_limit`], such as snapshots, or messages that contain other encoded values.
+///
+/// # Errors
+/// The same as for [`decode`].
+///
+/// [`encode_with_limit`]: crate::encode_with_limit
+pub fn decode_with_limit<T: DeserializeOwned + 'static>(
+    bytes: &[u8],
+    limit: usize,
+) -> Result<T, Error> {
+    let mut decoder = Decoder::with_limit(bytes, limit);
+    let value = decoder.decode()?;
+    if !decoder.is_empty() {
+        let offset = decoder.position();
+        return Err(Error::Trailing { offset, left: bytes.len() - offset });
+    }
+    Ok(value)
+}
+
 /// Decodes the values that [`encode_into`](crate::encode_into) has written, in the same order.
 ///
 /// A value that cannot be decoded is not consumed, so you can try to decode it as another type.
@@ -79,39 +107,6 @@ impl<'a> Decoder<'a> {
         type_info.stack.run(|| self.decode_next(type_info))
     }
 
-    /// Does the work of [`decode`](Decoder::decode), on a stack that is large enough for `T`.
-    #[inline]
-    fn decode_next<T: DeserializeOwned + 'static>(
-        &mut self,
-        type_info: &'static TypeInfo,
-    ) -> Result<T, Error> {
-        let Range { start, end } = match self.locate_short_body(type_info) {
-            Some(body) => body,
-            None => match self.locate_body(type_info) {
-                Ok(body) => body,
-                Err(error) => {
-                    let mut value = None;
-                    self.decode_slowly(type_info, error, &mut |reader| {
-                        read_into(reader, &mut value)
-                    })?;
-                    return Ok(value.expect("a reading has used up the frame"));
-                }
-            },
-        };
-
-        // The body must not read beyond its end, even if more input follows.
-        let mut reader = Reader::new(Source::new(&self.input[..end], start), self.limit);
-        let value = T::deserialize(&mut reader);
-        let offset = reader.position();
-        match value {
-            Ok(value) if offset == end => {
-                self.advance(end, type_info);
-                Ok(value)
-            }
-            other => Err(self.convert_error(other.err(), offset, end, type_info)),
-        }
-    }
-
     /// Skips the next value, whatever its type is, and returns its fingerprint.
     ///
     /// # Errors
@@ -125,11 +120,48 @@ impl<'a> Decoder<'a> {
         Ok(fingerprint)
     }
 
-    /// Decodes a value that the fast path cannot handle: it is preceded by a hash of its structure
-    /// (a witness), or it was encoded with an older version of its type. Returns `error` if the
-    /// value has another type altogether.
+    /// Does the work of [`decode`](Decoder::decode), on a stack that is large enough for `T`.
+    #[inline]
+    fn decode_next<T: DeserializeOwned + 'static>(
+        &mut self,
+        type_info: &'static TypeInfo,
+    ) -> Result<T, Error> {
+        let Range { start, end } = match self.locate_body(type_info) {
+            Ok(body) => body,
+            Err(error) => return self.decode_slowly(type_info, error),
+        };
+
+        // The body must not read beyond its end, even if more input follows.
+        let mut reader = Reader::new(Source::new(&self.input[..end], start), self.limit);
+        let value = T::deserialize(&mut reader);
+        let offset = reader.position();
+        match value {
+            Ok(value) if offset == end => {
+                self.advance(end, type_info);
+                Ok(value)
+            }
+            Ok(_) => Err(leftover_error(offset..end)),
+            Err(failure) => Err(self.convert_error(failure, offset, type_info)),
+        }
+    }
+
+    /// Decodes a value that the fast path has refused with `error`. That succeeds if the value is
+    /// preceded by a hash of its structure (a witness), or was encoded with an older version of
+    /// its type. In all other cases, `error` stands.
     #[cold]
-    fn decode_slowly(
+    fn decode_slowly<T: DeserializeOwned>(
+        &mut self,
+        type_info: &'static TypeInfo,
+        error: Error,
+    ) -> Result<T, Error> {
+        let mut value = None;
+        self.read_with_version(type_info, error, &mut |reader| read_into(reader, &mut value))?;
+        Ok(value.expect("a reading has used up the frame"))
+    }
+
+    /// The part of [`decode_slowly`](Decoder::decode_slowly) that is compiled only once.
+    #[cold]
+    fn read_with_version(
         &mut self,
         type_info: &'static TypeInfo,
         error: Error,
@@ -145,8 +177,9 @@ impl<'a> Decoder<'a> {
 
         let body = Source::new(&self.input[..end], start);
         let ReadOutcome { result, offset } = version.read(type_info, body, self.limit, read_value);
-        if result.is_err() || offset != end {
-            return Err(self.convert_error(result.err(), offset, end, type_info));
+        result.map_err(|failure| self.convert_error(failure, offset, type_info))?;
+        if offset != end {
+            return Err(leftover_error(offset..end));
         }
         self.advance(end, type_info);
         Ok(())
@@ -160,6 +193,15 @@ impl<'a> Decoder<'a> {
             type_info.update_expected_length(end - self.position);
         }
         self.position = end;
+    }
+
+    /// Returns where the next value's body is, if it can be decoded directly as the given type.
+    #[inline]
+    fn locate_body(&self, type_info: &TypeInfo) -> Result<Range<usize>, Error> {
+        match self.locate_short_body(type_info) {
+            Some(body) => Ok(body),
+            None => self.locate_any_body(type_info),
+        }
     }
 
     /// A fast path for [`locate_body`](Decoder::locate_body) in the usual case: a valid frame whose
@@ -178,8 +220,8 @@ impl<'a> Decoder<'a> {
         is_usual.then(|| start..start + usize::from(length))
     }
 
-    /// Returns where the next value's body is, if it can be decoded directly as the given type.
-    fn locate_body(&self, type_info: &TypeInfo) -> Result<Range<usize>, Error> {
+    /// The general case of [`locate_body`](Decoder::locate_body), which also reports the errors.
+    fn locate_any_body(&self, type_info: &TypeInfo) -> Result<Range<usize>, Error> {
         let rest = &self.input[self.position..];
         let Some(found) = Fingerprint::of_value(rest) else {
             return Err(self.truncated_error((Fingerprint::BYTES - rest.len()) as u64));
@@ -216,21 +258,9 @@ impl<'a> Decoder<'a> {
         Error::Truncated { offset: self.input.len(), missing }
     }
 
-    /// The error for a body whose decoding has ended at `offset`, either with `failure` or before
-    /// the `end` of its frame.
+    /// The public error for a body whose decoding has failed at `offset`.
     #[cold]
-    fn convert_error(
-        &self,
-        failure: Option<Failure>,
-        offset: usize,
-        end: usize,
-        type_info: &TypeInfo,
-    ) -> Error {
-        let Some(failure) = failure else {
-            let what = format!("{} bytes of its frame left over", end - offset);
-            return Error::Corrupt { offset, what };
-        };
-
+    fn convert_error(&self, failure: Failure, offset: usize, type_info: &TypeInfo) -> Error {
         match failure.into_cause() {
             Cause::OverLimit => Error::OverLimit { offset, limit: self.limit },
             Cause::TooDeep => Error::TooDeep { limit: depth::limit() },
@@ -240,7 +270,9 @@ impl<'a> Decoder<'a> {
             Cause::Corrupt(what) | Cause::TooFewParts { what, .. } => {
                 Error::Corrupt { offset, what }
             }
-            Cause::NoDefault { type_name: name, field } => Error::NoDefault { offset, name, field },
+            Cause::NoDefault { type_name, field } => {
+                Error::NoDefault { offset, name: type_name.unwrap_or_default(), field }
+            }
             Cause::NewVariant { type_name, variant } => Error::Corrupt {
                 offset,
                 what: format!("{type_name} had no variant `{variant}` when this was written"),
@@ -261,6 +293,13 @@ impl<'a> Decoder<'a> {
     }
 }
 
+/// The error for a value that has left these bytes of its frame `unread`.
+#[cold]
+fn leftover_error(unread: Range<usize>) -> Error {
+    let what = format!("{} bytes of its frame left over", unread.len());
+    Error::Corrupt { offset: unread.start, what }
+}
+
 /// Reads a value, and stores it in `slot` if it uses up its frame. The slow path may try several
 /// versions of the type, and a reading that does not fit must not replace one that does.
 #[cold]
@@ -273,32 +312,4 @@ fn read_into<T: DeserializeOwned>(
             *slot = Some(value);
         }
     })
-}
-
-/// Decodes `bytes`, which must contain exactly one value of at most [`LIMIT`] encoded bytes.
-///
-/// # Errors
-/// The same as for [`Decoder::decode`], and [`Error::Trailing`] if bytes follow the value.
-pub fn decode<T: DeserializeOwned + 'static>(bytes: &[u8]) -> Result<T, Error> {
-    decode_with_limit(bytes, LIMIT)
-}
-
-/// Like [`decode`], with a limit of `limit` encoded bytes. Use it for large values written by
-/// [`encode_with_limit`], such as snapshots, or messages that contain other encoded values.
-///
-/// # Errors
-/// The same as for [`decode`].
-///
-/// [`encode_with_limit`]: crate::encode_with_limit
-pub fn decode_with_limit<T: DeserializeOwned + 'static>(
-    bytes: &[u8],
-    limit: usize,
-) -> Result<T, Error> {
-    let mut decoder = Decoder::with_limit(bytes, limit);
-    let value = decoder.decode()?;
-    if !decoder.is_empty() {
-        let offset = decoder.position();
-        return Err(Error::Trailing { offset, left: bytes.len() - offset });
-    }
-    Ok(value)
 }

@@ -105,7 +105,7 @@ impl StackUse {
 }
 
 /// Compiles the first group of items on the targets that meet the condition, and the second group
-/// on all others.
+/// on all others. This saves repeating the long condition below for each item.
 macro_rules! if_target {
     (#[cfg($condition:meta)] { $($then:item)* } else { $($otherwise:item)* }) => {
         $(#[cfg($condition)] $then)*
@@ -113,7 +113,8 @@ macro_rules! if_target {
     };
 }
 
-// These are the targets that corosensei supports. `Cargo.toml` has the same condition.
+// These are the targets that corosensei, the crate that switches stacks, supports. `Cargo.toml`
+// has the same condition.
 if_target! {
     #[cfg(any(
         all(any(unix, windows), any(target_arch = "x86_64", target_arch = "x86")),
@@ -132,26 +133,32 @@ if_target! {
     {
         use corosensei::stack::DefaultStack;
 
+        struct SeparateStack {
+            memory: DefaultStack,
+            bytes: usize,
+        }
+
         thread_local! {
-            /// This thread's last separate stack and its size in bytes. Mapping a new one for each
-            /// value would take longer than decoding most values.
-            static SPARE_STACK: Cell<Option<(DefaultStack, usize)>> = const { Cell::new(None) };
+            /// This thread's last separate stack. Mapping a new one for each value would take
+            /// longer than decoding most values.
+            static SPARE_STACK: Cell<Option<SeparateStack>> = const { Cell::new(None) };
         }
 
         /// Runs `body` on a separate stack of at least `needed_bytes` bytes.
         fn run_on_stack(needed_bytes: usize, body: &mut dyn FnMut()) {
             // The spare stack is already gone if the thread is exiting.
             let spare = SPARE_STACK.try_with(Cell::take).ok().flatten();
-            let large_enough = spare.filter(|(_, size)| *size >= needed_bytes);
-            let (mut stack, size) = large_enough.unwrap_or_else(|| {
-                (DefaultStack::new(needed_bytes).expect("out of memory"), needed_bytes)
+            let large_enough = spare.filter(|stack| stack.bytes >= needed_bytes);
+            let mut stack = large_enough.unwrap_or_else(|| SeparateStack {
+                memory: DefaultStack::new(needed_bytes).expect("out of memory"),
+                bytes: needed_bytes,
             });
 
-            corosensei::on_stack(&mut stack, body);
+            corosensei::on_stack(&mut stack.memory, body);
 
             // The stack for a raised limit is large and rarely needed, so it is not kept.
             if limit() <= MAX_DEPTH {
-                let _ = SPARE_STACK.try_with(|spare| spare.set(Some((stack, size))));
+                let _ = SPARE_STACK.try_with(|spare| spare.set(Some(stack)));
             }
         }
     } else {

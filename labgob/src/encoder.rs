@@ -3,6 +3,11 @@
 //! The body is serialized straight into the output, so its length is known only afterwards. The
 //! encoder leaves a gap for the length, whose width it guesses from earlier values of the type. In
 //! the rare case that the guess is wrong, the body is moved.
+//!
+//! ```text
+//!   │ earlier values │ fingerprint │ gap for the length │ body │
+//!                    ▲ Frame::start                     ▲ Frame::body_start
+//! ```
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -126,9 +131,10 @@ impl Frame {
     fn begin(type_info: &'static TypeInfo, out: &mut Vec<u8>) -> Frame {
         let start = out.len();
 
-        // Most lengths take one byte, so a single write is usually enough.
-        let [a, b, c, d] = type_info.fingerprint.to_bytes();
-        out.extend_from_slice(&[a, b, c, d, 0]);
+        // Most lengths take one byte, so that much of the gap is written with the fingerprint.
+        let mut header = [0; Fingerprint::BYTES + 1];
+        header[..Fingerprint::BYTES].copy_from_slice(&type_info.fingerprint.to_bytes());
+        out.extend_from_slice(&header);
 
         let expected_length = type_info.expected_length();
         if expected_length >= usize::from(SINGLE_BYTE_END) {
@@ -146,10 +152,13 @@ impl Frame {
         limit: usize,
         out: &mut Vec<u8>,
     ) -> Result<(), Error> {
-        match written {
-            Ok(()) if out.len() - self.body_start <= limit => {}
-            Ok(()) => return Err(self.undo(Cause::OverLimit.into(), limit, out)),
-            Err(failure) => return Err(self.undo(failure, limit, out)),
+        if let Err(failure) = written {
+            out.truncate(self.start);
+            return Err(self.convert_error(failure, limit));
+        }
+        if out.len() - self.body_start > limit {
+            out.truncate(self.start);
+            return Err(Error::TooLarge { limit });
         }
 
         if self.type_info.has_witness() {
@@ -188,10 +197,9 @@ impl Frame {
         }
     }
 
-    /// Removes the incomplete frame from `out`, and converts the error.
+    /// The public error for a body that could not be written.
     #[cold]
-    fn undo(&self, failure: Failure, limit: usize, out: &mut Vec<u8>) -> Error {
-        out.truncate(self.start);
+    fn convert_error(&self, failure: Failure, limit: usize) -> Error {
         match failure.into_cause() {
             Cause::TooDeep => Error::TooDeep { limit: depth::limit() },
             Cause::OverLimit => Error::TooLarge { limit },

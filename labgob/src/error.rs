@@ -9,6 +9,7 @@ use serde::de::Expected;
 
 use crate::Fingerprint;
 use crate::evolution::Definition;
+use crate::names::Name;
 
 /// Why a value could not be encoded or decoded.
 ///
@@ -27,15 +28,18 @@ pub enum Error {
          changed"
     )]
     WrongType { offset: usize, expected: Fingerprint, found: Fingerprint, name: String },
+
     /// The input ends before the value does. `missing` is a lower bound.
     #[error("byte {offset}: the input ends here, at least {missing} more bytes are needed")]
     Truncated { offset: usize, missing: u64 },
+
     /// The value is larger than the encoder accepts; a decoder with the same limit would reject it.
     /// Send less, or raise the limit on both sides
     /// ([`encode_with_limit`](crate::encode_with_limit),
     /// [`decode_with_limit`](crate::decode_with_limit)).
     #[error("the value takes more than {limit} bytes, the limit for encoded values; send less")]
     TooLarge { limit: usize },
+
     /// The encoded value is larger than the decoder accepts. Raise the limit if such values are
     /// expected ([`decode_with_limit`](crate::decode_with_limit)).
     #[error(
@@ -43,16 +47,19 @@ pub enum Error {
          send less"
     )]
     OverLimit { offset: usize, limit: usize },
+
     /// The bytes are not the encoding of a value of this type. The error is at the offset, or just
     /// before it.
     #[error("byte {offset}: corrupt value: {what}")]
     Corrupt { offset: usize, what: String },
+
     /// The value was encoded before its type had this field, and the field has no default.
     #[error(
         "byte {offset}: this {name} was written before the field `{field}` was added; \
          give the field `#[serde(default)]`"
     )]
     NoDefault { offset: usize, name: &'static str, field: &'static str },
+
     /// The decoder cannot tell how many fields the struct `name` had when the value was written,
     /// because several numbers fit the bytes or there are too many to try. The data is intact. This
     /// happens only if the value has a [shallow fingerprint](crate::Fingerprint::shallow_of), which
@@ -63,39 +70,32 @@ pub enum Error {
          rewrite the data (take a snapshot), and then add them again"
     )]
     Ambiguous { offset: usize, name: &'static str },
+
     /// The value cannot be encoded with an older definition of its type, because it uses a newer
     /// field or variant ([`encode_as`](crate::encode_as)).
     #[error("{part} of {name} does not exist in the older definition")]
     New { name: String, part: String },
+
     /// Bytes follow the only value that was expected. Use a [`Decoder`](crate::Decoder) for several
     /// values.
     #[error("byte {offset}: {left} bytes left after the value")]
     Trailing { offset: usize, left: usize },
+
     /// The value has more than [`MAX_DEPTH`](crate::MAX_DEPTH) levels.
     #[error(
         "the value is nested more than {limit} levels deep; keep a long chain in a `Vec` or a \
          map, not in a recursive type"
     )]
     TooDeep { limit: usize },
+
     /// The format does not support this type or field, because its serde implementation needs a
     /// self-describing format. If serde has no name for the type, `name` is its name in Rust.
     #[error("`{name}` cannot be encoded: {what}")]
     Unsupported { name: String, what: &'static str },
+
     /// The value's own `Serialize` failed, or the value does not survive a round trip.
     #[error("the value cannot be encoded: {what}")]
     Refused { what: String },
-}
-
-/// A name from the user's program: that of a type, a kind of type, a field or a variant.
-pub(crate) type Name = &'static str;
-
-/// The names of all fields of a struct or variant, or of all variants of an enum.
-pub(crate) type Names = &'static [&'static str];
-
-/// Shortens a Rust type name such as `alloc::vec::Vec<shop::Order>` to `Vec<Order>`.
-pub(crate) fn without_modules(type_name: &str) -> String {
-    let paths = type_name.split_inclusive(|c: char| !c.is_alphanumeric() && c != '_' && c != ':');
-    paths.filter_map(|path| path.rsplit("::").next()).collect()
 }
 
 /// The result of a step inside the codec.
@@ -115,8 +115,8 @@ pub(crate) enum Cause {
     /// A visitor needs more fields or elements than it was `given`.
     TooFewParts { given: usize, what: String },
     /// An older definition lacks a field that has no default. serde names only the field, so
-    /// `type_name` is empty until [`Failure::in_older_struct`] fills it in.
-    NoDefault { type_name: Name, field: Name },
+    /// `type_name` is `None` until [`Failure::in_older_struct`] fills it in.
+    NoDefault { type_name: Option<Name>, field: Name },
     /// An older definition of the enum lacks this variant.
     NewVariant { type_name: Name, variant: Name },
     /// The type does not match the hash of its structure (the witness) that precedes the value.
@@ -166,9 +166,11 @@ impl Failure {
         let new_fields = field_count..fields.len();
         Failure::from(match *self.0 {
             Cause::TooFewParts { given, .. } if new_fields.contains(&given) => {
-                Cause::NoDefault { type_name, field: fields[given] }
+                Cause::NoDefault { type_name: Some(type_name), field: fields[given] }
             }
-            Cause::NoDefault { type_name: "", field } => Cause::NoDefault { type_name, field },
+            Cause::NoDefault { type_name: None, field } => {
+                Cause::NoDefault { type_name: Some(type_name), field }
+            }
             other => other,
         })
     }
@@ -231,7 +233,7 @@ impl serde::de::Error for Failure {
 
     #[cold]
     fn missing_field(field: &'static str) -> Failure {
-        Cause::NoDefault { type_name: "", field }.into()
+        Cause::NoDefault { type_name: None, field }.into()
     }
 }
 

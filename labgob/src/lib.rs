@@ -92,11 +92,13 @@ mod encoder;
 mod error;
 mod evolution;
 mod fingerprint;
+mod names;
 mod round_trip;
 mod serialize;
 #[cfg(test)]
 mod tests;
 mod trace;
+mod type_cache;
 mod type_info;
 
 pub use decoder::{Decoder, decode, decode_with_limit};

@@ -8,7 +8,8 @@ use serde::ser::{self, Serialize, Serializer};
 
 use crate::bytes::Sink;
 use crate::depth;
-use crate::error::{Cause, Failure, Name, Result};
+use crate::error::{Cause, Failure, Result};
+use crate::names::Name;
 
 const UNKNOWN_LENGTH: &str =
     "it contains a sequence or map of unknown length, as serde's `flatten` produces";
@@ -25,9 +26,14 @@ pub(crate) struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    /// Creates a writer that accepts up to `limit` zero-sized elements. The sink limits the bytes.
-    pub(crate) fn new(sink: Sink<'a>, limit: usize) -> Writer<'a> {
-        Writer { sink, depth: 0, depth_max: depth::limit(), empty_elements_left: limit }
+    /// Creates a writer that accepts this many zero-sized elements. The sink limits the bytes.
+    pub(crate) fn new(sink: Sink<'a>, max_empty_elements: usize) -> Writer<'a> {
+        Writer {
+            sink,
+            depth: 0,
+            depth_max: depth::limit(),
+            empty_elements_left: max_empty_elements,
+        }
     }
 
     /// Goes one level deeper, unless the value is already too large or too deep.

@@ -1,34 +1,32 @@
-//! What the codec knows about each type, and the cache that holds this knowledge.
+//! What the codec knows about each type.
 //!
-//! Analysing a type ([`crate::trace`]) takes far longer than encoding a typical value, so the
-//! result is kept for the life of the process. Every call of the codec needs it, so each thread has
-//! a small lock-free cache in front of the global table.
+//! [`TypeInfo::of`] analyses a type on first use, and caches the result ([`crate::type_cache`]).
+//! The most important fact is the *fingerprint*, a hash of the type's definition that precedes
+//! every encoded value.
 
-use std::any::{TypeId, type_name};
-use std::cell::Cell;
-use std::collections::BTreeMap;
-use std::hash::{Hash as _, Hasher};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{OnceLock, PoisonError};
-
-use serde::de::DeserializeOwned;
 
 use crate::Fingerprint;
 use crate::bytes::SINGLE_BYTE_END;
 use crate::depth::StackUse;
-use crate::error::{Error, without_modules};
+use crate::error::Error;
 use crate::evolution::Search;
+use crate::names::without_modules;
 use crate::round_trip::{Coverage, Flaw};
-use crate::trace::{ANY_KIND, Walk, trace, walk};
+use crate::trace::{ANY_KIND, Walk, trace};
+
+/// Equals no fingerprint, because those have only 32 bits. Unlike an `Option`, it lets the
+/// decoder's fast path decide with a single comparison.
+const NO_FAST_PATH: u64 = u64::MAX;
 
 /// The cached facts about a type.
 pub(crate) struct TypeInfo {
     pub(crate) fingerprint: Fingerprint,
-    /// See [`Fingerprint::shallow_of`].
+    /// The less complete fingerprint that early releases computed ([`Fingerprint::shallow_of`]).
     pub(crate) shallow: Fingerprint,
     /// The fingerprint that the decoder's fast path accepts. It is `fingerprint`, unless each value
-    /// carries a hash of its structure that must be checked. Then it is `u64::MAX`, which no
-    /// fingerprint equals, so that the fast path needs only one comparison.
+    /// carries a hash of its structure that must be checked. Then it is [`NO_FAST_PATH`].
     fast_path_fingerprint: u64,
     /// The name of the type or of its kind, such as "Entry" or "sequence", for messages. It must
     /// contain no parenthesis, because RPC clients look for the one that follows it in the text of
@@ -59,16 +57,6 @@ pub(crate) enum SpecialCase {
 }
 
 impl TypeInfo {
-    /// Returns the facts about `T`. The first call computes them.
-    #[inline]
-    pub(crate) fn of<T: DeserializeOwned + 'static>() -> &'static TypeInfo {
-        let id = TypeId::of::<T>();
-        match RECENT_TYPES.with(|recent| recent[cache_slot(id)].get()) {
-            Some((cached_id, type_info)) if cached_id == id => type_info,
-            _ => look_up(id, walk::<T>, type_name::<T>()),
-        }
-    }
-
     /// Whether a value with this fingerprint can be decoded directly: it was written with the
     /// current version of the type, and no hash of its structure precedes it.
     #[inline]
@@ -92,72 +80,29 @@ impl TypeInfo {
         self.expected_length.load(Ordering::Relaxed)
     }
 
-    /// Updates the expected length after a body of `length` bytes. The estimate rises immediately.
-    /// It falls immediately if the length now fits in one byte, and otherwise by an eighth for each
-    /// body that is shorter than that eighth.
+    /// Updates the expected length after a body of `length` bytes.
+    ///
+    /// The estimate rises immediately, so that the next buffer need not grow. It falls slowly, by
+    /// an eighth for each body that is shorter than that eighth, because sizes may alternate. But
+    /// it falls immediately if the length now fits in one byte, because the encoder would otherwise
+    /// leave too wide a gap for the length, and have to move each short body.
     #[inline]
     pub(crate) fn update_expected_length(&self, length: usize) {
         let expected_length = self.expected_length();
+        let one_eighth = expected_length / 8;
         let single_byte_end = usize::from(SINGLE_BYTE_END);
         let has_become_short = length < single_byte_end && expected_length >= single_byte_end;
 
         if length > expected_length || has_become_short {
             self.expected_length.store(length, Ordering::Relaxed);
-        } else if length < expected_length / 8 {
-            self.expected_length.store(expected_length - expected_length / 8, Ordering::Relaxed);
+        } else if length < one_eighth {
+            self.expected_length.store(expected_length - one_eighth, Ordering::Relaxed);
         }
     }
 }
 
-/// The types that this process has used. Their facts are never freed: a program has few types.
-static ALL_TYPES: TypeTable = TypeTable::new(BTreeMap::new());
-
-#[expect(clippy::disallowed_types, reason = "held for a lookup only, never across a switch point")]
-type TypeTable = std::sync::Mutex<BTreeMap<TypeId, &'static TypeInfo>>;
-
-thread_local! {
-    /// A small cache of the types that this thread used last, indexed by hash. A lookup takes one
-    /// comparison and no lock.
-    static RECENT_TYPES: [Cell<Option<(TypeId, &'static TypeInfo)>>; CACHE_SLOTS] =
-        const { [const { Cell::new(None) }; CACHE_SLOTS] };
-}
-
-const CACHE_SLOTS: usize = 64;
-
-/// The position of a type in `RECENT_TYPES`.
-#[inline]
-fn cache_slot(id: TypeId) -> usize {
-    let mut hasher = TypeIdHasher::default();
-    id.hash(&mut hasher);
-    hasher.finish() as usize % CACHE_SLOTS
-}
-
-/// Looks up the type `id` in the global table, and analyses it with `walk` if it is new.
-#[cold]
-fn look_up(id: TypeId, walk: Walk, rust_name: &str) -> &'static TypeInfo {
-    let lock_table = || ALL_TYPES.lock().unwrap_or_else(PoisonError::into_inner);
-
-    // The table is not locked during the analysis, because a `Deserialize` may itself use labgob.
-    let cached = lock_table().get(&id).copied();
-    let type_info = cached.unwrap_or_else(|| {
-        let analysed = analyse(walk, rust_name);
-        lock_table().entry(id).or_insert_with(|| Box::leak(Box::new(analysed)))
-    });
-
-    RECENT_TYPES.with(|recent| recent[cache_slot(id)].set(Some((id, type_info))));
-    type_info
-}
-
-/// Forgets `T`, for a test in which it changes its definition.
-#[cfg(test)]
-pub(crate) fn forget_type<T: 'static>() {
-    let id = TypeId::of::<T>();
-    ALL_TYPES.lock().unwrap().remove(&id);
-    RECENT_TYPES.with(|recent| recent[cache_slot(id)].set(None));
-}
-
 /// Computes the facts about the type that `walk` deserializes.
-fn analyse(walk: Walk, rust_name: &str) -> TypeInfo {
+pub(crate) fn analyse(walk: Walk, rust_name: &str) -> TypeInfo {
     let traced = trace(walk);
 
     let full_name = if traced.is_named { traced.name.clone() } else { without_modules(rust_name) };
@@ -168,17 +113,17 @@ fn analyse(walk: Walk, rust_name: &str) -> TypeInfo {
         traced.name
     };
 
-    let special_case = match traced.unsupported {
+    let special_case = match traced.unsupported_reason {
         Some(reason) => Some(SpecialCase::Unsupported(reason)),
         None if traced.has_hidden_parts => Some(SpecialCase::HiddenParts),
         None => None,
     };
     let fast_path_fingerprint =
-        if traced.has_hidden_parts { u64::MAX } else { traced.fingerprint.0.into() };
+        if traced.has_hidden_parts { NO_FAST_PATH } else { traced.fingerprint.0.into() };
 
     TypeInfo {
         fingerprint: traced.fingerprint,
-        shallow: traced.shallow,
+        shallow: traced.shallow_fingerprint,
         fast_path_fingerprint,
         name,
         full_name,
@@ -188,28 +133,5 @@ fn analyse(walk: Walk, rust_name: &str) -> TypeInfo {
         walk,
         search: Search::default(),
         verdict: OnceLock::new(),
-    }
-}
-
-/// A trivial hasher, because a `TypeId` is already a hash.
-#[derive(Default)]
-struct TypeIdHasher(u64);
-
-impl Hasher for TypeIdHasher {
-    #[inline]
-    fn write(&mut self, bytes: &[u8]) {
-        for &byte in bytes {
-            self.write_u64(byte.into());
-        }
-    }
-
-    #[inline]
-    fn write_u64(&mut self, word: u64) {
-        self.0 ^= word;
-    }
-
-    #[inline]
-    fn finish(&self) -> u64 {
-        self.0
     }
 }

@@ -11,7 +11,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Version;
-use super::reading::{FieldId, ReadValue, Removal, VersionState, read_and_drop};
+use super::newer_parts::{FieldId, Removal};
+use super::reading::{ReadValue, find_new_fields, read_and_drop};
 use crate::bytes::LengthPrefix;
 use crate::error::{Cause, Failure};
 use crate::round_trip::{Recode, recode};
@@ -78,11 +79,13 @@ struct Downgrader<'a> {
     recode: Recode,
 }
 
-/// A frame or a body that was converted to an older version.
+/// The fields that a downgrade has removed, each with the distinct encoded values that it had.
+type RemovedFields = BTreeSet<(FieldId, Vec<u8>)>;
+
+/// Bytes that were converted to an older version, and what they have lost.
 struct Downgraded {
     bytes: Vec<u8>,
-    /// The removed fields, each with the distinct encoded values that it had.
-    removed: BTreeSet<(FieldId, Vec<u8>)>,
+    removed: RemovedFields,
 }
 
 impl Downgrader<'_> {
@@ -100,15 +103,28 @@ impl Downgrader<'_> {
         let Downgraded { bytes, removed } = self.downgrade_frame(&encoded, target)?;
 
         if new_fields == NewFields::Refuse && !removed.is_empty() {
-            // Only the removed fields are compared, because a `HashMap` elsewhere may have changed
-            // its order.
-            let with_defaults = self.reset_new_fields(&encoded, target, limit)?;
-            if self.downgrade_frame(&with_defaults, target)?.removed != removed {
-                let name = self.type_info.name.clone();
-                return Err(Error::New { name, part: "the value of a field".to_owned() });
-            }
+            self.check_only_defaults_removed(&removed, &encoded, target, limit)?;
         }
         Ok(bytes)
+    }
+
+    /// Fails unless all the fields that were `removed` from `encoded` had their default values.
+    fn check_only_defaults_removed(
+        &mut self,
+        removed: &RemovedFields,
+        encoded: &[u8],
+        target: Fingerprint,
+        limit: usize,
+    ) -> Result<(), Error> {
+        // Only the removed fields are compared, because a `HashMap` elsewhere may have changed its
+        // order.
+        let with_defaults = self.reset_new_fields(encoded, target, limit)?;
+        let defaults = self.downgrade_frame(&with_defaults, target)?.removed;
+        if *removed != defaults {
+            let name = self.type_info.name.clone();
+            return Err(Error::New { name, part: "the value of a field".to_owned() });
+        }
+        Ok(())
     }
 
     /// Returns `encoded` with defaults in the fields that the version `target` lacks. serde reveals
@@ -149,17 +165,8 @@ impl Downgrader<'_> {
     /// structure (a witness), that is no longer valid, and is computed afresh.
     fn downgrade_body(&mut self, body: &[u8], version: &Version) -> Result<Downgraded, Failure> {
         let value = if self.type_info.has_witness() { witness::strip(body)? } else { body };
-        let removals = VersionState::find_new_fields(version.clone(), value, self.read_value)?;
-
-        let mut bytes = Vec::with_capacity(value.len());
-        let mut removed = BTreeSet::new();
-        let mut position = 0;
-        for Removal { field, range } in removals {
-            bytes.extend_from_slice(&value[position..range.start]);
-            position = range.end;
-            removed.insert((field, value[range].to_vec()));
-        }
-        bytes.extend_from_slice(&value[position..]);
+        let removals = find_new_fields(version, value, self.read_value)?;
+        let Downgraded { mut bytes, removed } = remove_fields(value, removals);
 
         if version.has_witness {
             let witness = witness::compute(self.type_info.walk, version, &bytes);
@@ -167,6 +174,20 @@ impl Downgrader<'_> {
         }
         Ok(Downgraded { bytes, removed })
     }
+}
+
+/// Copies `value` without the `removals`, which must be in order and must not overlap.
+fn remove_fields(value: &[u8], removals: Vec<Removal>) -> Downgraded {
+    let mut bytes = Vec::with_capacity(value.len());
+    let mut removed = BTreeSet::new();
+    let mut position = 0;
+    for Removal { field, range } in removals {
+        bytes.extend_from_slice(&value[position..range.start]);
+        position = range.end;
+        removed.insert((field, value[range].to_vec()));
+    }
+    bytes.extend_from_slice(&value[position..]);
+    Downgraded { bytes, removed }
 }
 
 /// Explains why a value that we have just encoded could not be read back with the older version.

@@ -9,16 +9,22 @@
 //! Once the version is known, [`reading`] decodes its values, and [`downgrade`] writes them.
 //! [`shallow`] handles the incomplete fingerprints of early releases. The labs need none of this.
 
+mod change;
+mod combinations;
 mod description;
 mod downgrade;
+mod guess;
+mod newer_parts;
 mod reading;
 mod search;
 mod shallow;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::error::{Name, Names};
-pub use description::{Change, Description};
+use crate::names::{Name, Names};
+pub use change::Change;
+pub use description::Description;
 pub use downgrade::{NewFields, encode_as};
 pub(crate) use reading::{FieldCounts, ReadOutcome, ReadValue, VersionState};
 pub(crate) use search::Search;
@@ -61,14 +67,16 @@ impl Definition {
     }
 }
 
+/// The number of `#[serde(alias)]` names in each definition that has any.
+pub(crate) type AliasCounts = BTreeMap<Definition, usize>;
+
 /// One version of a type, described by how it differs from the current one. The default is the
 /// current version itself.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Version {
     /// The structs and enums that had fewer fields or variants than they have now.
     truncations: Vec<Truncation>,
-    /// The number of aliases in each definition that has any.
-    aliases: Vec<(Definition, usize)>,
+    aliases: AliasCounts,
     /// Whether a field that was added since this version has no default. Values of this version
     /// then cannot be read, but recognising them lets the error name the field.
     lacks_default: bool,
@@ -118,13 +126,16 @@ impl Version {
         self.without_aliases(definition, self.name_count(definition))
     }
 
-    /// Converts a number of names to a number of fields or variants. All aliases belong to the
-    /// older definition, since a type cannot gain any as it grows. The full number of names is
-    /// returned unchanged, because a visitor stops by itself after its last part.
+    /// Converts a number of names to a number of fields or variants.
+    ///
+    /// Suppose that serde lists `["form", "shape", "size", "colour"]`, where `form` is an alias of
+    /// `shape`. The version before `colour` had three names, but only two fields. All aliases
+    /// belong to the older version, since a type cannot gain any as it grows. The full number of
+    /// names is returned unchanged, because a visitor stops by itself after its last part.
     pub(crate) fn without_aliases(&self, definition: Definition, name_count: usize) -> usize {
         let is_truncated = name_count < definition.parts.len();
-        match self.aliases.iter().find(|(owner, _)| *owner == definition) {
-            Some(&(_, alias_count)) if is_truncated => name_count.saturating_sub(alias_count),
+        match self.aliases.get(&definition) {
+            Some(&alias_count) if is_truncated => name_count.saturating_sub(alias_count),
             _ => name_count,
         }
     }

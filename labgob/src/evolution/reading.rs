@@ -1,18 +1,22 @@
 //! Reads a value with an older version of its type.
 //!
 //! The ordinary [`Reader`] does the work, but consults a [`VersionState`] at each struct and enum.
-//! This serves two purposes:
+//! This serves three purposes:
 //!
 //! * To *decode* an old value, the reader gives each struct only the fields that it had back then,
 //!   and serde fills in the defaults of the others.
 //! * To *downgrade* a current value for an older build, the reader passes on all fields, and
 //!   reports where the newer ones are, so that their bytes can be removed.
+//! * The fingerprints of releases up to 0.1.4 leave out some structs, so their values are decoded
+//!   by *trial*: the reader uses a guessed version, and logs the structs that it meets.
 
 use std::ops::Range;
 
 use serde::de::DeserializeOwned;
 
-use super::shallow::TrialLog;
+use super::guess::TrialLog;
+use super::newer_parts::{NewerParts, Removal};
+use super::shallow::read_shallow;
 use super::{Definition, Version};
 use crate::NO_LIMIT;
 use crate::bytes::Source;
@@ -48,62 +52,50 @@ impl Version {
     ) -> ReadOutcome {
         // The fingerprints of early releases do not determine the version, so several are tried.
         if let Some(shallow) = &self.shallow {
-            return self.read_shallow(shallow, &body, limit, read_value);
+            return read_shallow(self, shallow, &body, limit, read_value);
         }
 
-        // A witness before the value describes the structs that the fingerprint cannot cover.
+        // If the fingerprint cannot cover all structs, the body begins with a hash of the value's
+        // structure (a witness), which reveals how many fields they had.
         let exact_version = if self.has_witness {
             witness::check(type_info.walk, self, &mut body, limit)
         } else {
             Ok(self.clone())
         };
         match exact_version {
-            Ok(version) => VersionState::new(version).read(body, limit, read_value),
+            Ok(version) => {
+                let state = VersionState { version: &version, purpose: Purpose::Decode };
+                state.read(body, limit, read_value)
+            }
             Err(failure) => ReadOutcome { result: Err(failure), offset: body.position() },
         }
     }
 }
 
+/// Finds the fields of a current `value` that `version` lacks. Fails if the rest of the value uses
+/// a variant that `version` lacks.
+pub(super) fn find_new_fields(
+    version: &Version,
+    value: &[u8],
+    read_value: &mut ReadValue<'_>,
+) -> Result<Vec<Removal>> {
+    let mut newer_parts = NewerParts::default();
+    let state = VersionState { version, purpose: Purpose::Downgrade(&mut newer_parts) };
+    state.read(Source::new(value, 0), NO_LIMIT, read_value).result?;
+    newer_parts.into_removals()
+}
+
 /// The reader's extra state while it reads a value with an older version.
-pub(crate) struct VersionState {
-    version: Version,
-    /// Set while a value is being downgraded.
-    downgrade: Option<Downgrade>,
-    /// Set during a trial reading of a value from release 0.1.4 or earlier, whose fingerprint
-    /// leaves out some structs. It records what is learned about those.
-    pub(super) trial_log: Option<TrialLog>,
+pub(crate) struct VersionState<'a> {
+    pub(super) version: &'a Version,
+    pub(super) purpose: Purpose<'a>,
 }
 
-/// The parts of a current value that the older version lacks, as far as it has been read.
-#[derive(Default)]
-struct Downgrade {
-    /// The structs that are being read, outermost first.
-    open_structs: Vec<Definition>,
-    /// The fields to remove, in order. None of them is inside another.
-    removals: Vec<Removal>,
-    /// The new variants, except for those inside a field that will be removed.
-    new_variants: Vec<NewVariant>,
-}
-
-/// One occurrence of a field that the older version lacks.
-pub(super) struct Removal {
-    pub(super) field: FieldId,
-    /// Where the field's bytes are in the value.
-    pub(super) range: Range<usize>,
-}
-
-/// Identifies a field by its distance from the end of its struct.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct FieldId {
-    owner: Definition,
-    fields_after: usize,
-}
-
-/// One occurrence of a variant that the older version lacks.
-struct NewVariant {
-    /// The position just after the variant's index.
-    position: usize,
-    cause: Cause,
+/// Why a value is read, and where the findings go. The top of this file explains the cases.
+pub(super) enum Purpose<'a> {
+    Decode,
+    Downgrade(&'a mut NewerParts),
+    Trial(&'a mut TrialLog),
 }
 
 /// How many fields of a struct the input contains.
@@ -114,33 +106,10 @@ pub(crate) struct FieldCounts {
     pub(crate) to_remove: usize,
 }
 
-impl VersionState {
-    /// Creates the state for decoding a value of `version`.
-    pub(super) fn new(version: Version) -> VersionState {
-        VersionState { version, downgrade: None, trial_log: None }
-    }
-
-    /// Finds the fields of a current `value` that `version` lacks. Fails if the rest of the value
-    /// uses a variant that `version` lacks.
-    pub(super) fn find_new_fields(
-        version: Version,
-        value: &[u8],
-        read_value: &mut ReadValue<'_>,
-    ) -> Result<Vec<Removal>> {
-        let mut state = VersionState::new(version);
-        state.downgrade = Some(Downgrade::default());
-        state.read(Source::new(value, 0), NO_LIMIT, read_value).result?;
-
-        let downgrade = state.downgrade.expect("it was set above");
-        match downgrade.new_variants.into_iter().next() {
-            Some(variant) => Err(variant.cause.into()),
-            None => Ok(downgrade.removals),
-        }
-    }
-
+impl VersionState<'_> {
     /// Calls `read_value` with a reader that consults this state.
     pub(super) fn read(
-        &mut self,
+        self,
         value: Source<'_>,
         limit: usize,
         read_value: &mut ReadValue<'_>,
@@ -153,16 +122,19 @@ impl VersionState {
 
     /// Records that a struct begins, and returns how many fields to read.
     pub(crate) fn begin_struct(&mut self, definition: Definition) -> FieldCounts {
-        if let Some(trial_log) = &mut self.trial_log {
-            trial_log.begin_struct(definition);
-        }
-
-        let mut counts = FieldCounts { kept: self.version.part_count(definition), to_remove: 0 };
-        if let Some(downgrade) = &mut self.downgrade {
-            downgrade.open_structs.push(definition);
-            counts.to_remove = definition.parts.len() - self.version.name_count(definition);
-        }
-        counts
+        let kept = self.version.part_count(definition);
+        let to_remove = match &mut self.purpose {
+            Purpose::Decode => 0,
+            Purpose::Downgrade(newer_parts) => {
+                newer_parts.begin_struct(definition);
+                definition.parts.len() - self.version.name_count(definition)
+            }
+            Purpose::Trial(log) => {
+                log.begin_struct(definition);
+                0
+            }
+        };
+        FieldCounts { kept, to_remove }
     }
 
     /// Records which bytes the current struct has consumed, and its error, if any.
@@ -172,18 +144,17 @@ impl VersionState {
         range: Range<usize>,
         error: Option<&Failure>,
     ) {
-        if let Some(downgrade) = &mut self.downgrade {
-            downgrade.open_structs.pop();
-        }
-        if let Some(trial_log) = &mut self.trial_log {
-            trial_log.end_struct(definition, range, error);
+        match &mut self.purpose {
+            Purpose::Decode => {}
+            Purpose::Downgrade(newer_parts) => newer_parts.end_struct(),
+            Purpose::Trial(log) => log.end_struct(definition, range, error),
         }
     }
 
     /// Records that a visitor has requested more parts than the value has.
     pub(crate) fn record_missing_part(&mut self) {
-        if let Some(trial_log) = &mut self.trial_log {
-            trial_log.has_missing_part = true;
+        if let Purpose::Trial(log) = &mut self.purpose {
+            log.record_missing_part();
         }
     }
 
@@ -203,21 +174,16 @@ impl VersionState {
 
         let cause =
             Cause::NewVariant { type_name: definition.name, variant: definition.parts[index] };
-        let Some(downgrade) = &mut self.downgrade else { return Err(cause.into()) };
+        let Purpose::Downgrade(newer_parts) = &mut self.purpose else { return Err(cause.into()) };
         // This is not an error yet, because the variant may be inside a field that will be removed.
-        downgrade.new_variants.push(NewVariant { position, cause });
+        newer_parts.add_variant(position, cause);
         Ok(())
     }
 
     /// Records that `range` holds a field of the current struct that the older version lacks.
     pub(crate) fn mark_for_removal(&mut self, fields_after: usize, range: Range<usize>) {
-        let Some(downgrade) = &mut self.downgrade else { return };
-        let Some(&owner) = downgrade.open_structs.last() else { return };
-
-        // Whatever was found inside the field disappears with it.
-        while downgrade.removals.pop_if(|inner| inner.range.start >= range.start).is_some() {}
-        while downgrade.new_variants.pop_if(|inner| inner.position > range.start).is_some() {}
-
-        downgrade.removals.push(Removal { field: FieldId { owner, fields_after }, range });
+        if let Purpose::Downgrade(newer_parts) = &mut self.purpose {
+            newer_parts.add_field(fields_after, range);
+        }
     }
 }

@@ -6,27 +6,21 @@
 //! that are known from a stored [`Description`](super::Description), then those in which a single
 //! struct or enum was shorter, and then combinations of several. Every guess might match the
 //! fingerprint of an unrelated type by chance, so their number is limited.
+//!
+//! The type is passed around as a [`Walk`]: a pointer to a function that runs its `Deserialize`,
+//! from which [`trace_version`] computes the fingerprint of any version.
+//!
+//! Each type's search has a lock of its own. Code that also needs [`DESCRIBED_VERSIONS`] takes that
+//! lock second.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::Range;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, MutexGuard, PoisonError};
 
-use super::{Definition, Shallow, Truncation, Version};
+use super::combinations::likely_combinations;
+use super::{AliasCounts, Shallow, Truncation, Version};
 use crate::fingerprint::Fingerprint;
 use crate::trace::{Walk, trace, trace_version};
 use crate::type_info::TypeInfo;
-
-/// The maximum number of guesses in which two or more structs or enums were shorter.
-const COMBINATIONS_MAX: usize = 10_000;
-
-/// The first this many of those guesses are ordered by how many structs and enums they shorten: all
-/// pairs, then all triples, and so on. The remaining guesses are ordered by how many fields and
-/// variants they remove overall.
-const SHORT_COMBINATIONS: usize = 500;
-
-/// The [weight](Combinations::add_by_weight) of the smallest combination, in which two structs or
-/// enums each lose one part.
-const WEIGHT_MIN: usize = 2 * 2;
 
 /// The maximum length of [`DESCRIBED_VERSIONS`]. Each release adds one element for each type that
 /// has grown.
@@ -66,12 +60,20 @@ struct Progress {
     versions: BTreeMap<Fingerprint, Arc<Version>>,
     /// The number of serde aliases in each struct or enum of the current type that has any. serde
     /// lists aliases among the real names, so every guess needs these numbers to discount them.
-    aliases: Vec<(Definition, usize)>,
+    aliases: AliasCounts,
     /// The number of elements of [`DESCRIBED_VERSIONS`] that were tried.
     described_versions_tried: usize,
     /// The remaining guesses that shorten several structs or enums. It is `None` until each has
     /// been tried alone, because the list is built from those results.
     combinations: Option<VecDeque<Version>>,
+}
+
+/// Whether the current type can decode the values of a guessed version.
+#[derive(PartialEq, Eq)]
+enum Readability {
+    Readable,
+    /// A field that was added since that version has no default.
+    LacksDefault,
 }
 
 impl TypeInfo {
@@ -137,19 +139,24 @@ impl Progress {
         }
     }
 
-    /// Tries further guesses. Returns `false` if none is left.
+    /// Takes the next step in the order given at the top of this file. Returns `false` if no guess
+    /// is left.
     fn advance(&mut self, walk: Walk) -> bool {
         let described = lock(&DESCRIBED_VERSIONS).get(self.described_versions_tried).cloned();
         if let Some(described) = described {
             self.described_versions_tried += 1;
             self.try_guess(walk, described);
-        } else if let Some(combinations) = &mut self.combinations {
-            let Some(next) = combinations.pop_front() else { return false };
-            self.try_guess(walk, next);
-        } else {
+            return true;
+        }
+
+        let Some(combinations) = &mut self.combinations else {
             let decodable = self.try_single_definitions(walk);
             self.combinations = Some(likely_combinations(&decodable));
-        }
+            return true;
+        };
+
+        let Some(combination) = combinations.pop_front() else { return false };
+        self.try_guess(walk, combination);
         true
     }
 
@@ -164,8 +171,7 @@ impl Progress {
             let min_count = if definition.is_enum { 1 } else { 0 };
             for name_count in (min_count..definition.parts.len()).rev() {
                 let guess = Version::default().with_name_count(definition, name_count);
-                let has_defaults = self.try_guess(walk, guess);
-                if has_defaults {
+                if self.try_guess(walk, guess) == Readability::Readable {
                     decodable.push(Truncation { definition, name_count });
                 }
             }
@@ -173,20 +179,21 @@ impl Progress {
         decodable
     }
 
-    /// Computes the fingerprints of the version `guess` and adds them to `versions`. Returns
-    /// whether all the fields that this version lacks have defaults.
-    fn try_guess(&mut self, walk: Walk, guess: Version) -> bool {
+    /// Computes the fingerprints of the version `guess` and adds them to `versions`.
+    fn try_guess(&mut self, walk: Walk, guess: Version) -> Readability {
+        // The guess may come from another type, so only its numbers of parts are kept.
         let guess = Version { aliases: self.aliases.clone(), shallow: None, ..guess };
         let traced = trace_version(walk, guess.clone());
         let lacks_default = traced.lacks_default;
         let version = Version { lacks_default, has_witness: traced.has_hidden_parts, ..guess };
 
-        if traced.shallow != traced.fingerprint && !self.versions.contains_key(&traced.shallow) {
-            let shallow = Shallow { covered: traced.covered, full: traced.fingerprint };
-            self.add_shallow(walk, traced.shallow, shallow, version.clone());
+        let shallow_differs = traced.shallow_fingerprint != traced.fingerprint;
+        if shallow_differs && !self.versions.contains_key(&traced.shallow_fingerprint) {
+            let shallow = Shallow { covered: traced.shallow_definitions, full: traced.fingerprint };
+            self.add_shallow(walk, traced.shallow_fingerprint, shallow, version.clone());
         }
         self.versions.entry(traced.fingerprint).or_insert_with(|| Arc::new(version));
-        !lacks_default
+        if lacks_default { Readability::LacksDefault } else { Readability::Readable }
     }
 
     /// Records the shallow `fingerprint`, which releases up to 0.1.4 computed for `version`. That
@@ -203,90 +210,11 @@ impl Progress {
         let mut simplest = version.clone();
         simplest.truncations.retain(|truncation| shallow.covered.contains(&truncation.definition));
         if simplest != version {
+            // This may come back here, but with fewer truncations each time, so the recursion ends.
             self.try_guess(walk, simplest);
         }
 
         let version = Version { has_witness: false, shallow: Some(Arc::new(shallow)), ..version };
         self.versions.entry(fingerprint).or_insert_with(|| Arc::new(version));
-    }
-}
-
-/// Lists the most likely guesses that combine several of the `truncations`, which must be sorted by
-/// their definition.
-fn likely_combinations(truncations: &[Truncation]) -> VecDeque<Version> {
-    let mut list = Combinations { truncations, seen: BTreeSet::new(), guesses: VecDeque::new() };
-    list.add_by_length();
-
-    let mut weight_max = WEIGHT_MIN;
-    loop {
-        let has_heavier = list.add_by_weight(&mut Vec::new(), weight_max);
-        if !has_heavier || list.seen.len() >= COMBINATIONS_MAX {
-            return list.guesses;
-        }
-        weight_max = weight_max.saturating_mul(2);
-    }
-}
-
-/// Builds the list of guesses that shorten several structs or enums. Each combination is
-/// represented by a list of ascending indexes into `truncations`.
-struct Combinations<'g> {
-    truncations: &'g [Truncation],
-    /// The combinations that are already among the `guesses`.
-    seen: BTreeSet<Vec<usize>>,
-    guesses: VecDeque<Version>,
-}
-
-impl Combinations<'_> {
-    /// Adds a combination if it is new. Single truncations have been tried before, and are ignored.
-    fn add(&mut self, combination: &[usize]) {
-        if combination.len() > 1 && self.seen.insert(combination.to_vec()) {
-            let truncations = combination.iter().map(|index| self.truncations[*index]);
-            self.guesses.push_back(Version::default().with_truncations(truncations));
-        }
-    }
-
-    /// Returns the indexes into `truncations` that can extend `combination`. They belong to later
-    /// structs and enums only, so that none is shortened twice in one guess.
-    fn extensions_of(&self, combination: &[usize]) -> Range<usize> {
-        let Some(&last) = combination.last() else { return 0..self.truncations.len() };
-        let last_definition = self.truncations[last].definition;
-        let first = self.truncations.partition_point(|other| other.definition <= last_definition);
-        first..self.truncations.len()
-    }
-
-    /// Adds all pairs, then all triples, and so on, up to [`SHORT_COMBINATIONS`].
-    fn add_by_length(&mut self) {
-        let mut shorter = VecDeque::from([Vec::new()]);
-        while let Some(combination) = shorter.pop_front() {
-            for index in self.extensions_of(&combination) {
-                if self.seen.len() == SHORT_COMBINATIONS {
-                    return;
-                }
-                let longer = [&combination[..], &[index]].concat();
-                self.add(&longer);
-                shorter.push_back(longer);
-            }
-        }
-    }
-
-    /// Adds all extensions of `combination` whose weight is at most `weight_max`. The weight
-    /// measures how much a guess removes: a struct or enum that loses `n` fields or variants
-    /// multiplies it by `n + 1`. Returns whether any extensions were left out.
-    fn add_by_weight(&mut self, combination: &mut Vec<usize>, weight_max: usize) -> bool {
-        let mut has_heavier = false;
-        for index in self.extensions_of(combination) {
-            let Truncation { definition, name_count } = self.truncations[index];
-            let weight = definition.parts.len() - name_count + 1;
-            if weight > weight_max || self.seen.len() >= COMBINATIONS_MAX {
-                has_heavier = true;
-                continue;
-            }
-
-            combination.push(index);
-            self.add(combination);
-            has_heavier |= self.add_by_weight(combination, weight_max / weight);
-            combination.pop();
-        }
-        has_heavier
     }
 }

@@ -13,19 +13,19 @@
 //! | one, or several that split the bytes in the same way | the value |
 //! | several that differ | [`Error::Ambiguous`](crate::Error::Ambiguous) |
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::iter::zip;
 use std::ops::Range;
 use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 
-use super::reading::{ReadOutcome, ReadValue, VersionState, read_and_drop};
+use super::guess::{Guess, TrialLog};
+use super::reading::{Purpose, ReadOutcome, ReadValue, VersionState, read_and_drop};
 use super::{Definition, Truncation, Version};
 use crate::bytes::Source;
-use crate::error::{Cause, Failure};
+use crate::error::Cause;
 use crate::fingerprint::Fingerprint;
-use crate::trace::Hash;
 use crate::type_info::TypeInfo;
 use crate::{Decoder, NO_LIMIT};
 
@@ -51,109 +51,31 @@ pub(super) struct Shallow {
     pub(super) full: Fingerprint,
 }
 
-/// What one trial decoding has found out about the structs that the fingerprint leaves out.
-pub(super) struct TrialLog {
-    shallow: Arc<Shallow>,
-    /// The uncovered structs, in the order of their first occurrence.
-    structs: Vec<Definition>,
-    /// A hash of where each struct starts and ends. It shows whether two readings split the bytes
-    /// in the same way.
-    layout: Hash,
-    /// Whether the current struct has requested a field that the value lacks.
-    pub(super) has_missing_part: bool,
-    /// The struct at which the reading failed, because the value lacks a field that has no default.
-    lacks_default: Option<Definition>,
-}
-
-impl TrialLog {
-    fn new(shallow: Arc<Shallow>) -> TrialLog {
-        TrialLog {
-            shallow,
-            structs: Vec::new(),
-            layout: Hash::new(),
-            has_missing_part: false,
-            lacks_default: None,
-        }
+/// Decodes the body of a value with a shallow fingerprint, by the rules at the top of this file.
+/// `read_value` is called once for each reading, and keeps the value from one that fits.
+pub(super) fn read_shallow(
+    version: &Version,
+    shallow: &Arc<Shallow>,
+    body: &Source<'_>,
+    limit: usize,
+    read_value: &mut ReadValue<'_>,
+) -> ReadOutcome {
+    let mut trials = Trials { version, shallow, body, read_value, guess: Guess::default() };
+    let current = trials.read(limit);
+    if current.fit.is_some() {
+        return current.outcome;
     }
 
-    /// Records a struct if it is uncovered and has not occurred before.
-    pub(super) fn begin_struct(&mut self, definition: Definition) {
-        if !self.shallow.covered.contains(&definition) && !self.structs.contains(&definition) {
-            self.structs.push(definition);
+    match trials.try_older_versions(&current, limit.min(EMPTY_ELEMENTS_MAX)) {
+        Verdict::NothingFits => current.outcome,
+        Verdict::Unambiguous => {
+            ReadOutcome { result: Ok(()), offset: body.position() + body.remaining() }
+        }
+        Verdict::Ambiguous(definition) => {
+            let cause = Cause::Ambiguous(definition.name);
+            ReadOutcome { result: Err(cause.into()), offset: body.position() }
         }
     }
-
-    /// Records which bytes the struct has consumed, and its error, if any.
-    pub(super) fn end_struct(
-        &mut self,
-        definition: Definition,
-        range: Range<usize>,
-        error: Option<&Failure>,
-    ) {
-        let had_missing_part = std::mem::take(&mut self.has_missing_part);
-        if had_missing_part && error.is_some_and(Failure::has_too_few_parts) {
-            self.lacks_default = Some(definition);
-        }
-        if !range.is_empty() {
-            self.layout = self.layout.number(range.start as u64).number(range.end as u64);
-        }
-    }
-}
-
-/// The state of a depth-first search for the number of fields that each uncovered struct had. It
-/// starts with the number that the struct has now, and counts down.
-#[derive(Default)]
-struct Guess {
-    /// The guessed number of fields for each struct, in the order in which the readings met them.
-    truncations: Vec<Truncation>,
-    /// A lower bound on each struct's number of fields, because a field without a default must have
-    /// been there from the start.
-    lower_bounds: BTreeMap<Definition, usize>,
-}
-
-impl Guess {
-    /// Adds the structs that the last reading met for the first time, and any lower bound that it
-    /// found.
-    fn learn(&mut self, log: &TrialLog) {
-        for &definition in log.structs.iter().skip(self.truncations.len()) {
-            self.truncations.push(Truncation { definition, name_count: definition.parts.len() });
-        }
-
-        let too_short =
-            self.truncations.iter().find(|guessed| Some(guessed.definition) == log.lacks_default);
-        if let Some(too_short) = too_short {
-            self.lower_bounds.insert(too_short.definition, too_short.name_count + 1);
-        }
-    }
-
-    /// Advances to the next guess. Returns `false` if none is left.
-    fn advance(&mut self) -> bool {
-        while let Some(Truncation { definition, name_count }) = self.truncations.pop() {
-            let lower_bound = self.lower_bounds.get(&definition).copied().unwrap_or(0);
-            if name_count > lower_bound {
-                self.truncations.push(Truncation { definition, name_count: name_count - 1 });
-                return true;
-            }
-        }
-        false
-    }
-}
-
-/// The result of one trial reading.
-enum Trial {
-    /// The caller takes this reading, whatever the others would yield.
-    Accepted,
-    /// The reading has used up exactly the bytes of the value.
-    Fits,
-    /// The reading has failed, or has ended too early, at this position.
-    Mismatch { offset: usize },
-}
-
-/// A reading that fits the value.
-struct Fit {
-    /// See [`TrialLog::layout`].
-    layout: u64,
-    truncations: Vec<Truncation>,
 }
 
 /// Whether `encoded` has a shallow fingerprint and also fits a version of `T` with fewer fields.
@@ -163,16 +85,17 @@ struct Fit {
 pub fn is_ambiguous<T: DeserializeOwned + 'static>(encoded: &[u8]) -> bool {
     let type_info = TypeInfo::of::<T>();
     let read_value = &mut read_and_drop::<T>;
-    type_info.stack.run(|| find_ambiguous_struct(type_info, encoded, read_value)).is_some()
+    let verdict = type_info.stack.run(|| try_all_versions(type_info, encoded, read_value));
+    matches!(verdict, Some(Verdict::Ambiguous(_)))
 }
 
-/// Tries all readings of `encoded`, and returns a struct on which they disagree. Returns `None` for
-/// anything but a complete frame with a shallow fingerprint of this type.
-fn find_ambiguous_struct(
+/// Compares all readings of `encoded`, even if the current version fits. Returns `None` for
+/// anything but a complete value with a shallow fingerprint of this type.
+fn try_all_versions(
     type_info: &TypeInfo,
     encoded: &[u8],
     read_value: &mut ReadValue<'_>,
-) -> Option<Definition> {
+) -> Option<Verdict> {
     let fingerprint = Fingerprint::of_value(encoded)?;
     if fingerprint == type_info.fingerprint {
         return None;
@@ -180,94 +103,99 @@ fn find_ambiguous_struct(
     let version = type_info.find_version(fingerprint)?;
     let shallow = version.shallow.as_ref()?;
     let Range { start, end } = Decoder::with_limit(encoded, NO_LIMIT).body_range().ok()?;
+    let body = &Source::new(&encoded[..end], start);
 
-    version.try_readings(shallow, start..end, &mut |state| {
-        let body = Source::new(&encoded[..end], start);
-        let ReadOutcome { result, offset } = state.read(body, EMPTY_ELEMENTS_MAX, read_value);
-        if result.is_ok() && offset == end { Trial::Fits } else { Trial::Mismatch { offset } }
-    })
+    let mut trials =
+        Trials { version: &version, shallow, body, read_value, guess: Guess::default() };
+    let current = trials.read(EMPTY_ELEMENTS_MAX);
+    Some(trials.try_older_versions(&current, EMPTY_ELEMENTS_MAX))
 }
 
-impl Version {
-    /// Decodes the body of a value with a shallow fingerprint, by the rules at the top of this
-    /// file.
-    pub(super) fn read_shallow(
-        &self,
-        shallow: &Arc<Shallow>,
-        body: &Source<'_>,
-        limit: usize,
-        read_value: &mut ReadValue<'_>,
-    ) -> ReadOutcome {
-        let start = body.position();
-        let end = start + body.remaining();
+/// The trial readings of one value.
+struct Trials<'a, 'r> {
+    /// The version of the type, as far as the fingerprint determines it.
+    version: &'a Version,
+    shallow: &'a Arc<Shallow>,
+    body: &'a Source<'a>,
+    read_value: &'a mut ReadValue<'r>,
+    /// The numbers of fields for the uncovered structs. At first, these are the current numbers.
+    guess: Guess,
+}
 
-        // This is the outcome of a reading that fits, or else that of the current version.
-        let mut best_outcome = None;
-        let ambiguous_struct = self.try_readings(shallow, start..end, &mut |state| {
-            let is_current_version = best_outcome.is_none();
-            let limit = if is_current_version { limit } else { limit.min(EMPTY_ELEMENTS_MAX) };
-            let outcome = state.read(body.clone(), limit, read_value);
+/// The result of reading the value with one guess.
+struct Reading {
+    outcome: ReadOutcome,
+    /// What the reading takes from the budget, in bytes.
+    cost: usize,
+    /// Set if the reading has used up exactly the bytes of the value.
+    fit: Option<Fit>,
+}
 
-            let offset = outcome.offset;
-            if outcome.result.is_err() || offset != end {
-                best_outcome.get_or_insert(outcome);
-                return Trial::Mismatch { offset };
-            }
-            best_outcome = Some(outcome);
-            if is_current_version { Trial::Accepted } else { Trial::Fits }
+/// What all readings together say about a value.
+enum Verdict {
+    NothingFits,
+    Unambiguous,
+    /// The number of fields of this struct could not be determined.
+    Ambiguous(Definition),
+}
+
+impl Trials<'_, '_> {
+    /// Reads the value with the present guess.
+    fn read(&mut self, max_empty_elements: usize) -> Reading {
+        let version = self.version.clone().with_truncations(self.guess.truncations.iter().copied());
+        let mut log = TrialLog::new(Arc::clone(self.shallow));
+        let state = VersionState { version: &version, purpose: Purpose::Trial(&mut log) };
+        let outcome = state.read(self.body.clone(), max_empty_elements, self.read_value);
+        self.guess.learn(&log);
+
+        let bytes_read = outcome.offset - self.body.position();
+        let fits = outcome.result.is_ok() && bytes_read == self.body.remaining();
+        let fit = fits.then(|| Fit {
+            layout: log.layout.finish(),
+            truncations: self.guess.truncations.clone(),
         });
-
-        match ambiguous_struct {
-            Some(definition) => {
-                ReadOutcome { result: Err(Cause::Ambiguous(definition.name).into()), offset: start }
-            }
-            None => best_outcome.expect("there is a first reading"),
-        }
+        Reading { outcome, cost: bytes_read + COST_PER_READING, fit }
     }
 
-    /// Calls `try_reading` for each guess, beginning with the current numbers of fields. Returns a
-    /// struct whose number of fields could not be determined, if there is one.
-    fn try_readings(
-        &self,
-        shallow: &Arc<Shallow>,
-        body: Range<usize>,
-        try_reading: &mut dyn FnMut(&mut VersionState) -> Trial,
-    ) -> Option<Definition> {
-        let mut budget = body.len().saturating_mul(PASSES_MAX).saturating_add(SPARE_BYTES);
-        let mut guess = Guess::default();
-        let mut first_fit = None;
-        loop {
-            let version = self.clone().with_truncations(guess.truncations.iter().copied());
-            let mut state = VersionState::new(version);
-            state.trial_log = Some(TrialLog::new(Arc::clone(shallow)));
-            let trial = try_reading(&mut state);
-            let bytes_read = match trial {
-                Trial::Accepted => return None,
-                Trial::Fits => body.len(),
-                Trial::Mismatch { offset } => offset - body.start,
-            };
-            let log = state.trial_log.expect("it was set above");
-            guess.learn(&log);
+    /// Reads the value with each remaining guess, after the reading with the `current` version.
+    fn try_older_versions(&mut self, current: &Reading, max_empty_elements: usize) -> Verdict {
+        let budget = self.body.remaining().saturating_mul(PASSES_MAX).saturating_add(SPARE_BYTES);
+        let mut spent = current.cost;
+        let mut first_fit = current.fit.clone();
 
-            // Two readings that fit must split the bytes in the same way.
-            if matches!(trial, Trial::Fits) {
-                let layout = log.layout.finish();
-                let first = first_fit
-                    .get_or_insert_with(|| Fit { layout, truncations: guess.truncations.clone() });
-                if first.layout != layout {
-                    return zip(&first.truncations, &guess.truncations)
-                        .find(|(earlier, later)| earlier != later)
-                        .map(|(earlier, _)| earlier.definition);
-                }
+        while let Some(shortened_struct) = self.guess.advance() {
+            if spent >= budget {
+                return Verdict::Ambiguous(shortened_struct);
             }
+            let reading = self.read(max_empty_elements);
+            spent = spent.saturating_add(reading.cost);
 
-            if !guess.advance() {
-                return None;
+            let Some(fit) = reading.fit else { continue };
+            match &first_fit {
+                None => first_fit = Some(fit),
+                Some(first) if first.layout != fit.layout => return first.blame_difference(&fit),
+                Some(_) => {}
             }
-            budget = budget.saturating_sub(bytes_read + COST_PER_READING);
-            if budget == 0 {
-                return guess.truncations.last().map(|untried| untried.definition);
-            }
+        }
+        if first_fit.is_some() { Verdict::Unambiguous } else { Verdict::NothingFits }
+    }
+}
+
+/// How a reading has fitted the value.
+#[derive(Clone)]
+struct Fit {
+    /// A hash of where each struct starts and ends.
+    layout: u64,
+    /// The guessed number of fields of each uncovered struct.
+    truncations: Vec<Truncation>,
+}
+
+impl Fit {
+    /// Blames the first struct for which the two readings have guessed different numbers of fields.
+    fn blame_difference(&self, other: &Fit) -> Verdict {
+        match zip(&self.truncations, &other.truncations).find(|(own, other)| own != other) {
+            Some((own, _)) => Verdict::Ambiguous(own.definition),
+            None => Verdict::Unambiguous,
         }
     }
 }

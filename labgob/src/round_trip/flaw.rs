@@ -1,15 +1,14 @@
 //! Finds the field or variant that does not survive a round trip, and words the advice for it.
 //!
 //! The evidence is a pair of [`Transcript`]s of one made-up value: what the type's `Deserialize`
-//! has read, and what its `Serialize` has then written.
+//! has read, and what its `Serialize` has then written. A transcript lists *items*, such as a
+//! number, a length or a variant's index, each with the [`Location`] of its field in the type.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::iter::zip;
 
-use super::transcript::{
-    ENUM_KIND, Item, Location, RESULT, StructRecord, Transcript, pair_structs,
-};
-use crate::error::without_modules;
+use super::transcript::{Item, Location, STD_RESULT_NAME, Transcript, kind, pair_structs};
+use crate::evolution::Definition;
+use crate::names::without_modules;
 use crate::trace::{ANY_KIND, Traced};
 
 /// Why values of a type cannot be stored safely. The message names the field or variant at fault,
@@ -23,6 +22,7 @@ pub struct Flaw {
     problem: String,
 }
 
+// The messages, one for each cause.
 impl Flaw {
     fn new(location: Location, problem: impl Into<String>) -> Flaw {
         Flaw { place: location.to_string(), problem: problem.into() }
@@ -72,7 +72,7 @@ impl Flaw {
         )
     }
 
-    fn never_read(location: Location) -> Flaw {
+    pub(super) fn never_read(location: Location) -> Flaw {
         Flaw::new(
             location,
             "is written but never read; replace its `skip_deserializing` with `skip`",
@@ -82,7 +82,10 @@ impl Flaw {
     fn never_written(location: Location) -> Flaw {
         Flaw::new(location, "is read but never written; replace its `skip_serializing` with `skip`")
     }
+}
 
+// Finding the cause of a flaw.
+impl Flaw {
     /// Searches the analysed structure of a type for a part that needs a self-describing format.
     pub(super) fn find_in_trace(traced: &Traced) -> Option<Flaw> {
         if !traced.needs_self_description {
@@ -90,16 +93,13 @@ impl Flaw {
         }
 
         for (definition, part_types) in &traced.definitions {
-            if definition.name != RESULT
-                && let Some(index) = part_types.iter().position(|name| name.contains(ANY_KIND))
-            {
-                let part = definition.parts[index];
-                let location = if definition.is_enum {
-                    Location::new(definition.name, Some(part))
-                } else {
-                    Location::new(definition.name, definition.variant).field(part)
-                };
-                return Some(Flaw::self_describing(location));
+            // The user cannot change `Result`, so it is never blamed.
+            if definition.name == STD_RESULT_NAME {
+                continue;
+            }
+            // The analysis calls such a part `ANY_KIND`, which may be nested: `Option<anything>`.
+            if let Some(index) = part_types.iter().position(|name| name.contains(ANY_KIND)) {
+                return Some(Flaw::self_describing(location_of_part(definition, index)));
             }
         }
         Some(Flaw::self_describing(Location::default()))
@@ -141,7 +141,7 @@ impl Flaw {
             );
             return Some(Flaw::with_json_advice(written.location, &problem));
         }
-        if read.kind == ENUM_KIND && read.value != written.value {
+        if read.kind == kind::ENUM && read.value != written.value {
             let problem = format!(
                 "is written as variant {} but read as variant {}, which happens after a variant \
                  with `skip` or `skip_deserializing`; move that variant to the end of the enum",
@@ -153,66 +153,12 @@ impl Flaw {
     }
 }
 
-/// Finds a field that is written but never read. Decoding can still succeed if another field is
-/// read but never written, so we look for a name that `Serialize` uses and `Deserialize` does not
-/// know. A field that was merely renamed has such a name too, but its value varies with the input,
-/// whereas a field that is never read has the same value in all samples.
-#[derive(Default)]
-pub(super) struct UnreadFields {
-    suspects: BTreeMap<Location, Suspect>,
-}
-
-/// A field whose name only `Serialize` knows.
-#[derive(Default)]
-struct Suspect {
-    /// The hashes of the values that were read at the field's position.
-    inputs: BTreeSet<u64>,
-    /// The hashes of the values that the field has written.
-    outputs: BTreeSet<u64>,
-    /// Whether its struct writes more fields than it reads.
-    is_surplus: bool,
-}
-
-impl Suspect {
-    /// Whether the field always writes the same value, although it has varying input or none.
-    fn is_unread(&self) -> bool {
-        self.outputs.len() == 1 && (self.is_surplus || self.inputs.len() > 1)
-    }
-}
-
-impl UnreadFields {
-    /// Collects the evidence from a value that seemed to survive its round trip.
-    pub(super) fn add_sample(&mut self, read: &Transcript, written: &Transcript) {
-        for (read_struct, written_struct) in pair_structs(read, written) {
-            self.add_struct(read_struct, written_struct);
-        }
-    }
-
-    fn add_struct(&mut self, read: &StructRecord, written: &StructRecord) {
-        // An unknown field that takes no bytes, such as a `PhantomData`, does no harm.
-        let fields_written = zip(&written.names, &written.values)
-            .filter(|(name, value)| value.is_some() || read.names.contains(name))
-            .count();
-        let is_surplus = fields_written > read.values.len();
-
-        for (index, name) in written.names.iter().enumerate() {
-            if read.names.contains(name) {
-                continue;
-            }
-            let suspect = self.suspects.entry(written.owner.field(name)).or_default();
-            if let Some(&Some(input)) = read.values.get(index) {
-                suspect.inputs.insert(input);
-            }
-            if let Some(output) = written.values[index] {
-                suspect.outputs.insert(output);
-            }
-            suspect.is_surplus |= is_surplus;
-        }
-    }
-
-    /// Returns the flaw of the first field that the samples have shown to be unread.
-    pub(super) fn find_flaw(&self) -> Option<Flaw> {
-        let (&location, _) = self.suspects.iter().find(|(_, suspect)| suspect.is_unread())?;
-        Some(Flaw::never_read(location))
+/// The location of the field or variant with this `index`.
+fn location_of_part(definition: &Definition, index: usize) -> Location {
+    let part = definition.parts[index];
+    if definition.is_enum {
+        Location::new(definition.name, Some(part))
+    } else {
+        Location::new(definition.name, definition.variant).field(part)
     }
 }

@@ -12,31 +12,40 @@
 //! |---|---|
 //! | [`generator`] | a deserializer that makes up one value |
 //! | [`samples`] | steers it to every variant, option and collection of the type |
+//! | [`candidates`] | looks for other input when the type rejects a value |
+//! | [`recoding`] | sends one value through the encoder and the decoder |
 //! | [`recorder`] | a serializer that records what a value writes |
 //! | [`transcript`] | the record of what was read or written |
 //! | [`flaw`] | compares the two sides, to name the field and the remedy |
+//! | [`unread_fields`] | finds two skipped fields whose effects cancel out |
+//!
+//! [`comparison`] and [`digest`] let servers compare the stored parts of real values.
 //!
 //! Nothing here affects fingerprints or encoded bytes.
 
+mod candidates;
 mod comparison;
+mod digest;
 mod flaw;
 mod generator;
+mod recoding;
 mod recorder;
 mod samples;
 mod transcript;
+mod unread_fields;
 
 use std::any::type_name;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::trace::{trace, witness};
+use crate::trace::trace;
 use crate::type_info::TypeInfo;
-use crate::{Decoder, Error, NO_LIMIT, decode_with_limit, encode_with_limit};
+use crate::{Error, NO_LIMIT, decode_with_limit, encode_with_limit};
 pub use flaw::Flaw;
-use generator::Generator;
+pub(crate) use recoding::{Recode, recode};
+use recoding::{check_becomes_stable, try_sample};
 use samples::TrySample;
-use transcript::Transcript;
 
 /// How much of a type [`check_type`] was able to test.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -121,7 +130,8 @@ pub trait RoundTrip {
     fn check_value(&self, limit: usize) -> Result<(), Error>;
 
     /// A hash of what this value stores, which ignores the order of hash tables. `None` if the
-    /// value cannot be encoded. With the default, all values look alike.
+    /// value cannot be encoded. The default, which only a hand-written implementation of this
+    /// trait gets, gives all values the same hash.
     #[doc(hidden)] // for the server framework
     fn stored_digest(&self) -> Option<u64> {
         Some(0)
@@ -140,7 +150,7 @@ impl<T: Serialize + DeserializeOwned + 'static> RoundTrip for T {
     }
 
     fn stored_digest(&self) -> Option<u64> {
-        comparison::digest(self)
+        digest::digest(self)
     }
 
     fn is_stored_in(&self, frame: &[u8]) -> bool {
@@ -149,113 +159,14 @@ impl<T: Serialize + DeserializeOwned + 'static> RoundTrip for T {
 
     fn check_value(&self, limit: usize) -> Result<(), Error> {
         let bytes = encode_with_limit(self, limit)?;
-        let max_round_trips = match check_type::<T>() {
-            Ok(Coverage::Complete) => return decode_with_limit::<T>(&bytes, NO_LIMIT).map(drop),
-            // A type that normalises its input, for example to lower case, may change a value on
-            // the first round trip, so it gets a second one.
-            Ok(Coverage::Partial) => 2,
-            Err(_) => 1,
-        };
+        let verdict = check_type::<T>();
+        if verdict == Ok(Coverage::Complete) {
+            return decode_with_limit::<T>(&bytes, NO_LIMIT).map(drop);
+        }
+
+        // A type that normalises its input, for example to lower case, may change a value on the
+        // first round trip. So it gets a second one, unless it is known to be flawed.
+        let max_round_trips = if verdict.is_ok() { 2 } else { 1 };
         check_becomes_stable(TypeInfo::of::<T>(), recode::<T>, bytes, max_round_trips)
     }
-}
-
-/// Checks that one of up to `max_round_trips` successive round trips leaves a value unchanged.
-fn check_becomes_stable(
-    type_info: &TypeInfo,
-    recode: Recode,
-    mut bytes: Vec<u8>,
-    max_round_trips: usize,
-) -> Result<(), Error> {
-    for _ in 0..max_round_trips {
-        match round_trip(type_info, recode, bytes)? {
-            Recoded::Unchanged => return Ok(()),
-            Recoded::Changed(new_bytes) => bytes = new_bytes,
-        }
-    }
-    Err(Error::Refused { what: "it is decoded as a different value".to_owned() })
-}
-
-/// [`recode`] for one type. Passing it as a function pointer keeps its callers non-generic.
-pub(crate) type Recode = fn(Vec<u8>, usize) -> Result<Vec<u8>, Error>;
-
-/// Decodes a value of at most `limit` bytes, and encodes it again.
-pub(crate) fn recode<T: Serialize + DeserializeOwned + 'static>(
-    bytes: Vec<u8>,
-    limit: usize,
-) -> Result<Vec<u8>, Error> {
-    let value = decode_with_limit::<T>(&bytes, limit)?;
-    drop(bytes); // A snapshot can be large, so never hold both encodings.
-    encode_with_limit(&value, NO_LIMIT)
-}
-
-/// What a round trip has done to an encoded value.
-enum Recoded {
-    Unchanged,
-    /// It now has these bytes.
-    Changed(Vec<u8>),
-}
-
-/// Decodes a value, encodes it again, and compares the two encodings.
-fn round_trip(type_info: &TypeInfo, recode: Recode, bytes: Vec<u8>) -> Result<Recoded, Error> {
-    let before = histogram(type_info, &bytes)?;
-    let new_bytes = recode(bytes, NO_LIMIT)?;
-    let after = histogram(type_info, &new_bytes)?;
-    Ok(if before == after { Recoded::Unchanged } else { Recoded::Changed(new_bytes) })
-}
-
-/// Counts how often each byte occurs in the body of a value. Unlike the bytes themselves, the
-/// counts do not depend on the order of a `HashMap`.
-fn histogram(type_info: &TypeInfo, encoded: &[u8]) -> Result<Vec<u64>, Error> {
-    let mut body = &encoded[Decoder::with_limit(encoded, NO_LIMIT).body_range()?];
-    if type_info.has_witness() {
-        // This hash of the value's structure does depend on the order.
-        body = witness::strip(body).expect("the encoder has just written it");
-    }
-
-    let mut counts = vec![0; 256];
-    for &byte in body {
-        counts[usize::from(byte)] += 1;
-    }
-    Ok(counts)
-}
-
-/// A made-up value after its round trip.
-struct Sample {
-    result: SampleResult,
-    /// What its `Serialize` has written.
-    written: Transcript,
-}
-
-/// What happened to one made-up value.
-enum SampleResult {
-    Unchanged,
-    /// It came back as another value, or not at all.
-    Damaged,
-    /// The encoder has rejected it.
-    Unwritable(Error),
-}
-
-impl SampleResult {
-    /// Completes the round trip of a value for which the encoder has returned `encoded`.
-    fn of(type_info: &TypeInfo, recode: Recode, encoded: Result<Vec<u8>, Error>) -> SampleResult {
-        let bytes = match encoded {
-            Ok(bytes) => bytes,
-            Err(error) => return SampleResult::Unwritable(error),
-        };
-        match round_trip(type_info, recode, bytes) {
-            Ok(Recoded::Unchanged) => SampleResult::Unchanged,
-            Ok(Recoded::Changed(_)) | Err(_) => SampleResult::Damaged,
-        }
-    }
-}
-
-/// Makes up one value and tests it. Fails if the type rejects the generator's input.
-fn try_sample<T: Serialize + DeserializeOwned + 'static>(
-    generator: &mut Generator<'_>,
-) -> crate::error::Result<Sample> {
-    let value = T::deserialize(generator)?;
-    let encoded = encode_with_limit(&value, NO_LIMIT);
-    let result = SampleResult::of(TypeInfo::of::<T>(), recode::<T>, encoded);
-    Ok(Sample { result, written: recorder::record(&value) })
 }

@@ -1,14 +1,15 @@
 //! A serializer that records what a value writes, and in which field.
 //!
-//! It produces no bytes, only a [`Transcript`]. That is compared with the transcript of what the
-//! value has read from the [generator](super::generator), so both must use the same words for the
-//! kinds of items, such as "a string".
+//! It produces no bytes, only a [`Transcript`]: a list of *items*, such as numbers, lengths and
+//! the indexes of variants. `check_type` compares that with the transcript of what the value has
+//! read from the [generator](super::generator), to find the field on which the two disagree.
 
 use serde::ser::{self, Serialize, Serializer};
 
 use super::Flaw;
-use super::transcript::{ENUM_KIND, Item, Location, StructRecord, Transcript};
-use crate::error::{Failure, Name, Result};
+use super::transcript::{Item, Location, StructRecord, Transcript, kind};
+use crate::error::{Failure, Result};
+use crate::names::Name;
 use crate::trace::Hash;
 
 /// Records what `value` writes, up to its end or its first error.
@@ -47,7 +48,7 @@ impl<'t> Recorder<'t> {
 
     /// Records the index of a variant, and returns the recorder for its content.
     fn record_variant(self, type_name: Name, index: u32, name: Name) -> Recorder<'t> {
-        self.enter(type_name, Some(name)).record_item(ENUM_KIND, index.into())
+        self.enter(type_name, Some(name)).record_item(kind::ENUM, index.into())
     }
 
     /// Begins a value that has fields or elements.
@@ -94,27 +95,27 @@ impl<'t> Serializer for Recorder<'t> {
     }
 
     fn serialize_bool(self, value: bool) -> Result<()> {
-        self.record_scalar("bool", &[value.into()])
+        self.record_scalar(kind::BOOL, &[value.into()])
     }
 
     fn serialize_char(self, value: char) -> Result<()> {
-        self.record_scalar("char", &u32::from(value).to_le_bytes())
+        self.record_scalar(kind::CHAR, &u32::from(value).to_le_bytes())
     }
 
     fn serialize_str(self, value: &str) -> Result<()> {
-        self.record_scalar("a string", value.as_bytes())
+        self.record_scalar(kind::STRING, value.as_bytes())
     }
 
     fn serialize_bytes(self, value: &[u8]) -> Result<()> {
-        self.record_scalar("bytes", value)
+        self.record_scalar(kind::BYTES, value)
     }
 
     fn serialize_none(self) -> Result<()> {
-        self.record_scalar("an option", &[])
+        self.record_scalar(kind::OPTION, &[])
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<()> {
-        value.serialize(self.record_item("an option", 1))
+        value.serialize(self.record_item(kind::OPTION, 1))
     }
 
     fn serialize_unit(self) -> Result<()> {
@@ -144,7 +145,7 @@ impl<'t> Serializer for Recorder<'t> {
     }
 
     fn serialize_seq(self, length: Option<usize>) -> Result<Compound<'t>> {
-        self.begin_collection("a sequence", length)
+        self.begin_collection(kind::SEQUENCE, length)
     }
 
     fn serialize_tuple(self, _: usize) -> Result<Compound<'t>> {
@@ -166,7 +167,7 @@ impl<'t> Serializer for Recorder<'t> {
     }
 
     fn serialize_map(self, length: Option<usize>) -> Result<Compound<'t>> {
-        self.begin_collection("a map", length)
+        self.begin_collection(kind::MAP, length)
     }
 
     fn serialize_struct(self, name: Name, _: usize) -> Result<Compound<'t>> {
@@ -191,7 +192,24 @@ impl<'t> Serializer for Recorder<'t> {
 /// Records the parts of a compound value. Only named ones are added to `fields`.
 struct Compound<'t> {
     transcript: &'t mut Transcript,
+    /// The fields so far. `fields.owner` is the location of the compound value itself.
     fields: StructRecord,
+}
+
+impl Compound<'_> {
+    fn record_part<T: Serialize + ?Sized>(&mut self, location: Location, value: &T) -> Result<()> {
+        value.serialize(Recorder { transcript: self.transcript, location })
+    }
+
+    /// Records the items of a named field, and adds its name and their hash to `fields`.
+    fn record_field<T: Serialize + ?Sized>(&mut self, name: Name, value: &T) -> Result<()> {
+        let first_item = self.transcript.items.len();
+        self.record_part(self.fields.owner.field(name), value)?;
+
+        self.fields.names.push(name);
+        self.fields.values.push(self.transcript.hash_since(first_item));
+        Ok(())
+    }
 }
 
 /// Implements serde's traits for parts without names, which share the location of their owner.
@@ -203,8 +221,7 @@ macro_rules! unnamed_parts {
                 type Error = Failure;
 
                 $(fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
-                    let location = self.fields.owner;
-                    value.serialize(Recorder { transcript: self.transcript, location })
+                    self.record_part(self.fields.owner, value)
                 })+
 
                 fn end(self) -> Result<()> {
@@ -235,13 +252,7 @@ macro_rules! named_parts {
                 where
                     T: Serialize + ?Sized,
                 {
-                    let start = self.transcript.items.len();
-                    let location = self.fields.owner.field(name);
-                    value.serialize(Recorder { transcript: self.transcript, location })?;
-
-                    self.fields.names.push(name);
-                    self.fields.values.push(self.transcript.hash_since(start));
-                    Ok(())
+                    self.record_field(name, value)
                 }
 
                 fn skip_field(&mut self, name: Name) -> Result<()> {

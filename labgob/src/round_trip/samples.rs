@@ -13,17 +13,16 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use super::flaw::{Flaw, UnreadFields};
+use super::candidates::Candidates;
 use super::generator::{Choice, Defaults, Effect, Generator, Site};
+use super::recoding::{Sample, SampleResult};
 use super::transcript::{Location, Transcript};
-use super::{Coverage, Sample, SampleResult};
+use super::unread_fields::UnreadFields;
+use super::{Coverage, Flaw};
 use crate::Error;
 
 /// The check gives up after this many choices in total, across all values.
 const CHOICES_MAX: usize = 500_000;
-
-/// The maximum number of attempts to make up one value.
-const ATTEMPTS_MAX: usize = 2_000;
 
 /// Once the type has accepted a number or a string at some position, this many further values are
 /// tested there. Trying every candidate would reach no new part of the type.
@@ -106,44 +105,46 @@ impl Search {
     /// search depth-first for other default options that it accepts. Returns [`Coverage::Partial`]
     /// if a part of the type remains untested.
     fn test_target(&mut self, target: &Target) -> Result<Coverage, Flaw> {
-        let mut candidates = vec![self.defaults.clone()];
-        let mut rejections = BTreeSet::new();
-        for _ in 0..ATTEMPTS_MAX {
-            if self.choices_made >= CHOICES_MAX {
-                break;
-            }
-            let Some(defaults) = candidates.pop() else { break };
-
-            let mut generator = Generator::new(&target.prefix, &defaults);
-            let reason = match self.make_sample(&mut generator) {
-                Ok(sample) => {
-                    let coverage = self.evaluate(sample, &generator.transcript)?;
-                    self.add_targets(&generator.choices);
-                    self.defaults = defaults;
-                    return Ok(coverage);
-                }
-                Err(reason) => reason,
-            };
-
-            if let Some(flaw) = generator.transcript.flaw {
-                return Err(flaw);
-            }
-            if target.may_be_rejected(&generator) {
-                return Ok(Coverage::Complete);
-            }
-
-            // If the type has already rejected the same part for the same reason, the last change
-            // of defaults did not help, so we derive no further candidates from it.
-            let is_new_rejection = rejections.insert((generator.current_frame().site(), reason));
-            if is_new_rejection {
-                candidates.extend(propose_defaults(&generator, &defaults).into_iter().rev());
+        let mut candidates = Candidates::starting_with(self.defaults.clone());
+        while self.choices_made < CHOICES_MAX {
+            let Some(defaults) = candidates.take_next() else { break };
+            if let Some(coverage) = self.try_defaults(target, defaults, &mut candidates)? {
+                return Ok(coverage);
             }
         }
         Ok(Coverage::Partial)
     }
 
+    /// Makes one attempt at `target`. Returns `None` if other `candidates` should be tried.
+    fn try_defaults(
+        &mut self,
+        target: &Target,
+        defaults: Defaults,
+        candidates: &mut Candidates,
+    ) -> Result<Option<Coverage>, Flaw> {
+        let mut generator = Generator::new(&target.prefix, &defaults);
+        match self.make_sample(&mut generator) {
+            Ok(sample) => {
+                let coverage = self.evaluate(sample, &generator.transcript)?;
+                self.add_targets(&generator.choices);
+                self.defaults = defaults;
+                Ok(Some(coverage))
+            }
+            Err(reason) => {
+                if let Some(flaw) = generator.transcript.flaw {
+                    return Err(flaw);
+                }
+                if target.may_be_rejected(&generator) {
+                    return Ok(Some(Coverage::Complete));
+                }
+                candidates.add_after_rejection(&generator, &defaults, reason);
+                Ok(None)
+            }
+        }
+    }
+
     /// Makes up one value and sends it on a round trip. Fails with the type's reason for rejecting
-    /// the value.
+    /// the value, which is empty after a panic. Reasons are only compared, and never shown.
     fn make_sample(&mut self, generator: &mut Generator<'_>) -> Result<Sample, String> {
         // A type may panic at a value that its own program would never build.
         let outcome = catch_unwind(AssertUnwindSafe(|| (self.try_sample)(generator)));
@@ -180,6 +181,7 @@ impl Search {
                 continue;
             }
 
+            // Going backwards leaves the options in ascending order at the front of the queue.
             for option in alternatives(choice).into_iter().rev() {
                 let earlier_options = choices[..index].iter().map(|earlier| earlier.option);
                 let prefix = earlier_options.chain([option]).collect();
@@ -200,51 +202,4 @@ fn alternatives(choice: &Choice) -> Vec<usize> {
         Effect::Shape => (0..choice.option_count).filter(|&other| other != choice.option).collect(),
         Effect::Scalar => choice.later_options().take(SCALAR_VARIATIONS).collect(),
     }
-}
-
-/// Proposes other default options after the type has rejected a part of the value in `generator`.
-/// The most promising proposals come first.
-fn propose_defaults(generator: &Generator<'_>, defaults: &Defaults) -> Vec<Defaults> {
-    // The prefix leads to the part under test, so only the choices after it may change.
-    let first_free = generator.prefix.len();
-    let first_rejected = generator.current_frame().first_choice.max(first_free);
-    let (scalars, shapes): (Vec<&Choice>, Vec<&Choice>) = generator
-        .choices
-        .iter()
-        .skip(first_rejected)
-        .partition(|choice| choice.effect == Effect::Scalar);
-    let mut proposals = Vec::new();
-
-    // Change one number or string in the rejected part.
-    for choice in &scalars {
-        proposals.extend(vary_default(defaults, choice));
-    }
-
-    // Move all of them past option 0, for a type that accepts nothing that is zero or empty.
-    let mut without_zeros = defaults.clone();
-    for choice in &scalars {
-        without_zeros.insert(choice.site, choice.option.max(1));
-    }
-    proposals.push(without_zeros);
-
-    // Change one of its variants or collections.
-    for choice in shapes {
-        proposals.extend(vary_default(defaults, choice));
-    }
-
-    // Avoid the part altogether, by changing one of the choices that led to it, innermost first.
-    let causes = generator.frames.iter().rev().filter_map(|frame| frame.caused_by);
-    for index in causes.filter(|&index| index >= first_free) {
-        proposals.extend(vary_default(defaults, &generator.choices[index]));
-    }
-    proposals
-}
-
-/// Returns a copy of `defaults` for each option after the one that `choice` has taken.
-fn vary_default(defaults: &Defaults, choice: &Choice) -> impl Iterator<Item = Defaults> {
-    choice.later_options().map(|option| {
-        let mut varied = defaults.clone();
-        varied.insert(choice.site, option);
-        varied
-    })
 }

@@ -7,14 +7,23 @@
 use std::fmt;
 
 use super::Flaw;
-use crate::error::Name;
+use crate::names::Name;
 use crate::trace::Hash;
 
 /// serde's name for `Result`. We never blame that enum, because the user cannot change it.
-pub(super) const RESULT: Name = "Result";
+pub(super) const STD_RESULT_NAME: Name = "Result";
 
-/// The [kind](Item::kind) of the item that selects an enum's variant.
-pub(super) const ENUM_KIND: Name = "an enum";
+/// The kinds of items, in words that fit a message. The kind of a number is its type, such as "u8".
+pub(super) mod kind {
+    pub(crate) const BOOL: &str = "bool";
+    pub(crate) const CHAR: &str = "char";
+    pub(crate) const STRING: &str = "a string";
+    pub(crate) const BYTES: &str = "bytes";
+    pub(crate) const OPTION: &str = "an option";
+    pub(crate) const SEQUENCE: &str = "a sequence";
+    pub(crate) const MAP: &str = "a map";
+    pub(crate) const ENUM: &str = "an enum";
+}
 
 /// What one value has read or written, in order.
 #[derive(Default)]
@@ -108,10 +117,10 @@ impl Location {
         Location { field: Some(name), ..self }
     }
 
-    /// The location inside a struct or enum that occurs here. A [`RESULT`] counts as part of the
+    /// The location inside a struct or enum that occurs here. A `Result` counts as part of the
     /// field that holds it.
     pub(super) fn enter(self, type_name: Name, variant: Option<Name>) -> Location {
-        if type_name == RESULT { self } else { Location::new(type_name, variant) }
+        if type_name == STD_RESULT_NAME { self } else { Location::new(type_name, variant) }
     }
 }
 

@@ -13,7 +13,7 @@ use serde::de::{
 use serde::ser::{SerializeTuple as _, Serializer};
 use serde::{Deserialize, Serialize};
 
-use crate::error::{Name, Names};
+use crate::names::{Name, Names};
 
 /// The names of a program's containers, by index.
 pub(super) const CONTAINER_NAMES: [Name; 4] = ["A", "B", "C", "D"];
@@ -130,6 +130,30 @@ impl<'p> Seed<'p> {
         }
         Ok(parts)
     }
+
+    fn read_entries<'de, A: MapAccess<'de>>(
+        self,
+        key: &'p Type,
+        value: &'p Type,
+        mut access: A,
+    ) -> Result<Value, A::Error> {
+        let mut entries = Vec::new();
+        while let Some(entry) = access.next_entry_seed(self.for_type(key), self.for_type(value))? {
+            entries.push(entry);
+        }
+        Ok(Value::Map(entries))
+    }
+
+    /// Reads a struct's fields without keeping them. labgob passes fields by name only while it
+    /// analyses the type, and then discards the value.
+    fn read_fields_by_name<'de, A: MapAccess<'de>>(self, mut access: A) -> Result<Value, A::Error> {
+        let Container { names, types, .. } = self.container();
+        while let Some(name) = access.next_key::<String>()? {
+            let index = names.iter().position(|field| *field == name).unwrap();
+            access.next_value_seed(self.for_type(&types[index]))?;
+        }
+        Ok(Value::Struct(Vec::new()))
+    }
 }
 
 impl<'de> DeserializeSeed<'de> for Seed<'_> {
@@ -180,33 +204,21 @@ impl<'de> Visitor<'de> for Seed<'_> {
         match self.value_type {
             Type::List(element) => self.read_parts(repeat(&**element), access).map(Value::List),
             Type::Tuple(types) => self.read_parts(types, access).map(Value::Tuple),
-            _ => {
+            Type::Container(_) => {
                 let Container { names, types, .. } = self.container();
                 let fields = self.read_parts(types, access)?;
                 Ok(Value::Struct(zip(names.iter().copied(), fields).collect()))
             }
+            _ => panic!("not a list, a tuple or a struct"),
         }
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Value, A::Error> {
-        if let Type::Map(key, value) = self.value_type {
-            let mut entries = Vec::new();
-            while let Some(entry) =
-                access.next_entry_seed(self.for_type(key), self.for_type(value))?
-            {
-                entries.push(entry);
-            }
-            return Ok(Value::Map(entries));
+    fn visit_map<A: MapAccess<'de>>(self, access: A) -> Result<Value, A::Error> {
+        match self.value_type {
+            Type::Map(key, value) => self.read_entries(key, value, access),
+            Type::Container(_) => self.read_fields_by_name(access),
+            _ => panic!("not a map or a struct"),
         }
-
-        // labgob passes a struct's fields by name only while it analyses the type, and then
-        // discards the value.
-        let Container { names, types, .. } = self.container();
-        while let Some(name) = access.next_key::<String>()? {
-            let index = names.iter().position(|field| *field == name).unwrap();
-            access.next_value_seed(self.for_type(&types[index]))?;
-        }
-        Ok(Value::Struct(Vec::new()))
     }
 
     fn visit_enum<A: EnumAccess<'de>>(self, access: A) -> Result<Value, A::Error> {

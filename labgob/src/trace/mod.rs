@@ -14,7 +14,10 @@
 //!
 //! One such run is a *walk*, and each recorded request is a *fact*. A walk visits only one variant
 //! of each enum, so the type is walked repeatedly until no new facts appear. The fingerprint is the
-//! hash of all facts, sorted by path.
+//! hash of all facts, sorted by path. It depends on nothing that differs between processes or
+//! builds.
+//!
+//! # Repeated and recursive types
 //!
 //! Paths start at the nearest named *container* (a struct or an enum) rather than at the root, so a
 //! container that occurs twice, or inside itself, is described only once. Other places refer to it
@@ -22,6 +25,8 @@
 //! has already entered, it stops *exploring* (recording facts) and only *fills* the container with
 //! the shortest finite value: `None`, empty collections, and an enum variant that is known not to
 //! recurse.
+//!
+//! # Types that reject made-up values
 //!
 //! Some types reject made-up values, such as a port number that may not be 1. This ends a walk
 //! early. The next walk avoids the rejected path: it leaves an option empty, gives a sequence no
@@ -33,16 +38,22 @@
 //! some parts remain hidden even then, the fingerprint cannot protect them, so each value of the
 //! type carries a [`witness`]: a hash of its own structure.
 //!
-//! The hash does not depend on anything that differs between processes or builds.
+//! # Older versions
 //!
 //! The same walks can describe an earlier version of a type, by pretending that some of its structs
 //! and enums lack their last fields or variants ([`Version`]). That is how the decoder recognises
 //! the fingerprints of old data.
 
+mod collection;
+mod containers;
 mod deserializer;
+mod fields;
 pub(crate) mod fillers;
 mod hash;
+mod path;
 mod state;
+mod structure;
+mod variants;
 mod walker;
 pub(crate) mod witness;
 
@@ -53,7 +64,7 @@ use serde::de::DeserializeOwned;
 use crate::Fingerprint;
 use crate::depth::StackUse;
 use crate::error::Result;
-use crate::evolution::{Definition, Version};
+use crate::evolution::{AliasCounts, Definition, Version};
 pub(crate) use hash::Hash;
 use state::TraceState;
 use walker::Walker;
@@ -79,10 +90,10 @@ pub(crate) struct Traced {
     /// The fingerprint after the first round of walks, which is the one that early releases wrote.
     /// It differs from `fingerprint` only if the type rejected a made-up value and thereby hid some
     /// of its parts from that round.
-    pub(crate) shallow: Fingerprint,
+    pub(crate) shallow_fingerprint: Fingerprint,
     /// The structs and enums that the first round reached. A change to any other struct or enum
-    /// leaves the `shallow` fingerprint the same.
-    pub(crate) covered: BTreeSet<Definition>,
+    /// leaves `shallow_fingerprint` the same.
+    pub(crate) shallow_definitions: BTreeSet<Definition>,
     /// Whether some parts of the type were never reached. The fingerprint cannot detect a change to
     /// them, so each value must carry a hash of its own structure (a [`witness`]).
     pub(crate) has_hidden_parts: bool,
@@ -92,16 +103,16 @@ pub(crate) struct Traced {
     pub(crate) is_named: bool,
     /// The reason why the type cannot be encoded, if the first round of walks found that it needs a
     /// self-describing format.
-    pub(crate) unsupported: Option<&'static str>,
-    /// Whether any part of the type needs a self-describing format. Unlike `unsupported`, this
-    /// includes the parts that only the second round reached.
+    pub(crate) unsupported_reason: Option<&'static str>,
+    /// Whether any part of the type needs a self-describing format. Unlike `unsupported_reason`,
+    /// this includes the parts that only the second round reached.
     pub(crate) needs_self_description: bool,
     pub(crate) stack: StackUse,
     /// The structs, enums and variants with named fields that occur in the type. Each maps to the
     /// names of the types of its fields or variants.
     pub(crate) definitions: BTreeMap<Definition, Vec<String>>,
     /// The structs and enums that use `#[serde(alias)]`, each with the number of its aliases.
-    pub(crate) aliases: Vec<(Definition, usize)>,
+    pub(crate) aliases: AliasCounts,
     /// Whether the older version that was described lacks a field for which the current type has no
     /// default. Values of that version then cannot be decoded.
     pub(crate) lacks_default: bool,
@@ -128,9 +139,9 @@ pub(crate) fn trace_version(walk: Walk, version: Version) -> Traced {
     // Early releases had only this first round, and the types that they could encode must stay
     // supported. So it alone decides whether a type is unsupported.
     let mut hash = run_round(walk, &mut state);
-    let shallow = Fingerprint(hash.short());
-    let covered = state.definitions.keys().copied().collect();
-    let unsupported = state.unsupported;
+    let shallow_fingerprint = Fingerprint(hash.short());
+    let shallow_definitions = state.structure.definitions();
+    let unsupported_reason = state.properties.unsupported_reason;
 
     if state.has_hidden_parts() {
         state.start_thorough_round();
@@ -138,27 +149,29 @@ pub(crate) fn trace_version(walk: Walk, version: Version) -> Traced {
     }
 
     // An unsupported type needs no witness, because none of its values is ever encoded.
-    let has_hidden_parts = state.has_hidden_parts() && unsupported.is_none();
+    let has_hidden_parts = state.has_hidden_parts() && unsupported_reason.is_none();
     if has_hidden_parts {
+        // A witness changes the layout of the body, so the fingerprint must announce it.
         hash = hash.text("with a witness");
     }
 
-    let definitions = state.part_types();
+    let definitions = state.structure.part_types();
     // A hidden part would be mistaken for an alias, because neither is ever reached.
-    let aliases = if has_hidden_parts { Vec::new() } else { state.count_aliases() };
+    let aliases =
+        if has_hidden_parts { AliasCounts::new() } else { state.structure.count_aliases() };
     Traced {
-        stack: StackUse::new(state.largest_size, state.is_recursive),
+        stack: StackUse::new(state.properties.largest_size, state.properties.is_recursive),
         fingerprint: Fingerprint(hash.short()),
-        shallow,
-        covered,
+        shallow_fingerprint,
+        shallow_definitions,
         has_hidden_parts,
-        name: state.name.unwrap_or_else(|| "unknown".into()),
-        is_named: state.is_named,
-        unsupported,
-        needs_self_description: state.unsupported.is_some(),
+        name: state.properties.name.unwrap_or_else(|| "unknown".into()),
+        is_named: state.properties.is_named,
+        unsupported_reason,
+        needs_self_description: state.properties.unsupported_reason.is_some(),
         definitions,
         aliases,
-        lacks_default: state.lacks_default,
+        lacks_default: state.properties.lacks_default,
     }
 }
 
@@ -166,13 +179,13 @@ pub(crate) fn trace_version(walk: Walk, version: Version) -> Traced {
 /// is reached. Returns the hash of all requests recorded so far.
 fn run_round(walk: Walk, state: &mut TraceState<'_>) -> Hash {
     loop {
-        let edits_before = state.edits;
+        let before_walk = state.checkpoint();
         state.start_walk();
         if walk(Walker::root(state)).is_err() {
             state.change_rejected_filler();
         }
-        if state.edits == edits_before || state.requests > REQUESTS_MAX {
-            return state.hash_facts();
+        if !state.has_changed_since(before_walk) || state.is_out_of_requests() {
+            return state.structure.hash_facts();
         }
     }
 }

@@ -12,9 +12,13 @@
 //!   │                   │ of its fields, 4 bytes         │ 8 bytes          │       │
 //!   └───────────────────┴────────────────────────────────┴──────────────────┴───────┘
 //! ```
+//!
 //! The decoder runs its own `Deserialize` in the same way, and rejects the value if the requests
 //! differ. You can still append fields and variants to a hidden type: the list of structs reveals
 //! how many fields each had, and an enum contributes only the variants that the value uses.
+//!
+//! The encoder calls [`compute`], and the decoder [`check`]. Both pass the type as a [`Walk`],
+//! which is a pointer to a function that runs its `Deserialize`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,9 +27,76 @@ use super::hash::Hash;
 use super::state::TraceState;
 use super::walker::Walker;
 use crate::bytes::{LengthPrefix, Source};
-use crate::error::{Cause, Failure, Name, Result};
+use crate::error::{Cause, Failure, Result};
 use crate::evolution::{Definition, Version};
+use crate::names::Name;
 use crate::{LIMIT, depth};
+
+/// Computes the witness of `value`, which is encoded with this `version` of the type. If the
+/// type rejects the value, the witness covers the requests up to that point, and the decoder will
+/// report the error.
+pub(crate) fn compute(walk: Walk, version: &Version, value: &[u8]) -> Vec<u8> {
+    let (input, _) = walk_value(walk, version, Source::new(value, 0), None);
+    input.encode_witness()
+}
+
+/// Returns the value that follows the witness in `body`.
+pub(crate) fn strip(body: &[u8]) -> Result<&[u8]> {
+    let mut source = Source::new(body, 0);
+    Witness::take(&mut source)?;
+    Ok(&body[source.position()..])
+}
+
+/// Reads the witness from `body`, and checks it against the value that follows, which may have up
+/// to `limit` bytes. The witness reveals how many fields each struct had when the value was
+/// written. The result is a copy of `version` with these numbers filled in, which the caller needs
+/// in order to decode the value.
+pub(crate) fn check(
+    walk: Walk,
+    version: &Version,
+    body: &mut Source<'_>,
+    limit: usize,
+) -> Result<Version> {
+    let witness = Witness::take(body)?;
+    if body.remaining() > limit {
+        return Err(Cause::OverLimit.into());
+    }
+
+    let (input, walk_result) = walk_value(walk, version, body.clone(), Some(witness.struct_hashes));
+    if input.hash.finish() != witness.requests_hash {
+        // These two errors end a walk early even if the type is the right one.
+        return Err(match walk_result.map_err(Failure::into_cause) {
+            Err(cause @ (Cause::NoDefault { .. } | Cause::TooDeep)) => cause.into(),
+            _ => Cause::WitnessMismatch.into(),
+        });
+    }
+
+    let mut exact_version = version.clone();
+    for (definition, shape) in input.structs {
+        exact_version = exact_version.with_name_count(definition, shape.field_count);
+    }
+    Ok(exact_version)
+}
+
+/// Runs the type's `Deserialize` on the value in `source`. Returns the hashes that were collected,
+/// and whether the type has accepted the value.
+fn walk_value<'de>(
+    walk: Walk,
+    version: &Version,
+    source: Source<'de>,
+    stored_hashes: Option<BTreeSet<u32>>,
+) -> (Input<'de>, Result<()>) {
+    let mut state = TraceState::new(version.clone());
+    state.input = Some(Input {
+        source,
+        hash: Hash::new(),
+        structs: BTreeMap::new(),
+        stored_hashes,
+        empty_elements_left: LIMIT as u64,
+    });
+    let walk_result = walk(Walker::root(&mut state));
+    (state.input.expect("a walk keeps its input"), walk_result)
+}
 
 /// A witness that was read from the input.
 struct Witness {
@@ -105,9 +176,9 @@ impl Input<'_> {
     /// Reads the length of a sequence or a map, and charges it to the budget for empty elements.
     pub(super) fn take_length(&mut self) -> Result<u64> {
         let length: u64 = self.source.take_unsigned()?;
-        let empty = length.saturating_sub(self.source.remaining() as u64);
+        let min_empty_elements = length.saturating_sub(self.source.remaining() as u64);
         self.empty_elements_left =
-            self.empty_elements_left.checked_sub(empty).ok_or(Cause::OverLimit)?;
+            self.empty_elements_left.checked_sub(min_empty_elements).ok_or(Cause::OverLimit)?;
         Ok(length)
     }
 
@@ -133,74 +204,12 @@ impl Input<'_> {
         self.hash = self.hash.number(u64::from(shape.hash));
         shape.field_count
     }
-}
 
-/// Runs the type's `Deserialize` on the value in `source`. Returns the hashes that were collected,
-/// and whether the type has accepted the value.
-fn walk_value<'de>(
-    walk: Walk,
-    version: &Version,
-    source: Source<'de>,
-    stored_hashes: Option<BTreeSet<u32>>,
-) -> (Input<'de>, Result<()>) {
-    let mut state = TraceState::new(version.clone());
-    state.input = Some(Input {
-        source,
-        hash: Hash::new(),
-        structs: BTreeMap::new(),
-        stored_hashes,
-        empty_elements_left: LIMIT as u64,
-    });
-    let accepted = walk(Walker::root(&mut state));
-    (state.input.expect("a walk keeps its input"), accepted)
-}
-
-/// Computes the witness of `value`, which is encoded with this `version` of the type. If the
-/// type rejects the value, the witness covers the requests up to that point, and the decoder will
-/// report the error.
-pub(crate) fn compute(walk: Walk, version: &Version, value: &[u8]) -> Vec<u8> {
-    let (input, _) = walk_value(walk, version, Source::new(value, 0), None);
-
-    let mut witness = LengthPrefix::new(input.structs.len()).as_bytes().to_vec();
-    witness.extend(input.structs.values().flat_map(|shape| shape.hash.to_le_bytes()));
-    witness.extend(input.hash.finish().to_le_bytes());
-    witness
-}
-
-/// Returns the value that follows the witness in `body`.
-pub(crate) fn strip(body: &[u8]) -> Result<&[u8]> {
-    let mut source = Source::new(body, 0);
-    Witness::take(&mut source)?;
-    Ok(&body[source.position()..])
-}
-
-/// Reads the witness from `body`, and checks it against the value that follows, which may have up
-/// to `limit` bytes. The witness reveals how many fields each struct had when the value was
-/// written. The result is a copy of `version` with these numbers filled in, which the caller needs
-/// in order to decode the value.
-pub(crate) fn check(
-    walk: Walk,
-    version: &Version,
-    body: &mut Source<'_>,
-    limit: usize,
-) -> Result<Version> {
-    let witness = Witness::take(body)?;
-    if body.remaining() > limit {
-        return Err(Cause::OverLimit.into());
+    /// Encodes the hashes that were collected. [`Witness::take`] reads them back.
+    fn encode_witness(&self) -> Vec<u8> {
+        let mut witness = LengthPrefix::new(self.structs.len()).as_bytes().to_vec();
+        witness.extend(self.structs.values().flat_map(|shape| shape.hash.to_le_bytes()));
+        witness.extend(self.hash.finish().to_le_bytes());
+        witness
     }
-
-    let (input, accepted) = walk_value(walk, version, body.clone(), Some(witness.struct_hashes));
-    if input.hash.finish() != witness.requests_hash {
-        // These two errors end a walk early even if the type is the right one.
-        return Err(match accepted.map_err(Failure::into_cause) {
-            Err(cause @ (Cause::NoDefault { .. } | Cause::TooDeep)) => cause.into(),
-            _ => Cause::WitnessMismatch.into(),
-        });
-    }
-
-    let mut exact_version = version.clone();
-    for (definition, shape) in input.structs {
-        exact_version = exact_version.with_name_count(definition, shape.field_count);
-    }
-    Ok(exact_version)
 }

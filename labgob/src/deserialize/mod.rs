@@ -7,26 +7,23 @@
 //! decoded.
 //!
 //! If the value belongs to an older version of its type, a [`VersionState`] tells the reader how
-//! many fields each struct had, and which variants existed.
+//! many fields each struct had, and which variants existed. To write a value for an older
+//! build, `encode_as` reads it in the same way, and notes which newer fields to remove.
 //!
 //! No function here applies `?` to a decoded value. Without optimisation, each `?` keeps three more
 //! copies of the value on the stack, at each level.
 
-use serde::de::value::U32Deserializer;
-use serde::de::{
-    DeserializeSeed, Deserializer, EnumAccess, IntoDeserializer, MapAccess, SeqAccess,
-    VariantAccess, Visitor,
-};
+mod compound;
+
+use serde::de::{Deserializer, Visitor};
 
 use crate::bytes::Source;
 use crate::depth;
-use crate::error::{Cause, Failure, Name, Names, Result};
+use crate::error::{Cause, Failure, Result};
 use crate::evolution::{Definition, FieldCounts, VersionState};
+use crate::names::{Name, Names};
 use crate::trace::NOT_SELF_DESCRIBING;
-
-/// Memory is allocated for at most this many elements before the first of them is decoded. A larger
-/// collection grows while its elements are decoded.
-const PREALLOCATED_ELEMENTS_MAX: u64 = 8;
+use compound::{Collection, FixedParts, Variant};
 
 /// Decodes one value's body.
 pub(crate) struct Reader<'de> {
@@ -37,17 +34,17 @@ pub(crate) struct Reader<'de> {
     /// How many more zero-sized elements are allowed.
     empty_elements_left: usize,
     /// Set if the value is read with an older definition of its type.
-    pub(crate) version_state: Option<&'de mut VersionState>,
+    pub(crate) version_state: Option<VersionState<'de>>,
 }
 
 impl<'de> Reader<'de> {
-    /// Creates a reader that accepts up to `limit` zero-sized elements.
-    pub(crate) fn new(source: Source<'de>, limit: usize) -> Reader<'de> {
+    /// Creates a reader that accepts this many zero-sized elements.
+    pub(crate) fn new(source: Source<'de>, max_empty_elements: usize) -> Reader<'de> {
         Reader {
             source,
             depth: 0,
             depth_max: depth::limit(),
-            empty_elements_left: limit,
+            empty_elements_left: max_empty_elements,
             version_state: None,
         }
     }
@@ -144,6 +141,14 @@ impl<'de> Reader<'de> {
         }
     }
 
+    /// Records that an older version lacks the field that began at `start` and has just ended.
+    #[cold]
+    fn mark_field_for_removal(&mut self, start: usize, fields_after: usize) {
+        if let Some(version_state) = &mut self.version_state {
+            version_state.mark_for_removal(fields_after, start..self.source.position());
+        }
+    }
+
     /// Records that a visitor has requested more parts than the value has.
     #[cold]
     fn record_missing_part(&mut self) {
@@ -168,7 +173,7 @@ impl Drop for DepthGuard<'_, '_> {
 /// Implements methods of `Deserializer` that read a primitive with the source's method `$take`, and
 /// pass it to the visitor's method `$visit`.
 macro_rules! primitives {
-    ($take:ident: $($method:ident $visit:ident),* $(,)?) => {
+    ($take:ident: $($method:ident => $visit:ident),* $(,)?) => {
         $(
             #[inline]
             fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
@@ -183,15 +188,24 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
 
     primitives! {
         take_unsigned:
-        deserialize_u16 visit_u16, deserialize_u32 visit_u32, deserialize_u64 visit_u64,
+        deserialize_u16 => visit_u16,
+        deserialize_u32 => visit_u32,
+        deserialize_u64 => visit_u64,
     }
 
     primitives! {
         take:
-        deserialize_bool visit_bool, deserialize_char visit_char, deserialize_f32 visit_f32,
-        deserialize_f64 visit_f64, deserialize_u8 visit_u8, deserialize_u128 visit_u128,
-        deserialize_i8 visit_i8, deserialize_i16 visit_i16, deserialize_i32 visit_i32,
-        deserialize_i64 visit_i64, deserialize_i128 visit_i128,
+        deserialize_bool => visit_bool,
+        deserialize_char => visit_char,
+        deserialize_f32 => visit_f32,
+        deserialize_f64 => visit_f64,
+        deserialize_u8 => visit_u8,
+        deserialize_u128 => visit_u128,
+        deserialize_i8 => visit_i8,
+        deserialize_i16 => visit_i16,
+        deserialize_i32 => visit_i32,
+        deserialize_i64 => visit_i64,
+        deserialize_i128 => visit_i128,
     }
 
     #[inline]
@@ -298,157 +312,5 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
 
     fn is_human_readable(&self) -> bool {
         false
-    }
-}
-
-/// The fields of a struct or the elements of a tuple, whose number is fixed by the type.
-struct FixedParts<'r, 'de> {
-    reader: &'r mut Reader<'de>,
-    remaining: usize,
-    /// While a value is being converted to an older version, the number of fields at the end that
-    /// this version lacks. Otherwise 0.
-    fields_to_remove: usize,
-}
-
-impl<'de> SeqAccess<'de> for FixedParts<'_, 'de> {
-    type Error = Failure;
-
-    #[inline]
-    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
-        if self.remaining == 0 {
-            self.reader.record_missing_part();
-            return Ok(None);
-        }
-        self.remaining -= 1;
-
-        let start = self.reader.position();
-        let part = seed.deserialize(&mut *self.reader);
-        if self.remaining < self.fields_to_remove
-            && let Some(version_state) = &mut self.reader.version_state
-        {
-            version_state.mark_for_removal(self.remaining, start..self.reader.source.position());
-        }
-        part.map(Some)
-    }
-
-    #[inline]
-    fn size_hint(&self) -> Option<usize> {
-        Some(self.remaining)
-    }
-}
-
-/// The elements of a sequence or the entries of a map, whose number comes from the untrusted input.
-struct Collection<'r, 'de> {
-    reader: &'r mut Reader<'de>,
-    remaining: u64,
-}
-
-impl<'de> Collection<'_, 'de> {
-    /// Decodes an element, or the key or value of an entry.
-    #[inline]
-    fn read_element<S: DeserializeSeed<'de>>(
-        reader: &mut Reader<'de>,
-        seed: S,
-    ) -> Result<S::Value> {
-        let start = reader.source.position();
-        seed.deserialize(&mut *reader)
-            .and_then(|value| reader.count_if_empty(start).map(|()| value))
-    }
-
-    #[inline]
-    fn preallocated_elements(&self) -> usize {
-        self.remaining.min(PREALLOCATED_ELEMENTS_MAX) as usize
-    }
-}
-
-impl<'de> SeqAccess<'de> for Collection<'_, 'de> {
-    type Error = Failure;
-
-    #[inline]
-    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
-        if self.remaining == 0 {
-            return Ok(None);
-        }
-        self.remaining -= 1;
-        Self::read_element(self.reader, seed).map(Some)
-    }
-
-    #[inline]
-    fn size_hint(&self) -> Option<usize> {
-        Some(self.preallocated_elements())
-    }
-}
-
-impl<'de> MapAccess<'de> for Collection<'_, 'de> {
-    type Error = Failure;
-
-    #[inline]
-    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
-        SeqAccess::next_element_seed(self, seed)
-    }
-
-    #[inline]
-    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value> {
-        Self::read_element(self.reader, seed)
-    }
-
-    #[inline]
-    fn size_hint(&self) -> Option<usize> {
-        Some(self.preallocated_elements())
-    }
-}
-
-/// The index of an enum variant, followed by its content.
-struct Variant<'r, 'de> {
-    reader: &'r mut Reader<'de>,
-    /// The definition of the enum.
-    definition: Definition,
-    /// The index of the variant, once it was read.
-    index: usize,
-}
-
-impl<'de> EnumAccess<'de> for Variant<'_, 'de> {
-    type Error = Failure;
-    type Variant = Self;
-
-    #[inline]
-    fn variant_seed<S: DeserializeSeed<'de>>(mut self, seed: S) -> Result<(S::Value, Self)> {
-        let index: u32 = self.reader.source.take_unsigned()?;
-        self.index = index as usize;
-        if let Some(version_state) = &mut self.reader.version_state {
-            version_state.check_variant(
-                self.definition,
-                self.index,
-                self.reader.source.position(),
-            )?;
-        }
-
-        let index: U32Deserializer<Failure> = index.into_deserializer();
-        Ok((seed.deserialize(index)?, self))
-    }
-}
-
-impl<'de> VariantAccess<'de> for Variant<'_, 'de> {
-    type Error = Failure;
-
-    #[inline]
-    fn unit_variant(self) -> Result<()> {
-        Ok(())
-    }
-
-    #[inline]
-    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value> {
-        seed.deserialize(self.reader)
-    }
-
-    #[inline]
-    fn tuple_variant<V: Visitor<'de>>(self, count: usize, visitor: V) -> Result<V::Value> {
-        visitor.visit_seq(FixedParts { reader: self.reader, remaining: count, fields_to_remove: 0 })
-    }
-
-    #[inline]
-    fn struct_variant<V: Visitor<'de>>(self, fields: Names, visitor: V) -> Result<V::Value> {
-        let definition = self.definition.struct_variant(self.index, fields);
-        self.reader.read_fields(definition, visitor)
     }
 }

@@ -1,0 +1,173 @@
+//! Provides the fields of a struct or a tuple while a [`Walker`] discovers a type.
+//!
+//! A *walk* runs the type's `Deserialize` on made-up values, and is *exploring* wherever it records
+//! the requests. It normally passes fields in order. But if `port` rejects its value in
+//! `struct Server { port: Port, name: String }`, the walk ends before it has seen `name`. Later
+//! walks therefore pass the fields by name, which lets them put `port` last. A tuple has no names,
+//! so there is no such remedy for it.
+//!
+//! The generic functions run only once for each type, so inlining them would waste build time.
+
+use serde::de::value::StrDeserializer;
+use serde::de::{DeserializeSeed, IntoDeserializer, MapAccess, SeqAccess, Visitor};
+
+use super::path::Step;
+use super::state::Checkpoint;
+use super::walker::Walker;
+use crate::error::{Failure, Result};
+use crate::evolution::Definition;
+use crate::names::Names;
+
+impl<'de> Walker<'_, 'de> {
+    /// Passes the fields of a struct or variant to `visitor`.
+    #[inline(never)]
+    pub(super) fn walk_fields<V: Visitor<'de>>(
+        mut self,
+        definition: Definition,
+        visitor: V,
+    ) -> Result<V::Value> {
+        let count = self.expect_fields(definition);
+        let before_attempt = self.state.checkpoint();
+
+        let value = if let Some(order) = self.order_by_name(count) {
+            let walker = self.reborrow();
+            visitor.visit_map(FieldsByName { walker, fields: definition.parts, order, next: 0 })
+        } else {
+            let walker = self.on_same_level(self.path);
+            visitor.visit_seq(PartsInOrder { walker, step: Step::Field, next: 0, count })
+        };
+
+        if value.is_ok() {
+            self.mark_all_parts_reached(Step::Field);
+        }
+        value.map_err(|failure| {
+            self.record_struct_rejection(failure, definition, count, before_attempt)
+        })
+    }
+
+    /// Passes the `count` elements of a tuple to `visitor`.
+    pub(super) fn walk_tuple<V: Visitor<'de>>(
+        mut self,
+        count: usize,
+        visitor: V,
+    ) -> Result<V::Value> {
+        self.expect_parts(Step::Element, count);
+        let walker = self.reborrow();
+        let value = visitor.visit_seq(PartsInOrder { walker, step: Step::Element, next: 0, count });
+        if value.is_ok() {
+            self.mark_all_parts_reached(Step::Element);
+        }
+        value
+    }
+
+    /// Returns how many of a struct's fields to keep, counting their aliases too. Fields are only
+    /// ever appended, so an older version of the struct has just the first few of its current
+    /// fields. The number comes from the encoded value if we are reading one, and otherwise from
+    /// the version of the type that is being described.
+    pub(super) fn name_count(&mut self, definition: Definition) -> usize {
+        match &mut self.state.input {
+            Some(input) => input.record_struct(definition, &self.state.version),
+            None => self.state.version.name_count(definition),
+        }
+    }
+
+    /// Records that the fields of `definition` follow, and returns their number.
+    fn expect_fields(&mut self, definition: Definition) -> usize {
+        if self.is_exploring {
+            self.state.structure.add_definition(definition, self.path);
+        }
+        let name_count = self.name_count(definition);
+        let field_count = self.state.version.without_aliases(definition, name_count);
+        self.expect_parts(Step::Field, field_count);
+        field_count
+    }
+
+    /// Returns the order in which to pass a struct's fields by name, with those that have rejected
+    /// a value last. Returns `None` if the fields are passed by position.
+    fn order_by_name(&self, field_count: usize) -> Option<Vec<usize>> {
+        if !self.state.passes_fields_by_name(self.path) {
+            return None;
+        }
+        let mut order: Vec<usize> = (0..field_count).collect();
+        order
+            .sort_by_key(|&field| self.state.was_ever_rejected(self.path.step(Step::Field, field)));
+        Some(order)
+    }
+
+    /// Records that a struct could not be built from `field_count` fields. Returns the error to
+    /// pass on.
+    fn record_struct_rejection(
+        &mut self,
+        failure: Failure,
+        definition: Definition,
+        field_count: usize,
+        before_attempt: Checkpoint,
+    ) -> Failure {
+        // If this attempt revealed nothing new, repeating it would fail in the same way.
+        if self.is_exploring && !self.state.has_changed_since(before_attempt) {
+            self.state.switch_to_fields_by_name(self.path);
+        }
+
+        let failure = failure.in_older_struct(definition, field_count);
+        let is_older_version = field_count < definition.parts.len();
+        if is_older_version && failure.lacks_default() {
+            self.state.properties.lacks_default = true;
+        }
+        failure
+    }
+}
+
+/// Gives a visitor the elements of a tuple, or the fields of a struct, in their declared order.
+struct PartsInOrder<'s, 'de> {
+    walker: Walker<'s, 'de>,
+    /// Whether the parts are fields or elements.
+    step: Step,
+    next: usize,
+    count: usize,
+}
+
+impl<'de> SeqAccess<'de> for PartsInOrder<'_, 'de> {
+    type Error = Failure;
+
+    #[inline(never)]
+    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
+        if self.next == self.count {
+            return Ok(None);
+        }
+        let path = self.walker.path.step(self.step, self.next);
+        self.next += 1;
+        self.walker.walk_part(path, seed).map(Some)
+    }
+}
+
+/// Gives a visitor the fields of a struct as a map from names to values, which allows any order.
+struct FieldsByName<'s, 'de> {
+    walker: Walker<'s, 'de>,
+    fields: Names,
+    /// The indexes of the `fields`, in the order in which to pass them.
+    order: Vec<usize>,
+    /// The position in `order` of the next field to pass.
+    next: usize,
+}
+
+impl<'de> MapAccess<'de> for FieldsByName<'_, 'de> {
+    type Error = Failure;
+
+    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
+        let Some(&field) = self.order.get(self.next) else { return Ok(None) };
+        let name: StrDeserializer<'_, Failure> = self.fields[field].into_deserializer();
+        seed.deserialize(name).map(Some)
+    }
+
+    #[inline(never)]
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value> {
+        let field = *self.order.get(self.next).ok_or_else(Failure::end_of_walk)?;
+        self.next += 1;
+        let path = self.walker.path.step(Step::Field, field);
+        if self.walker.is_exploring {
+            self.walker.try_optional_part(path, |walker| walker.walk_part(path, seed))
+        } else {
+            self.walker.walk_part(path, seed)
+        }
+    }
+}

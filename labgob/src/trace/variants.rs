@@ -1,0 +1,148 @@
+//! Chooses the variant of an enum while a [`Walker`] discovers a type.
+//!
+//! A *walk* runs the type's `Deserialize` on made-up values, and sees only one variant of an enum.
+//! Where it is *exploring* (recording requests), it takes the first variant that may still reveal
+//! something, so successive walks cover them all. Elsewhere any value will do, as long as it ends.
+//! There it takes the enum's *finite variant*: the first of which a value could be built, such as
+//! `Leaf` in `enum Tree { Fork(Box<Tree>, Box<Tree>), Leaf }`.
+
+use serde::de::value::U32Deserializer;
+use serde::de::{DeserializeSeed, EnumAccess, IntoDeserializer, VariantAccess, Visitor};
+
+use super::hash::Hash;
+use super::path::{Path, Step};
+use super::state::Checkpoint;
+use super::structure::kind;
+use super::walker::Walker;
+use crate::error::{Failure, Result};
+use crate::evolution::Definition;
+use crate::names::Names;
+
+/// An attempt to build a value of one variant.
+pub(super) struct Attempt {
+    variant: u32,
+    path: Path,
+    /// If the state does not change after this moment, the attempt has revealed nothing.
+    start: Checkpoint,
+}
+
+impl<'de> Walker<'_, 'de> {
+    /// Chooses a variant of the current enum. If an encoded value is being read, that decides.
+    pub(super) fn choose_variant(&mut self, definition: Definition) -> Result<Attempt> {
+        let start = self.state.checkpoint();
+        if let Some(input) = &mut self.state.input {
+            let variant = input.take_variant(definition)?;
+            return Ok(Attempt { variant, path: self.path, start });
+        }
+
+        let variant = self.make_up_variant(definition).ok_or_else(Failure::end_of_walk)?;
+        Ok(Attempt { variant, path: self.variant_path(variant), start })
+    }
+
+    /// Returns the next variant to explore, or else the finite variant, if one is known.
+    fn make_up_variant(&mut self, definition: Definition) -> Option<u32> {
+        // If no finite variant is known yet, the outermost value of the enum must look for one,
+        // even in a part of the type that is not being explored.
+        let container = self.state.containers.get_mut(self.path.container);
+        let finite_variant = container.finite_variant;
+        let is_outermost = container.open_values == 1;
+        if finite_variant.is_none() && is_outermost {
+            self.is_exploring = true;
+        }
+        if !self.is_exploring {
+            return finite_variant;
+        }
+
+        let count = self.state.version.part_count(definition);
+        self.state.structure.add_definition(definition, self.path);
+        self.expect_parts(Step::Variant, count);
+        (0..count as u32)
+            .find(|&variant| self.state.is_variant_worth_exploring(self.variant_path(variant)))
+            .or(finite_variant)
+    }
+
+    fn variant_path(&self, variant: u32) -> Path {
+        Path::inside(self.path.container).step(Step::Variant, variant as usize)
+    }
+
+    /// Returns what the enum's visitor needs to carry out `attempt`.
+    pub(super) fn enter_variant(
+        &mut self,
+        definition: Definition,
+        attempt: &Attempt,
+    ) -> ChosenVariant<'_, 'de> {
+        let walker = self.on_same_level(attempt.path);
+        ChosenVariant { walker, definition, variant: attempt.variant }
+    }
+
+    /// Records that a value of the variant was built. If that revealed nothing new, the variant is
+    /// fully described, so later walks move on to the next.
+    pub(super) fn record_variant_success(&mut self, attempt: &Attempt) {
+        if self.is_reading() {
+            return;
+        }
+
+        let container = self.state.containers.get_mut(self.path.container);
+        if container.finite_variant.is_none() {
+            container.finite_variant = Some(attempt.variant);
+            self.state.count_discovery();
+        }
+
+        if self.is_exploring && !self.state.has_changed_since(attempt.start) {
+            self.state.finish_variant(attempt.path);
+        }
+    }
+
+    /// Records that no value of the variant could be built, so that later walks try others.
+    pub(super) fn record_variant_failure(&mut self, attempt: &Attempt) {
+        if self.is_exploring {
+            self.state.record_rejection(attempt.path, attempt.start);
+        }
+    }
+}
+
+/// Tells an enum's visitor which variant was chosen, and then provides the variant's content.
+pub(super) struct ChosenVariant<'s, 'de> {
+    walker: Walker<'s, 'de>,
+    /// The name of the enum and the names of its variants.
+    definition: Definition,
+    variant: u32,
+}
+
+impl<'de> EnumAccess<'de> for ChosenVariant<'_, 'de> {
+    type Error = Failure;
+    type Variant = Self;
+
+    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self)> {
+        let index: U32Deserializer<Failure> = self.variant.into_deserializer();
+        Ok((seed.deserialize(index)?, self))
+    }
+}
+
+impl<'de> VariantAccess<'de> for ChosenVariant<'_, 'de> {
+    type Error = Failure;
+
+    fn unit_variant(mut self) -> Result<()> {
+        self.walker.record_request(kind::UNIT_VARIANT)
+    }
+
+    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value> {
+        let mut walker = self.walker;
+        walker.record_request(kind::NEWTYPE_VARIANT)?;
+        let path = walker.path.step(Step::Content, 0);
+        walker.walk_part(path, seed)
+    }
+
+    fn tuple_variant<V: Visitor<'de>>(mut self, count: usize, visitor: V) -> Result<V::Value> {
+        self.walker.record_detailed_request("tuple variant", count as u64)?;
+        self.walker.walk_tuple(count, visitor)
+    }
+
+    fn struct_variant<V: Visitor<'de>>(mut self, fields: Names, visitor: V) -> Result<V::Value> {
+        let definition = self.definition.struct_variant(self.variant as usize, fields);
+        let name_count = self.walker.name_count(definition);
+        let names = Hash::new().names(&fields[..name_count]);
+        self.walker.record_detailed_request(kind::STRUCT_VARIANT, names.finish())?;
+        self.walker.walk_fields(definition, visitor)
+    }
+}
