@@ -23,9 +23,11 @@ use crate::accounts::{
 use crate::frames::HEADER_BYTES;
 use crate::nesting::{SMALL_STACK_BYTES, run_with_stack};
 
-/// The encoded sizes of `uuid()` and `anna()`, which begin with a length, and of `FIRST`.
+/// The encoded size of `uuid()`: a length and 16 bytes.
 const UUID_BYTES: usize = 1 + 16;
+/// The encoded size of `anna()`: a length and four letters.
 const NAME_BYTES: usize = 1 + 4;
+/// The encoded size of `FIRST`: two small numbers.
 const ACCOUNT_BYTES: usize = 2;
 
 /// The witness of a value with one struct: the count, the struct's hash, and the overall hash.
@@ -105,9 +107,19 @@ fn a_damaged_witness_is_an_error() {
     }
 }
 
+/// How to build a value of a recursive type with any depth.
+struct Nesting<T> {
+    /// Makes the innermost value.
+    leaf: fn() -> T,
+    /// Puts a value inside another.
+    wrap: fn(T) -> T,
+    /// How many levels `wrap` adds: one for each struct, enum, collection and `Some`.
+    levels_per_wrap: usize,
+}
+
 /// Wraps `leaf` until the value behind the key has `MAX_DEPTH` levels. It must pass the codec on
 /// less stack than a simulated task has, in a map and in a tuple, and a deeper value must not.
-fn check_deepest<T>(levels_per_wrap: usize, leaf: fn() -> T, wrap: fn(T) -> T)
+fn check_deepest<T>(Nesting { leaf, wrap, levels_per_wrap }: Nesting<T>)
 where
     T: PartialEq + Serialize + DeserializeOwned + 'static,
 {
@@ -138,18 +150,30 @@ fn values_behind_a_checked_key_nest_as_deep_as_others() {
     struct Tree {
         children: Vec<Tree>,
     }
-    check_deepest(2, || Tree { children: Vec::new() }, |tree| Tree { children: vec![tree] });
+    check_deepest(Nesting {
+        leaf: || Tree { children: Vec::new() },
+        wrap: |tree| Tree { children: vec![tree] },
+        levels_per_wrap: 2,
+    });
 
     #[derive(PartialEq, Serialize, Deserialize)]
     enum Chain {
         End,
         Link { next: Box<Chain> },
     }
-    check_deepest(1, || Chain::End, |next| Chain::Link { next: Box::new(next) });
+    check_deepest(Nesting {
+        leaf: || Chain::End,
+        wrap: |next| Chain::Link { next: Box::new(next) },
+        levels_per_wrap: 1,
+    });
 
     #[derive(PartialEq, Serialize, Deserialize)]
     struct Wrapped(Option<Box<Wrapped>>);
-    check_deepest(1, || Wrapped(None), |inner| Wrapped(Some(Box::new(inner))));
+    check_deepest(Nesting {
+        leaf: || Wrapped(None),
+        wrap: |inner| Wrapped(Some(Box::new(inner))),
+        levels_per_wrap: 1,
+    });
 }
 
 #[test]

@@ -21,10 +21,10 @@ use crate::samples::samples;
 /// fingerprint covers this `T`: it differs between `u32` and `u64`, but not between two modules
 /// with the same `T`.
 macro_rules! assert_notices_change {
-    ($($types:tt)*) => {{
-        mod original { use super::*; type T = u32; $($types)* }
-        mod copy { use super::*; type T = u32; $($types)* }
-        mod changed { use super::*; type T = u64; $($types)* }
+    ($($item:item)*) => {{
+        mod original { use super::*; type T = u32; $(#[derive(Deserialize)] $item)* }
+        mod copy { use super::*; type T = u32; $(#[derive(Deserialize)] $item)* }
+        mod changed { use super::*; type T = u64; $(#[derive(Deserialize)] $item)* }
         assert_eq!(Fingerprint::of::<original::Root>(), Fingerprint::of::<copy::Root>());
         assert_ne!(Fingerprint::of::<original::Root>(), Fingerprint::of::<changed::Root>());
     }};
@@ -33,7 +33,7 @@ macro_rules! assert_notices_change {
 /// Rejects the made-up number, which is 1.
 #[derive(Deserialize)]
 #[serde(try_from = "u16")]
-struct Even;
+pub struct Even;
 
 impl TryFrom<u16> for Even {
     type Error = String;
@@ -44,26 +44,30 @@ impl TryFrom<u16> for Even {
 
 /// Has a handwritten `Deserialize` that rejects every string but one, and reads its fields only by
 /// position.
-struct ByPosition(String, u64);
+pub struct ByPosition(String, u64);
 
 impl<'de> Deserialize<'de> for ByPosition {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<ByPosition, D::Error> {
-        struct Fields;
-        impl<'de> Visitor<'de> for Fields {
-            type Value = ByPosition;
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("two fields")
-            }
-            fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<ByPosition, A::Error> {
-                let missing = || A::Error::custom("missing");
-                let text: String = fields.next_element()?.ok_or_else(missing)?;
-                if text != "the password" {
-                    return Err(A::Error::custom("wrong password"));
-                }
-                Ok(ByPosition(text, fields.next_element()?.ok_or_else(missing)?))
-            }
+        deserializer.deserialize_struct("ByPosition", &["text", "number"], ByPositionVisitor)
+    }
+}
+
+struct ByPositionVisitor;
+
+impl<'de> Visitor<'de> for ByPositionVisitor {
+    type Value = ByPosition;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("two fields")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<ByPosition, A::Error> {
+        let missing = || A::Error::custom("missing");
+        let text: String = fields.next_element()?.ok_or_else(missing)?;
+        if text != "the password" {
+            return Err(A::Error::custom("wrong password"));
         }
-        deserializer.deserialize_struct("ByPosition", &["text", "number"], Fields)
+        Ok(ByPosition(text, fields.next_element()?.ok_or_else(missing)?))
     }
 }
 
@@ -83,67 +87,27 @@ fn every_pair_of_sample_types_differs() {
     }
 }
 
+/// Declares a type in a scope of its own, and returns its fingerprint.
+macro_rules! fingerprint {
+    ($keyword:ident $name:ident $($body:tt)*) => {{
+        #[derive(Deserialize)]
+        $keyword $name $($body)*
+        Fingerprint::of::<$name>()
+    }};
+}
+
 #[test]
 fn a_different_name_makes_a_different_type() {
-    mod original {
-        use super::*;
-        #[derive(Deserialize)]
-        pub(super) struct Point {
-            x: u8,
-        }
-        #[derive(Deserialize)]
-        pub(super) enum Choice {
-            A,
-            B,
-        }
-        #[derive(Deserialize)]
-        pub(super) struct Metres(u8);
-        #[derive(Deserialize)]
-        pub(super) struct Start;
-    }
-    mod renamed {
-        use super::*;
-        #[derive(Deserialize)]
-        pub(super) struct Point {
-            y: u8,
-        }
-        #[derive(Deserialize)]
-        pub(super) enum Choice {
-            A,
-            C,
-        }
-        #[derive(Deserialize)]
-        pub(super) struct Feet(u8);
-        #[derive(Deserialize)]
-        pub(super) struct Stop;
-    }
+    assert_ne!(fingerprint! { struct Point { x: u8 } }, fingerprint! { struct Point { y: u8 } });
+    assert_ne!(fingerprint! { enum Choice { A, B } }, fingerprint! { enum Choice { A, C } });
+    assert_ne!(fingerprint! { struct Metres(u8); }, fingerprint! { struct Feet(u8); });
+    assert_ne!(fingerprint! { struct Start; }, fingerprint! { struct Stop; });
+}
 
-    assert_ne!(Fingerprint::of::<original::Point>(), Fingerprint::of::<renamed::Point>(), "field");
-    assert_ne!(
-        Fingerprint::of::<original::Choice>(),
-        Fingerprint::of::<renamed::Choice>(),
-        "variant"
-    );
-    assert_ne!(
-        Fingerprint::of::<original::Metres>(),
-        Fingerprint::of::<renamed::Feet>(),
-        "newtype"
-    );
-    assert_ne!(
-        Fingerprint::of::<original::Metres>(),
-        Fingerprint::of::<u8>(),
-        "newtype and its content"
-    );
-    assert_ne!(
-        Fingerprint::of::<original::Start>(),
-        Fingerprint::of::<renamed::Stop>(),
-        "unit struct"
-    );
-    assert_ne!(
-        Fingerprint::of::<original::Start>(),
-        Fingerprint::of::<()>(),
-        "unit struct and unit"
-    );
+#[test]
+fn a_named_type_differs_from_its_content() {
+    assert_ne!(fingerprint! { struct Metres(u8); }, Fingerprint::of::<u8>());
+    assert_ne!(fingerprint! { struct Start; }, Fingerprint::of::<()>());
 }
 
 #[test]
@@ -192,54 +156,48 @@ fn types_that_serde_does_not_distinguish_are_equal() {
 #[test]
 fn every_field_and_every_variant_is_seen() {
     assert_notices_change! {
-        #[derive(Deserialize)] pub(super) struct Root { a: u8, b: Vec<Option<T>> }
+        pub struct Root { a: u8, b: Vec<Option<T>> }
     }
     assert_notices_change! {
-        #[derive(Deserialize)] pub(super) struct Root(u8, (u8, T));
+        pub struct Root(u8, (u8, T));
     }
     assert_notices_change! {
-        #[derive(Deserialize)] pub(super) enum Root { A, B(u8), C { x: u8, y: T } }
+        pub enum Root { A, B(u8), C { x: u8, y: T } }
     }
     assert_notices_change! {
-        #[derive(Deserialize)] pub(super) enum Root { A(u8, String), B(T), C }
+        pub enum Root { A(u8, String), B(T), C }
     }
     assert_notices_change! {
-        #[derive(Deserialize)] pub(super) enum Inner { X, Y(u8), Z(T) }
-        #[derive(Deserialize)] pub(super) enum Root { A, B(Inner) }
+        pub enum Inner { X, Y(u8), Z(T) }
+        pub enum Root { A, B(Inner) }
     }
     assert_notices_change! {
-        #[derive(Deserialize)] pub(super) enum Inner { X, Y(u8), Z(T) }
-        #[derive(Deserialize)] pub(super) struct Root { many: Vec<(Inner, Inner)>, b: Inner }
+        pub enum Inner { X, Y(u8), Z(T) }
+        pub struct Root { many: Vec<(Inner, Inner)>, b: Inner }
     }
 }
 
 #[test]
 fn recursion_ends_and_hides_nothing() {
     assert_notices_change! {
-        #[derive(Deserialize)] pub(super) struct Root { next: Option<Box<Root>>, x: T }
+        pub struct Root { next: Option<Box<Root>>, x: T }
     }
     assert_notices_change! {
-        #[derive(Deserialize)]
-        pub(super) struct Root { children: Vec<Root>, more: Vec<Root>, x: T }
+        pub struct Root { children: Vec<Root>, more: Vec<Root>, x: T }
     }
     // The variant that ends the recursion is the last one.
     assert_notices_change! {
-        #[derive(Deserialize)]
-        pub(super) enum Root { Add(Box<Root>, Box<Root>), Neg(Box<Root>), Leaf(T) }
+        pub enum Root { Add(Box<Root>, Box<Root>), Neg(Box<Root>), Leaf(T) }
     }
     // The difference is behind the recursive fields.
     assert_notices_change! {
-        #[derive(Deserialize)]
-        pub(super) enum Root { Add(Box<Root>, Box<Root>, T), Leaf }
+        pub enum Root { Add(Box<Root>, Box<Root>, T), Leaf }
     }
     // Two types, each inside the other.
     assert_notices_change! {
-        #[derive(Deserialize)]
-        pub(super) enum Statement { If(Expression, Vec<Statement>), Empty(T) }
-        #[derive(Deserialize)]
-        pub(super) enum Expression { Block(Box<Root>), Not(Box<Expression>), True }
-        #[derive(Deserialize)]
-        pub(super) struct Root(Statement, Expression);
+        pub enum Statement { If(Expression, Vec<Statement>), Empty(T) }
+        pub enum Expression { Block(Box<Root>), Not(Box<Expression>), True }
+        pub struct Root(Statement, Expression);
     }
 }
 
@@ -261,35 +219,35 @@ fn a_generic_type_inside_itself_is_not_recursion() {
 fn types_that_refuse_made_up_values_do_not_hide_the_rest() {
     // The fields of a struct can be visited in another order.
     assert_notices_change! {
-        #[derive(Deserialize)] pub(super) struct Root { port: Even, x: T }
+        pub struct Root { port: Even, x: T }
     }
     assert_notices_change! {
-        #[derive(Deserialize)] pub(super) struct Root { a: (Even, u8), x: T, b: Even }
+        pub struct Root { a: (Even, u8), x: T, b: Even }
     }
 
     // An option or a collection can be left empty.
     assert_notices_change! {
-        #[derive(Deserialize)] pub(super) struct Root(Option<Even>, T);
+        pub struct Root(Option<Even>, T);
     }
     assert_notices_change! {
-        #[derive(Deserialize)] pub(super) struct Root(Vec<Even>, T);
+        pub struct Root(Vec<Even>, T);
     }
     assert_notices_change! {
-        #[derive(Deserialize)] pub(super) struct Root(BTreeMap<u8, Even>, T);
+        pub struct Root(BTreeMap<u8, Even>, T);
     }
 
     // An enum has other variants.
     assert_notices_change! {
-        #[derive(Deserialize)] pub(super) enum Root { A(Even), B { p: Even, x: T } }
+        pub enum Root { A(Even), B { p: Even, x: T } }
     }
     assert_notices_change! {
-        #[derive(Deserialize)] pub(super) enum Inner { X(Even), Y(T) }
-        #[derive(Deserialize)] pub(super) enum Root { A(Inner), B }
+        pub enum Inner { X(Even), Y(T) }
+        pub enum Root { A(Inner), B }
     }
 
     // A struct whose own fields cannot be reordered still does not hide its neighbour.
     assert_notices_change! {
-        #[derive(Deserialize)] pub(super) struct Root { p: ByPosition, x: T }
+        pub struct Root { p: ByPosition, x: T }
     }
 }
 

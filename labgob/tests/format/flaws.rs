@@ -97,44 +97,59 @@ fn a_flaw_outside_any_field_names_the_checked_type() {
     assert_flaw::<Job>("Job.outcome", "by marking the field");
 }
 
-/// These types normalise their input, panic at some of it, validate two numbers together, or use
-/// other names for writing than for reading. None of that is a flaw.
+/// Normalises its input to lower case.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(from = "String")]
+struct Lower(String);
+
+impl From<String> for Lower {
+    fn from(text: String) -> Lower {
+        Lower(text.to_lowercase())
+    }
+}
+
+/// Keeps the first letter of its input, and panics if there is none.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(from = "String")]
+struct Initial(String);
+
+impl From<String> for Initial {
+    fn from(text: String) -> Initial {
+        Initial(text[..1].to_owned()) // panics at the first made-up value
+    }
+}
+
+/// Validates two numbers together.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(try_from = "(u8, u8)")]
+struct Span(u8, u8);
+
+impl TryFrom<(u8, u8)> for Span {
+    type Error = &'static str;
+    fn try_from((start, end): (u8, u8)) -> Result<Span, &'static str> {
+        if start < end { Ok(Span(start, end)) } else { Err("empty") }
+    }
+}
+
 #[test]
 fn unusual_types_that_round_trip_are_accepted() {
     with_serde_derives! {
-        #[serde(from = "String")]
-        struct Lower(String);
-        #[serde(from = "String")]
-        struct Initial(String);
-        #[serde(try_from = "(u8, u8)")]
-        struct Span(u8, u8);
+        /// Uses other names for writing than for reading, and never reads a field without bytes.
         #[serde(rename_all(serialize = "UPPERCASE"))]
         struct Marked { #[serde(skip_deserializing)] mark: PhantomData<u8>, id: Lower, at: Span }
-        enum Retired { Now(u8), #[serde(skip_serializing)] Then(u8) }
     }
-    impl From<String> for Lower {
-        fn from(text: String) -> Lower {
-            Lower(text.to_lowercase())
-        }
-    }
-    impl From<String> for Initial {
-        fn from(text: String) -> Initial {
-            Initial(text[..1].to_owned()) // panics at the first made-up value
-        }
-    }
-    impl TryFrom<(u8, u8)> for Span {
-        type Error = &'static str;
-        fn try_from((start, end): (u8, u8)) -> Result<Span, &'static str> {
-            if start < end { Ok(Span(start, end)) } else { Err("empty") }
-        }
-    }
-
     assert_eq!(check_type::<(Marked, Initial, Json<Value>)>(), Ok(Coverage::Complete));
+}
 
-    // A variant that cannot be written cannot be tested.
+#[test]
+fn a_variant_that_cannot_be_written_is_left_untested() {
+    with_serde_derives! { enum Retired { Now(u8), #[serde(skip_serializing)] Then(u8) } }
     assert_eq!(check_type::<Retired>(), Ok(Coverage::Partial));
+}
 
-    // `Name` leaves the type partly untested, so the value is compared, and may change once.
+/// `Name` leaves the type partly untested, so `check_value` compares the value with its copy.
+#[test]
+fn a_value_may_be_normalised_on_its_first_round_trip() {
     assert_eq!((None::<Name>, Lower("ANNA".into())).check_value(NO_LIMIT), Ok(()));
 }
 

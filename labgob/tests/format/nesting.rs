@@ -77,6 +77,17 @@ struct Tree {
     extra: Option<(u8, Box<Tree>)>,
 }
 
+impl Tree {
+    /// Puts this tree inside a new one, alternating between the two fields by `generation`.
+    fn wrap(self, generation: usize) -> Tree {
+        if generation.is_multiple_of(2) {
+            Tree { children: vec![self], ..Tree::default() }
+        } else {
+            Tree { extra: Some((1, Box::new(self))), ..Tree::default() }
+        }
+    }
+}
+
 #[test]
 fn the_deepest_value_is_accepted_and_the_next_is_not() {
     run_with_stack(SMALL_STACK_BYTES, || {
@@ -101,25 +112,18 @@ fn a_million_levels_are_an_error() {
 #[test]
 fn deep_trees_fit_the_stack() {
     run_with_stack(SMALL_STACK_BYTES, || {
-        // At two and a half levels per generation, the limit is reached after about 50.
         let mut tree = Tree::default();
-        for generation in 0..200 {
-            let outer = if generation % 2 == 0 {
-                Tree { children: vec![tree.clone()], ..Tree::default() }
-            } else {
-                Tree { extra: Some((1, Box::new(tree.clone()))), ..Tree::default() }
-            };
-            match encode(&outer) {
-                Ok(bytes) => assert_eq!(decode(&bytes), Ok(outer.clone())),
-                Err(error) => {
-                    assert!(matches!(error, Error::TooDeep { .. }));
-                    assert!(generation > 40, "generation {generation}");
-                    return;
-                }
-            }
-            tree = outer;
+        let mut generation = 0;
+        while let Ok(bytes) = encode(&tree) {
+            assert_eq!(decode(&bytes).as_ref(), Ok(&tree));
+            assert!(generation < MAX_DEPTH, "a tree of {generation} generations was encoded");
+            tree = tree.wrap(generation);
+            generation += 1;
         }
-        panic!("a tree of 200 generations was encoded");
+
+        // At two and a half levels per generation, the limit is reached after about 50.
+        assert_eq!(encode(&tree), Err(TOO_DEEP));
+        assert!(generation > 45, "generation {generation}");
     });
 }
 
@@ -181,6 +185,8 @@ where
 #[test]
 fn the_deepest_value_of_any_size_fits_the_stack() {
     type Kibibyte = [[u64; 16]; 8];
+
+    // The argument is the number of nested arrays in the padding.
     check_depth_with_padding::<u8>(0);
     check_depth_with_padding::<[u64; 8]>(1);
     check_depth_with_padding::<[u64; 32]>(1);

@@ -8,6 +8,7 @@
 //! and `GROWN` are the same account in two of these builds. Its first two fields are 101 and 7.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 
 use labgob::{
     Description, Error, Fingerprint, LIMIT, NO_LIMIT, NewFields, decode, decode_with_limit,
@@ -44,25 +45,40 @@ fn read_early<T: DeserializeOwned + 'static>(value: &[u8]) -> [Result<T, Error>;
     [from_map, from_request]
 }
 
-/// The bytes are those that earlier releases wrote.
+/// Checks that the bytes of `value` are decoded as `expected`, both in a map and in a `Put`.
+#[track_caller]
+fn assert_read_as<T: DeserializeOwned + PartialEq + Debug + 'static>(value: &[u8], expected: T) {
+    for read in read_early::<T>(value) {
+        assert_eq!(read.as_ref(), Ok(&expected));
+    }
+}
+
+/// The key "anna" and `FIRST`, exactly as early releases wrote them in a map and in a `Put`: the
+/// fingerprint, the body's length of 8, and a body like that of [`early_frame`].
+const RECORDED_MAP: &[u8] = &[110, 164, 225, 243, 8, 1, 4, b'a', b'n', b'n', b'a', 101, 7];
+const RECORDED_PUT: &[u8] = &[206, 71, 11, 26, 8, 1, 4, b'a', b'n', b'n', b'a', 101, 7];
+
 #[test]
-fn values_with_shallow_fingerprints_are_read_and_written() {
-    let in_map = [110, 164, 225, 243, 8, 1, 4, b'a', b'n', b'n', b'a', 101, 7];
-    assert_eq!(decode(&in_map), Ok(map(anna(), FIRST)));
-    assert_eq!(decode(&in_map), Ok(map(anna(), GROWN)));
+fn values_of_early_releases_are_read() {
+    assert_eq!(decode(RECORDED_MAP), Ok(map(anna(), FIRST)));
+    assert_eq!(decode(RECORDED_MAP), Ok(map(anna(), GROWN)));
+    assert_eq!(decode(RECORDED_PUT), Ok(Request::Put(anna(), FIRST)));
+}
 
-    let in_tuple = [206, 71, 11, 26, 8, 1, 4, b'a', b'n', b'n', b'a', 101, 7];
-    assert_eq!(decode(&in_tuple), Ok(Request::Put(anna(), FIRST)));
-
-    // The shallow and the full fingerprint can each be found from the type.
-    let shallow = Fingerprint::of_value(&in_tuple).unwrap();
+#[test]
+fn the_shallow_and_the_full_fingerprint_are_found_from_the_type() {
+    let shallow = Fingerprint::of_value(RECORDED_PUT).unwrap();
     assert_eq!(Fingerprint::shallow_of::<Request<Name, first::Account>>(), Some(shallow));
     assert_eq!(Fingerprint::shallow_of::<u8>(), None);
     let today = Description::of::<Request<Name, first::Account>>();
     assert_eq!(today.in_full(shallow), today.fingerprint);
+}
 
+#[test]
+fn values_are_written_for_early_releases() {
+    let shallow = Fingerprint::of_value(RECORDED_PUT).unwrap();
     let written = encode_as(&Request::Put(anna(), FIRST), shallow, NewFields::Refuse, LIMIT);
-    assert_eq!(written.unwrap(), in_tuple);
+    assert_eq!(written.unwrap(), RECORDED_PUT);
 }
 
 /// A list of accounts and a list of bytes. Where the second list begins depends on how many fields
@@ -77,20 +93,18 @@ const UNAMBIGUOUS_LEDGER: &[u8] = &[1, 101, 7, 1, 9];
 
 #[test]
 fn a_shallow_value_is_read_with_todays_definition_if_that_fits() {
-    for read in read_early::<Ledger<first::Account>>(AMBIGUOUS_LEDGER) {
-        assert_eq!(read, Ok((vec![FIRST], vec![0])));
-    }
+    assert_read_as::<Ledger<first::Account>>(AMBIGUOUS_LEDGER, (vec![FIRST], vec![0]));
 
-    for read in read_early::<Ledger<grown::Account>>(AMBIGUOUS_LEDGER) {
-        assert_eq!(read, Ok((vec![grown::Account { limit: 1, ..GROWN }], vec![])));
-    }
+    // The grown account fits by chance, and takes the list's length for its third field.
+    assert_read_as::<Ledger<grown::Account>>(
+        AMBIGUOUS_LEDGER,
+        (vec![grown::Account { limit: 1, ..GROWN }], vec![]),
+    );
 }
 
 #[test]
 fn a_shallow_value_is_read_with_the_only_older_definition_that_fits() {
-    for read in read_early::<Ledger<grown::Account>>(UNAMBIGUOUS_LEDGER) {
-        assert_eq!(read, Ok((vec![GROWN], vec![9])));
-    }
+    assert_read_as::<Ledger<grown::Account>>(UNAMBIGUOUS_LEDGER, (vec![GROWN], vec![9]));
 }
 
 #[test]
@@ -119,13 +133,12 @@ fn definitions_that_read_a_shallow_value_alike_are_no_conflict() {
         mark: (),
     }
 
-    for read in read_early(&[3]) {
-        assert_eq!(read, Ok(Marked { number: 3, mark: () }));
-    }
+    assert_read_as(&[3], Marked { number: 3, mark: () });
 }
 
 #[test]
 fn many_structs_behind_a_shallow_fingerprint_grow_at_once() {
+    /// Declares structs that each took one byte before they grew, and take two today.
     macro_rules! structs {
         ($($name:ident)*) => {$(
             #[derive(PartialEq, Debug, Default, Deserialize)]
@@ -139,9 +152,7 @@ fn many_structs_behind_a_shallow_fingerprint_grow_at_once() {
     structs!(A B C D E F G H I J K L M N O);
 
     // Eight bytes fit eight structs only if all of them have grown.
-    for read in read_early::<(A, B, C, D, E, F, G, H)>(&[0; 8]) {
-        assert_eq!(read, Ok(Default::default()));
-    }
+    assert_read_as::<(A, B, C, D, E, F, G, H)>(&[0; 8], Default::default());
 
     // Fifteen structs take 30 bytes today. No version takes 31, and the search for one must end.
     type Many = (A, B, C, D, E, F, G, H, I, J, K, L, M, N, O);

@@ -11,46 +11,45 @@ use crate::frames::HEADER_BYTES;
 /// The size of an encoded `u8`, and so the position of whatever follows one.
 const U8_FRAME_BYTES: usize = HEADER_BYTES + 1;
 
-// `T1`, `T2` and `T3` are named after the types in the course's `TestGOB`.
-
 /// A flat struct.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-struct T1 {
-    a: i64,
-    b: i64,
-    s: String,
-    t: String,
+struct Scalars {
+    id: i64,
+    count: i64,
+    name: String,
+    note: String,
 }
 
 /// A struct that is sent inside an [`Any`].
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct T3 {
-    n: i64,
+struct Payload {
+    number: i64,
 }
 
 /// The course's test has an `interface{}` here. In Rust, a known set of types is an enum.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 enum Any {
     Number(i64),
-    T3(T3),
+    Payload(Payload),
 }
 
 /// A struct that contains the others.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct T2 {
-    list: Vec<T1>,
-    map: BTreeMap<i64, Box<T1>>,
+struct Nested {
+    list: Vec<Scalars>,
+    map: BTreeMap<i64, Box<Scalars>>,
     any: Any,
 }
 
-/// The course's `TestGOB`: values of different types come back in the order of writing.
+/// The course's `TestGOB`, which calls the three structs `T1`, `T2` and `T3`.
 #[test]
-fn gob() {
-    let flat = T1 { b: 1, t: "6.5840".into(), ..T1::default() };
-    let nested = T2 {
-        list: vec![T1::default(), flat.clone()],
-        map: [(99, Box::new(T1 { a: 1, b: 2, s: "x".into(), t: "y".into() }))].into(),
-        any: Any::T3(T3 { n: 999 }),
+fn values_of_different_types_come_back_in_order() {
+    let flat = Scalars { count: 1, note: "6.5840".into(), ..Scalars::default() };
+    let nested = Nested {
+        list: vec![Scalars::default(), flat.clone()],
+        map: [(99, Box::new(Scalars { id: 1, count: 2, name: "x".into(), note: "y".into() }))]
+            .into(),
+        any: Any::Payload(Payload { number: 999 }),
     };
 
     let mut bytes = Vec::new();
@@ -62,8 +61,8 @@ fn gob() {
     let mut decoder = Decoder::new(&bytes);
     assert_eq!(decoder.decode::<i64>(), Ok(0));
     assert_eq!(decoder.decode::<i64>(), Ok(1));
-    assert_eq!(decoder.decode::<T1>(), Ok(flat));
-    assert_eq!(decoder.decode::<T2>(), Ok(nested));
+    assert_eq!(decoder.decode::<Scalars>(), Ok(flat));
+    assert_eq!(decoder.decode::<Nested>(), Ok(nested));
     assert!(decoder.is_empty());
 
     // Another value would need at least the four bytes of its fingerprint.
@@ -98,31 +97,31 @@ fn bytes_after_the_one_value_are_an_error() {
     );
 }
 
+/// A pair whose `Serialize` can fail after it has written the first half.
+struct FalliblePair {
+    fails: bool,
+}
+
+impl Serialize for FalliblePair {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut tuple = serializer.serialize_tuple(2)?;
+        tuple.serialize_element("already written")?;
+        if self.fails {
+            return Err(S::Error::custom("not today"));
+        }
+        tuple.serialize_element(&1u8)?;
+        tuple.end()
+    }
+}
+
+impl<'de> Deserialize<'de> for FalliblePair {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<FalliblePair, D::Error> {
+        <(String, u8)>::deserialize(deserializer).map(|_| FalliblePair { fails: false })
+    }
+}
+
 #[test]
 fn a_value_that_cannot_be_encoded_leaves_nothing_behind() {
-    /// A pair whose `Serialize` can fail after it has written the first half.
-    struct FalliblePair {
-        fails: bool,
-    }
-    impl Serialize for FalliblePair {
-        fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-            let mut tuple = serializer.serialize_tuple(2)?;
-            tuple.serialize_element("already written")?;
-            if self.fails {
-                return Err(S::Error::custom("not today"));
-            }
-            tuple.serialize_element(&1u8)?;
-            tuple.end()
-        }
-    }
-    impl<'de> Deserialize<'de> for FalliblePair {
-        fn deserialize<D: serde::Deserializer<'de>>(
-            deserializer: D,
-        ) -> Result<FalliblePair, D::Error> {
-            <(String, u8)>::deserialize(deserializer).map(|_| FalliblePair { fails: false })
-        }
-    }
-
     let mut bytes = Vec::new();
     encode_into(&5u8, LIMIT, &mut bytes).unwrap();
     let before = bytes.clone();

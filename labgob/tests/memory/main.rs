@@ -36,25 +36,22 @@ const SLACK_BYTES: u64 = 384 << 10;
 /// Answers like a test harness, for `make test` and `cargo nextest run`.
 fn main() {
     let has_option = |option: &str| std::env::args().any(|argument| argument == option);
-    if !has_option("--list") {
-        damaged_inputs();
-        println!("test result: ok. 1 passed; 0 failed; 0 ignored");
-    } else if !has_option("--ignored") {
-        println!("damaged_inputs: test");
+    if has_option("--list") {
+        // The only test is not an ignored one.
+        if !has_option("--ignored") {
+            println!("damaged_inputs: test");
+        }
+        return;
     }
+
+    damaged_inputs();
+    println!("test result: ok. 1 passed; 0 failed; 0 ignored");
 }
 
 fn damaged_inputs() {
     // The seed is fixed, so that a failure is the same every time.
     let mut rng = Xoshiro256PlusPlus::seed_from_u64(6_5840);
-    let mut samples = samples();
-    samples
-        .push(Sample::new("Vec<LargeElement>", vec![LargeElement::Some([[7u64; 16]; 16]), None]));
-
-    // Decode the intact samples first, so that the usual memory is already allocated.
-    for sample in &samples {
-        assert_eq!(sample.recode(&sample.bytes, LIMIT).as_ref(), Ok(&sample.bytes));
-    }
+    let samples = warmed_up_samples();
 
     let before = peak_process_size();
     let mut decoded = 0;
@@ -76,6 +73,19 @@ fn damaged_inputs() {
 
     assert_reserved_memory_is_visible(after);
     println!("memory: {INPUTS} inputs, {decoded} values, grew by {} KiB", growth >> 10);
+}
+
+/// Returns the values to damage. Each has been decoded once, so that the memory for intact values
+/// is already allocated when the measurement begins.
+fn warmed_up_samples() -> Vec<Sample> {
+    let large_elements: Vec<LargeElement> = vec![Some([[7; 16]; 16]), None];
+    let mut samples = samples();
+    samples.push(Sample::new("Vec<LargeElement>", large_elements));
+
+    for sample in &samples {
+        assert_eq!(sample.recode(&sample.bytes, LIMIT).as_ref(), Ok(&sample.bytes));
+    }
+    samples
 }
 
 /// Checks the measurement itself: at least half of a large, unused reservation must show.
@@ -126,8 +136,8 @@ fn random_bytes(rng: &mut Xoshiro256PlusPlus) -> Vec<u8> {
 fn random_body(rng: &mut Xoshiro256PlusPlus) -> Vec<u8> {
     let mut body = vec![0; rng.random_range(0..SINGLE_BYTE_MAX)];
 
-    // A length followed by zeros describes elements that are short in the message and large in
-    // memory.
+    // Leave a run of zeros after the first byte. Read as a `Vec<LargeElement>`, that is a length
+    // and many `None`s, which are short in the message and large in memory.
     let zeros = 1..rng.random_range(0..=body.len());
     for (position, byte) in body.iter_mut().enumerate() {
         if zeros.contains(&position) {
