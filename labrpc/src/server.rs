@@ -1,5 +1,7 @@
 //! A running server, which looks up the handler for each request and starts it on its node.
 //!
+//! A [`Node`] stands for one machine: it owns tasks, and a simulated crash kills all of them.
+//!
 //! A handler normally gets a task of its own. A [quick method](Service::quick_method) first tries
 //! to serve the request without one, which is much cheaper.
 
@@ -8,8 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use labrt::Node;
 
-use crate::network::is_same_name;
-use crate::service::{Handler, QuickPath, Replies};
+use crate::service::{Handler, QuickPath, Replies, is_same_name};
 use crate::{CallError, Caller, Service};
 
 /// A set of [`Service`]s that runs on one node. Register it with
@@ -74,7 +75,7 @@ impl Server {
     /// Like [`serve`](Server::serve), but runs the method's [quick path](Service::quick_method) on
     /// the calling task. The requests that it serves thus keep their order, which those on tasks of
     /// their own do not.
-    #[doc(hidden)] // for wire
+    #[doc(hidden)] // for the TCP transport in the crate `wire`
     pub fn serve_promptly(
         &self,
         service: &str,
@@ -99,6 +100,8 @@ impl Server {
         args: Vec<u8>,
         caller: Box<dyn Caller>,
     ) {
+        // A simulated request normally arrives in a timer callback. Anywhere else, this may be the
+        // caller's own task, which may hold locks. And a node that has crashed must run no code.
         if let Some(quick) = &handler.quick
             && labrt::sim::is_in_callback()
             && self.node.is_running()
@@ -106,11 +109,12 @@ impl Server {
             return self.run_quick_path(name, quick, &args, caller);
         }
 
-        let run = Arc::clone(&handler.run);
-        let handle = move || run(&args, caller);
+        let run_handler = Arc::clone(&handler.run);
+        let task = move || run_handler(&args, caller);
         match handler.replies {
-            Replies::ThroughResponder => self.node.spawn_brief(name, handle),
-            Replies::ByReturning => self.node.spawn_detached(name, handle),
+            // Such a handler rarely blocks, so it can share a small pool of threads with others.
+            Replies::ThroughResponder => self.node.spawn_brief(name, task),
+            Replies::ByReturning => self.node.spawn_detached(name, task),
         }
     }
 

@@ -1,5 +1,12 @@
 //! Warns when a clerk gets no answers, which it would otherwise hide by retrying.
 //!
+//! A *clerk* is a client that asks the servers of a group in turn. Its retry loop reports each
+//! attempt here, and an unbroken series of failures, a [`Silence`], causes one warning:
+//!
+//! ```text
+//!   a clerk has had no answer for 3 s; S0 was busy; S1 did not reply; S2 was not asked yet
+//! ```
+//!
 //! Nothing here lets the simulator switch tasks or draws a random number, so a warning never
 //! changes a run.
 
@@ -57,11 +64,17 @@ impl Servers {
             Ok(None) => FailedAttempt::NotServing,
             Err(error) => FailedAttempt::Error(error.clone()),
         };
+        self.note_failure(server, began, attempt);
+    }
 
-        // Extend the current silence, or begin a new one if the clerk has been idle.
+    /// Extends the current silence or begins a new one, and warns if it has lasted long enough.
+    fn note_failure(&self, server: usize, began: Instant, attempt: FailedAttempt) {
         let now = labrt::now();
         let mut guard = self.silence.lock();
-        guard.take_if(|silence| began > silence.until + LONGEST_GAP && !silence.has_warned);
+        if guard.as_ref().is_some_and(|silence| silence.has_lapsed(began)) {
+            *guard = None;
+        }
+
         let silence = guard.get_or_insert_with(|| Silence { since: began, ..Silence::default() });
         silence.until = now;
         silence.latest.insert(server, attempt);
@@ -77,6 +90,12 @@ impl Servers {
 }
 
 impl Silence {
+    /// Whether the clerk was idle for so long that `next_attempt` begins a new silence. After a
+    /// warning, only an answer ends the silence, so that the warning is not repeated.
+    fn has_lapsed(&self, next_attempt: Instant) -> bool {
+        next_attempt > self.until + LONGEST_GAP && !self.has_warned
+    }
+
     /// Logs the warning. It goes to stderr instead if the program has no logger, or if the clerk
     /// can never get an answer and the logger would hide that.
     fn warn(&self, ends: &[ClientEnd]) {
@@ -87,7 +106,9 @@ impl Silence {
         }
 
         let has_logger = log::max_level() != log::LevelFilter::Off;
-        if has_logger && !text.contains(DROPPED) {
+        // A simulated network that has gone out of scope gives this reason, and never recovers.
+        let is_network_gone = text.contains(DROPPED);
+        if has_logger && !is_network_gone {
             return;
         }
         // A test captures only `eprintln!`, but that panics if a real program's stderr is closed.

@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::Name;
 use super::bandwidth::Link;
 use super::calls::{Calls, Recipient};
 use super::fault::{Conditions, LinkFaults};
-use super::{Name, is_same_name};
+use crate::service::is_same_name;
 use crate::{NetworkError, Server};
 
 /// Everything that the network's lock guards. Ends and servers refer to each other by index.

@@ -48,6 +48,7 @@ struct Parts<'a> {
     count: usize,
     /// The number of parts that are shown.
     max_shown: usize,
+    /// The closing bracket.
     close: char,
 }
 
@@ -59,7 +60,13 @@ impl BriefSerializer {
     }
 }
 
+/// What serde gets when it begins a compound value, and to which it then passes each part.
 type Opened<'a> = Result<Parts<'a>, fmt::Error>;
+
+/// Whether `text` is `None`, `Some(None)`, `Some(Some(None))` and so on.
+fn is_nested_none(text: &str) -> bool {
+    text.trim_start_matches("Some(").trim_end_matches(')') == "None"
+}
 
 impl Parts<'_> {
     /// Writes the next part, with its name if it is a field, or only counts it if enough are shown.
@@ -133,11 +140,11 @@ impl<'a> ser::Serializer for &'a mut BriefSerializer {
         self.output.write_str("None")
     }
 
-    /// Leaves out `Some`, except where the value would then read as `None`.
+    /// Writes `Some(7)` as `7`, but `Some(None)` in full, as it would otherwise read as `None`.
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> fmt::Result {
         let start = self.output.len();
         value.serialize(&mut *self)?;
-        if self.output[start..].trim_start_matches("Some(").trim_end_matches(')') == "None" {
+        if is_nested_none(&self.output[start..]) {
             self.output.insert_str(start, "Some(");
             self.output.push(')');
         }
@@ -206,35 +213,52 @@ impl<'a> ser::Serializer for &'a mut BriefSerializer {
     }
 }
 
-/// Implements serde's traits for values with parts. The expression after `=>` is a part's name.
-macro_rules! impl_for_parts {
-    ($($trait:ident::$method:ident($($field:ident)?) => $name:expr),*) => {$(
+/// Implements one of serde's traits for lists and tuples, whose parts have no names.
+macro_rules! impl_for_elements {
+    ($trait:ident, $method:ident) => {
         impl ser::$trait for Parts<'_> {
             type Ok = ();
             type Error = fmt::Error;
 
-            fn $method<T>(&mut self, $($field: &str,)? value: &T) -> fmt::Result
-            where
-                T: Serialize + ?Sized,
-            {
-                self.add($name, value)
+            fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> fmt::Result {
+                self.add(None, value)
             }
 
             fn end(self) -> fmt::Result {
                 self.close()
             }
         }
-    )*};
+    };
 }
 
-impl_for_parts!(
-    SerializeSeq::serialize_element() => None,
-    SerializeTuple::serialize_element() => None,
-    SerializeTupleStruct::serialize_field() => None,
-    SerializeTupleVariant::serialize_field() => None,
-    SerializeStruct::serialize_field(field) => Some(field),
-    SerializeStructVariant::serialize_field(field) => Some(field)
-);
+impl_for_elements!(SerializeSeq, serialize_element);
+impl_for_elements!(SerializeTuple, serialize_element);
+impl_for_elements!(SerializeTupleStruct, serialize_field);
+impl_for_elements!(SerializeTupleVariant, serialize_field);
+
+/// Implements one of serde's traits for values with named fields.
+macro_rules! impl_for_fields {
+    ($trait:ident) => {
+        impl ser::$trait for Parts<'_> {
+            type Ok = ();
+            type Error = fmt::Error;
+
+            fn serialize_field<T>(&mut self, name: &str, value: &T) -> fmt::Result
+            where
+                T: Serialize + ?Sized,
+            {
+                self.add(Some(name), value)
+            }
+
+            fn end(self) -> fmt::Result {
+                self.close()
+            }
+        }
+    };
+}
+
+impl_for_fields!(SerializeStruct);
+impl_for_fields!(SerializeStructVariant);
 
 impl ser::SerializeMap for Parts<'_> {
     type Ok = ();
