@@ -1,5 +1,8 @@
 //! One caller and one server on a reliable network. Names such as `TestBasic` refer to the course's
 //! tests in Go. The server's `record_number` stores its argument and replies `handler2-<number>`.
+//!
+//! A [`Fixture`] is a network with one test server, and an *end* is a client's connection to it.
+//! `on_both_backends` runs a test on real threads, and under several seeds in the simulator.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,10 +14,10 @@ use crate::{in_simulator, ms, on_both_backends, thread_slack};
 
 /// TestBasic: two methods of one service.
 #[test]
-fn basic() {
+fn each_method_reaches_its_handler() {
     on_both_backends(|| {
-        let fixture = Fixture::new("server99");
-        let end = fixture.end("end1-99");
+        let fixture = Fixture::new("server");
+        let end = fixture.end("end");
         assert_eq!(record_number(&end, 111).unwrap(), "handler2-111");
         assert_eq!(end.call::<ParseNumber>(&"9099".into()).unwrap(), 9099);
     });
@@ -22,10 +25,10 @@ fn basic() {
 
 /// TestTypes: arguments behind a pointer, and by value.
 #[test]
-fn types() {
+fn arguments_may_be_boxed() {
     on_both_backends(|| {
-        let fixture = Fixture::new("server99");
-        let end = fixture.end("end1-99");
+        let fixture = Fixture::new("server");
+        let end = fixture.end("end");
         assert_eq!(end.call::<TakeBoxed>(&Box::default()).unwrap().x, "pointer");
         assert_eq!(end.call::<TakeByValue>(&JunkArgs::default()).unwrap().x, "no pointer");
     });
@@ -33,16 +36,16 @@ fn types() {
 
 /// TestDisconnect: requests of an end reach no server until the end is enabled.
 #[test]
-fn disconnect() {
+fn a_disabled_end_reaches_no_server() {
     on_both_backends(|| {
-        let fixture = Fixture::new("server99");
-        let end = fixture.disabled_end("end1-99");
+        let fixture = Fixture::new("server");
+        let end = fixture.disabled_end("end");
 
         let start = labrt::now();
         assert_eq!(record_number(&end, 111), Err(CallError::NoReply));
         assert!(start.elapsed() < ms(100) + thread_slack(), "took {:?}", start.elapsed());
 
-        fixture.network.enable("end1-99", true).unwrap();
+        fixture.network.enable("end", true).unwrap();
         assert_eq!(end.call::<ParseNumber>(&"9099".into()).unwrap(), 9099);
         assert_eq!(fixture.junk.recorded_numbers(), [], "the first call must not have run");
     });
@@ -73,10 +76,10 @@ fn a_simulated_call_takes_time() {
 /// TestBenchmark: many calls, one after another. There is no time limit, but every reply must be
 /// correct.
 #[test]
-fn benchmark() {
+fn many_calls_in_a_row_succeed() {
     let make_calls = |count: i32| {
-        let fixture = Fixture::new("server99");
-        let end = fixture.end("end1-99");
+        let fixture = Fixture::new("server");
+        let end = fixture.end("end");
         let start = labrt::now();
         for _ in 0..count {
             assert_eq!(record_number(&end, 111).unwrap(), "handler2-111");

@@ -1,5 +1,11 @@
 //! Concurrent calls must neither get each other's replies nor delay each other. Names such as
 //! `TestConcurrentMany` refer to the course's tests in Go.
+//!
+//! A [`Fixture`] is a network with one test server, and an *end* is a client's connection to it.
+//! `on_both_backends` runs a test on real threads, and under several seeds in the simulator.
+//!
+//! The server answers `record_number` with `handler2-<number>`. Every call has a number of its own,
+//! so a reply that reaches the wrong caller is noticed.
 
 use std::sync::Arc;
 
@@ -43,7 +49,7 @@ fn concurrent_many() {
 fn concurrent_one() {
     on_both_backends(|| {
         let fixture = Fixture::new(SERVER);
-        let end = fixture.end("c");
+        let end = fixture.end("end");
 
         let mut tasks = Vec::new();
         for number in 100..100 + TASKS {
@@ -66,7 +72,7 @@ fn concurrent_one() {
 fn calls_on_a_disabled_end_leave_no_trace() {
     on_both_backends(|| {
         let fixture = Fixture::new(SERVER);
-        let end = fixture.disabled_end("c");
+        let end = fixture.disabled_end("end");
 
         let mut tasks = Vec::new();
         for number in 100..100 + TASKS {
@@ -77,11 +83,11 @@ fn calls_on_a_disabled_end_leave_no_trace() {
 
         // Once the end is enabled, a call succeeds within the course's limit of 30 ms.
         let start = labrt::now();
-        fixture.network.enable("c", true).unwrap();
+        fixture.network.enable("end", true).unwrap();
         assert_eq!(record_number(&end, 99).unwrap(), "handler2-99");
         assert!(start.elapsed() <= ms(30) + thread_slack(), "took {:?}", start.elapsed());
 
-        // It is the only one that has reached the server.
+        // Even after the earlier calls have returned, none of them has reached the server.
         for task in tasks {
             task.join().unwrap();
         }

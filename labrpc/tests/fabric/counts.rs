@@ -1,47 +1,59 @@
 //! The counters of a network, with which the lab tests limit a solution's RPCs and bytes. Names
 //! such as `TestCounts` refer to the course's tests in Go, from which the numbers and bounds come.
+//!
+//! A [`Fixture`] is a network with one test server, and an *end* is a client's connection to it.
+//! `on_both_backends` runs a test on real threads, and under several seeds in the simulator.
 
 use labrpc::Server;
 
 use crate::junk::{Fixture, MakeText, TextLength, record_number};
 use crate::on_both_backends;
 
-/// TestCounts: the number of requests that reached a server. The server's name is a number here.
+/// The name of the server, which is a number in the course's tests.
+const SERVER: i32 = 99;
+
+/// TestCounts: the number of requests that reached a server.
 #[test]
-fn counts() {
+fn each_request_is_counted() {
     on_both_backends(|| {
-        let fixture = Fixture::new(99);
-        let end = fixture.end("end1-99");
+        let fixture = Fixture::new(SERVER);
+        let end = fixture.end("end");
         for number in 0..17 {
             assert_eq!(record_number(&end, number).unwrap(), format!("handler2-{number}"));
         }
 
-        assert_eq!(fixture.network.count(99), Ok(17));
+        assert_eq!(fixture.network.count(SERVER), Ok(17));
         assert_eq!(fixture.network.total_count(), 17);
     });
 }
 
 /// TestBytes: arguments and replies need about one byte for each letter.
 #[test]
-fn bytes() {
+fn arguments_and_replies_count_as_bytes() {
     on_both_backends(|| {
-        let fixture = Fixture::new(99);
-        let end = fixture.end("end1-99");
+        let fixture = Fixture::new(SERVER);
+        let end = fixture.end("end");
 
         // Long arguments: 17 × 284 = 4828 letters, and some bytes for the encoding.
-        let text = "abcd".repeat(71);
+        let text = "abcd".repeat(284 / 4);
         for _ in 0..17 {
             assert_eq!(end.call::<TextLength>(&text).unwrap(), 284);
         }
-        let first = fixture.network.total_bytes();
-        assert!((4828..=6000).contains(&first), "{first} bytes for 17 times 284 letters");
+        let for_arguments = fixture.network.total_bytes();
+        assert!(
+            (4828..=6000).contains(&for_arguments),
+            "{for_arguments} bytes for 17 times 284 letters"
+        );
 
         // Long replies: 17 × 107 = 1819 letters.
         for _ in 0..17 {
             assert_eq!(end.call::<MakeText>(&107).unwrap().len(), 107);
         }
-        let growth = fixture.network.total_bytes() - first;
-        assert!((1800..=2500).contains(&growth), "{growth} bytes for 17 times 107 letters");
+        let for_replies = fixture.network.total_bytes() - for_arguments;
+        assert!(
+            (1800..=2500).contains(&for_replies),
+            "{for_replies} bytes for 17 times 107 letters"
+        );
     });
 }
 
@@ -55,20 +67,22 @@ fn unreachable_requests_count_in_the_total_only() {
 
         // This request reaches no server.
         let _ = record_number(&end, 1);
-        assert_eq!((fixture.network.total_count(), fixture.network.count("server")), (1, Ok(0)));
-        let arguments = fixture.network.total_bytes();
-        assert!(arguments > 0, "the arguments count");
+        assert_eq!(fixture.network.total_count(), 1);
+        assert_eq!(fixture.network.count("server"), Ok(0));
+        let request_bytes = fixture.network.total_bytes();
+        assert!(request_bytes > 0, "the arguments count");
 
         // This one does.
         fixture.network.enable("end", true).unwrap();
         record_number(&end, 2).unwrap();
         assert_eq!(fixture.network.count("server"), Ok(1));
-        assert!(fixture.network.total_bytes() > 2 * arguments, "the reply counts, too");
+        assert!(fixture.network.total_bytes() > 2 * request_bytes, "the reply counts, too");
 
         // The server restarts.
         fixture.network.add_server("server", Server::new().add(fixture.junk.service()));
         assert_eq!(fixture.network.count("server"), Ok(0));
         record_number(&end, 3).unwrap();
-        assert_eq!((fixture.network.total_count(), fixture.network.count("server")), (3, Ok(1)));
+        assert_eq!(fixture.network.total_count(), 3);
+        assert_eq!(fixture.network.count("server"), Ok(1));
     });
 }

@@ -1,4 +1,4 @@
-//! Calls to and from builds that know only shallow fingerprints, and errors of other processes.
+//! Calls to and from builds that know only shallow fingerprints.
 //!
 //! Every encoded value begins with a fingerprint of its type. For a few types, such as [`Ledgers`],
 //! releases up to 0.1.4 computed a *shallow* one, which leaves out the map's values. Calls must
@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use labgob::Fingerprint;
-use labrpc::{Answer, CallError, Caller, ClientEnd, Failure, Method, Request, Server, Service};
+use labrpc::{Answer, CallError, Caller, ClientEnd, Method, Request, Server, Service};
 use labrt::oneshot;
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +35,7 @@ struct Payment {
     fee: u8,
 }
 
+/// A type with two fingerprints, because early releases did not get past its key.
 type Ledgers = BTreeMap<Name, (Vec<Payment>, Vec<u8>)>;
 
 /// With this fee, the encoded ledgers can be read in only one way.
@@ -105,7 +106,8 @@ impl labrpc::Transport for Distant {
 #[test]
 fn the_second_try_at_an_early_server_has_a_timeout_of_its_own() {
     in_simulator(|| {
-        let end = ClientEnd::new(Arc::new(Distant(ClientEnd::new(Arc::new(EarlyServer)))));
+        let direct = ClientEnd::new(Arc::new(EarlyServer));
+        let end = ClientEnd::new(Arc::new(Distant(direct)));
         assert_eq!(end.call_within::<Echo>(ms(1000), &ledgers(PLAIN_FEE)), Ok(ledgers(PLAIN_FEE)));
         assert_eq!(end.call_within::<Echo>(ms(500), &ledgers(PLAIN_FEE)), Err(CallError::NoReply));
     });
@@ -179,34 +181,4 @@ fn a_caller_of_unknown_release_gets_a_shallow_reply_unless_that_is_ambiguous() {
             assert!(!gets_shallow_reply(&server, Release::Current, PLAIN_FEE));
         }
     });
-}
-
-// ---- errors of other processes -----------------------------------------------------------------
-
-/// Fails if somebody rewords a message that other processes parse.
-#[test]
-fn an_error_means_the_same_when_another_process_reports_it() {
-    use CallError::{Decode, Encode, Remote, UnknownMethod, UnknownService};
-    let other_type = labgob::decode::<u8>(&labgob::encode(&1_u16).unwrap()).unwrap_err();
-    let source = || labgob::Error::TooLarge { limit: 1 };
-    let name = || "Name".to_owned();
-    let arguments = |known| Failure::Arguments { known };
-    let cases = [
-        (UnknownService { service: name(), known: Vec::new() }, Failure::NoHandler),
-        (UnknownMethod { service: name(), method: name(), known: Vec::new() }, Failure::NoHandler),
-        (Encode { what: "arguments", source: source() }, arguments(None)),
-        (Decode { what: "arguments", source: source() }, arguments(None)),
-        (
-            Decode { what: "arguments", source: other_type },
-            arguments(Some(Fingerprint::of::<u8>())),
-        ),
-        (Encode { what: "reply", source: source() }, Failure::Reply),
-        (Decode { what: "reply", source: source() }, Failure::Reply),
-        (CallError::NoReply, Failure::Unknown),
-    ];
-
-    for (error, failure) in cases {
-        assert_eq!(error.failure(), failure, "{error}");
-        assert_eq!(Remote(error.to_string()).failure(), failure, "{error}");
-    }
 }

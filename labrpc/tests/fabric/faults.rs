@@ -2,6 +2,9 @@
 //!
 //! `record_number` stores its argument at the server, so a test can tell whether a failed call was
 //! executed. Bounds on random counts lie at least four standard deviations from the expected value.
+//!
+//! A [`Fixture`] is a network with one test server, and an *end* is a client's connection to it.
+//! `on_both_backends` runs a test on real threads, and under several seeds in the simulator.
 
 use std::time::Duration;
 
@@ -33,11 +36,11 @@ fn faulty_link(faults: LinkFaults) -> (Fixture, ClientEnd) {
 /// Requests are cut: no handler runs, other ends are not affected, and after the cut everything
 /// works again.
 #[test]
-fn cut_requests() {
+fn a_cut_of_requests_runs_no_handler() {
     on_both_backends(|| {
         let fixture = Fixture::new("server");
         let cut = fixture.end("cut");
-        let intact = fixture.end("whole");
+        let intact = fixture.end("intact");
         let faults = LinkFaults { cut_requests: true, ..LinkFaults::default() };
         fixture.network.set_link("cut", faults).unwrap();
 
@@ -58,7 +61,7 @@ fn cut_requests() {
 
 /// Replies are cut: handlers run, but callers get no reply.
 #[test]
-fn cut_replies() {
+fn a_cut_of_replies_hides_that_the_handler_ran() {
     on_both_backends(|| {
         let (fixture, end) = faulty_link(LinkFaults { cut_replies: true, ..LinkFaults::default() });
 
@@ -122,7 +125,7 @@ fn a_corrupted_request_runs_no_handler() {
 
 /// Each message is lost with the given probability.
 #[test]
-fn loss() {
+fn requests_and_replies_are_lost_independently() {
     on_both_backends(|| {
         let (fixture, end) = faulty_link(LinkFaults { loss: 0.5, ..LinkFaults::default() });
 
@@ -141,7 +144,7 @@ fn loss() {
 /// A request is duplicated: the handler runs twice, the caller gets one reply, and the total counts
 /// one request.
 #[test]
-fn duplicates() {
+fn a_duplicated_request_runs_twice() {
     on_both_backends(|| {
         let (fixture, end) = faulty_link(LinkFaults { duplicate: 1.0, ..LinkFaults::default() });
         for number in 0..10 {
@@ -158,7 +161,7 @@ fn duplicates() {
 
 /// A copy can arrive although the original was lost, and the reply to it can be lost, too.
 #[test]
-fn duplicates_and_loss() {
+fn a_duplicate_survives_the_loss_of_its_original() {
     in_simulator(|| {
         let (fixture, end) =
             faulty_link(LinkFaults { duplicate: 1.0, loss: 0.5, ..LinkFaults::default() });
@@ -187,7 +190,7 @@ fn check_round_trip(end: &ClientEnd, expected: Duration) {
 
 /// Additional latency in both directions, and a slow server, which affects all of its ends.
 #[test]
-fn latency_and_a_slow_server() {
+fn delays_of_link_and_server_add_up() {
     on_both_backends(|| {
         let fixture = Fixture::new("server");
         let far = fixture.end("far");
@@ -212,7 +215,7 @@ fn latency_and_a_slow_server() {
 
 /// A request that is delayed for long reaches the handler after its caller has given up.
 #[test]
-fn late_requests() {
+fn a_request_can_arrive_after_its_timeout() {
     on_both_backends(|| {
         let faults = LinkFaults {
             long_delay: 1.0,
@@ -237,9 +240,9 @@ fn late_requests() {
     });
 }
 
-/// Strange settings are no reason to panic.
+/// Impossible probabilities, empty ranges and the longest durations must cause no panic.
 #[test]
-fn settings_out_of_range() {
+fn settings_out_of_range_are_tolerated() {
     in_simulator(|| {
         let faults = LinkFaults {
             loss: -1.0,

@@ -1,9 +1,13 @@
 //! Handlers that need no task unless a request has to wait.
+//!
+//! Such a method has two handlers. A simulated network first calls the *quick path* from a timer
+//! callback, and starts a task for the ordinary handler only if that hands the request back.
 
 use std::ops::Range;
 use std::time::Duration;
 
-use labrpc::{Method, Network, Server, Service};
+use labrpc::transport::Unhandled;
+use labrpc::{Method, Network, Responder, Server, Service};
 
 use crate::{enabled_end, in_simulator, ms, on_both_backends};
 
@@ -21,27 +25,26 @@ impl Method for Half {
     type Reply = (u32, bool);
 }
 
-/// Halves even numbers at once, and odd ones in a task that sleeps first.
-fn halving_service() -> Service {
-    Service::new("Numbers").quick_method::<Half>(
-        |number, responder| {
-            assert!(labrt::sim::is_in_callback(), "{number}: called on a task");
-            if number % 2 == 1 {
-                return Err((number, responder));
-            }
-            responder.respond(&(number / 2, ON_QUICK_PATH));
-            Ok(())
-        },
-        |number, responder| {
-            labrt::sleep(ms(1));
-            responder.respond(&(number / 2, IN_TASK));
-        },
-    )
+/// The quick path, which answers for even numbers and hands odd ones back.
+fn halve_if_even(number: u32, responder: Responder<Half>) -> Result<(), Unhandled<Half>> {
+    assert!(labrt::sim::is_in_callback(), "{number}: called on a task");
+    if number % 2 == 1 {
+        return Err((number, responder));
+    }
+    responder.respond(&(number / 2, ON_QUICK_PATH));
+    Ok(())
+}
+
+/// The ordinary handler. It sleeps, which only a task may do.
+fn halve_slowly(number: u32, responder: Responder<Half>) {
+    labrt::sleep(ms(1));
+    responder.respond(&(number / 2, IN_TASK));
 }
 
 /// Starts the service on `network`, and returns its replies for these numbers.
 fn halve_all(network: &Network, numbers: Range<u32>) -> Vec<(u32, bool)> {
-    network.add_server("numbers", Server::new().add(halving_service()));
+    let service = Service::new("Numbers").quick_method::<Half>(halve_if_even, halve_slowly);
+    network.add_server("numbers", Server::new().add(service));
     let end = enabled_end(network, "end", "numbers");
     numbers.map(|number| end.call::<Half>(&number).unwrap()).collect()
 }

@@ -10,6 +10,7 @@ use labrpc::{
     Answer, Answered, CallError, ClientEnd, LinkFaults, Method, NEVER, Network, NoServers, Refusal,
     Request, Responder, Server, Servers, Service, Transport, Unanswered,
 };
+use labrt::Instant;
 
 use crate::{enabled_end, in_simulator, ms};
 
@@ -61,6 +62,12 @@ fn start_fakes(network: &Network, kinds: &[Fake]) -> (Servers, Vec<Arc<AtomicU64
     (Servers::new(ends).unwrap(), counts)
 }
 
+/// Runs the retry loop until a server echoes `number`. The result's `first_try` is false if an
+/// earlier attempt may have taken effect too.
+fn ask(servers: &Servers, deadline: Instant, number: u32) -> Result<Answered<u32>, Unanswered> {
+    servers.ask_until::<Ask, _>(deadline, &number, |reply| reply)
+}
+
 // ---- finding the leader ------------------------------------------------------------------------
 
 /// If a server does not decide, the next one is asked. Later calls begin with the server that
@@ -72,9 +79,8 @@ fn the_server_that_decided_is_asked_first_the_next_time() {
         let (servers, counts) =
             start_fakes(&network, &[Fake::Follower, Fake::Leader, Fake::Follower]);
 
-        let ask = |number| servers.ask_until::<Ask, _>(NEVER, &number, |reply| reply);
-        assert_eq!(ask(1), Ok(Answered { answer: 1, first_try: false }));
-        assert_eq!(ask(2), Ok(Answered { answer: 2, first_try: true }));
+        assert_eq!(ask(&servers, NEVER, 1), Ok(Answered { answer: 1, first_try: false }));
+        assert_eq!(ask(&servers, NEVER, 2), Ok(Answered { answer: 2, first_try: true }));
         let counts: Vec<u64> = counts.iter().map(|count| count.load(Ordering::SeqCst)).collect();
         assert_eq!(counts, [1, 2, 0]);
     });
@@ -82,13 +88,13 @@ fn the_server_that_decided_is_asked_first_the_next_time() {
 
 /// A clerk waits for a server that never answers for at most [`TRY_TIME`].
 #[test]
-fn a_server_that_hangs_keeps_nobody() {
+fn a_clerk_moves_on_from_a_server_that_hangs() {
     in_simulator(|| {
         let network = Network::new();
         let (servers, _) = start_fakes(&network, &[Fake::Hanging, Fake::Leader]);
 
         let began = labrt::now();
-        let answer = servers.ask_until::<Ask, _>(NEVER, &7, |reply| reply);
+        let answer = ask(&servers, NEVER, 7);
         assert_eq!(answer, Ok(Answered { answer: 7, first_try: false }));
         assert!(began.elapsed() < TRY_TIME + SLACK, "{:?}", began.elapsed());
     });
@@ -104,7 +110,7 @@ fn pauses_grow_and_a_deadline_ends_the_call() {
 
         let began = labrt::now();
         let timeout = ms(10_000);
-        let answer = servers.ask_until::<Ask, _>(began + timeout, &7, |reply| reply);
+        let answer = ask(&servers, began + timeout, 7);
         assert_eq!(answer, Err(Unanswered::TimedOut));
         let took = began.elapsed();
         assert!(took >= timeout && took < timeout + SLACK, "{took:?}");
@@ -125,7 +131,7 @@ fn the_timeout_of_an_attempt_can_be_set() {
         let servers = servers.with_timeout(timeout);
 
         let began = labrt::now();
-        let answer = servers.ask_until::<Ask, _>(NEVER, &7, |reply| reply);
+        let answer = ask(&servers, NEVER, 7);
         assert_eq!(answer, Ok(Answered { answer: 7, first_try: false }));
         assert!((timeout..timeout + SLACK).contains(&began.elapsed()), "{:?}", began.elapsed());
     });
@@ -141,8 +147,8 @@ fn a_call_continues_where_the_deadline_ended_the_search() {
         let (servers, _) = start_fakes(&network, &[Fake::Follower, Fake::Leader]);
 
         // A call has time for one round trip of 200 ms, but not for two.
-        let ask = || servers.ask_until::<Ask, _>(labrt::now() + ms(300), &7, |reply| reply).is_ok();
-        assert_eq!([ask(), ask()], [false, true]);
+        let is_answered = || ask(&servers, labrt::now() + ms(300), 7).is_ok();
+        assert_eq!([is_answered(), is_answered()], [false, true]);
     });
 }
 
@@ -200,15 +206,19 @@ fn a_reply_that_another_process_cannot_encode_ends_the_search() {
 
 // ---- refusals, which promise that the request had no effect ------------------------------------
 
+/// How often a leader replies that it is busy, and how long each of these replies takes.
+#[derive(Clone, Copy)]
+struct Busy {
+    replies: u64,
+    delay: Duration,
+}
+
+const NEVER_BUSY: Busy = Busy { replies: 0, delay: Duration::ZERO };
+
 /// Starts two servers, and returns the ends to them. The first refuses every request as a follower.
-/// The second says `busy_replies` times that it is busy, each time after `busy_delay`, and then
-/// answers.
-fn start_follower_and_busy_leader(
-    network: &Network,
-    busy_replies: u64,
-    busy_delay: Duration,
-) -> Vec<ClientEnd> {
-    let busy_replies_left = AtomicU64::new(busy_replies);
+/// The second is `busy` at first, and then answers.
+fn start_follower_and_busy_leader(network: &Network, busy: Busy) -> Vec<ClientEnd> {
+    let busy_replies_left = AtomicU64::new(busy.replies);
     let follower = Service::new("Clerk").deferred_method::<Ask>(|_, responder| {
         responder.refusing(Some(Refusal::NotLeader)).respond(&None);
     });
@@ -217,7 +227,7 @@ fn start_follower_and_busy_leader(
             return responder.respond(&Some(number));
         }
         busy_replies_left.fetch_sub(1, Ordering::SeqCst);
-        labrt::after(busy_delay, || responder.refusing(Some(Refusal::Busy)).respond(&None));
+        labrt::after(busy.delay, || responder.refusing(Some(Refusal::Busy)).respond(&None));
     });
 
     network.add_server("follower", Server::new().add(follower));
@@ -229,10 +239,11 @@ fn start_follower_and_busy_leader(
 fn a_clerk_backs_off_and_stays_with_a_busy_server() {
     in_simulator(|| {
         let network = Network::new();
-        let servers = Servers::new(start_follower_and_busy_leader(&network, 10, ms(0))).unwrap();
+        let busy = Busy { replies: 10, delay: ms(0) };
+        let servers = Servers::new(start_follower_and_busy_leader(&network, busy)).unwrap();
 
         let began = labrt::now();
-        let answer = servers.ask_until::<Ask, _>(NEVER, &7, |reply| reply);
+        let answer = ask(&servers, NEVER, 7);
         assert_eq!(answer, Ok(Answered { answer: 7, first_try: true }));
         assert_eq!((network.count("follower"), network.count("leader")), (Ok(1), Ok(11)));
 
@@ -248,7 +259,8 @@ fn a_clerk_backs_off_and_stays_with_a_busy_server() {
 fn a_busy_server_gets_no_request_whose_reply_would_be_late() {
     in_simulator(|| {
         let network = Network::new();
-        let servers = Servers::new(start_follower_and_busy_leader(&network, 10, ms(500))).unwrap();
+        let busy = Busy { replies: 10, delay: ms(500) };
+        let servers = Servers::new(start_follower_and_busy_leader(&network, busy)).unwrap();
 
         // After a refusal that took 500 ms, the clerk expects a reply to take 2 s. That much time
         // is left after the first refusal, but not after the second.
@@ -268,7 +280,7 @@ fn a_clerk_waits_longer_for_a_server_that_has_been_busy() {
     in_simulator(|| {
         let network = Network::new();
         let calls = AtomicU64::new(0);
-        let servers = Servers::new(start_follower_and_busy_leader(&network, 0, ms(0))).unwrap();
+        let servers = Servers::new(start_follower_and_busy_leader(&network, NEVER_BUSY)).unwrap();
         let slow = Service::new("Clerk").deferred_method::<Ask>(move |number, responder| {
             if calls.fetch_add(1, Ordering::SeqCst) == 0 {
                 return responder.refusing(Some(Refusal::Busy)).respond(&None);
@@ -277,7 +289,7 @@ fn a_clerk_waits_longer_for_a_server_that_has_been_busy() {
         });
         network.add_server("leader", Server::new().add(slow));
 
-        let answer = servers.ask_until::<Ask, _>(labrt::now() + ms(9000), &7, |reply| reply);
+        let answer = ask(&servers, labrt::now() + ms(9000), 7);
         assert_eq!(answer, Ok(Answered { answer: 7, first_try: true }));
     });
 }
@@ -287,7 +299,7 @@ fn a_clerk_waits_longer_for_a_server_that_has_been_busy() {
 fn the_refusal_of_a_duplicated_request_promises_nothing() {
     in_simulator(|| {
         let network = Network::new();
-        let follower = start_follower_and_busy_leader(&network, 0, ms(0)).remove(0);
+        let follower = start_follower_and_busy_leader(&network, NEVER_BUSY).remove(0);
         assert_eq!(follower.attempt::<Ask>(ms(500), &7), (Ok(None), Some(Refusal::NotLeader)));
 
         let faults = LinkFaults { duplicate: 1.0, ..LinkFaults::default() };

@@ -1,4 +1,7 @@
 //! A clerk warns once when its attempts have failed for 3 s, and says what each server did.
+//!
+//! A *clerk* is a client that retries through [`Servers`]. Without the warning, a program whose
+//! servers are all down would just seem to hang.
 
 use std::cell::RefCell;
 use std::process::Command;
@@ -20,7 +23,7 @@ impl Method for Ask {
     type Reply = Option<()>;
 }
 
-/// The arguments of [`Ask`].
+/// The arguments of [`Ask`], with which a test makes the same server act as leader or as follower.
 const ANSWER: bool = true;
 const REFUSE: bool = false;
 
@@ -64,6 +67,7 @@ fn service() -> Service {
     })
 }
 
+/// Retries `request`, which is [`ANSWER`] or [`REFUSE`], for at most `limit`.
 fn is_answered_within(servers: &Servers, limit: Duration, request: bool) -> bool {
     servers.ask_until::<Ask, _>(labrt::now() + limit, &request, |reply| reply).is_ok()
 }
@@ -137,6 +141,8 @@ fn a_future_warns_of_a_dropped_network() {
 #[test]
 fn a_program_without_a_logger_sees_the_warning() {
     const NAME: &str = "silence::a_program_without_a_logger_sees_the_warning";
+
+    // The child process calls a server that was never started.
     if std::env::var_os("WITHOUT_LOGGER").is_some() {
         return in_simulator(|| {
             let group = Group::new(1);
@@ -144,8 +150,9 @@ fn a_program_without_a_logger_sees_the_warning() {
         });
     }
 
-    let mut test = Command::new(std::env::current_exe().unwrap());
-    let output = test.args(["--exact", NAME, "--nocapture"]).env("WITHOUT_LOGGER", "").output();
+    // The parent process starts the child, and reads its warning.
+    let mut child = Command::new(std::env::current_exe().unwrap());
+    let output = child.args(["--exact", NAME, "--nocapture"]).env("WITHOUT_LOGGER", "").output();
     let stderr = String::from_utf8(output.unwrap().stderr).unwrap();
     assert!(stderr.starts_with("warning: a clerk has had no answer for 3 s; S0 "), "{stderr}");
 }

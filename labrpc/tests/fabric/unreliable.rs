@@ -2,6 +2,9 @@
 //!
 //! The delays are random, so each test measures many calls, and checks both that none exceeds the
 //! limit and that the range is used. Names such as `TestUnreliable` refer to the course's tests.
+//!
+//! A [`Fixture`] is a network with one test server, and an *end* is a client's connection to it.
+//! `on_both_backends` runs a test on real threads, and under several seeds in the simulator.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +26,7 @@ fn time_of(action: impl FnOnce()) -> Duration {
 
 /// TestUnreliable: some of 300 calls succeed with the correct reply, and some fail.
 #[test]
-fn unreliable() {
+fn some_requests_and_some_replies_are_lost() {
     const SERVER_NAME: i32 = 1000;
     on_both_backends(|| {
         let fixture = Arc::new(Fixture::new(SERVER_NAME));
@@ -53,7 +56,7 @@ fn unreliable() {
 
 /// An unreliable network delays requests by up to 26 ms. A lost request causes no further delay.
 #[test]
-fn short_delays() {
+fn requests_are_delayed_briefly() {
     in_simulator(|| {
         let fixture = Fixture::new("server");
         let end = fixture.end("end");
@@ -73,14 +76,16 @@ fn short_delays() {
 
 /// TestLongDelayRace: changing a setting during a call must neither panic nor deadlock.
 #[test]
-fn long_delay_race() {
+fn a_setting_can_be_written_during_a_call() {
     on_both_backends(|| {
-        let fixture = Fixture::new("server99");
-        let end = fixture.end("end1-99");
+        let fixture = Fixture::new("server");
+        let end = fixture.end("end");
         assert_eq!(end.call::<ParseNumber>(&"9099".into()).unwrap(), 9099);
         fixture.network.set_long_delays(true);
-        fixture.network.delete_server("server99");
+        fixture.network.delete_server("server");
 
+        // Write the setting while a call to the deleted server reads it. Only the concurrent access
+        // matters, so the value stays the same and the result of the call is ignored.
         let (done, finished) = labrt::channel::bounded(1);
         spawn(move || {
             let _ = end.call::<ParseNumber>(&"9099".into());
@@ -115,7 +120,7 @@ fn unanswered_calls_wait() {
 
 /// Long reordering delays two replies in three by 200 to 2199 ms. All of them arrive.
 #[test]
-fn long_reordering() {
+fn long_reordering_holds_most_replies_back() {
     in_simulator(|| {
         let fixture = Fixture::new("server");
         let end = fixture.end("end");

@@ -51,3 +51,31 @@ fn an_unusable_reply_keeps_its_words() {
     check(&Encode { what: "reply", source: ANY_CAUSE }, "cannot encode the reply", Failure::Reply);
     check(&Decode { what: "reply", source: ANY_CAUSE }, "cannot decode the reply", Failure::Reply);
 }
+
+/// Checks that `error` counts as `failure`, both as it is and after it has travelled as text.
+#[track_caller]
+fn check_local_and_remote(error: &CallError, failure: Failure) {
+    assert_eq!(error.failure(), failure, "{error}");
+    assert_eq!(Remote(error.to_string()).failure(), failure, "{error}");
+}
+
+#[test]
+fn an_error_means_the_same_when_another_process_reports_it() {
+    let name = || "Name".to_owned();
+    let no_service = UnknownService { service: name(), known: Vec::new() };
+    let no_method = UnknownMethod { service: name(), method: name(), known: Vec::new() };
+    check_local_and_remote(&no_service, Failure::NoHandler);
+    check_local_and_remote(&no_method, Failure::NoHandler);
+
+    let bad_arguments = Failure::Arguments { known: None };
+    check_local_and_remote(&Encode { what: "arguments", source: ANY_CAUSE }, bad_arguments);
+    check_local_and_remote(&Decode { what: "arguments", source: ANY_CAUSE }, bad_arguments);
+
+    let wrong_type = labgob::decode::<u8>(&labgob::encode(&1_u16).unwrap()).unwrap_err();
+    let expects_u8 = Failure::Arguments { known: Some(Fingerprint::of::<u8>()) };
+    check_local_and_remote(&Decode { what: "arguments", source: wrong_type }, expects_u8);
+
+    check_local_and_remote(&Encode { what: "reply", source: ANY_CAUSE }, Failure::Reply);
+    check_local_and_remote(&Decode { what: "reply", source: ANY_CAUSE }, Failure::Reply);
+    check_local_and_remote(&CallError::NoReply, Failure::Unknown);
+}
