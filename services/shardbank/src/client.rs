@@ -17,12 +17,12 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Asks one group after the other until one serves the shard. `ask` gets the time that is left.
-async fn route<'g, G, T, F>(
-    groups: &'g [G],
-    ask: impl Fn(&'g G, Duration) -> F,
-) -> Result<T, CallError>
+async fn route<'g, Group, Reply, Call>(
+    groups: &'g [Group],
+    ask: impl Fn(&'g Group, Duration) -> Call,
+) -> Result<Reply, CallError>
 where
-    F: Future<Output = Result<Option<T>, CallError>>,
+    Call: Future<Output = Result<Option<Reply>, CallError>>,
 {
     let deadline = labrt::now() + TIMEOUT;
     while labrt::now() < deadline {
@@ -60,36 +60,44 @@ pub fn deposit(groups: &[impl Requester<Bank>], deposit: Deposit) -> Result<u64,
 
 /// Moves a shard to the group `to`, and creates it if it is new. After a crash, call this again.
 pub fn move_shard(groups: &[impl Requester<Bank>], shard: u64, to: usize) -> Result<(), CallError> {
-    let unknown = |what| CallError::Rejected(format!("there is no {what}"));
-    let group = |number: usize| groups.get(number).ok_or(unknown(format!("group {number}")));
-    group(to)?; // a shard that was frozen for an unknown group could never leave
+    find_group(groups, to)?; // a shard that was frozen for an unknown group could never leave
     if shard >= SHARDS {
-        return Err(unknown(format!("shard {shard}")));
+        return Err(CallError::Rejected(format!("there is no shard {shard}")));
     }
 
     // Every shard begins in group 0, which ignores this request from the second time on.
-    group(0)?.request(Install { shard, epoch: 1, balances: Default::default() })?;
+    find_group(groups, 0)?.request(Install { shard, epoch: 1, balances: Default::default() })?;
 
-    // Complete whichever move is found, until the shard is where it should be.
     let deadline = labrt::now() + TIMEOUT;
     while labrt::now() < deadline {
-        let mut has_arrived = false;
-        for (from, source) in groups.iter().enumerate() {
-            let leave_for = if from == to { None } else { Some(to) };
-            match source.request(Freeze { shard, to: leave_for })? {
-                Found::Absent => {}
-                Found::Staying => has_arrived = true,
-                Found::Leaving(destination, install) => {
-                    let epoch = install.epoch;
-                    group(destination)?.request(install)?;
-                    source.request(Discard { shard, epoch })?;
-                }
-            }
-        }
+        let has_arrived = advance_move(groups, shard, to)?;
         if has_arrived {
             return Ok(());
         }
         labrt::sleep(PAUSE);
     }
     Err(CallError::TimedOut)
+}
+
+/// Asks every group but `to` to give up the shard, and completes whichever move it finds, even one
+/// that another mover has begun. Returns whether the group `to` was found serving the shard.
+fn advance_move(groups: &[impl Requester<Bank>], shard: u64, to: usize) -> Result<bool, CallError> {
+    let mut has_arrived = false;
+    for (from, source) in groups.iter().enumerate() {
+        let leave_for = if from == to { None } else { Some(to) };
+        match source.request(Freeze { shard, to: leave_for })? {
+            Found::Absent => {}
+            Found::Staying => has_arrived = true,
+            Found::Leaving(destination, install) => {
+                let epoch = install.epoch;
+                find_group(groups, destination)?.request(install)?;
+                source.request(Discard { shard, epoch })?;
+            }
+        }
+    }
+    Ok(has_arrived)
+}
+
+fn find_group<Group>(groups: &[Group], number: usize) -> Result<&Group, CallError> {
+    groups.get(number).ok_or_else(|| CallError::Rejected(format!("there is no group {number}")))
 }

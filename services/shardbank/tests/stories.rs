@@ -1,9 +1,10 @@
-//! Tests the tester: the stories that it tells about the example services. A service of your own
-//! needs nothing like this.
+//! Tests the failure reports that the test framework writes for the example services. A service of
+//! your own needs nothing like this.
 //!
 //! A *story* is the part of a failure report that lists the steps that led to the failure.
 //! `audit_stories(seeds, moments, test)` interrupts correct runs at random moments, and checks the
-//! stories that a failure there would get.
+//! stories that a failure there would get. Since the services are correct, no story may accuse
+//! them of a mistake.
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -40,7 +41,10 @@ impl Model for AcceptAllBut {
     }
 }
 
-fn schedule() -> Schedule {
+// ---- stories of correct runs -------------------------------------------------------------------
+
+/// Draws the faults and the number of clients of a run.
+fn draw_schedule() -> Schedule {
     let mut limits = Limits::default().client_duplicates(true);
     limits.servers = vec![3]; // small groups and few clients keep the runs short
     limits.crowds = false;
@@ -51,7 +55,7 @@ fn schedule() -> Schedule {
 fn run_clients<S: Replica<Machine: Service>>(
     schedule: &Schedule,
     harness: &Harness<S>,
-    request: fn() -> <S::Machine as rsm::StateMachine>::Request,
+    draw_request: fn() -> <S::Machine as rsm::StateMachine>::Request,
 ) where
     <S::Machine as rsm::StateMachine>::Request: Debug,
 {
@@ -61,27 +65,29 @@ fn run_clients<S: Replica<Machine: Service>>(
         let client_id = history.new_client();
         let clerks = harness.flaky_clerks();
         move || {
-            let request = request();
+            let request = draw_request();
             let text = format!("{request:?}");
-            let _ =
-                history.record(client_id, text, |_| clerks[0].call(request).map(|_| "done".into()));
+            let call = |_| clerks[0].call(request).map(|_| "done".into());
+            let _ = history.record(client_id, text, call);
         }
     });
 }
 
-fn tally() {
+/// A correct run of the counter service under faults.
+fn run_tally() {
     use tally::machine::{Request, Tally};
     lab_test!(|| {
-        let schedule = schedule();
+        let schedule = draw_schedule();
         let add = || Request::Add { name: "apples".to_owned(), amount: random_range(1..9) };
         run_clients(&schedule, &Harness::plain(&schedule, |_| Tally::default()), add);
     });
 }
 
-fn jobs() {
+/// A correct run of the job queue under faults.
+fn run_jobs() {
     use jobs::machine::{Jobs, Request};
     lab_test!(|| {
-        let schedule = schedule();
+        let schedule = draw_schedule();
         let request = || match random_range(0..2) {
             0 => Request::Put { body: "a job".to_owned() },
             _ => Request::Take { hide_ms: 500 },
@@ -90,9 +96,10 @@ fn jobs() {
     });
 }
 
-fn shardbank() {
+/// A correct run of the bank under faults, while its shards move between two groups.
+fn run_shardbank() {
     lab_test!(|| {
-        let schedule = schedule();
+        let schedule = draw_schedule();
         let harness = Harness::with_queries(Setup::from(&schedule).groups(2), |_| Bank::default());
         for shard in 0..SHARDS {
             move_shard(&harness.clerks(), shard, 0).unwrap();
@@ -118,19 +125,25 @@ fn shardbank() {
 
 #[test]
 fn a_correct_service_is_never_accused() {
-    runner::audit_stories(1, 2, shardbank);
+    let seeds = 1;
+    let moments_per_run = 2;
+    runner::audit_stories(seeds, moments_per_run, run_shardbank);
 }
 
 #[test]
 #[ignore = "endurance"]
 fn many_runs_of_the_example_services_are_never_accused() {
-    for test in [tally, jobs, shardbank] {
-        runner::audit_stories(10, 8, test);
+    let seeds = 10;
+    let moments_per_run = 8;
+    for test in [run_tally, run_jobs, run_shardbank] {
+        runner::audit_stories(seeds, moments_per_run, test);
     }
 }
 
-/// All that a failing test prints.
-fn report(name: &str, body: impl Fn() + Send + Sync + 'static) -> String {
+// ---- the story of a failure --------------------------------------------------------------------
+
+/// Runs `body` as a test that fails, and returns all that it prints.
+fn failure_report(name: &str, body: impl Fn() + Send + Sync + 'static) -> String {
     let test = runner::TestId::new(name, "shardbank");
     runner::judge(&test, &TestOptions::default(), &runner::Settings::default(), body).text
 }
@@ -141,30 +154,37 @@ fn story_steps(report: &str) -> Vec<&str> {
     story.lines().filter_map(|line| line.split_once(" s  ")).map(|(_time, step)| step).collect()
 }
 
-/// The body of the test pauses within a recorded call, while callbacks run the elections. The
-/// deposit is then sent on by the group that had the account, as a correct service does.
+/// A failing run with one recorded deposit, which pauses before it sends anything. Meanwhile, the
+/// servers elect their leaders and the account moves, so group 0 refuses it and group 1 answers.
+fn deposit_into_moved_account() {
+    let harness = Harness::with_queries(Setup::from(3).groups(2), |_| Bank::default());
+    // The model rejects the correct balance, so that there is a report.
+    let history = History::new(harness.cluster(), AcceptAllBut("7"));
+    let groups = harness.clerks();
+
+    // Shard 0 is created in group 0, and moves to group 1 during the pause.
+    let movers = harness.clerks();
+    let moving = tester::spawn(move || [0, 1].map(|to| move_shard(&movers, 0, to).unwrap()));
+    let _ = history.record(history.new_client(), "deposit".to_owned(), |_| {
+        labrt::sleep(Duration::from_secs(2));
+        deposit(&groups, Deposit { account: 0, amount: 7 }).map(|balance| balance.to_string())
+    });
+    moving.join().unwrap();
+    history.check();
+}
+
 #[test]
 fn a_story_has_the_moves_and_gives_no_call_of_the_test_to_a_server() {
-    let report = report("moved_account", || {
-        let harness = Harness::with_queries(Setup::from(3).groups(2), |_| Bank::default());
-        // The model rejects the correct balance, so that there is a report.
-        let history = History::new(harness.cluster(), AcceptAllBut("7"));
-        let groups = harness.clerks();
-
-        // Shard 0 is created in group 0, and moves to group 1 during the pause.
-        let movers = harness.clerks();
-        let moving = tester::spawn(move || [0, 1].map(|to| move_shard(&movers, 0, to).unwrap()));
-        let _ = history.record(history.new_client(), "deposit".to_owned(), |_| {
-            labrt::sleep(Duration::from_secs(2));
-            deposit(&groups, Deposit { account: 0, amount: 7 }).map(|balance| balance.to_string())
-        });
-        moving.join().unwrap();
-        history.check();
-    });
-
+    let report = failure_report("moved_account", deposit_into_moved_account);
     let steps = story_steps(&report);
+
+    // The story ends with the deposit, and credits the reply to a server of group 1.
     let last = steps.last().unwrap();
     assert!(last.starts_with("clerk 0: \"deposit\"") && last.contains("from G1.S"), "{report}");
+
+    // It shows the move that has brought the account there.
     assert!(steps.iter().any(|step| step.contains("Install")), "{report}");
+
+    // Going on to the next group is correct, so the story has no step for sending the request.
     assert!(!steps.iter().any(|step| step.starts_with("clerk 0 sends")), "{report}");
 }

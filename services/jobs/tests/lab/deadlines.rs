@@ -1,5 +1,8 @@
 //! A hidden job returns at its time, and not before, whatever happens to the servers.
 //!
+//! A job that a worker takes is *hidden* from other workers until a deadline. Unless the worker
+//! acknowledges it by then, it returns to the queue, and the next worker gets a new *receipt*.
+//!
 //! Deadlines are in *log time*, which the leader advances by writing entries. It stands still while
 //! there is no leader, so a job may return late, but never early.
 
@@ -11,7 +14,7 @@ use rsm::queries::Queries as _;
 use rsm::timed::LogTime;
 use tester::{assert_eq, lab_test};
 
-use crate::harness::{Harness, LONG_HIDE_MS, log_length, put_job, start_without_pauses};
+use crate::harness::{GROUP, Harness, LONG_HIDE_MS, log_length, put_job, start_without_pauses};
 
 /// Hides a job for `hide`, runs `meanwhile`, and checks that the job passes to another worker, but
 /// not early. Returns how late that happens.
@@ -39,7 +42,7 @@ fn check_job_returns(harness: &Harness, hide: Duration, meanwhile: impl FnOnce()
 /// The latest log time that any server has reached.
 fn log_time(harness: &Harness) -> LogTime {
     let time_of = |server: &jobs::Server| server.rsm().with_machine(|state| state.now());
-    harness.servers(0).iter().map(time_of).max().unwrap()
+    harness.servers(GROUP).iter().map(time_of).max().unwrap()
 }
 
 /// Starts a server without a harness. Its clock begins at 0, as in a new process.
@@ -126,8 +129,8 @@ fn time_passes_although_no_leader_lasts_a_second() {
             let before = log_time(&harness);
             for _ in 0..8 {
                 labrt::sleep(Duration::from_millis(700));
-                if let Some(leader) = harness.leader(0) {
-                    let _ = harness.servers(0)[leader].rsm().transfer_leadership(None);
+                if let Some(leader) = harness.leader(GROUP) {
+                    let _ = harness.servers(GROUP)[leader].rsm().transfer_leadership(None);
                 }
             }
 
@@ -145,7 +148,7 @@ fn time_passes_although_no_leader_lasts_a_second() {
 fn clocks_that_differ_or_jump_end_no_job_early() {
     lab_test!(|| {
         let harness = start_without_pauses("Test: a deadline with different clocks");
-        let group = harness.cluster().group(0);
+        let group = harness.cluster().group(GROUP);
         for server in 0..3 {
             group.jump_clock(server, Duration::from_secs(1000 * server as u64));
         }
@@ -153,7 +156,7 @@ fn clocks_that_differ_or_jump_end_no_job_early() {
         // The leader's clock jumps far past the deadline. Then a server takes over whose clock may
         // differ by 1000 s or more.
         check_job_returns(&harness, Duration::from_secs(5), || {
-            let leader = harness.leader(0).unwrap();
+            let leader = harness.leader(GROUP).unwrap();
             group.jump_clock(leader, Duration::from_secs(100));
             labrt::sleep(Duration::from_millis(500));
 
@@ -166,12 +169,13 @@ fn clocks_that_differ_or_jump_end_no_job_early() {
     });
 }
 
+/// A server that catches up from a snapshot must get the log time with it.
 #[test]
 fn a_snapshot_has_the_time() {
     lab_test!(|| {
         let harness = start_without_pauses("Test: the time in a snapshot");
         let clerk = harness.clerk();
-        let group = harness.cluster().group(0);
+        let group = harness.cluster().group(GROUP);
 
         // S2 misses 3 s and 3,000 bytes of jobs, which is enough for the others to take a snapshot.
         group.shutdown_server(2);
@@ -179,6 +183,8 @@ fn a_snapshot_has_the_time() {
             labrt::sleep(Duration::from_millis(100));
             clerk.call(Request::Put { body: "x".repeat(100) }).unwrap();
         }
+
+        // It also misses a request that is refused, which must leave all states equal too.
         let body = "x".repeat(MAX_BODY_BYTES + 1);
         assert_eq!(clerk.call(Request::Put { body }), Ok(Reply::NoRoom));
 
@@ -190,7 +196,7 @@ fn a_snapshot_has_the_time() {
         labrt::sleep(Duration::from_secs(1));
 
         let state = |server: &jobs::Server| server.rsm().with_machine(|state| format!("{state:?}"));
-        let states: Vec<String> = harness.servers(0).iter().map(state).collect();
+        let states: Vec<String> = harness.servers(GROUP).iter().map(state).collect();
         assert!(
             states.iter().all(|state| *state == states[0]),
             "the states of the servers differ after S2 has missed 30 jobs and returned\n{states:#?}"

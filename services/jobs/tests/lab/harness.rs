@@ -5,6 +5,9 @@ use jobs::{Clerk, Server};
 
 pub type Harness = service_tester::Harness<Server>;
 
+/// The number of the queue's only group of servers.
+pub const GROUP: u64 = 0;
+
 /// A time for which to hide a job that must not return during the test.
 pub const LONG_HIDE_MS: u64 = 60_000;
 
@@ -30,5 +33,5 @@ pub fn put_job(clerk: &Clerk) {
 /// The length of the longest log, with the entries in its snapshot.
 pub fn log_length(harness: &Harness) -> u64 {
     let last = |server: &Server| server.rsm().raft().inspect(|node| node.last().index.get());
-    harness.servers(0).iter().map(last).max().unwrap_or(0)
+    harness.servers(GROUP).iter().map(last).max().unwrap_or(0)
 }

@@ -1,5 +1,9 @@
 //! Producers and workers use the queue while messages are lost, disks are slow, and servers crash.
 //! `make test-jobs SEEDS=300` runs 300 schedules of faults.
+//!
+//! Taking a job hides it from other workers until it is acknowledged, or until its time is over and
+//! it returns. The test checks that all replies fit a model of a single queue (linearizability),
+//! that every abandoned job returns, and that none returns early. The *nemesis* injects the faults.
 
 mod deadlines;
 mod harness;
@@ -30,19 +34,20 @@ const MAX_JUMP_MS: u64 = 250;
 
 /// A call that has taken a job.
 #[derive(Clone, Copy)]
-struct Take {
+struct TakeRecord {
     job_id: u64,
     called_at: Instant,
     returned_at: Instant,
 }
 
 /// All takes, by the job's id and the receipt, so that those of one job are adjacent and in order.
-type Takes = Arc<Mutex<BTreeMap<(u64, u64), Take>>>;
+type Takes = Arc<Mutex<BTreeMap<(u64, u64), TakeRecord>>>;
 
 /// A client whose calls are recorded.
 struct Client {
     clerk: TestClerk<Jobs>,
-    number: i64,
+    /// Identifies this client in the history.
+    id: i64,
     history: History<JobsModel>,
     takes: Takes,
 }
@@ -51,7 +56,7 @@ impl Client {
     fn new(harness: &Harness, history: &History<JobsModel>, takes: &Takes) -> Client {
         Client {
             clerk: harness.clerk(),
-            number: history.new_client(),
+            id: history.new_client(),
             history: history.clone(),
             takes: Arc::clone(takes),
         }
@@ -60,7 +65,7 @@ impl Client {
     fn call(&self, request: Request) -> Reply {
         let input = Input::Request(request.clone());
         let call = |_| self.clerk.call(request).map(Output::Reply);
-        match self.history.record(self.number, input, call) {
+        match self.history.record(self.id, input, call) {
             Ok(Output::Reply(reply)) => reply,
             other => panic!("a call without a deadline has ended with {other:?}"),
         }
@@ -68,7 +73,7 @@ impl Client {
 
     fn query(&self, query: Query) -> Option<Output> {
         let ask = |_| self.clerk.query(query).map(Output::Answer);
-        self.history.record(self.number, Input::Query(query), ask).ok()
+        self.history.record(self.id, Input::Query(query), ask).ok()
     }
 
     /// One attempt of `jobs::take`, with its wait and its request recorded separately.
@@ -77,23 +82,32 @@ impl Client {
             let ready = self.clerk.wait_until(labrt::now() + timeout, Query::Ready);
             ready.map(|ready| Output::Answer(Some(ready)))
         };
-        self.history.record(self.number, Input::Query(Query::Ready), wait).ok()?;
+        self.history.record(self.id, Input::Query(Query::Ready), wait).ok()?;
 
         let called_at = labrt::now();
         let Reply::Job(job) = self.call(Request::Take { hide_ms: HIDE_MS }) else { return None };
         self.takes.lock().insert(
             (job.id, job.receipt),
-            Take { job_id: job.id, called_at, returned_at: labrt::now() },
+            TakeRecord { job_id: job.id, called_at, returned_at: labrt::now() },
         );
         Some(job)
     }
 
+    /// Acts once as a producer, an observer or a worker. The history keeps the results.
     fn random_operation(&self) {
         match random_range(0..6) {
-            0 | 1 => drop(self.call(Request::Put { body: random_range(0..1000).to_string() })),
-            2 => drop(self.query([Query::Count, Query::Ready, Query::Empty][random_range(0..3)])),
-            // The worker dies before it acknowledges its job.
-            3 => drop(self.take(WAIT_TIMEOUT)),
+            0 | 1 => {
+                let body = random_range(0..1000).to_string();
+                self.call(Request::Put { body });
+            }
+            2 => {
+                let queries = [Query::Count, Query::Ready, Query::Empty];
+                self.query(queries[random_range(0..queries.len())]);
+            }
+            3 => {
+                // The worker dies before it acknowledges its job.
+                self.take(WAIT_TIMEOUT);
+            }
             _ => self.work(WAIT_TIMEOUT),
         }
     }

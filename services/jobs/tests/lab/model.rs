@@ -1,17 +1,23 @@
 //! The replies and answers of a correct queue. The model knows no time: any job that was taken may
 //! be ready again. `main.rs` checks when that happens.
+//!
+//! The linearizability checker, porcupine, searches for an order of the recorded calls in which
+//! this model allows every reply. A *receipt* is the number that a worker gets with a job, and with
+//! which it acknowledges that job.
 
 use std::collections::BTreeMap;
 
 use jobs::machine::{Job, Query, Reply, Request};
 use porcupine::{Model, Step};
 
+/// What a client has sent. A request may change the queue, whereas a query only reads it.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Input {
     Request(Request),
     Query(Query),
 }
 
+/// What the client got back: the reply to a request, or the answer to a query.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Output {
     Reply(Reply),
@@ -48,34 +54,46 @@ impl Queue {
 
     /// The state after the request, or `None` if a correct queue could not give this reply.
     fn after(mut self, request: &Request, reply: &Reply) -> Option<Queue> {
-        let is_legal = match (request, reply) {
-            (Request::Put { body }, Reply::Added(id)) => {
-                self.puts += 1;
-                self.jobs.insert(*id, QueuedJob { body: body.clone(), receipt: None });
-                *id == self.puts
-            }
-            (Request::Take { .. }, Reply::Job(Job { id, receipt, body })) => {
-                self.takes += 1;
-                let is_oldest = self.ready().all(|other| other >= *id);
-                let job = self.jobs.get_mut(id)?;
-                job.receipt = Some(*receipt);
-                is_oldest && job.body == *body && *receipt == self.takes
-            }
-            (Request::Take { .. }, Reply::NoJob) => self.ready().count() == 0,
+        match (request, reply) {
+            (Request::Put { body }, Reply::Added(id)) => self.after_put(*id, body),
+            (Request::Take { .. }, Reply::Job(job)) => self.after_take(job),
+            (Request::Take { .. }, Reply::NoJob) if self.ready().count() == 0 => Some(self),
             (Request::Ack { receipt }, Reply::Done) => {
                 let id = self.id_with_receipt(*receipt)?;
-                self.jobs.remove(&id).is_some()
+                self.jobs.remove(&id);
+                Some(self)
             }
             (Request::Ack { receipt }, Reply::TooLate) => {
                 // Any job may have returned by now, and this reply shows that this one has.
                 if let Some(id) = self.id_with_receipt(*receipt) {
                     self.jobs.get_mut(&id)?.receipt = None;
                 }
-                true
+                Some(self)
             }
-            _ => false,
-        };
-        is_legal.then_some(self)
+            _ => None,
+        }
+    }
+
+    /// A new job must get the next id.
+    fn after_put(mut self, id: u64, body: &str) -> Option<Queue> {
+        if id != self.puts + 1 {
+            return None;
+        }
+        self.puts += 1;
+        self.jobs.insert(id, QueuedJob { body: body.to_owned(), receipt: None });
+        Some(self)
+    }
+
+    /// A worker must get the oldest job that is ready, unchanged and with the next receipt.
+    fn after_take(mut self, taken: &Job) -> Option<Queue> {
+        let skips_older_job = self.ready().any(|id| id < taken.id);
+        let queued = self.jobs.get_mut(&taken.id)?;
+        if skips_older_job || taken.body != queued.body || taken.receipt != self.takes + 1 {
+            return None;
+        }
+        self.takes += 1;
+        queued.receipt = Some(taken.receipt);
+        Some(self)
     }
 
     /// Whether a correct queue could give this answer, if any of the taken jobs may be ready again.

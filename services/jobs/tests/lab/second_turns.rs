@@ -11,12 +11,12 @@ use labrpc::servers::NEVER;
 use labrt::sleep;
 use tester::{assert_eq, lab_test};
 
-use crate::harness::{LONG_HIDE_MS, await_leader, put_job, start_without_pauses};
+use crate::harness::{GROUP, LONG_HIDE_MS, await_leader, put_job, start_without_pauses};
 
 /// A wake-up takes less than this. A claim that is not used lasts 250 ms.
 const WAKE_UP_TIME: Duration = Duration::from_millis(100);
 
-/// Each worker is busy with its job, and does not wait again.
+/// Taking a job must end the worker's claim, even if that worker never waits again.
 #[test]
 fn a_worker_that_has_its_job_holds_up_no_other() {
     lab_test!(|| {
@@ -32,16 +32,20 @@ fn a_worker_that_has_its_job_holds_up_no_other() {
         }
 
         // Each job arrives before the previous worker's claim would expire.
-        for jobs in 1..=workers.len() {
+        for jobs_put in 1..=workers.len() {
             put_job(&producer);
             sleep(WAKE_UP_TIME);
             let busy = workers.iter().filter(|worker| worker.is_finished()).count();
-            assert_eq!(busy, jobs, "a wake-up is late: the workers that have got one of the jobs");
+            assert_eq!(
+                busy, jobs_put,
+                "a wake-up is late: the workers that have got one of the jobs"
+            );
         }
         harness.end();
     });
 }
 
+/// A worker's own unused claim must not keep it from being woken.
 #[test]
 fn a_worker_that_leaves_a_job_and_waits_again_is_woken_again() {
     lab_test!(|| {
@@ -89,7 +93,7 @@ fn a_leader_whose_tick_was_lost_writes_ticks_in_its_next_term() {
     lab_test!(|| {
         let harness = start_without_pauses("Test: a lost tick");
         let clerk = harness.clerk();
-        let group = harness.cluster().group(0);
+        let group = harness.cluster().group(GROUP);
 
         // The long deadline falls into the leader's next term, and the short one causes the tick.
         for hide_ms in [6000, 100] {
@@ -98,22 +102,26 @@ fn a_leader_whose_tick_was_lost_writes_ticks_in_its_next_term() {
         }
 
         // Cut the leader off for long enough that another is elected, and let it catch up.
-        let old = harness.leader(0).unwrap();
-        group.disconnect_all(old);
+        let old_leader = harness.leader(GROUP).unwrap();
+        group.disconnect_all(old_leader);
         sleep(Duration::from_secs(2));
-        group.connect_one(old);
+        group.connect_one(old_leader);
         sleep(Duration::from_secs(1));
 
         // Make it the leader again, and wait until both deadlines have passed.
-        let servers = harness.servers(0);
-        if let Some(next) = harness.leader(0).filter(|next| *next != old) {
-            let id = servers[old].rsm().raft().inspect(|node| node.id());
-            servers[next].rsm().transfer_leadership(Some(id)).unwrap();
+        let servers = harness.servers(GROUP);
+        if let Some(successor) = harness.leader(GROUP).filter(|leader| *leader != old_leader) {
+            let id = servers[old_leader].rsm().raft().inspect(|node| node.id());
+            servers[successor].rsm().transfer_leadership(Some(id)).unwrap();
         }
         sleep(Duration::from_secs(8));
 
         let ready = clerk.query(Query::Ready);
-        assert_eq!(ready, Ok(Some(2)), "a job never returns: S{old} leads again, and time stands");
+        assert_eq!(
+            ready,
+            Ok(Some(2)),
+            "a job never returns: S{old_leader} leads again, and time stands"
+        );
         harness.end();
     });
 }

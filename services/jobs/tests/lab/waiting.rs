@@ -1,4 +1,4 @@
-//! Workers that wait cost no entries, and get their jobs immediately.
+//! Workers that wait cost no log entries, and get their jobs immediately.
 //!
 //! A job wakes only one worker, which gets a *claim* on it. If that worker does not take the job
 //! within 250 ms, the claim expires and the next one is woken.
@@ -44,15 +44,19 @@ fn put_timestamped_job(clerk: &jobs::Clerk) {
 
 #[test]
 fn a_job_wakes_one_of_twenty_workers_at_once() {
+    const JOBS: u32 = 60;
+    /// A job needs three entries: its put, its take and its acknowledgement. The rest is a margin.
+    const MAX_ENTRIES: u64 = 3 * JOBS as u64 + 20;
+
     lab_test!(|| {
         let harness = start_without_pauses("Test: twenty workers wait");
         let producer = harness.clerk();
         await_leader(&producer);
 
-        // 60 jobs arrive within about 22 s, so far apart that each finds all workers waiting.
+        // The jobs arrive within about 22 s, so far apart that each finds all workers waiting.
         let end = labrt::now() + Duration::from_secs(25);
         let delays = start_workers(&harness, 20, end);
-        for _ in 0..60 {
+        for _ in 0..JOBS {
             labrt::sleep(Duration::from_millis(370));
             put_timestamped_job(&producer);
         }
@@ -60,12 +64,18 @@ fn a_job_wakes_one_of_twenty_workers_at_once() {
 
         let delays = delays.lock().clone();
         let entries = log_length(&harness);
-        assert_eq!(delays.len(), 60, "a wake-up is lost: the number of jobs that are done");
-        let mean = delays.iter().sum::<Duration>() / 60;
+        assert_eq!(
+            delays.len(),
+            JOBS as usize,
+            "a wake-up is lost: the number of jobs that are done"
+        );
+        let mean = delays.iter().sum::<Duration>() / JOBS;
         println!("{entries} entries; a job waits {mean:?} on average");
         assert!(mean < Duration::from_millis(10), "a wake-up is lost or late: jobs wait {mean:?}");
-        // A job needs three entries: its put, its take and its acknowledgement.
-        assert!(entries < 200, "{entries} entries for 60 jobs: a job wakes several workers");
+        assert!(
+            entries < MAX_ENTRIES,
+            "{entries} entries for {JOBS} jobs: a job wakes several workers"
+        );
         harness.end();
     });
 }
@@ -114,11 +124,7 @@ fn a_worker_that_dies_when_it_is_woken_passes_the_job_on() {
         assert!(
             dying.is_finished() && !second.is_finished(),
             "100 ms after one job has arrived, the wake-up has reached {}",
-            match (dying.is_finished(), second.is_finished()) {
-                (true, _) => "both waiters",
-                (false, true) => "the second waiter instead of the one that came first",
-                (false, false) => "no waiter",
-            }
+            describe_wrong_wake_up(dying.is_finished(), second.is_finished())
         );
 
         // Let the first worker's claim expire.
@@ -126,6 +132,15 @@ fn a_worker_that_dies_when_it_is_woken_passes_the_job_on() {
         assert!(second.is_finished(), "a wake-up is lost with the worker that got it");
         harness.end();
     });
+}
+
+/// Says who was woken, given that it was not the first waiter alone.
+fn describe_wrong_wake_up(is_first_woken: bool, is_second_woken: bool) -> &'static str {
+    match (is_first_woken, is_second_woken) {
+        (true, _) => "both waiters",
+        (false, true) => "the second waiter instead of the one that came first",
+        (false, false) => "no waiter",
+    }
 }
 
 /// Adds a job, and waits until the workers have emptied the queue.

@@ -1,4 +1,7 @@
 //! The queue as three processes, used through the command `call`.
+//!
+//! That command takes a request or a query in JSON, and prints the reply in JSON. `Put` adds a job,
+//! `Take` hides it for a time and returns it with a *receipt*, and `Ack` removes it by its receipt.
 
 mod guide;
 mod tokio_client;
@@ -53,8 +56,17 @@ fn begin_call(servers: &Servers, words: &[&str]) -> Child {
     call.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
+/// Runs `jobs call`, which must succeed, and returns the reply.
 fn call(servers: &Servers, words: &[&str]) -> Value {
     reply(begin_call(servers, &[words, &["--seconds", "60"]].concat()))
+}
+
+fn put(servers: &Servers, body: &str) -> Value {
+    call(servers, &[&json!({"Put": {"body": body}}).to_string()])
+}
+
+fn ack(servers: &Servers, receipt: u64) -> Value {
+    call(servers, &[&json!({"Ack": {"receipt": receipt}}).to_string()])
 }
 
 /// The exit code of a call that gives up after a second.
@@ -74,7 +86,7 @@ fn reply(call: Child) -> Value {
 fn receipts_keep_growing_after_a_restore() {
     let servers = Servers::start("jobs", TIMEOUT, serve_all);
     let next_receipt = || {
-        call(&servers, &[r#"{"Put":{"body":"bake"}}"#]);
+        put(&servers, "bake");
         call(&servers, &[TAKE])["Job"]["receipt"].as_u64().unwrap()
     };
 
@@ -99,28 +111,36 @@ fn receipts_keep_growing_after_a_restore() {
     assert_eq!(next_receipt(), (1 << 40) + 2);
 }
 
-/// The job's body is in the reply to `Take`, and so in a session whose process has exited.
+/// Servers keep each client's last reply in case it retries, and the reply to `Take` contains the
+/// job's body. Unless the client releases that reply, the body stays in the servers' snapshots.
 #[test]
 fn a_client_releases_its_large_reply_before_it_exits() {
     let servers = Servers::start("jobs", TIMEOUT, serve_all);
-    call(&servers, &[&json!({"Put": {"body": "x".repeat(16_000)}}).to_string()]);
+    put(&servers, &"x".repeat(16_000));
     call(&servers, &[TAKE]);
-    assert_eq!(call(&servers, &[r#"{"Ack":{"receipt":1}}"#]), json!("Done"));
+    assert_eq!(ack(&servers, 1), json!("Done"));
     take_snapshots(&servers);
 
-    // A client that cannot release its reply, because the servers are gone, must soon give up.
-    call(&servers, &[&json!({"Put": {"body": "y".repeat(2_000)}}).to_string()]);
+    // The files are read only once the servers have been killed, so that they no longer change.
+    kill_all_and_check_that_a_client_exits(&servers);
+    let bytes = snapshot_bytes(&servers);
+    assert!(bytes < 16_000, "the snapshot of an empty queue has {bytes} bytes");
+}
+
+/// A client that cannot release its reply, because the servers are gone, must soon give up.
+fn kill_all_and_check_that_a_client_exits(servers: &Servers) {
+    /// Just less than the 2 s that a single ordinary attempt at a server may take.
+    const MAX_EXIT_SECONDS: f64 = 1.9;
+
+    put(servers, &"y".repeat(2_000));
     let client = daemon::Client::<Jobs>::connect_to("Jobs", &servers.members(1..=3), None).unwrap();
     client.call(Request::Take { hide_ms: 600_000 }).unwrap();
-    kill_all(&servers);
+    kill_all(servers);
+
     let begun = labrt::now();
     drop(client);
     let waited = begun.elapsed().as_secs_f64();
-    assert!(waited < 1.9, "without servers, dropping a client takes {waited} s");
-
-    // The snapshot from above has no copy of the first job's body.
-    let bytes = snapshot_bytes(&servers);
-    assert!(bytes < 16_000, "the snapshot of an empty queue has {bytes} bytes");
+    assert!(waited < MAX_EXIT_SECONDS, "without servers, dropping a client takes {waited} s");
 }
 
 #[test]
@@ -135,7 +155,7 @@ fn a_job_wakes_a_waiter_and_returns_after_all_servers_were_killed() {
 
     // A new job wakes a waiter.
     let waiter = begin_call(&servers, &["--wait", r#""Ready""#, "--seconds", "60"]);
-    assert_eq!(call(&servers, &[r#"{"Put":{"body":"bake"}}"#]), json!({"Added": 1}));
+    assert_eq!(put(&servers, "bake"), json!({"Added": 1}));
     assert_eq!(reply(waiter), json!(1));
 
     // Its deadline survives a crash of all servers.
@@ -149,7 +169,7 @@ fn a_job_wakes_a_waiter_and_returns_after_all_servers_were_killed() {
 
     // Only the next worker can now acknowledge it.
     assert_eq!(call(&servers, &[TAKE]), job(2));
-    assert_eq!(call(&servers, &[r#"{"Ack":{"receipt":1}}"#]), json!("TooLate"));
-    assert_eq!(call(&servers, &[r#"{"Ack":{"receipt":2}}"#]), json!("Done"));
+    assert_eq!(ack(&servers, 1), json!("TooLate"));
+    assert_eq!(ack(&servers, 2), json!("Done"));
     assert_eq!(call(&servers, &["--wait", r#""Empty""#]), json!(0));
 }

@@ -14,6 +14,9 @@ use rig::{Process, Servers, succeeds};
 
 use crate::{TIMEOUT, command, kill_all};
 
+/// The number of jobs that one run of the example tries to add, all concurrently.
+const JOBS: usize = 600;
+
 /// The environment variable with the arguments of the example, one per line.
 const ARGUMENTS: &str = "TOKIO_CLIENT_ARGUMENTS";
 
@@ -45,7 +48,7 @@ fn start_example(servers: &Servers, timeout: Duration) -> Process {
 }
 
 /// Waits until the example exits, and returns its last line.
-fn finish(mut example: Process) -> String {
+fn await_summary(mut example: Process) -> String {
     let line = example.line_with("jobs added", 2 * TIMEOUT).expect("the example reports");
     assert_eq!(example.exit_code(Duration::from_secs(10)), Some(0));
     // With one test thread, the test's name precedes the output on the same line.
@@ -59,10 +62,33 @@ fn cancel_calls(client: &Arc<Client<Jobs>>) {
         tokio::time::timeout(Duration::from_millis(200), call).await
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-    let tasks: Vec<_> = (0..600).map(|_| runtime.spawn(call(Arc::clone(client)))).collect();
+    let tasks: Vec<_> = (0..JOBS).map(|_| runtime.spawn(call(Arc::clone(client)))).collect();
     for task in tasks {
         assert!(runtime.block_on(task).unwrap().is_err(), "no server runs");
     }
+}
+
+/// While no server runs, calls with a short timeout must fail and say why.
+fn check_example_gives_up(servers: &Servers) {
+    assert_eq!(await_summary(start_example(servers, Duration::from_secs(1))), "0 jobs added");
+
+    let errors = fs::read_to_string(servers.folder.join("example.log")).unwrap();
+    assert_eq!(errors.matches("no server answered in time").count(), JOBS, "{errors}");
+    assert!(errors.contains("; server 3: "), "the error says why: {errors}");
+}
+
+/// Starts the example while no server runs, and then the servers. Calls with a long timeout must
+/// succeed, and must not need a thread each while they wait.
+fn check_example_outlasts_outage(servers: &Servers) {
+    let example = start_example(servers, TIMEOUT);
+    labrt::sleep(Duration::from_millis(500)); // for its calls to begin
+    if cfg!(target_os = "linux") {
+        let threads = fs::read_dir(format!("/proc/{}/task", example.child.id())).unwrap().count();
+        assert!(threads <= 16, "{JOBS} waiting calls need no threads, but there are {threads}");
+    }
+
+    serve_all(servers);
+    assert_eq!(await_summary(example), "600 jobs added");
 }
 
 #[test]
@@ -71,30 +97,18 @@ fn the_example_gives_up_during_an_outage_or_outlasts_it() {
         succeeds(command("certs").args([&certs(servers), "--cluster", &servers.members(1..=3)]));
         serve_all(servers);
     });
-    assert_eq!(finish(start_example(&servers, TIMEOUT)), "600 jobs added");
+    assert_eq!(await_summary(start_example(&servers, TIMEOUT)), "600 jobs added");
 
-    // During an outage, calls with a short timeout fail and say why.
     kill_all(&servers);
-    assert_eq!(finish(start_example(&servers, Duration::from_secs(1))), "0 jobs added");
-    let errors = fs::read_to_string(servers.folder.join("example.log")).unwrap();
-    assert_eq!(errors.matches("no server answered in time").count(), 600, "{errors}");
-    assert!(errors.contains("; server 3: "), "the error says why: {errors}");
+    check_example_gives_up(&servers);
 
     // Calls that are cancelled now must not be sent when the servers return.
     let client = Arc::new(Client::connect(&servers.members(1..=3), certs(&servers)).unwrap());
     cancel_calls(&client);
 
-    // Calls with a long timeout outlast the outage.
-    let example = start_example(&servers, TIMEOUT);
-    labrt::sleep(Duration::from_millis(500));
-    if cfg!(target_os = "linux") {
-        let threads = fs::read_dir(format!("/proc/{}/task", example.child.id())).unwrap().count();
-        assert!(threads <= 16, "600 waiting calls need no threads, but there are {threads}");
-    }
-    serve_all(&servers);
-    assert_eq!(finish(example), "600 jobs added");
+    check_example_outlasts_outage(&servers);
 
     // Two runs of the example have succeeded.
     let count = client.query_within(TIMEOUT, Query::Count);
-    assert_eq!(count, Ok(Some(1200)), "each acknowledged job is added once, and no other");
+    assert_eq!(count, Ok(Some(2 * JOBS)), "each acknowledged job is added once, and no other");
 }

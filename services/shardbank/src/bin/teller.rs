@@ -23,27 +23,16 @@ const MOVE_STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let (command, rest) = arguments.split_first().ok_or(USAGE)?;
-    let operand_count = if command == "balance" { 1 } else { 2 };
-    let (operands, rest) = rest.split_at_checked(operand_count).ok_or(USAGE)?;
-    let (certs, member_lists) = rest.split_first().ok_or(USAGE)?;
-
-    let operands: Vec<u64> = operands.iter().map(|text| text.parse()).collect::<Result<_, _>>()?;
+    let CommandLine { command, operands, certs, member_lists } = parse(&arguments)?;
     let groups = connect(member_lists, certs)?;
 
     let print = |balance: u64| println!("{balance}");
-    let outcome = match (command.as_str(), operands.as_slice()) {
+    let outcome = match (command, operands.as_slice()) {
         ("deposit", &[account, amount]) => {
             block_on(deposit_async(&groups, Deposit { account, amount })).map(print)
         }
         ("balance", &[account]) => block_on(balance_async(&groups, account)).map(print),
-        ("move", &[shard, to]) => {
-            let requesters: Vec<_> = groups
-                .iter()
-                .map(|group| move |request| group.call_within(MOVE_STEP_TIMEOUT, request))
-                .collect();
-            move_shard(&requesters, shard, to.try_into()?)
-        }
+        ("move", &[shard, to]) => move_with_timeouts(&groups, shard, to.try_into()?),
         _ => return Err(USAGE.into()),
     };
 
@@ -54,6 +43,37 @@ fn main() -> Result<(), Box<dyn Error>> {
         }
     }
     Ok(outcome?)
+}
+
+/// The parts of the command line, in their order.
+struct CommandLine<'a> {
+    command: &'a str,
+    /// The numbers after the command: one for `balance`, and otherwise two.
+    operands: Vec<u64>,
+    /// The directory of the TLS certificates.
+    certs: &'a str,
+    /// For each group, the ids and addresses of its servers.
+    member_lists: &'a [String],
+}
+
+fn parse(arguments: &[String]) -> Result<CommandLine<'_>, Box<dyn Error>> {
+    let (command, rest) = arguments.split_first().ok_or(USAGE)?;
+    let operand_count = if command == "balance" { 1 } else { 2 };
+    let (operands, rest) = rest.split_at_checked(operand_count).ok_or(USAGE)?;
+    let (certs, member_lists) = rest.split_first().ok_or(USAGE)?;
+
+    let operands = operands.iter().map(|text| text.parse()).collect::<Result<_, _>>()?;
+    Ok(CommandLine { command, operands, certs, member_lists })
+}
+
+/// Moves a shard to the group `to`. `move_shard` reaches each group through a function that sends
+/// one request, so that is where the timeout goes.
+fn move_with_timeouts(groups: &[Client<Bank>], shard: u64, to: usize) -> Result<(), CallError> {
+    let mut requesters = Vec::new();
+    for group in groups {
+        requesters.push(move |request| group.call_within(MOVE_STEP_TIMEOUT, request));
+    }
+    move_shard(&requesters, shard, to)
 }
 
 /// Makes a client for each group.

@@ -46,9 +46,7 @@ impl<C: Deref<Target = Clerk<Controller>>, G: Deref<Target = Clerk<Store>>> Clie
     pub fn append(&mut self, key: &str, text: &str) -> Result<(), CallError> {
         let shard = shard_of(key);
         if self.sessions[shard].is_stale() {
-            let now =
-                self.ask_owner(key, |group| group.request_within(TRY_TIMEOUT, Open(key.into())))?;
-            self.sessions[shard].open(now);
+            self.open_session(key)?;
         }
 
         let id = self.sessions[shard].next_request();
@@ -61,6 +59,15 @@ impl<C: Deref<Target = Clerk<Controller>>, G: Deref<Target = Clerk<Store>>> Clie
         if is_done { Ok(()) } else { Err(CallError::Unknown) }
     }
 
+    /// Begins a session with the key's shard, in which the shard remembers this client's appends.
+    /// Sessions expire by the shard's own count of time, so the client has to ask for that first.
+    fn open_session(&mut self, key: &str) -> Result<(), CallError> {
+        let now =
+            self.ask_owner(key, |group| group.request_within(TRY_TIMEOUT, Open(key.into())))?;
+        self.sessions[shard_of(key)].open(now);
+        Ok(())
+    }
+
     /// Asks the owner of the key's shard until it answers. Unlike the bank's client, this one may
     /// go on to another group after a timeout, because that group recognises a duplicate.
     fn ask_owner<T>(
@@ -70,8 +77,10 @@ impl<C: Deref<Target = Clerk<Controller>>, G: Deref<Target = Clerk<Store>>> Clie
     ) -> Result<T, CallError> {
         let deadline = labrt::now() + TIMEOUT;
         while labrt::now() < deadline {
-            match self.place(shard_of(key)).and_then(|place| ask(self.group(place.owner)?)) {
+            let owner = self.place(shard_of(key)).and_then(|place| self.group(place.owner));
+            match owner.and_then(&ask) {
                 Ok(Some(reply)) => return Ok(reply),
+                // The shard is moving, or the controller or the group has not answered.
                 Ok(None) | Err(CallError::TimedOut) => labrt::sleep(PAUSE),
                 Err(error) => return Err(error),
             }

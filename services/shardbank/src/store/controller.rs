@@ -24,6 +24,7 @@ pub struct Place {
     pub next: Option<usize>,
 }
 
+// Defines the enums `Request` and `Reply`, and a state machine that calls each request's `execute`.
 rsm::requests! {
     pub enum Request for Controller => #[derive(Serialize, Deserialize)] Reply {
         Begin(Begin),

@@ -3,6 +3,8 @@
 //! Clients send [`Open`] and [`Append`]. A mover sends [`Freeze`] to the old group, [`Install`] to
 //! the new one, and [`Discard`] to the old one again. These three carry the shard's `number`, and
 //! the `epoch` that the controller has given to the move, so that late copies have no effect.
+//!
+//! A *session* is a shard's record of one client's appends, by which it recognises a retry.
 
 use std::collections::BTreeMap;
 
@@ -48,6 +50,7 @@ impl Store {
     }
 }
 
+// Defines the enums `Request` and `Reply`, and a state machine that calls each request's `execute`.
 rsm::requests! {
     pub enum Request for Store => #[derive(Serialize, Deserialize)] Reply {
         Open(Open),
@@ -89,8 +92,11 @@ impl rsm::typed::Request<Store> for Open {
     }
 }
 
-/// Appends to a key's text once, however many groups get the request. Replies with `false` if the
-/// session has expired, in which case an earlier copy may have been executed.
+/// Appends to a key's text once, however many groups get the request. The reply is:
+///
+/// * `Some(true)` if the text was appended, by this copy of the request or by an earlier one;
+/// * `Some(false)` if the session has expired, so that an earlier copy may have been executed;
+/// * `None` if this group does not serve the key.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Append {
     pub id: RequestId,
@@ -112,8 +118,8 @@ impl rsm::typed::Request<Store> for Append {
     }
 }
 
-/// Stops serving a shard, and replies with it. A late copy may get anything, which does no harm,
-/// because the new group has then had its `Install` already.
+/// Stops serving a shard, and replies with it. A late copy of this request may get an empty or a
+/// newer shard. That does no harm, because the new group ignores a second `Install` of this epoch.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Freeze {
     pub number: usize,

@@ -2,6 +2,10 @@
 //!
 //! The modules `before` and `after` stand for two builds of one program, so their types have the
 //! same names. Each wraps the service's own machine, and `after` adds one request and two fields.
+//!
+//! A server can change its build only when it restarts. While the *nemesis* injects crashes and
+//! other faults, the group therefore runs a changing mix of both. Clients of either build must get
+//! correct replies throughout, and once all servers are upgraded, their states must be equal.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,11 +25,13 @@ use tester::{Cluster, ClusterOptions, History, ServerSetup, hosted, lab_test};
 use crate::model::TallyModel;
 use crate::random_request;
 
+/// The old build.
 mod before {
     use super::*;
 
     #[derive(Clone, Serialize, Deserialize)]
     pub enum Input {
+        /// A request of the service's own machine.
         Own(Request),
     }
 
@@ -48,11 +54,13 @@ mod before {
     }
 }
 
+/// The new build.
 mod after {
     use super::*;
 
     #[derive(Clone, Serialize, Deserialize)]
     pub enum Input {
+        /// A request of the service's own machine.
         Own(Request),
         /// A request that the old build does not know, and that has no effect.
         New,
@@ -137,14 +145,44 @@ enum FinalBuild {
     RolledBack,
 }
 
-/// For each server, the time on the test's clock from which a restart gives it the new build.
-type UpgradeTimes = Arc<Mutex<Vec<Instant>>>;
+/// Decides which build a server gets when it starts. Clones share their state.
+#[derive(Clone)]
+struct Rollout {
+    /// For each server, the time on the test's clock from which a restart gives it the new build.
+    upgrade_times: Arc<Mutex<Vec<Instant>>>,
+}
 
+/// The upgrade times of a server that gets the new build, or the old one, whenever it starts.
 const ALREADY: Instant = Instant::from_nanos(0);
 const NEVER: Instant = Instant::from_nanos(u64::MAX);
 
-/// For each server, a function that says whether it leads, whichever build it runs.
-type LeaderProbes = Arc<Mutex<Vec<Box<dyn Fn() -> bool + Send>>>>;
+impl Rollout {
+    /// At first, all servers get the old build.
+    fn new(servers: usize) -> Rollout {
+        Rollout { upgrade_times: Arc::new(Mutex::new(vec![NEVER; servers])) }
+    }
+
+    /// Makes the new build available to each server at a random time within this duration.
+    fn spread_over(&self, duration_ms: u64) {
+        for time in self.upgrade_times.lock().iter_mut() {
+            *time = labrt::now() + Duration::from_millis(random_range(0..duration_ms));
+        }
+    }
+
+    /// Gives `server` this build from its next start on.
+    fn install(&self, server: usize, build: &FinalBuild) {
+        self.upgrade_times.lock()[server] = match build {
+            FinalBuild::Upgraded => ALREADY,
+            FinalBuild::RolledBack => NEVER,
+        };
+    }
+}
+
+/// Says whether one server leads, whichever build it runs.
+type LeaderProbe = Box<dyn Fn() -> bool + Send>;
+
+/// A probe for each server, with which the nemesis aims its faults at the leader.
+type LeaderProbes = Arc<Mutex<Vec<LeaderProbe>>>;
 
 /// The result of a recorded call.
 type CallResult = Result<Reply, rsm::exactly_once::CallError>;
@@ -155,19 +193,17 @@ const MAX_RAFT_STATE: usize = 2000;
 /// Checks that clients of both builds get correct replies while the servers change their builds.
 fn change_builds(final_build: FinalBuild) {
     let schedule = nemesis::schedule(&Limits::default().client_duplicates(true));
-    let upgrade_times: UpgradeTimes = Arc::new(Mutex::new(vec![NEVER; schedule.servers]));
+    let rollout = Rollout::new(schedule.servers);
     let probes = LeaderProbes::default();
-    let cluster = start_cluster(schedule.servers, Arc::clone(&upgrade_times), Arc::clone(&probes));
+    let cluster = start_cluster(schedule.servers, rollout.clone(), Arc::clone(&probes));
     cluster.begin("Test: upgrade under faults");
     let history = History::new(&cluster, TallyModel);
 
     // The group has data before the upgrade begins.
-    old_client(&cluster, &history)().expect("there are no faults yet");
+    old_build_client(&cluster, &history)().expect("there are no faults yet");
 
     // During the faults, each server gets the new build when it restarts after a random time.
-    for time in upgrade_times.lock().iter_mut() {
-        *time = labrt::now() + Duration::from_millis(random_range(0..schedule.duration_ms));
-    }
+    rollout.spread_over(schedule.duration_ms);
     let find_leader = move || probes.lock().iter().position(|is_leader| is_leader());
     let nemesis = Nemesis::start(&cluster, &schedule, find_leader);
     let clients: Vec<_> = (0..schedule.clients)
@@ -179,14 +215,11 @@ fn change_builds(final_build: FinalBuild) {
     });
 
     // A rolling restart gives all servers the final build, without an outage.
-    let call_old = old_client(&cluster, &history);
-    let call_new = new_client(&cluster, &history);
+    let call_old = old_build_client(&cluster, &history);
+    let call_new = new_build_client(&cluster, &history);
     let group = cluster.group(0);
     for server in 0..schedule.servers {
-        upgrade_times.lock()[server] = match final_build {
-            FinalBuild::Upgraded => ALREADY,
-            FinalBuild::RolledBack => NEVER,
-        };
+        rollout.install(server, &final_build);
         group.shutdown_server(server);
         group.start_server(server);
         group.connect_one(server);
@@ -208,7 +241,10 @@ fn change_builds(final_build: FinalBuild) {
 }
 
 /// A client of the old build. Each call of the function sends and records a random request.
-fn old_client(cluster: &Cluster, history: &History<TallyModel>) -> impl Fn() -> CallResult + use<> {
+fn old_build_client(
+    cluster: &Cluster,
+    history: &History<TallyModel>,
+) -> impl Fn() -> CallResult + use<> {
     let client_id = history.new_client();
     let clerk = TestClerk::<before::Machine>::new(cluster, 0);
     let history = history.clone();
@@ -219,7 +255,10 @@ fn old_client(cluster: &Cluster, history: &History<TallyModel>) -> impl Fn() -> 
 }
 
 /// A client of the new build, which sends only requests that the old one knows too.
-fn new_client(cluster: &Cluster, history: &History<TallyModel>) -> impl Fn() -> CallResult + use<> {
+fn new_build_client(
+    cluster: &Cluster,
+    history: &History<TallyModel>,
+) -> impl Fn() -> CallResult + use<> {
     let client_id = history.new_client();
     let clerk = TestClerk::<after::Machine>::new(cluster, 0);
     let history = history.clone();
@@ -238,8 +277,8 @@ fn spawn_client(
     number: usize,
     final_build: &FinalBuild,
 ) -> labrt::JoinHandle<()> {
-    let call_old = old_client(cluster, history);
-    let call_new = new_client(cluster, history);
+    let call_old = old_build_client(cluster, history);
+    let call_new = new_build_client(cluster, history);
     let early_adopter = TestClerk::<after::Machine>::new(cluster, 0);
     let tries_new_request = *final_build == FinalBuild::Upgraded;
 
@@ -255,14 +294,16 @@ fn spawn_client(
 }
 
 /// A cluster whose servers choose their build each time they start.
-fn start_cluster(servers: usize, upgrade_times: UpgradeTimes, probes: LeaderProbes) -> Cluster {
+fn start_cluster(servers: usize, rollout: Rollout, probes: LeaderProbes) -> Cluster {
     probes.lock().resize_with(servers, || Box::new(|| false));
     let test_node = labrt::Node::current();
 
     Cluster::new(ClusterOptions::new(servers), move |setup| {
         labrt::Node::current().restart_clock(); // as in a new process
+
+        // Each server has a clock of its own, so read that of the test.
         let now = test_node.enter(labrt::now);
-        let mut upgrade_times = upgrade_times.lock();
+        let mut upgrade_times = rollout.upgrade_times.lock();
         if now < upgrade_times[setup.me] {
             return start(setup, before::Machine::default(), &probes);
         }

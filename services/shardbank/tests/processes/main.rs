@@ -1,0 +1,24 @@
+//! The steps of docs/services/shards.md that the simulated test does not cover: the programs as
+//! real processes, the stored types, and the code and manifest that the reader copies.
+
+mod bank;
+mod machine;
+mod store;
+mod tutorial;
+
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use rig::{Servers, succeeds};
+
+/// The longest wait for anything, which allows for a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+fn certs(servers: &Servers) -> PathBuf {
+    servers.folder.join("certs")
+}
+
+fn create_certs(program: &str, servers: &Servers, members: &str) {
+    succeeds(Command::new(program).arg("certs").arg(certs(servers)).args(["--cluster", members]));
+}
