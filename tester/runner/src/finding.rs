@@ -10,6 +10,11 @@
 //! in an earlier part already.
 //!
 //! A *hint* is a guess at the cause. It has a line of its own, which begins with `hint:`.
+//!
+//! The methods of [`Finding`] add details for the *story*, the numbered steps that a report prints,
+//! and for the *page*, an HTML timeline of the run with a lane for each node.
+
+mod notes;
 
 use std::fmt;
 use std::time::Duration;
@@ -17,6 +22,7 @@ use std::time::Duration;
 use view::explain::Topic;
 use view::text::one_line;
 
+pub(crate) use self::notes::Notes;
 use crate::facts::Facts;
 use crate::wording::broken_rule;
 
@@ -27,9 +33,6 @@ pub(crate) const HINT: &str = "hint: ";
 pub(crate) fn contains_hint(report: &str) -> bool {
     report.lines().any(|line| line.starts_with(HINT))
 }
-
-/// A run keeps this many findings, and this many hints. Later ones are dropped.
-const MAX_NOTES: usize = 4;
 
 /// A broken rule, and the observation that shows it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -185,91 +188,4 @@ pub fn run_time() -> Duration {
 /// A time of the run in nanoseconds, as traces have it.
 pub(crate) fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
-}
-
-/// The findings and hints of a run, in the order in which they were recorded.
-#[derive(Clone, Default)]
-pub(crate) struct Notes {
-    findings: Vec<Finding>,
-    hints: Vec<String>,
-    /// The first finding about a safety rule.
-    pub(crate) violation: Option<Finding>,
-    /// The facts of the first check that has failed, if it has given any.
-    failed_check: Option<Facts>,
-}
-
-impl Notes {
-    /// Keeps the first finding of each rule. Returns whether this one is kept.
-    pub(crate) fn add(&mut self, finding: &Finding) -> bool {
-        let is_new = self.findings.iter().all(|known| known.rule != finding.rule);
-        let is_kept = is_new && self.findings.len() < MAX_NOTES;
-        if is_kept {
-            self.findings.push(Finding { seen_at: run_time(), ..finding.clone() });
-        }
-        is_kept
-    }
-
-    pub(crate) fn add_hint(&mut self, hint: String) {
-        if self.hints.len() < MAX_NOTES && !self.hints.contains(&hint) {
-            self.hints.push(hint);
-        }
-    }
-
-    /// The finding that leads the report.
-    pub(crate) fn first_finding(&self) -> Option<&Finding> {
-        self.findings.first()
-    }
-
-    pub(crate) fn add_failed_check(&mut self, facts: Facts) {
-        self.failed_check.get_or_insert(facts);
-    }
-
-    /// The facts of the story: those of the first finding, or else those of the failed check. The
-    /// topics of both are included.
-    pub(crate) fn facts(&self) -> Facts {
-        let check_facts = self.failed_check.clone().unwrap_or_default();
-        let Some(finding) = self.first_finding() else { return check_facts };
-        let mut facts = finding.facts.clone();
-        facts.topics.extend(check_facts.topics);
-        facts
-    }
-
-    /// The lines for a run that has not failed.
-    pub(crate) fn warnings(&self) -> String {
-        self.findings.iter().map(|finding| format!("warning: {finding}\n")).collect()
-    }
-
-    /// Adds the findings and the hints to the lines that describe a failure. All hints come after
-    /// the facts. Any line may quote a user's keys and values, so all are escaped.
-    pub(crate) fn report(&self, failure: impl IntoIterator<Item = String>) -> Vec<String> {
-        let (failure_hints, mut failure_lines): (Vec<String>, Vec<String>) =
-            failure.into_iter().partition(|line| line.starts_with(HINT));
-
-        // List the findings that precede the failure. If one has itself ended the run, the
-        // failure's first line already quotes it.
-        let mut lines: Vec<String> = self
-            .findings
-            .iter()
-            .map(Finding::to_string)
-            .take_while(|finding| failure_lines.first().is_none_or(|line| !line.contains(finding)))
-            .collect();
-        for line in lines.iter_mut().chain(failure_lines.first_mut()).skip(1) {
-            line.insert_str(0, "then: ");
-        }
-        lines.append(&mut failure_lines);
-
-        // The scenario goes directly below the finding to which it belongs.
-        if let Some(scenario) = self.first_finding().and_then(|finding| finding.scenario.as_ref()) {
-            lines.insert(lines.len().min(1), format!("test scenario: {scenario}"));
-        }
-
-        let finding_hint = self.first_finding().and_then(|finding| finding.hint.as_ref());
-        let recorded_hints = finding_hint.into_iter().chain(&self.hints);
-        for hint in recorded_hints.map(|hint| format!("{HINT}{hint}")).chain(failure_hints) {
-            if !lines.contains(&hint) {
-                lines.push(hint);
-            }
-        }
-        lines.iter().map(|line| one_line(line)).collect()
-    }
 }

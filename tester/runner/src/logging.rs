@@ -1,9 +1,14 @@
-//! Log lines on stderr, and events from the macros of the crate `log`.
+//! Connects the macros of the crate `log` to the [events](labrt::events) of a run, and prints
+//! events while the tests run.
 //!
-//! Log lines are rendered from [events](labrt::events). There are two listeners. `LAB_LOG=filter`
-//! prints lines while the tests run, for the whole process. A recorded run has its own
-//! [`Writer`](view::trace::Writer). Lines logged with the macros of the crate `log` become events,
-//! too, so both listeners receive them.
+//! ```text
+//! log::info!(…) ─▶ EventLogger ─┐            ┌─▶ StderrSink, if LAB_LOG=filter is set
+//!                               ├─▶ events ──┤
+//! RPCs, faults, Raft's steps ───┘            └─▶ the files of a run that is being recorded
+//! ```
+//!
+//! The crate `log` has one maximum level for the whole process. A recorded run needs all lines, so
+//! it raises that level while it lasts ([`RaisedLevel`]).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,42 +18,6 @@ use labrt::events::{self, Level, Parts, Record, Sink};
 use log::kv::{self, VisitSource};
 use log::{LevelFilter, Log, Metadata};
 
-/// Prints the events that match its filter.
-struct StderrSink {
-    /// This logger never prints. Only its filter is used.
-    filter: env_logger::Logger,
-}
-
-impl Sink for StderrSink {
-    fn record(&self, record: &Record) {
-        let level = to_log_level(record.event.level());
-        let metadata = Metadata::builder().level(level).target(record.event.target()).build();
-        if !self.filter.enabled(&metadata) {
-            return;
-        }
-
-        // A filter can also select by the text of a line.
-        let text = format_args!("{}", record.event);
-        let line = log::Record::builder().metadata(metadata).args(text).build();
-        if self.filter.matches(&line) {
-            eprintln!("{record}");
-        }
-    }
-}
-
-fn to_log_level(level: Level) -> log::Level {
-    match level {
-        Level::Error => log::Level::Error,
-        Level::Warn => log::Level::Warn,
-        Level::Info => log::Level::Info,
-        Level::Debug => log::Level::Debug,
-        Level::Trace => log::Level::Trace,
-    }
-}
-
-/// Turns lines of the crate `log` into events.
-struct EventLogger;
-
 /// The level of the `LAB_LOG` filter, which selects the lines to print while the tests run.
 static STDERR_LEVEL: OnceLock<LevelFilter> = OnceLock::new();
 
@@ -56,7 +25,7 @@ static STDERR_LEVEL: OnceLock<LevelFilter> = OnceLock::new();
 static RECORDED_RUNS: AtomicUsize = AtomicUsize::new(0);
 
 /// Installs the logger. Only the first call sets `filter`, which selects the lines to print while
-/// the tests run.
+/// the tests run. Returns the most verbose level that is needed when no run is being recorded.
 ///
 /// If a test binary has installed its own logger, that one stays, and lines of the crate `log` are
 /// missing from the files.
@@ -100,6 +69,32 @@ impl Drop for RaisedLevel {
     }
 }
 
+/// Prints the events that match its filter.
+struct StderrSink {
+    /// This logger never prints. Only its filter is used.
+    filter: env_logger::Logger,
+}
+
+impl Sink for StderrSink {
+    fn record(&self, record: &Record) {
+        let level = to_log_level(record.event.level());
+        let metadata = Metadata::builder().level(level).target(record.event.target()).build();
+        if !self.filter.enabled(&metadata) {
+            return;
+        }
+
+        // A filter can also select by the text of a line.
+        let text = format_args!("{}", record.event);
+        let line = log::Record::builder().metadata(metadata).args(text).build();
+        if self.filter.matches(&line) {
+            eprintln!("{record}");
+        }
+    }
+}
+
+/// Turns lines of the crate `log` into events.
+struct EventLogger;
+
 impl Log for EventLogger {
     fn enabled(&self, _metadata: &Metadata<'_>) -> bool {
         events::listening(Parts::LOG)
@@ -110,13 +105,7 @@ impl Log for EventLogger {
             let mut fields = Fields::default();
             let _ = line.key_values().visit(&mut fields); // it never fails
             events::Log {
-                level: match line.level() {
-                    log::Level::Error => Level::Error,
-                    log::Level::Warn => Level::Warn,
-                    log::Level::Info => Level::Info,
-                    log::Level::Debug => Level::Debug,
-                    log::Level::Trace => Level::Trace,
-                },
+                level: to_event_level(line.level()),
                 target: line.target().to_owned().into(),
                 text: line.args().to_string(),
                 fields: fields.0,
@@ -135,5 +124,25 @@ impl<'kvs> VisitSource<'kvs> for Fields {
     fn visit_pair(&mut self, key: kv::Key<'kvs>, value: kv::Value<'kvs>) -> Result<(), kv::Error> {
         self.0.insert(key.to_string(), value.to_string());
         Ok(())
+    }
+}
+
+fn to_log_level(level: Level) -> log::Level {
+    match level {
+        Level::Error => log::Level::Error,
+        Level::Warn => log::Level::Warn,
+        Level::Info => log::Level::Info,
+        Level::Debug => log::Level::Debug,
+        Level::Trace => log::Level::Trace,
+    }
+}
+
+fn to_event_level(level: log::Level) -> Level {
+    match level {
+        log::Level::Error => Level::Error,
+        log::Level::Warn => Level::Warn,
+        log::Level::Info => Level::Info,
+        log::Level::Debug => Level::Debug,
+        log::Level::Trace => Level::Trace,
     }
 }

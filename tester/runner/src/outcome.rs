@@ -2,6 +2,11 @@
 //!
 //! A failed run is a value and not a panic, because the runner goes on to repeat it, compare it
 //! with other runs, and write its report.
+//!
+//! The public fields of an [`Outcome`] are for tests and tools, and the private ones are the raw
+//! material of the report. That includes *findings*, the broken rules that a test notices before
+//! any of its checks fails. A run on OS threads cannot be repeated, so it has no seed, trace hash
+//! or events.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -77,9 +82,10 @@ pub struct Outcome {
     pub skips: BTreeSet<String>,
     /// The back end of the run.
     pub backend: Backend,
-    /// The kind of failure that stopped the run, if any. A body that returns can still have failed;
-    /// in the simulation, the kind is `Breach` if a recorded violation is the only
-    /// reason. On threads, only a hang stops a run.
+    /// The kind of failure that stopped the run, if any. On threads, only a hang stops a run.
+    ///
+    /// `None` does not imply a pass, because a check can fail without stopping the body. If a
+    /// simulated run fails only because it has recorded a violation, the kind is `Breach`.
     pub kind: Option<FailureKind>,
     /// The cause of the failure; `None` if the run passed.
     pub cause: Option<Cause>,
@@ -171,14 +177,16 @@ impl Outcome {
     #[doc(hidden)]
     pub fn broke_safety(&self) -> bool {
         let Verdict::Fail(report) = &self.verdict else { return false };
-        self.run.record.lock().concerns_safety.unwrap_or_else(|| {
-            self.kind == Some(FailureKind::Breach)
-                || self.failed_check.as_ref().unwrap_or(report).contains(SECOND_VOTE)
-        })
+        if let Some(declared_by_check) = self.run.record.lock().concerns_safety {
+            return declared_by_check;
+        }
+
+        let has_voted_twice = self.failed_check.as_ref().unwrap_or(report).contains(SECOND_VOTE);
+        self.kind == Some(FailureKind::Breach) || has_voted_twice
     }
 
-    /// The run as a record. The fields about a second run are left empty.
-    pub(crate) fn record(&self, test: &TestId) -> RunRecord {
+    /// The summary that tools get as JSON. The fields about a second run are left empty.
+    pub(crate) fn to_run_record(&self, test: &TestId) -> RunRecord {
         let reached = self.marks.iter().filter(|(_, count)| **count > 0);
         let hints = self.verdict.report().lines().filter_map(|line| line.strip_prefix(HINT));
         RunRecord {

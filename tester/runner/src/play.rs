@@ -1,5 +1,6 @@
-//! Runs for `lab play` ([`Mode::Play`](crate::Mode::Play)): each line on standard input is the
-//! input of a run, and the answer is one line with the data of its page.
+//! Executes the runs of `lab play` ([`Mode::Play`](crate::Mode::Play)), in which a user injects
+//! faults from a web page. Each line on standard input is the input of one run as JSON, and the
+//! answer is one line with the data from which the page draws that run.
 //!
 //! Each input is run once, in this process, and its events stay in memory. Of the files of a run,
 //! only histories are written: the page marks the operations in them that contradict each other.
@@ -71,6 +72,14 @@ fn run_and_collect_events(case: Case<'_>) -> (Outcome, Vec<Record>) {
 /// Everything that the page shows of a run, as one line.
 fn page_data(test: &TestId, outcome: &Outcome, records: Vec<Record>) -> String {
     let mut page = page_header(test, outcome);
+    add_histories(&mut page, test, outcome);
+
+    let missing_events = 0;
+    view::page::data(&page, records.into_iter(), missing_events, view::page::LIMIT)
+}
+
+/// Writes the histories of the clients' operations, and adds their content to the page.
+fn add_histories(page: &mut view::Run, test: &TestId, outcome: &Outcome) {
     let folder = crate::target::folder_of(test.name(), "play");
     let path_of_history = |name, file| {
         if name != "history" {
@@ -89,9 +98,6 @@ fn page_data(test: &TestId, outcome: &Outcome, records: Vec<Record>) -> String {
         page.focus = page.focus.or(highlight.focus);
         page.report = format!("{}\n\n{}", page.report, highlight.text).trim_end().to_owned();
     }
-
-    let missing_events = 0;
-    view::page::data(&page, records.into_iter(), missing_events, view::page::LIMIT)
 }
 
 /// Writes the data on a line of its own, after the `key` by which `lab play` recognises it.

@@ -1,6 +1,9 @@
-//! Lets a harness add to the story of a failure what it learns from one more repetition of the run.
-//! That run is not traced, so it is affordable even if the trace is not, and runs that pass record
-//! nothing.
+//! Lets a test harness append its own analysis, a *sequel*, to the report of a failure.
+//!
+//! For example, the harness for services lists the calls that have led to a wrong answer. Recording
+//! those in every run would be too slow, so it only calls [`add_sequel`]. If the run fails,
+//! [`run_sequel`] repeats it under the same seed with the [`Sequel`] watching. That repetition is
+//! not traced, so it is affordable even for a run that is too long to trace.
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};

@@ -176,6 +176,7 @@ impl Settings {
     ) -> Result<Settings, SettingsError> {
         let variables = Variables { lookup: &lookup };
         let backend = variables.one_of("LAB_BACKEND", &["sim", "threads"], "sim or threads")?;
+        // The error omits `graded` and `play`, which need the `lab` command on standard input.
         let worker = variables.one_of(
             "LAB_WORKER",
             &["once", "twice", "graded", "play"],
@@ -192,26 +193,9 @@ impl Settings {
             return Err(SettingsError::SeedsOverflow { first, count });
         }
 
-        let mode = match (worker, seeds) {
-            (Some("graded"), _) => Mode::Graded,
-            (Some("play"), _) => Mode::Play,
-            (Some(_), _) if is_replay => {
-                return Err(SettingsError::Exclusive("LAB_REPLAY", "LAB_WORKER"));
-            }
-            (Some(worker), _) => {
-                Mode::Worker { seeds: seeds.unwrap_or(1), twice: worker == "twice" }
-            }
-            (None, Some(_)) if is_replay => {
-                return Err(SettingsError::Exclusive("LAB_REPLAY", "LAB_SEEDS"));
-            }
-            (None, Some(seeds)) => Mode::Sweep { seeds },
-            (None, None) if is_replay => Mode::Replay { expect },
-            (None, None) => Mode::Once,
-        };
-
         Ok(Settings {
             backend: if backend == Some("threads") { Backend::Threads } else { Backend::Sim },
-            mode,
+            mode: select_mode(worker, seeds, is_replay.then_some(Mode::Replay { expect }))?,
             seed,
             input: variables.text("LAB_SCHEDULE")?.map(PathBuf::from),
             shrink: variables.number_at_least("LAB_SHRINK", 0)?.map(Duration::from_secs),
@@ -221,6 +205,11 @@ impl Settings {
             report: variables.text("LAB_REPORT")?,
             repeat: variables.text("LAB_REPEAT")?,
         })
+    }
+
+    /// Whether the `lab` command has started this process, and reads its output.
+    pub(crate) fn is_under_lab(&self) -> bool {
+        self.report.is_some()
     }
 
     /// Checks that all output files can be written, before anything runs.
@@ -237,6 +226,26 @@ impl Settings {
                 .map_err(|error| unwritable("LAB_HISTORY", folder, &error))?;
         }
         Ok(())
+    }
+}
+
+/// Combines the values of `LAB_WORKER` and `LAB_SEEDS` with the mode that `LAB_REPLAY` asks for.
+fn select_mode(
+    worker: Option<&str>,
+    seeds: Option<u64>,
+    replay: Option<Mode>,
+) -> Result<Mode, SettingsError> {
+    let conflict_with = |variable| Err(SettingsError::Exclusive("LAB_REPLAY", variable));
+    match worker {
+        Some("graded") => Ok(Mode::Graded),
+        Some("play") => Ok(Mode::Play),
+        Some(_) if replay.is_some() => conflict_with("LAB_WORKER"),
+        Some(word) => Ok(Mode::Worker { seeds: seeds.unwrap_or(1), twice: word == "twice" }),
+        None => match seeds {
+            Some(_) if replay.is_some() => conflict_with("LAB_SEEDS"),
+            Some(seeds) => Ok(Mode::Sweep { seeds }),
+            None => Ok(replay.unwrap_or(Mode::Once)),
+        },
     }
 }
 

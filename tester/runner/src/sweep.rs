@@ -1,5 +1,9 @@
-//! Runs one test under many seeds in one process, with one run on each core. The `lab` command
-//! spreads sweeps over processes and machines.
+//! Runs one test under many seeds (`LAB_SEEDS=n`), which is called a *sweep*. This file does so
+//! within one process, whereas the `lab` command spreads sweeps over processes and machines.
+//!
+//! One worker thread for each core claims the next seed from the shared [`Progress`], runs it, and
+//! adds its outcome. One bug usually fails many seeds, so the failures are grouped by their
+//! [`Cause`], and only the lowest seed gets a full report.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -140,12 +144,36 @@ fn spawn_worker(
 
 /// The result of a finished sweep: its failures by cause, its totals, and one full report.
 fn summarise(case: Case<'_>, count: u64, wall: Duration, progress: Progress) -> Judgement {
-    let name = case.test.name();
-    let unit = run_noun(case.settings.backend);
     let mut groups = group_by_cause(case, &progress.failures);
 
+    let mut text = list_failures(case, count, &progress, &groups);
+    text += &totals_line(case, wall, &progress);
+
+    if let Some((_, outcome)) = &progress.lowest_failure {
+        let description = report::describe(case, outcome);
+        text += &description.text;
+        // The lowest seed is in the first group, which gets the full report but keeps its seeds.
+        groups[0] = Failed { seeds: std::mem::take(&mut groups[0].seeds), ..description.failed };
+    } else {
+        text += &crate::skip::lines(case.test, &progress.skip_reasons);
+    }
+
+    let passed = progress.failures.is_empty();
+    let mut judgement = Judgement { text, failures: groups, passed, ..progress.judgement };
+    if let Some(error) = &progress.output_error {
+        judgement.fail_with(error);
+    }
+    judgement
+}
+
+/// Lists the first failure of each group and the seeds that fail like it, and says if they have
+/// stopped the sweep before all `count` runs.
+fn list_failures(case: Case<'_>, count: u64, progress: &Progress, groups: &[Failed]) -> String {
+    let name = case.test.name();
+    let unit = run_noun(case.settings.backend);
+
     let mut text = String::new();
-    for group in &groups {
+    for group in groups {
         let seed = group.seeds[0];
         text += &format!("{name} {unit} {seed}: {}\n", progress.failures[&seed].line);
     }
@@ -158,22 +186,7 @@ fn summarise(case: Case<'_>, count: u64, wall: Duration, progress: Progress) -> 
     if failed >= MAX_FAILURES && progress.judgement.runs < count {
         text += &format!("{name}: stopped after {failed} failures\n");
     }
-    text += &totals_line(case, wall, &progress);
-
-    if let Some((_, outcome)) = &progress.lowest_failure {
-        let (full_report, described) = report::describe(case, outcome);
-        text += &full_report;
-        groups[0] = Failed { seeds: std::mem::take(&mut groups[0].seeds), ..described };
-    } else {
-        text += &crate::skip::lines(case.test, &progress.skip_reasons);
-    }
-
-    let mut judgement =
-        Judgement { text, failures: groups, passed: failed == 0, ..progress.judgement };
-    if let Some(error) = &progress.output_error {
-        judgement.fail_with(error);
-    }
-    judgement
+    text
 }
 
 /// One group for each cause, in the order of their lowest seeds.

@@ -7,10 +7,6 @@ use std::path::{Path, PathBuf};
 /// creates itself, so a mounted volume or a directory made with `mkdir` has only the second.
 const MARKER_FILES: [&str; 2] = ["CACHEDIR.TAG", ".rustc_info.json"];
 
-fn is_target_dir(folder: &Path) -> bool {
-    MARKER_FILES.iter().any(|mark| folder.join(mark).is_file())
-}
-
 /// The directory of one run: `target/lab/<test>-<run>`, where `run` is its seed or `threads`.
 #[must_use]
 pub fn folder_of(test: &str, run: &str) -> PathBuf {
@@ -37,9 +33,20 @@ pub fn runs_folder() -> PathBuf {
         .join("lab")
 }
 
+/// The target directory that contains a program. With `cargo build --target`, cargo also marks the
+/// subdirectory for that platform, so the outer one has to be chosen.
+fn target_of(program: &Path) -> Option<PathBuf> {
+    let inner = program.ancestors().find(|folder| is_target_dir(folder))?;
+    inner.ancestors().take_while(|folder| is_target_dir(folder)).last().map(Path::to_path_buf)
+}
+
 fn target_above_current_dir() -> Option<PathBuf> {
     let current_dir = std::env::current_dir().ok()?;
     current_dir.ancestors().map(|folder| folder.join("target")).find(|folder| is_target_dir(folder))
+}
+
+fn is_target_dir(folder: &Path) -> bool {
+    MARKER_FILES.iter().any(|marker| folder.join(marker).is_file())
 }
 
 /// How the command `lab` is started here: `cargo lab` in the workspace that has it, and `lab`
@@ -52,6 +59,7 @@ pub fn lab_program() -> &'static str {
 /// Whether the Makefile with the commands of the labs is here. Handouts have none.
 #[must_use]
 pub fn has_makefile() -> bool {
+    // Any project may have a Makefile, so look for a file that only the full workspace has.
     exists_in_ancestors("grading/staff/Cargo.toml")
 }
 
@@ -70,13 +78,6 @@ pub fn replay_command(input: &Path) -> String {
     } else {
         format!("{} replay --schedule {path}", lab_program())
     }
-}
-
-/// The target directory that contains a program. With `cargo build --target`, cargo also marks the
-/// subdirectory for that platform, so the outer one has to be chosen.
-fn target_of(program: &Path) -> Option<PathBuf> {
-    let inner = program.ancestors().find(|folder| is_target_dir(folder))?;
-    inner.ancestors().take_while(|folder| is_target_dir(folder)).last().map(Path::to_path_buf)
 }
 
 #[cfg(test)]

@@ -4,6 +4,16 @@
 //! A first line states what was observed. A rule is named after the observation, because at the
 //! start of a line "a shard arrives whole" reads like good news. For the same reason, the message
 //! of a panic in the code under test comes after the words that say that it is a panic.
+//!
+//! | failure | first line |
+//! |---|---|
+//! | a check of the test | `the count is 1 at tests/lab.rs:9:5` |
+//! | any other panic | `server-0-1 panics at src/raft.rs:80:9: the log is never empty` |
+//! | a broken invariant | `S1 has lost the key k; this breaks the rule "a shard arrives whole"` |
+//! | anything else | the kind and the simulator's diagnosis, such as `deadlock: task #0 …` |
+//!
+//! A *clue* may follow after a semicolon. It is a further fact from the trace of the run, such as
+//! the servers that a waiting client has asked.
 
 use std::path::Path;
 
@@ -12,10 +22,10 @@ use view::explain::Topic;
 
 use crate::finding::Notes;
 
-/// Words a finding: `S1 has lost the key k; this breaks the rule "a shard arrives whole"`.
-pub(crate) fn broken_rule(observed: &str, rule: &str) -> String {
-    format!("{observed}; this breaks the rule \"{rule}\"")
-}
+/// The most tasks that a report lists for the `lab` command, which may show several reports.
+pub(crate) const FEW_TASKS: usize = 6;
+/// The most tasks that any other report lists.
+pub(crate) const MANY_TASKS: usize = 40;
 
 /// A failure that has stopped a simulated run, and what the runner has concluded about it.
 #[derive(Clone, Copy)]
@@ -27,52 +37,30 @@ pub(crate) struct Stopped<'a> {
     pub(crate) held_lock: Option<&'a str>,
 }
 
-/// Whether a source line belongs to a test or to the test framework, and not to the code under
-/// test. The code under test is in any `src` directory except the framework's.
-pub(crate) fn is_in_test(place: &str) -> bool {
-    let path = Path::new(place);
-    let source = path.ancestors().find(|folder| folder.ends_with("src"));
-    source.is_none_or(|source| source.ends_with("tester/src"))
+/// The statement with which a first line begins, and the supporting fact with which it ends.
+struct Summary<'a> {
+    statement: String,
+    detail: Option<&'a str>,
 }
 
 impl Stopped<'_> {
-    /// The first line of the panic's message, or of the simulator's diagnosis.
-    fn message(&self) -> &str {
-        self.failure.observation.text.lines().next().unwrap_or_default()
+    /// The lines of the report: findings, the failure, its time and task, `tasks`, and hints.
+    pub(crate) fn lines(
+        &self,
+        notes: &Notes,
+        clue: Option<&str>,
+        tasks: Vec<String>,
+    ) -> Vec<String> {
+        let Observation { text, backtrace, .. } = &*self.failure.observation;
+        let time = format!("at {:.6} s in {}", self.failure.at.as_secs_f64(), self.task());
+        let rest = text.lines().skip(1).map(str::to_owned).chain(backtrace.iter().cloned());
+        notes.report([self.first_line(clue), time].into_iter().chain(rest).chain(tasks))
     }
 
-    /// What has happened, without the place of a check. This is the last step of a story.
-    pub(crate) fn observed(&self) -> String {
-        let Failure { kind, node, cause, observation, .. } = self.failure;
-        let text = self.message();
-        match (kind, &observation.place, cause) {
-            (FailureKind::TaskPanic, Some(place), _) if !self.is_check => {
-                let who = node.as_deref().filter(|node| *node != "test").unwrap_or("a task");
-                format!("{who} panics at {place}: {text}")
-            }
-            (FailureKind::TaskPanic, ..) => text.to_owned(),
-            (FailureKind::Breach, _, Some(rule)) => broken_rule(text, rule),
-            _ => format!("{kind}: {text}"),
-        }
-    }
-
-    fn task(&self) -> &str {
-        self.failure.task.as_deref().unwrap_or("no task")
-    }
-
-    /// The first line of the report. `clue` is a further fact from the trace.
+    /// The first line of the report: the main statement, the source line if a check has failed, and
+    /// further facts after semicolons.
     fn first_line(&self, clue: Option<&str>) -> String {
-        let kind = self.failure.kind;
-        let text = self.message();
-        let (mut line, detail) = match (kind, self.held_lock, clue) {
-            // The simulator's text names the lock, which explains more than the calls of a clerk.
-            (FailureKind::TimeLimit, Some(_), _) => (self.observed(), clue),
-            (FailureKind::TimeLimit, None, Some(clue)) => (format!("{kind}: {clue}"), Some(text)),
-            (FailureKind::Runaway, ..) => (format!("{kind} in {}: {text}", self.task()), None),
-            // The observation comes first, because it names the operation that the clue is about.
-            (_, lock, _) => (self.observed(), lock.or(clue)),
-        };
-
+        let Summary { statement: mut line, detail } = self.summary(clue);
         let Observation { place, context, .. } = &*self.failure.observation;
         if self.is_check
             && let Some(place) = place
@@ -85,17 +73,56 @@ impl Stopped<'_> {
         line
     }
 
-    /// The lines of the report: findings, the failure, its time and task, `tasks`, and hints.
-    pub(crate) fn lines(
-        &self,
-        notes: &Notes,
-        clue: Option<&str>,
-        tasks: Vec<String>,
-    ) -> Vec<String> {
-        let Observation { text, backtrace, .. } = &*self.failure.observation;
-        let time = format!("at {:.6} s in {}", self.failure.at.as_secs_f64(), self.task());
-        let rest = text.lines().skip(1).map(str::to_owned).chain(backtrace.iter().cloned());
-        notes.report([self.first_line(clue), time].into_iter().chain(rest).chain(tasks))
+    /// Chooses which of the observation, the held lock and the clue leads the first line.
+    fn summary<'a>(&'a self, clue: Option<&'a str>) -> Summary<'a> {
+        let kind = self.failure.kind;
+        let message = self.message();
+        match kind {
+            // That time has run out says little, so the clue leads. But if a lock is held, the
+            // simulator's message names it, which explains more than the clue does.
+            FailureKind::TimeLimit => match clue {
+                Some(clue) if self.held_lock.is_none() => {
+                    Summary { statement: format!("{kind}: {clue}"), detail: Some(message) }
+                }
+                _ => Summary { statement: self.observed(), detail: clue },
+            },
+            // A task that never yields is the whole explanation.
+            FailureKind::Runaway => {
+                Summary { statement: format!("{kind} in {}: {message}", self.task()), detail: None }
+            }
+            // The observation comes first, because it names the operation that the clue is about.
+            _ => Summary { statement: self.observed(), detail: self.held_lock.or(clue) },
+        }
+    }
+
+    /// What has happened, without the source line of a check or any further facts.
+    pub(crate) fn observed(&self) -> String {
+        match (self.failure.kind, &self.failure.cause) {
+            (FailureKind::TaskPanic, _) => self.describe_panic(),
+            (FailureKind::Breach, Some(rule)) => broken_rule(self.message(), rule),
+            (kind, _) => format!("{kind}: {}", self.message()),
+        }
+    }
+
+    /// The message of a panic. Unless it comes from a check, it also says who panics, and where.
+    fn describe_panic(&self) -> String {
+        match &self.failure.observation.place {
+            Some(place) if !self.is_check => {
+                let node = self.failure.node.as_deref().filter(|node| *node != "test");
+                format!("{} panics at {place}: {}", node.unwrap_or("a task"), self.message())
+            }
+            _ => self.message().to_owned(),
+        }
+    }
+
+    /// The first line of the panic's message, or of the simulator's diagnosis.
+    fn message(&self) -> &str {
+        self.failure.observation.text.lines().next().unwrap_or_default()
+    }
+
+    /// The name of the task in which the run has failed.
+    fn task(&self) -> &str {
+        self.failure.task.as_deref().unwrap_or("no task")
     }
 
     /// The tasks that help to understand this failure: all of them if the run is stuck, and
@@ -114,10 +141,6 @@ impl Stopped<'_> {
     }
 }
 
-/// A report lists at most `FEW_TASKS` tasks for the `lab` command, and `MANY_TASKS` otherwise.
-pub(crate) const FEW_TASKS: usize = 6;
-pub(crate) const MANY_TASKS: usize = 40;
-
 /// A line for each of the first `limit` tasks, and one that counts the others.
 pub(crate) fn task_lines<'a>(
     tasks: impl IntoIterator<Item = &'a TaskReport>,
@@ -130,6 +153,19 @@ pub(crate) fn task_lines<'a>(
         more => lines.push(format!("and {more} more tasks")),
     }
     lines
+}
+
+/// Words a finding: `S1 has lost the key k; this breaks the rule "a shard arrives whole"`.
+pub(crate) fn broken_rule(observed: &str, rule: &str) -> String {
+    format!("{observed}; this breaks the rule \"{rule}\"")
+}
+
+/// Whether a source line belongs to a test or to the test framework, and not to the code under
+/// test. The code under test is in any `src` directory except the framework's.
+pub(crate) fn is_in_test(place: &str) -> bool {
+    let path = Path::new(place);
+    let source = path.ancestors().find(|folder| folder.ends_with("src"));
+    source.is_none_or(|source| source.ends_with("tester/src"))
 }
 
 #[cfg(test)]

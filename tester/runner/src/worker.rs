@@ -1,9 +1,12 @@
-//! Runs for the `lab` command ([`Mode::Worker`](crate::Mode::Worker)). The worker prints a line at
-//! the start of each run, a record at its end, and finally all coverage points that this process
-//! has declared.
+//! Executes a share of the seeds that the `lab` command spreads over several processes
+//! ([`Mode::Worker`]). The results go to standard output as [`Line`]s:
 //!
-//! It writes no reports and no files: a sweep may have a thousand failures, and each can be
-//! replayed.
+//! ```text
+//! RunBegan(1)  RunEnded(record)  RunBegan(2)  RunEnded(record)  …  Marks(all coverage points)
+//! ```
+//!
+//! A worker writes no reports and no files, because there may be a thousand failures, and each can
+//! be replayed from its seed.
 
 use labrt::sim::{Divergence, FailureKind};
 
@@ -58,7 +61,7 @@ pub(crate) fn run_seed(
     };
 
     let outcome = run();
-    let mut record = outcome.record(case.test);
+    let mut record = outcome.to_run_record(case.test);
     // A task that never yields is still running, and a second run would hang as well.
     if twice && outcome.kind != Some(FailureKind::Runaway) {
         let divergence = Divergence::between(seed, &outcome.events, &run().events);
@@ -86,7 +89,8 @@ mod tests {
             let options = &TestOptions::default();
             let settings = &Settings { mode, ..Settings::default() };
             let case = Case { test, options, settings, body: &body, announce: &|_| {} };
-            let (_, record) = run_seed(case, Backend::Sim, 1, false);
+            let twice = false;
+            let (_, record) = run_seed(case, Backend::Sim, options.seed, twice);
             (record.verdict, record.kind)
         };
         assert_eq!(verdict(Mode::Graded), ("pass".to_owned(), None));

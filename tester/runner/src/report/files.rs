@@ -8,10 +8,10 @@
 //! | `run.json` | test, seed, verdict, report, and the point at which the run was stopped |
 //! | `run.html` | the page of the run, which [`view`] makes from the other files |
 //!
-//! The trace is read once. From it and from the [evidence](crate::evidence), [`view`] makes the
-//! story of the failure, which the terminal and the page both show. If the [budget](crate::budget)
-//! does not cover all events, only those that lead up to the *focus*, the time of the mistake, are
-//! written.
+//! The first run records no events, so it is repeated under its seed with tracing. If the
+//! [budget](crate::budget) does not cover all events, only those that lead up to the mistake are
+//! written. The trace then yields the *story* of the failure, a few numbered steps that the
+//! terminal and the page both show.
 
 use std::fs;
 use std::io;
@@ -19,16 +19,13 @@ use std::path::Path;
 
 use view::explain::Explanation;
 use view::trace::{TEXT_FILE, TRACE_FILE};
-use view::{HistoryFile, Timeline};
 
-use super::repetition::{find_divergence, trace};
-use crate::audit::Audit;
-use crate::evidence::evidence;
-use crate::finding::nanos;
+use super::page::{add_artifact, page_header, write_page};
+use super::repetition::{Traced, find_divergence, trace};
 use crate::outcome::Outcome;
-use crate::record::{Highlight, Written};
+use crate::record::Written;
 use crate::run::Case;
-use crate::test_id::TestId;
+use crate::sequel::run_sequel;
 
 /// The result of writing the files of a run.
 #[derive(Default)]
@@ -43,82 +40,111 @@ pub(super) struct Files {
     pub(super) explanation: Explanation,
 }
 
-impl Files {
-    /// Adds the line about one file.
-    fn list(&mut self, name: &str, path: &Path, written: io::Result<()>) {
-        self.lines.push(match written {
-            Ok(()) => format!("{name}: {}", path.display()),
-            Err(error) => format!("{name}: not written: {error}"),
-        });
-    }
-}
-
 /// Writes all files of a run. Errors become lines of the report, so that they never hide the
 /// failure of the test.
 pub(super) fn write_files(case: Case<'_>, outcome: &Outcome) -> Files {
-    let mut files = Files::default();
-    let folder = outcome.folder(case.test);
-    if let Err(error) = prepare_folder(&folder) {
-        files.lines.push(format!("cannot write {}: {error}", folder.display()));
-        return files;
+    let folder = &outcome.folder(case.test);
+    if let Err(error) = prepare_folder(folder) {
+        let line = format!("cannot write {}: {error}", folder.display());
+        return Files { lines: vec![line], ..Files::default() };
     }
 
-    // The artifacts come first, because a contradiction in a history shows which events matter.
-    let artifacts = write_artifacts(outcome, &folder);
-    let focus = artifacts.iter().find_map(|written| written.result.as_ref().ok()?.focus);
-    let trace_focus = if outcome.run.has_finding() { None } else { focus };
-    let traced = trace(case, outcome, &folder, trace_focus);
-    if let Ok(Some(traced)) = &traced
-        && traced.outcome.trace_hash == outcome.trace_hash
-    {
-        files.second_run = Some(traced.outcome.clone());
-    }
+    // The artifacts come first, because the time at which a history contradicts itself shows which
+    // events matter. A broken rule that the test has recorded (a finding) takes precedence.
+    let artifacts = write_artifacts(outcome, folder);
+    let contradiction_at = artifacts.iter().find_map(|written| written.result.as_ref().ok()?.focus);
+    let trace_until = if outcome.run.has_finding() { None } else { contradiction_at };
 
-    let mut page = page_header(case.test, files.second_run.as_ref().unwrap_or(outcome));
-    for Written { name, path, result } in artifacts {
-        if let Ok(highlight) = &result {
-            add_artifact(&mut page, name, &path, highlight);
-        }
-        files.list(name, &path, result.map(drop));
-    }
+    let writer = FolderWriter { case, first_run: outcome, folder, lines: Vec::new() };
+    let mut files = match trace(case, outcome, folder, trace_until) {
+        Ok(Some(traced)) => writer.finish_with_trace(artifacts, traced),
+        Ok(None) => writer.finish_without_trace(artifacts, None),
+        Err(error) => writer.finish_without_trace(artifacts, Some(error)),
+    };
 
-    let mut page_written = Ok(());
-    if let Ok(Some(traced)) = &traced {
-        // A second run explains nothing if it has taken another path, or if its trace ends before
-        // the mistake.
-        let has_mistake =
-            traced.extent.ends_at.is_none_or(|end| page.focus.is_some_and(|focus| focus < end));
-        let run_to_explain = if has_mistake { files.second_run.as_ref() } else { None };
-        match write_page(&folder, &mut page, run_to_explain) {
-            Ok(explanation) => files.explanation = explanation,
-            Err(error) => page_written = Err(error),
-        }
-        // A clue describes the end of the run, so drop it if the trace stops earlier.
-        if traced.extent.after > 0 {
-            files.explanation.clue = None;
-        }
-    }
-    if let Err(error) = page.write(&folder) {
-        files.list(view::RUN_FILE, &folder, Err(error));
-    }
-
-    match traced {
-        Ok(Some(traced)) => {
-            files.list("log", &folder.join(TEXT_FILE), traced.written);
-            files.list("trace", &folder.join(TRACE_FILE), Ok(()));
-            files.list("page", &folder.join(view::PAGE_FILE), page_written);
-            files.divergence = find_divergence(case, outcome, &traced.outcome);
-        }
-        Ok(None) if outcome.is_hung() => {
-            let line = "log: none, because repeating the run would take just as long";
-            files.lines.push(line.to_owned());
-        }
-        Ok(None) => {}
-        Err(error) => files.list("log", &folder.join(TEXT_FILE), Err(error)),
-    }
-
-    files.explanation.lines.extend(crate::sequel::run_sequel(case, outcome, &folder, focus));
+    // The test's harness may have more to tell, such as the calls of a service.
+    files.explanation.lines.extend(run_sequel(case, outcome, folder, contradiction_at));
     files
+}
+
+/// Writes the files that depend on the artifacts and the trace, and lists all files for the report.
+struct FolderWriter<'a> {
+    case: Case<'a>,
+    first_run: &'a Outcome,
+    folder: &'a Path,
+    lines: Vec<String>,
+}
+
+impl FolderWriter<'_> {
+    /// Writes `run.html` and `run.json`, and compares the traced run with the first.
+    fn finish_with_trace(mut self, artifacts: Vec<Written>, traced: Traced) -> Files {
+        let folder = self.folder;
+        let took_same_path = traced.outcome.trace_hash == self.first_run.trace_hash;
+        let second_run = took_same_path.then_some(&traced.outcome);
+
+        let mut page = page_header(self.case.test, second_run.unwrap_or(self.first_run));
+        self.add_artifacts(&mut page, artifacts);
+        let explanation = write_page(folder, &mut page, second_run, &traced.extent);
+        self.write_run_file(&page);
+
+        self.list("log", &folder.join(TEXT_FILE), &traced.written);
+        self.list("trace", &folder.join(TRACE_FILE), &Ok(()));
+        self.list("page", &folder.join(view::PAGE_FILE), &explanation);
+        Files {
+            lines: self.lines,
+            divergence: find_divergence(self.case, self.first_run, &traced.outcome),
+            second_run: second_run.cloned(),
+            explanation: explanation.unwrap_or_default(),
+        }
+    }
+
+    /// Writes only `run.json`, because the run was not repeated or its log could not be created.
+    fn finish_without_trace(
+        mut self,
+        artifacts: Vec<Written>,
+        log_error: Option<io::Error>,
+    ) -> Files {
+        let mut page = page_header(self.case.test, self.first_run);
+        self.add_artifacts(&mut page, artifacts);
+        self.write_run_file(&page);
+
+        if let Some(error) = log_error {
+            self.list_error("log", &error);
+        } else if self.first_run.is_hung() {
+            let line = "log: none, because repeating the run would take just as long";
+            self.lines.push(line.to_owned());
+        }
+        Files { lines: self.lines, ..Files::default() }
+    }
+
+    /// Lists the artifacts, and adds those that were written to the page.
+    fn add_artifacts(&mut self, page: &mut view::Run, artifacts: Vec<Written>) {
+        for Written { name, path, result } in artifacts {
+            if let Ok(highlight) = &result {
+                add_artifact(page, name, &path, highlight);
+            }
+            self.list(name, &path, &result);
+        }
+    }
+
+    /// Writes `run.json`. It is meant for tools, so the report mentions it only after an error.
+    fn write_run_file(&mut self, page: &view::Run) {
+        if let Err(error) = page.write(self.folder) {
+            self.list_error(view::RUN_FILE, &error);
+        }
+    }
+
+    /// Adds the line about one file, given the result of writing it.
+    fn list<T>(&mut self, name: &str, path: &Path, written: &io::Result<T>) {
+        match written {
+            Ok(_) => self.lines.push(format!("{name}: {}", path.display())),
+            Err(error) => self.list_error(name, error),
+        }
+    }
+
+    fn list_error(&mut self, name: &str, error: &io::Error) {
+        self.lines.push(format!("{name}: not written: {error}"));
+    }
 }
 
 /// Creates the folder, or removes the files of an earlier run from it. A schedule is kept.
@@ -141,67 +167,4 @@ fn write_artifacts(outcome: &Outcome, folder: &Path) -> Vec<Written> {
     budget.with_limit(budget.left() / 4, || {
         outcome.run.write_artifacts(has_failed, |_, file| Some(folder.join(file)))
     })
-}
-
-/// What the page says about a run before any file is read: its title, verdict and failure.
-pub(crate) fn page_header(test: &TestId, outcome: &Outcome) -> view::Run {
-    let mut page = view::Run::default();
-    let notes = outcome.notes();
-    if let Some(finding) = notes.first_finding() {
-        page.focus = Some(nanos(finding.seen_at));
-        page.since = finding.caused_at.map(nanos);
-    }
-    page.nodes = notes.facts().nodes;
-
-    page.title = match outcome.seed {
-        Some(seed) => format!("{}, seed {seed}", test.name()),
-        None => test.name().to_owned(),
-    };
-    page.verdict = outcome.verdict.word().to_owned();
-    page.report = outcome.verdict.report().to_owned();
-    page.failure = outcome.failure.as_ref().map(|failure| view::Failure {
-        t: nanos(failure.at),
-        node: failure.node.clone().unwrap_or_default(),
-        what: format!("{}: {}", failure.kind, failure.message),
-    });
-    page
-}
-
-/// Adds an artifact to the page, if it is of a kind that the page can show.
-fn add_artifact(page: &mut view::Run, name: &str, path: &Path, highlight: &Highlight) {
-    let file = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    match name {
-        "history" | "timeline" => {
-            page.histories.push(HistoryFile { file, marked: highlight.marked.clone() });
-            page.focus = page.focus.or(highlight.focus);
-            if !highlight.text.is_empty() {
-                page.report = format!("{}\n\n{}", page.report, highlight.text);
-            }
-        }
-        "annotations" => page.annotation_files.push(file),
-        _ => {}
-    }
-}
-
-/// Reads the trace in `folder`, adds the story of the failure to `page`, and writes it as HTML.
-fn write_page(
-    folder: &Path,
-    page: &mut view::Run,
-    run_to_explain: Option<&Outcome>,
-) -> io::Result<Explanation> {
-    page.read_files(folder)?;
-    let mut timeline = Timeline::open(&folder.join(TRACE_FILE))?;
-    timeline.add_histories(page);
-
-    let explanation = match run_to_explain.and_then(evidence) {
-        Some(evidence) => timeline.explain(page, &evidence),
-        None => Explanation::default(),
-    };
-    if let Some(outcome) = run_to_explain {
-        Audit::maybe_write(folder, page, outcome)?;
-    }
-
-    page.story.clone_from(&explanation.story);
-    fs::write(folder.join(view::PAGE_FILE), timeline.into_page(page))?;
-    Ok(explanation)
 }

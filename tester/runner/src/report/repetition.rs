@@ -18,13 +18,17 @@ use std::sync::Arc;
 use labrt::sim::Divergence;
 use view::trace::{Extent, Writer};
 
-use crate::budget::{MIN_EVENTS, STEPS_PER_EVENT};
+use crate::budget::{MIN_EVENTS, ReportBudget, STEPS_PER_EVENT};
 use crate::outcome::Outcome;
 use crate::run::{Case, RunConfig, run_with};
 use crate::settings::{Backend, Mode};
 
 /// What the user can do if the budget has not been enough for the trace.
-const ADVICE: &str = "LAB_REPLAY=1 writes everything";
+const REPLAY_ADVICE: &str = "LAB_REPLAY=1 writes everything";
+
+/// The conclusion if two runs have differed, but the first difference cannot be shown.
+const NOT_DETERMINISTIC: &str =
+    "The code under test is not deterministic: see docs/testing/simulator-rules.md";
 
 /// The number of runs after which the search for a difference gives up.
 const MAX_COMPARED_RUNS: usize = 4;
@@ -57,38 +61,66 @@ pub(super) fn trace(
     let budget = first.run.report_budget();
     let cost_with_tracing = 2 * first.cost;
     if !is_replay(case) && !budget.try_spend(cost_with_tracing) {
-        budget.ran_out(format!("the run is too long to repeat with tracing ({ADVICE})"));
+        budget.ran_out(format!("the run is too long to repeat with tracing ({REPLAY_ADVICE})"));
         return Ok(None);
     }
 
-    let max_events = affordable_events(first);
-    let run_traced = |config: RunConfig| -> io::Result<_> {
-        let writer = Arc::new(if is_replay(case) {
-            Writer::create(folder)?
-        } else {
-            Writer::with_limit(folder, max_events, focus)?
-        });
-        let config = RunConfig { listener: Some(Arc::clone(&writer) as _), ..config };
-        Ok((run_with(Backend::Sim, seed, case.options, config, case.body), writer))
+    let tracer = Tracer { case, seed, folder, focus, max_events: affordable_events(first) };
+    let polled = tracer.run(RunConfig { polls_nodes: true, ..RunConfig::default() })?;
+    let may_be_disturbed =
+        polled.outcome.has_polled && polled.outcome.trace_hash != first.trace_hash;
+    let Attempt { outcome, writer } = if may_be_disturbed {
+        budget.spend(cost_with_tracing);
+        drop(polled); // closes the files before they are created again
+        tracer.run(RunConfig::default())?
+    } else {
+        polled
     };
 
-    let (mut outcome, mut writer) =
-        run_traced(RunConfig { polls_nodes: true, ..RunConfig::default() })?;
-    if outcome.has_polled && outcome.trace_hash != first.trace_hash {
-        budget.spend(cost_with_tracing);
-        drop(writer); // closes the files before they are created again
-        (outcome, writer) = run_traced(RunConfig::default())?;
-    }
-
     let extent = writer.extent();
+    charge_for_events(&budget, &extent);
+    Ok(Some(Traced { outcome, extent, written: writer.finish() }))
+}
+
+/// The run that [`trace`] repeats, and which of its events go where.
+struct Tracer<'a> {
+    case: Case<'a>,
+    seed: u64,
+    folder: &'a Path,
+    focus: Option<u64>,
+    max_events: usize,
+}
+
+/// A traced run whose files are not finished yet, because it may still be discarded.
+struct Attempt {
+    outcome: Outcome,
+    writer: Arc<Writer>,
+}
+
+impl Tracer<'_> {
+    /// Executes the run once, replacing the files of any earlier attempt.
+    fn run(&self, config: RunConfig) -> io::Result<Attempt> {
+        let writer = Arc::new(if is_replay(self.case) {
+            Writer::create(self.folder)?
+        } else {
+            Writer::with_limit(self.folder, self.max_events, self.focus)?
+        });
+        let config = RunConfig { listener: Some(Arc::clone(&writer) as _), ..config };
+        let outcome = run_with(Backend::Sim, self.seed, self.case.options, config, self.case.body);
+        Ok(Attempt { outcome, writer })
+    }
+}
+
+/// Charges the budget for the events that were kept, and tells the user if any were left out.
+fn charge_for_events(budget: &ReportBudget, extent: &Extent) {
     budget.spend(extent.kept * STEPS_PER_EVENT);
     if extent.before + extent.after > 0 {
         let from = extent.before + 1;
         let to = extent.before + extent.kept;
         let total = to + extent.after;
-        budget.ran_out(format!("the log has only events {from} to {to} of {total} ({ADVICE})"));
+        let omission = format!("the log has only events {from} to {to} of {total}");
+        budget.ran_out(format!("{omission} ({REPLAY_ADVICE})"));
     }
-    Ok(Some(Traced { outcome, extent, written: writer.finish() }))
 }
 
 /// The number of events that the trace may have. If the run has a schedule to shrink, half of the
@@ -127,8 +159,7 @@ fn find_first_difference(case: Case<'_>, original: &Outcome, seed: u64) -> Strin
     for _ in 0..MAX_COMPARED_RUNS {
         if !is_replay(case) && !budget.try_spend(original.cost) {
             budget.ran_out("the first difference was not found (LAB_REPLAY=1 looks for it)");
-            return "The code under test is not deterministic: see docs/testing/simulator-rules.md"
-                .to_owned();
+            return NOT_DETERMINISTIC.to_owned();
         }
 
         let config = RunConfig { keeps_events: true, ..RunConfig::default() };
@@ -143,6 +174,6 @@ fn find_first_difference(case: Case<'_>, original: &Outcome, seed: u64) -> Strin
 
     format!(
         "{MAX_COMPARED_RUNS} further runs were identical, so the difference is intermittent. \
-         The code under test is not deterministic: see docs/testing/simulator-rules.md"
+         {NOT_DETERMINISTIC}"
     )
 }

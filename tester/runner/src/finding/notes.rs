@@ -1,0 +1,117 @@
+//! Collects a run's *findings* (broken rules) and *hints* (guesses at the cause), and merges them
+//! with the failure that has ended the run.
+//!
+//! The earliest sign of a bug is usually the most useful, so a report has this order:
+//!
+//! ```text
+//! S1 has lost the key k; this breaks the rule "…"    the first finding
+//! test scenario: a group restarts during a move      its scenario, if it has one
+//! then: Get(k) returns no value                      further findings, and then the failure
+//! at 3.200000 s in …                                 the other lines of the failure
+//! hint: is the shard part of the snapshot?           all hints
+//! ```
+
+use view::text::one_line;
+
+use super::{Finding, HINT, run_time};
+use crate::facts::Facts;
+
+/// A run keeps this many findings, and this many hints. Later ones are dropped.
+const MAX_NOTES: usize = 4;
+
+/// The findings and hints of a run, in the order in which they were recorded.
+#[derive(Clone, Default)]
+pub(crate) struct Notes {
+    findings: Vec<Finding>,
+    hints: Vec<String>,
+    /// The first finding about a safety rule.
+    pub(crate) violation: Option<Finding>,
+    /// The facts of the first check that has failed, if it has given any.
+    failed_check: Option<Facts>,
+}
+
+impl Notes {
+    /// Keeps the first finding of each rule. Returns whether this one is kept.
+    pub(crate) fn add(&mut self, finding: &Finding) -> bool {
+        let is_new = self.findings.iter().all(|known| known.rule != finding.rule);
+        let is_kept = is_new && self.findings.len() < MAX_NOTES;
+        if is_kept {
+            self.findings.push(Finding { seen_at: run_time(), ..finding.clone() });
+        }
+        is_kept
+    }
+
+    pub(crate) fn add_hint(&mut self, hint: String) {
+        if self.hints.len() < MAX_NOTES && !self.hints.contains(&hint) {
+            self.hints.push(hint);
+        }
+    }
+
+    /// The finding that leads the report.
+    pub(crate) fn first_finding(&self) -> Option<&Finding> {
+        self.findings.first()
+    }
+
+    pub(crate) fn add_failed_check(&mut self, facts: Facts) {
+        self.failed_check.get_or_insert(facts);
+    }
+
+    /// The facts of the story: those of the first finding, or else those of the failed check. The
+    /// topics of both are included.
+    pub(crate) fn facts(&self) -> Facts {
+        let check_facts = self.failed_check.clone().unwrap_or_default();
+        let Some(finding) = self.first_finding() else { return check_facts };
+        let mut facts = finding.facts.clone();
+        facts.topics.extend(check_facts.topics);
+        facts
+    }
+
+    /// The lines for a run that has not failed.
+    pub(crate) fn warnings(&self) -> String {
+        self.findings.iter().map(|finding| format!("warning: {finding}\n")).collect()
+    }
+
+    /// Adds the findings and the hints to the lines that describe a failure. All hints come after
+    /// the facts. Any line may quote a user's keys and values, so all are escaped.
+    pub(crate) fn report(&self, failure: impl IntoIterator<Item = String>) -> Vec<String> {
+        let (failure_hints, failure_lines): (Vec<String>, Vec<String>) =
+            failure.into_iter().partition(|line| line.starts_with(HINT));
+
+        let mut lines = self.findings_then_failure(failure_lines);
+        if let Some(scenario) = self.first_finding().and_then(|finding| finding.scenario.as_ref()) {
+            lines.insert(lines.len().min(1), format!("test scenario: {scenario}"));
+        }
+
+        for hint in self.hint_lines().chain(failure_hints) {
+            if !lines.contains(&hint) {
+                lines.push(hint);
+            }
+        }
+        lines.iter().map(|line| one_line(line)).collect()
+    }
+
+    /// The findings that precede the failure, followed by the lines of the failure.
+    fn findings_then_failure(&self, failure_lines: Vec<String>) -> Vec<String> {
+        let mut failure_lines = failure_lines.into_iter();
+        let headline = failure_lines.next();
+
+        // If a finding has itself ended the run, the failure's first line already quotes it.
+        let is_quoted =
+            |finding: &str| headline.as_ref().is_some_and(|line| line.contains(finding));
+        let findings = self.findings.iter().map(Finding::to_string);
+        let mut lines: Vec<String> = findings.take_while(|finding| !is_quoted(finding)).collect();
+        lines.extend(headline);
+
+        for later_event in lines.iter_mut().skip(1) {
+            later_event.insert_str(0, "then: ");
+        }
+        lines.extend(failure_lines);
+        lines
+    }
+
+    /// The hint of the first finding, and then those that were recorded on their own.
+    fn hint_lines(&self) -> impl Iterator<Item = String> {
+        let finding_hint = self.first_finding().and_then(|finding| finding.hint.as_ref());
+        finding_hint.into_iter().chain(&self.hints).map(|hint| format!("{HINT}{hint}"))
+    }
+}
