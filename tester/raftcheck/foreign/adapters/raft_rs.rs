@@ -1,4 +1,8 @@
-//! The crate `raft` (tikv/raft-rs), with pre-vote and check-quorum. Its ids count from 1.
+//! Lets the tests of lab 3 run on the crate `raft` (tikv/raft-rs), with pre-vote and check-quorum.
+//!
+//! The *driver* (`../driver`) supplies the clock, the network and the disk, and calls this adapter
+//! through the trait [`Library`]. `../test.py` copies the following lines into a Cargo manifest.
+//! They rename the crate to `tikv`, because ours is called `raft` too.
 //!
 //! dependency: slog = "2"
 //! dependency: tikv.package = "raft"
@@ -12,7 +16,22 @@ use tikv::eraftpb::{Entry, Message, MessageType, Snapshot};
 use tikv::storage::MemStorage;
 use tikv::{GetEntriesContext, RawNode, SnapshotStatus, StateRole, Storage};
 
-use crate::raft::library::*;
+use crate::raft::library::{
+    ELECTION_TICKS, HEARTBEAT_TICKS, Library, Outbox, Position, Role, Start, View,
+};
+
+/// The most bytes of entries in one message. By default, the library sends one entry at a time.
+const MAX_MESSAGE_BYTES: u64 = 1 << 20;
+
+/// The library's id of a server. Ids count from 1, because 0 stands for no server.
+fn id_of(server: usize) -> u64 {
+    server as u64 + 1
+}
+
+/// The inverse of [`id_of`].
+fn server_of(id: u64) -> Option<usize> {
+    (id as usize).checked_sub(1)
+}
 
 /// Rebuilds a server of the library from its saved state. The library's store stays in memory,
 /// because the driver saves the state to the simulated disk.
@@ -24,18 +43,18 @@ pub fn start(start: Start) -> Box<dyn Library> {
         data: data.into(),
         ..Entry::default()
     });
-    save(&store, start.base, &entries.collect::<Vec<_>>());
+    update_store(&store, start.base, &entries.collect::<Vec<_>>());
     store.wl().mut_hard_state().term = start.term;
-    store.wl().mut_hard_state().vote = start.vote.map_or(0, |to| to as u64 + 1);
+    store.wl().mut_hard_state().vote = start.vote.map_or(0, id_of);
 
     let config = tikv::Config {
         election_tick: ELECTION_TICKS.start as usize,
         heartbeat_tick: HEARTBEAT_TICKS as usize,
         applied: start.base.index,
-        max_size_per_msg: 1 << 20,
+        max_size_per_msg: MAX_MESSAGE_BYTES,
         pre_vote: true,
         check_quorum: true,
-        ..tikv::Config::new(start.me as u64 + 1)
+        ..tikv::Config::new(id_of(start.me))
     };
     let logger = slog::Logger::root(slog::Discard, slog::o!());
     Box::new(RawNode::new(&config, store, &logger).expect("a valid configuration"))
@@ -43,7 +62,7 @@ pub fn start(start: Start) -> Box<dyn Library> {
 
 /// Installs a snapshot up to `base`, unless its index is 0, and appends entries. The store offers
 /// snapshots at its commit index, so nothing else may set that index.
-fn save(store: &MemStorage, base: Position, entries: &[Entry]) {
+fn update_store(store: &MemStorage, base: Position, entries: &[Entry]) {
     if base.index > 0 {
         let mut snapshot = Snapshot::default();
         let metadata = snapshot.mut_metadata();
@@ -53,6 +72,19 @@ fn save(store: &MemStorage, base: Position, entries: &[Entry]) {
         store.wl().apply_snapshot(snapshot).expect("a newer snapshot");
     }
     store.wl().append(entries).expect("entries without a gap");
+}
+
+/// Hands a message to the driver, and tells it which part of the log the message carries.
+fn send(node: &mut RawNode<MemStorage>, message: Message, out: &mut Outbox) {
+    let to = server_of(message.to).expect("a message has a receiver");
+    if message.get_msg_type() == MessageType::MsgSnapshot {
+        // The library pauses replication to this server until it hears that the transfer is over.
+        node.report_snapshot(message.to, SnapshotStatus::Finish);
+        out.send_snapshot(to, message);
+    } else {
+        let first = message.index + 1; // `index` is the paper's prevLogIndex
+        out.send(to, first..first + message.entries.len() as u64, message);
+    }
 }
 
 impl Library for RawNode<MemStorage> {
@@ -75,9 +107,10 @@ impl Library for RawNode<MemStorage> {
     }
 
     fn compact(&mut self, last: Position, _data: Vec<u8>) {
+        // Installing a snapshot empties the store, so the entries after it are appended again.
         let rest =
             self.raft.raft_log.entries(last.index + 1, None, GetEntriesContext::empty(false));
-        save(self.store(), last, &rest.expect("entries of the log"));
+        update_store(self.store(), last, &rest.expect("entries of the log"));
     }
 
     fn flush(&mut self, out: &mut Outbox) {
@@ -85,7 +118,7 @@ impl Library for RawNode<MemStorage> {
             let mut ready = self.ready();
             let metadata = ready.snapshot().get_metadata(); // index 0 if no snapshot has arrived
             let base = Position { index: metadata.index, term: metadata.term };
-            save(self.store(), base, ready.entries());
+            update_store(self.store(), base, ready.entries());
 
             // The driver sends nothing before it has saved, so all messages can go out together.
             let mut messages = ready.take_messages();
@@ -94,14 +127,7 @@ impl Library for RawNode<MemStorage> {
             self.advance_apply();
 
             for message in messages {
-                let to = message.to as usize - 1;
-                let first = message.index + 1;
-                if message.get_msg_type() == MessageType::MsgSnapshot {
-                    self.report_snapshot(message.to, SnapshotStatus::Finish);
-                    out.send_snapshot(to, message);
-                } else {
-                    out.send(to, first..first + message.entries.len() as u64, message);
-                }
+                send(self, message, out);
             }
         }
     }
@@ -111,7 +137,7 @@ impl Library for RawNode<MemStorage> {
         let index = raft.raft_log.first_index() - 1;
         View {
             term: raft.term,
-            vote: (raft.vote as usize).checked_sub(1),
+            vote: server_of(raft.vote),
             role: match raft.state {
                 StateRole::Leader => Role::Leader,
                 StateRole::Candidate => Role::Candidate,

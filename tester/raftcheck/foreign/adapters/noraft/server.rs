@@ -1,5 +1,11 @@
-//! The adapter for both releases of `noraft`. That library only tracks the indexes and terms of
-//! entries, so the driver keeps the commands and the snapshot, and the adapter keeps the timer.
+//! Lets the tests of lab 3 run on the crate `noraft`. The *driver* (`../../driver`) supplies the
+//! clock, the network and the disk, and calls this adapter through the trait [`Library`].
+//!
+//! `noraft` only tracks the indexes and terms of entries, so the driver keeps the commands and the
+//! snapshot, and the adapter keeps the timer.
+//!
+//! This file is compiled once for each of two releases. Its parent module, such as `noraft_0_7.rs`,
+//! supplies the crate and the function `restart`, in which they differ.
 
 use std::any::Any;
 
@@ -7,8 +13,11 @@ use super::noraft::{
     self, Action, ClusterConfig, Log, LogEntries, LogEntry, LogIndex, LogPosition, Message, Node,
     NodeId, Term,
 };
-use crate::raft::library::*;
+use crate::raft::library::{
+    ELECTION_TICKS, HEARTBEAT_TICKS, Library, Outbox, Position, Role, Start, View,
+};
 
+/// One server of the library, with its timer.
 struct Server {
     node: Node,
     /// The library's only timer: until a leader's next heartbeat, or else until the next election.
@@ -61,10 +70,12 @@ impl Library for Server {
 
     /// The library has no message for a snapshot, so the adapter sends the snapshot's position.
     fn receive(&mut self, message: &dyn Any) {
-        match message.downcast_ref::<Position>() {
-            Some(last) if last.index <= self.view().commit => {}
-            Some(last) => self.compact(*last, Vec::new()),
-            None => _ = self.node.handle_message(message.downcast_ref().expect("a message")),
+        let Some(&snapshot_end) = message.downcast_ref::<Position>() else {
+            _ = self.node.handle_message(message.downcast_ref().expect("a message"));
+            return;
+        };
+        if snapshot_end.index > self.view().commit {
+            self.compact(snapshot_end, Vec::new());
         }
     }
 

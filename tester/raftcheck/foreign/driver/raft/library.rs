@@ -1,6 +1,10 @@
-//! The interface between the driver and a Raft library: an adapter implements [`Library`].
+//! The interface through which the tests of lab 3 run a third-party Raft library.
 //!
-//! Servers count from 0. Indexes are the library's own, from 1, with its no-op entries.
+//! The *driver* supplies the clock, the network and the disk. For each library, an *adapter*
+//! implements [`Library`], and has a function `start` that makes one from a [`Start`].
+//!
+//! Servers count from 0. Indexes are the library's own: they count from 1, and include its no-op
+//! entries.
 
 use std::any::Any;
 use std::fmt::Debug;
@@ -101,22 +105,39 @@ pub struct Position {
 /// The messages of one step. The page of a run shows their `Debug` texts. The driver adds the size
 /// of their data, for the tests that count bytes.
 #[derive(Default)]
-pub struct Outbox(pub(super) Vec<(usize, Load, Arc<dyn Message>)>);
+pub struct Outbox {
+    pub(super) envelopes: Vec<Envelope>,
+}
 
 impl Outbox {
     /// Sends a message that carries the entries with these indexes; `0..0` for none.
     pub fn send(&mut self, to: usize, entries: Range<u64>, message: impl Message) {
-        self.0.push((to, Load::Entries(entries), Arc::new(message)));
+        self.envelopes.push(Envelope {
+            to,
+            payload: Payload::Entries(entries),
+            message: Arc::new(message),
+        });
     }
 
     /// Sends a message that carries the snapshot.
     pub fn send_snapshot(&mut self, to: usize, message: impl Message) {
-        self.0.push((to, Load::Snapshot, Arc::new(message)));
+        self.envelopes.push(Envelope {
+            to,
+            payload: Payload::Snapshot,
+            message: Arc::new(message),
+        });
     }
 }
 
+/// A message, which is opaque to the driver, and what the adapter has said about it.
+pub(super) struct Envelope {
+    pub(super) to: usize,
+    pub(super) payload: Payload,
+    pub(super) message: Arc<dyn Message>,
+}
+
 /// The part of its sender's log that a message carries.
-pub(super) enum Load {
+pub(super) enum Payload {
     Entries(Range<u64>),
     Snapshot,
 }

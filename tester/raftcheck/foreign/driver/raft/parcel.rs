@@ -12,6 +12,9 @@ use serde::{Deserialize, Serialize};
 use super::library::Message;
 use crate::types::Command;
 
+/// The most characters that the log of a run shows of one parcel.
+const MAX_TEXT_CHARS: usize = 300;
+
 /// The only RPC. The messages that the receiver has for the caller travel in the reply, so the
 /// tests count as many RPCs as for a Raft of the labs.
 pub(super) enum Step {}
@@ -36,7 +39,8 @@ pub(super) struct Parcel {
     pub(super) from: usize,
     /// The positions of the messages in [`Messages`].
     numbers: Vec<usize>,
-    /// As many bytes as the messages' data, for the tests that count bytes.
+    /// As many zeros as the messages have bytes of data, for the tests that count bytes. Its type
+    /// makes it take as much space on the network as a real command.
     padding: Command,
 }
 
@@ -62,6 +66,7 @@ impl Messages {
 
     /// The beginning of the messages' `Debug` text, for the log and the page.
     pub(super) fn text(&self, parcel: &Parcel) -> String {
-        format!("{:.300}", format!("{:?}", self.unpack(parcel)))
+        let full_text = format!("{:?}", self.unpack(parcel));
+        full_text.chars().take(MAX_TEXT_CHARS).collect()
     }
 }

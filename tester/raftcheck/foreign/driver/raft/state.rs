@@ -1,111 +1,83 @@
-//! Saves a library's state, checks it, and delivers committed entries to the service.
+//! One server of a third-party Raft [`Library`], and the I/O that the library leaves to its user.
 //!
-//! Most libraries add a no-op entry after an election (§8), and the labs' services expect commands
-//! at all indexes. So the data of each entry, and of each snapshot, begins with its *number*: its
-//! index in a log without no-ops. The service sees only numbers.
+//! A *step* is one input to the library: a tick, a message, a proposal or a snapshot. After each,
+//! the driver calls [`State::finish_step`], which keeps this order so that nothing unsaved becomes
+//! visible:
+//!
+//! ```text
+//! save to disk ─▶ check invariants ─▶ deliver to the service ─▶ return the messages to send
+//! ```
+//!
+//! Entries are counted in two ways. An *index* is a position in the library's log, which may
+//! contain no-op entries. A *number* counts only commands, and is what the service takes for an
+//! index. Each command and snapshot carries its number in its data ([`Numbered`]).
+//!
+//! ```text
+//! index    1       2   3   4       5
+//! entry    no-op   a   b   no-op   c
+//! number           1   2           3
+//! ```
+
+mod checker_view;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use labrt::channel::Sender;
 use labrt::{Persister, WriteError};
-use raftcheck::{Changes, Log, RaftState};
-use serde::{Deserialize, Serialize};
+use raftcheck::{Changes, Log};
 
+use self::checker_view::CheckerView;
 use super::contents::Contents;
-use super::library::{Library, Load, Outbox, Position, Role, Start, View};
+use super::library::{Envelope, Library, Outbox, Payload, Position, View};
+use super::numbering::Numbered;
 use super::parcel::Outgoing;
+use super::storage;
 use crate::apply_msg::ApplyMsg;
 use crate::inside::Inside;
-use crate::options::Error;
 use crate::types::{Command, Index, Term};
-
-/// `bytes` with their number in front.
-pub(super) fn numbered(number: u64, bytes: &[u8]) -> Vec<u8> {
-    [&number.to_le_bytes()[..], bytes].concat()
-}
-
-/// The number and the bytes; `None` for a no-op.
-fn split_number(data: &[u8]) -> Option<(u64, &[u8])> {
-    data.split_first_chunk().map(|(number, bytes)| (u64::from_le_bytes(*number), bytes))
-}
-
-/// The content of the disk, besides the service's snapshot.
-#[derive(Default, Serialize, Deserialize)]
-struct Saved {
-    term: u64,
-    vote: Option<usize>,
-    base: Position,
-    /// The number of the snapshot.
-    number: u64,
-    entries: Vec<(u64, Command)>,
-}
-
-/// Reads the state from which a server starts.
-pub(super) fn read(disk: &Persister, me: usize, servers: usize) -> Result<Start, Error> {
-    let bytes = disk.read_raft_state();
-    let Saved { term, vote, base, number, entries } = if bytes.is_empty() {
-        Saved::default()
-    } else {
-        labgob::decode_with_limit(&bytes, labgob::NO_LIMIT)
-            .map_err(|error| Error::Corrupt(error.to_string()))?
-    };
-    let snapshot = numbered(number, &disk.read_snapshot());
-    let entries = (base.index + 1..).zip(entries);
-    let entries = entries.map(|(index, (term, data))| (Position { index, term }, data.to_vec()));
-    Ok(Start { me, servers, term, vote, base, snapshot, entries: entries.collect() })
-}
-
-/// Term, vote, the end of the snapshot and the end of the log. By Log Matching (§5.3), they change
-/// whenever the persistent state does.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct Summary {
-    term: u64,
-    vote: Option<usize>,
-    base: Position,
-    last: Position,
-}
 
 /// One server of a library, and what the driver has saved and delivered for it.
 pub(super) struct State {
     pub(super) library: Box<dyn Library>,
+    /// The data of commands and snapshots, for a library that does not store it.
     contents: Arc<Contents>,
     /// The data of the entry that this step has proposed.
     proposed: Option<Command>,
-    /// `None` once the server has stopped.
+    /// The channel to the service; `None` once the server has stopped.
     apply: Option<Sender<ApplyMsg>>,
-    check: raftcheck::Server,
-    /// What is on the disk.
-    saved: Summary,
+    checker: raftcheck::Server,
+    on_disk: Fingerprint,
     /// The highest commit index so far. A library's commit index may decrease (Figure 2,
     /// AppendEntries, rule 5), which is harmless.
-    commit: u64,
-    applied: u64,
+    commit_index: u64,
+    last_applied: u64,
     /// The index of each delivered command since the last snapshot, by its number.
-    indexes: BTreeMap<u64, u64>,
+    index_by_number: BTreeMap<u64, u64>,
 }
 
 impl State {
+    /// Wraps a library that was just started from its disk, and shows that state to the checker.
     pub(super) fn new(
         library: Box<dyn Library>,
         contents: Arc<Contents>,
         apply: Sender<ApplyMsg>,
-        check: raftcheck::Server,
+        checker: raftcheck::Server,
     ) -> State {
-        let saved = summary(&*library);
+        let on_disk = Fingerprint::of(&*library);
         let base = library.view().base.index;
         let state = State {
             library,
             contents,
             proposed: None,
             apply: Some(apply),
-            check,
-            saved,
-            commit: base,
-            applied: base,
-            indexes: BTreeMap::new(),
+            checker,
+            on_disk,
+            commit_index: base,
+            last_applied: base,
+            index_by_number: BTreeMap::new(),
         };
-        state.check.observe(&CheckerView { state: &state, view: state.library.view() });
+        state.checker.observe(&CheckerView { state: &state, view: state.library.view() });
         state
     }
 
@@ -118,11 +90,123 @@ impl State {
         self.apply.is_none()
     }
 
+    /// Proposes `command` under this number. Returns whether the library has accepted it.
+    pub(super) fn propose(&mut self, number: u64, command: &[u8]) -> bool {
+        let data = Numbered { number, bytes: command }.encode();
+        let copy = Command::from(&data[..]);
+        let is_accepted = self.library.propose(data);
+        self.proposed = is_accepted.then_some(copy);
+        is_accepted
+    }
+
+    /// Passes the service's snapshot up to `number` to the library, unless it has a newer one.
+    pub(super) fn compact(&mut self, number: u64, snapshot: &[u8]) {
+        let Some(&index) = self.index_by_number.get(&number) else { return };
+        self.index_by_number = self.index_by_number.split_off(&number); // forgets earlier commands
+
+        if index > self.library.view().base.index {
+            let last = position(&*self.library, index);
+            let data = Numbered { number, bytes: snapshot }.encode();
+            self.contents.add_snapshot(index, Command::from(&data[..]));
+            self.library.compact(last, data);
+        }
+    }
+
+    /// Completes a step of the library: saves, checks and delivers. Returns the messages to send.
+    pub(super) fn finish_step(&mut self, disk: &Persister) -> Result<Vec<Outgoing>, WriteError> {
+        let mut outbox = Outbox::default();
+        self.library.flush(&mut outbox);
+        let view = self.library.view();
+
+        // An accepted proposal is now the last entry of the log.
+        if let Some(data) = self.proposed.take() {
+            self.contents.add_command(position(&*self.library, view.last), data);
+        }
+
+        let log = self.save_if_changed(view, disk)?;
+        self.commit_index = self.commit_index.max(view.commit).max(view.base.index);
+        let changes = Changes { log, ..Changes::default() };
+        self.checker.observe_changes(&CheckerView { state: self, view }, changes);
+
+        self.deliver_snapshot(view.base);
+        self.deliver_commands();
+        Ok(outbox.envelopes.into_iter().map(|envelope| self.with_size(envelope, view)).collect())
+    }
+
+    /// Saves the state if it has changed. Returns what the checker may assume about the log.
+    fn save_if_changed(&mut self, view: View, disk: &Persister) -> Result<Log, WriteError> {
+        let current = Fingerprint::of(&*self.library);
+        if current == self.on_disk {
+            return Ok(Log::Same);
+        }
+        storage::save(disk, view, self.snapshot(), self.entries(view))?;
+        self.on_disk = current;
+        Ok(Log::Unknown)
+    }
+
+    /// Delivers the snapshot, which ends at `base`, if the service has not got that far.
+    fn deliver_snapshot(&mut self, base: Position) {
+        if self.last_applied >= base.index {
+            return;
+        }
+        let data = self.snapshot();
+        let snapshot = data
+            .as_deref()
+            .and_then(Numbered::decode)
+            .expect("a snapshot has the data that it got");
+        self.send_to_service(ApplyMsg::Snapshot {
+            index: Index::new(snapshot.number),
+            term: Term::new(base.term),
+            data: Arc::new(snapshot.bytes.to_vec()),
+        });
+        self.last_applied = base.index;
+    }
+
+    /// Delivers the newly committed entries, except for no-ops.
+    fn deliver_commands(&mut self) {
+        while self.last_applied < self.commit_index {
+            self.last_applied += 1;
+            let term = Term::new(self.library.term_at(self.last_applied));
+            let data = self.data_at(self.last_applied);
+            let Some(Numbered { number, bytes }) = Numbered::decode(&data) else { continue };
+
+            self.index_by_number.insert(number, self.last_applied);
+            self.send_to_service(ApplyMsg::Command {
+                index: Index::new(number),
+                term,
+                command: bytes.into(),
+            });
+        }
+    }
+
+    /// Never waits, because the channel has no bound.
+    fn send_to_service(&self, message: ApplyMsg) {
+        if let Some(apply) = &self.apply {
+            let _ = apply.send(message); // the service may have stopped
+        }
+    }
+
+    /// Adds to a message the size of the data that it carries, for the tests that count bytes.
+    fn with_size(&self, envelope: Envelope, view: View) -> Outgoing {
+        let bytes = match envelope.payload {
+            Payload::Entries(indexes) => {
+                let in_log = indexes.start.max(view.base.index + 1)..indexes.end.min(view.last + 1);
+                in_log.map(|index| self.data_at(index).len()).sum()
+            }
+            Payload::Snapshot => self.snapshot().map_or(0, |data| data.len()),
+        };
+        Outgoing { to: envelope.to, bytes, message: envelope.message }
+    }
+}
+
+/// Reading the log.
+impl State {
     /// The number of the last command in the log or the snapshot.
     pub(super) fn last_number(&self) -> u64 {
         let View { base, last, .. } = self.library.view();
         let entries = (base.index + 1..=last).rev().map(|index| self.data_at(index));
-        entries.chain(self.snapshot()).find_map(|data| Some(split_number(&data)?.0)).unwrap_or(0)
+        let mut newest_first = entries.chain(self.snapshot());
+        newest_first.find_map(|data| Some(Numbered::decode(&data)?.number)).unwrap_or(0)
     }
 
     /// The data of an entry, from the library if it keeps data, and otherwise as it was proposed.
@@ -140,112 +224,19 @@ impl State {
         Some(self.library.snapshot().map_or_else(|| self.contents.snapshot(index), Command::from))
     }
 
-    /// Returns whether the library has accepted the entry.
-    pub(super) fn propose(&mut self, data: Vec<u8>) -> bool {
-        let copy = Command::from(&data[..]);
-        self.proposed = self.library.propose(data).then_some(copy);
-        self.proposed.is_some()
-    }
-
-    /// Passes the service's snapshot up to `number` to the library, unless it has a newer one.
-    pub(super) fn compact(&mut self, number: u64, data: &[u8]) {
-        let Some(&index) = self.indexes.get(&number) else { return };
-        self.indexes = self.indexes.split_off(&number);
-        if index > self.library.view().base.index {
-            let last = position(&*self.library, index);
-            let data = numbered(number, data);
-            self.contents.add_snapshot(index, Command::from(&data[..]));
-            self.library.compact(last, data);
-        }
-    }
-
-    /// Completes a step of the library: saves, checks and delivers. Returns the messages to send.
-    pub(super) fn finish_step(&mut self, disk: &Persister) -> Result<Vec<Outgoing>, WriteError> {
-        let mut out = Outbox::default();
-        self.library.flush(&mut out);
-        let view = self.library.view();
-        let current = summary(&*self.library);
-        if let Some(data) = self.proposed.take() {
-            self.contents.add_command(position(&*self.library, view.last), data);
-        }
-
-        let has_changed = current != self.saved;
-        if has_changed {
-            self.save(view, disk)?;
-            self.saved = current;
-        }
-
-        self.commit = self.commit.max(view.commit).max(view.base.index);
-        let log = if has_changed { Log::Unknown } else { Log::Same };
-        let changes = Changes { log, ..Changes::default() };
-        self.check.observe_changes(&CheckerView { state: self, view }, changes);
-
-        self.deliver(view);
-        let outgoing =
-            |(to, load, message)| Outgoing { to, bytes: self.bytes(load, view), message };
-        Ok(out.0.into_iter().map(outgoing).collect())
-    }
-
-    /// The size of the entries or the snapshot that a message carries.
-    fn bytes(&self, load: Load, view: View) -> usize {
-        match load {
-            Load::Entries(indexes) => {
-                let in_log = indexes.start.max(view.base.index + 1)..indexes.end.min(view.last + 1);
-                in_log.map(|index| self.data_at(index).len()).sum()
-            }
-            Load::Snapshot => self.snapshot().map_or(0, |data| data.len()),
-        }
-    }
-
     /// The term and the data of each entry after the snapshot.
     fn entries(&self, view: View) -> Vec<(u64, Command)> {
         let indexes = view.base.index + 1..=view.last;
         indexes.map(|index| (self.library.term_at(index), self.data_at(index))).collect()
     }
 
-    fn save(&self, view: View, disk: &Persister) -> Result<(), WriteError> {
-        let View { term, vote, base, .. } = view;
-        let data = self.snapshot();
-        let snapshot = data.as_deref().and_then(split_number);
-        let number = snapshot.map_or(0, |(number, _)| number);
-        let saved = Saved { term, vote, base, number, entries: self.entries(view) };
-        let bytes = labgob::encode_with_limit(&saved, labgob::NO_LIMIT).expect("plain values");
-        disk.save(bytes, snapshot.map(|(_, bytes)| bytes.to_vec()))
-    }
-
-    /// Sends to the service what is committed. The channel has no bound, so this does not wait.
-    fn deliver(&mut self, view: View) {
-        let Some(apply) = self.apply.clone() else { return };
-        if self.applied < view.base.index {
-            let data = self.snapshot();
-            let (number, bytes) = data
-                .as_deref()
-                .and_then(split_number)
-                .expect("a snapshot has the data that it got");
-            let index = Index::new(number);
-            let term = Term::new(view.base.term);
-            let _ = apply.send(ApplyMsg::Snapshot { index, term, data: Arc::new(bytes.to_vec()) });
-            self.applied = view.base.index;
-        }
-
-        while self.applied < self.commit {
-            self.applied += 1;
-            let term = Term::new(self.library.term_at(self.applied));
-            let data = self.data_at(self.applied);
-            let Some((number, bytes)) = split_number(&data) else { continue };
-            self.indexes.insert(number, self.applied);
-            let index = Index::new(number);
-            let _ = apply.send(ApplyMsg::Command { index, term, command: bytes.into() });
-        }
-    }
-
-    /// The library's own indexes, for the page of a failed run.
+    /// The log and the library's own indexes, for the report of a failed run.
     pub(super) fn inside(&self) -> Inside {
         let view = self.library.view();
         Inside {
             entries: self.entries(view),
             commit_index: view.commit,
-            last_applied: self.applied,
+            last_applied: self.last_applied,
             snapshot_index: view.base.index,
             snapshot_term: view.base.term,
         }
@@ -256,65 +247,21 @@ fn position(library: &dyn Library, index: u64) -> Position {
     Position { index, term: library.term_at(index) }
 }
 
-fn summary(library: &dyn Library) -> Summary {
-    let View { term, vote, base, last: index, .. } = library.view();
-    let last = if index > base.index { position(library, index) } else { base };
-    Summary { term, vote, base, last }
+/// A few values that change whenever the persistent state does. The end of the snapshot (`base`)
+/// and of the log (`last`) stand for all entries, because logs that end at the same position are
+/// equal (Log Matching, §5.3).
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Fingerprint {
+    term: u64,
+    vote: Option<usize>,
+    base: Position,
+    last: Position,
 }
 
-/// The state after a step, for the invariant checker.
-struct CheckerView<'a> {
-    state: &'a State,
-    view: View,
-}
-
-impl CheckerView<'_> {
-    fn is_in_log(&self, index: u64) -> bool {
-        self.view.base.index < index && index <= self.view.last
-    }
-}
-
-impl RaftState for CheckerView<'_> {
-    fn term(&self) -> u64 {
-        self.view.term
-    }
-
-    fn role(&self) -> raftcheck::Role {
-        match self.view.role {
-            Role::Leader => raftcheck::Role::Leader,
-            Role::Candidate => raftcheck::Role::Candidate,
-            Role::Follower | Role::Stopped => raftcheck::Role::Follower,
-        }
-    }
-
-    fn voted_for(&self) -> Option<usize> {
-        self.view.vote
-    }
-
-    fn first_index(&self) -> u64 {
-        self.view.base.index + 1
-    }
-
-    fn last_index(&self) -> u64 {
-        self.view.last
-    }
-
-    fn commit_index(&self) -> u64 {
-        self.state.commit
-    }
-
-    fn last_applied(&self) -> u64 {
-        self.state.applied
-    }
-
-    fn term_at(&self, index: u64) -> Option<u64> {
-        if index == self.view.base.index {
-            return Some(self.view.base.term);
-        }
-        self.is_in_log(index).then(|| self.state.library.term_at(index))
-    }
-
-    fn command_at(&self, index: u64) -> Option<u64> {
-        self.is_in_log(index).then(|| raftcheck::hash(&self.state.data_at(index)))
+impl Fingerprint {
+    fn of(library: &dyn Library) -> Fingerprint {
+        let View { term, vote, base, last: last_index, .. } = library.view();
+        let last = if last_index > base.index { position(library, last_index) } else { base };
+        Fingerprint { term, vote, base, last }
     }
 }
