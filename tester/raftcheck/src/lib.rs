@@ -51,8 +51,11 @@
 
 #![forbid(unsafe_code)]
 
+mod breach;
 mod group;
+mod group_log;
 mod life;
+mod observation;
 mod server;
 mod state;
 
@@ -61,7 +64,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-pub use server::{Changes, Log, Message, Saved, Server, Violation};
+pub use observation::{Changes, Log, Message, Saved};
+pub use server::{Server, Violation};
 pub use state::{RaftState, Role, hash};
 
 use group::Group;

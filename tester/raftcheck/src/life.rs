@@ -7,25 +7,26 @@
 //! [`Life::record_step`] runs after every step of every server, so it looks only at what has
 //! changed. The first check that fails is reported, and so their order matters: a wrong log is
 //! named before the wrong commit that follows from it.
+//!
+//! Functions named `check_*` only check, whereas `record_*` also remember what they have seen.
+//! Reports write `T3` for term 3 and `S1` for server 1, and § refers to the Raft paper.
+
+mod outside;
 
 use std::collections::VecDeque;
 
-use crate::group::{Acknowledgement, Checked, Group, SeenEntry, breach, breach_at};
-use crate::server::{Changes, Log};
+use crate::breach::{Checked, breach, breach_at};
+use crate::group::{Acknowledgement, Group};
+use crate::group_log::SeenEntry;
+use crate::observation::{Changes, Log};
 use crate::state::{RaftState, Role};
 
 /// What has been observed of a server since it last started.
 #[derive(Default)]
 pub(crate) struct Life {
-    /// Whether a step has been recorded. If so, the next seven fields are the state after the last.
+    /// Whether a step has been recorded, so that `previous` holds the state after it.
     has_state: bool,
-    term: u64,
-    vote: Option<usize>,
-    is_leader: bool,
-    commit_index: u64,
-    last_applied: u64,
-    first_index: u64,
-    last_index: u64,
+    previous: StepState,
 
     /// The term in which the server last acknowledged a leader's log, and the highest index
     /// acknowledged in it.
@@ -40,6 +41,19 @@ pub(crate) struct Life {
     match_indexes: Vec<u64>,
 }
 
+/// The state after a step, with which the next step is compared. It starts with zeros.
+#[derive(Default)]
+struct StepState {
+    term: u64,
+    vote: Option<usize>,
+    is_leader: bool,
+    commit_index: u64,
+    last_applied: u64,
+    first_index: u64,
+    last_index: u64,
+}
+
+/// A read-only request that a leader may answer once it has confirmed its leadership (§8).
 #[derive(Clone, Copy)]
 struct PendingRead {
     number: u64,
@@ -63,77 +77,6 @@ fn term_decreased(from: u64, to: u64) -> Checked {
     breach("monotonic state", format!("term went from T{from} to T{to}"))
 }
 
-/// What can be seen of a server from outside.
-impl Life {
-    /// Records that server `me` has acknowledged the log of the leader of `term` up to `index`.
-    pub(crate) fn record_acknowledgement(
-        &mut self,
-        group: &mut Group,
-        me: usize,
-        term: u64,
-        index: u64,
-    ) {
-        let previous = self.acknowledged;
-        let index = if previous.term == term { index.max(previous.index) } else { index };
-        self.acknowledged = Acknowledgement { term, index };
-        group.record_acknowledgement(me, term, index);
-    }
-
-    pub(crate) fn record_reported_term(&mut self, term: u64) -> Checked {
-        if term < self.term {
-            return term_decreased(self.term, term);
-        }
-        self.term = term;
-        Ok(())
-    }
-
-    /// The first command of a life may have any index, because the service may have started from a
-    /// snapshot. Later ones must follow without a gap.
-    #[inline]
-    pub(crate) fn record_delivered_command(&mut self, index: u64) -> Checked {
-        if self.delivered != 0 && index != self.delivered + 1 {
-            let detail = format!(
-                "applies {index} after {}: each index is delivered once and in order, or in a \
-                 snapshot (§5.3, §7)",
-                self.delivered
-            );
-            return breach_at("monotonic state", index, detail);
-        }
-        self.delivered = index;
-        Ok(())
-    }
-
-    /// A snapshot may skip indexes, but must not roll the service back.
-    pub(crate) fn record_delivered_snapshot(&mut self, index: u64) -> Checked {
-        if index < self.delivered {
-            let detail = format!("applies a snapshot up to {index} after {}", self.delivered);
-            return breach_at("monotonic state", index, detail);
-        }
-        self.delivered = index;
-        Ok(())
-    }
-
-    /// Records a read that arrives when the group has committed up to `committed`.
-    pub(crate) fn record_read(&mut self, number: u64, committed: u64) {
-        self.reads.push_back(PendingRead { number, committed });
-    }
-
-    /// Checks that the state at `index` is recent enough for all reads up to the number `up_to`.
-    pub(crate) fn confirm_reads(&mut self, up_to: u64, index: u64) -> Checked {
-        while let Some(&PendingRead { number, committed }) = self.reads.front()
-            && number <= up_to
-        {
-            self.reads.pop_front();
-            if index < committed {
-                let detail =
-                    format!("read {number} sees {index}, but {committed} was committed before it");
-                return breach_at("reads see what is committed", committed, detail);
-            }
-        }
-        Ok(())
-    }
-}
-
 /// The steps of a server that shows its state.
 impl Life {
     pub(crate) fn has_state(&self) -> bool {
@@ -148,38 +91,40 @@ impl Life {
         state: &impl RaftState,
         changes: Changes,
     ) -> Checked {
-        self.check_term_and_vote(group, me, state, changes)?;
-        self.check_log(group, me, state, changes)?;
+        self.record_term_and_vote(group, me, state, changes)?;
+        self.record_log(group, me, state, changes)?;
         self.check_acknowledged_entries(state)?;
 
         let is_leader = state.role() == Role::Leader;
         if is_leader {
-            self.check_match_indexes(group, me, state)?;
-            if !self.is_leader {
-                Life::check_new_leader(group, me, state, changes)?;
+            self.record_match_indexes(group, me, state)?;
+            if !self.previous.is_leader {
+                Life::record_new_leader(group, me, state, changes)?;
             }
         }
-        self.check_commit_index(group, state)?;
+        self.record_commit_index(group, state)?;
         self.check_last_applied(state, changes)?;
 
         if !is_leader {
             self.reads.clear();
         }
         self.has_state = true;
-        self.term = state.term();
-        self.vote = state.voted_for();
-        self.is_leader = is_leader;
-        self.commit_index = state.commit_index();
-        self.last_applied = state.last_applied();
-        self.first_index = state.first_index();
-        self.last_index = state.last_index();
+        self.previous = StepState {
+            term: state.term(),
+            vote: state.voted_for(),
+            is_leader,
+            commit_index: state.commit_index(),
+            last_applied: state.last_applied(),
+            first_index: state.first_index(),
+            last_index: state.last_index(),
+        };
         Ok(())
     }
 
     /// Checks a new term or vote. The group learns of them only if they are saved, because a crash
     /// may rightly undo them until then.
     #[inline]
-    fn check_term_and_vote(
+    fn record_term_and_vote(
         &mut self,
         group: &mut Group,
         me: usize,
@@ -187,23 +132,23 @@ impl Life {
         changes: Changes,
     ) -> Checked {
         let term = state.term();
-        if self.has_state && term < self.term {
-            return term_decreased(self.term, term);
+        if self.has_state && term < self.previous.term {
+            return term_decreased(self.previous.term, term);
         }
         if !self.has_state && term == 0 && state.last_index() == 0 {
             group.record_blank_start(me);
         }
 
-        if term != self.term || !self.has_state {
+        if term != self.previous.term || !self.has_state {
             if !changes.unsaved {
                 group.record_term(me, term)?;
             }
-            self.is_leader = false; // whatever it was before, it has not led this term
+            self.previous.is_leader = false; // whatever it was before, it has not led this term
         }
 
         let vote = state.voted_for();
         if let Some(candidate) = vote
-            && (term, vote) != (self.term, self.vote)
+            && (term, vote) != (self.previous.term, self.previous.vote)
             && !changes.unsaved
         {
             group.record_vote(me, term, candidate)?;
@@ -213,7 +158,7 @@ impl Life {
 
     /// Checks the entries that the step has removed or added.
     #[inline]
-    fn check_log(
+    fn record_log(
         &mut self,
         group: &mut Group,
         me: usize,
@@ -228,8 +173,8 @@ impl Life {
         let Some(first_changed) = first_changed else { return Ok(()) };
 
         let term = state.term();
-        let has_new_snapshot = changes.snapshot || state.first_index() > self.first_index;
-        if self.has_state && first_changed <= self.last_index && !has_new_snapshot {
+        let has_new_snapshot = changes.snapshot || state.first_index() > self.previous.first_index;
+        if self.has_state && first_changed <= self.previous.last_index && !has_new_snapshot {
             self.check_truncation(term, first_changed)?;
         }
 
@@ -240,23 +185,14 @@ impl Life {
             return Ok(());
         }
 
-        let mut prev_term = state.term_at(first_changed.wrapping_sub(1));
-        for index in first_changed..=state.last_index() {
-            let Some(entry) = entry_at(state, index) else { continue };
-            group.record_entry(
-                index,
-                SeenEntry { term: entry.term, prev_term, command: entry.command },
-            )?;
-            prev_term = Some(entry.term);
-        }
-        Ok(())
+        record_entries_from(group, state, first_changed)
     }
 
     /// Brings the copy of the log up to date, and returns the first index at which it differed.
     fn update_log_copy(&mut self, state: &impl RaftState) -> Option<u64> {
         let first = state.first_index();
         let last = state.last_index();
-        let compacted = first.saturating_sub(self.first_index).min(self.log.len() as u64);
+        let compacted = first.saturating_sub(self.previous.first_index).min(self.log.len() as u64);
         self.log.drain(..compacted as usize);
 
         let unchanged = (first..=last)
@@ -276,7 +212,7 @@ impl Life {
 
     /// Checks that the entries from `first` on may be removed or replaced in `term`.
     fn check_truncation(&self, term: u64, first: u64) -> Checked {
-        if self.is_leader && self.term == term {
+        if self.previous.is_leader && self.previous.term == term {
             let detail = format!("a leader replaced its log from {first} on");
             return breach_at("leader append-only", first, detail);
         }
@@ -290,10 +226,10 @@ impl Life {
             return breach_at("acknowledged entries", first, detail);
         }
 
-        if first <= self.commit_index {
+        if first <= self.previous.commit_index {
             let detail = format!(
                 "removes the entries from {first} on, but its commit index is {}",
-                self.commit_index
+                self.previous.commit_index
             );
             return breach_at("state machine safety", first, detail);
         }
@@ -315,9 +251,14 @@ impl Life {
     }
 
     /// Checks that a leader's match indexes only rise, and only as far as was acknowledged.
-    fn check_match_indexes(&mut self, group: &Group, me: usize, state: &impl RaftState) -> Checked {
+    fn record_match_indexes(
+        &mut self,
+        group: &Group,
+        me: usize,
+        state: &impl RaftState,
+    ) -> Checked {
         let term = state.term();
-        if !self.is_leader || self.term != term {
+        if !self.previous.is_leader || self.previous.term != term {
             self.match_indexes.clear();
         }
 
@@ -346,7 +287,7 @@ impl Life {
     }
 
     /// Checks that a new leader is the only one, was elected, and has all committed entries.
-    fn check_new_leader(
+    fn record_new_leader(
         group: &mut Group,
         me: usize,
         state: &impl RaftState,
@@ -357,13 +298,13 @@ impl Life {
         if !changes.unsaved {
             group.check_majority(me, term, state.voters())?;
         }
-        group.check_leader_completeness(term, state.first_index(), |index| state.term_at(index))
+        group.log.check_leader_completeness(term, state.first_index(), |index| state.term_at(index))
     }
 
     /// Checks a change of the commit index, and tells the group about the newly committed entries.
-    fn check_commit_index(&self, group: &mut Group, state: &impl RaftState) -> Checked {
+    fn record_commit_index(&self, group: &mut Group, state: &impl RaftState) -> Checked {
         let commit = state.commit_index();
-        let previous = if self.has_state { self.commit_index } else { 0 };
+        let previous = self.previous.commit_index;
         if commit == previous {
             return Ok(());
         }
@@ -375,32 +316,10 @@ impl Life {
             return breach("monotonic state", detail);
         }
 
-        // A leader may count replicas only for an entry of its own term (§5.4.2).
-        if self.has_state
-            && state.role() == Role::Leader
-            && let Some(entry_term) = state.term_at(commit)
-            && entry_term != state.term()
-        {
-            let detail = format!(
-                "the leader of T{} commits up to {commit}, an entry of T{entry_term}",
-                state.term()
-            );
-            return breach_at("commit rule", commit, detail);
+        if self.has_state && state.role() == Role::Leader {
+            check_commit_rule(state)?;
         }
-
-        // Of the entries in the snapshot, only the term of the last one is still available.
-        let snapshot_end = state.first_index().saturating_sub(1);
-        for index in (previous + 1).max(snapshot_end)..=commit {
-            match state.term_at(index) {
-                Some(term) if index < state.first_index() => {
-                    group.record_snapshot_end(index, term, state.term())?
-                }
-                Some(term) => group.record_commit(index, term, state.term())?,
-                None => {}
-            }
-        }
-        group.record_commit_index(commit);
-        Ok(())
+        record_commits_after(group, state, previous)
     }
 
     /// Checks that the applied index stays between its previous value and the commit index, and
@@ -408,17 +327,17 @@ impl Life {
     fn check_last_applied(&self, state: &impl RaftState, changes: Changes) -> Checked {
         let applied = state.last_applied();
         let commit = state.commit_index();
-        let has_decreased = self.has_state && applied < self.last_applied;
+        let has_decreased = applied < self.previous.last_applied;
         if has_decreased || applied > commit {
             let detail = format!(
                 "applied index went from {} to {applied}, and the commit index is {commit}",
-                self.last_applied
+                self.previous.last_applied
             );
             return breach("monotonic state", detail);
         }
 
         // Only a leader's snapshot may go beyond the entries that the service has received.
-        let limit = if changes.own_snapshot { self.last_applied } else { commit };
+        let limit = if changes.own_snapshot { self.previous.last_applied } else { commit };
         let end = state.first_index().saturating_sub(1);
         if end > limit {
             let detail = format!("its snapshot ends at {end}, but its applied index is {limit}");
@@ -426,4 +345,53 @@ impl Life {
         }
         Ok(())
     }
+}
+
+/// Tells the group about the entries from `first_changed` on, to compare them with other logs.
+#[inline]
+fn record_entries_from(group: &mut Group, state: &impl RaftState, first_changed: u64) -> Checked {
+    let mut prev_term = state.term_at(first_changed.wrapping_sub(1));
+    for index in first_changed..=state.last_index() {
+        let Some(entry) = entry_at(state, index) else { continue };
+        group.log.record_entry(
+            index,
+            SeenEntry { term: entry.term, prev_term, command: entry.command },
+        )?;
+        prev_term = Some(entry.term);
+    }
+    Ok(())
+}
+
+/// Checks that a leader has advanced its commit index to an entry of its own term, because it may
+/// count replicas only for those (§5.4.2).
+fn check_commit_rule(state: &impl RaftState) -> Checked {
+    let term = state.term();
+    let commit = state.commit_index();
+    match state.term_at(commit) {
+        Some(entry_term) if entry_term != term => {
+            let detail =
+                format!("the leader of T{term} commits up to {commit}, an entry of T{entry_term}");
+            breach_at("commit rule", commit, detail)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Tells the group about the entries that the server has committed beyond the index `previous`.
+fn record_commits_after(group: &mut Group, state: &impl RaftState, previous: u64) -> Checked {
+    let commit = state.commit_index();
+
+    // Of the entries in the snapshot, only the term of the last one is still available.
+    let snapshot_end = state.first_index().saturating_sub(1);
+    for index in (previous + 1).max(snapshot_end)..=commit {
+        match state.term_at(index) {
+            Some(term) if index < state.first_index() => {
+                group.log.record_snapshot_end(index, term, state.term())?
+            }
+            Some(term) => group.log.record_commit(index, term, state.term())?,
+            None => {}
+        }
+    }
+    group.log.record_commit_index(commit);
+    Ok(())
 }

@@ -3,14 +3,27 @@
 //! Most methods are named after what the server does, so that a call reads as a statement about it:
 //! `server.leads(term)`. Each compares that fact with the server's own past ([`Life`]) and with
 //! what the other servers have done ([`Group`]), and stops the run if an invariant is broken.
+//!
+//! A caller reports as much as it can see, and more facts find a bug sooner:
+//!
+//! | what the caller sees | methods |
+//! |---|---|
+//! | the state after each step | `observe`, `observe_changes` |
+//! | the disk | `holds`, `promises`, `starts_blank`, `starts_in` |
+//! | outgoing messages | `sends`, `replicates`, `agrees`, `sends_entry` |
+//! | the term and role that the server claims | `reports`, `leads` |
+//! | what the service receives | `applied`, `applied_snapshot`, `read_asked`, `read_confirmed` |
 
 use std::sync::Arc;
 
 use labrt::events::{self, raft::What};
 use parking_lot::Mutex;
 
-use crate::group::{Breach, Checked, Group, SeenEntry, breach, breach_at};
+use crate::breach::{Breach, Checked, breach, breach_at};
+use crate::group::Group;
+use crate::group_log::SeenEntry;
 use crate::life::Life;
+use crate::observation::{Changes, Message, Saved};
 use crate::state::RaftState;
 
 /// The checker's handle for one *life* of a server, which lasts from its start to its crash or
@@ -46,79 +59,6 @@ impl Members {
     pub(crate) fn new(group: Group) -> Members {
         Members { group, lives: Vec::new() }
     }
-}
-
-/// The changes of a step, as far as the server describes them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct Changes {
-    pub log: Log,
-    /// In this step, the server's own service has taken a snapshot. It must end at an entry that
-    /// the service has received.
-    pub own_snapshot: bool,
-    /// The step has replaced the beginning of the log by a snapshot: its own, or one from a leader.
-    pub snapshot: bool,
-    /// `Some((term, index))` if the step's reply tells the leader of `term` that this server's log
-    /// matches the leader's up to `index`, as [`Message::Matched`] does.
-    pub acknowledged: Option<(u64, u64)>,
-    /// The step's term and vote are not on disk yet, and no message has revealed them, so a crash
-    /// may undo them. Call [`Server::promises`] once they are saved.
-    pub unsaved: bool,
-}
-
-/// How a step has changed the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub enum Log {
-    /// The server does not say what has changed, so the checker compares the whole log with the
-    /// previous one.
-    #[default]
-    Unknown,
-    /// No change, except that a snapshot may have replaced the beginning.
-    Same,
-    /// The entries from this index on are new. The old entries from there on were removed.
-    From(u64),
-}
-
-/// The state on the disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Saved {
-    pub term: u64,
-    pub voted_for: Option<usize>,
-    /// Index of the first entry after the snapshot.
-    pub first_index: u64,
-    pub last_index: u64,
-}
-
-/// A message that a server reports to the checker. See [`Server::sends`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Message {
-    /// A request for votes. It proves that the sender has voted for itself.
-    RequestVote {
-        /// The candidate's term.
-        term: u64,
-    },
-    /// A reply that grants a vote.
-    VoteGranted {
-        /// The voter's term.
-        term: u64,
-        /// The server that gets the vote.
-        candidate: usize,
-    },
-    /// Entries, or a heartbeat. It proves that the sender leads.
-    AppendEntries {
-        /// The leader's term.
-        term: u64,
-        /// Index of the entry before the first one sent.
-        prev_index: u64,
-        prev_term: u64,
-        /// Term and [`hash`](crate::hash) of each entry.
-        entries: Vec<(u64, u64)>,
-    },
-    /// The acknowledgement that the log equals the leader's up to an index.
-    Matched {
-        /// The leader's term.
-        term: u64,
-        index: u64,
-    },
 }
 
 impl Server {
@@ -162,11 +102,41 @@ impl Server {
         })
     }
 
+    /// Whether the server's state has been observed ([`observe`](Server::observe)).
+    pub fn shows_state(&self) -> bool {
+        let Some(inner) = &self.inner else { return false };
+        inner.members.lock().lives[inner.life].has_state()
+    }
+
     /// Checks that the last observed state is on the disk. Call it when a message leaves.
     pub fn holds(&self, state: &impl RaftState, saved: Saved) {
-        if let Err(breach) = check_saved(state, saved) {
-            self.check(|_, _, _| Err(breach));
-        }
+        self.report_if_broken(check_saved(state, saved));
+    }
+
+    /// Records that the term and the vote of an earlier step are now on the disk, so they survive a
+    /// crash.
+    pub fn promises(&self, term: u64, vote: Option<usize>) {
+        self.check(|_, group, me| {
+            group.record_term(me, term)?;
+            if let Some(candidate) = vote {
+                group.record_vote(me, term, candidate)?;
+            }
+            Ok(())
+        });
+    }
+
+    /// Records that the server starts with an empty disk.
+    pub fn starts_blank(&self) {
+        self.check(|_, group, me| {
+            group.record_blank_start(me);
+            Ok(())
+        });
+    }
+
+    /// Checks the term in which the server starts. It must be the [promised](Server::promises) one
+    /// or a later one.
+    pub fn starts_in(&self, term: u64) {
+        self.check(|_, group, me| group.check_start_term(me, term));
     }
 
     /// Checks a message that the server sends or has just sent.
@@ -193,42 +163,12 @@ impl Server {
     /// the leader has an entry of `entry_term`. Call it before [`observe`](Server::observe), so
     /// that the report names a differing log rather than the wrong commit that follows from it.
     pub fn agrees(&self, state: &impl RaftState, term: u64, index: u64, entry_term: u64) {
-        if state.term_at(index) == Some(entry_term) {
-            return; // the usual case, without a lock
-        }
-        self.check(|_, _, _| match state.term_at(index) {
-            Some(own_term) if own_term != entry_term => {
-                let detail = format!(
-                    "acknowledges the log of T{term} up to {index}, an entry of T{entry_term}, \
-                     but has one of T{own_term} there"
-                );
-                breach_at("log matching", index, detail)
-            }
-            None if index > state.last_index() => {
-                let detail = format!(
-                    "acknowledges the log of T{term} up to {index}, but its own ends at {}",
-                    state.last_index()
-                );
-                breach_at("log matching", index, detail)
-            }
-            _ => Ok(()),
-        });
+        self.report_if_broken(check_acknowledged_entry(state, term, index, entry_term));
     }
 
     /// Checks that the server may send an entry of `entry_term` at `index` as part of its log.
     pub fn sends_entry(&self, state: &impl RaftState, index: u64, entry_term: u64) {
-        if state.term_at(index) == Some(entry_term) {
-            return;
-        }
-        self.check(|_, _, _| match state.term_at(index) {
-            Some(own_term) if own_term != entry_term => {
-                let detail = format!(
-                    "sends entry {index} as one of T{entry_term}, but its log has T{own_term} there"
-                );
-                breach_at("log matching", index, detail)
-            }
-            _ => Ok(()),
-        });
+        self.report_if_broken(check_sent_entry(state, index, entry_term));
     }
 
     /// Records a message of a leader of `term`. It shows that the log has an entry of `prev_term`
@@ -244,49 +184,19 @@ impl Server {
         self.check(|_, group, me| {
             group.record_leader(me, term)?;
             if prev_index > 0 {
-                group.record_leader_entry(term, prev_index, prev_term, commit)?;
+                group.log.record_leader_entry(term, prev_index, prev_term, commit)?;
             }
 
             let mut prev_term = Some(prev_term);
             for (index, (entry_term, command)) in (prev_index + 1..).zip(entries) {
-                group.record_entry(index, SeenEntry { term: entry_term, prev_term, command })?;
-                group.record_leader_entry(term, index, entry_term, commit)?;
+                group
+                    .log
+                    .record_entry(index, SeenEntry { term: entry_term, prev_term, command })?;
+                group.log.record_leader_entry(term, index, entry_term, commit)?;
                 prev_term = Some(entry_term);
             }
             Ok(())
         });
-    }
-
-    /// Records that the term and the vote of an earlier step are now on the disk, so they survive a
-    /// crash.
-    pub fn promises(&self, term: u64, vote: Option<usize>) {
-        self.check(|_, group, me| {
-            group.record_term(me, term)?;
-            if let Some(candidate) = vote {
-                group.record_vote(me, term, candidate)?;
-            }
-            Ok(())
-        });
-    }
-
-    /// Whether the server's state has been observed ([`observe`](Server::observe)).
-    pub fn shows_state(&self) -> bool {
-        let Some(inner) = &self.inner else { return false };
-        inner.members.lock().lives[inner.life].has_state()
-    }
-
-    /// Records that the server starts with an empty disk.
-    pub fn starts_blank(&self) {
-        self.check(|_, group, me| {
-            group.record_blank_start(me);
-            Ok(())
-        });
-    }
-
-    /// Checks the term in which the server starts. It must be the [promised](Server::promises) one
-    /// or a later one.
-    pub fn starts_in(&self, term: u64) {
-        self.check(|_, group, me| group.check_start_term(me, term));
     }
 
     /// Records the term that the server reports, and whether it claims to lead.
@@ -306,7 +216,7 @@ impl Server {
     pub fn applied(&self, index: u64, command: u64) {
         self.check(|life, group, me| {
             life.record_delivered_command(index)?;
-            group.record_applied(me, index, command)
+            group.log.record_applied(me, index, command)
         });
     }
 
@@ -318,7 +228,7 @@ impl Server {
     /// Records that a read has arrived. Its number increases within a term.
     pub fn read_asked(&self, number: u64) {
         self.check(|life, group, _| {
-            life.record_read(number, group.commit_index());
+            life.record_read(number, group.log.commit_index());
             Ok(())
         });
     }
@@ -326,6 +236,14 @@ impl Server {
     /// Records that the reads up to this number may be answered from a state that includes `index`.
     pub fn read_confirmed(&self, up_to: u64, index: u64) {
         self.check(|life, _, _| life.confirm_reads(up_to, index));
+    }
+
+    /// Reports the result of a check that needs no history. One that has passed takes no lock.
+    #[inline]
+    fn report_if_broken(&self, checked: Checked) {
+        if checked.is_err() {
+            self.check(|_life, _group, _me| checked);
+        }
     }
 
     /// Like [`try_check`](Server::try_check), but reports a violation to the simulator.
@@ -401,6 +319,46 @@ fn check_saved(state: &impl RaftState, saved: Saved) -> Checked {
         return breach("saved before shown", detail);
     }
     Ok(())
+}
+
+/// Checks that the log has the entry that the server acknowledges to the leader of `term`. An entry
+/// inside the snapshot cannot be compared, and passes.
+fn check_acknowledged_entry(
+    state: &impl RaftState,
+    term: u64,
+    index: u64,
+    entry_term: u64,
+) -> Checked {
+    match state.term_at(index) {
+        Some(own_term) if own_term != entry_term => {
+            let detail = format!(
+                "acknowledges the log of T{term} up to {index}, an entry of T{entry_term}, \
+                 but has one of T{own_term} there"
+            );
+            breach_at("log matching", index, detail)
+        }
+        None if index > state.last_index() => {
+            let detail = format!(
+                "acknowledges the log of T{term} up to {index}, but its own ends at {}",
+                state.last_index()
+            );
+            breach_at("log matching", index, detail)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Checks that an entry in a message has the same term as in the log, if it is still there.
+fn check_sent_entry(state: &impl RaftState, index: u64, entry_term: u64) -> Checked {
+    match state.term_at(index) {
+        Some(own_term) if own_term != entry_term => {
+            let detail = format!(
+                "sends entry {index} as one of T{entry_term}, but its log has T{own_term} there"
+            );
+            breach_at("log matching", index, detail)
+        }
+        _ => Ok(()),
+    }
 }
 
 #[cfg(test)]

@@ -139,12 +139,14 @@ pub struct Raft {
     peers: Arc<Vec<ClientEnd>>,
     persister: Persister,
     apply: Apply,
+    /// The handle through which this server reports to the checker.
     check: Server,
     shows: Shows,
     flaw: Flaw,
 }
 
 impl Raft {
+    /// Starts server `me` with the term, the vote and the log that `finish_step` has last saved.
     pub fn start(
         peers: Vec<ClientEnd>,
         me: usize,
@@ -324,6 +326,8 @@ impl Raft {
         }
     }
 
+    /// Sends one AppendEntries to `peer`, and handles the reply. The lock is released meanwhile, so
+    /// the role and the term must be checked again.
     fn replicate_to(&self, peer: usize) {
         let state = self.state.lock();
         if state.role != Role::Leader || state.killed {
@@ -361,28 +365,34 @@ impl Raft {
         let mut state = self.state.lock();
         state.step_down_if_newer(args.term);
         let term = state.current_term;
-        let mut success = false;
-        if args.term == term {
+
+        let is_from_leader = args.term == term;
+        if is_from_leader {
             state.role = Role::Follower;
             state.election_due = labrt::now() + election_timeout();
-            success = state.term_at(args.prev_index) == Some(args.prev_term);
         }
 
+        let success = is_from_leader && state.term_at(args.prev_index) == Some(args.prev_term);
         if success {
-            for (index, entry) in (args.prev_index as usize + 1..).zip(args.entries) {
-                let keeps_existing = state.log.get(index).is_some_and(|existing| {
-                    existing.term == entry.term || self.flaw == Flaw::KeepsConflicts
-                });
-                if !keeps_existing {
-                    state.log.truncate(index);
-                    state.log.push(entry);
-                }
-            }
+            self.merge_entries(&mut state, args.prev_index, args.entries);
             let commit = args.commit.min(state.last_index());
             state.commit_index = state.commit_index.max(commit);
         }
         self.finish_step(&mut state);
         AppendEntriesReply { term, success }
+    }
+
+    /// Stores the leader's entries after `prev_index`, and truncates the log at the first conflict.
+    fn merge_entries(&self, state: &mut State, prev_index: u64, entries: Vec<Entry>) {
+        for (index, entry) in (prev_index as usize + 1..).zip(entries) {
+            let keeps_existing = state.log.get(index).is_some_and(|existing| {
+                existing.term == entry.term || self.flaw == Flaw::KeepsConflicts
+            });
+            if !keeps_existing {
+                state.log.truncate(index);
+                state.log.push(entry);
+            }
+        }
     }
 }
 

@@ -26,15 +26,15 @@ const INSIDE: &str = "group 0";
 const OUTSIDE: &str = "from outside";
 
 /// A cluster of foreign servers.
-struct Foreign {
+struct ForeignCluster {
     cluster: Cluster,
     rafts: Arc<labrt::Mutex<Vec<Option<Raft>>>>,
     /// The checker's handles for the servers of the group [`OUTSIDE`].
     outside: Vec<Server>,
 }
 
-impl Foreign {
-    fn start(shows: Shows, flaw: Flaw) -> Foreign {
+impl ForeignCluster {
+    fn start(shows: Shows, flaw: Flaw) -> ForeignCluster {
         let rafts = Arc::new(labrt::Mutex::new(vec![None; SERVERS]));
         let checker = Checker::of_run().expect("these tests are simulated");
         let group = checker.add_group(OUTSIDE, SERVERS);
@@ -52,7 +52,7 @@ impl Foreign {
                 vec![hosted([raft.service()], move || raft.kill())]
             }
         });
-        Foreign { cluster, rafts, outside }
+        ForeignCluster { cluster, rafts, outside }
     }
 
     /// For this long, checks the state that every server reports.
@@ -78,27 +78,29 @@ impl Foreign {
         }
     }
 
-    /// Servers are cut off and connected again. A leader among them has entries that no other
-    /// server has.
-    fn run(&self, name: &str) {
+    /// Disconnects and reconnects a random server in each round, and proposes commands meanwhile.
+    /// If that server is the leader, it may get entries that no other server has. All commands
+    /// begin with `name`, so that those of different clusters differ.
+    fn propose_under_partitions(&self, name: &str) {
         let group = self.cluster.group(0);
         for round in 0..6 {
             self.propose(&format!("{name} {round} a"));
             self.watch_for_ms(120); // two heartbeats, which commit it
 
-            let cut = labrt::random_range(0..SERVERS);
-            group.disconnect_all(cut);
+            let isolated = labrt::random_range(0..SERVERS);
+            group.disconnect_all(isolated);
             self.propose(&format!("{name} {round} b"));
             self.watch_for_ms(400); // longer than any election timeout
             self.propose(&format!("{name} {round} c"));
             self.propose(&format!("{name} {round} d"));
 
-            group.connect_one(cut);
-            self.watch_for_ms(300);
+            group.connect_one(isolated);
+            self.watch_for_ms(300); // several heartbeats, which repair its log
         }
     }
 }
 
+/// Runs `body` in the simulation as the lab test `name`, and returns its verdict and report.
 fn judge(name: &str, seed: u64, body: impl Fn() + Clone + Send + Sync + 'static) -> Judgement {
     let mut settings = Settings::default();
     settings.seed = Some(seed);
@@ -107,11 +109,12 @@ fn judge(name: &str, seed: u64, body: impl Fn() + Clone + Send + Sync + 'static)
     runner::judge(&TestId::new(name, "raftcheck"), &options, &settings, body)
 }
 
-fn body(shows: Shows, flaw: Flaw) -> impl Fn() + Clone + Send + Sync + 'static {
+/// The body of a lab test that puts one cluster of such servers through partitions.
+fn scenario(shows: Shows, flaw: Flaw) -> impl Fn() + Clone + Send + Sync + 'static {
     move || {
-        let foreign = Foreign::start(shows, flaw);
+        let foreign = ForeignCluster::start(shows, flaw);
         foreign.cluster.begin("Test: foreign raft");
-        foreign.run("x");
+        foreign.propose_under_partitions("x");
         foreign.cluster.end();
     }
 }
@@ -126,25 +129,33 @@ struct Expected {
     rule: &'static str,
 }
 
-/// Tries seeds until one fails as expected. Returns the first line of its report, and the whole.
-fn find_failure(name: &str, shows: Shows, flaw: Flaw, expected: Expected) -> (String, Judgement) {
-    let start = format!("): {}, S", expected.group);
-    let end = format!("the rule {:?}", expected.rule);
+/// The report of a failed run.
+struct Failure {
+    /// Its main line: `FAIL test (seed 3): group 0, S1: …; this breaks the rule "…"`.
+    line: String,
+    report: String,
+}
 
-    let mut others = Vec::new();
+/// Tries seeds until one fails as expected. Under other seeds, the flaw may have no effect or break
+/// another rule first.
+fn find_failure(name: &str, shows: Shows, flaw: Flaw, expected: Expected) -> Failure {
+    let names_group = format!("): {}, S", expected.group);
+    let names_rule = format!("the rule {:?}", expected.rule);
+
+    let mut unexpected = Vec::new();
     for seed in 1..=SEEDS {
-        let judgement = judge(name, seed, body(shows, flaw));
+        let judgement = judge(name, seed, scenario(shows, flaw));
         let line = judgement.text.lines().find(|line| line.starts_with("FAIL "));
         match line.map(str::to_owned) {
-            Some(line) if line.contains(&start) && line.ends_with(&end) => {
-                return (line, judgement);
+            Some(line) if line.contains(&names_group) && line.ends_with(&names_rule) => {
+                return Failure { line, report: judgement.text };
             }
-            Some(line) => others.push(line),
+            Some(line) => unexpected.push(line),
             None => assert!(judgement.passed, "{}", judgement.text),
         }
     }
     panic!(
-        "{flaw:?} of servers that show {shows:?}: no {expected:?} in {SEEDS} seeds: {others:#?}"
+        "{flaw:?} of servers that show {shows:?}: no {expected:?} in {SEEDS} seeds: {unexpected:#?}"
     );
 }
 
@@ -152,7 +163,7 @@ fn find_failure(name: &str, shows: Shows, flaw: Flaw, expected: Expected) -> (St
 fn a_correct_raft_violates_no_invariant() {
     for shows in [Shows::State, Shows::Votes, Shows::Nothing] {
         for seed in 1..=10 {
-            let judgement = judge("foreign_sound", seed, body(shows, Flaw::None));
+            let judgement = judge("foreign_sound", seed, scenario(shows, Flaw::None));
             assert!(judgement.passed, "{shows:?}, seed {seed}:\n{}", judgement.text);
         }
     }
@@ -163,12 +174,12 @@ fn a_correct_raft_violates_no_invariant() {
 #[test]
 fn a_double_vote_is_named() {
     let expected = Expected { group: INSIDE, rule: "election safety" };
-    let (line, judgement) =
+    let Failure { line, report } =
         find_failure("foreign_double_vote", Shows::State, Flaw::VotesTwice, expected);
     assert!(line.contains(": voted for S") && line.contains(" and for S"), "{line}");
 
-    let page = judgement.text.lines().find_map(|line| line.trim().strip_prefix("page: "));
-    let page = page.unwrap_or_else(|| panic!("no page in\n{}", judgement.text));
+    let page = report.lines().find_map(|line| line.trim().strip_prefix("page: "));
+    let page = page.unwrap_or_else(|| panic!("no page in\n{report}"));
     let page = std::fs::read_to_string(page).expect("the page was written");
     assert!(page.contains("candidate"), "the page shows the roles");
 }
@@ -177,7 +188,8 @@ fn a_double_vote_is_named() {
 #[test]
 fn a_double_vote_is_named_from_messages() {
     let expected = Expected { group: INSIDE, rule: "election safety" };
-    let (line, _) = find_failure("foreign_votes", Shows::Votes, Flaw::VotesTwice, expected);
+    let Failure { line, .. } =
+        find_failure("foreign_votes", Shows::Votes, Flaw::VotesTwice, expected);
     assert!(line.contains(": voted for S") && line.contains(" and for S"), "{line}");
 }
 
@@ -186,18 +198,21 @@ fn a_double_vote_is_named_from_messages() {
 #[test]
 fn a_server_that_shows_nothing_is_checked_from_outside() {
     let expected = Expected { group: OUTSIDE, rule: "election safety" };
-    let (line, _) = find_failure("foreign_leaders", Shows::Nothing, Flaw::ElectsItself, expected);
+    let Failure { line, .. } =
+        find_failure("foreign_leaders", Shows::Nothing, Flaw::ElectsItself, expected);
     assert!(line.contains("has a second leader; the first was S"), "{line}");
 
     let expected = Expected { group: OUTSIDE, rule: "state machine safety" };
-    let (line, _) = find_failure("foreign_applies", Shows::Nothing, Flaw::CommitsAlone, expected);
+    let Failure { line, .. } =
+        find_failure("foreign_applies", Shows::Nothing, Flaw::CommitsAlone, expected);
     assert!(line.contains(": applies another command at "), "{line}");
 }
 
 #[test]
 fn logs_that_do_not_match_are_named() {
     let expected = Expected { group: INSIDE, rule: "log matching" };
-    let (line, _) = find_failure("foreign_log", Shows::State, Flaw::KeepsConflicts, expected);
+    let Failure { line, .. } =
+        find_failure("foreign_log", Shows::State, Flaw::KeepsConflicts, expected);
     assert!(line.contains(" follows T"), "{line}");
 }
 
@@ -207,14 +222,14 @@ fn logs_that_do_not_match_are_named() {
 fn clusters_of_one_run_are_kept_apart() {
     for seed in 1..=5 {
         let judgement = judge("foreign_two_clusters", seed, || {
-            let first = Foreign::start(Shows::State, Flaw::None);
+            let first = ForeignCluster::start(Shows::State, Flaw::None);
             first.cluster.begin("Test: two clusters");
-            let second = Foreign::start(Shows::State, Flaw::None);
-            first.run("first");
-            second.run("second");
+            let second = ForeignCluster::start(Shows::State, Flaw::None);
+            first.propose_under_partitions("first");
+            second.propose_under_partitions("second");
             second.cluster.cleanup();
-            let third = Foreign::start(Shows::State, Flaw::None);
-            third.run("third");
+            let third = ForeignCluster::start(Shows::State, Flaw::None);
+            third.propose_under_partitions("third");
             third.cluster.cleanup();
             first.cluster.end();
         });
