@@ -41,7 +41,8 @@ impl Host {
     /// group.
     #[track_caller]
     pub fn ends(&self, gid: u64) -> Vec<ClientEnd> {
-        // Unlike the cluster, the harness remembers the groups that the test has removed.
+        // A server may still call a group that the test has removed. The cluster has forgotten such
+        // a group, but the harness remembers it.
         let remembered = self.groups.members.lock().get(&gid).map(|member| member.group.clone());
         let group = match remembered {
             Some(removed) if self.groups.cluster.find_group(gid).is_none() => removed,
@@ -60,7 +61,8 @@ impl Host {
         let ends = self.ends(gid);
         let background = Arc::clone(&self.groups.background);
 
-        // The watcher runs at the start of each call, and either fails it or returns a guard.
+        // The watcher runs at the start of each call. It either fails the call, or returns a guard
+        // to hold during it. Nobody tracks the waits of a server, so that guard is empty.
         let clerk = new_clerk(ends.clone(), gid).with_watcher(move |request| {
             if !background.draw_failure(OPERATOR_FAILS_ONE_IN) {
                 return Ok(Box::new(()));

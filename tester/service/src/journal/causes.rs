@@ -90,21 +90,17 @@ impl Search<'_> {
             return None;
         }
 
+        // Go back in time, so that the latest changes are found first.
         let mut changes: Vec<&Call> = Vec::new();
         for (index, call) in self.calls.iter().enumerate().rev() {
-            let is_first_of_own_group =
+            let is_needed_for_asked_group =
                 call.group == asked.group && changes.iter().all(|later| later.group != asked.group);
-            let is_wanted = changes.len() < symptom.max_changes || is_first_of_own_group;
+            let is_wanted = changes.len() < symptom.max_changes || is_needed_for_asked_group;
             if !is_wanted || !period.contains(&call.time) {
                 continue;
             }
 
-            if let Some(Answers { before, after }) = self.replay_around(call, &asked.request)
-                && before != after
-            {
-                let request = abridged(&asked.request.value);
-                let answer = abridged(&after);
-                let note = format!("G{} would now answer {request} with {answer}", call.group);
+            if let Some(note) = self.describe_new_answer(call, &asked.request) {
                 self.selection.entry(index).or_default().insert(note);
                 changes.push(call);
             }
@@ -113,6 +109,16 @@ impl Search<'_> {
         let earliest = changes.last()?;
         let latest = changes.first()?;
         Some(earliest.time..=latest.time)
+    }
+
+    /// Says how the group of `call` answers `request` after that call; `None` if as before it.
+    fn describe_new_answer(&mut self, call: &Call, request: &Question) -> Option<String> {
+        let Answers { before, after } = self.replay_around(call, request)?;
+        if before == after {
+            return None;
+        }
+        let request = abridged(&request.value);
+        Some(format!("G{} would now answer {request} with {}", call.group, abridged(&after)))
     }
 
     /// Whether the snapshots from the time of a call give the answer that its caller got. If not,

@@ -92,7 +92,7 @@ impl Journal {
     }
 
     /// Notes that a flaky clerk fails the call that has just begun.
-    pub(crate) fn inject_timeout() {
+    pub(crate) fn note_injected_timeout() {
         if let Some(journal) = Journal::current()
             && let Some(call) = journal.recording.lock().calls.last_mut()
         {
@@ -128,7 +128,7 @@ impl Recording {
     }
 
     /// Counts snapshots against the limit. Returns them if they fit, and empty ones otherwise.
-    fn charge_for(&mut self, snapshots: Snapshots) -> Snapshots {
+    fn keep_if_within_limit(&mut self, snapshots: Snapshots) -> Snapshots {
         self.snapshot_bytes += snapshots.before.len() + snapshots.after.len();
         if self.has_all_snapshots() { snapshots } else { Snapshots::default() }
     }
@@ -180,7 +180,7 @@ impl Witness for Journal {
         let effect = if before == after {
             Effect::NoChange
         } else {
-            Effect::Change(recording.charge_for(Snapshots { before, after }))
+            Effect::Change(recording.keep_if_within_limit(Snapshots { before, after }))
         };
         let call = &mut recording.calls[index];
         call.time = now();
