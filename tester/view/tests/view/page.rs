@@ -4,6 +4,16 @@
 //! `page.load(fragment)` opens an address such as `#view=3,14&click=call3`, with times in
 //! milliseconds, and fails on any message in the console. It returns `None` if there is no browser.
 //! `count` and `value` read what the page says about its canvas; `rendered` counts the calls drawn.
+//!
+//! Most tests show the run of `election_and_calls` and `failed_run`:
+//!
+//! ```text
+//!  2 ms      S1 becomes the leader of three servers
+//!  3-12 ms   it makes calls 0 to 9, alternately to S0 and S2; call 4 is lost
+//!  7 ms      the second of two Gets returns, and is marked as a contradiction
+//! 12.7 ms    S0 crashes
+//! 12.8 ms    the run fails on S1
+//! ```
 
 use events::raft::{Role, What};
 use events::{Member, Service};
@@ -217,7 +227,8 @@ fn a_sharded_run_opens_on_its_finding_and_invents_no_number() {
     screen.assert_shows("near", &["configuration 2: shard 1 from G1 to G2"]);
     screen.assert_shows("details", &["a shard arrives whole: k is gone"]);
 
-    // The table has a dash for each number that a server does not show.
+    // After the term, the table has dashes for the two log indexes that these servers do not show.
+    // Then come the applied index or the count of messages, and the size of the snapshot.
     let table = screen.element("table").replace("</td><td>", " ");
     assert!(table.contains("T7 – – 67 512 B"), "{table}");
     assert!(table.contains("T7 – – 5\u{202f}msg –"), "{table}");

@@ -100,34 +100,51 @@ impl Script {
             "foreign" => *trace = Trace::with_nodes(args.by_ref()),
             // wait MICROSECONDS
             "wait" => self.now += next_number(args)? * US,
+            // partition, which always cuts S2 off from S0 and S1
             "partition" => {
                 trace.add(now, Cluster::Partitioned { group: 0, one: vec![0, 1], other: vec![2] });
             }
-            // fault begins|ends NAME
-            "fault" => {
-                let begins = next_word(args)? == "begins";
-                let name = next_word(args)?;
-                if begins {
-                    trace.begin_fault(now, name, &[1]);
-                } else {
-                    trace.add(now, Fault::Ended { fault: 0, name: name.into(), targets: vec![1] });
-                }
-            }
-            // get KEY
-            "get" => {
-                let request = format!("get({})", next_word(args)?);
-                let answer = "v at version 1".to_owned();
-                trace.add(now, Operation::Called { clerk: 0, request });
-                trace.add(now + 900 * US, Operation::Returned { clerk: 0, answer });
-            }
-            // [lost] append FROM TO
-            "append" => {
-                self.call_count += 1;
-                let from = next_server(args)?;
-                let mut call = trace.append_entries(now, from, next_server(args)?, self.call_count);
-                if context.tags.contains("lost") { call.lose() } else { call.accept() }
-            }
+            "fault" => self.add_fault(args)?,
+            "get" => self.add_get(args)?,
+            "append" => self.add_append(args, context)?,
             _ => self.add_event_of_server(name, args)?,
+        }
+        Ok(())
+    }
+
+    /// `fault begins|ends NAME`: the first fault of a schedule, which hits S1.
+    fn add_fault(&mut self, args: &mut ArgumentConsumer<'_>) -> Result<()> {
+        let begins = next_word(args)? == "begins";
+        let name = next_word(args)?;
+        let targets = vec![S1 as usize];
+        if begins {
+            self.trace.begin_fault(self.now, name, &targets);
+        } else {
+            self.trace.add(self.now, Fault::Ended { fault: 0, name: name.into(), targets });
+        }
+        Ok(())
+    }
+
+    /// `get KEY`: an operation of clerk 0, which returns a fixed answer after 900 µs.
+    fn add_get(&mut self, args: &mut ArgumentConsumer<'_>) -> Result<()> {
+        let request = format!("get({})", next_word(args)?);
+        let answer = "v at version 1".to_owned();
+        self.trace.add(self.now, Operation::Called { clerk: 0, request });
+        self.trace.add(self.now + 900 * US, Operation::Returned { clerk: 0, answer });
+        Ok(())
+    }
+
+    /// `[lost] append FROM TO`: an AppendEntries, which is accepted unless it has the tag.
+    fn add_append(&mut self, args: &mut ArgumentConsumer<'_>, context: &Context) -> Result<()> {
+        let from = next_server(args)?;
+        let to = next_server(args)?;
+
+        self.call_count += 1;
+        let mut call = self.trace.append_entries(self.now, from, to, self.call_count);
+        if context.tags.contains("lost") {
+            call.lose()
+        } else {
+            call.accept()
         }
         Ok(())
     }

@@ -1,9 +1,18 @@
-//! The page of a run with a story, in a real browser. It must open on the steps, and hide whatever
-//! they do not mention.
+//! Tests the page of a failed run in a real browser. It must open on the *story*, the numbered
+//! steps of the failure report, and hide whatever they do not mention.
 //!
 //! `page.load(fragment)` opens an address such as `#step=1`, and `count` and `value` read what the
 //! page says about its canvas. Tests that need more evaluate JavaScript among the page's own
-//! variables, where `$(id)` is an element. Without a browser, each test returns early.
+//! variables. Without a browser, each test returns early.
+//!
+//! | in JavaScript | meaning |
+//! |---|---|
+//! | `$(id)` | the element with this id |
+//! | `calls`, `shown(call)` | all RPCs, and whether the filters let one through |
+//! | `notes` | the faults and checks above the lanes of the nodes |
+//! | `steps`, `step.at`, `MARK` | the steps, the `[x, y]` of a step's mark, and its radius |
+//! | `top0()`, `total` | the top of the first lane, and the height of all lanes |
+//! | `knots` | the points at which the time axis changes its scale |
 
 use events::{Cluster, Member, Operation};
 use rig::browser::Browser;
@@ -89,7 +98,7 @@ fn steps_of_one_moment_keep_their_time_and_a_failed_run_has_not_passed() {
     let Some(screen) = page.load("find=test passed") else { return };
     assert_eq!(screen.count("steps"), 3);
     assert_eq!(screen.count("displaced"), 0, "no step is drawn at another time");
-    assert_eq!(screen.count("hits"), 0);
+    assert_eq!(screen.count("hits"), 0, "the outdated note \"test passed\" is left out");
 }
 
 #[test]
@@ -111,10 +120,8 @@ fn a_story_shows_only_its_own_stall_and_leaves_a_crash_visible() {
     screen.assert_shows("details", &["S1's task ticker is stalled for 5 ms at raft.rs:80"]);
 }
 
-#[test]
-fn a_crowded_story_shows_the_majority_the_muted_server_and_all_lanes() {
-    let Some(mut browser) = Browser::start() else { return };
-
+/// A story of a commit, with more servers, calls and faults than a small window easily holds.
+fn page_of_crowded_story() -> Page {
     // Of seven servers, S0 calls the same three in turn, and then commits an entry.
     let mut trace = Trace::with_servers(7);
     for server in 0..7 {
@@ -132,9 +139,15 @@ fn a_crowded_story_shows_the_majority_the_muted_server_and_all_lanes() {
     let mut run = run_with(story);
     let fault = annotation(NEMESIS_ROW, Kind::Fault, 0, "mute the leader");
     run.annotations = vec![Annotation { details: "[4]".to_owned(), ..fault }; 12];
+    Page::render("crowded.html", &run, &trace)
+}
+
+#[test]
+fn a_crowded_story_shows_the_majority_the_muted_server_and_all_lanes() {
+    let Some(mut browser) = Browser::start() else { return };
     let is_phone = false;
     browser.resize(1366, 650, is_phone);
-    Page::render("crowded.html", &run, &trace).open_in(&mut browser, "laptop");
+    page_of_crowded_story().open_in(&mut browser, "laptop");
 
     let shown_calls = browser.value("calls.filter(shown).map((call) => call.number)");
     assert_eq!(shown_calls, json!([28, 29, 30]), "the last call to each of the three");
@@ -190,6 +203,7 @@ fn a_failure_opens_on_plain_steps_with_everything_else_one_click_away() {
     assert_script(&mut browser, are_apart);
     assert_script(&mut browser, "document.body.dataset.displaced === '0'");
 
+    // Opening the filters brings back everything that the story has hidden.
     browser.click("$('filters')");
     assert_script(&mut browser, SHOWS_FILTERS);
     assert_eq!(browser.value(SHOWN_CALLS_OF_S0), 40);
@@ -239,6 +253,7 @@ fn a_lesson_shows_its_design_change_story_and_chapter() {
         assert_script(&mut browser, "steps.every((step) => step.at) && canvas.clientHeight >= 300");
         assert_script(&mut browser, "document.documentElement.scrollWidth <= innerWidth");
 
+        // The filters appear only after a click on their button.
         assert_eq!(browser.value(SHOWS_FILTERS), false);
         assert_script(&mut browser, &format!("($('filters').click(), {SHOWS_FILTERS})"));
     }

@@ -7,6 +7,13 @@
 //! trace.send(2 * SECOND, S0, S1, "AppendEntries [2]").reply("ok");
 //! ```
 //!
+//! | to add | use |
+//! |---|---|
+//! | a server's Raft state | `show`, or `report` for a plain [`State`] without entries |
+//! | an RPC | `send` or `append_entries`, and then a method of [`Call`] for its outcome |
+//! | a fault | `crash`, `restart`, `set_link`, `stall` or `begin_fault` |
+//! | any other event | `add` for the test, `add_on` for a node, or `insert` to choose the task |
+//!
 //! Times are in nanoseconds. Nothing checks that the events make sense, so a test needs only those
 //! that it is about, and can describe a faulty Raft.
 #![allow(dead_code, reason = "each test program uses a part of this file")]
@@ -30,8 +37,9 @@ pub const CLIENT: Node = 3;
 pub const TEST_TASK: u64 = 0;
 /// The task of a node's other events.
 const NODE_TASK: u64 = 1;
-/// Each server changes its state in a task of its own, and each AppendEntries has one too.
+/// Server `n` changes its state in the task `FIRST_STATE_TASK + n`.
 const FIRST_STATE_TASK: u64 = 900;
+/// The AppendEntries with the number `n` is sent by the task `FIRST_APPEND_TASK + n`.
 pub const FIRST_APPEND_TASK: u64 = 1000;
 
 /// The events of a run. They stay in the order of time, in whatever order they are added.
@@ -150,15 +158,12 @@ impl Trace {
         }
     }
 
-    /// Adds a server's state, and its entries if the `view` has a log.
-    pub fn show(&mut self, time: u64, server: Node, view: View) {
-        self.report(time, server, view.state);
-        if let Some(entries) = view.entries {
-            self.add_raft(
-                time,
-                server,
-                What::Entries { first: view.state.base.index + 1, entries },
-            );
+    /// Adds a server's state, and its entries if the builder was given a log.
+    pub fn show(&mut self, time: u64, server: Node, builder: StateBuilder) {
+        let StateBuilder { state, entries } = builder;
+        self.report(time, server, state);
+        if let Some(entries) = entries {
+            self.add_raft(time, server, What::Entries { first: state.base.index + 1, entries });
         }
     }
 
@@ -194,8 +199,9 @@ impl Trace {
         let (method, text) = request.split_once(' ').expect("a method and its arguments");
         let sent = self.sent_event(from, to, "Service", method);
 
-        let mut call =
-            Call { number: self.records.len() as u64, sent: time, from, to, trace: self };
+        // The trace grows with every call, so its length gives each of them another number.
+        let number = self.records.len() as u64;
+        let mut call = Call { number, sent: time, from, to, trace: self };
         call.add_event(time, sent);
         call.add_event(time, rpc::What::Request { text: text.to_owned() });
         call
@@ -305,43 +311,44 @@ impl Call<'_> {
     }
 }
 
-/// What a server shows of itself. Whatever is not set is 0.
-pub struct View {
+/// Describes a server for [`Trace::show`]. Start with [`follower`], [`candidate`] or [`leader`].
+/// Whatever is not set is 0.
+pub struct StateBuilder {
     state: State,
     entries: Option<Vec<Entry>>,
 }
 
-pub fn follower(term: u64) -> View {
-    View::new(Role::Follower, term)
+pub fn follower(term: u64) -> StateBuilder {
+    StateBuilder::new(Role::Follower, term)
 }
 
-pub fn candidate(term: u64) -> View {
-    View::new(Role::Candidate, term)
+pub fn candidate(term: u64) -> StateBuilder {
+    StateBuilder::new(Role::Candidate, term)
 }
 
-pub fn leader(term: u64) -> View {
-    View::new(Role::Leader, term)
+pub fn leader(term: u64) -> StateBuilder {
+    StateBuilder::new(Role::Leader, term)
 }
 
-impl View {
-    fn new(role: Role, term: u64) -> View {
-        View { state: State { role, term, ..State::default() }, entries: None }
+impl StateBuilder {
+    fn new(role: Role, term: u64) -> StateBuilder {
+        StateBuilder { state: State { role, term, ..State::default() }, entries: None }
     }
 
-    pub fn vote(mut self, candidate: Node) -> View {
+    pub fn vote(mut self, candidate: Node) -> StateBuilder {
         self.state.vote = Some(candidate);
         self
     }
 
     /// A snapshot up to an entry of term 1 at `index`. Set this before the log.
-    pub fn snapshot(mut self, index: u64) -> View {
+    pub fn snapshot(mut self, index: u64) -> StateBuilder {
         self.state.base = Position { index, term: 1 };
         self.state.last = self.state.base;
         self
     }
 
     /// Entries with these `terms` after the snapshot. The command of entry 3 of term 2 is `<3@2>`.
-    pub fn log(mut self, terms: &[u64]) -> View {
+    pub fn log(mut self, terms: &[u64]) -> StateBuilder {
         let entries = self.entries.insert(Vec::new());
         for (index, &term) in (self.state.base.index + 1..).zip(terms) {
             entries.push(Entry::new(term, index as u32, format!("<{index}@{term}>")));
@@ -350,7 +357,7 @@ impl View {
         self
     }
 
-    pub fn commit(mut self, index: u64) -> View {
+    pub fn commit(mut self, index: u64) -> StateBuilder {
         self.state.commit = index;
         self
     }

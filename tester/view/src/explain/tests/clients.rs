@@ -1,7 +1,9 @@
 //! Steps about the requests of an ordinary client, and its attempts to get them answered. Each run
 //! fails at `END`, which is second 10, and a call with a reply takes 2 ms.
 //!
-//! Reports call the `CLIENT` `C0`, or `clerk 0` if its operations are recorded.
+//! Each test builds a trace by hand, and checks the failure report for it. `trace.show` records a
+//! server's Raft state, and `trace.send` an RPC. Reports call the `CLIENT` `C0`, or `clerk 0` if
+//! its operations are recorded.
 
 use events::raft::{Outcome, Reply, What};
 use events::{Operation, Raft};
@@ -59,7 +61,7 @@ fn a_single_attempt_is_not_said_to_be_repeated() {
     report.assert_omits("it sends this");
 }
 
-/// Ten calls in a row are enough for that remark.
+/// A report points out ten or more consecutive calls to one server, and this clerk makes twelve.
 #[test]
 fn a_clerk_that_waits_shows_the_server_that_it_keeps_calling() {
     let mut trace = Trace::with_clerk();
@@ -103,8 +105,9 @@ fn a_step_at_the_call_of_a_write_brings_its_first_attempt() {
         .assert_mentions("the reply is WrongGroup; it sends this to another server");
 }
 
-/// All callbacks have the same task number, and the trace has lost the request to which Raft's
-/// reply belongs. So the latest call of that "task" is the client's.
+/// Raft's description of a reply normally belongs to the latest call of the same task. But all
+/// callbacks share one task number, and this trace has lost Raft's request. The latest call is
+/// therefore the client's, which must keep its own reply.
 #[test]
 fn a_reply_of_raft_is_not_given_to_the_call_of_a_client() {
     let mut trace = Trace::with_client();

@@ -22,6 +22,7 @@ fn a_failure_on_a_node_is_explained_by_its_last_message() {
     let timeline = timeline_with_lost_calls();
     let failure = Failure { t: 3300 * US, node: "server-0-2".to_owned(), what: String::new() };
 
+    // The third call has arrived at 3.2 ms. The empty name matches every method.
     let of_any_method = timeline.describe_last_message(&failure, "").unwrap();
     assert!(of_any_method.starts_with("after this message: S1 → S2 AppendEntries T1"));
     assert!(of_any_method.ends_with(", at 0.003200 s"), "{of_any_method}");
@@ -41,6 +42,7 @@ fn a_caller_that_stays_with_a_silent_server_is_named() {
 #[test]
 fn a_wait_is_explained_by_the_calls_of_the_clerk() {
     let mut trace = Trace::with_servers(3);
+    // Any node can carry a clerk's calls. Here S1 does, and its Get waits for the whole run.
     trace.add(0, Clerk { clerk: 0, node: trace.name(S1) });
     trace.add(0, Called { clerk: 0, request: "get(k)".to_owned() });
     for second in 1..=10 {

@@ -1,4 +1,4 @@
-//! The stories of histories that are not linearizable.
+//! Tests the *story*, the numbered steps of the report, for histories that are not linearizable.
 //!
 //! A [`Run`] lists its operations, and has the positions of those that contradict each other in
 //! `marked`. Its `focus` is the time at which the history becomes illegal. `operation("put", 6..7)`
@@ -15,8 +15,9 @@ use crate::explain::Evidence;
 use crate::history::Op;
 use crate::synthetic::{CLIENT, FIRST_APPEND_TASK, MS, S0, S1, S2, SECOND, Trace, leader};
 
-/// An operation of a service other than a key/value store.
-fn request(clerk: i64, text: &str, answer: &str, seconds: Range<u64>) -> Op {
+/// An operation of a service other than a key/value store. A history gives it no name, and keeps
+/// its whole request in `key` and its answer in `out_value`.
+fn service_op(clerk: i64, text: &str, answer: &str, seconds: Range<u64>) -> Op {
     let out_value = Some(answer.to_owned());
     Op { client: clerk, key: text.to_owned(), out_value, ..operation("", seconds) }
 }
@@ -27,8 +28,8 @@ fn explain_illegal_put(trace: &Trace) -> Report {
     explain(trace, run, Evidence::default())
 }
 
-#[test]
-fn a_stale_read_names_the_old_leader_and_the_faults() {
+/// A run in which clerk 1 calls the old leader S0 at second 6, long after S1 has replaced it.
+fn trace_with_call_to_old_leader() -> Trace {
     // S0 is cut off, and S1 is elected. An earlier fault is over by then.
     let mut trace = Trace::with_client();
     trace.add_raft(SECOND, S0, What::Reported { term: 1, role: Role::Leader });
@@ -37,20 +38,29 @@ fn a_stale_read_names_the_old_leader_and_the_faults() {
     trace.set_link(2 * SECOND, S0, S1, Some("cut"));
     trace.add_raft(3 * SECOND, S1, What::Reported { term: 2, role: Role::Leader });
 
-    // Clerk 1 calls S0. As in a `tester::History`, only their common task links it to its client.
+    // As in a `tester::History`, only a common task links the operation to its RPC. The method does
+    // not matter, so this uses `append_entries`, which gives each call a task of its own.
     let call_number = 5;
+    let task = FIRST_APPEND_TASK + call_number;
     let called = Operation::Called { clerk: 1, request: String::new() };
-    trace.insert(6 * SECOND, "test", FIRST_APPEND_TASK + call_number, called);
+    trace.insert(6 * SECOND, "test", task, called);
     trace.append_entries(6 * SECOND, CLIENT, S0, call_number).accept();
+    trace
+}
 
+/// The Read returns 0 although the Add has completed. The operation between them is irrelevant.
+#[test]
+fn a_stale_read_names_the_old_leader_and_the_faults() {
+    let trace = trace_with_call_to_old_leader();
     let ops = vec![
-        request(0, "Add", "1", 4..5),
-        request(0, "Other", "", 5..6),
-        request(1, "Read", "0", 6..7),
+        service_op(0, "Add", "1", 4..5),
+        service_op(0, "Other", "", 5..6),
+        service_op(1, "Read", "0", 6..7),
     ];
     let run = Run { ops, marked: vec![0, 2], focus: Some(7 * SECOND), ..Run::default() };
     let report = explain(&trace, run, Evidence::default());
 
+    // The steps are the election, the Add, the RPC to the old leader, and the Read.
     assert_eq!(report.seconds(), [3, 5, 6, 7]);
     assert_eq!(
         report.texts()[0],
@@ -69,7 +79,7 @@ fn a_stale_read_names_the_old_leader_and_the_faults() {
 /// The Read sees the effect of an Add that is rejected only later.
 #[test]
 fn an_answer_after_the_illegal_one_is_shown() {
-    let ops = vec![request(0, "Add", "Rejected", 1..5), request(1, "Read", "1", 1..3)];
+    let ops = vec![service_op(0, "Add", "Rejected", 1..5), service_op(1, "Read", "1", 1..3)];
     let run = Run { ops, marked: vec![0, 1], focus: Some(3 * SECOND), ..Run::default() };
 
     let report = explain(&Trace::with_servers(1), run, Evidence::default());

@@ -152,24 +152,31 @@ fn a_controller_is_named_by_its_label() {
         .assert_step("mover calls client-01");
 }
 
+/// The mover sends a request of this `method` that is too long for a step, and then a short Get.
+fn explain_long_request_and_get(method: &str) -> Report {
+    let request = format!("{method} {{key: k, value: {}, version: 7}}", "é".repeat(100));
+    let mut trace = trace_with_mover();
+    trace.send(2 * SECOND, CLIENT, S0, &request).reply("ok");
+    trace.send(3 * SECOND, CLIENT, S0, "Get {j}").reply("ok");
+    explain_step_of_mover(&trace, SECOND, "it begins")
+}
+
 #[test]
-fn a_controller_shows_its_updates_or_else_its_last_gets() {
-    let with_first_method = |method| {
-        let request = format!("{method} {{key: k, value: {}, version: 7}}", "é".repeat(100));
-        let mut trace = trace_with_mover();
-        trace.send(2 * SECOND, CLIENT, S0, &request).reply("ok");
-        trace.send(3 * SECOND, CLIENT, S0, "Get {j}").reply("ok");
-        explain_step_of_mover(&trace, SECOND, "it begins")
-    };
+fn a_controller_shows_its_update_and_not_a_later_get() {
+    let report = explain_long_request_and_get("Put");
 
-    let with_update = with_first_method("Put");
-    with_update.assert_step_ends_with(1, "éé … version: 7}; the reply is ok");
-    assert_eq!(with_update.seconds(), [1, 2, 10]);
-    assert_eq!(with_update.texts()[0], "it begins");
+    assert_eq!(report.seconds(), [1, 2, 10], "the check's step, the Put and the failure");
+    assert_eq!(report.texts()[0], "it begins");
+    report.assert_step_ends_with(1, "éé … version: 7}; the reply is ok");
+}
 
-    let only_gets = with_first_method("Get");
-    assert!(only_gets.texts()[1].contains("Get {key: k, "), "{:#?}", only_gets.lines);
-    assert_eq!(only_gets.texts()[2], "mover sends S0 Get {j}; the reply is ok");
+#[test]
+fn a_controller_without_updates_shows_its_last_two_gets() {
+    let report = explain_long_request_and_get("Get");
+
+    let [_, first_get, second_get, ..] = report.texts()[..] else { panic!("{:#?}", report.lines) };
+    assert!(first_get.contains("Get {key: k, "), "{first_get}");
+    assert_eq!(second_get, "mover sends S0 Get {j}; the reply is ok");
 }
 
 /// The trace's account has the text of the reply, so it replaces the check's.

@@ -66,7 +66,8 @@ fn a_commit_without_a_majority_follows_the_late_reply() {
         .assert_step("S0 commits entry 1 of T3 as leader in T3, when 1 of 3 servers have it (S0)");
 }
 
-/// The trace of a Raft that is watched from outside shows its log only now and then.
+/// The tester samples a student's log only now and then. A report must not conclude from such a gap
+/// that a commit lacked a majority, or that a Get has bypassed the log.
 #[test]
 fn a_log_that_is_seen_late_is_not_reported_as_a_mistake() {
     // S1 shows an entry a second after it has acknowledged it.
@@ -172,6 +173,7 @@ fn a_flood_of_retries_is_counted() {
     with_calls(20).assert_omits("follow within");
 }
 
+/// All calls fall within the last second, so 80 of them exceed the limit of 50 for a flood.
 #[test]
 fn two_named_servers_show_their_last_request_or_a_flood_of_them() {
     let with_calls = |count| {
