@@ -7,6 +7,9 @@ pub(crate) const MICROSECOND: Nanos = 1000;
 pub(crate) const MILLISECOND: Nanos = 1000 * MICROSECOND;
 pub(crate) const SECOND: Nanos = 1000 * MILLISECOND;
 
+/// The time at which every run starts. As the lower bound of a search, it excludes nothing.
+pub(crate) const RUN_START: Nanos = 0;
+
 /// Converts a time to seconds, for display.
 pub(crate) fn as_seconds(time: Nanos) -> f64 {
     time as f64 / SECOND as f64

@@ -1,5 +1,7 @@
-//! What the report of a failed run says, together with what its servers have really done. The
-//! gallery compares the two (`grading/staff/src/gallery/claims.rs`).
+//! What the report of a failed run says, together with what its servers have really done.
+//!
+//! The *gallery* is the tool that plants known bugs and runs the tests on them. It compares the two
+//! to find false statements in reports (`grading/staff/src/gallery/claims.rs`).
 //!
 //! ```text
 //! sentence     at 1.48 s: "S2 becomes leader of T3; its log ends with entry 1 of T1"
@@ -62,7 +64,8 @@ pub struct Sentence {
     pub text: String,
     /// The node that the line is about, if there is one.
     pub node: String,
-    /// If the line is about an RPC: its sender, and when it was sent, arrived and ended.
+    /// If the line is about an RPC, this is `(sender, [sent, arrived, ended])`. The sender has its
+    /// name in reports, such as `S1`, and a time is `None` if the call never got that far.
     pub call: Option<(String, [Option<u64>; 3])>,
     /// The time at which the story ends.
     pub end: u64,
@@ -101,10 +104,12 @@ impl Statements {
         evidence: &Evidence,
     ) {
         let failed_at = run.time_of_interest().unwrap_or(Nanos::MAX);
-        let events = records.partition_point(|record| record.t <= failed_at);
+        let events_until_failure = records.partition_point(|record| record.t <= failed_at);
 
         for divisor in TRACE_DIVISORS {
-            let mut timeline = shortened_timeline(records, events - events / divisor);
+            let kept = events_until_failure / divisor;
+            let lost = events_until_failure - kept;
+            let mut timeline = shortened_timeline(records, lost);
             timeline.missing_events += missing;
             timeline.add_histories(run);
 

@@ -1,5 +1,9 @@
-//! Chooses the requests of clients for a story, where no recorded operation points to them. Tests
-//! that call a clerk directly record none, so its RPCs are all that the trace has.
+//! Chooses which RPCs of clients appear in the *story* of a failure, the numbered steps in its
+//! report. Usually the recorded operations point to them. But a test that calls a clerk directly
+//! records no operations, so this file works from the RPCs alone.
+//!
+//! The `add_` methods propose steps to the [`Draft`] of the story. Some also return the servers
+//! that those requests went to, so that the caller can go on to examine them.
 //!
 //! A client sends the same request until it gets an answer. Of these *attempts*, a story needs at
 //! most two:
@@ -36,6 +40,7 @@ impl<'a> Draft<'a> {
         }
     }
 
+    /// The call that a topic refers to, if it refers to one and the trace has it.
     fn call_of_topic(&self, topic: &Topic) -> Option<&'a Call> {
         let lanes = &self.timeline.lanes;
         match topic {
@@ -77,18 +82,20 @@ impl<'a> Draft<'a> {
         self.add_last_requests(Helpful, &calls, RECENT_REQUESTS)
     }
 
-    /// Adds the last request of a client from `since` on, with the number of its attempts, unless a
-    /// step already shows one of its requests. Does nothing unless there is exactly one ordinary
-    /// client among the `candidates` or, if there are none, in the whole run.
-    pub(super) fn add_request_of_sole_client(&mut self, candidates: &[Lane], since: Nanos) {
+    /// The callers that are neither servers nor have a label such as `controller`. As in
+    /// [`Call::from`], `None` stands for the test itself.
+    pub(super) fn ordinary_clients(&self) -> Vec<Option<Lane>> {
         let timeline = self.timeline;
-        let mut senders: BTreeSet<Option<Lane>> = self.calls().map(|call| call.from).collect();
-        senders.retain(|&sender| !timeline.is_server(sender) && !timeline.has_label(sender));
-        if !candidates.is_empty() {
-            senders.retain(|sender| sender.is_some_and(|lane| candidates.contains(&lane)));
-        }
-        let [client] = Vec::from_iter(senders)[..] else { return };
+        let callers: BTreeSet<Option<Lane>> = self.calls().map(|call| call.from).collect();
+        callers
+            .into_iter()
+            .filter(|&caller| !timeline.is_server(caller) && !timeline.has_label(caller))
+            .collect()
+    }
 
+    /// Adds the last request of a client from `since` on, with the number of its attempts, unless a
+    /// step already shows one of its requests.
+    pub(super) fn add_last_request_of(&mut self, client: Option<Lane>, since: Nanos) {
         let calls: Vec<&Call> =
             self.calls().filter(|call| call.from == client && call.sent >= since).collect();
         let Some(last) = calls.last() else { return };
@@ -111,19 +118,10 @@ impl<'a> Draft<'a> {
         calls: &[&Call],
         count: usize,
     ) -> Vec<Lane> {
-        let mut requests = BTreeSet::new();
         let mut receivers = Vec::new();
-        for last in calls.iter().rev() {
-            if requests.len() == count {
-                break;
-            }
-            let is_new = requests.insert((last.from, last.method, last.request));
-            if !is_new {
-                continue;
-            }
-
+        for last in final_attempts(calls).take(count) {
             let attempts = attempts_up_to(last, calls);
-            let deciding = attempts.iter().rfind(|attempt| attempt.is_answered()).unwrap_or(last);
+            let deciding = attempts.iter().rfind(|attempt| attempt.is_answered()).unwrap_or(&last);
             self.add_call(weight, deciding);
             self.add_early_attempt(weight, &attempts, Some(deciding));
             receivers.extend(deciding.to);
@@ -156,6 +154,13 @@ impl<'a> Draft<'a> {
         call.arrived.is_some()
             && matches!(self.timeline.receiver_role(call), None | Some(Role::Leader))
     }
+}
+
+/// The last attempt of each distinct request among `calls`, latest first.
+fn final_attempts<'c>(calls: &[&'c Call]) -> impl Iterator<Item = &'c Call> {
+    let mut seen = BTreeSet::new();
+    let latest_first = calls.iter().copied().rev();
+    latest_first.filter(move |call| seen.insert((call.from, call.method, call.request)))
 }
 
 /// The attempts among `calls` that end with `last`, in order. They go back only to the sender's

@@ -26,8 +26,9 @@ const MANY_CALLS: usize = 20;
 const IDLE_TIME: Nanos = 10 * SECOND;
 /// A client that has begun or finished something this shortly before the end is busy, not waiting.
 const RECENT: Nanos = SECOND;
-/// The number of different answers that a clue lists, and the characters that it shows of each.
+/// The number of different answers that a clue lists.
 const MAX_ANSWERS: usize = 3;
+/// A longer answer is cut off, to keep the clue readable.
 const MAX_ANSWER_CHARS: usize = 80;
 /// The number of operations that are summed up for a busy clerk.
 const MAX_OPERATIONS: usize = 100;
@@ -41,8 +42,8 @@ pub fn last_message(folder: &Path, failure: &Failure, method: &str) -> io::Resul
     Ok(Timeline::open(&folder.join(TRACE_FILE))?.describe_last_message(failure, method))
 }
 
-/// Describes a node that keeps calling one server until the end of the run, although that server
-/// never answers or another one is the leader.
+/// Describes a node whose calls are in vain: it keeps calling one server until the end of the run,
+/// although that server never answers or another one is the leader.
 ///
 /// # Errors
 /// If there is no trace in `folder`.
@@ -73,7 +74,7 @@ impl Timeline {
         }
     }
 
-    /// See [`last_message`].
+    /// Describes the last message to the failing node whose method has `name` in its name.
     pub(super) fn describe_last_message(&self, failure: &Failure, name: &str) -> Option<String> {
         let lane = self.lanes.find(&failure.node)?;
         let message =
@@ -92,9 +93,19 @@ impl Timeline {
         ))
     }
 
-    /// See [`in_vain`]. Of several such callers, this takes the one with the most calls.
+    /// Describes a caller that is stuck on the wrong server. Of several such callers, this takes
+    /// the one with the most calls.
     pub(super) fn describe_futile_caller(&self) -> Option<String> {
-        // For each caller, its last calls, as long as they all go to one server.
+        let (_call_count, clue) = self
+            .final_streaks()
+            .values()
+            .filter_map(|streak| Some((streak.len(), self.describe_futile_streak(streak)?)))
+            .max()?;
+        Some(clue)
+    }
+
+    /// The *streak* of each caller: its calls since it last switched to another server.
+    fn final_streaks(&self) -> BTreeMap<Lane, Vec<&Call>> {
         let mut streaks: BTreeMap<Lane, Vec<&Call>> = BTreeMap::new();
         for call in self.calls.iter().filter(|call| call.to.is_some()) {
             let Some(caller) = call.from else { continue };
@@ -104,39 +115,30 @@ impl Timeline {
             }
             streak.push(call);
         }
-
-        let (_, clue) = streaks
-            .values()
-            .filter_map(|streak| Some((streak.len(), self.describe_futile_streak(streak)?)))
-            .max()?;
-        Some(clue)
+        streaks
     }
 
     /// Describes a caller's final calls to one server, if it should have turned to another by now.
     fn describe_futile_streak(&self, streak: &[&Call]) -> Option<String> {
         let [first, .., last] = streak else { return None };
         let latest = streak.last_chunk::<MANY_CALLS>()?;
-        if last.sent + IDLE_TIME < self.end {
+        let has_stopped = last.sent + IDLE_TIME < self.end;
+        if has_stopped || self.may_have_used_another_client(first) {
             return None;
         }
 
-        // Either another server leads before and after the latest calls, or none got a reply.
+        // A caller is right to stay with a server that answers, unless another server leads.
         let servers = self.servers_of(self.group_of(last.to)?);
-        let other_leader_at =
-            |time| self.leader_at(&servers, time).filter(|leader| Some(leader.lane) != last.to);
-        let who_leads = match other_leader_at(latest[0].sent).and(other_leader_at(self.end)) {
-            Some(leader) => format!("; {} leads", self.name(leader.lane)),
-            None if latest.iter().any(|call| call.is_answered()) => return None,
+        let other_leader = self.other_leader_since(latest[0], &servers);
+        if other_leader.is_none() && latest.iter().any(|call| call.is_answered()) {
+            return None;
+        }
+
+        let caller = self.name(last.from);
+        let who_leads = match other_leader {
+            Some(leader) => format!("; {} leads", self.name(leader)),
             None => String::new(),
         };
-
-        // Another client of the same clerk may call other servers.
-        let caller = self.name(last.from);
-        let meanwhile = self.sent_during(first.sent.max(self.complete_from())..=self.end).ok()?;
-        if meanwhile.iter().any(|call| call.from != last.from && self.name(call.from) == caller) {
-            return None;
-        }
-
         Some(format!(
             "{caller} has called only {} since {:.3} s, and got {}{who_leads}",
             self.name(last.to),
@@ -145,7 +147,27 @@ impl Timeline {
         ))
     }
 
-    /// See [`longest_wait`].
+    /// The leader of `servers` at the end of the run, provided that a server other than the
+    /// receiver of `call` led both then and when the call was sent.
+    fn other_leader_since(&self, call: &Call, servers: &[Lane]) -> Option<Lane> {
+        let receiver = call.to?;
+        let earlier_leader = self.leader_at(servers, call.sent)?.lane;
+        let final_leader = self.leader_at(servers, self.end)?.lane;
+        (earlier_leader != receiver && final_leader != receiver).then_some(final_leader)
+    }
+
+    /// Whether the sender of `first` may since have called through another node of the network. A
+    /// clerk can have several such clients, which all bear its name in reports.
+    fn may_have_used_another_client(&self, first: &Call) -> bool {
+        let since = first.sent.max(self.complete_from());
+        let Ok(calls) = self.sent_during(since..=self.end) else { return true };
+
+        let caller = self.name(first.from);
+        calls.iter().any(|call| call.from != first.from && self.name(call.from) == caller)
+    }
+
+    /// Sums up the calls of the oldest unanswered operation in the second half of its wait. If that
+    /// operation has only just begun, sums up the previous answers to its clerk instead.
     pub(super) fn describe_longest_wait(&self) -> Option<String> {
         let waiting = self.operations.iter().find(|operation| operation.ended.is_none())?;
         if self.end.saturating_sub(waiting.called) < RECENT {
@@ -183,7 +205,7 @@ impl Timeline {
             return self.describe_latest_answers(operation.lane);
         }
 
-        // A test that calls a clerk directly records no operations.
+        // A test that calls a clerk directly records no operations, so look for a repeated RPC.
         let last =
             self.calls.iter().rfind(|call| call.from.is_some() && !self.is_server(call.from))?;
         let own = self.calls.iter().rev().filter(|call| call.from == last.from);

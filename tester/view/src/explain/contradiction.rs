@@ -1,4 +1,4 @@
-//! The story of a history that is not linearizable.
+//! Chooses the *story*, the numbered steps of the report, for a history that is not linearizable.
 //!
 //! The checker marks a few operations that contradict each other. The *illegal* one is the last to
 //! return, although its answer may well be right and an earlier one wrong. The story shows these
@@ -11,40 +11,24 @@
 //! illegal  7 s  clerk 1: get(k), called at 6 s, returns old after a reply from S0
 //! ```
 
-use std::collections::BTreeSet;
-
 use super::Draft;
 use super::Weight::{Background, Essential, Helpful};
-use super::draft::MAX_STEPS_WITH_MOVES;
 use crate::history;
-use crate::time::Nanos;
-use crate::timeline::{Call, Lane, Operation};
+use crate::time::{Nanos, RUN_START};
+use crate::timeline::{Lane, Operation};
 
 /// The number of marked operations that are shown in addition to the illegal one.
 const MAX_OTHER_OPERATIONS: usize = 3;
 /// Searches of the history go back by this many operations.
-const SEARCH_DEPTH: usize = 100;
-/// The number of requests about moves that are shown from before the story's first operation.
-const EARLIER_MOVES: usize = 2;
-/// Moves leave room for two more steps: the failure, and the remark that some are left out.
-const RESERVED_STEPS: usize = 2;
+pub(super) const SEARCH_DEPTH: usize = 100;
 
 impl<'a> Draft<'a> {
     /// Proposes the marked operations and their background, and ends with the illegal one.
     pub(super) fn explain_contradiction(&mut self) {
-        let operations = self.timeline.operations.iter();
-        let mut marked: Vec<&Operation> =
-            operations.filter(|operation| operation.is_contradictory).collect();
-        marked.sort_by_key(|operation| (operation.returned == Some(self.end), operation.returned));
+        let marked = self.marked_operations();
         let Some((&illegal, others)) = marked.split_last() else { return };
         let others = &others[others.len().saturating_sub(MAX_OTHER_OPERATIONS)..];
-
-        self.end = illegal.returned.unwrap_or(self.end);
-        self.failure = self.operation_step(illegal);
-        self.failure.text += &match marked.len() {
-            1 => "; this contradicts the rest of the history".to_owned(),
-            count => format!("; this is one of {count} operations that contradict each other"),
-        };
+        self.end_with_illegal_operation(illegal, marked.len());
 
         // What the clerks have seen.
         for operation in others {
@@ -66,7 +50,31 @@ impl<'a> Draft<'a> {
         self.add_answering_server(illegal, since);
     }
 
-    /// The writes to the key of an operation. There are none unless the history knows its keys.
+    /// The marked operations in the order of their returns, except that one that returns at the
+    /// very moment of the failure comes last, because it has made the history illegal.
+    fn marked_operations(&self) -> Vec<&'a Operation> {
+        let operations = self.timeline.operations.iter();
+        let mut marked: Vec<&Operation> =
+            operations.filter(|operation| operation.is_contradictory).collect();
+        marked.sort_by_key(|operation| {
+            let returns_at_failure = operation.returned == Some(self.end);
+            (returns_at_failure, operation.returned)
+        });
+        marked
+    }
+
+    /// Makes the return of the illegal operation the last step of the story.
+    fn end_with_illegal_operation(&mut self, illegal: &Operation, marked_count: usize) {
+        self.end = illegal.returned.unwrap_or(self.end);
+        self.failure = self.operation_step(illegal);
+        self.failure.text += &match marked_count {
+            1 => "; this contradicts the rest of the history".to_owned(),
+            count => format!("; this is one of {count} operations that contradict each other"),
+        };
+    }
+
+    /// The writes to the key of an operation. Only a key/value history records keys, so there are
+    /// none for other services.
     fn writes_to_key_of(
         &self,
         operation: &Operation,
@@ -105,89 +113,15 @@ impl<'a> Draft<'a> {
     /// Adds the write of a value that the check quotes, because it is missing or duplicated.
     fn add_quoted_write(&mut self, illegal: &Operation) {
         let Some(value) = self.evidence.quoted_value() else { return };
-        let last_argument = format!(", {})", history::cut(value));
 
+        // The timeline has the value only in the text of the request, such as `append(k, v)`.
+        let last_argument = format!(", {})", history::cut(value));
         let write = self.writes_to_key_of(illegal).rfind(|write| {
             write.called < self.end && self.timeline.texts[write.request].ends_with(&last_argument)
         });
         if let Some(write) = write {
             self.add_operation(Essential, write);
             self.add_attempts_of_write(write);
-        }
-    }
-
-    /// Adds the requests that may have moved the data of an operation between groups: the last few
-    /// before `since`, and those after it, as far as they fit.
-    fn add_moves(&mut self, illegal: &Operation, since: Nanos) {
-        let mut moves = self.executed_operator_calls();
-        self.retain_calls_about_key(&mut moves, illegal);
-        let earlier = moves.partition_point(|call| call.sent < since);
-        moves.drain(..earlier.saturating_sub(EARLIER_MOVES));
-
-        // Prefer the latest, and above all those that a flaky clerk has delayed, which come from a
-        // client without a label.
-        moves.sort_by_key(|call| (!self.timeline.has_label(call.from), call.sent));
-        self.max_steps = MAX_STEPS_WITH_MOVES;
-        let free_steps = self.max_steps.saturating_sub(self.proposals.len() + RESERVED_STEPS);
-        let (omitted, shown) = moves.split_at(moves.len().saturating_sub(free_steps));
-        for call in shown {
-            self.add_call(Essential, call);
-        }
-
-        if let Some(last_omitted) = omitted.iter().map(|call| call.sent).max()
-            && last_omitted >= since
-        {
-            let text = "the story has no room for the other requests of operators up to here";
-            self.propose(Essential, self.timeline.step(last_omitted, &[], text.to_owned()));
-        }
-    }
-
-    /// The updates of operators that a leader has handled, without their retries. An *operator* is
-    /// a client that is no clerk, or a server that calls another group's service to pull data.
-    fn executed_operator_calls(&self) -> Vec<&'a Call> {
-        let timeline = self.timeline;
-        let clerks: BTreeSet<Lane> =
-            timeline.lanes.ids().filter(|&lane| timeline.is_client_of_clerk(lane)).collect();
-        let is_from_operator = |call: &&Call| match call.from {
-            Some(sender) if timeline.is_server(sender) => timeline.method(call).is_service_call,
-            Some(sender) => !clerks.contains(&sender),
-            None => false,
-        };
-
-        let mut calls: Vec<&Call> = self
-            .calls()
-            .filter(is_from_operator)
-            .filter(|call| timeline.method(call).is_update && !call.is_futile)
-            .filter(|call| call.is_handled_by(self.end) && timeline.has_reached_leader(call))
-            .collect();
-        calls.dedup_by(|later, earlier| {
-            later.from == earlier.from && later.has_same_request(earlier)
-        });
-        calls
-    }
-
-    /// Keeps the calls whose messages contain the key of an operation, because the trace knows no
-    /// shards. Keeps all if no recent key occurs in any of them, since they then show no keys.
-    fn retain_calls_about_key(&self, calls: &mut Vec<&Call>, operation: &Operation) {
-        let timeline = self.timeline;
-        let Some(key) = self.quoted_key(operation) else { return };
-        let messages_of =
-            |call: &Call| format!("{}{}", timeline.request_text(call), timeline.reply_text(call));
-
-        let all_messages: String = calls.iter().map(|call| messages_of(call)).collect();
-        let recent = timeline.operations.iter().rev().take(SEARCH_DEPTH).chain([operation]);
-        let mut recent_keys = recent.filter_map(|recent| self.quoted_key(recent));
-        if recent_keys.any(|recent_key| all_messages.contains(&recent_key)) {
-            calls.retain(|call| messages_of(call).contains(&key));
-        }
-    }
-
-    /// The probable key of an operation, in quotes as the text of a message would have it.
-    fn quoted_key(&self, operation: &Operation) -> Option<String> {
-        let texts = &self.timeline.texts;
-        match operation.first_string {
-            Some(already_escaped) => Some(format!("\"{}\"", &texts[already_escaped])),
-            None => operation.key.map(|key| format!("{:?}", &texts[key])),
         }
     }
 
@@ -199,8 +133,10 @@ impl<'a> Draft<'a> {
         if self.has_bypassed_log(call) {
             self.add_call(Essential, call);
         }
+
+        // A restart or a snapshot matters most during the story, but an older one may matter too.
         self.add_recovery(Essential, server, since);
-        self.add_recovery(Background, server, 0);
+        self.add_recovery(Background, server, RUN_START);
         self.add_successor(server);
     }
 

@@ -1,8 +1,9 @@
-//! Chooses the requests of controllers for a story.
+//! Chooses which RPCs of controllers appear in a *story*, the numbered steps of a failure report.
 //!
 //! A *controller* here is any client that the test has given a label, such as `controller`,
 //! `operator 1` or `worker`. Its calls belong to no recorded operation. A check can select them by
-//! a field of their requests, and otherwise the latest ones are shown. For the field `shard: 1`:
+//! a *field* of their requests, which here means a name together with its value. Otherwise the
+//! latest ones are shown. For the field `shard: 1`:
 //!
 //! ```text
 //! mover sends G1.S0 (leader) Freeze {shard: 1}; the reply is {keys: 3}
@@ -16,7 +17,7 @@ use super::clients::RECENT_REQUESTS;
 use super::draft::MAX_STEPS_WITH_MOVES;
 use super::{Draft, Remark, Step, Topic, Weight};
 use crate::text::has_field;
-use crate::time::Nanos;
+use crate::time::{Nanos, RUN_START};
 use crate::timeline::{Call, Lane, MethodId};
 
 impl<'a> Draft<'a> {
@@ -32,7 +33,7 @@ impl<'a> Draft<'a> {
 
     /// Whether a controller has ever sent a request with `field`.
     pub(super) fn is_field_in_use(&self, field: &str) -> bool {
-        self.controller_calls(0).iter().any(|call| self.request_has_field(call, field))
+        self.controller_calls(RUN_START).iter().any(|call| self.request_has_field(call, field))
     }
 
     /// For each method, adds the last request with `field` that a controller has sent since the
@@ -41,17 +42,10 @@ impl<'a> Draft<'a> {
         let mut calls = self.controller_calls(self.start());
         calls.retain(|call| self.request_has_field(call, field));
 
-        let mut chosen_by_method: BTreeMap<MethodId, &Call> = BTreeMap::new();
-        for call in calls {
-            let chosen = chosen_by_method.entry(call.method).or_insert(call);
-            if call.is_answered() || !chosen.is_answered() {
-                *chosen = call;
-            }
-        }
-
         self.max_steps = MAX_STEPS_WITH_MOVES;
-        for call in chosen_by_method.into_values() {
-            // A group should answer a repeated request as it has answered the first one.
+        for call in last_call_by_method(&calls).into_values() {
+            // A group should answer a repeated request as it has answered the first one, so show
+            // both if the replies differ.
             if call.is_answered()
                 && let Some(original) = self.original_of(call)
                 && original.from == call.from
@@ -138,4 +132,16 @@ impl<'a> Draft<'a> {
             self.add_call(Background, different);
         }
     }
+}
+
+/// The last answered call of each method, or its last call if none was answered.
+fn last_call_by_method<'c>(calls: &[&'c Call]) -> BTreeMap<MethodId, &'c Call> {
+    let mut chosen_by_method = BTreeMap::new();
+    for &call in calls {
+        let chosen = chosen_by_method.entry(call.method).or_insert(call);
+        if call.is_answered() || !chosen.is_answered() {
+            *chosen = call;
+        }
+    }
+    chosen_by_method
 }

@@ -1,4 +1,5 @@
-//! Collects the steps that are proposed for a story, and selects those that fit.
+//! Collects candidates for the *story* of a failure, the few numbered steps in its report, and
+//! selects those that fit.
 //!
 //! The other files of this module add methods to [`Draft`] that propose steps, in any order and
 //! without regard to length. [`Draft::finish`] drops the lightest, and sorts the rest by time. With
@@ -29,7 +30,9 @@ const MAX_STEP_CHARS: usize = 320;
 pub(crate) enum Weight {
     /// The step only fills a story that would otherwise be short.
     Background,
+    /// The step gives context, but the story makes sense without it.
     Helpful,
+    /// The reader needs the step to understand the failure.
     Essential,
     /// The step suggests a mistake of its first node, but a correct solution may do the same.
     Suspect,
@@ -112,7 +115,7 @@ impl<'a> Draft<'a> {
         self.proposals.retain(|proposal| proposal.step.call != Some(call.number));
     }
 
-    /// Has the logs of a server's group drawn, unless another group has been chosen already.
+    /// Chooses the group of `server` for the picture of the logs, unless one is chosen already.
     pub(super) fn show_logs_of(&mut self, server: Lane) {
         self.log_group = self.log_group.or(self.timeline.group_of(server));
     }
@@ -177,8 +180,8 @@ impl<'a> Draft<'a> {
         };
         Some(Story {
             title: title.to_owned(),
-            cause: self.positions_from(Weight::Cause).next(),
-            suspects: self.positions_from(Weight::Suspect).collect(),
+            cause: self.positions_weighing_at_least(Weight::Cause).next(),
+            suspects: self.positions_weighing_at_least(Weight::Suspect).collect(),
             faults: self.faults_in_force(&steps),
             steps,
             group: self.log_group,
@@ -192,10 +195,7 @@ impl<'a> Draft<'a> {
         let about_calls: Vec<Step> =
             self.steps().filter(|step| step.call.is_some()).cloned().collect();
         self.proposals.retain(|Proposal { step, .. }| {
-            !about_calls.iter().any(|sending| {
-                let is_other_end = step.call == sending.call && step.nodes != sending.nodes;
-                is_other_end && sending.t < step.t && step.t < sending.t + LATE_MESSAGE
-            })
+            !about_calls.iter().any(|sending| is_prompt_arrival(step, sending))
         });
     }
 
@@ -217,25 +217,29 @@ impl<'a> Draft<'a> {
     }
 
     /// The positions of the proposals that have at least this weight.
-    fn positions_from(&self, weight: Weight) -> impl Iterator<Item = usize> {
+    fn positions_weighing_at_least(&self, weight: Weight) -> impl Iterator<Item = usize> {
         (0..self.proposals.len()).filter(move |&position| self.proposals[position].weight >= weight)
     }
 
     /// The faults at the time of the failure, without those of clients that have no part in the
-    /// story. A client with a label, such as a controller, has a part if it calls during the story.
+    /// story.
     fn faults_in_force(&self, steps: &[Step]) -> Vec<String> {
-        let timeline = self.timeline;
-        let span = steps[0].t..=self.failure.t;
-        let has_part = |lane: Lane| {
-            let mut nodes = steps.iter().flat_map(|step| &step.nodes);
-            let mut calls = timeline.calls.iter().filter(|call| span.contains(&call.sent));
-            let is_active = timeline.has_label(lane) && calls.any(|call| call.from == Some(lane));
-            is_active || nodes.any(|node| *node == timeline.lanes[lane])
-        };
-
-        let faults = timeline.all_faults(self.run, has_part);
+        let faults = self.timeline.all_faults(self.run, |client| self.takes_part(client, steps));
         let in_force = faults.iter().filter(|fault| fault.is_in_force_at(self.failure.t));
         in_force.map(|fault| one_line(&fault.text)).collect()
+    }
+
+    /// Whether one of the `steps` names a client. A client with a label, such as a controller, also
+    /// takes part if it makes any call during the story.
+    fn takes_part(&self, client: Lane, steps: &[Step]) -> bool {
+        let timeline = self.timeline;
+        if steps.iter().flat_map(|step| &step.nodes).any(|node| *node == timeline.lanes[client]) {
+            return true;
+        }
+
+        let span = steps[0].t..=self.failure.t;
+        let mut calls = timeline.calls.iter().filter(|call| span.contains(&call.sent));
+        timeline.has_label(client) && calls.any(|call| call.from == Some(client))
     }
 }
 
@@ -251,6 +255,12 @@ impl Timeline {
         let lanes: Vec<Lane> = [actor].into_iter().chain(peer).collect();
         Step { call: Some(call.number), ..self.step(time, &lanes, text) }
     }
+}
+
+/// Whether `step` shows the same call as `sending`, from its other end and only a little later.
+fn is_prompt_arrival(step: &Step, sending: &Step) -> bool {
+    let is_other_end = step.call == sending.call && step.nodes != sending.nodes;
+    is_other_end && sending.t < step.t && step.t < sending.t + LATE_MESSAGE
 }
 
 /// The step with a text of one line and of limited length.

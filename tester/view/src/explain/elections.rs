@@ -1,4 +1,5 @@
-//! Steps about elections, and about the votes that have decided them.
+//! Proposes the steps of a failure report that concern elections, and the votes that decided them.
+//! Each step has a [`Weight`], by which the [`Draft`] later selects the few that fit.
 //!
 //! Each solution defines its own replies, and a learner's Raft does not show its vote. So these
 //! steps never say that a vote was granted. They quote the replies, and the code only counts them
@@ -59,7 +60,7 @@ impl<'a> Draft<'a> {
 
         let replies = requests.values().filter(|call| call.is_answered_by(elected.time)).count();
         let possible_votes = replies + 1; // including its own
-        let lacks_majority = !requests.is_empty() && 2 * possible_votes <= servers.len();
+        let lacks_majority = !requests.is_empty() && possible_votes < majority_of(servers);
         if lacks_majority {
             self.add_vote_replies(Suspect, servers, elected, elected.time);
         }
@@ -70,23 +71,31 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Adds the last vote request that a new leader had got a reply to. A receiver with a newer log
-    /// is preferred, because §5.4.1 forbids its vote.
+    /// Adds the vote request that has decided an election. That is the one with the last reply,
+    /// unless a server with a newer log must have voted for the leader, which §5.4.1 forbids.
     pub(super) fn add_deciding_vote(&mut self, servers: &[Lane], leader: Lane) {
-        let timeline = self.timeline;
-        let Some(leader) = timeline.state_at(leader, self.end) else { return };
-        let answered = self.answered_vote_requests(servers, leader, self.end);
+        let Some(elected) = self.timeline.state_at(leader, self.end) else { return };
+        let answered = self.answered_vote_requests(servers, elected, self.end);
 
         // With more replies than a bare majority needs, some may have been refusals.
-        let are_all_needed = 2 * answered.len() <= servers.len();
-        let deciding = answered.into_iter().max_by_key(|&(voter, call)| {
-            let state = call.arrived.and_then(|arrived| timeline.state_at(voter, arrived));
-            let has_newer_log = state.is_some_and(|state| state.has_newer_log_than(leader));
-            (are_all_needed && has_newer_log, call.ended)
-        });
-        if let Some((_, call)) = deciding {
+        let possible_votes = answered.len() + 1; // including its own
+        let are_all_granted = possible_votes <= majority_of(servers);
+        let forbidden = answered
+            .values()
+            .filter(|call| are_all_granted && self.voter_has_newer_log(call, elected))
+            .max_by_key(|call| call.ended);
+        let last = answered.values().max_by_key(|call| call.ended);
+
+        if let Some(call) = forbidden.or(last) {
             self.add_call_with(Essential, call, Remark::ReceiversLog);
         }
+    }
+
+    /// Whether a vote request has arrived at a server with a newer log than the candidate's.
+    fn voter_has_newer_log(&self, request: &Call, candidate: &ServerState) -> bool {
+        let (Some(voter), Some(arrived)) = (request.to, request.arrived) else { return false };
+        let state = self.timeline.state_at(voter, arrived);
+        state.is_some_and(|state| state.has_newer_log_than(candidate))
     }
 
     /// Adds the requests of two leaders of one term to a server that gave both the same reply, and
@@ -106,6 +115,7 @@ impl<'a> Draft<'a> {
         let Some((voter, second_request)) = shared else { return };
         let first_request = of_first[&voter];
 
+        // The reply to the second request may be a step already, which would now be redundant.
         self.withdraw(second_request);
         self.add_call(Suspect, first_request);
         self.add_call(Suspect, second_request);
@@ -113,7 +123,7 @@ impl<'a> Draft<'a> {
         // Whatever the voter has handled in between may have cleared its vote.
         if let Some(asked_again) = second_request.arrived
             && let Some(message) = self.timeline.last_received(voter, asked_again.saturating_sub(1))
-            && Some(message.arrived) > first_request.arrived
+            && first_request.arrived.is_none_or(|first_asked| first_asked < message.arrived)
         {
             self.add_arrival(Helpful, message);
         }
@@ -202,4 +212,9 @@ impl<'a> Draft<'a> {
         requests.retain(|_, call| call.is_answered_by(time));
         requests
     }
+}
+
+/// The smallest number of these servers that is more than half of them.
+pub(super) fn majority_of(servers: &[Lane]) -> usize {
+    servers.len() / 2 + 1
 }

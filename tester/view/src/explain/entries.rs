@@ -1,4 +1,5 @@
-//! Steps about one log index: who created, committed, replaced and lost entries there.
+//! Steps about one log index: who created, committed, replaced and lost entries there. They are
+//! proposed for the *story* in a failure report, which keeps those of the greatest [`Weight`].
 //!
 //! The [`IndexHistory`] has every change at the index. Most are ordinary replication, which a story
 //! sums up in the step of the commit:
@@ -14,6 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Weight::{Background, Cause, Essential, Helpful, Suspect};
+use super::elections::majority_of;
 use super::{Draft, Weight};
 use crate::logs::EntryId;
 use crate::timeline::{IndexChange, IndexHistory, Lane, NotRecorded, ServerState};
@@ -58,23 +60,43 @@ impl<'a> Draft<'a> {
 
         // Commits are added last, because a follower may append and commit at the same moment.
         for commit in &commits {
-            // The entry may have been on a majority, but committed with a later one that was not.
-            let is_told = self.add_minority_commit(servers, commit.state);
-            if !is_told && dispute.history.shows_creation_of(commit.entry) {
-                self.add_commit(Essential, servers, commit, &dispute.history);
-            }
+            self.add_first_commit(servers, commit, &dispute.history);
         }
 
-        let last_election = timeline.elections(servers, self.end).pop();
-        let weight = if last_election.is_none_or(|elected| elected.time < self.start()) {
+        let weight = self.weight_of_last_election(servers, culprit, leader);
+        self.add_latest_elections(servers, &[weight, Background]);
+    }
+
+    /// Adds the first commit of an entry. If the leader has committed it together with a later
+    /// entry that only a minority had, that mistake is shown instead.
+    fn add_first_commit(
+        &mut self,
+        servers: &[Lane],
+        commit: &Commit<'a>,
+        history: &IndexHistory<'_>,
+    ) {
+        let is_mistake_shown = self.try_add_minority_commit(servers, commit.state);
+        if !is_mistake_shown && history.shows_creation_of(commit.entry) {
+            self.add_commit(Essential, servers, commit, history);
+        }
+    }
+
+    /// How much the last election matters, given the steps so far and the `leader` at the failure.
+    fn weight_of_last_election(
+        &self,
+        servers: &[Lane],
+        culprit: Lane,
+        leader: Option<Lane>,
+    ) -> Weight {
+        let last_election = self.timeline.elections(servers, self.end).pop();
+        if last_election.is_none_or(|elected| elected.time < self.start()) {
             Background
         } else if leader == Some(culprit) {
             Essential
         } else {
             // A follower's mistake has more to do with the leader's request than with its election.
             Helpful
-        };
-        self.add_latest_elections(servers, &[weight, Background]);
+        }
     }
 
     /// The first commit of each distinct entry at the index.
@@ -188,7 +210,11 @@ impl<'a> Draft<'a> {
 
     /// Adds a server's last commit up to `state`, if it has made that commit as leader when only a
     /// minority had the entry. Returns whether it has added the commit.
-    pub(super) fn add_minority_commit(&mut self, servers: &[Lane], state: &'a ServerState) -> bool {
+    pub(super) fn try_add_minority_commit(
+        &mut self,
+        servers: &[Lane],
+        state: &'a ServerState,
+    ) -> bool {
         let timeline = self.timeline;
         let history = timeline.index_history(servers, state.commit);
         let Some(commit) = self.find_minority_commit(servers, state, &history) else {
@@ -210,14 +236,15 @@ impl<'a> Draft<'a> {
         true
     }
 
-    /// The commit for [`add_minority_commit`](Draft::add_minority_commit), if the trace proves it.
+    /// The commit with which a server has reached the commit index of `latest`, if the trace proves
+    /// that it was the leader then, and that no majority had ever held the entry.
     fn find_minority_commit(
         &self,
         servers: &[Lane],
-        state: &'a ServerState,
+        latest: &'a ServerState,
         history: &IndexHistory<'_>,
     ) -> Option<Commit<'a>> {
-        let state = self.timeline.last_change(state, |state| state.commit).ok()?;
+        let state = self.timeline.last_change(latest, |state| state.commit).ok()?;
         let entry = history.entry_at(state.lane, state.time)?;
         let holders = history.holders(entry, state.time).ok()?;
 
@@ -229,7 +256,7 @@ impl<'a> Draft<'a> {
             .chain(holders)
             .collect();
 
-        let is_minority = 2 * ever_held.len() <= servers.len();
+        let is_minority = ever_held.len() < majority_of(servers);
         (state.is_leader() && is_minority).then_some(Commit { state, index: history.index, entry })
     }
 

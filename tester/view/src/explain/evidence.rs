@@ -1,4 +1,5 @@
-//! What a failed check knows about its failure, and what can be read from its words.
+//! The [`Evidence`] of a failed check, from which the *story* in its report is built: the few
+//! numbered steps that have led to the failure.
 //!
 //! A plain assertion has only its message, so that is searched for the names of servers. This is
 //! the only file that looks into a check's text. What it finds decides which events a story shows,
@@ -28,6 +29,7 @@ pub struct Evidence {
     /// Steps about blocked tasks, each at the time at which the wait began. They are proposed for
     /// every story, whatever the other evidence is.
     pub tasks: Vec<Step>,
+    /// What else the check wants the story to cover.
     pub topics: Vec<Topic>,
     /// The run has reached its time limit.
     pub is_over_time: bool,
@@ -75,8 +77,8 @@ impl Evidence {
         self.is_over_time || self.topics.contains(&Topic::LongestWait)
     }
 
-    /// Whether the check has recorded a finding, rather than added steps to a plain assertion. Only
-    /// the steps of a finding can end with the failure itself.
+    /// Whether this is a *finding*, whose steps may end with the failure itself. The alternative is
+    /// a plain assertion, which has a message but no rule, and whose steps only lead up to it.
     pub(super) fn is_finding(&self) -> bool {
         self.rule.is_some() || self.observed.is_empty()
     }
@@ -89,7 +91,7 @@ impl Evidence {
         })
     }
 
-    /// The first quoted string in the check's message.
+    /// The text between the first two quotes of the message: `x` for `duplicate element "x"`.
     pub(super) fn quoted_value(&self) -> Option<&str> {
         self.observed.split('"').nth(1)
     }
@@ -116,9 +118,15 @@ impl Evidence {
         }
 
         // Assertions describe the situation first, and name the failing server last.
-        let words = self.observed.split(ends_a_name).map(|word| word.trim_end_matches('.'));
-        let mentioned: Vec<Lane> = words.filter_map(|word| server_named(timeline, word)).collect();
+        let mentioned = self.servers_in_message(timeline);
         Subjects { lanes: Vec::from_iter(mentioned.last().copied()), mentioned }
+    }
+
+    /// The servers that the check's message names, in order.
+    fn servers_in_message(&self, timeline: &Timeline) -> Vec<Lane> {
+        // A dot may be a part of a name, as in `G1.S2`, but a final one ends the sentence.
+        let words = self.observed.split(ends_a_name).map(|word| word.trim_end_matches('.'));
+        words.filter_map(|word| server_named(timeline, word)).collect()
     }
 }
 
@@ -138,8 +146,9 @@ impl Step {
         Step { text, ..self.clone() }
     }
 
-    /// Whether a check's step says that its node sends a request.
-    pub(super) fn tells_of_request(&self) -> bool {
+    /// Whether a check's step reads like `client-0 sends Put(k)`. Such a step does not carry the
+    /// number of its RPC, so the wording is the only sign that the trace has the same request.
+    pub(super) fn describes_request(&self) -> bool {
         self.text.contains(" sends ")
     }
 }

@@ -1,4 +1,4 @@
-//! The story of a check that has steps of its own.
+//! Chooses the *story*, the numbered steps of the report, if the failed check has steps of its own.
 //!
 //! A check knows what the test did and saw, but not what happened inside the cluster. So its steps
 //! are kept, and the trace adds the events of the same period that concern its *subjects*, which
@@ -13,7 +13,7 @@
 
 use super::Weight::{Background, Essential, Helpful};
 use super::{Draft, SAME_INSTANT, Step};
-use crate::time::{MILLISECOND, Nanos};
+use crate::time::{MILLISECOND, Nanos, RUN_START};
 use crate::timeline::{Call, Lane, MAX_TIME_SHIFT};
 
 /// The number of a group's latest elections that are proposed.
@@ -24,13 +24,10 @@ const MAX_SEND_DELAY: Nanos = 100 * MILLISECOND;
 impl Draft<'_> {
     /// Proposes the check's steps, and what the servers and the clients did meanwhile.
     pub(super) fn explain_finding(&mut self, subjects: &[Lane]) {
-        let evidence = self.evidence;
-        let mut steps: Vec<Step> =
-            evidence.steps.iter().map(|step| step.with_short_names(self.timeline)).collect();
-        steps.sort_by_key(|step| step.t);
+        let mut steps = self.steps_of_check();
 
         // The last step of a finding may be the failure itself, a moment after it was noticed.
-        if let Some(last) = steps.pop_if(|last| evidence.is_finding() && last.t >= self.end) {
+        if let Some(last) = steps.pop_if(|last| self.evidence.is_finding() && last.t >= self.end) {
             self.end = last.t;
             self.failure = last;
         }
@@ -44,18 +41,36 @@ impl Draft<'_> {
         for group in self.timeline.groups_of(subjects.iter().copied()) {
             self.add_changes_of_group(group, subjects, since);
         }
+
+        self.add_steps_of_check(steps);
+        self.add_related_requests(subjects, since);
+    }
+
+    /// The check's steps in the order of time, with the names that reports use for their nodes.
+    fn steps_of_check(&self) -> Vec<Step> {
+        let mut steps: Vec<Step> =
+            self.evidence.steps.iter().map(|step| step.with_short_names(self.timeline)).collect();
+        steps.sort_by_key(|step| step.t);
+        steps
+    }
+
+    /// Proposes the check's steps, each with the number of the RPC that it describes, if any.
+    fn add_steps_of_check(&mut self, steps: Vec<Step>) {
         for step in steps {
             // If the trace's account of this request becomes a step too, it replaces the check's.
-            let call = self.request_told_in(&step).map(|call| call.number);
+            let call = self.call_described_by(&step).map(|call| call.number);
             self.propose(Essential, Step { call, ..step });
         }
+    }
 
+    /// Adds the RPCs of servers, clerks and controllers that may explain the check's steps.
+    fn add_related_requests(&mut self, subjects: &[Lane], since: Nanos) {
         if let &[from, to] = subjects
             && self.tests_raft_alone()
         {
             self.add_last_request_between(from, to, since);
         }
-        for step in &evidence.steps {
+        for step in &self.evidence.steps {
             self.add_attempt_of_write_at(step);
         }
         self.add_requests_of_clients(subjects);
@@ -64,8 +79,8 @@ impl Draft<'_> {
     /// Adds the events that have changed the state of a server, mainly those from `since` on.
     fn add_changes_of_server(&mut self, server: Lane, since: Nanos) {
         self.add_recovery(Helpful, server, since);
-        self.add_recovery(Background, server, 0);
-        self.add_end_of_leadership(server, since);
+        self.add_recovery(Background, server, RUN_START);
+        self.add_step_down_with_uncommitted(server, since);
         self.add_last_overwrite(server, since);
         self.add_outage(server);
     }
@@ -92,9 +107,9 @@ impl Draft<'_> {
     }
 
     /// The call that is meant, if a check's step says that a client sends a request.
-    fn request_told_in(&self, step: &Step) -> Option<&Call> {
+    fn call_described_by(&self, step: &Step) -> Option<&Call> {
         let sender = step.actor(self.timeline)?;
-        if !step.tells_of_request() || self.timeline.is_server(sender) {
+        if !step.describes_request() || self.timeline.is_server(sender) {
             return None;
         }
         let calls = self.timeline.sent_during(step.t..=step.t + MAX_SEND_DELAY).ok()?;
@@ -147,8 +162,11 @@ impl Draft<'_> {
         if self.evidence.is_finding() {
             self.add_last_requests_of_controllers();
         }
-        if !subjects.is_empty() {
-            self.add_request_of_sole_client(subjects, self.start().saturating_sub(SAME_INSTANT));
+
+        let mut clients = self.ordinary_clients();
+        clients.retain(|client| client.is_some_and(|lane| subjects.contains(&lane)));
+        if let [sole_client] = clients[..] {
+            self.add_last_request_of(sole_client, self.start().saturating_sub(SAME_INSTANT));
         }
     }
 }

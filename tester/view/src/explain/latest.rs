@@ -1,4 +1,5 @@
-//! The story of a failure without evidence, such as a panic, a timeout or a plain assertion.
+//! Chooses the *story*, the numbered steps of the report, for a failure without evidence, such as a
+//! panic, a timeout or a plain assertion. Its *subjects* are the nodes that it names, if any.
 //!
 //! Nothing says where to look, so the story has the last events of the nodes that are probably
 //! involved. It starts from the clients, follows their calls to the servers, and ends with the
@@ -16,9 +17,9 @@ use std::collections::BTreeSet;
 use super::Draft;
 use super::Weight::{Essential, Helpful};
 use super::evidence::Subjects;
-use super::messages::RIGHT_BEFORE;
-use crate::time::{Nanos, SECOND};
-use crate::timeline::{Lane, LogLine, ServerState};
+use super::messages::MAX_TRIGGER_DELAY;
+use crate::time::{Nanos, RUN_START, SECOND};
+use crate::timeline::{Lane, LogLine, Note, ServerState};
 
 impl<'a> Draft<'a> {
     /// Proposes the last events before the failure.
@@ -52,7 +53,7 @@ impl<'a> Draft<'a> {
     fn add_origins_of_replicas(&mut self, replicas: &[Lane]) {
         let timeline = self.timeline;
         for &replica in replicas {
-            self.add_recovery(Essential, replica, 0);
+            self.add_recovery(Essential, replica, RUN_START);
         }
 
         let states = self.final_states_with_indexes(replicas);
@@ -78,24 +79,28 @@ impl<'a> Draft<'a> {
 
         self.add_last_event_of_failed_node();
         for &lane in &involved {
-            self.add_recovery(Helpful, lane, 0);
+            self.add_recovery(Helpful, lane, RUN_START);
         }
         for &lane in subjects {
-            self.add_last_overwrite(lane, 0);
+            self.add_last_overwrite(lane, RUN_START);
             self.add_last_truncation(lane);
         }
 
+        for group in self.groups_to_examine(&involved) {
+            self.add_state_of_group(group, subjects);
+        }
+        self.add_last_change_of_faults(&involved);
+    }
+
+    /// The groups of the `involved` servers, or else the run's Raft group if it has only one.
+    fn groups_to_examine(&self, involved: &[Lane]) -> BTreeSet<u64> {
         let mut groups = self.timeline.groups_of(involved.iter().copied());
         if groups.is_empty()
             && let [only_group] = self.timeline.raft_groups()[..]
         {
             groups.insert(only_group);
         }
-        for group in groups {
-            self.add_state_of_group(group, subjects);
-        }
-
-        self.add_last_change_of_faults(&involved);
+        groups
     }
 
     /// Adds what clerks and controllers have done last. Returns the nodes that they have called.
@@ -108,8 +113,10 @@ impl<'a> Draft<'a> {
             None if self.evidence.is_timeout() => self.add_last_answered_requests(),
             None => self.add_requests_before_check(),
         };
-        if subjects.is_empty() {
-            self.add_request_of_sole_client(&[], 0);
+        if subjects.is_empty()
+            && let [sole_client] = self.ordinary_clients()[..]
+        {
+            self.add_last_request_of(sole_client, RUN_START);
         }
 
         let last_second = self.end.saturating_sub(SECOND);
@@ -138,7 +145,7 @@ impl<'a> Draft<'a> {
         lane: Lane,
         time: Nanos,
     ) -> impl DoubleEndedIterator<Item = &'a LogLine> + use<'a> {
-        let span = time.saturating_sub(RIGHT_BEFORE)..=time;
+        let span = time.saturating_sub(MAX_TRIGGER_DELAY)..=time;
         let lines = self.timeline.log_lines.iter();
         lines.filter(move |line| line.lane == Some(lane) && span.contains(&line.time))
     }
@@ -157,23 +164,31 @@ impl<'a> Draft<'a> {
             return;
         }
         let mut faults = self.timeline.all_faults(self.run, |lane| involved.contains(&lane));
+        // A fault that ends as it begins has no effect.
         faults.retain(|fault| fault.end != Some(fault.start));
 
-        // What holds from time 0 on is the set-up of the test, and no change.
+        // A fault that holds from the start is the set-up of the test, rather than a change.
         let changes = faults.iter().flat_map(|fault| [Some(fault.start), fault.end]).flatten();
-        let Some(time) = changes.filter(|time| (1..=self.end).contains(time)).max() else { return };
+        let last_change = changes.filter(|&time| RUN_START < time && time <= self.end).max();
+        if let Some(time) = last_change {
+            let text = describe_change_of_faults(&faults, time);
+            self.propose(Helpful, self.timeline.step(time, &[], text));
+        }
+    }
+}
 
-        let mut ended = faults.iter().filter(|fault| fault.end == Some(time));
-        let text = match faults.iter().rfind(|fault| fault.start == time) {
-            Some(begun) if ended.any(|old| old.row == begun.row) => {
-                format!("the test changes the fault to: {}", begun.text)
-            }
-            Some(begun) => format!("a fault begins: {}", begun.text),
-            None => {
-                let last = ended.next_back().expect("a fault begins or ends at this time");
-                format!("a fault ends: {}", last.text)
-            }
-        };
-        self.propose(Helpful, self.timeline.step(time, &[], text));
+/// Describes what happens at `time`, when at least one of the `faults` must begin or end. A fault
+/// replaces another if both have the same source, which their `row` on the page stands for.
+fn describe_change_of_faults(faults: &[Note], time: Nanos) -> String {
+    let ended: Vec<&Note> = faults.iter().filter(|fault| fault.end == Some(time)).collect();
+    match faults.iter().rfind(|fault| fault.start == time) {
+        Some(begun) if ended.iter().any(|old| old.row == begun.row) => {
+            format!("the test changes the fault to: {}", begun.text)
+        }
+        Some(begun) => format!("a fault begins: {}", begun.text),
+        None => {
+            let last = ended.last().expect("a fault begins or ends at this time");
+            format!("a fault ends: {}", last.text)
+        }
     }
 }

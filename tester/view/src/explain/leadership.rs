@@ -1,5 +1,5 @@
-//! Steps about the moments at which a server changes its role, or fails to: election timers that
-//! run out too early or never, and leaders that step down.
+//! Proposes the steps of a failure report in which a server changes its role, or fails to: election
+//! timers that run out too early or never, and leaders that step down.
 //!
 //! The trace has no timers, so they are judged by the time between a message and a change of role,
 //! against bounds that every solution keeps:
@@ -40,11 +40,15 @@ impl<'a> Draft<'a> {
     pub(super) fn add_early_candidacy(&mut self, elected: &ServerState, subjects: &[Lane]) {
         let Ok(candidate) = self.timeline.last_change(elected, |state| state.term) else { return };
         let &ServerState { lane, time, term, role, .. } = candidate;
-        if role != Role::Candidate || time + RECENT_ELECTION <= self.end {
+        let is_recent = self.end < time + RECENT_ELECTION;
+        if role != Role::Candidate || !is_recent {
             return;
         }
+
         let Some(message) = self.timeline.last_received(lane, time) else { return };
-        if !self.should_reset_timer(message) || message.arrived + BELOW_ANY_TIMEOUT <= time {
+        let waited = time - message.arrived;
+        let is_premature = self.should_reset_timer(message) && waited < BELOW_ANY_TIMEOUT;
+        if !is_premature {
             return;
         }
 
@@ -138,7 +142,7 @@ impl<'a> Draft<'a> {
 
     /// If a server has got the role of its final `state` by stepping down as leader, adds that
     /// moment and the message that it received just before.
-    pub(super) fn add_recent_step_down(&mut self, state: &ServerState) {
+    pub(super) fn add_step_down_with_trigger(&mut self, state: &ServerState) {
         let timeline = self.timeline;
         let Ok(deposed) = timeline.last_change(state, |state| state.role) else { return };
         let Ok(Some(before)) = timeline.previous_state(deposed) else { return };
@@ -150,7 +154,7 @@ impl<'a> Draft<'a> {
         }
 
         if let Some(message) = timeline.last_received(state.lane, deposed.time)
-            && message.arrived + REACTION_TIME > deposed.time
+            && deposed.time - message.arrived < REACTION_TIME
         {
             self.add_arrival(Essential, message);
         }
@@ -159,7 +163,7 @@ impl<'a> Draft<'a> {
 
     /// Adds the moment at which a server has lost the leadership that it had at `since`, with the
     /// entries that it has left uncommitted.
-    pub(super) fn add_end_of_leadership(&mut self, server: Lane, since: Nanos) {
+    pub(super) fn add_step_down_with_uncommitted(&mut self, server: Lane, since: Nanos) {
         let timeline = self.timeline;
         let Some(initial) = timeline.state_at(server, since) else { return };
         if !initial.is_leader() || self.last_start(server) > initial.time {
@@ -191,7 +195,13 @@ impl<'a> Draft<'a> {
             if index <= deposed.base.index {
                 return None; // a snapshot does not show which entries it was made from
             }
-            if index > deposed.commit || Some(old_log.get(index)?) != new_log.get(index) {
+            if index > deposed.commit {
+                return Some(index);
+            }
+
+            let own_entry = old_log.get(index)?;
+            let is_replaced = new_log.get(index) != Some(own_entry);
+            if is_replaced {
                 return Some(index);
             }
         }

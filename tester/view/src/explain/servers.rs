@@ -1,13 +1,13 @@
-//! Examines a Raft group at a failure whose check has no evidence.
+//! Examines a Raft group when a test fails without saying where to look, as after a timeout, and
+//! proposes steps for the failure report.
 //!
 //! It looks for what a correct server seldom does (Figure 2): it leads without a majority of
 //! replies, ignores its election timeout, sends too much or nothing, or stays behind. Faults can
 //! explain each of these, so such a step names a suspect, and not a cause. For example:
 //!
 //! ```text
-//! S1's indexes have not changed for 9 s, although the requests of its leader arrive
-//!   ──▶  S1 has a log up to 1@T1 with commit index 1, and gets no further
-//!        S0 sends S1 AppendEntries []; the reply is no; it sends this 80 more times …
+//! the leader S0 has not called the running server S1 for 8 s
+//!   ──▶  S0 sends S1 AppendEntries {}; it never arrives; it sends S1 nothing more for 8.0 s
 //! ```
 //!
 //! The *subjects* are the nodes that the failure mentions. They are examined first.
@@ -17,12 +17,12 @@ use events::raft::Role;
 use super::Weight::{Background, Essential, Helpful, Suspect};
 use super::{Draft, Remark, Topic};
 use crate::time::{Nanos, SECOND};
-use crate::timeline::{Call, Lane, MarkerKind, Outcome, ServerState};
+use crate::timeline::{Call, Lane, MarkerKind, ServerState};
 
 /// More heartbeats and retries per second than this, to one follower, count as a flood.
 const MAX_ROUTINE_CALLS_PER_SECOND: usize = 50;
 /// A correct leader reaches a connected follower, and brings it up to date, well within this time.
-const GRACE_PERIOD: Nanos = SECOND;
+pub(super) const GRACE_PERIOD: Nanos = SECOND;
 
 impl<'a> Draft<'a> {
     /// Adds what the servers of a group have done last, and whatever is unusual about them.
@@ -30,20 +30,19 @@ impl<'a> Draft<'a> {
         let timeline = self.timeline;
         let servers = timeline.servers_of(group);
         self.add_latest_elections(&servers, &[Helpful, Background]);
+        self.add_kills(&servers);
 
-        // Crashes and shutdowns are listed with the faults in force, but a kill is not.
-        for &server in &servers {
-            let outage = timeline.outage(server, self.end);
-            if outage.is_some_and(|outage| outage.kind == MarkerKind::Kill) {
-                self.add_outage(server);
-            }
-        }
-
+        // Put the subjects first: `false` sorts before `true`.
         let mut running = timeline.running_at(&servers, self.end);
         running.sort_by_key(|state| !subjects.contains(&state.lane));
-        self.add_problems_of_roles(&servers, &running, subjects);
+
+        if self.tests_raft_alone() {
+            self.add_problems_of_raft_alone(&servers, &running, subjects);
+        } else {
+            self.add_problems_below_service(&servers, &running, subjects);
+        }
         for state in running.iter().filter(|state| subjects.contains(&state.lane)) {
-            self.add_recent_step_down(state);
+            self.add_step_down_with_trigger(state);
             self.add_missed_compaction(state, &running);
         }
 
@@ -62,45 +61,62 @@ impl<'a> Draft<'a> {
         }
     }
 
+    /// Adds the servers whose Raft was killed. Crashes and shutdowns need no step, because the
+    /// report lists them among the faults.
+    fn add_kills(&mut self, servers: &[Lane]) {
+        for &server in servers {
+            let outage = self.timeline.outage(server, self.end);
+            if outage.is_some_and(|outage| outage.kind == MarkerKind::Kill) {
+                self.add_outage(server);
+            }
+        }
+    }
+
     /// Adds what is wrong with the election timers and the leaders, or why there is no leader.
-    fn add_problems_of_roles(
+    fn add_problems_of_raft_alone(
         &mut self,
         servers: &[Lane],
         running: &[&'a ServerState],
         subjects: &[Lane],
     ) {
-        // A service can stall the Raft below it, so timing is judged only without one.
-        let judges_timing = self.tests_raft_alone();
-
         // One missed timeout is enough, since all servers run the same code.
-        let missed_timeout = if judges_timing {
-            running.iter().find_map(|state| self.find_missed_timeout(state))
-        } else {
-            None
-        };
+        let missed_timeout = running.iter().find_map(|state| self.find_missed_timeout(state));
         if let Some(missed) = &missed_timeout {
             self.add_missed_timeout(servers, missed);
         }
 
         for leader in running.iter().filter(|state| state.is_leader()) {
-            self.add_minority_commit(servers, leader);
-            if judges_timing {
-                self.add_rise_of_leader(servers, leader, subjects);
-                self.add_flood(leader.lane, servers);
-                self.add_silence(leader, running);
-            }
+            self.try_add_minority_commit(servers, leader);
+            self.add_rise_of_leader(servers, leader, subjects);
+            self.add_flood(leader.lane, servers);
+            self.add_silence(leader, running);
         }
 
         if missed_timeout.is_none()
             && let Some(candidate) = unsuccessful_candidate(running, subjects)
         {
-            let weight = if judges_timing { Essential } else { Background };
-            self.add_vote_replies(weight, servers, candidate, self.end);
+            self.add_vote_replies(Essential, servers, candidate, self.end);
+        }
+    }
+
+    /// Adds commits without a majority, or why there is no leader. Timing is not judged, because a
+    /// faulty service can stall the correct Raft below it.
+    fn add_problems_below_service(
+        &mut self,
+        servers: &[Lane],
+        running: &[&'a ServerState],
+        subjects: &[Lane],
+    ) {
+        for leader in running.iter().filter(|state| state.is_leader()) {
+            self.try_add_minority_commit(servers, leader);
+        }
+        if let Some(candidate) = unsuccessful_candidate(running, subjects) {
+            self.add_vote_replies(Background, servers, candidate, self.end);
         }
     }
 
     /// When a leader was elected. If the trace lacks that, the time of this state stands in.
-    fn elected_at(&self, leader: &ServerState) -> Nanos {
+    pub(super) fn elected_at(&self, leader: &ServerState) -> Nanos {
         self.timeline.start_of_role(leader).unwrap_or(leader).time
     }
 
@@ -149,87 +165,6 @@ impl<'a> Draft<'a> {
             self.add_action(Background, committed.time, leader.lane, &action);
         }
     }
-
-    /// Has the logs drawn if a server has not applied all of the leader's log. In a test of Raft
-    /// alone, also adds one follower that is stuck, as an example.
-    fn add_lagging_servers(
-        &mut self,
-        group: u64,
-        leader: &ServerState,
-        running: &[&'a ServerState],
-    ) {
-        for state in running {
-            let applied = self.timeline.applied_at(state.lane, self.end);
-            let is_up_to_date = state.commit == leader.last.index
-                && applied.is_none_or(|applied| applied >= state.commit);
-            if is_up_to_date {
-                continue;
-            }
-
-            self.log_group = Some(group);
-            if self.tests_raft_alone()
-                && let Some(stuck) = self.find_stuck_follower(state, leader)
-            {
-                self.add_stuck_follower(leader.lane, &stuck);
-                return;
-            }
-        }
-    }
-
-    /// Checks whether a server has stayed behind a steady leader for the whole grace period,
-    /// although that leader reaches it.
-    fn find_stuck_follower(
-        &self,
-        follower: &'a ServerState,
-        leader: &ServerState,
-    ) -> Option<StuckFollower<'a>> {
-        let state = self.timeline.last_change(follower, |state| (state.last, state.commit)).ok()?;
-        let since = state.time.max(self.elected_at(leader));
-        if since + GRACE_PERIOD > self.end {
-            return None;
-        }
-
-        // A follower is not stuck if it lacks only what the leader has just added.
-        let earlier = self.timeline.state_at(leader.lane, self.end - GRACE_PERIOD);
-        let earlier = earlier.filter(|earlier| earlier.has_indexes).unwrap_or(leader);
-        let keeps_up = state.has_same_progress(leader) || state.has_same_progress(earlier);
-        if keeps_up && state.commit >= state.last.index {
-            return None;
-        }
-
-        // A server that the test has cut off is behind for an obvious reason.
-        let mut calls = self
-            .calls_between(leader.lane, follower.lane)
-            .filter(|call| call.outcome != Outcome::Pending && call.sent >= since);
-        let last_call = calls.next_back().filter(|call| call.arrived.is_some())?;
-        let different_call =
-            calls.rfind(|call| call.is_answered() && call.reply != last_call.reply);
-        Some(StuckFollower { state, last_call, different_call })
-    }
-
-    /// Adds a stuck follower, and the requests with which its leader has failed to advance it.
-    fn add_stuck_follower(&mut self, leader: Lane, stuck: &StuckFollower<'a>) {
-        let &ServerState { lane, time, last, commit, .. } = stuck.state;
-        let action =
-            format!("has a log up to {last} with commit index {commit}, and gets no further");
-        self.add_action(Suspect, time, lane, &action);
-
-        self.add_superseded_snapshot(leader, lane);
-        for call in stuck.different_call.into_iter().chain([stuck.last_call]) {
-            self.add_call_with(Essential, self.first_of_series(call), Remark::Repeats);
-        }
-    }
-}
-
-/// A follower that makes no progress, although its leader's requests arrive.
-struct StuckFollower<'a> {
-    /// The state in which its log or its commit index last changed.
-    state: &'a ServerState,
-    /// The leader's last call to it that has ended.
-    last_call: &'a Call,
-    /// The last call since then with another reply. That may have claimed a success, although the
-    /// follower's log has not changed.
-    different_call: Option<&'a Call>,
 }
 
 /// If the highest term has no leader: the candidate that has waited longest, preferably a subject.

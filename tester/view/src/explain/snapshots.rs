@@ -1,4 +1,5 @@
-//! Steps about snapshots that keep growing, or that fail to shorten the log.
+//! Proposes steps for a failure report about snapshots that keep growing, or that fail to shorten
+//! the log.
 //!
 //! They compare the saves of a server with its `base`, the last entry that its snapshot covers:
 //!
@@ -10,7 +11,7 @@
 
 use super::Weight::Essential;
 use super::{Draft, Remark};
-use crate::time::{Nanos, SECOND};
+use crate::time::{Nanos, RUN_START, SECOND};
 use crate::timeline::{Call, Lane, Marker, MarkerKind, ServerState};
 
 /// A snapshot that is younger than this is not called outdated, whatever other servers have.
@@ -20,7 +21,7 @@ impl<'a> Draft<'a> {
     /// Adds the first and the latest snapshot of a server, with their sizes.
     pub(super) fn add_snapshot_growth(&mut self, server: Lane) {
         let texts = &self.timeline.texts;
-        let [first, .., latest] = self.snapshot_saves(server, 0)[..] else { return };
+        let [first, .., latest] = self.snapshot_saves(server, RUN_START)[..] else { return };
 
         if self.timeline.is_complete() {
             let action = format!("{}, its first", &texts[first.text]);
@@ -70,25 +71,31 @@ impl<'a> Draft<'a> {
             return;
         };
 
-        let later_save = match self.snapshot_saves(server, compacted.time)[..] {
-            [only] if only.time == compacted.time => None, // that of the snapshot itself
-            [.., latest] if state.has_indexes => Some(latest),
-            _ => None,
-        };
-        let is_outdated = compacted.time + MIN_OUTDATED_AGE <= self.end
-            && running.iter().any(|other| (base.index + 1..commit).contains(&other.base.index));
-
-        let has_snapshot = match base.index {
+        let description = match base.index {
             0 => "has no snapshot".to_owned(),
             index => format!("has a snapshot up to {index}"),
         };
-        if let Some(save) = later_save {
-            self.add_action(Essential, compacted.time, server, &has_snapshot);
+        let is_old = compacted.time + MIN_OUTDATED_AGE <= self.end;
+
+        if state.has_indexes
+            && let Some(save) = self.save_after_compaction(server, compacted.time)
+        {
+            self.add_action(Essential, compacted.time, server, &description);
             self.add_ineffective_save(server, save, base.index);
-        } else if is_outdated {
+        } else if is_old && running.iter().any(|peer| has_compacted_further(peer, state)) {
             let action =
-                format!("{has_snapshot}, and gets no newer one while it commits up to {commit}");
+                format!("{description}, and gets no newer one while it commits up to {commit}");
             self.add_action(Essential, compacted.time, server, &action);
+        }
+    }
+
+    /// The last snapshot that a server has saved since it compacted its log, not counting the save
+    /// that belongs to that compaction.
+    fn save_after_compaction(&self, server: Lane, compacted_at: Nanos) -> Option<&'a Marker> {
+        match self.snapshot_saves(server, compacted_at)[..] {
+            [] => None,
+            [only] if only.time == compacted_at => None,
+            [.., latest] => Some(latest),
         }
     }
 
@@ -96,6 +103,9 @@ impl<'a> Draft<'a> {
     /// about it.
     fn add_ineffective_save(&mut self, server: Lane, save: &Marker, base: u64) {
         let texts = &self.timeline.texts;
+
+        // A line such as `snapshot(9)` may show which index the service has asked for. Log lines
+        // are free text, so this is a guess, and the step only quotes the line.
         let mut lines = self.log_lines_right_before(server, save.time);
         if let Some(line) = lines.rfind(|line| texts[line.text].contains("snapshot")) {
             self.add_log_line(server, line);
@@ -104,4 +114,10 @@ impl<'a> Draft<'a> {
         let action = format!("{}, but its log still begins after index {base}", &texts[save.text]);
         self.add_action(Essential, save.time, server, &action);
     }
+}
+
+/// Whether `peer` has a newer snapshot than `server`, although the server has committed past the
+/// end of that snapshot, and so could have taken it too.
+fn has_compacted_further(peer: &ServerState, server: &ServerState) -> bool {
+    server.base.index < peer.base.index && peer.base.index < server.commit
 }

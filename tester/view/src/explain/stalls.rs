@@ -1,4 +1,5 @@
-//! Steps about stalled tasks.
+//! Adds stalls to the *story* of a failure, the numbered steps in its report. A *stall* is a period
+//! in which the simulator does not let a task run, in order to provoke races.
 //!
 //! Suppose that a task checks its server's role, releases the lock, and takes it again to build a
 //! request. That goes wrong only if the role or the term changes in between. So if a story has the
@@ -24,8 +25,8 @@ impl Draft<'_> {
         }
     }
 
-    /// If a proposal is about a call: the last telling stall of the sending task since its previous
-    /// request.
+    /// If a proposal is about a call, finds the last stall of the sending task, since its previous
+    /// call, during which the server's role or term changed.
     fn stall_before(&self, request: &Proposal) -> Option<Proposal> {
         let calls = &self.timeline.calls;
         let number = request.step.call?;
@@ -48,14 +49,16 @@ impl Draft<'_> {
     /// it has then sent `call`.
     fn stall_step(&self, stall: &Stall, call: &Call) -> Option<Step> {
         let timeline = self.timeline;
-        let status_at =
+        let role_and_term_at =
             |time| timeline.state_at(stall.lane, time).map(|state| (state.role, state.term));
-        let status = status_at(stall.end)?;
-        if status_at(stall.start)? == status || status_at(call.sent)? != status {
+        let before_stall = role_and_term_at(stall.start)?;
+        let after_stall = role_and_term_at(stall.end)?;
+        let when_sent = role_and_term_at(call.sent)?;
+        if after_stall == before_stall || after_stall != when_sent {
             return None;
         }
 
-        let (role, term) = status;
+        let (role, term) = after_stall;
         let server = timeline.name(stall.lane);
         let text = format!(
             "{server}'s {}; meanwhile {server} becomes a {} in T{term}",

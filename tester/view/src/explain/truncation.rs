@@ -1,17 +1,17 @@
-//! Steps about the last entries that a server has lost from its log, for a failure that names the
-//! server but no index.
+//! Proposes steps for a failure report about the last entries that a server has lost from its log.
+//! They are used when the failure names the server, but no index.
 //!
 //! ```text
 //! terms of S0's log: [1 1 1], then [1 2]   ──▶  S0 replaces entry 2 of T1 with an entry of T2
 //!                                               S0 had a log up to 3, and cuts it back to 2
 //! ```
 //!
-//! Correct followers do both (Figure 2, AppendEntries), so neither step makes a suspect.
+//! Correct followers do both (Figure 2, AppendEntries), so neither step blames the server.
 
 use std::collections::BTreeMap;
 
 use super::Weight::{Essential, Helpful};
-use super::{Draft, Topic};
+use super::{Draft, Topic, Weight};
 use crate::logs::EntryId;
 use crate::time::Nanos;
 use crate::timeline::{Lane, ServerState};
@@ -22,6 +22,12 @@ struct Overwrite {
     index: u64,
     old: EntryId,
     new: EntryId,
+}
+
+/// Two consecutive states of a server, between which its log has become shorter.
+struct Truncation<'a> {
+    before: &'a ServerState,
+    after: &'a ServerState,
 }
 
 impl Draft<'_> {
@@ -53,10 +59,11 @@ impl Draft<'_> {
                 Some(Overwrite { time: change.time, index, old, new })
             });
             if overwrite.is_some() {
-                // A shortened trace may lack the first of the entries that were replaced.
-                let is_first =
+                // A trace that has lost its beginning may lack the first of the replaced entries.
+                // The step would then name the wrong index, so it is better to have none.
+                let is_index_certain =
                     self.timeline.is_complete() || removed.contains_key(&suffix.first_index);
-                last = if is_first { overwrite } else { None };
+                last = if is_index_certain { overwrite } else { None };
             }
         }
         last
@@ -71,21 +78,38 @@ impl Draft<'_> {
             states.filter(|state| state.lane == server && state.time > started).collect();
         let Some(latest) = states.last() else { return };
 
-        let is_about_disk = self.evidence.topics.contains(&Topic::SavedLog);
-        match states.windows(2).rfind(|pair| pair[1].last.index < pair[0].last.index) {
-            // The check of the saved log compares sizes only within one term, so for that check a
-            // truncation in an earlier term does not count.
-            Some([before, after]) if !is_about_disk || after.term == latest.term => {
-                let action = format!(
-                    "had a log up to {}, and cuts it back to {}",
-                    before.last.index, after.last.index
-                );
-                let weight = if is_about_disk { Essential } else { Helpful };
-                self.add_action(weight, after.time, server, &action);
-            }
-            _ if is_about_disk && latest.has_indexes => self.add_intact_log(latest),
-            _ => {}
+        let truncation = states
+            .windows(2)
+            .map(|pair| Truncation { before: pair[0], after: pair[1] })
+            .rfind(|Truncation { before, after }| after.last.index < before.last.index);
+
+        if self.evidence.topics.contains(&Topic::SavedLog) {
+            self.add_log_in_memory(latest, truncation);
+        } else if let Some(truncation) = truncation {
+            self.add_truncation(Helpful, &truncation);
         }
+    }
+
+    /// For a server whose saved log has shrunk, says whether its log in memory has shrunk too. That
+    /// tells the reader whether the mistake is in truncating the log or in saving it.
+    fn add_log_in_memory(&mut self, latest: &ServerState, truncation: Option<Truncation<'_>>) {
+        // The check compares sizes only within one term, so an earlier truncation does not count.
+        if let Some(truncation) = truncation
+            && truncation.after.term == latest.term
+        {
+            self.add_truncation(Essential, &truncation);
+        } else if latest.has_indexes {
+            self.add_intact_log(latest);
+        }
+    }
+
+    fn add_truncation(&mut self, weight: Weight, truncation: &Truncation<'_>) {
+        let Truncation { before, after } = truncation;
+        let action = format!(
+            "had a log up to {}, and cuts it back to {}",
+            before.last.index, after.last.index
+        );
+        self.add_action(weight, after.time, after.lane, &action);
     }
 
     /// Adds the moment from which a server's log in memory has been as long as in `latest`.

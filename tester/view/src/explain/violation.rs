@@ -1,4 +1,4 @@
-//! The story of a violated rule of Raft (Figure 3).
+//! Chooses the *story*, the numbered steps of the report, for a violated rule of Raft (Figure 3).
 //!
 //! A checker names the rule and the server on which it breaks, the *culprit*, but the mistake is
 //! usually earlier and often elsewhere. A rule about an entry gets the history of its index, from
@@ -18,7 +18,7 @@ use events::raft::Role;
 
 use super::Weight::{Background, Cause, Essential, Helpful};
 use super::{Draft, Step};
-use crate::time::Nanos;
+use crate::time::{Nanos, RUN_START};
 use crate::timeline::{Lane, Message, Rule, ServerState, Violation};
 
 /// A vote that a server has recorded.
@@ -39,41 +39,54 @@ struct Transition<'a> {
 impl<'a> Draft<'a> {
     /// Proposes the steps that have led to a violation, and ends the story with it.
     pub(super) fn explain_violation(&mut self, violation: &Violation) {
-        let &Violation { lane: culprit, time, rule, index, .. } = violation;
-        let group = self.timeline.group_of(culprit);
+        let group = self.timeline.group_of(violation.lane);
         let servers = group.map(|group| self.timeline.servers_of(group)).unwrap_or_default();
-        let is_about_election = matches!(rule, Rule::ElectionSafety | Rule::ElectionRestriction);
-        self.end = time;
+        self.end = violation.time;
         self.failure = self.violation_step(violation);
 
-        // The immediate trigger is the disk if the culprit has just restarted, or else a message.
+        self.add_trigger_of_violation(&servers, violation);
+        self.add_history_of_violation(&servers, violation);
+
+        // A picture of the logs would not help to explain two leaders in one term.
+        self.log_group = if violation.rule == Rule::ElectionSafety { None } else { group };
+        self.log_index = violation.index;
+    }
+
+    /// Adds what directly precedes a violation: a restart of the culprit, or a message to it.
+    fn add_trigger_of_violation(&mut self, servers: &[Lane], violation: &Violation) {
+        let &Violation { lane: culprit, time, rule, .. } = violation;
         self.add_restart(Essential, culprit, time);
-        if rule == Rule::LeaderCompleteness {
-            self.add_deciding_vote(&servers, culprit);
-        } else if !is_about_election {
-            self.add_trigger(culprit, time);
-        } else if let Some(vote) = self.last_vote_message(culprit) {
-            self.add_arrival(Essential, vote);
-        }
 
-        // The history of whatever the rule is about.
+        match rule {
+            Rule::LeaderCompleteness => self.add_deciding_vote(servers, culprit),
+            Rule::ElectionSafety | Rule::ElectionRestriction => {
+                if let Some(vote) = self.last_vote_message(culprit) {
+                    self.add_arrival(Essential, vote);
+                }
+            }
+            _ => self.add_trigger(culprit, time),
+        }
+    }
+
+    /// Adds the history of the index or the term that the violated rule is about.
+    fn add_history_of_violation(&mut self, servers: &[Lane], violation: &Violation) {
+        let &Violation { lane: culprit, rule, index, .. } = violation;
+        let is_about_election = matches!(rule, Rule::ElectionSafety | Rule::ElectionRestriction);
         match index {
-            Some(index) => self.add_history_of_index(&servers, culprit, index),
-            None if is_about_election => self.add_history_of_term(&servers, culprit),
-            None => self.add_latest_elections(&servers, &[Background]),
+            Some(index) => self.add_history_of_index(servers, culprit, index),
+            None if is_about_election => self.add_history_of_term(servers, culprit),
+            None => self.add_latest_elections(servers, &[Background]),
         }
 
-        // What else has happened to the culprit during that history.
+        // Add what else has happened to the culprit during that history.
         match (rule, index) {
             (Rule::MonotonicState, Some(index)) => self.add_applied_beyond(culprit, index),
             (Rule::LogMatching, _) => self.add_last_overwrite(culprit, self.start()),
             _ => {}
         }
-        let since = if index.is_some() || is_about_election { self.start() } else { 0 };
+        let has_history = index.is_some() || is_about_election;
+        let since = if has_history { self.start() } else { RUN_START };
         self.add_recovery(Helpful, culprit, since);
-
-        self.log_group = if rule == Rule::ElectionSafety { None } else { group };
-        self.log_index = index;
     }
 
     /// The last step of the story.
@@ -124,12 +137,7 @@ impl<'a> Draft<'a> {
         }
 
         let transitions = self.transitions_in_term(servers, term);
-        for Transition { before, after } in &transitions {
-            if after.role == Role::Candidate && before.is_none_or(|old| old.role != after.role) {
-                let action = format!("becomes a candidate in T{term}");
-                self.add_action(Helpful, after.time, after.lane, &action);
-            }
-        }
+        self.add_candidacies(&transitions);
 
         // If no server shows a double vote, its replies may still betray one.
         let double_voters = double_votes(&transitions);
@@ -142,6 +150,21 @@ impl<'a> Draft<'a> {
             self.add_shared_voter(servers, first, second);
         }
 
+        self.add_restarts_of_voters(servers, culprit);
+    }
+
+    /// Adds the transitions in which a server becomes a candidate.
+    fn add_candidacies(&mut self, transitions: &[Transition<'_>]) {
+        for Transition { before, after } in transitions {
+            if after.role == Role::Candidate && before.is_none_or(|old| old.role != after.role) {
+                let action = format!("becomes a candidate in T{}", after.term);
+                self.add_action(Helpful, after.time, after.lane, &action);
+            }
+        }
+    }
+
+    /// Adds the restarts during the story, because a server may have forgotten its vote in one.
+    fn add_restarts_of_voters(&mut self, servers: &[Lane], culprit: Lane) {
         let since = self.start();
         let deciding_voter = self.last_vote_message(culprit).and_then(|message| message.from);
         for &server in servers {

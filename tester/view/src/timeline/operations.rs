@@ -25,6 +25,14 @@ pub(crate) const MAX_TIME_SHIFT: Nanos = 100;
 pub(super) type ClerkId = i64;
 
 /// One call of a clerk, such as a Put with all its retries.
+///
+/// It comes either from the trace or from a history file, and these record its end differently:
+///
+/// | the clerk | `returned` | `ended` | `has_given_up` |
+/// |---|---|---|---|
+/// | still waits | `None` | `None` | no |
+/// | has an answer | the time | the time | no |
+/// | has given up | the time in a trace, `None` in a history | the time | yes |
 #[derive(Default)]
 pub(crate) struct Operation {
     pub(super) clerk: ClerkId,
@@ -54,6 +62,11 @@ pub(crate) struct Operation {
 }
 
 impl Operation {
+    /// When the clerk returned with an answer; `None` if it still waits or has given up.
+    pub(crate) fn answered_at(&self) -> Option<Nanos> {
+        if self.has_given_up { None } else { self.returned }
+    }
+
     /// Whether two operations may concern the same key.
     pub(crate) fn may_share_key(&self, other: &Operation) -> bool {
         match (self.key, other.key) {
@@ -89,7 +102,8 @@ impl Timeline {
         request: &str,
         called: Nanos,
     ) -> Operation {
-        let first_string = request.split('"').nth(1).map(|string| self.texts.intern(string));
+        let between_first_quotes = request.split('"').nth(1);
+        let first_string = between_first_quotes.map(|string| self.texts.intern(string));
         let request = self.texts.intern(request);
         Operation { clerk, request, first_string, called, ..Operation::default() }
     }
@@ -145,6 +159,7 @@ impl Timeline {
             return is_own_client;
         };
 
+        // Clerks that share a client are told apart by their tasks.
         if users.iter().any(|user| user.task == call.sender_task) {
             users.contains(&ClientUser { clerk: operation.clerk, task: call.sender_task })
         } else {
@@ -158,6 +173,8 @@ impl Timeline {
         // The trace may lack the end of an operation without an answer.
         let end = operation.ended.or_else(|| self.next_start(operation)).unwrap_or(Nanos::MAX);
 
+        // A history's times may be slightly late, so move both bounds back. That includes the first
+        // call of this operation, and excludes the first call of the clerk's next one.
         let calls = self.calls_until(end.saturating_sub(MAX_TIME_SHIFT + 1));
         let first = calls.partition_point(|call| call.sent + MAX_TIME_SHIFT < operation.called);
         calls[first..].iter().filter(|call| self.is_from_clerk(call, operation)).collect()
