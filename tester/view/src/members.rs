@@ -16,8 +16,9 @@ use events::{Cluster, Event, Member, Operation, Record};
 /// The nodes of the test itself, in the simulation and on threads.
 const TEST_NODES: [&str; 2] = ["test", "main"];
 
-/// What the harness of services calls the client of a request that a flaky clerk has delayed. That
-/// is only a name, and does not count as a label, because the request may be anybody's.
+/// Tests of services deliver late copies of requests through extra clients with this name. Reports
+/// use the name, but it does not count as a label: the original may come from a clerk or from a
+/// controller, so the name does not say what the request is for.
 const DELAYED_COPY: &str = "delayed copy";
 
 /// The kind of a node. Lanes and columns are sorted in this order.
@@ -84,7 +85,9 @@ impl Members {
         let count = self.label_counts.entry(text.to_owned()).or_default();
         *count += 1;
 
-        let is_shared = text == DELAYED_COPY || text.ends_with(|last: char| last.is_ascii_digit());
+        // A label that the test has numbered itself, such as `operator 2`, gets no second number.
+        let is_numbered = text.ends_with(|last: char| last.is_ascii_digit());
+        let is_shared = is_numbered || text == DELAYED_COPY;
         let ordinal = if is_shared { None } else { Some(*count) };
         self.labels.insert(node.to_owned(), Label { text: text.to_owned(), ordinal });
     }

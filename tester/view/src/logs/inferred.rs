@@ -52,11 +52,8 @@ impl Inference {
         };
 
         let previous_end = self.log_ends.insert(record.about().to_owned(), state.last);
-        if let Some(end) = previous_end
-            && state.role == Role::Leader
-            && end.term < state.term
-        {
-            self.inherited.entry(state.term).or_insert(end);
+        if let Some(previous_end) = previous_end {
+            self.learn_election(state, previous_end);
         }
         if previous_end == Some(state.last) {
             return None;
@@ -68,24 +65,35 @@ impl Inference {
         Some(Record { event: event.into(), ..record.clone() })
     }
 
+    /// If `state` is that of a new leader, records that it was elected with a log up to `log_end`.
+    fn learn_election(&mut self, state: &State, log_end: Position) {
+        if state.role == Role::Leader && log_end.term < state.term {
+            self.inherited.entry(state.term).or_insert(log_end);
+        }
+    }
+
     /// The entries at the end of a log that may have changed, as far back as their terms are known.
     fn new_entries(&self, state: &State, previous_end: Option<Position>) -> Vec<Entry> {
         // A log that has grown within one term keeps what it had, and gains entries of that term.
+        // In any other log, every entry after the snapshot may have changed.
         let last = state.last;
-        let extended = previous_end.filter(|end| end.term == last.term && end.index < last.index);
-        let unchanged = extended.unwrap_or(state.base).index;
-        let stop = unchanged.max(last.index.saturating_sub(MAX_ENTRIES_PER_STATE));
+        let kept_end = previous_end.filter(|end| end.term == last.term && end.index < last.index);
+        let has_grown_within_term = kept_end.is_some();
+        let last_unchanged = kept_end.unwrap_or(state.base).index;
+        let last_skipped = last_unchanged.max(last.index.saturating_sub(MAX_ENTRIES_PER_STATE));
 
+        // Walk backwards. The term changes at the last entry that its leader has inherited.
         let mut entries = Vec::new();
         let mut term = last.term;
         let mut index = last.index;
-        while index > stop {
+        while index > last_skipped {
             // Index and term identify an entry, so the index can serve as the hash of its command.
             entries.push(Entry::new(term, index as u32, "(not recorded)".to_owned()));
             index -= 1;
             match self.inherited.get(&term) {
                 Some(inherited) if inherited.index == index => term = inherited.term,
-                None if extended.is_none() => break, // nobody knows where this term begins
+                // Without its election, the recording does not show where this term begins.
+                None if !has_grown_within_term => break,
                 _ => {}
             }
         }

@@ -23,6 +23,7 @@ mod tests;
 mod text;
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use events::raft::{Entry, Position};
 
@@ -32,8 +33,9 @@ use self::layout::GroupLogs;
 use crate::time::Nanos;
 use crate::timeline::{Lane, MarkerKind, Timeline};
 
-/// Stands in for the boxes of a server that does not show its log. The trace does not say whether
-/// `inside` is missing, or whether one of the two methods waits, which ends the sampling.
+/// Stands in for the boxes of a server that does not show its log. The tester samples a log through
+/// the two methods named here, and stops if one of them blocks. The trace does not say whether that
+/// has happened or `inside` is missing, so the note covers both.
 const NOT_SHOWN: &str =
     "log unknown: showing it needs a `Raft::inside` and a `Raft::state` that only lock and read";
 /// The same for a server of which a shortened trace has no state at all.
@@ -116,18 +118,15 @@ impl Timeline {
         }
         let all_columns = logs.columns(column_ends, limit);
 
-        let centre = focus
-            .and_then(|index| all_columns.iter().position(|column| column.last >= index))
-            .or_else(|| all_columns.iter().position(|column| logs.has_conflict_at(column.last)))
-            .unwrap_or(all_columns.len());
-        let skipped = centre.saturating_sub(limit / 2).min(all_columns.len().saturating_sub(limit));
-        let columns: Vec<Column> = all_columns.iter().skip(skipped).take(limit).copied().collect();
+        let visible = visible_columns(&logs, &all_columns, focus, limit);
+        let is_cut_left = visible.start > 0;
+        let is_cut_right = visible.end < all_columns.len();
+        let columns = all_columns[visible].to_vec();
 
         for (row, &lane) in rows.iter_mut().zip(&servers) {
             row.cells = columns.iter().map(|column| logs.cell(lane, column.last)).collect();
         }
-        let is_cut_right = skipped + columns.len() < all_columns.len();
-        Picture { time, columns, is_cut_left: skipped > 0, is_cut_right, focus, rows }
+        Picture { time, columns, is_cut_left, is_cut_right, focus, rows }
     }
 
     /// The row of a server, still without its cells.
@@ -157,6 +156,25 @@ impl Timeline {
         let state = self.state_at(lane, time).filter(|state| state.has_indexes)?;
         Some(Indexes { base: state.base, commit: state.commit, last: state.last.index })
     }
+}
+
+/// The positions of at most `max_count` adjacent columns, centred on the most interesting one as
+/// far as the ends of the logs allow.
+fn visible_columns(
+    logs: &GroupLogs<'_>,
+    columns: &[Column],
+    focus: Option<u64>,
+    max_count: usize,
+) -> Range<usize> {
+    let centre = focus
+        .and_then(|index| columns.iter().position(|column| column.last >= index))
+        .or_else(|| columns.iter().position(|column| logs.has_conflict_at(column.last)))
+        .unwrap_or(columns.len());
+
+    let count = max_count.min(columns.len());
+    let latest_start = columns.len() - count;
+    let start = centre.saturating_sub(count / 2).min(latest_start);
+    start..start + count
 }
 
 impl Picture {

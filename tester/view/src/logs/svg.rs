@@ -62,6 +62,13 @@ enum Border {
     Conflict,
 }
 
+/// The point of a text that its `x` coordinate refers to.
+#[derive(Clone, Copy)]
+enum Anchor {
+    Start,
+    Middle,
+}
+
 impl Picture {
     /// A complete SVG document.
     pub fn svg(&self) -> String {
@@ -101,8 +108,13 @@ impl Picture {
 
     /// Draws the time and the indexes of the columns, with the focus in bold.
     fn draw_headings(&self, canvas: &mut Canvas, grid: &Grid) {
-        canvas.add_note(MARGIN, HEADINGS_Y, "start", &format!("at {:.3} s", as_seconds(self.time)));
-        canvas.add_note(grid.summary_x, HEADINGS_Y, "start", "log index");
+        canvas.add_note(
+            MARGIN,
+            HEADINGS_Y,
+            Anchor::Start,
+            &format!("at {:.3} s", as_seconds(self.time)),
+        );
+        canvas.add_note(grid.summary_x, HEADINGS_Y, Anchor::Start, "log index");
 
         for (&column, span) in self.columns.iter().zip(&grid.columns) {
             let x = span.start.midpoint(span.end);
@@ -110,28 +122,28 @@ impl Picture {
                 let style = r#"font-weight="bold" text-anchor="middle""#;
                 canvas.add_text(x, HEADINGS_Y, style, &column.heading());
             } else {
-                canvas.add_note(x, HEADINGS_Y, "middle", &column.heading());
+                canvas.add_note(x, HEADINGS_Y, Anchor::Middle, &column.heading());
             }
         }
 
         if self.is_cut_left {
-            canvas.add_note(grid.log.start - GAP_WIDTH / 2, HEADINGS_Y, "middle", "…");
+            canvas.add_note(grid.log.start - GAP_WIDTH / 2, HEADINGS_Y, Anchor::Middle, "…");
         }
         if self.is_cut_right {
-            canvas.add_note(grid.log.end + GAP_WIDTH / 2, HEADINGS_Y, "middle", "…");
+            canvas.add_note(grid.log.end + GAP_WIDTH / 2, HEADINGS_Y, Anchor::Middle, "…");
         }
     }
 
     /// Draws one server. Its log is faded if it is down.
     fn draw_row(&self, canvas: &mut Canvas, grid: &Grid, row: &Row, y: usize) {
         canvas.add_text(MARGIN, y + BASELINE, r#"font-weight="bold""#, &row.name);
-        canvas.add_note(grid.status_x, y + BASELINE, "start", &row.status);
+        canvas.add_note(grid.status_x, y + BASELINE, Anchor::Start, &row.status);
 
         canvas.add(format!(r#"<g opacity="{}">"#, if row.is_down { "0.5" } else { "1" }));
         self.draw_log(canvas, grid, row, y);
         canvas.add("</g>");
 
-        canvas.add_note(grid.summary_x, y + BASELINE, "start", &row.summary());
+        canvas.add_note(grid.summary_x, y + BASELINE, Anchor::Start, &row.summary());
     }
 
     /// Draws one box for a server's snapshot and one for each other cell, and marks its indexes.
@@ -165,7 +177,7 @@ impl Picture {
 
         let mut x = MARGIN;
         if self.has_any_log() {
-            canvas.add_box(x..x + BOX_SIZE, y, &entry_style(0, Border::Committed), "t", "");
+            canvas.add_legend_box(x, y, Border::Committed, "t");
             x = canvas.add_caption(x + BOX_SIZE, y, "term");
 
             canvas.add_commit_mark(x + BAR_WIDTH / 2, y);
@@ -175,7 +187,7 @@ impl Picture {
             x = canvas.add_caption(x + TRIANGLE_WIDTH, y, "last applied");
         }
         if self.has_conflict() {
-            canvas.add_box(x..x + BOX_SIZE, y, &entry_style(0, Border::Conflict), "", "");
+            canvas.add_legend_box(x, y, Border::Conflict, "");
             x = canvas.add_caption(x + BOX_SIZE, y, "conflict");
         }
         x
@@ -239,15 +251,19 @@ impl Canvas {
         self.add(format!(r#"<text x="{x}" y="{y}" {style}>{}</text>"#, escape_xml(text)));
     }
 
-    /// Adds a small, dim text. The `anchor` says whether `x` is its `start` or its `middle`.
-    fn add_note(&mut self, x: usize, y: usize, anchor: &str, text: &str) {
+    /// Adds a small, dim text.
+    fn add_note(&mut self, x: usize, y: usize, anchor: Anchor, text: &str) {
+        let anchor = match anchor {
+            Anchor::Start => "start",
+            Anchor::Middle => "middle",
+        };
         let style = format!(r#"font-size="12" fill="{DIM_INK}" text-anchor="{anchor}""#);
         self.add_text(x, y, &style, text);
     }
 
     /// Explains the symbol of the legend that ends at `x`. Returns where the next one begins.
     fn add_caption(&mut self, x: usize, y: usize, text: &str) -> usize {
-        self.add_note(x + PADDING, y + BASELINE, "start", text);
+        self.add_note(x + PADDING, y + BASELINE, Anchor::Start, text);
         x + text.len() * NOTE_CHAR_WIDTH + MARGIN
     }
 
@@ -261,6 +277,11 @@ impl Canvas {
         self.add("</g>");
     }
 
+    /// Adds a sample entry for the legend. It has the grey of term 0, and no tooltip.
+    fn add_legend_box(&mut self, x: usize, y: usize, border: Border, label: &str) {
+        self.add_box(x..x + BOX_SIZE, y, &entry_style(0, border), label, "");
+    }
+
     /// Adds a vertical bar that is a little taller than the boxes at `y`.
     fn add_commit_mark(&mut self, x: usize, y: usize) {
         let top = y - PADDING / 2;
@@ -268,7 +289,7 @@ impl Canvas {
         self.add(format!(r#"<path d="M{x} {top}v{height}" stroke="{INK}" stroke-width="3"/>"#));
     }
 
-    /// Adds a triangle that points up at this position.
+    /// Adds a triangle, 10 wide and 7 high, whose tip points up at this position.
     fn add_applied_mark(&mut self, x: usize, y: usize) {
         self.add(format!(r#"<path d="M{x} {y}l5 7h-10z"/>"#));
     }

@@ -1,4 +1,5 @@
-//! Turns a timeline into the JSON that the page's scripts read.
+//! Turns a timeline into the JSON for the scripts of `run.html`, the *page* that shows each node of
+//! a run as a horizontal *lane*.
 //!
 //! ```text
 //! {"title":"persist3_3c, seed 1","lanes":[["server-0-0","S0",0],…],"texts":["T1 becomes …",…],
@@ -48,9 +49,12 @@ struct Data<'a> {
     states: Vec<StateRow>,
     /// Applied indexes.
     applied: Vec<SampleRow>,
+    /// Saves, starts, crashes and the like.
     marks: Vec<MarkerRow>,
     ops: Vec<OperationRow>,
+    /// Faults and checks, which appear above the lanes.
     notes: Vec<NoteRow>,
+    /// Plain log lines.
     lines: Vec<LineRow>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     configurations: Vec<ConfigurationRow>,
@@ -105,7 +109,8 @@ pub(super) fn json(run: &Run, mut timeline: Timeline, max_bytes: usize) -> Strin
 }
 
 impl<'a> Data<'a> {
-    /// Encodes a timeline that has already been cut to its `window`.
+    /// Encodes a timeline that has already been cut to its `window`. The encoder numbers texts in
+    /// the order of their first use, so reordering the fields here changes the recorded pages.
     fn new(
         run: &'a Run,
         timeline: &'a Timeline,
@@ -198,8 +203,9 @@ mod tests {
         serde_json::from_str(&json(run, timeline, usize::MAX)).unwrap()
     }
 
+    /// Spells every event backwards, which would break any code that parsed its display text.
     #[test]
-    fn other_words_do_not_change_the_picture() {
+    fn rewording_events_changes_only_the_texts() {
         let backwards = Timeline::read_with(varied_records(), |event| {
             event.to_string().chars().rev().collect()
         });
@@ -231,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trace_has_no_words_of_ours() {
+    fn a_trace_stores_the_fields_of_events_and_not_their_display_text() {
         for record in varied_records() {
             if !matches!(record.event, Event::Log(_)) {
                 let json = serde_json::to_string(&record).unwrap();

@@ -17,6 +17,7 @@ mod data;
 use events::Record;
 
 use crate::Run;
+// These are not about the page, but their paths in this module are public.
 pub use crate::explain::{in_vain, last_message, longest_wait};
 use crate::timeline::Timeline;
 
@@ -36,7 +37,8 @@ const DATA_PLACEHOLDER: &str = "/*DATA*/null";
 /// The approximate limit for the data of a page, in bytes.
 pub const LIMIT: usize = 6_000_000;
 
-/// The data of a page, as JSON: see [`page`].
+/// The JSON that a [`page`] embeds, in about `limit` bytes at most. `cut` is the number of events
+/// that the trace has lost before the first of the `records`.
 pub fn data(run: &Run, records: impl Iterator<Item = Record>, cut: u64, limit: usize) -> String {
     let mut timeline = Timeline::read(records);
     timeline.missing_events = cut;

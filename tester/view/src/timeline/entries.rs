@@ -8,8 +8,9 @@
 //! 2.0  S1 from index 1: [a]           2.0  S1 has nothing
 //! ```
 //!
-//! A story counts the holders of an entry to accuse a leader, so the answers here are
-//! [`NotRecorded`] whenever the trace leaves a doubt.
+//! A failure report uses this to accuse a leader of committing an entry without a majority. It
+//! needs to know who held the entry, and which servers counted as voters. A false accusation would
+//! mislead the reader, so both answers are [`NotRecorded`] whenever the trace leaves a doubt.
 
 use std::collections::BTreeSet;
 
@@ -122,9 +123,10 @@ impl IndexHistory<'_> {
         Ok(holders)
     }
 
-    /// Whether a server may have got an entry between its last known `state` and `time`. The trace
-    /// may record the change of a log late, but only a request can cause one.
+    /// Whether a server may have got an entry between its last known `state` and `time`, although
+    /// the trace does not show that. A log that is sampled from outside shows its changes late.
     fn may_hold_unseen(&self, state: &ServerState, entry: EntryId, time: Nanos) -> Recorded<bool> {
+        // A short log is sampled so often that the entry would appear in its next change.
         let is_sampled_rarely = state.last.index >= state.base.index + LONG_LOG_ENTRIES;
         let next = self.changes.iter().find(|next| next.lane == state.lane && next.time > time);
         let shows_it_next = next.is_some_and(|next| next.entry == Some(entry));
@@ -132,6 +134,7 @@ impl IndexHistory<'_> {
             return Ok(false);
         }
 
+        // Only a request other than a heartbeat can have brought the entry.
         let mut messages = self.timeline.received_during(state.lane, state.time + 1..=time)?;
         Ok(messages.any(|message| message.is_request() && !message.call.is_heartbeat))
     }

@@ -106,14 +106,18 @@ pub(super) fn name_victim(fault: &str, targets: &str) -> String {
         return format!("{fault} (no effect, because nobody led)");
     }
 
-    match suffix.strip_prefix(" of G") {
+    match split_group(suffix) {
+        Some((group, rest)) => format!("{prefix}G{group}.S{server} (leader when this began){rest}"),
         None => format!("{prefix}S{server} (leader when this began){suffix}"),
-        Some(rest) => {
-            let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
-            let (group, suffix) = rest.split_at(digits);
-            format!("{prefix}G{group}.S{server} (leader when this began){suffix}")
-        }
     }
+}
+
+/// Splits `" of G12 by 5 ms"` into the group `"12"` and the rest, `" by 5 ms"`. `None` if the text
+/// does not begin with a group.
+fn split_group(text: &str) -> Option<(&str, &str)> {
+    let rest = text.strip_prefix(" of G")?;
+    let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
+    Some(rest.split_at(digits))
 }
 
 #[cfg(test)]

@@ -37,6 +37,12 @@ use crate::trace::Records;
 /// Stands for the task of a callback, which has none.
 const CALLBACK: TaskId = TaskId::MAX;
 
+/// The name of the task that runs the body of the test.
+const TEST_BODY_TASK: &str = "root";
+
+/// How the answer of a failed operation begins. The event has no field that says so.
+const ERROR_PREFIX: &str = "Err";
+
 /// Writes the text of an event, or of a part of one.
 type Describe = fn(&dyn Display) -> String;
 
@@ -87,6 +93,7 @@ struct Reader {
     servers_with_indexes: BTreeSet<Lane>,
 }
 
+/// An operation that has been called, and has not returned yet.
 struct PendingOperation {
     /// Its position in the timeline's `operations`.
     position: usize,
@@ -176,36 +183,42 @@ impl Reader {
     }
 
     fn on_operation(&mut self, record: &Record, event: &events::Operation) {
-        let timeline = &mut self.timeline;
+        use events::Operation::{Called, Clerk, Returned};
+
         match event {
-            events::Operation::Clerk { clerk, node } => {
-                if let Some(lane) = timeline.ensure_lane(node) {
-                    timeline.clerks.lanes.insert(*clerk, lane);
+            Clerk { clerk, node } => {
+                if let Some(lane) = self.timeline.ensure_lane(node) {
+                    self.timeline.clerks.lanes.insert(*clerk, lane);
                 }
             }
-            events::Operation::Called { clerk, request } => {
-                let position = timeline.operations.len();
-                let operation = Operation {
-                    answer: timeline.texts.intern("never returned"),
-                    is_write: true, // only a history knows better
-                    ..timeline.new_operation(*clerk, request, record.t)
-                };
-                timeline.operations.push(operation);
-
-                let pending = PendingOperation { position, task: task_of(record) };
-                self.pending_operations.insert(*clerk, pending);
-            }
-            events::Operation::Returned { clerk, answer } => {
-                let Some(pending) = self.pending_operations.remove(clerk) else { return };
-                let operation = &mut timeline.operations[pending.position];
-                operation.returned = Some(record.t);
-                operation.ended = Some(record.t);
-                operation.answer = timeline.texts.intern(answer);
-                operation.has_failed = answer.starts_with("Err");
-                operation.has_given_up = answer == NO_ANSWER;
-            }
+            Called { clerk, request } => self.begin_operation(record, *clerk, request),
+            Returned { clerk, answer } => self.end_operation(record.t, *clerk, answer),
             _ => self.add_log_line(record),
         }
+    }
+
+    /// Adds an operation that has no answer yet. The trace does not say which operations only read,
+    /// so each counts as a write.
+    fn begin_operation(&mut self, record: &Record, clerk: ClerkId, request: &str) {
+        let position = self.timeline.operations.len();
+        let operation = Operation {
+            answer: self.timeline.texts.intern("never returned"),
+            is_write: true,
+            ..self.timeline.new_operation(clerk, request, record.t)
+        };
+        self.timeline.operations.push(operation);
+        self.pending_operations.insert(clerk, PendingOperation { position, task: task_of(record) });
+    }
+
+    /// Completes the pending operation of a clerk, unless the trace has lost its call.
+    fn end_operation(&mut self, time: Nanos, clerk: ClerkId, answer: &str) {
+        let Some(pending) = self.pending_operations.remove(&clerk) else { return };
+        let operation = &mut self.timeline.operations[pending.position];
+        operation.returned = Some(time);
+        operation.ended = Some(time);
+        operation.answer = self.timeline.texts.intern(answer);
+        operation.has_failed = answer.starts_with(ERROR_PREFIX);
+        operation.has_given_up = answer == NO_ANSWER;
     }
 
     fn on_service(&mut self, record: &Record, event: &Service) {
@@ -306,5 +319,5 @@ impl Reader {
 /// The task of an event, or [`CALLBACK`]. A trace gives all callbacks the number 0, which the body
 /// of the test has too.
 fn task_of(record: &Record) -> TaskId {
-    if record.number == 0 && record.task != "root" { CALLBACK } else { record.number }
+    if record.number == 0 && record.task != TEST_BODY_TASK { CALLBACK } else { record.number }
 }

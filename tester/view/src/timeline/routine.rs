@@ -54,7 +54,10 @@ impl Timeline {
         let Some(arrived) = call.arrived else { return true };
         let (Some(reply), Some(receiver)) = (call.reply, call.to) else { return false };
 
-        self.texts[reply].to_lowercase().contains("leader")
+        // The role is not enough, because a faulty follower may execute a request. Nor is the
+        // reply, because a leader may log a request, be deposed, and then refuse it.
+        let looks_like_refusal = self.texts[reply].to_lowercase().contains("leader");
+        looks_like_refusal
             && self.state_at(receiver, arrived).is_some_and(|state| !state.is_leader())
     }
 }
@@ -100,6 +103,10 @@ mod tests {
 
         let timeline = Timeline::read(trace.records);
         let hidden: Vec<bool> = timeline.calls.iter().map(|call| call.is_futile).collect();
-        assert_eq!(hidden, [true, true, false, false, false, false]);
+        assert_eq!(
+            hidden,
+            [true, true, false, false, false, false],
+            "only the first two are futile"
+        );
     }
 }

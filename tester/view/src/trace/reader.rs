@@ -64,15 +64,22 @@ impl<R: BufRead> Records<R> {
             read_ahead: None,
         };
 
-        let first = records.read_record().transpose();
-        match parse_header(&records.line) {
-            Ok(Header { cut: Some(count), .. }) => records.missing_events = count,
-            Err(problem) if first.is_some() => {
-                records.read_ahead = Some(Err(records.invalid_line(&problem)));
-            }
-            _ => records.read_ahead = first,
-        }
+        records.read_first_line();
         records
+    }
+
+    /// Reads the first line, which may be an event, a header or both, and so is parsed as each.
+    fn read_first_line(&mut self) {
+        let first_event = self.read_record().transpose();
+        match parse_header(&self.line) {
+            // A header with a count has the line to itself.
+            Ok(Header { cut: Some(count), .. }) => self.missing_events = count,
+            // Prefer the header's error, because a newer format also explains an unreadable event.
+            Err(problem) if first_event.is_some() => {
+                self.read_ahead = Some(Err(self.invalid_line(&problem)));
+            }
+            _ => self.read_ahead = first_event,
+        }
     }
 
     /// The number of events that are missing from the beginning of the trace.

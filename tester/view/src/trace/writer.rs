@@ -117,11 +117,8 @@ impl Sink for Writer {
             return;
         };
 
-        if let Some(evicted) = window.push(record)
-            && evicted.event.is_declaration()
-            && output.encode(&evicted).is_ok()
-        {
-            output.keep_line_as_declaration();
+        if let Some(evicted) = window.push(record) {
+            output.leave_out(&evicted);
         }
     }
 }
@@ -157,11 +154,21 @@ impl Output {
         let _ = writeln!(self.text_line, "{record}");
         let _ = self.text_file.write_line(self.text_line.as_bytes());
 
-        if self.encode(record).is_ok() {
+        if self.encode_json_line(record).is_ok() {
             let _ = self.trace_file.write_line(&self.json_line);
             if record.event.is_declaration() {
                 self.keep_line_as_declaration();
             }
+        }
+    }
+
+    /// Handles an event that has dropped out of the window. Only a declaration is still needed.
+    fn leave_out(&mut self, record: &Record) {
+        if !record.event.is_declaration() {
+            return;
+        }
+        if self.encode_json_line(record).is_ok() {
+            self.keep_line_as_declaration();
         }
     }
 
@@ -183,7 +190,7 @@ impl Output {
     }
 
     /// Puts the JSON of an event into `json_line`.
-    fn encode(&mut self, record: &Record) -> serde_json::Result<()> {
+    fn encode_json_line(&mut self, record: &Record) -> serde_json::Result<()> {
         self.json_line.clear();
         if self.has_encoded_format {
             serde_json::to_writer(&mut self.json_line, record)?;
@@ -213,6 +220,7 @@ struct Window {
 impl Window {
     /// Offers the next event to the window. Returns the oldest one if that has to make room.
     fn push(&mut self, record: &Record) -> Option<Record> {
+        // A finding is a check's report of a broken rule, so the focus can be no later than that.
         if let Event::Service(Service::Finding { .. }) = record.event {
             self.focus = Some(self.focus.map_or(record.t, |focus| focus.min(record.t)));
         }

@@ -1,4 +1,5 @@
-//! Writes the items of a timeline as the [rows](super::rows) of a page.
+//! Writes the items of a timeline as [rows](super::rows), the compact JSON arrays that the scripts
+//! of a run's HTML page read. That page shows each node as a horizontal *lane*.
 //!
 //! The page numbers lanes and texts differently from the timeline. Its lanes are sorted, and it has
 //! only those texts that its rows use:
@@ -24,7 +25,8 @@ use crate::timeline::{Call, Id as _, Lane, Note, Sample, TextId, Timeline};
 
 /// A longer text loses its end.
 const MAX_TEXT_BYTES: usize = 400;
-/// Larger than the number of any real client.
+/// Clerks without a known client are sorted as if they were clients with numbers from here on,
+/// which puts them after all real clients.
 const FIRST_CLERK_NUMBER: u64 = 1 << 32;
 
 /// Translates the lanes and texts of a timeline to their positions on the page.
@@ -71,10 +73,13 @@ impl<'a> Encoder<'a> {
 
     /// Adds a text to the page if it is new there, and returns its position.
     fn add_text(&mut self, text: TextId) -> usize {
-        let position = *self.text_positions[text.index()].get_or_insert(self.texts.len());
-        if position == self.texts.len() {
-            self.texts.push(page_text(&self.timeline.texts[text]));
+        if let Some(position) = self.text_positions[text.index()] {
+            return position;
         }
+
+        let position = self.texts.len();
+        self.texts.push(page_text(&self.timeline.texts[text]));
+        self.text_positions[text.index()] = Some(position);
         position
     }
 
@@ -86,11 +91,7 @@ impl<'a> Encoder<'a> {
         let rows = self.sorted_lanes.iter().map(|&lane| LaneRow {
             name: self.timeline.lanes[lane].to_owned(),
             short_name: one_line(&self.timeline.name(lane)),
-            kind: match kind_on_page(self.timeline, lane) {
-                NodeKind::Server { .. } => 0,
-                NodeKind::Client(_) => 1,
-                NodeKind::Other => 2,
-            },
+            kind: kind_code(kind_on_page(self.timeline, lane)),
         });
         rows.collect()
     }
@@ -127,12 +128,7 @@ impl<'a> Encoder<'a> {
                 lane: self.position(state.lane),
                 delay: clock.advance_to(state.time),
                 term: state.term,
-                role: match state.role {
-                    Role::Follower => 0,
-                    Role::Candidate => 1,
-                    Role::Leader => 2,
-                    Role::PreCandidate => 3,
-                },
+                role: role_code(state.role),
                 last: state.has_indexes.then_some(state.last.index),
                 commit: state.has_indexes.then_some(state.commit),
                 base: state.has_indexes.then_some(state.base.index),
@@ -262,7 +258,26 @@ fn kind_on_page(timeline: &Timeline, lane: Lane) -> NodeKind {
     }
 }
 
-/// The bits of [`CallRow::flags`].
+/// The number by which the page's scripts know a kind of node.
+fn kind_code(kind: NodeKind) -> u8 {
+    match kind {
+        NodeKind::Server { .. } => 0,
+        NodeKind::Client(_) => 1,
+        NodeKind::Other => 2,
+    }
+}
+
+/// The number by which the page's scripts know a role.
+fn role_code(role: Role) -> u8 {
+    match role {
+        Role::Follower => 0,
+        Role::Candidate => 1,
+        Role::Leader => 2,
+        Role::PreCandidate => 3,
+    }
+}
+
+/// Packs four properties of a call into [`CallRow::flags`], in the order that the scripts expect.
 fn call_flags(call: &Call) -> u8 {
     u8::from(call.is_request_lost)
         | (u8::from(call.is_unreachable) << 1)

@@ -1,7 +1,8 @@
 //! The lanes and the span of time with which the page of a failed run opens.
 //!
-//! A sharded run has far more lanes than fit on a screen, so the page folds those that have nothing
-//! to do with the failure:
+//! The page has a horizontal *lane* for each node. A sharded run has far more than fit on a screen,
+//! so the page collapses, or *folds*, those that have nothing to do with the failure. The best
+//! guide is the *story*, the numbered steps of the failure report:
 //!
 //! ```text
 //! a story from 4 s to 7 s about clerk 2 and G1.S0
@@ -87,8 +88,8 @@ impl Opening {
         Opening { lanes, since }
     }
 
-    /// Opens on the first of these that exists: the nodes of a finding, the operations that
-    /// contradict each other, the node that has failed, the waiting operations, and the last one.
+    /// Opens on the nodes that the failed check has named, or else on the operations that
+    /// contradict each other, or else on a guess.
     fn on_likely_cause(timeline: &Timeline, run: &Run) -> Opening {
         let named = lanes_of(timeline, &run.nodes);
         if !named.is_empty() {
@@ -101,17 +102,25 @@ impl Opening {
             return Opening { lanes: participants(timeline, contradictory), since: Some(since) };
         }
 
-        let mut lanes = lanes_of(timeline, run.failure.as_ref().map(|failure| &failure.node));
-        if lanes.is_empty() {
-            let waiting = operations.iter().filter(|operation| operation.returned.is_none());
-            lanes = participants(timeline, waiting);
-        }
-        if lanes.is_empty() {
-            let last = operations.iter().max_by_key(|operation| operation.returned);
-            lanes = participants(timeline, last);
-        }
-        Opening { lanes, since: None }
+        Opening { lanes: guess_involved_lanes(timeline, run), since: None }
     }
+}
+
+/// The node that has failed, or else the nodes of the waiting operations, or else those of the
+/// operation that has returned last.
+fn guess_involved_lanes(timeline: &Timeline, run: &Run) -> BTreeSet<Lane> {
+    let failed = lanes_of(timeline, run.failure.as_ref().map(|failure| &failure.node));
+    if !failed.is_empty() {
+        return failed;
+    }
+
+    let operations = &timeline.operations;
+    let waiting = participants(timeline, operations.iter().filter(|op| op.returned.is_none()));
+    if !waiting.is_empty() {
+        return waiting;
+    }
+
+    participants(timeline, operations.iter().max_by_key(|op| op.returned))
 }
 
 /// The lanes of those `nodes` that have one.

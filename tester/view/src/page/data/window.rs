@@ -23,12 +23,15 @@ const SAMPLE_BYTES: usize = 20;
 const EVENT_BYTES: usize = 45;
 const OPERATION_BYTES: usize = 80;
 const LOG_LINE_BYTES: usize = 110;
-/// A call without its texts, and the least that is charged for one with them.
+/// A call without its texts.
 const CALL_BYTES: usize = 50;
+/// The least that is charged for a call, including its texts.
 const MIN_CALL_BYTES: usize = 110;
-/// A change of a log, each entry in it, and the definition of a new entry without its command.
+/// A change of a Raft log, without its entries.
 const LOG_CHANGE_BYTES: usize = 25;
+/// Each entry in such a change.
 const ENTRY_REFERENCE_BYTES: usize = 6;
+/// The definition of an entry, without its command.
 const NEW_ENTRY_BYTES: usize = 12;
 
 /// The window takes this many earlier items for each later one.
@@ -77,19 +80,26 @@ fn estimate_costs(timeline: &Timeline) -> Vec<Cost> {
         costs.push(cost(call.sent, (CALL_BYTES + text_bytes).max(MIN_CALL_BYTES)));
     }
 
-    // A command is charged to the first change that has it. New entries have ascending ids.
+    add_costs_of_logs(timeline, &mut costs);
+    costs
+}
+
+/// Adds the cost of each change of a Raft log. The page stores an entry only once, so its command
+/// is charged to the first change that has it.
+fn add_costs_of_logs(timeline: &Timeline, costs: &mut Vec<Cost>) {
     let mut newest_entry = None;
     for change in &timeline.logs.changes {
         let mut bytes = LOG_CHANGE_BYTES + ENTRY_REFERENCE_BYTES * change.suffix.entries.len();
         for &entry in &change.suffix.entries {
-            if Some(entry) > newest_entry {
+            // Entries get their ids in the order of their first appearance.
+            let is_new = newest_entry.is_none_or(|newest| entry > newest);
+            if is_new {
                 newest_entry = Some(entry);
                 bytes += NEW_ENTRY_BYTES + timeline.logs[entry].command.len();
             }
         }
-        costs.push(cost(change.time, bytes));
+        costs.push(Cost { time: change.time, bytes });
     }
-    costs
 }
 
 /// Grows a window from `focus` until neither neighbour fits. `costs` must be sorted, and not empty.
@@ -137,7 +147,7 @@ fn retain_span(timeline: &mut Timeline, span: &RangeInclusive<Nanos>) {
     retain_samples(&mut timeline.applied_counts, span);
     retain_samples(&mut timeline.snapshot_sizes, span);
 
-    // A state has a text if more than its indexes have changed.
+    // Also keep every change of role or term. Unlike changes of indexes, those have a text.
     let earlier = timeline.states.iter().take_while(|state| state.time < *span.start());
     let initial = last_position_of_each(earlier.map(|state| state.lane));
     retain_by_position(&mut timeline.states, |position, state| {

@@ -119,11 +119,13 @@ impl Reader {
                 call.reply = Some(texts.intern(&format!("{method}: {text}")));
             }
             // The request has arrived twice, and the trace does not say which reply gets through.
-            (What::Reply { text }, Some(first))
-                if call.outcome == Outcome::Pending && !texts[first].ends_with(text) =>
-            {
-                let both = format!("{} or, to a duplicate, {text}", &texts[first]);
-                call.reply = Some(texts.intern(&both));
+            (What::Reply { text }, Some(first)) if call.outcome == Outcome::Pending => {
+                // The stored text begins with the method, so only its end is compared.
+                let is_same_reply = texts[first].ends_with(text);
+                if !is_same_reply {
+                    let both = format!("{} or, to a duplicate, {text}", &texts[first]);
+                    call.reply = Some(texts.intern(&both));
+                }
             }
             _ => {}
         }
@@ -137,6 +139,8 @@ impl Reader {
                 call.arrived.get_or_insert(record.t);
                 call.is_request_lost = false;
             }
+            // The receiver drops a damaged request, so undo the arrival that was just recorded. An
+            // earlier arrival was that of an intact copy, and stays.
             What::Corrupted { reply: false } if call.arrived == Some(record.t) => {
                 call.arrived = None;
                 call.is_request_lost = true;
@@ -145,6 +149,7 @@ impl Reader {
                 call.handled = Some(record.t);
                 call.handler_task = record.number;
             }
+            // Once the caller has a reply, the loss of a duplicate's reply does not matter.
             What::Corrupted { reply: true } | What::ReplyLost { .. } if !call.is_answered() => {
                 call.outcome = Outcome::ReplyLost;
             }
@@ -156,6 +161,7 @@ impl Reader {
             }
             What::Failed { .. } => {
                 call.ended = Some(record.t);
+                // Keep `ReplyLost`, which also says why the call has failed.
                 if call.outcome == Outcome::Pending {
                     call.outcome = Outcome::Failed;
                 }
