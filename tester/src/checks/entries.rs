@@ -1,5 +1,8 @@
 //! Emits the entries of Raft logs, from which the report and the HTML page of a run draw the logs.
 //! Only a run that is being traced does this.
+//!
+//! To Raft, a command is only bytes. If the test has [declared](describe_commands) their type, they
+//! are decoded with labgob, the labs' encoding. Otherwise the strings in them are guessed.
 
 use labrt::events::raft::{Entry, What};
 use parking_lot::Mutex;
@@ -34,18 +37,22 @@ pub fn describe_commands<C: Serialize + DeserializeOwned + std::fmt::Debug + 'st
 }
 
 /// Builds the event saying that a log now holds these terms and commands, from index `first` on.
-pub(crate) fn changed<'a>(first: u64, entries: impl Iterator<Item = (u64, &'a [u8])>) -> What {
+pub(crate) fn log_event<'a>(first: u64, entries: impl Iterator<Item = (u64, &'a [u8])>) -> What {
     let describe =
         labrt::sim::local::<Describer>().and_then(|describer| *describer.describe.lock());
-    let entry = |(term, command)| {
-        let mut text =
-            describe.and_then(|describe| describe(command)).unwrap_or_else(|| outline(command));
-        if let Some((cut_at, _)) = text.char_indices().nth(MAX_DESCRIPTION_CHARS) {
-            text.replace_range(cut_at.., "…");
-        }
-        Entry::new(term, raftcheck::hash(command) as u32, text)
-    };
-    What::Entries { first, entries: entries.map(entry).collect() }
+    let entries = entries.map(|(term, command)| describe_entry(term, command, describe));
+    What::Entries { first, entries: entries.collect() }
+}
+
+/// An entry as the trace stores it: a short text for the reader, and a short hash that tells
+/// commands with the same text apart.
+fn describe_entry(term: u64, command: &[u8], describe: Option<Describe>) -> Entry {
+    let decoded = describe.and_then(|describe| describe(command));
+    let mut text = decoded.unwrap_or_else(|| outline(command));
+    if let Some((cut_at, _)) = text.char_indices().nth(MAX_DESCRIPTION_CHARS) {
+        text.replace_range(cut_at.., "…");
+    }
+    Entry::new(term, raftcheck::hash(command) as u32, text)
 }
 
 /// Describes a command of an unknown type. labgob does not name types or fields, but it writes a
@@ -86,7 +93,7 @@ mod tests {
             let put = (7_u64, "key".to_owned(), "a value".to_owned(), 3_u64);
             let commands = [labgob::encode(&20_u64), labgob::encode(&put), Ok(Vec::new())];
             let commands = commands.map(Result::unwrap);
-            changed(4, commands.iter().map(|command| (2, &command[..])))
+            log_event(4, commands.iter().map(|command| (2, &command[..])))
         });
 
         let Ok(What::Entries { first: 4, entries }) = run.result else { panic!("no entries") };

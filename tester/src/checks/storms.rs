@@ -1,4 +1,4 @@
-//! Ends a run in which a Raft repeats one request without end.
+//! Ends a run that has a *storm* of retries: a Raft repeats one request without end.
 //!
 //! Suppose that a follower has lost entries which it had acknowledged. It rejects every request,
 //! and the leader, which never backs up below `matchIndex`, immediately sends the same one again.
@@ -7,6 +7,12 @@
 //! A limit on the number of RPCs would also hit a busy service. So this check looks for requests
 //! that achieve nothing: their receiver gives the same reply, and its saved state keeps its size.
 //! It needs no knowledge of the messages, and does not change the run.
+//!
+//! The network calls the three methods of [`Observer`], which detect a storm in three stages:
+//!
+//! 1. `awaits_reply` picks a sample of the requests that reach each server.
+//! 2. `replies` compares the samples. If too many had no effect, the latest becomes the *suspect*.
+//! 3. `requests` sees who sends the suspect again, and fails the run shortly afterwards.
 //!
 //! Only the handouts in which learners write all of Raft register this observer, and it checks only
 //! the servers for which a test [asks](super::ServiceChecks::limit_repeated_requests).
@@ -41,7 +47,7 @@ pub(crate) struct Storms {
     /// The latest sampled request beyond the limit. The run fails when it is sent again.
     suspect: Mutex<Option<Suspect>>,
     /// When each sender first repeated a suspect. The report shows that call.
-    examples: Mutex<BTreeMap<String, Duration>>,
+    first_repeats: Mutex<BTreeMap<String, Duration>>,
 }
 
 /// What the samples have shown of one server.
@@ -124,28 +130,33 @@ impl Observer for Storms {
             _ => return,
         };
 
-        let example_sent_at = *self.examples.lock().entry(sender.to_owned()).or_insert(run_time());
-        if run_time() < example_sent_at + REPLY_TIME {
+        let first_repeat_at =
+            *self.first_repeats.lock().entry(sender.to_owned()).or_insert(run_time());
+        if run_time() < first_repeat_at + REPLY_TIME {
             return;
         }
-        runner::current().fails_with(Facts::default().next_call(example_sent_at, sender));
-
-        let observed = format!(
-            "{sender} repeats its {} to {receiver}, which gives the same reply as \
-             {MAX_FUTILE_REQUESTS} requests ago",
-            request.method
-        );
-        let nodes = [sender, &receiver];
-        let finding = Finding::new("a request is not repeated without end", observed)
-            .not_safety()
-            .nodes(nodes)
-            .step(run_time(), nodes, format!("{sender} is still retrying"))
-            .hint(
-                "is a request retried immediately, although `nextIndex` has not moved? If it is \
-                 rejected, has the follower removed entries that it had acknowledged?",
-            );
-        Findings::of_run().fail(finding);
+        fail_for_storm(sender, &receiver, request.method, first_repeat_at);
     }
+}
+
+/// Fails the run. The report shows the call that `sender` made at `example_at` as an example.
+fn fail_for_storm(sender: &str, receiver: &str, method: &str, example_at: Duration) -> ! {
+    runner::current().fails_with(Facts::default().next_call(example_at, sender));
+
+    let observed = format!(
+        "{sender} repeats its {method} to {receiver}, which gives the same reply as \
+         {MAX_FUTILE_REQUESTS} requests ago"
+    );
+    let nodes = [sender, receiver];
+    let finding = Finding::new("a request is not repeated without end", observed)
+        .not_safety()
+        .nodes(nodes)
+        .step(run_time(), nodes, format!("{sender} is still retrying"))
+        .hint(
+            "is a request retried immediately, although `nextIndex` has not moved? If it is \
+             rejected, has the follower removed entries that it had acknowledged?",
+        );
+    Findings::of_run().fail(finding)
 }
 
 #[cfg(test)]
@@ -165,10 +176,14 @@ mod tests {
         type Reply = bool;
     }
 
+    /// How the server that receives the requests behaves.
     #[derive(Clone, Copy, PartialEq)]
     enum Follower {
+        /// It rejects every request and saves nothing.
         Stuck,
+        /// The same, but the test has not asked for the check.
         StuckWithoutLimit,
+        /// Its saved state grows by a byte each second.
         Saving,
         /// It gets its requests at the rate of heartbeats or a little faster.
         Idle,
@@ -180,6 +195,7 @@ mod tests {
             crate::checks::invariants::check_run();
             labrpc::observer::register(labrt::sim::local::<Storms>().unwrap());
 
+            // Each server hands the test its connection to server 1.
             let (sender, ends) = labrt::channel::unbounded();
             let _cluster = Cluster::new(ClusterOptions::new(2), move |setup| {
                 if follower != Follower::StuckWithoutLimit {
@@ -194,6 +210,7 @@ mod tests {
                 vec![hosted([service], || {})]
             });
 
+            // Call in the name of server 0, which has started first.
             let end = ends.recv().unwrap();
             for _ in 0..MAX_FUTILE_REQUESTS + 2 * SAMPLE_INTERVAL {
                 end.call::<Append>(&7).unwrap();
