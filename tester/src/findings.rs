@@ -1,4 +1,16 @@
 //! Lets a test harness report broken rules and their evidence.
+//!
+//! The methods of [`Findings`] differ in what they do to the run:
+//!
+//! | method | the run continues | it can still pass |
+//! |---|---|---|
+//! | `hint` | yes | yes |
+//! | `record` | yes | yes, with a warning |
+//! | `record_violation` | yes | no |
+//! | `fail` | no | no |
+//!
+//! The *grader*, which scores a student's lab, treats a broken safety rule (a wrong answer) more
+//! severely than other failures (no answer), so a failure also says which of the two it is.
 
 use std::sync::Arc;
 
@@ -66,8 +78,8 @@ impl Findings {
         labrt::sim::breach(finding.rule(), finding.observed())
     }
 
-    /// Says that the failure that is about to end the run breaks a safety rule, where
-    /// [`violation!`](crate::violation!) cannot end it on the spot.
+    /// Marks the coming failure of the run as a violation of safety. Use it where other code will
+    /// end the run, so that you cannot call [`violation!`](crate::violation!).
     #[doc(hidden)]
     pub fn breaks_safety(&self) {
         self.run.concerns_safety(true);

@@ -4,6 +4,10 @@
 //!
 //! The checker searches for a legal order of the operations, separately in each independent
 //! *partition* of the history, such as a key. That can take exponential time, so it has a budget.
+//!
+//! There are two searches. The first decides the test, within [`budget`]. If the run fails, a
+//! second looks for a small [`Contradiction`] to show. It draws on the [`ReportBudget`], the
+//! allowance for all the work on one report.
 
 use porcupine::{Budget, Model, Operation, Options, explain_within};
 use runner::{Facts, Highlight, ReportBudget, Topic, inconclusive};
@@ -56,7 +60,7 @@ pub(crate) struct Contradiction {
     pub(crate) text: String,
 }
 
-/// The cost of a step of the checker in a [`ReportBudget`], for a model with small states.
+/// How many units of a [`ReportBudget`] one step of the checker costs, if its states are small.
 pub(crate) const CHECKER_STEP: u64 = 4;
 
 /// The maximum number of bytes that the search for a contradiction may use.

@@ -5,11 +5,17 @@
 //! The cluster records its faults; tests add notes. Times come from [`labrt::now`], as the times of
 //! histories do. Recording neither waits nor uses random numbers, so it does not change the run.
 //!
-//! An annotation is also called an *item*. Every method that records one takes its row as `tag`,
-//! a short `text` as its label, and `details` for a reader who wants to know more.
+//! ```text
+//!   $ Test Info   • Test: one client                              a point
+//!   $ Checker            ├─ linearizable ─┤                       an interval
+//!   $ Failure        ├─ partition = [2] [0 1] ─────────────▶      continuous: it has no end yet
+//! ```
+//!
+//! An annotation is also called an *item*, and most methods are named after the item that they
+//! record. They take its row as `tag`, a short `text` as its label, and `details` for a reader who
+//! wants to know more. Its [`Kind`] determines its colour.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::io::{self, BufWriter, Write as _};
 use std::iter::zip;
 use std::path::Path;
@@ -49,7 +55,7 @@ struct State {
 
 #[derive(Debug)]
 struct Check {
-    start_ns: u64,
+    start: labrt::Instant,
     description: String,
 }
 
@@ -60,7 +66,7 @@ struct FaultState {
     crashed: Vec<bool>,
 }
 
-fn now() -> u64 {
+fn now_ns() -> u64 {
     labrt::now().as_nanos()
 }
 
@@ -77,7 +83,7 @@ impl Annotations {
 
     /// Records an event of this kind at the current time, in the row `tag`.
     pub fn point_of(&self, kind: Kind, tag: &str, text: &str, details: &str) {
-        self.push(kind, tag, now(), None, text, details);
+        self.push(new_item(kind, tag, now_ns(), text, details));
     }
 
     /// Records an interval from `start` to now, in the colour for user annotations.
@@ -94,11 +100,11 @@ impl Annotations {
         text: &str,
         details: &str,
     ) {
-        self.push(kind, tag, start.as_nanos(), Some(now()), text, details);
+        let item = new_item(kind, tag, start.as_nanos(), text, details);
+        self.push(Annotation { end: Some(now_ns()), ..item });
     }
 
-    fn push(&self, kind: Kind, tag: &str, start: u64, end: Option<u64>, text: &str, details: &str) {
-        let item = new_item(kind, tag, start, end, text, details);
+    fn push(&self, item: Annotation) {
         self.state.lock().items.push(item);
     }
 
@@ -110,7 +116,7 @@ impl Annotations {
 
     /// Ends the row's running item, if there is one.
     pub fn continuous_end(&self, tag: &str) {
-        self.state.lock().end_item(tag, now());
+        self.state.lock().end_item(tag, now_ns());
     }
 
     /// Starts over for a test with this name: clears everything and records the name.
@@ -131,7 +137,8 @@ impl Annotations {
 
     /// Records the start of a check.
     pub fn checker_begin(&self, details: &str) {
-        self.state.lock().check = Some(Check { start_ns: now(), description: details.to_owned() });
+        self.state.lock().check =
+            Some(Check { start: labrt::now(), description: details.to_owned() });
     }
 
     /// Ends the current check: an interval since its start, or a point if none was started. `kind`
@@ -139,9 +146,9 @@ impl Annotations {
     pub fn checker_end(&self, kind: Kind, text: &str, details: &str) {
         let begun = self.state.lock().check.take();
         match begun {
-            Some(Check { start_ns, description }) => {
+            Some(Check { start, description }) => {
                 let details = format!("{description}: {details}");
-                self.push(kind, CHECKER_ROW, start_ns, Some(now()), text, &details);
+                self.interval_of(kind, CHECKER_ROW, start, text, &details);
             }
             None => self.point_of(kind, CHECKER_ROW, text, details),
         }
@@ -171,7 +178,7 @@ impl Annotations {
         let tag = fault_row(gid);
         match text {
             Some(text) => state.start_item(Kind::Fault, &tag, &text, ""),
-            None => state.end_item(&tag, now()),
+            None => state.end_item(&tag, now_ns()),
         }
     }
 
@@ -187,12 +194,12 @@ impl Annotations {
     pub fn clear_failure(&self, gid: u64) {
         let mut state = self.state.lock();
         state.faults.remove(&gid);
-        state.end_item(&fault_row(gid), now());
+        state.end_item(&fault_row(gid), now_ns());
     }
 
     /// Ends all items and adds a last one with `end_text`. Later calls have no effect.
     pub fn finalize(&self, end_text: &str) {
-        let end = now();
+        let end = now_ns();
         let mut state = self.state.lock();
         if std::mem::replace(&mut state.finalized, true) {
             return;
@@ -202,8 +209,8 @@ impl Annotations {
             let tag = tag.clone();
             state.end_item(&tag, end);
         }
-        let closing = new_item(Kind::Info, TEST_ROW, end, Some(end + GAP_NS), end_text, "");
-        state.items.push(closing);
+        let closing = new_item(Kind::Info, TEST_ROW, end, end_text, "");
+        state.items.push(Annotation { end: Some(end + GAP_NS), ..closing });
     }
 
     /// All items recorded so far. An item that has not ended has no end.
@@ -226,18 +233,12 @@ impl Annotations {
     }
 }
 
-fn new_item(
-    kind: Kind,
-    tag: &str,
-    start: u64,
-    end: Option<u64>,
-    text: &str,
-    details: &str,
-) -> Annotation {
+/// An item that begins at `start`, in ns, and has no end.
+fn new_item(kind: Kind, tag: &str, start: u64, text: &str, details: &str) -> Annotation {
     Annotation {
         tag: tag.to_owned(),
         start,
-        end,
+        end: None,
         text: text.to_owned(),
         details: details.to_owned(),
         kind,
@@ -247,10 +248,10 @@ fn new_item(
 impl State {
     /// Starts an item, and ends the previous one of its row.
     fn start_item(&mut self, kind: Kind, tag: &str, text: &str, details: &str) {
-        let now = now();
+        let now = now_ns();
         let start = if self.running.contains_key(tag) { now + GAP_NS } else { now };
         self.end_item(tag, now);
-        self.running.insert(tag.to_owned(), new_item(kind, tag, start, None, text, details));
+        self.running.insert(tag.to_owned(), new_item(kind, tag, start, text, details));
     }
 
     fn end_item(&mut self, tag: &str, now: u64) {
@@ -293,22 +294,20 @@ impl FaultState {
         if cut_off.is_empty() && crashed.is_empty() {
             return None;
         }
-        if cut_off.is_empty() && together.is_empty() {
-            return Some(format!("crash = {}", bracket(&crashed)));
+
+        // Each server that is cut off forms a side of its own.
+        let mut sides: Vec<String> = cut_off.iter().map(|&server| bracket(&[server])).collect();
+        if !together.is_empty() {
+            sides.push(bracket(&together));
         }
 
-        let mut text = String::from("partition = ");
-        for server in cut_off {
-            let _ = write!(text, "[{server}] "); // writing to a string cannot fail
-        }
-        if together.is_empty() {
-            text.truncate(text.trim_end().len());
-        } else {
-            text.push_str(&bracket(&together));
+        let mut parts = Vec::new();
+        if !sides.is_empty() {
+            parts.push(format!("partition = {}", sides.join(" ")));
         }
         if !crashed.is_empty() {
-            let _ = write!(text, " / crash = {}", bracket(&crashed));
+            parts.push(format!("crash = {}", bracket(&crashed)));
         }
-        Some(text)
+        Some(parts.join(" / "))
     }
 }

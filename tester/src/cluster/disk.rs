@@ -79,9 +79,12 @@ impl Disk {
     /// The disk with which a server starts. It has no faults, whatever faults were set while the
     /// server was down.
     pub(crate) fn without_faults(&self) -> Disk {
+        // A copy of a disk in memory has no faults.
         if self.files.is_none() {
             return self.at_next_start();
         }
+
+        // Files were already recovered when the server went down, and must not lose writes twice.
         self.persister.set_write_time(Duration::ZERO);
         self.persister.set_hanging(false);
         self.clone()

@@ -15,6 +15,10 @@ use crate::{Finding, Findings, fatal};
 /// in the course's tests.
 const LEAK_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The task with which the tests of lab 3 read the apply channel. It ends when Raft closes the
+/// channel, so if it leaks, the mistake is still Raft's.
+const APPLIER_TASK: &str = "applier-of-test";
+
 impl Cluster {
     /// Checks that the tasks of killed servers have exited. A task that keeps running holds on to
     /// its memory forever and, on threads, to its OS thread.
@@ -49,29 +53,33 @@ impl Cluster {
         let task = survivors[0].oldest_task().unwrap_or_default();
         self.inner.annotations.point_of(Kind::Failure, "leak", &list, "");
 
-        let name = survivors[0].name();
-        let waited = LEAK_TIMEOUT.as_secs();
-        // This task belongs to the tests of lab 3, and ends when Raft closes the channel.
-        let observed = if task.starts_with("applier-of-test") {
-            Findings::of_run().hint_unless_explained(
-                "is every sender of the apply channel dropped after `kill`?",
-            );
-            format!(
-                "{waited} s after the kill, the task that reads the apply channel of {name} has \
-                 not seen the channel close"
-            )
-        } else {
-            format!("{waited} s after the kill, {name} still has a task: {task}")
-        };
-        let finding = Finding::new("the tasks of a killed server end", observed)
-            .nodes([name])
-            .step(killed_at, [name], "the test is over, and kills all servers")
-            .with_tasks();
-        Findings::of_run().record(finding);
+        record_leak(survivors[0].name(), &task, killed_at);
 
+        let waited = LEAK_TIMEOUT.as_secs();
         fatal!(
             "these servers still have running tasks {waited} s after they were killed: {list}; \
              the first is {task}"
         )
     }
+}
+
+/// Makes the report begin with the leaked `task` of the server `name`.
+fn record_leak(name: &str, task: &str, killed_at: Duration) {
+    let waited = LEAK_TIMEOUT.as_secs();
+    let observed = if task.starts_with(APPLIER_TASK) {
+        Findings::of_run()
+            .hint_unless_explained("is every sender of the apply channel dropped after `kill`?");
+        format!(
+            "{waited} s after the kill, the task that reads the apply channel of {name} has \
+             not seen the channel close"
+        )
+    } else {
+        format!("{waited} s after the kill, {name} still has a task: {task}")
+    };
+
+    let finding = Finding::new("the tasks of a killed server end", observed)
+        .nodes([name])
+        .step(killed_at, [name], "the test is over, and kills all servers")
+        .with_tasks();
+    Findings::of_run().record(finding);
 }

@@ -60,6 +60,7 @@ impl Uplinks {
         uplink.client.clone()
     }
 
+    /// Whether any server of the group may have called another group.
     pub(crate) fn are_used(&self) -> bool {
         self.by_server.lock().iter().any(|uplink| uplink.is_used)
     }
@@ -70,6 +71,7 @@ impl Uplinks {
         self.by_server.lock()[server].bytes_by_end.values().sum()
     }
 
+    /// Copies the network's counters, which are lost when the client is deleted.
     fn update_byte_counts(&self, server: usize) {
         // The network may switch tasks, so it must not be called under the lock.
         let Some(client) = self.by_server.lock()[server].client.clone() else { return };
@@ -77,15 +79,23 @@ impl Uplinks {
         self.by_server.lock()[server].bytes_by_end.extend(bytes_by_end);
     }
 
-    pub(super) fn set_cut(&self, server: usize, is_cut: bool) {
-        self.change(server, |uplink| uplink.is_cut = is_cut);
+    /// Drops all requests and replies of the server's calls to other groups.
+    pub(super) fn cut(&self, server: usize) {
+        self.change(server, |uplink| uplink.is_cut = true);
     }
 
+    /// Undoes [`cut`](Uplinks::cut). Other faults stay in force.
+    pub(super) fn restore(&self, server: usize) {
+        self.change(server, |uplink| uplink.is_cut = false);
+    }
+
+    /// Replaces the faults that the [nemesis](crate::nemesis) has injected.
     pub(crate) fn set_faults(&self, server: usize, faults: LinkFaults) {
         self.change(server, |uplink| uplink.faults = faults);
     }
 
     /// Changes an uplink, and applies the resulting faults to its client.
+    /// Setting the faults of a link never switches tasks, so it is safe under the lock.
     fn change(&self, server: usize, change: impl FnOnce(&mut Uplink)) {
         let uplink = &mut self.by_server.lock()[server];
         change(uplink);

@@ -4,12 +4,15 @@
 //! clock) and its own *client ends* (its connections to its peers). So nothing of an earlier
 //! incarnation can act in its name, and only the contents of the disk carry over. A server's
 //! *uplinks* are its connections to other groups.
+//!
+//! The test's start function returns the server's *hosted parts*, such as its Raft and its service.
+//! A server counts as running for as long as the group holds these.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use labrt::events::{self, Cluster};
-use labrt::{CrashError, Node};
+use labrt::{CrashError, Node, Persister};
 
 use super::Group;
 use crate::checks::{ServiceChecks, invariants};
@@ -59,7 +62,7 @@ impl Group {
     fn new_incarnation(&self, i: usize) -> (Node, ServerSetup) {
         let inner = &*self.inner;
         let mut servers = inner.servers.lock();
-        if servers.incarnations[i].hosted.is_some() {
+        if servers.incarnations[i].is_running() {
             drop(servers);
             fatal!("{} is already running: shut it down first", inner.names[i]);
         }
@@ -71,21 +74,18 @@ impl Group {
         let persister = disk.persister.clone();
         let (mut incarnation, peers) =
             Incarnation::new(&inner.network, &inner.names, i, number, disk);
-        for (&(_, to), faults) in servers.links.range((i, 0)..=(i, usize::MAX)) {
-            must(inner.network.set_link(incarnation.ends[to].as_str(), faults.clone()));
+        let outgoing_links = servers.links.range((i, 0)..=(i, usize::MAX));
+        for (&(_, to), faults) in outgoing_links {
+            must(inner.network.set_link(incarnation.end_names[to].as_str(), faults.clone()));
         }
         inner.uplinks.start(i, Client::of_server(inner.network.clone(), &inner.names[i], number));
 
-        // Tell the checks which server runs on the new node.
         let node = incarnation.node.clone();
-        inner.activity.assign(&node);
-        if let Some(group) = inner.checked_as {
-            invariants::assign(&node, group, i, &persister);
-        }
-        let checks = ServiceChecks::of(&node, i, &persister, inner.sample_checker.clone());
-        servers.has_started_from_snapshot |= persister.snapshot_size() > 0;
+        let checks = self.register_with_checks(i, &node, &persister);
         incarnation.checks = checks.clone();
+        servers.has_started_from_snapshot |= persister.snapshot_size() > 0;
 
+        // Keep the old node if it still has tasks, so that a leak can be reported later.
         let previous = std::mem::replace(&mut servers.incarnations[i], incarnation);
         if previous.node.live_tasks() > 0 {
             servers.past_nodes.push(previous.node);
@@ -93,6 +93,15 @@ impl Group {
 
         let tuning = inner.tuning;
         (node, ServerSetup { peers, group: inner.gid, me: i, persister, tuning, checks })
+    }
+
+    /// Tells the checks that server `i` now runs on `node`, and returns its handle to them.
+    fn register_with_checks(&self, i: usize, node: &Node, disk: &Persister) -> ServiceChecks {
+        self.inner.activity.assign(node);
+        if let Some(group) = self.inner.checked_as {
+            invariants::assign(node, group, i, disk);
+        }
+        ServiceChecks::of(node, i, disk, self.inner.sample_checker.clone())
     }
 
     /// Shuts all servers down, in order.
@@ -142,7 +151,7 @@ impl Group {
         let inner = &*self.inner;
         let mut servers = inner.servers.lock();
         servers.disconnect(&inner.network, i, &self.indexes());
-        inner.uplinks.set_cut(i, true);
+        inner.uplinks.cut(i);
         inner.uplinks.end(i);
         inner.network.delete_server(inner.names[i].as_str());
         inner.activity.record_stop(&inner.names[i]);
@@ -188,7 +197,7 @@ impl Group {
     /// Whether server `i` is running.
     pub fn is_running(&self, i: usize) -> bool {
         self.check_index(i);
-        self.inner.servers.lock().incarnations[i].hosted.is_some()
+        self.inner.servers.lock().incarnations[i].is_running()
     }
 
     /// Whether server `i` is running, is not paused, and has a working disk. Only then can you

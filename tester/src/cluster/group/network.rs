@@ -20,7 +20,7 @@ impl Group {
     pub fn connect_one(&self, i: usize) {
         self.check_index(i);
         self.inner.servers.lock().connect(&self.inner.network, i, &self.indexes());
-        self.uplinks().set_cut(i, false);
+        self.uplinks().restore(i);
         self.annotate();
     }
 
@@ -32,7 +32,7 @@ impl Group {
     pub fn disconnect_all(&self, i: usize) {
         self.check_index(i);
         self.inner.servers.lock().disconnect(&self.inner.network, i, &self.indexes());
-        self.uplinks().set_cut(i, true);
+        self.uplinks().cut(i);
         self.annotate();
     }
 
@@ -43,7 +43,7 @@ impl Group {
             let mut servers = self.inner.servers.lock();
             for i in self.indexes() {
                 servers.connect(&self.inner.network, i, &self.indexes());
-                self.uplinks().set_cut(i, false);
+                self.uplinks().restore(i);
             }
             servers.is_partitioned = false;
         }
@@ -83,17 +83,12 @@ impl Group {
         }
 
         let inner = &*self.inner;
+        let is_split = !one.is_empty() && !other.is_empty();
         {
             let mut servers = inner.servers.lock();
-            for (side, rest) in [(one, other), (other, one)] {
-                for &i in side {
-                    servers.disconnect(&inner.network, i, rest);
-                    servers.connect(&inner.network, i, side);
-                    let lacks_majority = !rest.is_empty() && side.len() <= self.n() / 2;
-                    inner.uplinks.set_cut(i, lacks_majority);
-                }
-            }
-            servers.is_partitioned = !one.is_empty() && !other.is_empty();
+            self.separate(&mut servers, one, other);
+            self.separate(&mut servers, other, one);
+            servers.is_partitioned = is_split;
         }
 
         events::emit(|| Cluster::Partitioned {
@@ -101,10 +96,24 @@ impl Group {
             one: one.to_vec(),
             other: other.to_vec(),
         });
-        if one.is_empty() || other.is_empty() {
-            self.annotate();
-        } else {
+        if is_split {
             inner.annotations.two_partitions(inner.gid, one, other);
+        } else {
+            self.annotate();
+        }
+    }
+
+    /// Connects the servers of `side` with each other, and cuts them off from the `rest`.
+    fn separate(&self, servers: &mut Servers, side: &[usize], rest: &[usize]) {
+        let lacks_majority = !rest.is_empty() && side.len() <= self.n() / 2;
+        for &i in side {
+            servers.disconnect(&self.inner.network, i, rest);
+            servers.connect(&self.inner.network, i, side);
+            if lacks_majority {
+                self.uplinks().cut(i);
+            } else {
+                self.uplinks().restore(i);
+            }
         }
     }
 
@@ -127,7 +136,7 @@ impl Group {
         self.check_index(from);
         self.check_index(to);
         let mut servers = self.inner.servers.lock();
-        if let Some(end) = servers.incarnations[from].ends.get(to) {
+        if let Some(end) = servers.incarnations[from].end_names.get(to) {
             must(self.inner.network.set_link(end.as_str(), faults.clone()));
         }
         if faults == LinkFaults::default() {
@@ -181,7 +190,7 @@ impl Servers {
         let incoming = peers.map(|peer| (peer, i));
         for (from, to) in outgoing.chain(incoming) {
             // A server that was never started has no client ends.
-            let Some(name) = self.incarnations[from].ends.get(to) else { continue };
+            let Some(name) = self.incarnations[from].end_names.get(to) else { continue };
             must(network.enable(name.as_str(), enabled));
         }
     }

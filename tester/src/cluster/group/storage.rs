@@ -22,7 +22,7 @@ impl Group {
         self.check_index(i);
         let mut servers = self.inner.servers.lock();
         let incarnation = &mut servers.incarnations[i];
-        if incarnation.hosted.is_some() {
+        if incarnation.is_running() {
             drop(servers);
             fatal!("{} is running: shut it down before you erase its disk", self.inner.names[i]);
         }
