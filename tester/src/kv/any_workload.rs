@@ -11,9 +11,9 @@ use std::time::Duration;
 use kvapi::{Error, Version};
 use labrt::JoinHandle;
 
-use super::append::AppendHarness;
+use super::append::{AppendHarness, Unversioned};
 use super::clerk::TestClerk;
-use super::harness::{Api, Harness, KvHarness};
+use super::harness::{Api, Harness, KvHarness, Versioned};
 use crate::randstring::any_text;
 use crate::{fatal, run_time};
 
@@ -29,42 +29,20 @@ pub struct AnyWorkload {
 }
 
 /// What a clerk does with a key in one turn. It gets a value that it may write.
-type Turn<A> = fn(&Harness<A>, &TestClerk<<A as Api>::Clerk>, &str, &str);
+type Turn<A> = fn(&Harness<A>, &ClerkOf<A>, &str, &str);
+
+/// A clerk of the service `A`.
+type ClerkOf<A> = TestClerk<<A as Api>::Clerk>;
 
 impl AnyWorkload {
     /// Starts this number of clerks of the versioned service.
     pub fn versioned(harness: &KvHarness, clerks: usize) -> AnyWorkload {
-        AnyWorkload::start(harness, clerks, |harness, clerk, key, value| {
-            let called_at = run_time();
-            let version = match harness.get(clerk, key) {
-                Ok((_, version)) => version,
-                Err(Error::NoKey) => Version::ZERO,
-                Err(error) => fail_for_giving_up(&format!("Get({key:?})"), error, called_at),
-            };
-
-            // Lab 5 tells the Puts of one version apart by their values. The empty value is not
-            // unique, so it always gets the right version.
-            let perhaps_wrong = sometimes_wrong(version);
-            let version = if value.is_empty() { version } else { perhaps_wrong };
-
-            let called_at = run_time();
-            match harness.put(clerk, key, value, version) {
-                Ok(()) | Err(Error::Version | Error::NoKey | Error::Maybe) => {}
-                Err(error) => fail_for_giving_up(&format!("Put({key:?})"), error, called_at),
-            }
-        })
+        AnyWorkload::start(harness, clerks, versioned_turn)
     }
 
     /// Starts this number of clerks of the service with Put, Append and Get.
     pub fn append(harness: &AppendHarness, clerks: usize) -> AnyWorkload {
-        AnyWorkload::start(harness, clerks, |harness, clerk, key, value| {
-            if labrt::random_bool(0.5) {
-                harness.put(clerk, key, value);
-            } else {
-                harness.append(clerk, key, value);
-            }
-            harness.get(clerk, key);
-        })
+        AnyWorkload::start(harness, clerks, append_turn)
     }
 
     /// Starts `clerks` tasks, each of which takes turns on random keys, with random pauses.
@@ -100,6 +78,37 @@ impl AnyWorkload {
             KvHarness::join(clerk);
         }
     }
+}
+
+/// Reads the version of `key`, and then tries to put `value`, sometimes with a wrong version.
+fn versioned_turn(harness: &KvHarness, clerk: &ClerkOf<Versioned>, key: &str, value: &str) {
+    let called_at = run_time();
+    let version = match harness.get(clerk, key) {
+        Ok((_, version)) => version,
+        Err(Error::NoKey) => Version::ZERO,
+        Err(error) => fail_for_giving_up(&format!("Get({key:?})"), error, called_at),
+    };
+
+    // Lab 5 tells the Puts of one version apart by their values. The empty value is not
+    // unique, so it always gets the right version.
+    let perhaps_wrong = sometimes_wrong(version);
+    let version = if value.is_empty() { version } else { perhaps_wrong };
+
+    let called_at = run_time();
+    match harness.put(clerk, key, value, version) {
+        Ok(()) | Err(Error::Version | Error::NoKey | Error::Maybe) => {}
+        Err(error) => fail_for_giving_up(&format!("Put({key:?})"), error, called_at),
+    }
+}
+
+/// Puts or appends `value`, and then reads the key.
+fn append_turn(harness: &AppendHarness, clerk: &ClerkOf<Unversioned>, key: &str, value: &str) {
+    if labrt::random_bool(0.5) {
+        harness.put(clerk, key, value);
+    } else {
+        harness.append(clerk, key, value);
+    }
+    harness.get(clerk, key);
 }
 
 /// Returns `version`, or in one case of four a version that the key can never have again. If it

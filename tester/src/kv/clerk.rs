@@ -1,4 +1,8 @@
 //! A test's handle to the clerk of a service.
+//!
+//! A *clerk* is the client library of a service, and `C` is its trait. The harness records the
+//! clerk's calls in a *history*, which it checks for linearizability. That check needs two facts,
+//! which the handle tracks: whether calls of one clerk overlap, and whether a write may be missing.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -61,7 +65,8 @@ impl<C: ?Sized> TestClerk<C> {
         &self.inner.client
     }
 
-    /// The clerk itself. Its calls are neither recorded nor counted.
+    /// The clerk itself. Its calls are neither recorded nor counted. The history may then lack
+    /// writes, so from now on the harness checks it only if the test asks for that.
     pub fn bare(&self) -> &C {
         self.inner.may_lack_writes.store(true, Ordering::SeqCst);
         &self.inner.clerk

@@ -21,6 +21,7 @@ use crate::cluster::Cluster;
 use crate::cluster::client::Client;
 use crate::cluster::group::Group;
 
+// A coverage point, which shows that some seeds reach the situation for which the scenario exists.
 labrt::marks! {
     enum Mark in "tester" {
         Asked = "a deposed leader is asked while it believes that it leads",
@@ -37,6 +38,11 @@ const LATENCY: Duration = Duration::from_millis(20);
 
 /// The pause between two requests to the old leader, which makes them arrive in order.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Speeds of the old leader's clock, in percent.
+const NORMAL_CLOCK_RATE: u32 = 100;
+const SLOW_CLOCK_RATE: u32 = 10;
+const SUSPENDED_CLOCK_RATE: u32 = 1;
 
 /// What happens to the leader, besides being cut off from the majority.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -73,6 +79,14 @@ struct Question {
     clerk: TestClerk,
 }
 
+impl Question {
+    /// Starts the call, and lets its clerk reach only this `server` of the group.
+    fn ask(&self, harness: &KvHarness, group: &Group, server: usize) -> JoinHandle<()> {
+        restrict(harness.cluster(), group, self.clerk.client(), &[server]);
+        start_request(harness, &self.clerk, self.key.clone(), self.call)
+    }
+}
+
 /// The state of a key before the partition.
 #[derive(Clone, Copy, PartialEq)]
 enum KeyBefore {
@@ -97,22 +111,11 @@ impl DeposedLeader {
         let clerk = harness.make_clerk();
         let questions = self.questions(harness);
         self.fill_log(harness, &clerk);
-        for Question { key, before, clerk, .. } in &questions {
-            if *before == KeyBefore::WrittenOnce {
-                write(harness, clerk, key, "old");
-            }
-            // The clerk now knows the leader, and the leader may remember the answer.
-            let _ = harness.get(clerk, key);
-        }
+        prepare_keys(harness, &questions);
 
         // Cut it off.
         let old_leader = (0..group.n()).find(|&i| leads(i)).unwrap_or(0);
-        let (majority, minority) = match self.absence {
-            Absence::CutOff => group.make_partition(old_leader),
-            // Isolate the leader alone, because a follower on its side would miss the heartbeats
-            // and tell it of a later term.
-            _ => ((0..group.n()).filter(|&i| i != old_leader).collect(), vec![old_leader]),
-        };
+        let (majority, minority) = self.sides(group, old_leader);
         let mut pending_calls = self.commit_and_leave(harness, group, old_leader, &clerk);
         group.partition(&majority, &minority);
         set_latency(group, old_leader, Duration::ZERO);
@@ -120,35 +123,21 @@ impl DeposedLeader {
         // Let the majority elect a successor and change every key.
         let writer = harness.make_clerk();
         restrict(harness.cluster(), group, writer.client(), &majority);
-        // The new leader has this Put in its log, but may not know yet that it is committed.
-        let _ = harness.get(&writer, &self.key("last"));
-        for question in &questions {
-            write(harness, &writer, &question.key, "new");
-        }
-        self.fill_log(harness, &writer);
+        self.overwrite_keys(harness, &writer, &questions);
 
         // Ask the minority, which must not answer from its own state.
         let mut clerks = Vec::new();
         for follower in minority.into_iter().filter(|&i| i != old_leader) {
-            let clerk = harness.make_clerk();
-            restrict(harness.cluster(), group, clerk.client(), &[follower]);
-            pending_calls.push(start_request(harness, &clerk, self.key("changed"), Call::Get));
-            clerks.push(clerk);
+            let question = self.question(harness, "changed", KeyBefore::WrittenOnce, Call::Get);
+            pending_calls.push(question.ask(harness, group, follower));
+            clerks.push(question.clerk);
         }
-        for Question { key, call, clerk, .. } in &questions {
-            restrict(harness.cluster(), group, clerk.client(), &[old_leader]);
-            pending_calls.push(start_request(harness, clerk, key.clone(), *call));
-            clerks.push(clerk.clone());
+        for question in &questions {
+            pending_calls.push(question.ask(harness, group, old_leader));
+            clerks.push(question.clerk.clone());
             labrt::sleep(REQUEST_INTERVAL);
         }
-        if matches!(self.absence, Absence::Paused | Absence::Suspended) {
-            group.set_clock_rate(old_leader, 100);
-            group.resume(old_leader);
-        }
-        if leads(old_leader) {
-            Mark::Asked.reach();
-        }
-        labrt::sleep(if self.absence == Absence::CutOff { ASKING_TIME } else { ASKING_TIME / 4 });
+        self.let_old_leader_answer(group, old_leader, &leads);
         harness.check_porcupine();
 
         // Once the group has healed, the pending calls return. Read what they have left behind.
@@ -160,6 +149,43 @@ impl DeposedLeader {
             let _ = harness.get(&writer, &question.key);
         }
         harness.check_porcupine();
+    }
+
+    /// The majority and the minority of the partition.
+    fn sides(&self, group: &Group, old_leader: usize) -> (Vec<usize>, Vec<usize>) {
+        match self.absence {
+            Absence::CutOff => group.make_partition(old_leader),
+            // Isolate the leader alone, because a follower on its side would miss the heartbeats
+            // and tell it of a later term.
+            _ => ((0..group.n()).filter(|&i| i != old_leader).collect(), vec![old_leader]),
+        }
+    }
+
+    /// Changes the key of each question through `writer`, which reaches only the majority.
+    fn overwrite_keys(&self, harness: &KvHarness, writer: &TestClerk, questions: &[Question]) {
+        // The new leader has the old one's last Put, but may not know yet that it is committed.
+        let _ = harness.get(writer, &self.key("last"));
+        for question in questions {
+            write(harness, writer, &question.key, "new");
+        }
+        self.fill_log(harness, writer);
+    }
+
+    /// Resumes the old leader if it is paused, and gives it time to answer wrongly.
+    fn let_old_leader_answer(
+        &self,
+        group: &Group,
+        old_leader: usize,
+        leads: impl Fn(usize) -> bool,
+    ) {
+        if matches!(self.absence, Absence::Paused | Absence::Suspended) {
+            group.set_clock_rate(old_leader, NORMAL_CLOCK_RATE);
+            group.resume(old_leader);
+        }
+        if leads(old_leader) {
+            Mark::Asked.reach();
+        }
+        labrt::sleep(if self.absence == Absence::CutOff { ASKING_TIME } else { ASKING_TIME / 4 });
     }
 
     /// Ends the faults of the servers, and lets `clerks` reach all of them again.
@@ -182,6 +208,11 @@ impl DeposedLeader {
         format!("{name}{round}")
     }
 
+    /// A question about this round's key `name`, with a new clerk.
+    fn question(&self, harness: &KvHarness, name: &str, before: KeyBefore, call: Call) -> Question {
+        Question { key: self.key(name), before, call, clerk: harness.make_clerk() }
+    }
+
     /// The requests for the old leader, in their order. The majority writes each key once.
     fn questions(&self, harness: &KvHarness) -> Vec<Question> {
         // The comments say what the old leader would answer from its own state.
@@ -202,15 +233,9 @@ impl DeposedLeader {
         let in_order =
             if self.puts_first { puts.iter().chain(&gets) } else { gets.iter().chain(&puts) };
 
-        let new_question = |name: &str, before, call| Question {
-            key: self.key(name),
-            before,
-            call,
-            clerk: harness.make_clerk(),
-        };
         let mut questions = Vec::new();
         for &(name, before, call) in in_order {
-            questions.push(new_question(name, before, call));
+            questions.push(self.question(harness, name, before, call));
         }
 
         if self.absence == Absence::Paused {
@@ -218,7 +243,7 @@ impl DeposedLeader {
             // so that at least one is handled first.
             for letter in 'a'..='h' {
                 let name = format!("racing-{letter}");
-                questions.push(new_question(&name, KeyBefore::Absent, Call::Get));
+                questions.push(self.question(harness, &name, KeyBefore::Absent, Call::Get));
             }
         }
         questions
@@ -239,7 +264,7 @@ impl DeposedLeader {
         let mut pending_calls = Vec::new();
         match self.absence {
             Absence::CutOff => {}
-            Absence::SlowClock => group.set_clock_rate(old_leader, 10),
+            Absence::SlowClock => group.set_clock_rate(old_leader, SLOW_CLOCK_RATE),
             Absence::Paused => {
                 pending_calls.push(start_request(harness, clerk, self.key("changed"), Call::Get));
                 labrt::sleep(LATENCY * 3 / 2); // the followers have replied
@@ -248,7 +273,7 @@ impl DeposedLeader {
             }
             Absence::Suspended => {
                 group.pause(old_leader);
-                group.set_clock_rate(old_leader, 1);
+                group.set_clock_rate(old_leader, SUSPENDED_CLOCK_RATE);
             }
         }
         pending_calls
@@ -256,14 +281,27 @@ impl DeposedLeader {
 
     /// Writes twice as much as the Raft state may hold, so that the servers take snapshots.
     fn fill_log(&self, harness: &KvHarness, clerk: &TestClerk) {
+        const WRITES_PER_LIMIT: usize = 4;
+
         let Some(limit) = self.max_raft_state else { return };
         let key = self.key("filler");
-        let value = ".".repeat(limit / 4);
+        let value = ".".repeat(limit / WRITES_PER_LIMIT);
 
         let mut version = version_of(harness, clerk, &key);
-        for _ in 0..8 {
+        for _ in 0..2 * WRITES_PER_LIMIT {
             version = harness.put_at_least_once(clerk, &key, &value, version);
         }
+    }
+}
+
+/// Brings the key of each question into its state before the partition, and reads it once.
+fn prepare_keys(harness: &KvHarness, questions: &[Question]) {
+    for Question { key, before, clerk, .. } in questions {
+        if *before == KeyBefore::WrittenOnce {
+            write(harness, clerk, key, "old");
+        }
+        // The clerk now knows the leader, and the leader may remember the answer.
+        let _ = harness.get(clerk, key);
     }
 }
 

@@ -1,5 +1,9 @@
 //! The scenario of most key/value tests: clients compete for keys while the network loses messages,
 //! partitions begin and end, and servers restart.
+//!
+//! [`GenericTest::run`] does this for the versioned service, in three rounds. After each round, the
+//! history must be linearizable, and the servers' logs must be within their limit. The same
+//! parameters drive the service with Append, in `append/generic.rs`.
 
 use std::time::Duration;
 
@@ -63,6 +67,127 @@ impl GenericTest {
         }
     }
 
+    /// Runs the scenario, including the clean-up. The harness's cluster must have been created with
+    /// these parameters and begun with the [title](GenericTest::title).
+    #[track_caller]
+    pub fn run(&self, harness: &KvHarness) {
+        let group = harness.cluster().group(GROUP_0);
+        let clerk = harness.make_clerk();
+        let keys = if self.random_keys { make_keys(RANDOM_KEYS) } else { vec!["k".to_owned()] };
+
+        let mut total = ClientResult::default();
+        for _ in 0..ROUNDS {
+            total = self.run_round(harness, &clerk, &keys, total);
+            self.wait_for_trimmed_logs(&group);
+            if self.crash {
+                group.shutdown();
+                // Gives calls in progress time to notice the shutdown.
+                labrt::sleep(ELECTION_TIMEOUT);
+                group.start_servers();
+            }
+            self.check_sizes(&group);
+        }
+
+        harness.cleanup();
+    }
+
+    /// Runs the clients for a second, checks the result, and ends the partitions that have begun
+    /// meanwhile. `total` counts the Puts of earlier rounds, and is returned with this round's
+    /// added.
+    #[track_caller]
+    fn run_round(
+        &self,
+        harness: &KvHarness,
+        clerk: &TestClerk,
+        keys: &[String],
+        total: ClientResult,
+    ) -> ClientResult {
+        let round = self.spawn_round(harness, clerk, keys, total);
+        let partitioner = if self.partitions {
+            // The clients first get some time without partitions.
+            labrt::sleep(CLIENT_TIME);
+            Some(harness.start_partitioner())
+        } else {
+            None
+        };
+
+        let total = KvHarness::join(round);
+        harness.check_porcupine();
+        if let Some(partitioner) = partitioner {
+            // The servers get time for an election, so that the next round does not start without a
+            // leader.
+            harness.heal(partitioner);
+        }
+        total
+    }
+
+    /// Runs the clients from a task of its own, so that the caller can start the partitions. If
+    /// they share one key, the task then compares its version with the `total` of their Puts.
+    fn spawn_round(
+        &self,
+        harness: &KvHarness,
+        clerk: &TestClerk,
+        keys: &[String],
+        mut total: ClientResult,
+    ) -> labrt::JoinHandle<ClientResult> {
+        // Without faults no answer is lost, so the key's version must equal the number of OKs.
+        let is_faultless = harness.cluster().is_reliable() && !self.crash && !self.partitions;
+
+        let test = self.clone();
+        let harness = harness.with_budget(OPS_PER_SECOND);
+        let clerk = clerk.clone();
+        let keys = keys.to_vec();
+        crate::spawn(move || {
+            let results = test.run_clients(&harness, &keys);
+            if !test.random_keys {
+                harness.check_put_concurrent(&clerk, &keys[0], &results, &mut total, is_faultless);
+            }
+            total
+        })
+    }
+
+    /// Lets all clients compete for `keys` for [`CLIENT_TIME`], and returns their results.
+    fn run_clients(&self, harness: &KvHarness, keys: &[String]) -> Vec<ClientResult> {
+        harness.spawn_clients_and_wait(self.clients, CLIENT_TIME, {
+            let harness = harness.clone();
+            let keys = keys.to_vec();
+            move |me, clerk, done| harness.one_client_put(me as i64, clerk, &keys, done)
+        })
+    }
+
+    /// Performs a thousand sequential Puts, which may take a third of a heartbeat interval each on
+    /// average, and then cleans up.
+    #[track_caller]
+    pub fn run_speed(&self, harness: &KvHarness) {
+        const PUTS: u64 = 1000;
+        const LIMIT: Duration = Duration::from_nanos(33_333_333 * PUTS);
+
+        let clerk = harness.make_clerk();
+        // Waits for a leader. The key need not exist.
+        let _ = clerk.get("x");
+
+        let start = labrt::now();
+        for i in 0..PUTS {
+            if let Err(error) = clerk.put("k", &i.to_string(), Version::new(i)) {
+                fatal!("Put(k, version {i}) gave {error}");
+            }
+            harness.cluster().op();
+        }
+        let took = start.elapsed();
+        if took > LIMIT {
+            fatal!("{PUTS} puts took {took:?}, but at most {LIMIT:?} are allowed");
+        }
+
+        match clerk.get("k") {
+            Ok((_, version)) if version == Version::new(PUTS) => {}
+            Ok((_, version)) => fatal!("Get(k) gave version {version}, expected {PUTS}"),
+            Err(error) => fatal!("Get(k) gave {error}"),
+        }
+        harness.cleanup();
+    }
+
+    // ---- shared with the service with Append ----
+
     /// Waits until no Raft state exceeds its limit, for at most an election timeout. A follower
     /// applies entries later than its leader, and the simulation may also delay its tasks.
     pub(super) fn wait_for_trimmed_logs(&self, group: &Group) {
@@ -80,10 +205,7 @@ impl GenericTest {
         let snapshot = group.snapshot_size();
         match (self.max_raft_state, self.slack) {
             (Some(limit), Some(slack)) if log > slack * limit => {
-                let has_largest_log = |&i: &usize| group.persister(i).raft_state_size() == log;
-                let server = (0..group.n())
-                    .find(has_largest_log)
-                    .map_or("a server".to_owned(), |i| format!("S{i}"));
+                let server = server_with_log_size(group, log);
                 fatal!(
                     "raft state was not trimmed: {server} has saved {log} bytes, but the limit is \
                      {limit}, and this test tolerates at most {slack} times the limit"
@@ -127,120 +249,12 @@ impl GenericTest {
         title.push_str(&format!(" ({})", self.part));
         title
     }
+}
 
-    /// Runs the scenario, including the clean-up. The harness's cluster must have been created with
-    /// these parameters and begun with the [title](GenericTest::title).
-    #[track_caller]
-    pub fn run(&self, harness: &KvHarness) {
-        let group = harness.cluster().group(GROUP_0);
-        let clerk = harness.make_clerk();
-        let keys = if self.random_keys { make_keys(RANDOM_KEYS) } else { vec!["k".to_owned()] };
-
-        let mut total = ClientResult::default();
-        for _ in 0..ROUNDS {
-            total = self.run_round(harness, &clerk, &keys, total);
-            self.wait_for_trimmed_logs(&group);
-            if self.crash {
-                group.shutdown();
-                // Gives calls in progress time to notice the shutdown.
-                labrt::sleep(ELECTION_TIMEOUT);
-                group.start_servers();
-            }
-            self.check_sizes(&group);
-        }
-
-        harness.cleanup();
-    }
-
-    /// Runs the clients for a second, checks the result, and ends the partitions that have begun
-    /// meanwhile. `total` counts the Puts of earlier rounds, and is returned with this round's
-    /// added.
-    #[track_caller]
-    fn run_round(
-        &self,
-        harness: &KvHarness,
-        clerk: &TestClerk,
-        keys: &[String],
-        mut total: ClientResult,
-    ) -> ClientResult {
-        // Without faults no answer is lost, so the key's version must equal the number of OKs.
-        let is_faultless = harness.cluster().is_reliable() && !self.crash && !self.partitions;
-
-        // The clients get a task of their own, so that this one can start the partitions.
-        let round = crate::spawn({
-            let test = self.clone();
-            let harness = harness.with_budget(OPS_PER_SECOND);
-            let clerk = clerk.clone();
-            let keys = keys.to_vec();
-            move || {
-                let results = test.run_clients(&harness, &keys);
-                if !test.random_keys {
-                    harness.check_put_concurrent(
-                        &clerk,
-                        &keys[0],
-                        &results,
-                        &mut total,
-                        is_faultless,
-                    );
-                }
-                total
-            }
-        });
-        let partitioner = if self.partitions {
-            // The clients first get some time without partitions.
-            labrt::sleep(CLIENT_TIME);
-            Some(harness.start_partitioner())
-        } else {
-            None
-        };
-
-        let total = KvHarness::join(round);
-        harness.check_porcupine();
-        if let Some(partitioner) = partitioner {
-            // The servers get time for an election, so that the next round does not start without a
-            // leader.
-            harness.heal(partitioner);
-        }
-        total
-    }
-
-    /// Lets all clients compete for `keys` for [`CLIENT_TIME`], and returns their results.
-    fn run_clients(&self, harness: &KvHarness, keys: &[String]) -> Vec<ClientResult> {
-        harness.spawn_clients_and_wait(self.clients, CLIENT_TIME, {
-            let harness = harness.clone();
-            let keys = keys.to_vec();
-            move |me, clerk, done| harness.one_client_put(me as i64, clerk, &keys, done)
-        })
-    }
-
-    /// Performs a thousand sequential Puts, which may take a third of a heartbeat interval each on
-    /// average, and then cleans up.
-    #[track_caller]
-    pub fn run_speed(&self, harness: &KvHarness) {
-        const PUTS: u64 = 1000;
-        const LIMIT: Duration = Duration::from_nanos(33_333_333 * PUTS);
-
-        let clerk = harness.make_clerk();
-        // Waits for a leader. The key need not exist.
-        let _ = clerk.get("x");
-
-        let start = labrt::now();
-        for i in 0..PUTS {
-            if let Err(error) = clerk.put("k", &i.to_string(), Version::new(i)) {
-                fatal!("Put(k, version {i}) gave {error}");
-            }
-            harness.cluster().op();
-        }
-        let took = start.elapsed();
-        if took > LIMIT {
-            fatal!("{PUTS} puts took {took:?}, but at most {LIMIT:?} are allowed");
-        }
-
-        match clerk.get("k") {
-            Ok((_, version)) if version == Version::new(PUTS) => {}
-            Ok((_, version)) => fatal!("Get(k) gave version {version}, expected {PUTS}"),
-            Err(error) => fatal!("Get(k) gave {error}"),
-        }
-        harness.cleanup();
+/// Names the server whose Raft state has this size. On threads, it may have changed meanwhile.
+fn server_with_log_size(group: &Group, bytes: usize) -> String {
+    match (0..group.n()).find(|&i| group.persister(i).raft_state_size() == bytes) {
+        Some(i) => format!("S{i}"),
+        None => "a server".to_owned(),
     }
 }

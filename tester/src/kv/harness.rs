@@ -1,31 +1,31 @@
-//! Clerks whose operations are recorded, and the checks that all key/value tests use.
+//! The part of the test harness that all key/value services share.
 //!
-//! A *clerk* is the client library of a service. A [`Harness`] makes clerks, and records each call
-//! through them in a *history*. This file has the part that all services share, and the calls of
-//! the versioned service. The recording itself and the check of the history are in `recorder.rs`.
+//! A *clerk* is the client library of a service. A [`Harness`] makes clerks and runs them in tasks.
+//! Each call that a test makes through the harness is recorded in a *history*, which is checked for
+//! linearizability. A test can also call the *bare* clerk, which bypasses the recording.
 //!
-//! A *bare* clerk bypasses the recording. `#Ops` is the count of operations that a test prints.
+//! The calls themselves depend on the service, and are in [`versioned`] and `append/harness.rs`.
+//! The recording and the check are in `recorder.rs`.
+
+mod versioned;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
-use kvapi::{Clerk, Error, Version};
 use labrpc::ClientEnd;
-use labrt::Instant;
 use runner::{Highlight, current};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use super::ELECTION_TIMEOUT;
 use super::clerk;
 use super::load::Budget;
-use super::op_log::{Answer, Op, OpLog, Request, done};
+use super::op_log::{Op, OpLog};
 use super::partitioner::Partitioner;
-use super::verdict::{Legality, find_contradiction, judge_history};
+use super::verdict::{Legality, find_contradiction};
 use crate::cluster::client::Client;
 use crate::cluster::group::Group;
 use crate::cluster::{Cluster, GROUP_0};
 use crate::fatal;
+pub use versioned::{KvHarness, TestClerk, Versioned};
 
 /// A kind of key/value service: the type of its clerks, and how its histories are checked.
 pub trait Api: 'static {
@@ -43,10 +43,11 @@ type MakeClerk<A> = dyn Fn(&Client, Vec<ClientEnd>) -> Box<<A as Api>::Clerk> + 
 ///
 /// Functions that check a property fail the test if the property does not hold.
 ///
-/// If a test returns without [`cleanup`](Harness::cleanup), its history is checked then. That is
-/// left out if the test has taken a [copy](OpLog::ops) to judge for itself, or may have written
-/// through a bare clerk or through a client of the cluster that this harness has not made, because
-/// a history that lacks writes need not be linearizable.
+/// If a test returns without [`cleanup`](Harness::cleanup), its history is checked then, unless:
+///
+/// - the test has taken a [copy](OpLog::ops) to judge for itself, or
+/// - it may have written through a bare clerk, or through a client that this harness has not made,
+///   because a history that lacks writes need not be linearizable.
 pub struct Harness<A: Api> {
     cluster: Cluster,
     /// The servers that clerks wait for.
@@ -64,6 +65,7 @@ pub struct Harness<A: Api> {
     budget: Option<Budget>,
 }
 
+// A derived `Clone` would require `A: Clone`.
 impl<A: Api> Clone for Harness<A> {
     fn clone(&self) -> Harness<A> {
         Harness {
@@ -81,6 +83,8 @@ impl<A: Api> Clone for Harness<A> {
 }
 
 impl<A: Api> Harness<A> {
+    /// Creates a harness, and arranges for its history to be checked and saved after the test.
+    ///
     /// `make_clerk` gets a client and its client ends to the servers of group 0. They are in random
     /// order, so no clerk can rely on the index of a server.
     pub(super) fn with_maker(
@@ -206,218 +210,6 @@ impl<A: Api> Harness<A> {
         partitioner.stop();
         self.group.connect_all();
         labrt::sleep(ELECTION_TIMEOUT);
-    }
-}
-
-// ---- the versioned service ----
-
-/// The service of the 2025 labs: every key has a version, and a Put names the version that it
-/// replaces.
-#[derive(Debug)]
-pub struct Versioned;
-
-impl Api for Versioned {
-    type Clerk = dyn Clerk + Send + Sync;
-
-    fn judge(ops: &[Op]) -> Legality {
-        judge_history(ops)
-    }
-}
-
-/// The harness of the versioned service.
-pub type KvHarness = Harness<Versioned>;
-
-/// A clerk of the versioned service with its network client.
-///
-/// Calls through [`Clerk`] are neither recorded nor counted. Calls through the [`KvHarness`] are.
-pub type TestClerk = clerk::TestClerk<dyn Clerk + Send + Sync>;
-
-impl Clerk for TestClerk {
-    fn get_until(&self, deadline: Instant, key: &str) -> Result<(String, Version), Error> {
-        self.service_clerk().get_until(deadline, key)
-    }
-
-    fn put_until(
-        &self,
-        deadline: Instant,
-        key: &str,
-        value: &str,
-        version: Version,
-    ) -> Result<(), Error> {
-        self.bare().put_until(deadline, key, value, version)
-    }
-}
-
-impl Harness<Versioned> {
-    /// A harness over this cluster. `make_clerk` gets a client and its client ends to the servers
-    /// of group 0. With `random_keys`, clients use many keys.
-    pub fn new<C: Clerk + Send + Sync + 'static>(
-        cluster: Cluster,
-        make_clerk: impl Fn(&Client, Vec<ClientEnd>) -> C + Send + Sync + 'static,
-        random_keys: bool,
-    ) -> KvHarness {
-        let boxed = move |client: &Client, servers| Box::new(make_clerk(client, servers)) as _;
-        Harness::with_maker(cluster, boxed, random_keys)
-    }
-
-    /// Performs a Get, records it in the history and counts it in `#Ops`.
-    ///
-    /// # Errors
-    /// Returns the clerk's error unchanged.
-    pub fn get(&self, clerk: &TestClerk, key: &str) -> Result<(String, Version), Error> {
-        let result = self.get_uncounted(clerk, key);
-        self.cluster().op();
-        result
-    }
-
-    /// A get that is recorded but not counted in `#Ops`, because the course's tests use a bare
-    /// clerk there.
-    ///
-    /// # Errors
-    /// Returns the clerk's error unchanged.
-    pub fn get_uncounted(&self, clerk: &TestClerk, key: &str) -> Result<(String, Version), Error> {
-        let request = Request::Get { key: key.to_owned() };
-        self.record(
-            clerk,
-            request,
-            |clerk, deadline| clerk.get_until(deadline, key),
-            |(value, version)| Answer::Value(value.clone(), *version),
-        )
-    }
-
-    /// Performs a Put, records it in the history and counts it in `#Ops`.
-    ///
-    /// # Errors
-    /// Returns the clerk's error unchanged.
-    pub fn put(
-        &self,
-        clerk: &TestClerk,
-        key: &str,
-        value: &str,
-        version: Version,
-    ) -> Result<(), Error> {
-        let result = self.put_uncounted(clerk, key, value, version);
-        self.cluster().op();
-        result
-    }
-
-    /// A put that is recorded but not counted in `#Ops`, because the course's tests use a bare
-    /// clerk there.
-    ///
-    /// # Errors
-    /// Returns the clerk's error unchanged.
-    pub fn put_uncounted(
-        &self,
-        clerk: &TestClerk,
-        key: &str,
-        value: &str,
-        version: Version,
-    ) -> Result<(), Error> {
-        let request = Request::Put { key: key.to_owned(), value: value.to_owned(), version };
-        self.record(
-            clerk,
-            request,
-            |clerk, deadline| clerk.put_until(deadline, key, value, version),
-            done,
-        )
-    }
-
-    /// Fails the test unless the key has this value and version.
-    #[track_caller]
-    pub fn check_get(&self, clerk: &TestClerk, key: &str, value: &str, version: Version) {
-        match self.get(clerk, key) {
-            Ok((got, at)) if got == value && at == version => {}
-            Ok((got, at)) => fatal!(
-                "Get({key}) gave {got:?} at version {at}, expected {value:?} at version {version}"
-            ),
-            Err(error) => fatal!("Get({key}) gave {error}, expected {value:?}"),
-        }
-    }
-
-    /// Repeats a Put until it has certainly taken effect, perhaps more than once. Returns the
-    /// version after it. No other client may write the key.
-    #[track_caller]
-    pub fn put_at_least_once(
-        &self,
-        clerk: &TestClerk,
-        key: &str,
-        value: &str,
-        mut version: Version,
-    ) -> Version {
-        // Each rejection makes us try the next version. This many mean that we have missed it.
-        const MAX_VERSIONS_TO_TRY: u64 = 100;
-        let limit = version.get() + MAX_VERSIONS_TO_TRY;
-
-        loop {
-            match self.put(clerk, key, value, version) {
-                Ok(()) => return version.next(),
-                Err(Error::Version) if version.get() >= limit => {
-                    let present = self.get(clerk, key);
-                    // An earlier answer has misled this loop, so check the history first.
-                    self.check_porcupine();
-                    fatal!(
-                        "Put({key}, version {version}) gave ErrVersion, and a Get gave {present:?}"
-                    )
-                }
-                Err(Error::Maybe | Error::Version) => version = version.next(),
-                Err(error) if version != Version::ZERO => {
-                    fatal!("Put({key}, version {version}) gave {error}")
-                }
-                // The key may not exist yet, so try again to create it.
-                Err(_) => {}
-            }
-        }
-    }
-
-    /// The key's version, and its value read as JSON.
-    #[track_caller]
-    pub fn get_json<T: DeserializeOwned>(&self, clerk: &TestClerk, key: &str) -> (Version, T) {
-        match self.get(clerk, key) {
-            Err(error) => fatal!("Get({key}) gave {error}"),
-            Ok((text, version)) => match serde_json::from_str(&text) {
-                Ok(value) => (version, value),
-                Err(error) => {
-                    fatal!(
-                        "Get({key}) gave {text:?}, which cannot be parsed as the JSON that the \
-                         test stored: {error}"
-                    )
-                }
-            },
-        }
-    }
-
-    /// Puts a value as JSON.
-    ///
-    /// # Errors
-    /// Returns the clerk's error unchanged.
-    #[track_caller]
-    pub fn put_json<T: Serialize>(
-        &self,
-        clerk: &TestClerk,
-        key: &str,
-        value: &T,
-        version: Version,
-    ) -> Result<(), Error> {
-        match serde_json::to_string(value) {
-            Ok(text) => self.put(clerk, key, &text, version),
-            Err(error) => fatal!("the value for {key} cannot be written as JSON: {error}"),
-        }
-    }
-
-    /// Creates the key with a JSON value, retrying until the outcome is certain. Returns `version`
-    /// plus one for each uncertain answer.
-    #[track_caller]
-    pub fn put_at_least_once_json<T: Serialize>(
-        &self,
-        clerk: &TestClerk,
-        key: &str,
-        value: &T,
-        mut version: Version,
-    ) -> Version {
-        while self.put_json(clerk, key, value, Version::ZERO) == Err(Error::Maybe) {
-            version = version.next();
-        }
-        version
     }
 }
 

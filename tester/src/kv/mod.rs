@@ -25,6 +25,7 @@ mod load;
 mod op_log;
 mod partitioner;
 mod recorder;
+mod regression;
 mod scenarios;
 mod text;
 mod verdict;

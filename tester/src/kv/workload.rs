@@ -3,6 +3,14 @@
 //! Clients compete for a key with versioned Puts. Each counts its Puts that certainly took effect
 //! and those that may have, which bounds the key's final version. A client runs until it receives
 //! a *stop token*, a `()` on its channel `done`. `me` is its number.
+//!
+//! The names follow the course's Go tests. There are three workloads:
+//!
+//! | workload | its check |
+//! |---|---|
+//! | `one_client_put`: clients overwrite a key | `check_put_concurrent` |
+//! | `one_client_append`: clients extend a list, with a Get and a Put | `check_appends` |
+//! | `spread_puts`: one client creates many keys | it reads them back itself |
 
 use std::time::Duration;
 
@@ -91,7 +99,7 @@ impl KvHarness {
             match result {
                 Ok(()) => return (version, true),
                 Err(Error::Maybe) => return (version, false),
-                Err(_) => {}
+                Err(_) => {} // the Put was rejected, so try again
             }
         }
     }
@@ -203,7 +211,7 @@ impl KvHarness {
         (keys, values)
     }
 
-    /// The same workload with values of 20 bytes.
+    /// [`spread_puts_size`](KvHarness::spread_puts_size) with values of 20 bytes.
     #[track_caller]
     pub fn spread_puts(&self, clerk: &TestClerk, n: usize) -> (Vec<String>, Vec<String>) {
         self.spread_puts_size(clerk, n, 20)
@@ -225,7 +233,7 @@ impl KvHarness {
             match self.put_json(clerk, "k", &list, version) {
                 Ok(()) => result.ok += 1,
                 Err(Error::Maybe) => result.maybe += 1,
-                Err(_) => {}
+                Err(_) => {} // the Put was rejected, so try again
             }
             self.pause();
         }
@@ -242,27 +250,9 @@ impl KvHarness {
         results: &[ClientResult],
         version: Version,
     ) {
-        // For each client, the number of its next entry, and how many numbers it has skipped.
-        let mut expected = vec![0_u64; clients];
-        let mut skipped = vec![0_u64; clients];
-        for entry in list {
-            let Some(next) = expected.get_mut(entry.id) else {
-                fatal!(
-                    "the list has an entry from client {}, but there are only {clients} clients",
-                    entry.id
-                )
-            };
-            if entry.number < *next {
-                fatal!(
-                    "client {}'s entry {} appears twice or out of order",
-                    entry.id,
-                    entry.number
-                );
-            }
-            skipped[entry.id] += entry.number - *next;
-            *next = entry.number + 1;
-        }
+        let tallies = tally_by_client(list, clients);
 
+        // One Put has created the empty list, and each later one has added an entry.
         if list.len() as u64 + 1 != version.get() {
             fatal!(
                 "the list has {} entries but version {version}; its version must be one more than \
@@ -271,22 +261,54 @@ impl KvHarness {
             );
         }
 
-        for (client, result) in results.iter().enumerate().take(clients) {
-            if skipped[client] > result.maybe {
-                let lost = skipped[client];
-                let maybe = result.maybe;
-                fatal!(
-                    "the list lacks {lost} entries from client {client}, but only {maybe} of its \
-                     appends returned ErrMaybe"
-                );
-            }
-            if expected[client] > result.ok + result.maybe {
-                fatal!(
-                    "the list shows {} appends by client {client}, which is more than that client \
-                     made",
-                    expected[client]
-                );
-            }
+        for (client, (tally, result)) in tallies.iter().zip(results).enumerate() {
+            tally.check(client, result);
         }
     }
+}
+
+/// What a list shows of one client's appends. For the numbers 0, 1 and 4, it shows five appends, of
+/// which two are missing.
+#[derive(Clone, Copy, Default)]
+struct Tally {
+    appends: u64,
+    missing: u64,
+}
+
+impl Tally {
+    /// Fails the test unless the client's own `result` explains this tally.
+    #[track_caller]
+    fn check(&self, client: usize, result: &ClientResult) {
+        let Tally { appends, missing } = *self;
+        let ClientResult { ok, maybe } = *result;
+        if missing > maybe {
+            fatal!(
+                "the list lacks {missing} entries from client {client}, but only {maybe} of its \
+                 appends returned ErrMaybe"
+            );
+        }
+        if appends > ok + maybe {
+            fatal!(
+                "the list shows {appends} appends by client {client}, which is more than that \
+                 client made"
+            );
+        }
+    }
+}
+
+/// Counts the entries of each client, and fails the test unless their numbers increase.
+#[track_caller]
+fn tally_by_client(list: &[AppendEntry], clients: usize) -> Vec<Tally> {
+    let mut tallies = vec![Tally::default(); clients];
+    for &AppendEntry { id, number } in list {
+        let Some(tally) = tallies.get_mut(id) else {
+            fatal!("the list has an entry from client {id}, but there are only {clients} clients")
+        };
+        if number < tally.appends {
+            fatal!("client {id}'s entry {number} appears twice or out of order");
+        }
+        tally.missing += number - tally.appends;
+        tally.appends = number + 1;
+    }
+    tallies
 }

@@ -15,38 +15,39 @@ pub fn element(client: usize, number: usize) -> String {
 #[track_caller]
 pub fn check_appends(client: usize, value: &str, count: usize) {
     // The value is read only once. Searching each element from the start would take quadratic time.
-    let mut next = 0;
+    let mut expected = 0;
     for number in elements_of(client, value) {
         if number >= count {
             continue;
         }
-        if number < next {
+        if number < expected {
             violation!(
                 "not linearizable: duplicate element {:?} in Append result",
                 element(client, number)
             );
         }
-        if number > next {
-            let comes_later = elements_of(client, value).any(|later| later == next);
+        if number > expected {
+            let comes_later = elements_of(client, value).any(|later| later == expected);
             violation!(
                 "not linearizable: {} element {:?} in Append result",
                 if comes_later { "misplaced" } else { "missing" },
-                element(client, next)
+                element(client, expected)
             );
         }
-        next += 1;
+        expected += 1;
     }
 
-    if next < count {
+    if expected < count {
         violation!(
             "not linearizable: missing element {:?} in Append result",
-            element(client, next)
+            element(client, expected)
         );
     }
 }
 
-/// Fails the test if the client's `count` elements follow the value `before`, although the client
-/// has emptied its key first. [`check_appends`] would report a duplicate, but nothing ran twice.
+/// Detects the loss of the Put with which a client empties its key at the start of a round. `value`
+/// is then the old value `before`, followed by the `count` new elements. Call this before
+/// [`check_appends`], which would report a duplicate although nothing was executed twice.
 #[track_caller]
 pub(super) fn check_emptied(client: usize, before: &str, value: &str, count: usize) {
     if before.is_empty() {
@@ -55,7 +56,8 @@ pub(super) fn check_emptied(client: usize, before: &str, value: &str, count: usi
     let Some(rest) = value.strip_prefix(before) else { return };
 
     if rest == (0..count).map(|number| element(client, number)).collect::<String>() {
-        // The grade must be the one that the other checks would lead to.
+        // The grader treats a violation of safety more severely than other failures. Without this
+        // check, `check_appends` would report one only if there are elements, so do the same here.
         runner::current().concerns_safety(count > 0);
         let kind = if count > 0 { "not linearizable: " } else { "" };
         fatal!(

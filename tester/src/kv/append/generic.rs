@@ -1,6 +1,10 @@
 //! The scenario that most tests of the service share. Each client appends to its own key, or all
 //! clients append to a few keys, while the network loses messages, partitions begin and end, and
 //! servers restart.
+//!
+//! This is the service with Put, Append and Get. A client appends numbered [`element`]s. If it has
+//! a key of its own, it can predict every value, and checks each Get itself. With `random_keys`,
+//! only the linearizability check at the end judges the answers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -56,29 +60,16 @@ impl GenericTest {
             let done = Arc::clone(&done);
             let test = self.clone();
             let before = before.to_vec();
-            move |me, clerk| test.run_append_client(&harness, me, clerk, &before[me], &done)
+            move |me, clerk| {
+                if test.random_keys {
+                    run_on_shared_keys(&harness, me, clerk, test.clients, &done)
+                } else {
+                    run_on_own_key(&harness, me, clerk, &before[me], &done)
+                }
+            }
         });
 
-        // Inject the faults while the clients run.
-        let partitioner = if self.partitions {
-            // The clients first get some time without partitions.
-            labrt::sleep(ELECTION_TIMEOUT);
-            Some(harness.start_partitioner())
-        } else {
-            None
-        };
-        labrt::sleep(CLIENT_TIME);
-        done.store(true, Ordering::SeqCst);
-        if let Some(partitioner) = partitioner {
-            harness.heal(partitioner);
-        }
-        if self.crash {
-            // Clients may still be inside a call.
-            let group = harness.cluster().group(GROUP_0);
-            group.shutdown();
-            labrt::sleep(ELECTION_TIMEOUT);
-            group.start_servers();
-        }
+        self.inject_faults_and_stop(harness, &done);
 
         // Each key must now hold exactly what its client has appended.
         let mut values = Vec::new();
@@ -94,56 +85,29 @@ impl GenericTest {
         values
     }
 
-    /// Runs one client until `done` is set. Returns the number of its elements. `before` is the
-    /// value that the previous round has left in its key.
+    /// Lets the clients run under the faults of one round, and sets `done` to stop them.
     #[track_caller]
-    fn run_append_client(
-        &self,
-        harness: &AppendHarness,
-        me: usize,
-        clerk: &TestClerk,
-        before: &str,
-        done: &AtomicBool,
-    ) -> usize {
-        let mut written = 0;
-        let mut expected = String::new();
-        let own_key = me.to_string();
-        if !self.random_keys {
-            harness.put(clerk, &own_key, "");
-        }
+    fn inject_faults_and_stop(&self, harness: &AppendHarness, done: &AtomicBool) {
+        let partitioner = if self.partitions {
+            // The clients first get some time without partitions.
+            labrt::sleep(ELECTION_TIMEOUT);
+            Some(harness.start_partitioner())
+        } else {
+            None
+        };
+        labrt::sleep(CLIENT_TIME);
+        done.store(true, Ordering::SeqCst);
 
-        while !done.load(Ordering::SeqCst) {
-            let random_key =
-                self.random_keys.then(|| labrt::random_range(0..self.clients).to_string());
-            let key = random_key.as_ref().unwrap_or(&own_key);
-            let next_element = element(me, written);
-
-            // Half of the operations are Appends. A few of the others are Puts, but only on shared
-            // keys, whose values no client predicts.
-            if labrt::random_bool(0.5) {
-                harness.append(clerk, key, &next_element);
-                expected.push_str(&next_element);
-                written += 1;
-            } else if self.random_keys && labrt::random_bool(0.1) {
-                harness.put(clerk, key, &next_element);
-                written += 1;
-            } else {
-                let value = harness.get(clerk, key);
-                if !self.random_keys && value != expected {
-                    // The values are long, so name the element that differs if there is one.
-                    check_emptied(me, before, &value, written);
-                    check_appends(me, &value, written);
-                    fatal!(
-                        "Get({key}) gave a wrong value: it has {} bytes, but the client's writes \
-                         should have left {}\nwanted: {expected}\ngot: {value}",
-                        value.len(),
-                        expected.len()
-                    );
-                }
-            }
-            harness.pause();
+        if let Some(partitioner) = partitioner {
+            harness.heal(partitioner);
         }
-        written
+        if self.crash {
+            // Clients may still be inside a call.
+            let group = harness.cluster().group(GROUP_0);
+            group.shutdown();
+            labrt::sleep(ELECTION_TIMEOUT);
+            group.start_servers();
+        }
     }
 
     /// Appends a thousand elements one after the other, each within a third of a heartbeat
@@ -170,4 +134,76 @@ impl GenericTest {
         }
         harness.cleanup();
     }
+}
+
+/// Client `me` empties its key, and then appends to it and reads it until `done` is set. Returns
+/// the number of its elements. `before` is the value that the previous round has left in the key.
+#[track_caller]
+fn run_on_own_key(
+    harness: &AppendHarness,
+    me: usize,
+    clerk: &TestClerk,
+    before: &str,
+    done: &AtomicBool,
+) -> usize {
+    let key = me.to_string();
+    harness.put(clerk, &key, "");
+
+    let mut written = 0;
+    let mut expected = String::new();
+    while !done.load(Ordering::SeqCst) {
+        if labrt::random_bool(0.5) {
+            let next_element = element(me, written);
+            harness.append(clerk, &key, &next_element);
+            expected.push_str(&next_element);
+            written += 1;
+        } else {
+            let value = harness.get(clerk, &key);
+            if value != expected {
+                // The values are long, so name the element that differs if there is one.
+                check_emptied(me, before, &value, written);
+                check_appends(me, &value, written);
+                fail_for_wrong_value(&key, &value, &expected);
+            }
+        }
+        harness.pause();
+    }
+    written
+}
+
+/// Client `me` works on random keys below `keys` until `done` is set. Half of its operations are
+/// Appends, a few are Puts, and the rest are Gets. Returns the number of its writes.
+#[track_caller]
+fn run_on_shared_keys(
+    harness: &AppendHarness,
+    me: usize,
+    clerk: &TestClerk,
+    keys: usize,
+    done: &AtomicBool,
+) -> usize {
+    let mut written = 0;
+    while !done.load(Ordering::SeqCst) {
+        let key = labrt::random_range(0..keys).to_string();
+        if labrt::random_bool(0.5) {
+            harness.append(clerk, &key, &element(me, written));
+            written += 1;
+        } else if labrt::random_bool(0.1) {
+            harness.put(clerk, &key, &element(me, written));
+            written += 1;
+        } else {
+            harness.get(clerk, &key);
+        }
+        harness.pause();
+    }
+    written
+}
+
+#[track_caller]
+fn fail_for_wrong_value(key: &str, value: &str, expected: &str) -> ! {
+    fatal!(
+        "Get({key}) gave a wrong value: it has {} bytes, but the client's writes should have left \
+         {}\nwanted: {expected}\ngot: {value}",
+        value.len(),
+        expected.len()
+    )
 }

@@ -46,15 +46,15 @@ impl Clerk {
         }
     }
 
-    /// Starts a Get in a task of its own, which yields the result and the time of the return. A
-    /// clerk need not have a timeout for one server, so the Get may block until all faults end.
-    pub(super) fn start_read(&self, key: &str) -> JoinHandle<(Result<String, Error>, Duration)> {
+    /// Starts a Get. A clerk need not have a timeout for one server, so the Get may block until all
+    /// faults end.
+    pub(super) fn start_read(&self, key: &str) -> PendingRead {
         let clerk = self.clone();
         let key = key.to_owned();
         crate::spawn(move || (clerk.read(&key, ANSWER_TIME), run_time()))
     }
 
-    /// Begins to add `letter` to a key that holds `before`.
+    /// Begins to add `letter` to a key that holds `before`. The call times out after `limit`.
     pub(super) fn start_write(
         &self,
         key: &str,
@@ -64,6 +64,7 @@ impl Clerk {
     ) -> Write {
         let value = format!("{before}{letter}");
         let version = Version::new(before.len() as u64);
+        // Keys that fill the log are long, so the description cuts them short.
         let call = match self {
             Clerk::Versioned(_) => format!("Put({key:.20}, {value:?}, version {version})"),
             Clerk::Append(_) => format!("Append({key:.20}, \"{letter}\")"),
@@ -89,6 +90,9 @@ impl Clerk {
         Write { caller: self.client().node(), key: key.to_owned(), letter, call, task }
     }
 }
+
+/// A Get that runs in a task of its own. It yields the result and the time of the return.
+pub(super) type PendingRead = JoinHandle<(Result<String, Error>, Duration)>;
 
 /// A write whose call runs in a task of its own.
 pub(super) struct Write {

@@ -37,11 +37,45 @@ struct Outcome {
     observed: String,
 }
 
+impl Outcome {
+    /// The rule that a write of `letter` has broken, if any. It should have left `expected`.
+    fn broken_rule(
+        &self,
+        letter: char,
+        expected: &str,
+        is_versioned: bool,
+    ) -> Option<&'static str> {
+        let executions = self.found.matches(letter).count();
+        // Only a versioned clerk may return `ErrMaybe`. Its write then need not have taken effect.
+        let is_uncertain = is_versioned && self.result == Err(Error::Maybe);
+        let is_result_allowed = self.result.is_ok() || is_uncertain;
+        let is_value_right = self.found == expected || (is_uncertain && executions == 0);
+        if is_result_allowed && is_value_right {
+            return None;
+        }
+
+        // Name the most specific rule that applies.
+        let lacks_a_letter = expected.chars().any(|written| !self.found.contains(written));
+        Some(if self.result == Err(Error::Version) && executions > 0 {
+            "a Put that returns ErrVersion has no effect"
+        } else if executions > 1 {
+            "a write is executed only once"
+        } else if self.result.is_ok() && lacks_a_letter {
+            "an acknowledged write is not lost"
+        } else if is_result_allowed {
+            RIGHT_VALUE
+        } else {
+            SUCCEEDS
+        })
+    }
+}
+
 /// A guess at why a write has gone wrong.
 #[derive(Clone, Copy)]
 pub(super) enum Hint {
     /// The clerk has mishandled a retry. With versioned Puts, that explains only an `ErrVersion`.
     Clerk(&'static str),
+    /// The servers have mishandled the write, which can explain any wrong outcome.
     Server(&'static str),
 }
 
@@ -68,25 +102,12 @@ impl Scenarios {
     pub(super) fn check_write(&mut self, write: Write, expected: &str, hint: Hint) {
         let letter = write.letter;
         let is_versioned = matches!(self.clerks[0], Clerk::Versioned(_));
-        let Outcome { result, found, observed } = self.finish(write);
+        let outcome = self.finish(write);
+        let Some(rule) = outcome.broken_rule(letter, expected, is_versioned) else { return };
 
-        let executions = found.matches(letter).count();
-        let rule = match result {
-            Ok(()) if found == expected => return,
-            Err(Error::Maybe) if is_versioned && (found == expected || executions == 0) => return,
-            Err(Error::Version) if executions > 0 => "a Put that returns ErrVersion has no effect",
-            _ if executions > 1 => "a write is executed only once",
-            Ok(()) if expected.chars().any(|written| !found.contains(written)) => {
-                "an acknowledged write is not lost"
-            }
-            Ok(()) => RIGHT_VALUE,
-            Err(Error::Maybe) if is_versioned => RIGHT_VALUE,
-            Err(_) => SUCCEEDS,
-        };
-
-        let finding = Finding::new(rule, observed);
+        let finding = Finding::new(rule, outcome.observed);
         self.fail(match hint {
-            Hint::Clerk(_) if is_versioned && !matches!(result, Err(Error::Version)) => finding,
+            Hint::Clerk(_) if is_versioned && outcome.result != Err(Error::Version) => finding,
             Hint::Clerk(text) | Hint::Server(text) => finding.hint(text),
         })
     }
@@ -113,7 +134,7 @@ impl Scenarios {
         let Write { caller, key, call, task, .. } = write;
         let (result, time) = KvHarness::join(task);
         if result == Err(Error::TimedOut) {
-            self.fail_without_answer(&caller, &call, Error::TimedOut, time);
+            self.fail_for_timeout(&caller, &call, time);
         }
         let returns = format!("{call} returns {}", result.err().map_or("OK", Error::as_str));
         self.note_at(time.end, caller, returns.clone());
@@ -144,23 +165,28 @@ impl Scenarios {
 
     /// Fails the test because a call that had to succeed has returned `error`. `time` runs from the
     /// call to its return.
-    pub(super) fn fail_without_answer(
+    pub(super) fn fail_for_error(
         &mut self,
         caller: &str,
         call: &str,
         error: Error,
         time: Range<Duration>,
     ) -> ! {
-        if error != Error::TimedOut {
-            self.note_at(time.end, caller.to_owned(), format!("{call} returns {error}"));
-            let rule = match error {
-                Error::Version | Error::NoKey => SUCCEEDS,
-                _ => "a call returns the answer of the state machine",
-            };
-            let observed = format!("{call} returns {error}, although nothing competes with it");
-            self.fail(Finding::new(rule, observed));
+        if error == Error::TimedOut {
+            self.fail_for_timeout(caller, call, time);
         }
 
+        self.note_at(time.end, caller.to_owned(), format!("{call} returns {error}"));
+        let rule = match error {
+            Error::Version | Error::NoKey => SUCCEEDS,
+            _ => "a call returns the answer of the state machine",
+        };
+        let observed = format!("{call} returns {error}, although nothing competes with it");
+        self.fail(Finding::new(rule, observed))
+    }
+
+    /// Fails the test because a call has had no answer during `time`.
+    fn fail_for_timeout(&mut self, caller: &str, call: &str, time: Range<Duration>) -> ! {
         self.note_at(
             time.end,
             caller.to_owned(),
@@ -183,7 +209,7 @@ impl Scenarios {
     }
 }
 
-/// [`Clerk::read`] gives the same result for an absent key and an empty value.
+/// Describes the result of [`Clerk::read`], which is the same for an absent key and an empty value.
 pub(super) fn outcome_of_get(found: &str) -> String {
     if found.is_empty() { "finds nothing".to_owned() } else { format!("returns {found:?}") }
 }
