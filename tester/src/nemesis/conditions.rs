@@ -3,14 +3,30 @@
 //! Faults overlap, so a fault that ends must not undo its own effect: another fault may still need
 //! it. Whenever a fault begins or ends, the conditions are computed anew from all active faults,
 //! and only the difference is applied.
+//!
+//! [`Conditions::of`] does the computing, and the injector (`injector.rs`) applies the result. The
+//! queries tell the [oracle](crate::oracle) whether the group can be expected to serve.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use labrpc::LinkFaults;
 use labrt::sim::Pauses;
 
 use super::schedule::{FaultKind, Messages};
+
+/// The largest additional delay of a server or link that still counts as healthy.
+const TOLERABLE_DELAY: Duration = Duration::from_millis(20);
+
+/// The largest [`failure_rate`] of a link that still counts as healthy.
+const TOLERABLE_FAILURE_RATE: f64 = 0.1;
+
+/// The shortest timeout of calls that still counts as healthy.
+const TOLERABLE_TIMEOUT: Duration = TOLERABLE_DELAY.saturating_mul(10);
+
+/// The speeds of a clock, in percent, that still count as healthy.
+const TOLERABLE_CLOCK_RATES: RangeInclusive<u32> = 50..=200;
 
 /// The indexes of a calling server and of the server that it calls.
 type Link = (usize, usize);
@@ -78,7 +94,8 @@ impl Conditions {
 
         for fault in faults.iter().filter(|fault| !fault.is_suspended) {
             conditions.add_cuts(servers, fault);
-            conditions.add(servers, fault);
+            conditions.add_message_faults(servers, fault);
+            conditions.add_machine_faults(fault);
             for i in 0..servers {
                 conditions.add_to_uplink(i, servers, fault);
             }
@@ -109,8 +126,8 @@ impl Conditions {
         }
     }
 
-    /// Adds the effects of a fault that cuts no link.
-    fn add(&mut self, servers: usize, fault: &ActiveFault) {
+    /// Adds the delays and the random losses that a fault causes on the network.
+    fn add_message_faults(&mut self, servers: usize, fault: &ActiveFault) {
         let ActiveFault { kind, targets, .. } = fault;
         match kind {
             FaultKind::SlowLink { from, to, latency_ms } => {
@@ -134,6 +151,14 @@ impl Conditions {
             FaultKind::Unreliable => self.unreliable = true,
             FaultKind::Reordering => self.reordering = true,
             FaultKind::LongDelays => self.long_delays = true,
+            _ => {}
+        }
+    }
+
+    /// Adds the effects of a fault on disks, tasks and clocks.
+    fn add_machine_faults(&mut self, fault: &ActiveFault) {
+        let ActiveFault { kind, targets, .. } = fault;
+        match kind {
             FaultKind::SlowDisk { write_us, up_to_us, .. } => {
                 for &i in targets {
                     let time = self.write_times.entry(i).or_default();
@@ -165,21 +190,36 @@ impl Conditions {
     fn add_to_uplink(&mut self, i: usize, servers: usize, fault: &ActiveFault) {
         let is_target = fault.targets.contains(&i);
         let link = self.uplinks.entry(i).or_default();
-        let (is_mute, is_deaf) = match &fault.kind {
-            FaultKind::Isolate { .. } | FaultKind::Flap { .. } => (is_target, is_target),
-            FaultKind::Mute { .. } => (is_target, false),
-            FaultKind::Deaf { .. } => (false, is_target),
-            FaultKind::Partition { one } => {
-                let side = (0..servers).filter(|j| one.contains(j) == one.contains(&i));
-                let lacks_majority = side.count() <= servers / 2;
-                (lacks_majority, lacks_majority)
-            }
-            FaultKind::Links { messages } => return worsen(link, *messages),
-            _ => return,
-        };
-        link.cut_requests |= is_mute;
-        link.cut_replies |= is_deaf;
+        match &fault.kind {
+            FaultKind::Isolate { .. } | FaultKind::Flap { .. } if is_target => sever(link),
+            FaultKind::Mute { .. } if is_target => link.cut_requests = true,
+            FaultKind::Deaf { .. } if is_target => link.cut_replies = true,
+            FaultKind::Partition { one } if lacks_majority(i, one, servers) => sever(link),
+            FaultKind::Links { messages } => worsen(link, *messages),
+            _ => {}
+        }
     }
+
+    fn link(&mut self, link: Link) -> &mut LinkFaults {
+        self.links.entry(link).or_default()
+    }
+
+    /// Cuts all messages in the direction of each link: its requests, and the replies to requests
+    /// in the other direction.
+    fn cut(&mut self, links: impl IntoIterator<Item = Link>) {
+        for (from, to) in links {
+            self.link((from, to)).cut_requests = true;
+            self.link((to, from)).cut_replies = true;
+        }
+    }
+
+    fn cut_both(&mut self, links: impl IntoIterator<Item = Link>) {
+        for (from, to) in links {
+            self.cut([(from, to), (to, from)]);
+        }
+    }
+
+    // ---- queries ----
 
     /// The speed of a server's clock, in percent.
     pub(super) fn clock_rate(&self, i: usize) -> u32 {
@@ -194,7 +234,7 @@ impl Conditions {
         self.task_delays.is_none()
             && !self.hanging.contains(&i)
             && !self.paused.contains(&i)
-            && (50..=200).contains(&self.clock_rate(i))
+            && TOLERABLE_CLOCK_RATES.contains(&self.clock_rate(i))
             && write <= TOLERABLE_DELAY
             && delay <= TOLERABLE_DELAY
     }
@@ -231,32 +271,18 @@ impl Conditions {
         let loses = |link: &LinkFaults| failure_rate(link) > 0.0;
         !self.unreliable && !self.reordering && !self.links.values().any(loses)
     }
-
-    fn link(&mut self, link: Link) -> &mut LinkFaults {
-        self.links.entry(link).or_default()
-    }
-
-    /// Cuts all messages in the direction of each link: its requests, and the replies to requests
-    /// in the other direction.
-    fn cut(&mut self, links: impl IntoIterator<Item = Link>) {
-        for (from, to) in links {
-            self.link((from, to)).cut_requests = true;
-            self.link((to, from)).cut_replies = true;
-        }
-    }
-
-    fn cut_both(&mut self, links: impl IntoIterator<Item = Link>) {
-        for (from, to) in links {
-            self.cut([(from, to), (to, from)]);
-        }
-    }
 }
 
-/// The largest additional delay of a server or link that still counts as healthy.
-const TOLERABLE_DELAY: Duration = Duration::from_millis(20);
+/// Whether server `i` is left without a majority when `one_side` is split off from its group.
+fn lacks_majority(i: usize, one_side: &[usize], servers: usize) -> bool {
+    let own_side = (0..servers).filter(|j| one_side.contains(j) == one_side.contains(&i));
+    own_side.count() <= servers / 2
+}
 
-/// The largest [`failure_rate`] of a link that still counts as healthy.
-const TOLERABLE_FAILURE_RATE: f64 = 0.1;
+fn sever(link: &mut LinkFaults) {
+    link.cut_requests = true;
+    link.cut_replies = true;
+}
 
 fn all_links(servers: usize) -> impl Iterator<Item = Link> {
     links_from(0..servers, servers)
@@ -279,7 +305,7 @@ fn is_healthy_link(link: &LinkFaults, base_latency: Duration) -> bool {
         && !link.cut_replies
         && link.latency <= base_latency + TOLERABLE_DELAY
         && failure_rate(link) <= TOLERABLE_FAILURE_RATE
-        && link.patience.is_none_or(|timeout| timeout >= 10 * TOLERABLE_DELAY)
+        && link.patience.is_none_or(|timeout| timeout >= TOLERABLE_TIMEOUT)
 }
 
 /// Combines a fault with the faults that the link already has, keeping the worse of each value.

@@ -71,6 +71,7 @@ impl fmt::Display for InGroup<'_, FaultKind> {
         let place = gid.map(|gid| format!(" in G{gid}")).unwrap_or_default();
 
         match kind {
+            // Crashes, disks and membership.
             FaultKind::Crash { .. } => write!(f, "crash {who}"),
             FaultKind::CrashAtSwitch { nth, .. } => write!(f, "crash {who} at switch point {nth}"),
             FaultKind::CrashInWrite { nth, written, .. } => {
@@ -88,6 +89,8 @@ impl fmt::Display for InGroup<'_, FaultKind> {
             }
             FaultKind::EmptyDisk { .. } => write!(f, "crash and empty the disk of {who}"),
             FaultKind::Absent { .. } => write!(f, "remove {who} from the group"),
+
+            // Tasks and clocks.
             FaultKind::Pause { .. } => write!(f, "pause {who}"),
             FaultKind::HeldTasks { one_in, longest_ms } => {
                 write!(f, "stall tasks at one point in {one_in}, for up to {longest_ms} ms")
@@ -96,6 +99,8 @@ impl fmt::Display for InGroup<'_, FaultKind> {
                 write!(f, "clock {who} jumps by {forward_ms} ms")
             }
             FaultKind::Clock { percent, .. } => write!(f, "clock {who} at {percent}%"),
+
+            // Links that are cut.
             FaultKind::Isolate { .. } => write!(f, "isolate {who}"),
             FaultKind::Mute { .. } => write!(f, "mute {who}"),
             FaultKind::Deaf { .. } => write!(f, "deafen {who}"),
@@ -111,6 +116,8 @@ impl fmt::Display for InGroup<'_, FaultKind> {
                 write!(f, "no link between {} and {}", server(from), server(to))
             }
             FaultKind::Flap { period_ms, .. } => write!(f, "flap {who} every {period_ms} ms"),
+
+            // Messages that are delayed or lost.
             FaultKind::SlowLink { from, to, latency_ms } => {
                 write!(f, "slow link {from}-{to}{place}, {latency_ms} ms")
             }
@@ -152,26 +159,30 @@ impl Schedule {
     /// The lines of the schedule's text. If its faults are spread over the groups `gids`, each line
     /// names the group that is hit.
     pub(super) fn lines(&self, gids: &[u64]) -> Vec<String> {
-        let Schedule { seed, servers, clients, operations, .. } = self;
-        let time = self.duration().as_secs_f64();
-        let faults = self.faults.len();
-        let mut size = format!(
-            "schedule (seed {seed}): {servers} servers, {clients} clients with {operations} \
-             operations each, {time:.1} s, {faults} faults"
-        );
-        if self.latency_ms > 0 {
-            size += &format!(", links of {} ms", self.latency_ms);
-        }
-        if self.value_bytes > 0 {
-            size += &format!(", values of {} bytes", self.value_bytes);
-        }
-
         let mut in_order: Vec<&Fault> = self.faults.iter().collect();
         in_order.sort_by_key(|fault| fault.at_ms);
         let line = |fault: &Fault| {
             let gid = (!gids.is_empty()).then(|| gids[fault.position_among(gids.len())]);
             InGroup(fault, gid).to_string()
         };
-        std::iter::once(size).chain(in_order.into_iter().map(line)).collect()
+        std::iter::once(self.heading()).chain(in_order.into_iter().map(line)).collect()
+    }
+
+    /// The first line, with the seed and the size of the run.
+    fn heading(&self) -> String {
+        let Schedule { seed, servers, clients, operations, .. } = self;
+        let time = self.duration().as_secs_f64();
+        let faults = self.faults.len();
+        let mut heading = format!(
+            "schedule (seed {seed}): {servers} servers, {clients} clients with {operations} \
+             operations each, {time:.1} s, {faults} faults"
+        );
+        if self.latency_ms > 0 {
+            heading += &format!(", links of {} ms", self.latency_ms);
+        }
+        if self.value_bytes > 0 {
+            heading += &format!(", values of {} bytes", self.value_bytes);
+        }
+        heading
     }
 }

@@ -1,22 +1,24 @@
-//! Applies the faults of a schedule to one group, when the nemesis's task tells it to.
+//! Applies the faults of a schedule to one group, when the nemesis's task (`run.rs`) tells it to.
 //!
-//! Servers are crashed and restarted directly. Most other faults are [`Conditions`], which are
-//! computed anew from all active faults after each change, so that faults can overlap. The group's
-//! [oracle](crate::oracle), which checks that clients are served, learns which servers can serve.
+//! There are two sorts of fault. [`Crashes`] stop a server when they begin, and restart it when
+//! they end. Most others, such as cut links and slow disks, are [`Conditions`]. After each call of
+//! `begin`, `toggle` or `end`, the task calls `apply_conditions`, which computes the conditions
+//! anew from all active faults, so that faults can overlap. It also tells the group's
+//! [oracle](crate::oracle), which checks that clients are served, which servers can serve now.
 //!
-//! A fault's `number` is its position in the schedule. A server is *armed* if it is set to crash
-//! at a later write or *switch point*, a place at which the simulator may run another task.
+//! A fault's `number` is its position in the schedule.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use labrt::events::{self, Fault};
-use labrt::{Instant, TornWrite, WriteError, channel};
+use labrt::{Instant, channel};
 use parking_lot::Mutex;
 use runner::spawn_named;
 use view::annotation::NEMESIS_ROW;
 
 use super::conditions::{ActiveFault, Conditions, WriteTime};
+use super::crashes::Crashes;
 use super::display::InGroup;
 use super::schedule::{FaultKind, Schedule, Target};
 use crate::cluster::Cluster;
@@ -28,9 +30,6 @@ use crate::oracle::Situation;
 /// hold their lock while they save, for example, and so answer late. The nemesis cannot wait for
 /// them, because it must end other faults on time.
 const LEADER_TIMEOUT: Duration = Duration::from_millis(10);
-
-/// Writes and switch points count from 1, so planning a failure for this one cancels the plan.
-const NEVER: u64 = 0;
 
 /// Returns the current leader, if the test knows it.
 pub(super) type FindLeader = Arc<dyn Fn() -> Option<usize> + Send + Sync>;
@@ -54,11 +53,7 @@ pub(super) struct Injector {
     conditions: Conditions,
     /// For each fault, its start time and its state, or `None` if it is not active.
     active: Vec<Option<(Instant, ActiveFault)>>,
-    /// For each server, the number of active faults that keep it down.
-    down: Vec<usize>,
-    /// For each server, the number of active faults that will crash it at a later switch point or
-    /// write.
-    armed: Vec<usize>,
+    crashes: Crashes,
     /// The faults, as the oracle sees them.
     situation: Option<Arc<Mutex<Situation>>>,
 }
@@ -75,8 +70,7 @@ impl Injector {
     ) -> Injector {
         Injector {
             cluster: cluster.clone(),
-            down: vec![0; group.n()],
-            armed: vec![0; group.n()],
+            crashes: Crashes::new(group.clone()),
             active: vec![None; schedule.faults.len()],
             group,
             reporting,
@@ -89,6 +83,10 @@ impl Injector {
 
     pub(super) fn cluster(&self) -> &Cluster {
         &self.cluster
+    }
+
+    pub(super) fn crashes(&mut self) -> &mut Crashes {
+        &mut self.crashes
     }
 
     // ---- the life of a fault ----
@@ -107,18 +105,13 @@ impl Injector {
                 FaultKind::ClockJump { forward_ms, .. } => {
                     self.group.node(i).jump_clock(Duration::from_millis(forward_ms));
                 }
-                _ if kind.is_crash() => self.bring_down(i, &kind),
+                _ if kind.is_crash() => self.crashes.begin(i, &kind),
                 _ => {}
             }
         }
 
         if let Some(situation) = &self.situation {
-            let name = InGroup(&kind, self.reporting.shown_gid);
-            let name = match targets[..] {
-                [target] if kind.target() == Some(Target::Leader) => format!("{name} S{target}"),
-                _ => name.to_string(),
-            };
-            situation.lock().begin(number, name);
+            situation.lock().begin(number, self.name_for_oracle(&kind, &targets));
         }
         let fault = ActiveFault { kind, targets, is_suspended: false };
         self.active[number] = Some((labrt::now(), fault));
@@ -143,7 +136,7 @@ impl Injector {
         for &i in &targets {
             match kind {
                 FaultKind::Absent { .. } => self.group.end_absence(i),
-                _ if kind.is_crash() => self.bring_up(i, &kind),
+                _ if kind.is_crash() => self.end_crash(i, &kind),
                 _ => {}
             }
         }
@@ -154,6 +147,18 @@ impl Injector {
         let Some(name) = name else { return };
         let details = if targets.is_empty() { String::new() } else { format!("{targets:?}") };
         self.cluster.annotations().interval_of(Kind::Fault, NEMESIS_ROW, begun, &name, &details);
+    }
+
+    /// Ends a crash fault. A restarted server has a normal disk and clock, and is not paused, so
+    /// those conditions no longer count as applied.
+    fn end_crash(&mut self, i: usize, kind: &FaultKind) {
+        let has_restarted = self.crashes.end(i, kind);
+        if has_restarted {
+            self.conditions.write_times.remove(&i);
+            self.conditions.hanging.remove(&i);
+            self.conditions.clocks.remove(&i);
+            self.conditions.paused.remove(&i);
+        }
     }
 
     /// The servers that a fault hits if it begins now.
@@ -191,111 +196,12 @@ impl Injector {
         is_ours.then(|| InGroup(kind, self.reporting.shown_gid).to_string())
     }
 
-    // ---- crashes ----
-
-    /// Begins a crash fault: arms the server if possible, and otherwise crashes it now.
-    fn bring_down(&mut self, i: usize, kind: &FaultKind) {
-        self.down[i] += 1;
-        if self.group.is_running(i) {
-            let is_armed = self.arm(i, kind);
-            if !is_armed {
-                self.crash(i);
-            }
-        }
-        if let FaultKind::EmptyDisk { .. } = kind {
-            self.group.erase_disk(i);
-        }
-    }
-
-    /// Arms a crash of a running server at a later switch point or write. Returns false if this
-    /// kind of crash is immediate, or if the back end cannot defer it.
-    fn arm(&mut self, i: usize, kind: &FaultKind) -> bool {
-        if let FaultKind::FailingDisk { nth, written, .. } = *kind {
-            // The server stops by itself, without a crash.
-            self.group.persister(i).fail_write(nth, WriteError::Io, torn_write(written));
-            return true;
-        }
-        if !labrt::is_simulated() {
-            return false;
-        }
-
-        match *kind {
-            FaultKind::CrashAtSwitch { nth, .. } => {
-                if self.group.node(i).crash_at_switch_point(nth).is_err() {
-                    return false;
-                }
-            }
-            FaultKind::CrashInWrite { nth, written, .. } => {
-                self.group.crash_in_write(i, nth, torn_write(written));
-            }
-            _ => return false,
-        }
-        self.armed[i] += 1;
-        true
-    }
-
-    pub(super) fn has_armed_servers(&self) -> bool {
-        self.armed.iter().any(|&faults| faults > 0)
-    }
-
-    /// Takes the armed servers that have crashed off the network.
-    pub(super) fn take_down_crashed_servers(&mut self) {
-        for i in 0..self.group.n() {
-            if self.armed[i] > 0 && self.group.is_running(i) && self.group.node(i).is_crashed() {
-                self.crash(i);
-            }
-        }
-    }
-
-    /// Crashes a running server. On threads, where no task can be stopped, it is shut down.
-    fn crash(&mut self, i: usize) {
-        events::emit(|| Fault::Crashes { server: i });
-        if self.group.crash_server(i).is_err() {
-            self.group.shutdown_server(i);
-        }
-        self.armed[i] = 0;
-    }
-
-    /// Ends a crash fault: disarms it if the server has not crashed yet, and starts the server
-    /// again when no active fault keeps it down.
-    fn bring_up(&mut self, i: usize, kind: &FaultKind) {
-        self.down[i] -= 1;
-        if self.group.is_running(i) {
-            self.disarm(i, kind);
-            // This is checked last, because the server keeps running until it is disarmed.
-            if self.group.node(i).is_crashed() || self.group.persister(i).failure().is_some() {
-                self.crash(i); // it has stopped, and needs a new start
-            }
-        }
-
-        if !self.group.is_running(i) && self.down[i] == 0 {
-            self.group.start_server(i);
-            self.group.connect_one(i);
-            // A restarted server has a normal disk and clock, and is not paused.
-            self.conditions.write_times.remove(&i);
-            self.conditions.hanging.remove(&i);
-            self.conditions.clocks.remove(&i);
-            self.conditions.paused.remove(&i);
-        }
-    }
-
-    /// Cancels the crash that [`arm`](Injector::arm) has prepared.
-    fn disarm(&mut self, i: usize, kind: &FaultKind) {
-        let disk = self.group.persister(i);
-        match kind {
-            FaultKind::FailingDisk { .. } if disk.failure().is_none() => {
-                disk.fail_write(NEVER, WriteError::Io, TornWrite::Nothing);
-            }
-            FaultKind::CrashAtSwitch { .. } if self.armed[i] > 0 => {
-                self.armed[i] -= 1;
-                // This cannot fail, because arming has succeeded.
-                let _ = self.group.node(i).crash_at_switch_point(NEVER);
-            }
-            FaultKind::CrashInWrite { .. } if self.armed[i] > 0 => {
-                self.armed[i] -= 1;
-                self.group.crash_in_write(i, NEVER, TornWrite::Nothing);
-            }
-            _ => {}
+    /// The name of a fault in the oracle's messages, which also says who "the leader" was.
+    fn name_for_oracle(&self, kind: &FaultKind, targets: &[usize]) -> String {
+        let name = InGroup(kind, self.reporting.shown_gid);
+        match targets {
+            [target] if kind.target() == Some(Target::Leader) => format!("{name} S{target}"),
+            _ => name.to_string(),
         }
     }
 
@@ -321,6 +227,7 @@ impl Injector {
         self.apply_conditions();
     }
 
+    /// Updates the links within the group, those to other groups, and the delays of slow servers.
     fn apply_to_links(&self, before: &Conditions) {
         let wanted = &self.conditions;
         for link @ &(from, to) in before.links.keys().chain(wanted.links.keys()) {
@@ -386,35 +293,32 @@ impl Injector {
         let Some(situation) = &self.situation else { return };
         let conditions = &self.conditions;
         // Read before the lock is taken, because the group may switch tasks.
-        let is_healthy =
-            |i: usize| self.down[i] == 0 && self.group.is_running(i) && conditions.is_healthy(i);
+        let is_healthy = |i: usize| {
+            !self.crashes.has_fault(i) && self.group.is_running(i) && conditions.is_healthy(i)
+        };
         let healthy: Vec<bool> = (0..self.group.n()).map(is_healthy).collect();
 
-        // Under a star or a chain, a server that reaches a majority can lead it, but only if its
-        // log is complete. That is certain only if no other server has ever led.
-        let one_is_enough = self.schedule.is_constant();
-        let can_serve = |servers: &[usize]| {
-            let reaches_all =
-                |&i: &usize| servers.iter().all(|&j| i == j || conditions.are_linked(i, j));
-            let linked = if one_is_enough {
-                servers.iter().any(reaches_all)
-            } else {
-                servers.iter().all(reaches_all)
-            };
-            linked && servers.iter().all(|&i| healthy[i])
+        let can_serve = |majority: &[usize]| {
+            majority.iter().all(|&i| healthy[i]) && self.is_connected(majority)
         };
 
         let reachable = conditions.clients_reach_servers();
         let lossless = conditions.loses_nothing();
         situation.lock().set_health(can_serve, reachable, lossless);
     }
-}
 
-/// The torn write of which `written` thousandths reach the disk.
-fn torn_write(written: u16) -> TornWrite {
-    match written {
-        0 => TornWrite::Nothing,
-        1000.. => TornWrite::Everything,
-        thousandths => TornWrite::Part(thousandths),
+    /// Whether the links within `majority` are good enough that it must serve.
+    fn is_connected(&self, majority: &[usize]) -> bool {
+        let reaches_all =
+            |&i: &usize| majority.iter().all(|&j| i == j || self.conditions.are_linked(i, j));
+
+        // Under a star or a chain, a server that reaches a majority can lead it, but only if its
+        // log is complete. That is certain only if the faults never change, so that no other server
+        // has ever led.
+        if self.schedule.is_constant() {
+            majority.iter().any(reaches_all)
+        } else {
+            majority.iter().all(reaches_all)
+        }
     }
 }

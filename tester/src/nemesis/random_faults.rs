@@ -1,155 +1,121 @@
-//! Draws single faults, with their targets and parameters.
+//! Draws single faults, with their targets and parameters, for the generator of schedules.
+//!
+//! A fault is chosen in two steps. Each seed has a *mix*, a weighted list of [`Family`]s, from
+//! which the generator picks one. [`Rng::fault`] then draws a fault of that family.
 //!
 //! The odds and ranges are heuristics, on which no check depends. `chance(p)` is true in `p`
-//! percent of the calls, and `up_to_bits(b)` is a number from 1 to 2^b that is usually small.
-//! `servers` is the size of the group.
+//! percent of the calls, and `mostly_small(max)` is a number from 1 to `max`. `servers` is the size
+//! of the group.
 //!
 //! Tests name the seeds that once found a bug, so the draws and their order must not change.
 
-use super::generate::Limits;
+use super::limits::Limits;
 use super::rng::Rng;
 use super::schedule::{Fault, FaultKind, Messages, Target};
 
-/// Defines the kinds of fault from which a mix is chosen, and a list of them all.
-macro_rules! kinds {
-    ($($kind:ident),* $(,)?) => {
-        #[derive(Clone, Copy)]
-        pub(super) enum Kind { $($kind),* }
-
-        const KINDS: &[Kind] = &[$(Kind::$kind),*];
-    };
-}
-
-kinds!(
+/// Related faults that a mix includes or leaves out together. A variant without a comment stands
+/// for the [`FaultKind`] of the same name.
+#[derive(Clone, Copy)]
+pub(super) enum Family {
     Crash,
     CrashAtSwitch,
     CrashInWrite,
     SlowDisk,
+    /// A disk that hangs or fails.
     BrokenDisk,
     Pause,
     Clock,
     ClockJump,
     Isolate,
+    /// Messages are lost in one direction only.
     OneWay,
     Partition,
+    /// A random set of links is cut.
     Partial,
+    /// A star, a chain, or one missing link.
     Topology,
     Flap,
     SlowLink,
     SlowServer,
     Links,
     Clients,
+    /// One of the course's modes of the whole network, such as the unreliable one.
     NetworkMode,
-);
+}
 
-/// How often a kind may occur in a seed's *mix*, the list from which its faults are chosen. A kind
-/// is absent for half of the seeds, rare for a quarter, and frequent for a quarter.
+/// The families from which a mix is drawn, in the order of the draws.
+const FAMILIES: &[Family] = &[
+    Family::Crash,
+    Family::CrashAtSwitch,
+    Family::CrashInWrite,
+    Family::SlowDisk,
+    Family::BrokenDisk,
+    Family::Pause,
+    Family::Clock,
+    Family::ClockJump,
+    Family::Isolate,
+    Family::OneWay,
+    Family::Partition,
+    Family::Partial,
+    Family::Topology,
+    Family::Flap,
+    Family::SlowLink,
+    Family::SlowServer,
+    Family::Links,
+    Family::Clients,
+    Family::NetworkMode,
+];
+
+/// How often a family may occur in a mix. It is absent for half of the seeds, rare for a quarter,
+/// and frequent for a quarter.
 const WEIGHTS: [usize; 4] = [0, 0, 1, 4];
 
 impl Rng {
-    /// A list of kinds in which each kind is absent, rare or frequent.
-    pub(super) fn mix(&mut self) -> Vec<Kind> {
+    /// A list of families in which each is absent, rare or frequent.
+    pub(super) fn mix(&mut self) -> Vec<Family> {
         let mut mix = Vec::new();
-        for &kind in KINDS {
+        for &family in FAMILIES {
             let weight = WEIGHTS[self.below(WEIGHTS.len() as u64) as usize];
-            mix.extend(std::iter::repeat_n(kind, weight));
+            mix.extend(std::iter::repeat_n(family, weight));
         }
         mix
     }
 
-    /// A fault of this kind, with a random target and random parameters.
-    pub(super) fn fault(&mut self, kind: Kind, servers: usize, limits: &Limits) -> FaultKind {
-        match kind {
-            Kind::Crash => {
-                let who = if self.chance(8) { Target::All } else { self.target(servers) };
-                if limits.empty_disks && who != Target::All && self.chance(10) {
-                    return FaultKind::EmptyDisk { who };
-                }
-                FaultKind::Crash { who }
+    /// A fault of this family, with a random target and random parameters.
+    pub(super) fn fault(&mut self, family: Family, servers: usize, limits: &Limits) -> FaultKind {
+        match family {
+            Family::Crash => self.crash(servers, limits),
+            Family::CrashAtSwitch => {
+                FaultKind::CrashAtSwitch { who: self.target(servers), nth: self.mostly_small(512) }
             }
-            Kind::CrashAtSwitch => {
-                FaultKind::CrashAtSwitch { who: self.target(servers), nth: self.up_to_bits(9) }
-            }
-            Kind::CrashInWrite => {
+            Family::CrashInWrite => self.crash_in_write(servers),
+            Family::BrokenDisk => self.broken_disk(servers, limits),
+            Family::Pause => FaultKind::Pause { who: self.target(servers) },
+            Family::ClockJump => self.clock_jump(servers),
+            Family::Topology => self.topology(servers),
+            Family::SlowDisk => self.slow_disk(servers),
+            Family::Clock => self.clock_rate(servers),
+            Family::Isolate => FaultKind::Isolate { who: self.target(servers) },
+            Family::OneWay => self.one_way_cut(servers),
+            Family::Partition => self.partition(servers),
+            Family::Partial => self.partial_partition(servers),
+            Family::Flap => {
                 let who = self.target(servers);
-                let written = self.written();
-                FaultKind::CrashInWrite { who, nth: self.up_to_bits(4), written }
+                FaultKind::Flap { who, period_ms: 5 + self.mostly_small(256) }
             }
-            Kind::BrokenDisk if self.chance(50) => {
-                FaultKind::HangingDisk { who: self.target(servers) }
-            }
-            Kind::BrokenDisk => {
-                let who = self.target(servers);
-                let written = self.written();
-                let nth = self.up_to_bits(4);
-                if limits.failing_writes {
-                    FaultKind::FailingDisk { who, nth, written }
-                } else {
-                    FaultKind::CrashInWrite { who, nth, written }
-                }
-            }
-            Kind::Pause => FaultKind::Pause { who: self.target(servers) },
-            Kind::ClockJump => {
-                let who = if self.chance(20) { Target::All } else { self.target(servers) };
-                // Up to 99 days, which overflows a 32-bit count of milliseconds.
-                FaultKind::ClockJump { who, forward_ms: self.up_to_bits(33) }
-            }
-            Kind::Topology => match self.below(3) {
-                0 => FaultKind::Star { center: self.server(servers) },
-                1 => FaultKind::Chain,
-                _ => {
-                    let (from, to) = self.pair(servers);
-                    FaultKind::MissingLink { from, to }
-                }
+            Family::SlowLink => self.slow_link(servers),
+            Family::SlowServer => FaultKind::SlowServer {
+                who: self.target(servers),
+                delay_ms: self.mostly_small(256),
             },
-            Kind::SlowDisk => {
-                let who = if self.chance(20) { Target::All } else { self.target(servers) };
-                // Each write takes a random 5 ms to 5 s, or a constant time of up to 41 ms.
-                let (write_us, up_to_us) = if self.chance(25) {
-                    (5_000, 5_000_000)
-                } else {
-                    (20 * self.up_to_bits(11), 0)
-                };
-                FaultKind::SlowDisk { who, write_us, up_to_us }
+            Family::Links => {
+                let may_duplicate = true;
+                FaultKind::Links { messages: self.messages(may_duplicate) }
             }
-            Kind::Clock => {
-                let percent = *self.one_of(&[20, 50, 80, 95, 105, 120, 200, 500]).unwrap_or(&50);
-                FaultKind::Clock { who: self.target(servers), percent }
-            }
-            Kind::Isolate => FaultKind::Isolate { who: self.target(servers) },
-            Kind::OneWay => match self.below(3) {
-                0 => FaultKind::Mute { who: self.target(servers) },
-                1 => FaultKind::Deaf { who: self.target(servers) },
-                _ => FaultKind::Cut { pairs: vec![self.pair(servers)] },
-            },
-            Kind::Partition => {
-                let one = (0..servers).filter(|_| self.chance(50)).collect();
-                FaultKind::Partition { one }
-            }
-            Kind::Partial => {
-                let count = 1 + self.below(servers as u64 * 2);
-                FaultKind::Cut { pairs: (0..count).map(|_| self.pair(servers)).collect() }
-            }
-            Kind::Flap => {
-                let who = self.target(servers);
-                FaultKind::Flap { who, period_ms: 5 + self.up_to_bits(8) }
-            }
-            Kind::SlowLink => {
-                let (from, to) = self.pair(servers);
-                FaultKind::SlowLink { from, to, latency_ms: self.up_to_bits(9) }
-            }
-            Kind::SlowServer => {
-                FaultKind::SlowServer { who: self.target(servers), delay_ms: self.up_to_bits(8) }
-            }
-            Kind::Links => FaultKind::Links { messages: self.messages(true) },
-            Kind::Clients => {
+            Family::Clients => {
                 FaultKind::Clients { messages: self.messages(limits.client_duplicates) }
             }
-            Kind::NetworkMode => match self.below(3) {
-                0 => FaultKind::Unreliable,
-                1 => FaultKind::Reordering,
-                _ => FaultKind::LongDelays,
-            },
+            Family::NetworkMode => self.network_mode(),
         }
     }
 
@@ -160,8 +126,12 @@ impl Rng {
             0 => FaultKind::Crash { who: Target::Leader },
             1 => FaultKind::Isolate { who },
             2 => FaultKind::Deaf { who },
-            3 => FaultKind::CrashInWrite { who, nth: self.up_to_bits(2), written: self.written() },
-            4 => FaultKind::CrashAtSwitch { who, nth: self.up_to_bits(7) },
+            3 => FaultKind::CrashInWrite {
+                who,
+                nth: self.mostly_small(4),
+                written: self.written_thousandths(),
+            },
+            4 => FaultKind::CrashAtSwitch { who, nth: self.mostly_small(128) },
             _ => FaultKind::Absent { who },
         };
 
@@ -170,11 +140,113 @@ impl Rng {
         Fault { at_ms, lasts_ms: limits.cap_outage(lasts_ms), kind }
     }
 
+    // ---- the families ----
+
+    /// A crash, which now and then hits all servers or destroys a disk.
+    fn crash(&mut self, servers: usize, limits: &Limits) -> FaultKind {
+        let who = self.target_or_all(servers, 8);
+        if limits.empty_disks && who != Target::All && self.chance(10) {
+            return FaultKind::EmptyDisk { who };
+        }
+        FaultKind::Crash { who }
+    }
+
+    fn crash_in_write(&mut self, servers: usize) -> FaultKind {
+        let who = self.target(servers);
+        let written = self.written_thousandths();
+        FaultKind::CrashInWrite { who, nth: self.mostly_small(16), written }
+    }
+
+    /// A disk that hangs, or on which one of the next writes goes wrong.
+    fn broken_disk(&mut self, servers: usize, limits: &Limits) -> FaultKind {
+        if self.chance(50) {
+            return FaultKind::HangingDisk { who: self.target(servers) };
+        }
+
+        let who = self.target(servers);
+        let written = self.written_thousandths();
+        let nth = self.mostly_small(16);
+        if limits.failing_writes {
+            FaultKind::FailingDisk { who, nth, written }
+        } else {
+            FaultKind::CrashInWrite { who, nth, written }
+        }
+    }
+
+    fn slow_disk(&mut self, servers: usize) -> FaultKind {
+        let who = self.target_or_all(servers, 20);
+        // Each write takes a random 5 ms to 5 s, or a constant time of up to 41 ms.
+        let (write_us, up_to_us) =
+            if self.chance(25) { (5_000, 5_000_000) } else { (20 * self.mostly_small(2048), 0) };
+        FaultKind::SlowDisk { who, write_us, up_to_us }
+    }
+
+    /// A clock that runs up to five times too slow or too fast.
+    fn clock_rate(&mut self, servers: usize) -> FaultKind {
+        let percent = *self.one_of(&[20, 50, 80, 95, 105, 120, 200, 500]).unwrap_or(&50);
+        FaultKind::Clock { who: self.target(servers), percent }
+    }
+
+    fn clock_jump(&mut self, servers: usize) -> FaultKind {
+        let who = self.target_or_all(servers, 20);
+        // Up to 99 days, which overflows a 32-bit count of milliseconds.
+        FaultKind::ClockJump { who, forward_ms: self.mostly_small(1 << 33) }
+    }
+
+    fn topology(&mut self, servers: usize) -> FaultKind {
+        match self.below(3) {
+            0 => FaultKind::Star { center: self.server(servers) },
+            1 => FaultKind::Chain,
+            _ => {
+                let (from, to) = self.pair(servers);
+                FaultKind::MissingLink { from, to }
+            }
+        }
+    }
+
+    fn one_way_cut(&mut self, servers: usize) -> FaultKind {
+        match self.below(3) {
+            0 => FaultKind::Mute { who: self.target(servers) },
+            1 => FaultKind::Deaf { who: self.target(servers) },
+            _ => FaultKind::Cut { pairs: vec![self.pair(servers)] },
+        }
+    }
+
+    /// Puts each server on a random side.
+    fn partition(&mut self, servers: usize) -> FaultKind {
+        let one = (0..servers).filter(|_| self.chance(50)).collect();
+        FaultKind::Partition { one }
+    }
+
+    /// Cuts up to twice as many one-way links as there are servers.
+    fn partial_partition(&mut self, servers: usize) -> FaultKind {
+        let count = 1 + self.below(servers as u64 * 2);
+        FaultKind::Cut { pairs: (0..count).map(|_| self.pair(servers)).collect() }
+    }
+
+    fn slow_link(&mut self, servers: usize) -> FaultKind {
+        let (from, to) = self.pair(servers);
+        FaultKind::SlowLink { from, to, latency_ms: self.mostly_small(512) }
+    }
+
+    fn network_mode(&mut self) -> FaultKind {
+        match self.below(3) {
+            0 => FaultKind::Unreliable,
+            1 => FaultKind::Reordering,
+            _ => FaultKind::LongDelays,
+        }
+    }
+
     // ---- targets and parameters ----
 
     /// One server. Nearly half of the time it is the leader, whose faults matter most.
     pub(super) fn target(&mut self, servers: usize) -> Target {
         if self.chance(45) { Target::Leader } else { Target::Server(self.server(servers)) }
+    }
+
+    /// All servers in `percent_all` percent of the calls, and otherwise one.
+    fn target_or_all(&mut self, servers: usize, percent_all: u64) -> Target {
+        if self.chance(percent_all) { Target::All } else { self.target(servers) }
     }
 
     pub(super) fn server(&mut self, servers: usize) -> usize {
@@ -196,7 +268,7 @@ impl Rng {
     }
 
     /// How much of a write reaches the disk, in thousandths: nothing, everything, or a part.
-    pub(super) fn written(&mut self) -> u16 {
+    pub(super) fn written_thousandths(&mut self) -> u16 {
         match self.below(4) {
             0 => 0,
             1 => 1000,
@@ -212,7 +284,7 @@ impl Rng {
         let corrupt = percent(30);
         let held_up = percent(60);
         let timeout_ms = (held_up > 0 && self.chance(70)).then(|| 20 + self.below(500));
-        let latency_ms = if self.chance(40) { self.up_to_bits(7) } else { 0 };
+        let latency_ms = if self.chance(40) { self.mostly_small(128) } else { 0 };
         Messages { loss, duplicate, corrupt, held_up, latency_ms, patience_ms: timeout_ms }
     }
 }

@@ -44,9 +44,9 @@ impl Rng {
         self.below(100) < percent
     }
 
-    /// A number from 1 to 2 to the power of `bits`: each order of magnitude is equally likely.
-    pub(super) fn up_to_bits(&mut self, bits: u64) -> u64 {
-        let bound = 2 << self.below(bits);
+    /// A number from 1 to `max`, a power of two. Each order of magnitude is equally likely.
+    pub(super) fn mostly_small(&mut self, max: u64) -> u64 {
+        let bound = 2 << self.below(u64::from(max.ilog2()));
         1 + self.below(bound)
     }
 }

@@ -10,14 +10,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use labrt::events::{self, Fault};
+use labrt::events;
 use labrt::{Instant, JoinHandle};
 use runner::spawn_named;
 use view::annotation::NEMESIS_ROW;
 
 use super::injector::{FindLeader, Injector, Reporting};
 use super::report::GroupsHit;
-use super::schedule::{FaultKind, Schedule};
+use super::schedule::{Fault, FaultKind, Schedule};
 use crate::cluster::annotations::Kind;
 use crate::cluster::group::Group;
 use crate::cluster::{Cluster, GROUP_0};
@@ -114,7 +114,11 @@ impl Nemesis {
         budgets: Option<Budgets>,
     ) -> Nemesis {
         report_missing_faults(schedule);
+
+        // On real threads, a busy machine can cause delays, so no oracle runs there.
         let budgets = if labrt::is_simulated() { budgets } else { None };
+
+        // Reports name the group of a fault only if there is more than one.
         let has_several_groups = cluster.groups().len() > 1;
         if has_several_groups {
             let gids = groups.iter().map(|(group, _)| group.gid()).collect();
@@ -158,8 +162,10 @@ fn usual_budgets(cluster: &Cluster, schedule: &Schedule) -> Option<Budgets> {
     let promised = rules.pre_vote && rules.check_quorum;
     // The oracle expects service from a majority of all servers, which does not apply if the
     // membership changes.
-    let promised = promised && !schedule.changes_members();
-    promised.then(|| Budgets::of(schedule))
+    if !promised || schedule.changes_members() {
+        return None;
+    }
+    Some(Budgets::of(schedule))
 }
 
 /// On threads, says how many faults of the schedule will have no effect. If that is all of them,
@@ -173,7 +179,7 @@ fn report_missing_faults(schedule: &Schedule) {
     let all = schedule.faults.len();
     let what = "pause a server or change its clock";
     if missing == all {
-        crate::simulator_can(what);
+        crate::simulator_can(what); // it cannot, so this reports the test as skipped
     } else {
         let line =
             format!("  {missing} of {all} faults are left out: only the simulator can {what}");
@@ -208,11 +214,7 @@ fn execute(schedule: &Schedule, begun: Instant, mut injectors: Vec<Injector>) {
 
     for Step { at, number, change } in steps(schedule) {
         wait_until(begun + at, &mut injectors);
-        let fault = &schedule.faults[number];
-        let chosen = fault.position_among(injectors.len());
-        let hit =
-            if fault.kind.is_cluster_wide() { 0..injectors.len() } else { chosen..chosen + 1 };
-        for injector in &mut injectors[hit] {
+        for injector in injectors_hit(&schedule.faults[number], &mut injectors) {
             match change {
                 Change::Begin => injector.begin(number),
                 Change::Toggle => injector.toggle(number),
@@ -226,18 +228,23 @@ fn execute(schedule: &Schedule, begun: Instant, mut injectors: Vec<Injector>) {
     for injector in &mut injectors {
         injector.remove_base_latency();
     }
-    injectors[0].cluster().annotations().point_of(
-        Kind::Info,
-        NEMESIS_ROW,
-        "all faults have ended",
-        "",
-    );
-    events::emit(|| Fault::AllEnded);
+    let timeline = injectors[0].cluster().annotations();
+    timeline.point_of(Kind::Info, NEMESIS_ROW, "all faults have ended", "");
+    events::emit(|| events::Fault::AllEnded);
+}
+
+/// The injectors of the groups that `fault` affects, which are either all of them or one.
+fn injectors_hit<'a>(fault: &Fault, injectors: &'a mut [Injector]) -> &'a mut [Injector] {
+    if fault.kind.is_cluster_wide() {
+        return injectors;
+    }
+    let position = fault.position_among(injectors.len());
+    &mut injectors[position..=position]
 }
 
 /// Waits until `moment`, and disconnects any servers that crash in the meantime.
 fn wait_until(moment: Instant, injectors: &mut [Injector]) {
-    while injectors.iter().any(Injector::has_armed_servers) {
+    while injectors.iter_mut().any(|injector| injector.crashes().has_armed_servers()) {
         let next = labrt::now() + CHECK_INTERVAL;
         if next >= moment {
             break;
@@ -251,7 +258,7 @@ fn wait_until(moment: Instant, injectors: &mut [Injector]) {
 
 fn take_down_crashed_servers(injectors: &mut [Injector]) {
     for injector in injectors {
-        injector.take_down_crashed_servers();
+        injector.crashes().take_down_crashed_servers();
     }
 }
 

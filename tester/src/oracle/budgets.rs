@@ -64,6 +64,7 @@ const BURST: Duration = Duration::from_secs(10);
 /// A generous size for a log entry without its value.
 const ENTRY_OVERHEAD_BYTES: u64 = 200;
 const MINUTE_MS: u64 = 60_000;
+const KIB: u64 = 1024;
 
 impl Budgets {
     /// The budgets of a group under this schedule. The limit for the log suits a service that takes
@@ -72,19 +73,7 @@ impl Budgets {
         let clients = schedule.clients as u64;
 
         // A server with a fast clock sends its heartbeats faster.
-        let clock_rates = schedule.faults.iter().filter_map(|fault| match fault.kind {
-            FaultKind::Clock { percent, .. } => Some(u64::from(percent)),
-            _ => None,
-        });
-        let clock_percent = clock_rates.max().unwrap_or(100).max(100);
-
-        // A server that was cut off for a moment may need a snapshot when it returns, which a
-        // flapping server does in every second period.
-        let returns_per_minute = schedule.faults.iter().map(|fault| match fault.kind {
-            FaultKind::Flap { period_ms, .. } => MINUTE_MS / 2 / period_ms.max(1),
-            _ => 0,
-        });
-
+        let clock_percent = fastest_clock_percent(schedule);
         let round_trips = Duration::from_millis(schedule.latency_ms.saturating_mul(20));
         Budgets {
             serve_within: Duration::from_secs(4) + round_trips,
@@ -94,11 +83,12 @@ impl Budgets {
             calls_per_call: 6,
             bytes: 200_000 * clock_percent / 100,
             bytes_per_byte: 6,
-            snapshots: 60 + returns_per_minute.sum::<u64>(),
+            // A server that was cut off for a moment may need a snapshot when it returns.
+            snapshots: 60 + returns_per_minute(schedule),
             open_calls: 70,
-            open_bytes: 1 << 20,
+            open_bytes: 1024 * KIB,
             tasks: 50 + 10 * clients,
-            log_bytes: (16 << 10) + 4 * clients * (ENTRY_OVERHEAD_BYTES + schedule.value_bytes),
+            log_bytes: 16 * KIB + 4 * clients * (ENTRY_OVERHEAD_BYTES + schedule.value_bytes),
         }
     }
 
@@ -109,40 +99,73 @@ impl Budgets {
         self.serve_within + times(WAIT_PER_SILENT_SERVER, silent) + times(WAIT_PER_CHANGE, changes)
     }
 
-    /// Each limit, with the amount that a server has used in `time`. `snapshot_bytes` is the size
-    /// of the group's largest snapshot.
-    pub(super) fn limits(
-        &self,
-        peers: u64,
-        time: Duration,
-        load: Load,
-        snapshot_bytes: u64,
-        used: &Usage,
-    ) -> [Consumption; 7] {
-        let idle_allowance = |per_peer_and_minute: u64| {
-            let millis = (time + BURST).as_millis() as u64;
-            per_peer_and_minute.saturating_mul(peers).saturating_mul(millis) / MINUTE_MS
-        };
-
-        // The snapshots that were sent may have been larger than the present one, and have headers.
-        let bytes_per_snapshot = snapshot_bytes.saturating_mul(5) / 4 + 1000;
-        let snapshots = used.snapshots.saturating_mul(bytes_per_snapshot);
-        let load_bytes = load.bytes + load.uplink_bytes;
-        let bytes =
-            idle_allowance(self.bytes) + peers * self.bytes_per_byte * load_bytes + snapshots;
+    /// Each limit, with the amount that a server has `used` during `window`.
+    pub(super) fn limits(&self, window: &Window, used: &Usage) -> [Consumption; 7] {
+        let &Window { peers, load, snapshot_bytes, .. } = window;
+        let calls = window.idle_allowance(self.calls) + peers * self.calls_per_call * load.calls;
+        let bytes = self.allowed_bytes(window, used.snapshots);
         let open_bytes = peers * (self.open_bytes + 2 * snapshot_bytes + load.uplink_bytes);
-        let calls = idle_allowance(self.calls) + peers * self.calls_per_call * load.calls;
 
         let limit = |name, used, allowed| Consumption { name, used, allowed };
         [
             limit("RPCs", used.calls, calls),
             limit("bytes", used.bytes, bytes),
-            limit("snapshots sent", used.snapshots, idle_allowance(self.snapshots)),
+            limit("snapshots sent", used.snapshots, window.idle_allowance(self.snapshots)),
             limit("RPCs without an answer", used.open_calls, peers * self.open_calls),
             limit("bytes in memory for RPCs", used.open_bytes, open_bytes),
             limit("tasks", used.tasks, self.tasks + peers * self.open_calls),
             limit("log bytes", used.log_bytes, self.log_bytes.saturating_add(load.uplink_bytes)),
         ]
+    }
+
+    /// The bytes that a server may exchange: for heartbeats, for its clients, and for snapshots.
+    fn allowed_bytes(&self, window: &Window, snapshots_sent: u64) -> u64 {
+        let load_bytes = window.load.bytes + window.load.uplink_bytes;
+        let for_clients = window.peers * self.bytes_per_byte * load_bytes;
+
+        // Allow a quarter more than the present snapshot, because those that were sent may have
+        // been larger, and 1000 bytes for headers.
+        let bytes_per_snapshot = window.snapshot_bytes.saturating_mul(5) / 4 + 1000;
+        let for_snapshots = snapshots_sent.saturating_mul(bytes_per_snapshot);
+
+        window.idle_allowance(self.bytes) + for_clients + for_snapshots
+    }
+}
+
+/// The speed of the fastest clock under this schedule, which is at least 100 percent.
+fn fastest_clock_percent(schedule: &Schedule) -> u64 {
+    let rates = schedule.faults.iter().filter_map(|fault| match fault.kind {
+        FaultKind::Clock { percent, .. } => Some(u64::from(percent)),
+        _ => None,
+    });
+    rates.fold(100, u64::max)
+}
+
+/// How often flapping servers are reconnected in a minute. Each returns in every second period.
+fn returns_per_minute(schedule: &Schedule) -> u64 {
+    let returns = schedule.faults.iter().map(|fault| match fault.kind {
+        FaultKind::Flap { period_ms, .. } => MINUTE_MS / 2 / period_ms.max(1),
+        _ => 0,
+    });
+    returns.sum()
+}
+
+/// A period of measurement, with the facts on which the limits for that period depend.
+#[derive(Default)]
+pub(super) struct Window {
+    pub(super) length: Duration,
+    /// The number of servers that each server talks to.
+    pub(super) peers: u64,
+    pub(super) load: Load,
+    /// The size of the group's largest snapshot.
+    pub(super) snapshot_bytes: u64,
+}
+
+impl Window {
+    /// Scales a rate to all peers, and to the length of this window plus a [`BURST`].
+    fn idle_allowance(&self, per_peer_and_minute: u64) -> u64 {
+        let millis = (self.length + BURST).as_millis() as u64;
+        per_peer_and_minute.saturating_mul(self.peers).saturating_mul(millis) / MINUTE_MS
     }
 }
 
@@ -181,7 +204,7 @@ impl Load {
 }
 
 /// The resource usage of a server. The first three fields are running totals, and the others are
-/// current values.
+/// current values. [`Budgets`] describes the fields of the same names.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Usage {
     pub(super) calls: u64,
@@ -210,7 +233,7 @@ impl Usage {
 mod tests {
     use std::time::Duration;
 
-    use super::{Budgets, Load, Usage};
+    use super::{Budgets, Usage, Window};
     use crate::nemesis::{Fault, FaultKind, Schedule, Target};
 
     /// The server returns forty times in 8 s, and may need a snapshot each time.
@@ -219,7 +242,8 @@ mod tests {
         let allows_forty = |faults: Vec<Fault>| {
             let budgets = Budgets::of(&Schedule { faults, ..Schedule::default() });
             let used = Usage { snapshots: 40, ..Usage::default() };
-            let limits = budgets.limits(2, Duration::from_secs(8), Load::default(), 0, &used);
+            let window = Window { length: Duration::from_secs(8), peers: 2, ..Window::default() };
+            let limits = budgets.limits(&window, &used);
             limits.iter().all(|limit| limit.used <= limit.allowed)
         };
 
