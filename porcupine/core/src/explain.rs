@@ -22,15 +22,17 @@
 
 mod describe;
 mod shrink;
+mod writers;
 
 use crate::budget::Budget;
 use crate::check::{Options, PartitionReport, Stuck, Verdict, check_operations_verbose};
 use crate::history::{HistoryError, Operation};
-use crate::model::{Model, OperationOf, Written};
+use crate::model::{Model, OperationOf};
 use crate::split::split;
 use crate::timeline::sort_by_time;
 use describe::Description;
 use shrink::Shrinker;
+use writers::{WriterKind, find_writers};
 
 /// The reason why a history is not linearizable, as returned by [`explain`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,9 +62,6 @@ pub struct Explanation {
     /// The explanation in words, on several lines.
     pub text: String,
 }
-
-/// The maximum number of writers that an explanation lists. Failed writers have the same limit.
-const MAX_WRITERS: usize = 8;
 
 /// Finds a minimal set of contradicting operations in the first illegal partition. Returns `None`
 /// if no partition is known to be illegal.
@@ -97,9 +96,10 @@ pub fn explain_with_failed<M: Model<Input: Clone, Output: Clone>>(
 
 /// Like [`explain`], but all its checks together take at most about `steps` [steps](Budget::steps).
 /// Preparing a check counts as one step for each operation. On return, `steps` holds the number of
-/// steps that are left. It begins with the smallest partition, as
-/// [`check_operations`](crate::check_operations) does, so that it explains the one which that check
-/// has reported, unless a smaller one is illegal too but hard to decide.
+/// steps that are left.
+///
+/// Like [`check_operations`](crate::check_operations), this begins with the smallest partition. So
+/// both report the same one, unless a smaller partition is illegal too but hard to decide.
 ///
 /// If the steps run out before an illegal partition is found, the result is `None` and `steps` is
 /// 0. If they run out later, the explanation is still correct, but it may not be
@@ -158,12 +158,15 @@ fn explain_partition<M: Model<Input: Clone, Output: Clone>>(
     total_steps: Option<&mut u64>,
 ) -> Option<Explanation> {
     let stuck = partition.stuck?;
+
+    // Find the culprits.
     let shrinker = Shrinker::new(model, history, &partition.operations, options, total_steps);
     let contradiction = shrinker.shrink(stuck);
     let mut operations = contradiction.operations;
     sort_by_time(&mut operations, |entry| history[entry].call);
     let culprits: Vec<_> = operations.iter().map(|entry| &history[*entry]).collect();
 
+    // Find the writers of their values, in the history and among the failed operations.
     let others = partition.operations.iter().copied().filter(|entry| !operations.contains(entry));
     let writers = find_writers(model, &culprits, history, others, WriterKind::InHistory);
 
@@ -172,6 +175,7 @@ fn explain_partition<M: Model<Input: Clone, Output: Clone>>(
     let failed_writers = find_writers(model, &culprits, failed, failed_here, WriterKind::Failed);
     let failed_writers = failed_writers.into_iter().map(|index| &failed[index]).collect();
 
+    // The text is derived from the other fields, so it is filled in last.
     let explanation = Explanation {
         partition: partition.name.clone(),
         operations,
@@ -187,70 +191,6 @@ fn explain_partition<M: Model<Input: Clone, Output: Clone>>(
     Some(Explanation { text: description.to_string(), ..explanation })
 }
 
-/// The kind of operations among which [`find_writers`] looks.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum WriterKind {
-    /// Operations of the history, whose values may be seen from their calls on.
-    InHistory,
-    /// Operations that were reported as failed, whose values should never be seen.
-    Failed,
-}
-
-/// Returns the `candidates` (positions in `operations`) that write a value in question, in the
-/// order of their calls. If values repeat and there are too many writers, it keeps those nearest in
-/// time to the last culprit.
-fn find_writers<M: Model>(
-    model: &M,
-    culprits: &[&OperationOf<M>],
-    operations: &[OperationOf<M>],
-    candidates: impl Iterator<Item = usize>,
-    kind: WriterKind,
-) -> Vec<usize> {
-    let answers = answers_of(culprits.iter().copied());
-    let mut writers = Vec::new();
-    let mut unsuspicious = Vec::new();
-    for candidate in candidates {
-        let write = &operations[candidate];
-        match model.written(&write.input, &answers) {
-            Written::Unseen => {}
-            Written::Seen
-                if kind == WriterKind::InHistory
-                    && !is_read_before_call(model, write, culprits) =>
-            {
-                unsuspicious.push(candidate);
-            }
-            Written::Seen | Written::InQuestion => writers.push(candidate),
-        }
-    }
-    // Listing the writer of every member of a large collection would explain nothing.
-    if writers.is_empty() && unsuspicious.len() <= MAX_WRITERS {
-        writers = unsuspicious;
-    }
-
-    let last_call = culprits.last().map_or(0, |culprit| culprit.call);
-    sort_by_time(&mut writers, |writer| operations[writer].call.abs_diff(last_call));
-    writers.truncate(MAX_WRITERS);
-    sort_by_time(&mut writers, |writer| operations[writer].call);
-    writers
-}
-
-/// Whether one of `reads` returned the value of `write` before that was even called.
-fn is_read_before_call<M: Model>(
-    model: &M,
-    write: &OperationOf<M>,
-    reads: &[&OperationOf<M>],
-) -> bool {
-    let earlier = reads.iter().copied().filter(|read| read.return_time() < Some(write.call));
-    model.written(&write.input, &answers_of(earlier)) != Written::Unseen
-}
-
-/// The input and output of each operation that returned.
-fn answers_of<'a, I, O>(
-    operations: impl Iterator<Item = &'a Operation<I, O>>,
-) -> Vec<(&'a I, &'a O)> {
-    operations.filter_map(|operation| Some((&operation.input, operation.output()?))).collect()
-}
-
 /// Checks an explanation: its operations contradict each other, and none of them is superfluous.
 ///
 /// This is meant for tests. It runs one check for each operation in the set, plus one.
@@ -261,13 +201,12 @@ pub fn is_smallest<M: Model<Input: Clone, Output: Clone>>(
     options: &Options<'_>,
 ) -> Result<bool, HistoryError> {
     let report = check_operations_verbose(model, history, options)?;
-    let partition =
-        report.partitions().iter().find(|partition| partition.name == explanation.partition);
-    let Some(partition) = partition.filter(|partition| partition.verdict == Verdict::Illegal)
-    else {
-        return Ok(false);
-    };
+    let partition = report.partitions().iter().find(|partition| {
+        partition.name == explanation.partition && partition.verdict == Verdict::Illegal
+    });
+    let Some(partition) = partition else { return Ok(false) };
 
+    // Keep the answers of the culprits, and those that the explanation takes as given.
     let is_given = |entry: &usize| match (history[*entry].return_time(), explanation.given_before) {
         (Some(returned), Some(given_before)) => returned < given_before,
         _ => false,
@@ -275,6 +214,7 @@ pub fn is_smallest<M: Model<Input: Clone, Output: Clone>>(
     let given = partition.operations.iter().copied().filter(is_given);
     let kept: Vec<usize> = explanation.operations.iter().copied().chain(given).collect();
 
+    // They must contradict each other, but no longer once any one culprit is loosened.
     let mut shrinker = Shrinker::new(model, history, &partition.operations, options, None);
     if !shrinker.contradicts(kept.iter()) {
         return Ok(false);

@@ -68,6 +68,8 @@
 //! history files, more models, and the `porcupine` command.
 #![forbid(unsafe_code)]
 
+// To follow a check, start in `check`. It uses `split` to turn the `history` into one `timeline`
+// for each partition, and `search` to compare each of these with the `model`.
 mod budget;
 mod check;
 mod decide;
@@ -121,19 +123,21 @@ pub mod modelling {
 
 pub use budget::Budget;
 pub use check::{Options, Report, Verdict, check_operations};
+pub use explain::{Explanation, explain};
+pub use history::{HistoryError, Operation, Returned};
+pub use model::{Model, Step};
+pub use picture::{PictureOptions, picture};
+pub use recorder::{Call, Client, Heard, Recorder};
+
+// Items that only other crates of this workspace need.
 #[doc(hidden)] // for the command
 pub use explain::explain_with_failed;
 #[doc(hidden)] // for tester
 pub use explain::explain_within;
-pub use explain::{Explanation, explain};
 #[doc(hidden)] // for porcupine::formats
 pub use history::unused_clients;
-pub use history::{HistoryError, Operation, Returned};
 #[doc(hidden)] // for the models of porcupine::workloads
 pub use model::Written;
-pub use model::{Model, Step};
-pub use picture::{PictureOptions, picture};
-pub use recorder::{Call, Client, Heard, Recorder};
 #[doc(hidden)] // for the command, tester and view
 pub use text::{one_line, short_line};
 

@@ -20,7 +20,19 @@ type Mutex<T> = std::sync::Mutex<T>;
 /// Clones are handles to the same recording. Each client has its own [`Client`], which makes one
 /// call at a time.
 ///
-/// The documentation of the crate `porcupine` has an example.
+/// ```
+/// # extern crate porcupine_core as porcupine;
+/// let recorder = porcupine::Recorder::new();
+/// let mut client = recorder.client();
+///
+/// let call = client.call("read");
+/// call.returned(5); // once the real object has answered
+/// client.call("write 6").unknown(); // after a timeout
+///
+/// let history = recorder.history();
+/// assert_eq!(history[0].output(), Some(&5));
+/// assert_eq!(history[1].output(), None);
+/// ```
 pub struct Recorder<I, O> {
     shared: Arc<Shared<I, O>>,
 }
@@ -98,18 +110,18 @@ impl<I, O> Recorder<I, O> {
     /// events. The listener runs under the lock of the recorder: it should be fast and must not
     /// call the recorder.
     pub fn listen(&self, listener: impl FnMut(Heard<'_, I, O>) + Send + 'static) {
-        self.recording().listener = Some(Box::new(listener));
+        self.lock().listener = Some(Box::new(listener));
     }
 
     /// Creates a client with a unique number.
     pub fn client(&self) -> Client<I, O> {
-        let number = self.recording().new_client();
+        let number = self.lock().new_client();
         Client { recorder: self.clone(), number }
     }
 
     /// The number of calls so far.
     pub fn len(&self) -> usize {
-        self.recording().operations.len()
+        self.lock().operations.len()
     }
 
     /// Whether no call was made so far.
@@ -123,19 +135,23 @@ impl<I, O> Recorder<I, O> {
         I: Clone,
         O: Clone,
     {
-        self.recording().operations.iter().flatten().cloned().collect()
+        self.lock().operations.iter().flatten().cloned().collect()
     }
 
     /// Removes and returns the history so far. Calls that are still in progress appear in it as
     /// pending, and their outcomes are not recorded.
     pub fn take(&self) -> Vec<Operation<I, O>> {
-        let mut recording = self.recording();
+        let mut recording = self.lock();
         let operations = std::mem::take(&mut recording.operations);
         recording.first_id += operations.len() as u64;
         operations.into_iter().flatten().collect()
     }
 
-    fn recording(&self) -> impl std::ops::DerefMut<Target = Recording<I, O>> + '_ {
+    fn now(&self) -> u64 {
+        (self.shared.clock)()
+    }
+
+    fn lock(&self) -> impl std::ops::DerefMut<Target = Recording<I, O>> + '_ {
         // Poisoning can be ignored, because a panic in a listener leaves the recording consistent.
         self.shared.recording.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -179,13 +195,13 @@ impl<I, O> Client<I, O> {
     /// the returned [`Call`]. If you drop that instead, the outcome counts as unknown.
     pub fn call(&mut self, input: I) -> Call<'_, I, O> {
         let number = self.number;
-        let mut recording = self.recorder.recording();
+        let mut recording = self.recorder.lock();
         let id = recording.first_id + recording.operations.len() as u64;
         let kind = EventKind::Call(&input);
         recording.notify(Heard::Event(Event { client: number, id, kind }));
 
         // Read the clock last, so that the listener's time does not count towards the operation.
-        let time = (self.recorder.shared.clock)();
+        let time = self.recorder.now();
         recording.operations.push(Some(Operation::pending(number, time, input)));
         drop(recording);
         Call { client: self, id, is_open: true }
@@ -205,9 +221,9 @@ pub struct Call<'c, I, O> {
 impl<I, O> Call<'_, I, O> {
     /// Records the response. Call this as soon as the response arrives.
     pub fn returned(mut self, output: O) {
-        let time = (self.client.recorder.shared.clock)();
+        let time = self.client.recorder.now();
         self.is_open = false;
-        let mut recording = self.client.recorder.recording();
+        let mut recording = self.client.recorder.lock();
         let kind = EventKind::Return(&output);
         recording.notify(Heard::Event(Event { client: self.client.number, id: self.id, kind }));
         if let Some(Some(operation)) = recording.entry_mut(self.id) {
@@ -218,7 +234,7 @@ impl<I, O> Call<'_, I, O> {
     /// Records that the call definitely had no effect, which removes it from the history.
     pub fn did_not_happen(mut self) {
         self.is_open = false;
-        let mut recording = self.client.recorder.recording();
+        let mut recording = self.client.recorder.lock();
         recording.notify(Heard::DidNotHappen { client: self.client.number, id: self.id });
         if let Some(operation) = recording.entry_mut(self.id) {
             *operation = None;
@@ -237,7 +253,7 @@ impl<I, O> Drop for Call<'_, I, O> {
     /// the client continues under a new number.
     fn drop(&mut self) {
         if self.is_open {
-            let mut recording = self.client.recorder.recording();
+            let mut recording = self.client.recorder.lock();
             recording.notify(Heard::Unknown { client: self.client.number, id: self.id });
             let number = recording.new_client();
             drop(recording);

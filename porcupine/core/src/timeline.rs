@@ -3,8 +3,15 @@
 //! This is the form in which the search reads a history. Timestamps are gone: one operation must
 //! precede another if its return comes before the other's call. Equal timestamps can require orders
 //! that no sequence of events expresses, and these are recorded separately, as *links*.
+//!
+//! A timeline numbers its operations from 0, in the order of their calls:
+//!
+//! ```text
+//!   history[7]   ├───────┤           operations: [7, 4]
+//!   history[4]       ├───────┤       events:     call 0, call 1, return 0, return 1
+//! ```
 
-/// A placeholder position, for a return that never happens or a slot that is not in use.
+/// Stands for "none" in the checker's long tables of `u32`, which `Option` would double in size.
 pub(crate) const NONE: u32 = u32::MAX;
 
 /// The operations of one partition with their calls and returns, in chronological order.
@@ -12,7 +19,7 @@ pub(crate) const NONE: u32 = u32::MAX;
 pub(crate) struct Timeline {
     /// The name that [`Model::partition`](crate::Model::partition) returns for it.
     pub(crate) name: String,
-    /// Positions in the history, in the order of the calls.
+    /// For each operation's number, its index in the history.
     pub(crate) operations: Vec<u32>,
     /// The calls and returns, in chronological order.
     pub(crate) events: Vec<TimelineEvent>,
@@ -44,9 +51,9 @@ impl Timeline {
     }
 }
 
-/// One call or return of the operation at some position of [`Timeline::operations`].
+/// The call or the return of an operation, packed into one word.
 ///
-/// The lowest bit is set for a return, and the other bits hold the position. Sorting the events of
+/// The lowest bit is set for a return, and the other bits hold its number. Sorting the events of
 /// one client therefore puts them in the order in which they happened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TimelineEvent(u32);

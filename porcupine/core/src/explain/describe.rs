@@ -53,6 +53,7 @@ impl<M: Model> fmt::Display for Description<'_, M> {
 }
 
 impl<M: Model> Description<'_, M> {
+    /// Lists the operations that contradict each other, and says whether all of them are needed.
     fn write_contradiction(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let culprits = &self.explanation.operations;
         if let Some(time) = self.explanation.given_before {
@@ -81,6 +82,7 @@ impl<M: Model> Description<'_, M> {
         Ok(())
     }
 
+    /// Lists the operations that wrote the values in the contradiction, if any are known.
     fn write_writers(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.explanation.writers.is_empty() && self.failed_writers.is_empty() {
             return Ok(());
@@ -91,14 +93,12 @@ impl<M: Model> Description<'_, M> {
             writeln!(f, "  {}", self.describe_entry(*writer))?;
         }
         for Operation { call, client, input, .. } in &self.failed_writers {
-            // Models append ": no answer" or " -> no answer", which is untrue of a failed call.
-            let text = self.model.describe_operation(input, None);
-            let request = text.trim_end_matches("no answer").trim_end_matches([' ', ':', '-', '>']);
-            writeln!(f, "  [{call}, failed] client {client}: {}", short_line(request))?;
+            writeln!(f, "  [{call}, failed] client {client}: {}", self.describe_request(input))?;
         }
         Ok(())
     }
 
+    /// Names the operation at which the search got stuck, and the states in which it was tried.
     fn write_dead_ends(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let dead_ends = self.dead_ends();
         if dead_ends.is_empty() {
@@ -133,6 +133,16 @@ impl<M: Model> Description<'_, M> {
         let end = operation.return_time().map_or("never".into(), |time| time.to_string());
         let text = self.model.describe_operation(&operation.input, operation.output());
         format!("[{}, {end}] client {}: {}", operation.call, operation.client, short_line(&text))
+    }
+
+    /// Describes a request alone, as in "write 2".
+    ///
+    /// A model can only describe whole operations, and ends one without an output in ": no answer"
+    /// or " -> no answer". That is untrue of a call that failed, so the ending is removed.
+    fn describe_request(&self, input: &M::Input) -> String {
+        let text = self.model.describe_operation(input, None);
+        let request = text.trim_end_matches("no answer").trim_end_matches([' ', ':', '-', '>']);
+        short_line(request).into_owned()
     }
 
     /// The model's own summary of what is wrong with the answers, if it has one.

@@ -13,6 +13,10 @@
 //! Invariant: the culprits and the remaining suspects together are contradictory. So if the budget
 //! runs out, they are still a correct explanation, although perhaps not a minimal one.
 //!
+//! One run of these steps is an *attempt*. If the first hits a limit, further attempts suspect only
+//! a *window* of the most recent operations. They take all older answers as given, which leaves far
+//! fewer orders to check.
+//!
 //! Throughout this module, an operation is given as its *entry*, which is its index in the history.
 
 use crate::budget::{Budget, Limit};
@@ -80,31 +84,42 @@ impl<'a, M: Model<Input: Clone, Output: Clone>> Shrinker<'a, M> {
 
     /// Finds the operations because of which the search got `stuck`.
     pub(super) fn shrink(mut self, stuck: Stuck) -> Contradiction {
-        let suspects = self.called_until(stuck.time);
-        let later_attempts = WINDOW_SIZES.iter().filter(|size| suspects.len() > **size).count();
-        self.budget.begin_attempt(later_attempts);
+        let early = self.called_until(stuck.time);
+        let later_attempts = WINDOW_SIZES.iter().filter(|size| early.len() > **size).count();
+        self.begin_attempt(later_attempts);
 
-        let mut suspects = self.drop_late_operations(suspects, stuck);
-        suspects.retain(|entry| self.return_time(*entry).is_some());
-        self.sort_by_distance(&mut suspects, stuck);
-        let mut operations = self.minimal_subset(&suspects, &[]);
+        let relevant = self.drop_late_operations(early, stuck);
+        let suspects = self.rank_suspects(relevant, stuck);
+        let operations = self.minimal_subset(&suspects, &[]);
+        let mut result =
+            Contradiction { operations, is_minimal: !self.has_hit_limit, given_before: None };
 
-        // If that was too hard, take the older answers as given, which leaves far fewer orders.
-        let mut given_before = None;
+        // For as long as that is too hard, retry with smaller and smaller windows.
         for (index, size) in WINDOW_SIZES.into_iter().enumerate() {
-            if self.has_hit_limit && suspects.len() > size {
-                let (recent, given) = suspects.split_at(size);
-                given_before = recent.iter().filter_map(|entry| self.return_time(*entry)).min();
-                self.has_hit_limit = false;
-                self.budget.begin_attempt(WINDOW_SIZES.len() - index - 1);
-                operations = self.minimal_subset(recent, given);
+            if !result.is_minimal && suspects.len() > size {
+                let smaller_windows = &WINDOW_SIZES[index + 1..];
+                self.begin_attempt(smaller_windows.len());
+                result = self.shrink_window(&suspects, size);
             }
         }
+        result
+    }
+
+    fn begin_attempt(&mut self, later_attempts: usize) {
+        self.has_hit_limit = false;
+        self.budget.begin_attempt(later_attempts);
+    }
+
+    /// Looks for culprits among the first `size` suspects, and keeps the answers of all others.
+    fn shrink_window(&mut self, suspects: &[usize], size: usize) -> Contradiction {
+        let (recent, given) = suspects.split_at(size);
+        let operations = self.minimal_subset(recent, given);
+        let given_before = recent.iter().filter_map(|entry| self.return_time(*entry)).min();
         Contradiction { operations, is_minimal: !self.has_hit_limit, given_before }
     }
 
-    /// Leaves the operations that cannot matter out of all further checks, and returns the
-    /// suspects.
+    /// Leaves the operations that cannot matter out of all further checks, and returns those whose
+    /// answers may be part of the contradiction.
     ///
     /// Only the `early` operations, which had been called by then, made the search get stuck. Later
     /// ones may still explain the answers of those that were open, so they stay in loosened form,
@@ -117,24 +132,28 @@ impl<'a, M: Model<Input: Clone, Output: Clone>> Shrinker<'a, M> {
             return early;
         }
 
-        // An informed model must have relied on a later operation, so use the whole partition.
+        // The model has looked ahead at a later answer (`Model::informed`), so nothing can go.
         self.entries.clone_from(&whole_partition);
         whole_partition
     }
 
-    /// Puts the operation that is stuck first, and then the others, latest return first.
-    fn sort_by_distance(&self, suspects: &mut [usize], stuck: Stuck) {
-        sort_by_times(suspects, |entry| {
-            (u64::from(entry == stuck.operation), self.return_time(entry).unwrap_or(u64::MAX))
+    /// Returns the entries that have an answer, the likeliest culprits first: the operation that is
+    /// stuck, and then the others from the latest return to the earliest.
+    fn rank_suspects(&self, mut entries: Vec<usize>, stuck: Stuck) -> Vec<usize> {
+        entries.retain(|entry| self.return_time(*entry).is_some());
+        sort_by_times(&mut entries, |entry| {
+            let is_stuck = entry == stuck.operation;
+            (u64::from(is_stuck), self.return_time(entry).unwrap_or(u64::MAX))
         });
-        suspects.reverse();
+        entries.reverse();
+        entries
     }
 
     /// Finds a minimal subset of `suspects` that is contradictory together with `given`.
     fn minimal_subset(&mut self, mut suspects: &[usize], given: &[usize]) -> Vec<usize> {
         let mut culprits = Vec::new();
         loop {
-            let prefix = self.shortest_prefix(suspects, culprits.iter().chain(given));
+            let prefix = &suspects[..self.shortest_prefix_len(suspects, &culprits, given)];
             if self.budget.is_used_up() {
                 self.has_hit_limit = true;
                 culprits.extend(prefix);
@@ -147,30 +166,34 @@ impl<'a, M: Model<Input: Clone, Output: Clone>> Shrinker<'a, M> {
         }
     }
 
-    /// Finds the shortest prefix of `suspects` that is contradictory together with `kept`, as far
-    /// as the budget allows.
+    /// Finds the length of the shortest prefix of `suspects` that is contradictory together with
+    /// `culprits` and `given`, as far as the budget allows.
     ///
     /// The cause is usually nearby, so this advances from the front in growing strides, and bisects
     /// only once it has found a contradiction.
-    fn shortest_prefix<'s: 'k, 'k>(
+    fn shortest_prefix_len(
         &mut self,
-        suspects: &'s [usize],
-        kept: impl Iterator<Item = &'k usize> + Clone,
-    ) -> &'s [usize] {
+        suspects: &[usize],
+        culprits: &[usize],
+        given: &[usize],
+    ) -> usize {
         let mut min_len = 0;
         let mut max_len = suspects.len();
-        let mut stride = 1;
+        let mut stride: usize = 1;
         while min_len < max_len && !self.budget.is_used_up() {
-            let len = usize::midpoint(min_len, max_len).min(min_len.saturating_add(stride - 1));
-            if self.contradicts(kept.clone().chain(&suspects[..len])) {
+            let middle = usize::midpoint(min_len, max_len);
+            let is_bisecting = max_len < suspects.len();
+            let len =
+                if is_bisecting { middle } else { middle.min(min_len.saturating_add(stride - 1)) };
+
+            if self.contradicts(culprits.iter().chain(given).chain(&suspects[..len])) {
                 max_len = len;
-                stride = usize::MAX;
             } else {
                 min_len = len + 1;
                 stride = stride.saturating_mul(STRIDE_GROWTH);
             }
         }
-        &suspects[..max_len]
+        max_len
     }
 
     /// Checks whether there is definitely a contradiction when all operations except `kept` are

@@ -1,4 +1,4 @@
-//! The data of a page as JSON, without a JSON library.
+//! Converts a history and its report into the JSON that the HTML page displays.
 //!
 //! The data is kept small, because histories are long: operations are arrays, times are relative to
 //! the first call, orders refer to their common part with the first one, and long texts are cut.
@@ -10,6 +10,7 @@
 //! clients    the client of each row; `names` has their labels
 //! ops        [row, call, return or null, description, optional note]
 //! parts      {name, verdict, count, optional stuck: [operation, at return], orders}
+//!   orders   {same: operations shared with the first order, ops: the rest, states: after each}
 //! part_of    the partition of each operation
 //! marked     the operations to highlight
 //! notes      [tag, start, end or null, text, details, colour, spans all rows]
@@ -19,8 +20,8 @@ use std::fmt::{self, Write};
 
 use crate::check::{PartitionReport, Report, Verdict};
 use crate::model::{Model, OperationOf, Step};
+use crate::picture::json::{Array, Object, write_array, write_integers, write_line, write_string};
 use crate::picture::options::{Annotation, PictureOptions};
-use crate::text::one_line;
 
 // The lengths, in characters, beyond which texts are cut.
 const MAX_TEXT: usize = 20_000;
@@ -31,6 +32,8 @@ const MAX_COLOR: usize = 40;
 
 /// The maximum number of orders for one partition.
 const MAX_ORDERS: usize = 32;
+/// Takes the place of a state if an operation has not changed it.
+const UNCHANGED_STATE: &str = "0";
 /// An estimate of the JSON for one operation, by which the buffer is allocated.
 const BYTES_PER_OPERATION: usize = 128;
 
@@ -49,15 +52,18 @@ pub(super) fn json<M: Model>(
     clients.dedup();
 
     let mut out = String::with_capacity(BYTES_PER_OPERATION * history.len());
-    let page = Page { model, history, base, clients };
-    page.write(&mut out, report, options, name_of).expect("writing to a String cannot fail");
+    let page = Page { model, history, report, options, name_of, base, clients };
+    page.write(&mut out).expect("writing to a String cannot fail");
     out
 }
 
-/// A history, with the origin of its time axis and its rows.
+/// Everything that a page shows.
 struct Page<'a, M: Model> {
     model: &'a M,
     history: &'a [OperationOf<M>],
+    report: &'a Report,
+    options: &'a PictureOptions<'a>,
+    name_of: &'a dyn Fn(i64) -> Option<String>,
     /// The time to which all others are relative.
     base: u64,
     /// The client of each row, sorted.
@@ -65,99 +71,105 @@ struct Page<'a, M: Model> {
 }
 
 impl<M: Model> Page<'_, M> {
-    fn write(
-        &self,
-        out: &mut String,
-        report: &Report,
-        options: &PictureOptions<'_>,
-        name_of: &dyn Fn(i64) -> Option<String>,
-    ) -> fmt::Result {
-        out.push_str(r#"{"title":"#);
-        write_string(out, &one_line(options.title), usize::MAX)?;
-        out.push_str(r#","text":"#);
-        write_string(out, options.text, MAX_TEXT)?;
-        write!(out, r#","verdict":"{}","base":"{}""#, verdict_name(report.verdict()), self.base)?;
+    fn write(&self, out: &mut String) -> fmt::Result {
+        let Page { history, report, options, clients, .. } = self;
+        let mut page = Object::begin(out);
+        write_line(page.field("title"), options.title, usize::MAX)?;
+        write_string(page.field("text"), options.text, MAX_TEXT)?;
+        write!(page.field("verdict"), r#""{}""#, verdict_name(report.verdict()))?;
+        write!(page.field("base"), r#""{}""#, self.base)?;
 
-        write!(out, r#","clients":{:?},"names":"#, self.clients)?;
-        write_array(out, &self.clients, |out, client| {
-            let name = name_of(*client).unwrap_or_else(|| format!("client {client}"));
-            write_string(out, &one_line(&name), MAX_LABEL)
+        write_integers(page.field("clients"), clients)?;
+        write_array(page.field("names"), clients, |out, client| self.write_name(out, *client))?;
+        write_array(page.field("ops"), *history, |out, operation| {
+            self.write_operation(out, operation)
         })?;
 
-        out.push_str(r#","ops":"#);
-        write_array(out, self.history, |out, operation| self.write_operation(out, operation))?;
-        out.push_str(r#","parts":"#);
-        write_array(out, report.partitions(), |out, part| self.write_partition(out, part))?;
+        write_array(page.field("parts"), report.partitions(), |out, partition| {
+            self.write_partition(out, partition)
+        })?;
+        write_integers(page.field("part_of"), &self.partition_indexes())?;
 
-        let mut partition_of = vec![0; self.history.len()];
-        for (index, partition) in report.partitions().iter().enumerate() {
+        write_integers(page.field("marked"), options.marked)?;
+        write_array(page.field("notes"), options.annotations, |out, annotation| {
+            self.write_annotation(out, annotation)
+        })?;
+        page.end()
+    }
+
+    /// For each operation, the index of its partition in the report.
+    fn partition_indexes(&self) -> Vec<usize> {
+        let mut indexes = vec![0; self.history.len()];
+        for (index, partition) in self.report.partitions().iter().enumerate() {
             for operation in &partition.operations {
-                partition_of[*operation] = index;
+                indexes[*operation] = index;
             }
         }
-        write!(out, r#","part_of":{partition_of:?},"marked":{:?}"#, options.marked)?;
+        indexes
+    }
 
-        out.push_str(r#","notes":"#);
-        write_array(out, options.annotations, |out, note| self.write_annotation(out, note))?;
-        out.write_char('}')
+    fn write_name(&self, out: &mut String, client: i64) -> fmt::Result {
+        let name = (self.name_of)(client).unwrap_or_else(|| format!("client {client}"));
+        write_line(out, &name, MAX_LABEL)
     }
 
     fn write_operation(&self, out: &mut String, operation: &OperationOf<M>) -> fmt::Result {
         let row = self.clients.binary_search(&operation.client).unwrap_or(0);
-        write!(out, "[{row}")?;
-        self.write_times(out, operation.call, operation.return_time())?;
-
         let description = self.model.describe_operation(&operation.input, operation.output());
-        write_string(out, &one_line(&description), MAX_DESCRIPTION)?;
+
+        let mut array = Array::begin(out);
+        write!(array.item(), "{row}")?;
+        self.write_time(array.item(), Some(operation.call))?;
+        self.write_time(array.item(), operation.return_time())?;
+        write_line(array.item(), &description, MAX_DESCRIPTION)?;
         if let Some(meta) = &operation.meta {
-            out.push(',');
-            write_string(out, &one_line(meta), MAX_DESCRIPTION)?;
+            write_line(array.item(), meta, MAX_DESCRIPTION)?;
         }
-        out.write_char(']')
+        array.end()
     }
 
     fn write_annotation(&self, out: &mut String, annotation: &Annotation) -> fmt::Result {
-        let Annotation { tag, start, end, span, text, details, color } = annotation;
-        out.push('[');
-        write_string(out, tag, MAX_DESCRIPTION)?;
-        self.write_times(out, *start, *end)?;
-        for (text, limit) in [(text, MAX_DESCRIPTION), (details, MAX_DETAILS), (color, MAX_COLOR)] {
-            write_string(out, text, limit)?;
-            out.push(',');
-        }
-        write!(out, "{}]", u8::from(*span))
+        let mut array = Array::begin(out);
+        write_string(array.item(), &annotation.tag, MAX_DESCRIPTION)?;
+        self.write_time(array.item(), Some(annotation.start))?;
+        self.write_time(array.item(), annotation.end)?;
+        write_string(array.item(), &annotation.text, MAX_DESCRIPTION)?;
+        write_string(array.item(), &annotation.details, MAX_DETAILS)?;
+        write_string(array.item(), &annotation.color, MAX_COLOR)?;
+        write!(array.item(), "{}", u8::from(annotation.span))?;
+        array.end()
     }
 
-    /// Writes two times in the middle of an array, with the commas on both sides.
-    fn write_times(&self, out: &mut String, start: u64, end: Option<u64>) -> fmt::Result {
-        let start = start - self.base;
-        match end {
-            Some(end) => write!(out, ",{start},{},", end.saturating_sub(self.base)),
-            None => write!(out, ",{start},null,"),
+    /// Writes a time relative to [`Page::base`].
+    fn write_time(&self, out: &mut String, time: Option<u64>) -> fmt::Result {
+        match time {
+            Some(time) => write!(out, "{}", time.saturating_sub(self.base)),
+            None => out.write_str("null"),
         }
     }
 
     fn write_partition(&self, out: &mut String, partition: &PartitionReport) -> fmt::Result {
-        out.push_str(r#"{"name":"#);
-        write_string(out, &one_line(&partition.name), MAX_DESCRIPTION)?;
-        let verdict = verdict_name(partition.verdict);
-        write!(out, r#","verdict":"{verdict}","count":{}"#, partition.operations.len())?;
+        let mut object = Object::begin(out);
+        write_line(object.field("name"), &partition.name, MAX_DESCRIPTION)?;
+        write!(object.field("verdict"), r#""{}""#, verdict_name(partition.verdict))?;
+        write!(object.field("count"), "{}", partition.operations.len())?;
         if let Some(stuck) = partition.stuck {
-            write!(out, r#","stuck":[{},{}]"#, stuck.operation, u8::from(stuck.at_return))?;
+            write!(object.field("stuck"), "[{},{}]", stuck.operation, u8::from(stuck.at_return))?;
         }
+        self.write_orders(object.field("orders"), &partition.linearizations)?;
+        object.end()
+    }
 
-        out.push_str(r#","orders":"#);
-        let orders = &partition.linearizations;
+    /// Writes the first order in full, and each other one from where it departs from the first.
+    fn write_orders(&self, out: &mut String, orders: &[Vec<usize>]) -> fmt::Result {
         write_array(out, orders.iter().take(MAX_ORDERS).enumerate(), |out, (index, order)| {
             let common_prefix = order.iter().zip(&orders[0]).take_while(|(a, b)| a == b);
             let shared_len = if index == 0 { 0 } else { common_prefix.count() };
             self.write_order(out, order, shared_len)
-        })?;
-        out.write_char('}')
+        })
     }
 
     /// Writes an order, without the `shared_len` operations with which the first order begins too.
-    /// Each operation comes with the state after it, or with 0 if that is unchanged.
     fn write_order(&self, out: &mut String, order: &[usize], shared_len: usize) -> fmt::Result {
         let (shared, own) = order.split_at(shared_len);
         let mut state = self.model.init();
@@ -167,15 +179,25 @@ impl<M: Model> Page<'_, M> {
             }
         }
 
-        write!(out, r#"{{"same":{shared_len},"ops":{own:?},"states":"#)?;
-        write_array(out, own, |out, entry| {
-            let Step::To(next_state) = self.step(&state, *entry) else {
-                return out.write_char('0');
-            };
-            state = next_state;
-            write_string(out, &one_line(&self.model.describe_state(&state)), MAX_LABEL)
-        })?;
-        out.write_char('}')
+        let mut object = Object::begin(out);
+        write!(object.field("same"), "{shared_len}")?;
+        write_integers(object.field("ops"), own)?;
+        self.write_states(object.field("states"), state, own)?;
+        object.end()
+    }
+
+    /// Replays `order` from `state`, and writes the state after each operation.
+    fn write_states(&self, out: &mut String, mut state: M::State, order: &[usize]) -> fmt::Result {
+        let mut array = Array::begin(out);
+        for entry in order {
+            if let Step::To(next_state) = self.step(&state, *entry) {
+                state = next_state;
+                write_line(array.item(), &self.model.describe_state(&state), MAX_LABEL)?;
+            } else {
+                array.item().push_str(UNCHANGED_STATE);
+            }
+        }
+        array.end()
     }
 
     fn step(&self, state: &M::State, entry: usize) -> Step<M::State> {
@@ -190,42 +212,4 @@ fn verdict_name(verdict: Verdict) -> &'static str {
         Verdict::Illegal => "illegal",
         Verdict::Unknown => "unknown",
     }
-}
-
-fn write_array<T>(
-    out: &mut String,
-    items: impl IntoIterator<Item = T>,
-    mut write_item: impl FnMut(&mut String, T) -> fmt::Result,
-) -> fmt::Result {
-    out.push('[');
-    for (index, item) in items.into_iter().enumerate() {
-        if index > 0 {
-            out.push(',');
-        }
-        write_item(out, item)?;
-    }
-    out.write_char(']')
-}
-
-/// Writes a string literal that is safe inside a script element, cut to `max_chars` characters.
-fn write_string(out: &mut String, text: &str, max_chars: usize) -> fmt::Result {
-    out.push('"');
-    for (index, character) in text.chars().enumerate() {
-        if index == max_chars {
-            write!(out, "… ({} more)", text.chars().count() - max_chars)?;
-            break;
-        }
-        match character {
-            '"' => out.push_str("\\\""),
-            '\\' => out.push_str("\\\\"),
-            '\n' => out.push_str("\\n"),
-            // A literal </script> or <!-- would end the script.
-            '<' => out.push_str("\\u003c"),
-            '\u{2028}' | '\u{2029}' | '\0'..='\u{1f}' | '\u{7f}' => {
-                write!(out, "\\u{:04x}", u32::from(character))?;
-            }
-            character => out.push(character),
-        }
-    }
-    out.write_char('"')
 }

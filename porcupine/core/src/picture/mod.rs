@@ -5,6 +5,7 @@
 //! `?` lists its commands.
 
 mod data;
+mod json;
 mod options;
 
 pub use options::{Annotation, PictureOptions};
