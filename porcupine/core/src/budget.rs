@@ -83,6 +83,9 @@ impl fmt::Display for Limit {
 const POLL_INTERVAL: u64 = 512;
 
 /// Counts the steps spent on one partition, and enforces its limits.
+///
+/// The counters are `Cell`s, because the search and the model's decision procedure reach the meter
+/// through shared references.
 #[derive(Clone)]
 pub(crate) struct Meter<'a> {
     stop: Option<&'a (dyn Fn() -> bool + Sync)>,
@@ -90,8 +93,8 @@ pub(crate) struct Meter<'a> {
     max_steps: u64,
     /// The number of bytes that may be in use at one time.
     max_memory: usize,
-    /// How many more bytes of new states the search may create, or `usize::MAX` for no limit.
-    state_bytes_left: Cell<usize>,
+    /// How many more bytes of new states the search may create, if that is limited.
+    state_bytes_left: Cell<Option<usize>>,
 }
 
 impl<'a> Meter<'a> {
@@ -102,23 +105,35 @@ impl<'a> Meter<'a> {
             steps: Cell::new(spent),
             max_steps: budget.steps.unwrap_or(u64::MAX),
             max_memory,
-            state_bytes_left: Cell::new(usize::MAX),
+            state_bytes_left: Cell::new(None),
         }
     }
 
-    /// The same limits, with at most `steps` further steps and `bytes` of new states.
-    pub(crate) fn with_at_most(&self, steps: u64, bytes: usize) -> Self {
-        let max_steps = self.max_steps.min(self.steps().saturating_add(steps));
-        Meter { max_steps, state_bytes_left: Cell::new(bytes), ..self.clone() }
+    /// Returns a copy that allows at most `further_steps` more. What is charged to the copy is not
+    /// charged to this meter.
+    pub(crate) fn with_step_limit(&self, further_steps: u64) -> Self {
+        let max_steps = self.max_steps.min(self.steps().saturating_add(further_steps));
+        Meter { max_steps, ..self.clone() }
+    }
+
+    /// Limits the total size of the states that the search creates, including those that it frees.
+    pub(crate) fn with_copy_limit(self, bytes: usize) -> Self {
+        Meter { state_bytes_left: Cell::new(Some(bytes)), ..self }
     }
 
     pub(crate) fn steps(&self) -> u64 {
         self.steps.get()
     }
 
+    /// Counts steps, for a caller that checks its memory separately.
+    #[inline]
+    pub(crate) fn charge(&self, new_steps: u64) -> Result<(), Limit> {
+        self.charge_with_memory(new_steps, || 0)
+    }
+
     /// Counts steps, and periodically calls `memory` to get the current memory use in bytes.
     #[inline]
-    pub(crate) fn count(
+    pub(crate) fn charge_with_memory(
         &self,
         new_steps: u64,
         memory: impl FnOnce() -> usize,
@@ -129,7 +144,9 @@ impl<'a> Meter<'a> {
         if steps >= self.max_steps {
             return Err(Limit::Steps);
         }
-        if steps / POLL_INTERVAL != before / POLL_INTERVAL {
+
+        let is_poll_due = steps / POLL_INTERVAL != before / POLL_INTERVAL;
+        if is_poll_due {
             self.check_memory(memory())?;
             self.poll_stop()?;
         }
@@ -140,9 +157,9 @@ impl<'a> Meter<'a> {
     /// memory in use, so the error is [`Limit::Steps`].
     #[inline]
     pub(crate) fn count_state_bytes(&self, bytes: usize) -> Result<(), Limit> {
-        let bytes_left = self.state_bytes_left.get();
-        if bytes_left != usize::MAX {
-            self.state_bytes_left.set(bytes_left.checked_sub(bytes).ok_or(Limit::Steps)?);
+        if let Some(allowance) = self.state_bytes_left.get() {
+            let bytes_left = allowance.checked_sub(bytes).ok_or(Limit::Steps)?;
+            self.state_bytes_left.set(Some(bytes_left));
         }
         Ok(())
     }

@@ -4,20 +4,34 @@
 //! written values are distinct, comparing intervals is enough to decide linearizability in nearly
 //! linear time. A model provides such a *decision procedure* as
 //! [`Model::decide`](crate::Model::decide).
+//!
+//! If a procedure rejects a partition, the checker calls it again on *prefixes* of the events, to
+//! find the first illegal one. An operation whose return is cut off counts as never returning:
+//!
+//! ```text
+//!   position   0         1         2    ┊    3
+//!              ├───── write 1 ─────┤    ┊          call 0, end 2
+//!                        ├──── read → 1 ┊────┤     call 1, end NEVER, output None, answer Some(1)
+//!                               end of the prefix
+//! ```
 
 use std::fmt;
 
 use crate::budget::Meter;
-use crate::timeline::{NONE, Timeline};
+use crate::timeline::{Timeline, TimelineEvent};
+
+/// [`Interval::NEVER`], for code that would otherwise have to name the type parameters.
+pub(crate) const NEVER: u32 = Interval::<(), ()>::NEVER;
 
 /// One operation of a [`Partition`].
 #[derive(Debug)]
 pub struct Interval<'a, I, O> {
     pub input: &'a I,
-    /// The answer, or `None` if the operation never returned.
+    /// The response, or `None` if the operation does not return within the prefix of the history
+    /// that is being checked. This is what a procedure must explain.
     pub output: Option<&'a O>,
-    /// The answer that the operation has in the whole history, even if it has not yet returned in
-    /// the prefix that is being checked.
+    /// The response in the whole history, even if it arrives after that prefix. A procedure may use
+    /// it to learn what the operation did, such as whether a compare-and-set succeeded.
     pub answer: Option<&'a O>,
     /// The position of the call among all calls and returns of the partition.
     pub call: u32,
@@ -64,7 +78,7 @@ pub struct Partition<'a, I, O> {
     recorded: &'a Recorded<'a, I, O>,
     timeline: &'a Timeline,
     /// The length of the prefix that is being checked. Later events count as not having happened.
-    events: usize,
+    prefix_len: usize,
     meter: &'a Meter<'a>,
 }
 
@@ -72,7 +86,7 @@ impl<I, O> fmt::Debug for Partition<'_, I, O> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Partition")
             .field("name", &self.timeline.name)
-            .field("events", &self.events)
+            .field("events", &self.prefix_len)
             .finish_non_exhaustive()
     }
 }
@@ -82,10 +96,10 @@ impl<'a, I, O> Partition<'a, I, O> {
     pub(crate) fn new(
         recorded: &'a Recorded<'a, I, O>,
         timeline: &'a Timeline,
-        events: usize,
+        prefix_len: usize,
         meter: &'a Meter<'a>,
     ) -> Option<Self> {
-        let partition = Partition { recorded, timeline, events, meter };
+        let partition = Partition { recorded, timeline, prefix_len, meter };
         partition.hold(0)?;
         Some(partition)
     }
@@ -94,18 +108,18 @@ impl<'a, I, O> Partition<'a, I, O> {
     /// procedure must return `None` too. Call it in every loop over the operations.
     #[inline]
     pub fn count(&self, steps: usize) -> Option<()> {
-        self.meter.count(steps as u64, || 0).ok()
+        self.meter.charge(steps as u64).ok()
     }
 
     /// [`Partition::count`] for the built-in procedures, which return a `Result`.
     #[inline]
     pub(crate) fn charge(&self, steps: usize) -> Result<(), NotAccepted> {
-        self.meter.count(steps as u64, || 0).map_err(|_| NotAccepted::Undecided)
+        self.meter.charge(steps as u64).map_err(|_| NotAccepted::Undecided)
     }
 
-    /// Checks that the procedure may use this many bytes. Returns `None` if it may not; the
-    /// procedure must then return `None`, too. Call it if memory grows faster than the number of
-    /// operations.
+    /// Checks that the procedure may use this many bytes, beyond a fixed allowance for each
+    /// operation. Returns `None` if it may not; the procedure must then return `None`, too. Call it
+    /// if memory grows faster than the number of operations.
     pub fn hold(&self, bytes: usize) -> Option<()> {
         let base_bytes = self.timeline.operations.len().saturating_mul(BYTES_PER_OPERATION);
         self.meter.check_memory(base_bytes.saturating_add(bytes)).ok()
@@ -113,7 +127,7 @@ impl<'a, I, O> Partition<'a, I, O> {
 
     /// The number of calls and returns. Every position is smaller.
     pub fn positions(&self) -> u32 {
-        self.events as u32
+        self.prefix_len as u32
     }
 
     /// Inputs and outputs of all operations, in the order of the calls, including operations that
@@ -129,7 +143,7 @@ impl<'a, I, O> Partition<'a, I, O> {
         if self.timeline.has_links() {
             return None;
         }
-        Some(self.called()?.into_iter().flatten().collect())
+        Some(self.intervals_by_operation()?.into_iter().flatten().collect())
     }
 
     /// The operations that were called, in the order of [`Interval::call`], each with its link.
@@ -141,39 +155,42 @@ impl<'a, I, O> Partition<'a, I, O> {
     /// model that [asks for it](crate::Model::decides_with_links) gets partitions with links.
     #[expect(clippy::type_complexity, reason = "a list of pairs")]
     pub fn linked_intervals(&self) -> Option<Vec<(Interval<'a, I, O>, Option<usize>)>> {
-        let mut called = self.called()?;
-        let mut linked = Vec::new();
-        let mut linked_index = vec![0; called.len()];
-        for event in self.timeline.events[..self.events].iter().filter(|event| !event.is_return()) {
-            let operation = event.operation();
-            linked_index[operation] = linked.len();
-            let link = self
-                .timeline
-                .predecessor(operation)
-                .map(|predecessor| linked_index[predecessor as usize]);
-            linked.push((called[operation].take()?, link));
+        let mut by_operation = self.intervals_by_operation()?;
+        let calls = self.prefix().iter().filter(|event| !event.is_return());
+
+        // Links refer to the result, whose order may differ from that of the timeline's operations.
+        let mut result = Vec::new();
+        let mut index_in_result = vec![0; by_operation.len()];
+        for call in calls {
+            let operation = call.operation();
+            index_in_result[operation] = result.len();
+            let predecessor = self.timeline.predecessor(operation);
+            let link = predecessor.map(|predecessor| index_in_result[predecessor as usize]);
+            result.push((by_operation[operation].take()?, link));
         }
-        Some(linked)
+        Some(result)
+    }
+
+    /// The calls and returns that are being checked.
+    fn prefix(&self) -> &'a [TimelineEvent] {
+        &self.timeline.events[..self.prefix_len]
     }
 
     /// The interval of each operation, with a gap for those that were not called within the prefix.
     /// Returns `None` if the budget is used up.
-    fn called(&self) -> Option<Vec<Option<Interval<'a, I, O>>>> {
+    fn intervals_by_operation(&self) -> Option<Vec<Option<Interval<'a, I, O>>>> {
         let mut intervals: Vec<Option<Interval<'a, I, O>>> = Vec::new();
         intervals.resize_with(self.timeline.operations.len(), || None);
-        for (position, event) in (0..).zip(&self.timeline.events[..self.events]) {
+        for (position, event) in (0..).zip(self.prefix()) {
             self.count(1)?;
             let operation = event.operation();
-            let (input, answer) = (self.recorded)(operation);
-            match &mut intervals[operation] {
-                Some(interval) => {
-                    interval.end = position;
-                    interval.output = answer;
-                }
-                vacant => {
-                    *vacant =
-                        Some(Interval { input, output: None, answer, call: position, end: NONE });
-                }
+            if !event.is_return() {
+                let (input, answer) = (self.recorded)(operation);
+                intervals[operation] =
+                    Some(Interval { input, output: None, answer, call: position, end: NEVER });
+            } else if let Some(interval) = &mut intervals[operation] {
+                interval.end = position;
+                interval.output = interval.answer;
             }
         }
         Some(intervals)
@@ -186,7 +203,7 @@ impl<'a, I, O> Partition<'a, I, O> {
         operations: &[(J, Option<P>)],
         procedure: impl FnOnce(&Partition<'_, J, P>) -> Option<bool>,
     ) -> Option<bool> {
-        let Partition { timeline, events, meter, .. } = *self;
+        let Partition { timeline, prefix_len, meter, .. } = *self;
         if operations.len() != timeline.operations.len() {
             return None;
         }
@@ -194,7 +211,7 @@ impl<'a, I, O> Partition<'a, I, O> {
             let (input, output) = &operations[operation];
             (input, output.as_ref())
         };
-        procedure(&Partition { recorded: &recorded, timeline, events, meter })
+        procedure(&Partition { recorded: &recorded, timeline, prefix_len, meter })
     }
 
     /// Calls a decision procedure whose input type is a part of this one. Use it in a model that
@@ -208,7 +225,7 @@ impl<'a, I, O> Partition<'a, I, O> {
             let (input, output) = (self.recorded)(operation);
             (part(input), output)
         };
-        let Partition { timeline, events, meter, .. } = *self;
-        procedure(&Partition { recorded: &recorded, timeline, events, meter })
+        let Partition { timeline, prefix_len, meter, .. } = *self;
+        procedure(&Partition { recorded: &recorded, timeline, prefix_len, meter })
     }
 }

@@ -1,4 +1,16 @@
-//! The behaviour of a correct object, one operation at a time.
+//! The [`Model`] trait, which tells the checker how a correct object behaves.
+//!
+//! The checker searches for an order of a history's operations that the model accepts. To
+//! *linearize* an operation is to give it the next place in such an order, and an operation is
+//! *open* from its call to its return. The trait's methods fall into these groups:
+//!
+//! | Purpose | Methods |
+//! |---|---|
+//! | specify the object and its clients | `init`, `step`, `reads_and_writes`, `clients_go_on` |
+//! | prune the search | `partition`, `read_only`, `outlook`, `independent`, `informed` |
+//! | avoid the search | `decide`, `decides_with_links` |
+//! | account for memory | `state_bytes` |
+//! | write reports | `describe_operation`, `describe_state`, `describe_difference`, `written` |
 
 use std::borrow::Cow;
 use std::convert::identity;
@@ -309,10 +321,11 @@ pub enum Outlook {
 
 impl Outlook {
     /// The result of [`Model::step`], for models whose outlook is never [`Outlook::Unsure`].
-    pub(crate) fn step<S>(self, after: impl FnOnce() -> Option<S>) -> Step<S> {
+    /// `next_state` is called only if the operation changes the state.
+    pub(crate) fn into_step<S>(self, next_state: impl FnOnce() -> S) -> Step<S> {
         match self {
             Outlook::Spent | Outlook::Idle => Step::Unchanged,
-            Outlook::Moves => after().map_or(Step::Illegal, Step::To),
+            Outlook::Moves => Step::To(next_state()),
             Outlook::Never | Outlook::NotYet | Outlook::Unsure => Step::Illegal,
         }
     }

@@ -19,20 +19,21 @@
 //! history is checked as a whole. Each partition is checked alone first, because this is cheaper
 //! and often enough to find a violation.
 
+mod order_search;
 mod sessions;
+mod trial;
 
 pub use sessions::{check_monotonic_reads, check_read_your_writes};
 
 use std::collections::BTreeMap;
 
-use crate::budget::{Limit, Meter};
 use crate::check::{Options, Verdict};
-use crate::hash::Set;
 use crate::history::{HistoryError, Operation};
-use crate::model::{Model, OperationOf, Outlook};
-use crate::search::space::{Space, StateId, StateSpace};
+use crate::model::{Model, OperationOf};
+use crate::search::space::Space;
 use crate::split::{Times, split};
 use crate::timeline::{Timeline, sort_by_times};
+use order_search::OrderSearch;
 
 /// Checks whether an order of all operations explains their answers and keeps the order of each
 /// client.
@@ -67,15 +68,14 @@ pub fn check_sequential<M: Model>(
     options: &Options<'_>,
 ) -> Result<Verdict, HistoryError> {
     let grouping = Grouping::of(model, history)?;
+
+    // A `Space` looks operations up through a timeline. This one lists the whole history, and needs
+    // no events, because real time plays no part.
     let all_entries = (0..history.len() as u32).collect();
     let timeline = Timeline { operations: all_entries, ..Timeline::default() };
-    let mut search = OrderSearch {
-        space: &mut Space::new(model, history, &timeline),
-        grouping: &grouping,
-        return_times: history.iter().map(Operation::return_time).collect(),
-        meter: Meter::new(&options.budget, options.budget.memory.unwrap_or(usize::MAX), 0),
-        sequences: Vec::new(),
-    };
+    let mut space = Space::new(model, history, &timeline);
+    let return_times = history.iter().map(Operation::return_time).collect();
+    let mut search = OrderSearch::new(&mut space, &grouping, return_times, &options.budget);
 
     if grouping.partition_count > 1 {
         for partition in 0..grouping.partition_count {
@@ -117,182 +117,5 @@ impl Grouping {
             by_client.entry(history[entry].client).or_default().push(entry);
         }
         Ok(Grouping { by_client: by_client.into_values().collect(), partition_of, partition_count })
-    }
-}
-
-/// Operations that must keep their order: either all answered operations of a client, or one call
-/// that never returned. Such a call comes after its client's earlier operations, but does not hold
-/// up the later ones.
-struct Sequence {
-    entries: Vec<usize>,
-    /// The index of the sequence with the answered operations of the same client.
-    parent: usize,
-    /// How many operations of `parent` must be ordered before this sequence can start.
-    starts_after: usize,
-}
-
-/// The result of ordering some of the operations.
-#[derive(Clone, PartialEq, Eq, Hash)]
-struct Prefix {
-    /// For each sequence, how many of its operations are ordered.
-    done: Box<[usize]>,
-    /// The state of each partition.
-    states: Box<[StateId]>,
-}
-
-/// A sequence whose next operation may extend a prefix.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Choice {
-    /// When that operation returned, or `u64::MAX` if it never did.
-    return_time: u64,
-    sequence: usize,
-}
-
-/// An element of the depth-first search's stack.
-struct Frame {
-    prefix: Prefix,
-    /// The choices that have not been tried, with the most promising one last.
-    untried: Vec<Choice>,
-}
-
-/// The search for a total order that preserves each client's order.
-struct OrderSearch<'a> {
-    space: &'a mut dyn StateSpace,
-    grouping: &'a Grouping,
-    /// The time at which each entry returned, if it did.
-    return_times: Vec<Option<u64>>,
-    meter: Meter<'a>,
-    /// The operations that the current check must interleave.
-    sequences: Vec<Sequence>,
-}
-
-impl OrderSearch<'_> {
-    /// Checks whether the selected entries have an order.
-    fn check(&mut self, is_selected: &dyn Fn(usize) -> bool) -> Verdict {
-        self.sequences.clear();
-        for entries in &self.grouping.by_client {
-            self.add_client(entries.iter().copied().filter(|entry| is_selected(*entry)));
-        }
-        self.search().unwrap_or(Verdict::Unknown)
-    }
-
-    /// Adds the sequences for the operations of one client.
-    fn add_client(&mut self, entries: impl Iterator<Item = usize>) {
-        let parent = self.sequences.len();
-        self.sequences.push(Sequence { entries: Vec::new(), parent, starts_after: 0 });
-        for entry in entries {
-            if self.return_times[entry].is_some() {
-                self.sequences[parent].entries.push(entry);
-            } else {
-                let starts_after = self.sequences[parent].entries.len();
-                self.sequences.push(Sequence { entries: vec![entry], parent, starts_after });
-            }
-        }
-    }
-
-    /// Searches depth first, and visits no prefix twice. Of the operations that may come next, the
-    /// one that returned first is tried first. If the history is nearly linearizable, this leads
-    /// straight to the end.
-    fn search(&mut self) -> Result<Verdict, Limit> {
-        let bytes_per_prefix = self.bytes_per_prefix();
-        let mut visited: Set<Prefix> = Set::default();
-        let mut stack: Vec<Frame> = Vec::new();
-        let mut reached = Some(Prefix {
-            done: vec![0; self.sequences.len()].into(),
-            states: vec![self.space.init(); self.grouping.partition_count].into(),
-        });
-
-        loop {
-            if let Some(mut prefix) = reached.take() {
-                self.append_legal_reads(&mut prefix)?;
-                if self.is_complete(&prefix) {
-                    return Ok(Verdict::Ok);
-                }
-                if visited.insert(prefix.clone()) {
-                    stack.push(Frame { untried: self.choices(&prefix), prefix });
-                }
-            }
-
-            let Some(frame) = stack.last_mut() else { return Ok(Verdict::Illegal) };
-            let Some(choice) = frame.untried.pop() else {
-                stack.pop();
-                continue;
-            };
-
-            self.meter.count(1, || 0)?;
-            self.meter.check_memory(self.space.memory() + visited.len() * bytes_per_prefix)?;
-            self.meter.poll_stop()?;
-            reached = self.extend(&frame.prefix, choice.sequence)?;
-        }
-    }
-
-    /// Estimates the memory for a prefix. It is stored twice, with a choice for each sequence.
-    fn bytes_per_prefix(&self) -> usize {
-        const PER_SEQUENCE: usize = 32;
-        const PER_PARTITION: usize = 8;
-        const OVERHEAD: usize = 128;
-        PER_SEQUENCE * self.sequences.len()
-            + PER_PARTITION * self.grouping.partition_count
-            + OVERHEAD
-    }
-
-    /// Returns `prefix` with the next operation of `sequence` appended, if that is legal.
-    fn extend(&mut self, prefix: &Prefix, sequence: usize) -> Result<Option<Prefix>, Limit> {
-        let Some((entry, state)) = self.next(prefix, sequence) else { return Ok(None) };
-        let Some(next_state) = self.space.step(state, entry as u32)? else { return Ok(None) };
-
-        let mut extended = prefix.clone();
-        extended.done[sequence] += 1;
-        extended.states[self.grouping.partition_of[entry]] = next_state;
-        Ok(Some(extended))
-    }
-
-    /// The next entry of a sequence, and the state of its partition. Returns `None` if the sequence
-    /// is finished, or cannot start yet.
-    fn next(&self, prefix: &Prefix, sequence: usize) -> Option<(usize, StateId)> {
-        let Sequence { entries, parent, starts_after } = &self.sequences[sequence];
-        let entry = *entries.get(prefix.done[sequence])?;
-        if prefix.done[*parent] < *starts_after {
-            return None;
-        }
-        Some((entry, prefix.states[self.grouping.partition_of[entry]]))
-    }
-
-    /// Whether all answered operations are ordered. The others need not happen.
-    fn is_complete(&self, prefix: &Prefix) -> bool {
-        (0..self.sequences.len()).all(|sequence| {
-            self.next(prefix, sequence).is_none_or(|(entry, _)| self.return_times[entry].is_none())
-        })
-    }
-
-    /// Puts read-only operations into the order as soon as they are legal.
-    fn append_legal_reads(&mut self, prefix: &mut Prefix) -> Result<(), Limit> {
-        for sequence in 0..self.sequences.len() {
-            while let Some((entry, state)) = self.next(prefix, sequence)
-                && self.space.read_only(entry as u32)
-                && self.space.step(state, entry as u32)? == Some(state)
-            {
-                self.meter.count(1, || 0)?;
-                prefix.done[sequence] += 1;
-            }
-        }
-        Ok(())
-    }
-
-    /// The ways to extend `prefix`, latest return first. There are none if a required operation can
-    /// never become legal.
-    fn choices(&self, prefix: &Prefix) -> Vec<Choice> {
-        let mut choices = Vec::new();
-        for sequence in 0..self.sequences.len() {
-            let Some((entry, state)) = self.next(prefix, sequence) else { continue };
-            let return_time = self.return_times[entry];
-            if return_time.is_some() && self.space.outlook(state, entry as u32) == Outlook::Never {
-                return Vec::new();
-            }
-            choices.push(Choice { return_time: return_time.unwrap_or(u64::MAX), sequence });
-        }
-        choices.sort_unstable();
-        choices.reverse();
-        choices
     }
 }

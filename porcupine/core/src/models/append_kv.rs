@@ -2,7 +2,7 @@
 //!
 //! A key that was never written holds the empty string.
 //!
-//! # What gets show
+//! # Values that nobody sees
 //!
 //! Only gets reveal a value. If no get in the history returns the current value or an extension of
 //! it, the exact value no longer matters, because nobody sees it before a put replaces it. The
@@ -39,8 +39,8 @@ pub struct AppendKv {
     /// Whether all keys are checked together, as one partition.
     whole: bool,
     /// For each key, the sorted values that the history's gets returned, leaving out any that is a
-    /// prefix of another.
-    texts: BTreeMap<Arc<str>, Vec<Arc<str>>>,
+    /// prefix of another. This is empty until [`Model::informed`] has read the history.
+    reads_by_key: BTreeMap<Arc<str>, Vec<Arc<str>>>,
 }
 
 impl AppendKv {
@@ -113,10 +113,14 @@ impl Output {
     }
 }
 
-/// The value of each key that has been written, or `None` if no get returns a value that begins
-/// with it.
+/// The value of a key, or [`UNSEEN`].
+type StoredValue = Option<Arc<str>>;
+/// Stands for all values with which the result of no get begins.
+const UNSEEN: StoredValue = None;
+
+/// The value of each key that has been written. Values that no get shows are not told apart.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct State(BTreeMap<Arc<str>, Option<Arc<str>>>);
+pub struct State(BTreeMap<Arc<str>, StoredValue>);
 
 impl State {
     /// The value of a key; the empty string if no get shows the value.
@@ -124,19 +128,20 @@ impl State {
         self.0.get(key).and_then(Option::as_deref).unwrap_or("")
     }
 
+    /// Whether `key` holds a value that no get of the history shows.
     fn is_unseen(&self, key: &str) -> bool {
-        matches!(self.0.get(key), Some(None))
+        self.0.get(key) == Some(&UNSEEN)
     }
 }
 
 impl AppendKv {
     /// Whether a get of the history returns a value that begins with this one. A model that has not
     /// been informed about the history assumes so.
-    fn is_shown(&self, key: &str, value: &str) -> bool {
-        self.texts.get(key).is_none_or(|texts| {
-            let first = texts.partition_point(|text| **text < *value);
-            texts.get(first).is_some_and(|text| text.starts_with(value))
-        })
+    fn is_seen(&self, key: &str, value: &str) -> bool {
+        let Some(reads) = self.reads_by_key.get(key) else { return true };
+        // The strings that begin with `value` sort directly after it, so only one must be tested.
+        let first = reads.partition_point(|read| **read < *value);
+        reads.get(first).is_some_and(|read| read.starts_with(value))
     }
 
     /// The step of a put or an append after which `key` has this value.
@@ -147,28 +152,18 @@ impl AppendKv {
         value: &str,
         output: Option<&Output>,
     ) -> Step<State> {
-        let shown_value: Option<Arc<str>> = self.is_shown(key, value).then(|| value.into());
-        if shown_value.is_none() && output.is_none() {
+        let stored = if self.is_seen(key, value) { Some(value.into()) } else { UNSEEN };
+        if stored == UNSEEN && output.is_none() {
             // No get needs this write, and it never returned, so the search may leave it out.
             return Step::Illegal;
         }
-        if state.0.get(key) == Some(&shown_value) {
+        if state.0.get(key) == Some(&stored) {
             return Step::Unchanged;
         }
 
         let mut next_state = state.clone();
-        next_state.0.insert(key.clone(), shown_value);
+        next_state.0.insert(key.clone(), stored);
         Step::To(next_state)
-    }
-}
-
-/// Adds a value to `texts`. If it is a prefix of the last text or vice versa, only the longer of
-/// the two is kept.
-fn add_text(texts: &mut Vec<Arc<str>>, value: Arc<str>) {
-    match texts.last_mut() {
-        Some(last) if last.starts_with(&*value) => {}
-        Some(last) if value.starts_with(&**last) => *last = value,
-        _ => texts.push(value),
     }
 }
 
@@ -210,22 +205,7 @@ impl Model for AppendKv {
     }
 
     fn informed(&self, history: &[Operation<Input, Output>]) -> Option<AppendKv> {
-        let mut shown: BTreeMap<Arc<str>, Vec<Arc<str>>> = BTreeMap::new();
-        for operation in history {
-            let texts = shown.entry(operation.input.shared_key().clone()).or_default();
-            if let Some(Output::Value(value)) = operation.output() {
-                add_text(texts, value.clone());
-            }
-        }
-
-        for texts in shown.values_mut() {
-            // In this order, a text comes directly before its extensions.
-            texts.sort_unstable();
-            for text in std::mem::take(texts) {
-                add_text(texts, text);
-            }
-        }
-        Some(AppendKv { whole: self.whole, texts: shown })
+        Some(AppendKv { whole: self.whole, reads_by_key: collect_reads(history) })
     }
 
     /// Applies to keys whose written values are all distinct, with none a prefix of another.
@@ -234,8 +214,8 @@ impl Model for AppendKv {
             return None;
         }
         let (first_input, _) = partition.answers().next()?;
-        let texts = self.texts.get(first_input.key())?;
-        to_decision(distinct::decide(partition, texts))
+        let reads = self.reads_by_key.get(first_input.key())?;
+        to_decision(distinct::decide(partition, reads))
     }
 
     fn partition<'a>(&self, input: &'a Input) -> Cow<'a, str> {
@@ -243,18 +223,17 @@ impl Model for AppendKv {
     }
 
     fn state_bytes(&self, state: &State) -> usize {
-        // The nodes of a B-tree may be half empty. Count only one value, because the others are
-        // shared with earlier states.
-        let longest = state.0.values().flatten().map(|value| value.len()).max();
-        state.0.len() * 2 * size_of::<(Arc<str>, Option<Arc<str>>)>() + longest.unwrap_or(0)
+        // The nodes of a B-tree may be half empty.
+        let map_bytes = 2 * state.0.len() * size_of::<(Arc<str>, StoredValue)>();
+        // Count only one value, because the others are shared with earlier states.
+        let longest_value = state.0.values().flatten().map(|value| value.len()).max();
+        map_bytes + longest_value.unwrap_or(0)
     }
 
     fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
-        let (Input::Put { value, .. } | Input::Append { value, .. }) = input else {
-            return Written::Unseen;
-        };
+        let Some(value) = input.written_value() else { return Written::Unseen };
         Written::if_contained(found.iter().filter_map(|(_, answer)| match answer {
-            Output::Value(seen) => Some(!value.is_empty() && seen.contains(&**value)),
+            Output::Value(seen) => Some(!value.is_empty() && seen.contains(value)),
             Output::Done => None,
         }))
     }
@@ -272,18 +251,52 @@ impl Model for AppendKv {
         }
     }
 
-    fn describe_state(&self, state: &State) -> String {
-        let value = |value: &Option<Arc<str>>| match value {
-            Some(value) => format!("'{value}'"),
-            None => "a value that no get shows".into(),
-        };
-        match state.0.iter().next() {
-            None => "no value".into(),
-            Some((_, only)) if !self.whole => value(only),
-            _ => {
-                let all = state.0.iter().map(|(key, shown)| format!("{key}: {}", value(shown)));
-                all.collect::<Vec<_>>().join(", ")
-            }
+    fn describe_state(&self, State(values): &State) -> String {
+        let Some(first_value) = values.values().next() else { return "no value".into() };
+        if !self.whole {
+            // The state has only one key, after which its partition is already named.
+            return describe_value(first_value);
         }
+        let entries = values.iter().map(|(key, value)| format!("{key}: {}", describe_value(value)));
+        entries.collect::<Vec<_>>().join(", ")
+    }
+}
+
+fn describe_value(value: &StoredValue) -> String {
+    match value {
+        Some(value) => format!("'{value}'"),
+        None => "a value that no get shows".into(),
+    }
+}
+
+/// Collects the results of the gets in the form of [`AppendKv::reads_by_key`]. For example, "b",
+/// "x" and "ba" become `["ba", "x"]`.
+fn collect_reads(history: &[Operation<Input, Output>]) -> BTreeMap<Arc<str>, Vec<Arc<str>>> {
+    // Successive gets mostly extend each other, so merging them right away leaves little to sort.
+    let mut reads_by_key: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for operation in history {
+        let reads = reads_by_key.entry(operation.input.shared_key().clone()).or_default();
+        if let Some(Output::Value(value)) = operation.output() {
+            push_or_merge(reads, value.clone());
+        }
+    }
+
+    // Sorting puts each remaining prefix directly before its extensions.
+    for reads in reads_by_key.values_mut() {
+        reads.sort_unstable();
+        for read in std::mem::take(reads) {
+            push_or_merge(reads, read);
+        }
+    }
+    reads_by_key
+}
+
+/// Adds a value to `reads`. If it is a prefix of the last one or vice versa, only the longer of
+/// the two is kept.
+fn push_or_merge(reads: &mut Vec<Arc<str>>, value: Arc<str>) {
+    match reads.last_mut() {
+        Some(last) if last.starts_with(&*value) => {}
+        Some(last) if value.starts_with(&**last) => *last = value,
+        _ => reads.push(value),
     }
 }

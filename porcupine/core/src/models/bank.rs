@@ -37,12 +37,24 @@ pub enum Input<A = i64> {
     Read,
 }
 
+impl<A: PartialEq> Input<A> {
+    /// Whether the request reads or changes the balance of `account`.
+    fn uses(&self, account: &A) -> bool {
+        match self {
+            Input::Transfer { from, to, .. } => from == account || to == account,
+            Input::Read => true,
+        }
+    }
+}
+
 /// An answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output<A = i64> {
+    /// The transfer took effect.
     Done,
     /// The balance was too low, or an account does not exist. Nothing happened.
     Refused,
+    /// A read found these balances.
     Balances(BTreeMap<A, i64>),
 }
 
@@ -88,13 +100,14 @@ impl<A: Clone + Ord + Hash + Debug + Send + Sync> Model for Bank<A> {
             (Input::Read, None) => Step::Unchanged,
             (Input::Read, Some(Output::Balances(seen))) if seen == state => Step::Unchanged,
             (Input::Transfer { from, to, amount }, _) => {
-                match (self.balances_after_transfer(state, from, to, *amount), output) {
-                    (Some(next_state), None | Some(Output::Done)) if next_state == *state => {
-                        Step::Unchanged
-                    }
-                    (Some(next_state), None | Some(Output::Done)) => Step::To(next_state),
-                    (None, None | Some(Output::Refused)) => Step::Unchanged,
-                    _ => Step::Illegal,
+                let next_state = self.balances_after_transfer(state, from, to, *amount);
+                let expected = if next_state.is_some() { Output::Done } else { Output::Refused };
+                if output.is_some_and(|output| *output != expected) {
+                    return Step::Illegal;
+                }
+                match next_state {
+                    Some(next_state) if next_state != *state => Step::To(next_state),
+                    _ => Step::Unchanged,
                 }
             }
             _ => Step::Illegal,
@@ -105,18 +118,16 @@ impl<A: Clone + Ord + Hash + Debug + Send + Sync> Model for Bank<A> {
         matches!(input, Input::Read) || matches!(output, Some(Output::Refused))
     }
 
-    /// Two transfers that involve four different accounts do not affect each other.
+    /// Two reads commute, and so do two transfers that have no account in common.
     fn independent(&self, one: &Input<A>, other: &Input<A>) -> bool {
         match (one, other) {
             (Input::Read, Input::Read) => true,
-            (
-                Input::Transfer { from, to, .. },
-                Input::Transfer { from: other_from, to: other_to, .. },
-            ) => ![other_from, other_to].iter().any(|account| *account == from || *account == to),
-            _ => false,
+            (Input::Transfer { from, to, .. }, _) => !other.uses(from) && !other.uses(to),
+            (Input::Read, Input::Transfer { .. }) => false,
         }
     }
 
+    /// Allows one word for each element as the overhead of the B-tree.
     fn state_bytes(&self, state: &BTreeMap<A, i64>) -> usize {
         state.len() * (size_of::<(A, i64)>() + size_of::<usize>())
     }

@@ -29,17 +29,20 @@
 //! no get shows the append, it can come after any block, and is inserted into the order like the
 //! failed compare-and-sets.
 
-use crate::decide::{Interval, NotAccepted, Partition};
-use crate::timeline::NONE;
+mod insertion;
+
+use crate::decide::{Interval, NEVER, NotAccepted, Partition};
+use insertion::Insertion;
 
 /// The number of a cluster. The model gives one to each written value.
 pub(super) type ClusterId = usize;
 /// The cluster of the initial value.
 pub(super) const INITIAL: ClusterId = 0;
-/// Stands for the cluster of a value that nobody wrote.
-pub(super) const NO_CLUSTER: ClusterId = usize::MAX;
 
 /// The first return and the last call among some operations, as positions in the partition.
+///
+/// These two are enough to tell whether real time forces any of the operations before or after
+/// another one. For a single operation, they are simply its return and its call.
 #[derive(Clone, Copy)]
 pub(super) struct Span {
     first_end: i64,
@@ -65,14 +68,24 @@ impl Span {
     }
 }
 
+/// The value that a write requires the object to hold beforehand.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Replaces {
+    /// A plain write, which begins a block.
+    Anything,
+    /// A compare-and-set, which directly follows this cluster.
+    Cluster(ClusterId),
+    /// A compare-and-set that expects a value which nobody wrote, and so cannot take effect.
+    UnwrittenValue,
+}
+
 /// A write or a successful compare-and-set, and the reads of its value.
 #[derive(Clone)]
 struct Cluster {
     /// The span of the write, or `None` until its call is found.
     write: Option<Span>,
     reads: Span,
-    /// If the write is a compare-and-set, the cluster of the value that it replaces.
-    previous: Option<ClusterId>,
+    replaces: Replaces,
     /// The next cluster of the same block.
     next: Option<ClusterId>,
     /// Whether the write definitely took effect. The other clusters are left out of the order.
@@ -80,8 +93,13 @@ struct Cluster {
 }
 
 impl Cluster {
-    const UNWRITTEN: Cluster =
-        Cluster { write: None, reads: Span::EMPTY, previous: None, next: None, took_effect: false };
+    const UNWRITTEN: Cluster = Cluster {
+        write: None,
+        reads: Span::EMPTY,
+        replaces: Replaces::Anything,
+        next: None,
+        took_effect: false,
+    };
 
     fn write_span(&self) -> Span {
         self.write.unwrap_or(Span::EMPTY)
@@ -90,22 +108,6 @@ impl Cluster {
     fn span(&self) -> Span {
         self.reads.union(self.write_span())
     }
-}
-
-/// An operation that belongs to no cluster, and is inserted once the clusters are ordered.
-struct Insertion {
-    span: Span,
-    /// The cluster in which it must not be placed, or [`NO_CLUSTER`].
-    excluded: ClusterId,
-}
-
-/// A point in the order at which operations can be inserted.
-struct Gap {
-    cluster: ClusterId,
-    /// The last call among the operations that must come before the gap.
-    last_call_before: i64,
-    /// The first return among the operations that must come after it.
-    first_end_after: i64,
 }
 
 /// The operations of a partition, by cluster. A model adds them all, and then calls `decide`.
@@ -132,23 +134,34 @@ impl Clusters {
         cluster.took_effect = true;
     }
 
-    /// Adds a write. If it must directly follow another cluster, `previous` is that cluster.
-    pub(super) fn add_write(&mut self, id: ClusterId, previous: Option<ClusterId>, span: Span) {
-        let has_returned = span.first_end != i64::from(NONE);
+    /// Adds a write that may follow any cluster.
+    pub(super) fn add_write(&mut self, id: ClusterId, span: Span) {
+        let has_returned = span.first_end != i64::from(NEVER);
         let cluster = &mut self.clusters[id];
         cluster.write = Some(span);
         cluster.took_effect |= has_returned;
-        cluster.previous = previous;
+    }
+
+    /// Adds a write that must directly follow the cluster `replaced`, such as a compare-and-set.
+    /// Pass `None` if nobody wrote the value that it replaces.
+    pub(super) fn add_replacement(
+        &mut self,
+        id: ClusterId,
+        replaced: Option<ClusterId>,
+        span: Span,
+    ) {
+        self.add_write(id, span);
+        self.clusters[id].replaces = replaced.map_or(Replaces::UnwrittenValue, Replaces::Cluster);
     }
 
     /// Adds a compare-and-set that did not find the value of the cluster `expected`.
     pub(super) fn add_failed_compare(&mut self, expected: ClusterId, span: Span) {
-        self.failed_compares.push(Insertion { span, excluded: expected });
+        self.failed_compares.push(Insertion { span, excluded: Some(expected) });
     }
 
     /// Adds a write that returned, but whose value was never read.
     pub(super) fn add_unread_write(&mut self, span: Span) {
-        self.unread_writes.push(Insertion { span, excluded: NO_CLUSTER });
+        self.unread_writes.push(Insertion { span, excluded: None });
     }
 
     /// Succeeds if the operations are linearizable. The work is charged to `partition`.
@@ -156,7 +169,6 @@ impl Clusters {
         mut self,
         partition: &Partition<'_, I, O>,
     ) -> Result<(), NotAccepted> {
-        // Order the clusters.
         self.mark_replaced_writes()?;
         self.link_blocks()?;
         let order = self.sort_blocks()?;
@@ -164,32 +176,7 @@ impl Clusters {
         if !self.respects_real_time(&order) {
             return Err(NotAccepted::Illegal);
         }
-
-        // Insert the failed compare-and-sets.
-        if self.failed_compares.iter().any(|cas| self.holds_throughout(cas.excluded, cas.span)) {
-            return Err(NotAccepted::Illegal);
-        }
-        partition.charge(self.failed_compares.len() + self.unread_writes.len())?;
-        let mut gaps = self.gaps_after_writes(&order);
-        if !can_insert_all(&mut self.failed_compares, &gaps) {
-            // A write that was left out may supply the missing gap.
-            return Err(NotAccepted::Undecided);
-        }
-
-        // Insert the unread writes. They would break a block, so they go after its last read.
-        gaps.retain(|gap| self.clusters[gap.cluster].next.is_none());
-        for gap in &mut gaps {
-            let last_read = self.clusters[gap.cluster].reads.last_call;
-            gap.last_call_before = gap.last_call_before.max(last_read);
-        }
-        if can_insert_all(&mut self.unread_writes, &gaps) {
-            Ok(())
-        } else if gaps.len() == 1 {
-            // There is only one block, so there is no other order.
-            Err(NotAccepted::Illegal)
-        } else {
-            Err(NotAccepted::Undecided)
-        }
+        self.insert_remaining(&order, partition)
     }
 
     /// Notes that if a compare-and-set took effect, so did the write whose value it replaced. Fails
@@ -197,12 +184,12 @@ impl Clusters {
     fn mark_replaced_writes(&mut self) -> Result<(), NotAccepted> {
         for start in 0..self.clusters.len() {
             let mut id = start;
-            while let Cluster { took_effect: true, previous: Some(previous), .. } =
-                self.clusters[id]
-            {
-                if previous == NO_CLUSTER {
-                    return Err(NotAccepted::Illegal);
-                }
+            while self.clusters[id].took_effect {
+                let previous = match self.clusters[id].replaces {
+                    Replaces::Anything => break,
+                    Replaces::Cluster(previous) => previous,
+                    Replaces::UnwrittenValue => return Err(NotAccepted::Illegal),
+                };
                 if self.clusters[previous].took_effect {
                     break;
                 }
@@ -217,7 +204,7 @@ impl Clusters {
     /// two compare-and-sets replaced the same value.
     fn link_blocks(&mut self) -> Result<(), NotAccepted> {
         for id in 0..self.clusters.len() {
-            let Cluster { took_effect, write, previous, .. } = self.clusters[id];
+            let Cluster { took_effect, write, replaces, .. } = self.clusters[id];
             if !took_effect {
                 continue;
             }
@@ -225,7 +212,7 @@ impl Clusters {
                 return Err(NotAccepted::Illegal);
             }
 
-            let Some(previous) = previous else { continue };
+            let Replaces::Cluster(previous) = replaces else { continue };
             if self.clusters[previous].next.is_some() {
                 return Err(NotAccepted::Illegal);
             }
@@ -238,7 +225,7 @@ impl Clusters {
     fn sort_blocks(&self) -> Result<Vec<ClusterId>, NotAccepted> {
         let mut blocks = Vec::new();
         for (first, cluster) in self.clusters.iter().enumerate() {
-            if cluster.took_effect && cluster.previous.is_none() {
+            if cluster.took_effect && cluster.replaces == Replaces::Anything {
                 let spans = self.block(first).map(|id| self.clusters[id].span());
                 let span = spans.fold(Span::EMPTY, Span::union);
                 let sort_key = span.first_end.min(span.last_call);
@@ -272,64 +259,4 @@ impl Clusters {
         }
         true
     }
-
-    /// Whether the object certainly held a cluster's value from an operation's call to its return.
-    fn holds_throughout(&self, id: ClusterId, operation: Span) -> bool {
-        let cluster = &self.clusters[id];
-        let next_write = cluster.next.map_or(Span::EMPTY, |next| self.clusters[next].write_span());
-        let began_before = cluster.span().first_end < operation.last_call;
-        let ended_after = operation.first_end < cluster.reads.union(next_write).last_call;
-        cluster.took_effect && began_before && ended_after
-    }
-
-    /// Returns one gap in each cluster of `order`, after the write.
-    fn gaps_after_writes(&self, order: &[ClusterId]) -> Vec<Gap> {
-        let mut gaps = Vec::with_capacity(order.len());
-        let mut last_call = i64::MIN;
-        for &id in order {
-            let cluster = &self.clusters[id];
-            last_call = last_call.max(cluster.write_span().last_call);
-            gaps.push(Gap { cluster: id, last_call_before: last_call, first_end_after: i64::MAX });
-            last_call = last_call.max(cluster.reads.last_call);
-        }
-
-        let mut first_end = i64::MAX;
-        for gap in gaps.iter_mut().rev() {
-            gap.first_end_after = first_end;
-            first_end = first_end.min(self.clusters[gap.cluster].span().first_end);
-        }
-        gaps
-    }
-}
-
-/// Whether each operation fits into one of the `gaps`, which are in chronological order.
-///
-/// This sorts the operations by their calls, and gives each the earliest possible gap.
-fn can_insert_all(operations: &mut [Insertion], gaps: &[Gap]) -> bool {
-    operations.sort_unstable_by_key(|operation| operation.span.last_call);
-    let end_of = |index: &usize| operations[*index].span.first_end;
-    let mut by_end: Vec<usize> = (0..operations.len()).collect();
-    by_end.sort_unstable_by_key(end_of);
-    let mut by_end = by_end.into_iter().peekable();
-
-    let mut chosen_gaps: Vec<usize> = Vec::with_capacity(operations.len());
-    let mut earliest_gap = 0;
-    for Insertion { span, excluded } in operations.iter() {
-        // It must follow all operations that returned before its call, inserted or not.
-        while let Some(earlier) = by_end.next_if(|index| end_of(index) < span.last_call) {
-            earliest_gap = earliest_gap.max(chosen_gaps[earlier]);
-        }
-        let first_open_gap = gaps.partition_point(|gap| gap.first_end_after < span.last_call);
-        let mut chosen = earliest_gap.max(first_open_gap);
-        if gaps.get(chosen).is_some_and(|gap| gap.cluster == *excluded) {
-            chosen += 1;
-        }
-
-        // It must not follow an operation that was called after its return.
-        if gaps.get(chosen).is_none_or(|gap| gap.last_call_before >= span.first_end) {
-            return false;
-        }
-        chosen_gaps.push(chosen);
-    }
-    true
 }

@@ -1,4 +1,7 @@
 //! Many objects of one kind, each with a key. Jepsen calls them independent keys.
+//!
+//! For example, `Keyed(Register::new())` is a key/value store. Each key is checked on its own, so
+//! the state is that of a single object, and most methods drop the key and ask the inner model.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -33,23 +36,23 @@ impl<M: Model> Model for Keyed<M> {
     fn step(
         &self,
         state: &M::State,
-        input: &Input<M::Input>,
+        keyed: &Input<M::Input>,
         output: Option<&M::Output>,
     ) -> Step<M::State> {
-        self.0.step(state, &input.input, output)
+        self.0.step(state, &keyed.input, output)
     }
 
-    fn read_only(&self, input: &Input<M::Input>, output: Option<&M::Output>) -> bool {
-        self.0.read_only(&input.input, output)
+    fn read_only(&self, keyed: &Input<M::Input>, output: Option<&M::Output>) -> bool {
+        self.0.read_only(&keyed.input, output)
     }
 
     fn outlook(
         &self,
         state: &M::State,
-        input: &Input<M::Input>,
+        keyed: &Input<M::Input>,
         output: Option<&M::Output>,
     ) -> Outlook {
-        self.0.outlook(state, &input.input, output)
+        self.0.outlook(state, &keyed.input, output)
     }
 
     fn independent(&self, one: &Input<M::Input>, other: &Input<M::Input>) -> bool {
@@ -57,7 +60,7 @@ impl<M: Model> Model for Keyed<M> {
     }
 
     fn decide(&self, partition: &Partition<'_, Input<M::Input>, M::Output>) -> Option<bool> {
-        partition.with_part_of_input(|input| &input.input, |inner| self.0.decide(inner))
+        partition.with_part_of_input(|keyed| &keyed.input, |inner| self.0.decide(inner))
     }
 
     fn decides_with_links(&self) -> bool {
@@ -65,11 +68,11 @@ impl<M: Model> Model for Keyed<M> {
     }
 
     /// The key, combined with the partition of the inner model.
-    fn partition<'a>(&self, input: &'a Input<M::Input>) -> Cow<'a, str> {
-        match self.0.partition(&input.input) {
-            inner if inner.is_empty() => Cow::Borrowed(&input.key),
-            inner if input.key.is_empty() => inner,
-            inner => Cow::Owned(format!("{} {inner}", input.key)),
+    fn partition<'a>(&self, keyed: &'a Input<M::Input>) -> Cow<'a, str> {
+        match self.0.partition(&keyed.input) {
+            inner if inner.is_empty() => Cow::Borrowed(&keyed.key),
+            inner if keyed.key.is_empty() => inner,
+            inner => Cow::Owned(format!("{} {inner}", keyed.key)),
         }
     }
 
@@ -81,19 +84,19 @@ impl<M: Model> Model for Keyed<M> {
         self.0.state_bytes(state)
     }
 
-    fn reads_and_writes(&self, input: &Self::Input, output: &Self::Output) -> bool {
-        self.0.reads_and_writes(&input.input, output)
+    fn reads_and_writes(&self, keyed: &Self::Input, output: &Self::Output) -> bool {
+        self.0.reads_and_writes(&keyed.input, output)
     }
 
-    fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
-        let same_key = found.iter().filter(|(other, _)| other.key == input.key);
+    fn written(&self, keyed: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
+        let same_key = found.iter().filter(|(other, _)| other.key == keyed.key);
         let found: Vec<_> = same_key.map(|(other, output)| (&other.input, *output)).collect();
-        self.0.written(&input.input, &found)
+        self.0.written(&keyed.input, &found)
     }
 
-    fn describe_operation(&self, input: &Input<M::Input>, output: Option<&M::Output>) -> String {
-        let inner = self.0.describe_operation(&input.input, output);
-        if input.key.is_empty() { inner } else { format!("{}: {inner}", input.key) }
+    fn describe_operation(&self, keyed: &Input<M::Input>, output: Option<&M::Output>) -> String {
+        let inner = self.0.describe_operation(&keyed.input, output);
+        if keyed.key.is_empty() { inner } else { format!("{}: {inner}", keyed.key) }
     }
 
     fn describe_state(&self, state: &M::State) -> String {
@@ -105,8 +108,8 @@ impl<M: Model> Model for Keyed<M> {
         found: &[(&Input<M::Input>, Option<&M::Output>)],
         all: &[&Input<M::Input>],
     ) -> Option<String> {
-        let found: Vec<_> = found.iter().map(|(input, output)| (&input.input, *output)).collect();
-        let all: Vec<_> = all.iter().map(|input| &input.input).collect();
+        let found: Vec<_> = found.iter().map(|(keyed, output)| (&keyed.input, *output)).collect();
+        let all: Vec<_> = all.iter().map(|keyed| &keyed.input).collect();
         self.0.describe_difference(&found, &all)
     }
 }

@@ -47,8 +47,43 @@ pub enum Output {
 pub struct State {
     /// The last token granted, or 0 before the first lease.
     pub token: u64,
-    /// `false` after a release, or if an answer has shown that the lease expired.
+    /// Whether that lease may still be running. This is `false` after a release, or if an answer
+    /// has shown that the lease expired.
     pub runs: bool,
+}
+
+impl State {
+    /// Whether `token` belongs to the latest lease, and that is not known to have ended.
+    fn may_accept(self, token: u64) -> bool {
+        self.runs && token == self.token
+    }
+
+    fn ended(self) -> State {
+        State { runs: false, ..self }
+    }
+
+    /// The state after an acquire, or `None` if its answer is illegal. An acquire can always
+    /// succeed, because the previous lease may have expired.
+    fn after_acquire(self, output: Option<&Output>) -> Option<State> {
+        let granted = State { token: self.token.saturating_add(1), runs: true };
+        match output {
+            None => Some(granted),
+            Some(Output::Granted(token)) if *token == granted.token => Some(granted),
+            Some(Output::Refused) if self.runs => Some(self),
+            _ => None,
+        }
+    }
+
+    /// The state after a request that presents `token`, or `None` if its answer is illegal.
+    fn after_using(self, token: u64, if_accepted: State, output: Option<&Output>) -> Option<State> {
+        match output {
+            None | Some(Output::Done) if self.may_accept(token) => Some(if_accepted),
+            // The refusal of a token that seemed valid shows that its lease has expired.
+            Some(Output::Refused) if self.may_accept(token) => Some(self.ended()),
+            None | Some(Output::Refused) => Some(self),
+            _ => None,
+        }
+    }
 }
 
 impl Model for Lease {
@@ -61,29 +96,16 @@ impl Model for Lease {
     }
 
     fn step(&self, state: &State, input: &Input, output: Option<&Output>) -> Step<State> {
-        let ended = State { runs: false, ..*state };
-        let granted = State { token: state.token.saturating_add(1), runs: true };
-        let is_valid = |token| state.runs && token == state.token;
-
-        let next_state = match (*input, output) {
-            // An acquire can always succeed, because the previous lease may have expired.
-            (Input::Acquire, None) => granted,
-            (Input::Acquire, Some(Output::Granted(token))) if *token == granted.token => granted,
-            (Input::Acquire, Some(Output::Refused)) if state.runs => *state,
-
-            (Input::Renew(token), Some(Output::Done)) if is_valid(token) => *state,
-            (Input::Release(token), None | Some(Output::Done)) if is_valid(token) => ended,
-
-            // The refusal of a token that seemed valid shows that its lease has expired.
-            (Input::Renew(token) | Input::Release(token), Some(Output::Refused))
-                if is_valid(token) =>
-            {
-                ended
-            }
-            (Input::Renew(_) | Input::Release(_), None | Some(Output::Refused)) => *state,
-            _ => return Step::Illegal,
+        let next_state = match *input {
+            Input::Acquire => state.after_acquire(output),
+            Input::Renew(token) => state.after_using(token, *state, output),
+            Input::Release(token) => state.after_using(token, state.ended(), output),
         };
-        if next_state == *state { Step::Unchanged } else { Step::To(next_state) }
+        match next_state {
+            None => Step::Illegal,
+            Some(next_state) if next_state == *state => Step::Unchanged,
+            Some(next_state) => Step::To(next_state),
+        }
     }
 
     fn read_only(&self, input: &Input, output: Option<&Output>) -> bool {

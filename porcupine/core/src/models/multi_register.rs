@@ -1,4 +1,7 @@
 //! Several registers, and transactions that read and write several of them at one instant.
+//!
+//! A transaction sees its own writes: if register `x` is empty, then "read x, write x 1, read x"
+//! returns `[None, Some(1)]`. Since it may use any keys, the history is not partitioned by key.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -34,8 +37,36 @@ impl<K, V> MultiRegister<K, V> {
     }
 }
 
-// Defines `enum Access<K, V> { Read(K), Write(K, V) }`.
-transaction::access!(Write);
+/// One step of a transaction, with its key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Access<K = i64, V = i64> {
+    Read(K),
+    Write(K, V),
+}
+
+impl<K, V> Access<K, V> {
+    pub fn key(&self) -> &K {
+        match self {
+            Access::Read(key) | Access::Write(key, _) => key,
+        }
+    }
+}
+
+impl<K: PartialEq + Debug, V> transaction::Access for Access<K, V> {
+    type Key = K;
+    type Value = V;
+
+    fn key(&self) -> &K {
+        Access::key(self)
+    }
+
+    fn written_value(&self) -> Option<&V> {
+        match self {
+            Access::Read(_) => None,
+            Access::Write(_, value) => Some(value),
+        }
+    }
+}
 
 /// A request: the steps of a transaction, which execute atomically and in order.
 pub type Input<K = i64, V = i64> = Vec<Access<K, V>>;
@@ -62,31 +93,34 @@ where
         input: &Input<K, V>,
         output: Option<&Output<V>>,
     ) -> Step<BTreeMap<K, V>> {
-        // A transaction sees its own writes. Nothing is copied before the answers are known to be
-        // correct.
-        let mut written: BTreeMap<&K, &V> = BTreeMap::new();
-        let answers = output.map(Vec::as_slice);
-        let is_legal = transaction::execute(input, answers, |access, answer| match access {
-            Access::Write(key, value) => {
-                written.insert(key, value);
-                true
-            }
-            Access::Read(key) => {
-                // A transaction that never returned may have read anything.
-                let Some(answer) = answer else { return true };
-                let current = written.get(key).copied().or_else(|| state.get(key));
-                answer.as_ref() == current
-            }
-        });
-        if !is_legal {
+        if !transaction::is_well_formed(input, output) {
             return Step::Illegal;
         }
-        if written.iter().all(|(key, value)| state.get(*key) == Some(value)) {
+
+        // Check the reads. The writes are only buffered, so that an illegal transaction does not
+        // cost a copy of the state.
+        let mut writes: BTreeMap<&K, &V> = BTreeMap::new();
+        for (access, answer) in transaction::with_answers(input, output) {
+            match (access, answer) {
+                (Access::Write(key, value), _) => {
+                    writes.insert(key, value);
+                }
+                (Access::Read(key), Some(answer)) => {
+                    let current = writes.get(key).copied().or_else(|| state.get(key));
+                    if answer.as_ref() != current {
+                        return Step::Illegal;
+                    }
+                }
+                // A transaction that never returned may have read anything.
+                (Access::Read(_), None) => {}
+            }
+        }
+        if writes.iter().all(|(key, value)| state.get(*key) == Some(value)) {
             return Step::Unchanged;
         }
 
         let mut next_state = state.clone();
-        next_state.extend(written.into_iter().map(|(key, value)| (key.clone(), value.clone())));
+        next_state.extend(writes.into_iter().map(|(key, value)| (key.clone(), value.clone())));
         Step::To(next_state)
     }
 
@@ -98,6 +132,7 @@ where
         transaction::are_independent(one, other)
     }
 
+    /// Allows one word for each element as the overhead of the B-tree.
     fn state_bytes(&self, state: &BTreeMap<K, V>) -> usize {
         state.len() * (size_of::<(K, V)>() + size_of::<usize>())
     }
@@ -106,6 +141,7 @@ where
         transaction::reads_and_writes(input)
     }
 
+    /// An explanation lists this operation if a contradicting answer returns a value that it wrote.
     fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
         let matches_by_write = transaction::compare_with_reads(input, found, |value, seen| {
             seen.as_ref() == Some(value)
@@ -116,7 +152,7 @@ where
     fn describe_operation(&self, input: &Input<K, V>, output: Option<&Output<V>>) -> String {
         transaction::describe(
             input,
-            output.map(Vec::as_slice),
+            output,
             |key, value| format!("write {key:?} {value:?}"),
             |found| found.as_ref().map_or("nothing".into(), |value| format!("{value:?}")),
         )

@@ -1,7 +1,8 @@
 //! A lock without an owner: any client can release it.
 //!
 //! [`Lock`](super::Lock) has an owner; [`ReentrantLock`](super::ReentrantLock) also counts how
-//! often its owner has acquired it.
+//! often its owner has acquired it. None of the three blocks: a request that cannot be granted is
+//! refused. So they share [`Output`], and the code at the end of this file that checks it.
 
 use crate::model::{Model, Step};
 
@@ -52,9 +53,11 @@ impl Model for Mutex {
     }
 
     fn step(&self, held: &bool, input: &Input, output: Option<&Output>) -> Step<bool> {
-        let held_after = *input == Input::Acquire;
-        let effect =
-            if *held == held_after { Effect::Refused } else { Effect::Granted(held_after) };
+        let effect = match input {
+            Input::Acquire if !held => Effect::Granted(true),
+            Input::Release if *held => Effect::Granted(false),
+            _ => Effect::Refused,
+        };
         effect.check_answer(output)
     }
 

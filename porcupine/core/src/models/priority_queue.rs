@@ -57,11 +57,8 @@ impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for PriorityQueue<V> {
         match input {
             Input::Insert(value) => {
                 let position = state.partition_point(|other| other <= value);
-                let mut next_state = Vec::with_capacity(state.len() + 1);
-                next_state.extend_from_slice(&state[..position]);
-                next_state.push(value.clone());
-                next_state.extend_from_slice(&state[position..]);
-                Step::To(next_state)
+                let (before, after) = state.split_at(position);
+                Step::To([before, std::slice::from_ref(value), after].concat())
             }
             Input::RemoveMin if !state.is_empty() => Step::To(state[1..].to_vec()),
             Input::RemoveMin | Input::Min => Step::Unchanged,
@@ -72,6 +69,7 @@ impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for PriorityQueue<V> {
         matches!(input, Input::Min) || matches!(output, Some(Output::Empty))
     }
 
+    /// The values are kept sorted, so the order of two inserts makes no difference.
     fn independent(&self, one: &Input<V>, other: &Input<V>) -> bool {
         matches!((one, other), (Input::Insert(_), Input::Insert(_)) | (Input::Min, Input::Min))
     }
@@ -84,6 +82,7 @@ impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for PriorityQueue<V> {
         matches!((input, output), (Input::RemoveMin, Output::Value(_)))
     }
 
+    /// An explanation lists this operation if a contradicting answer returns a value that it wrote.
     fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
         let Input::Insert(value) = input else { return Written::Unseen };
         Written::if_returned(

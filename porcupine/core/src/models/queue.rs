@@ -55,23 +55,28 @@ impl<V: Clone + Eq + Hash + Debug + Send + Sync> Model for Queue<V> {
         input: &Input<V>,
         output: Option<&Output<V>>,
     ) -> Step<VecDeque<V>> {
-        match (input, output) {
-            (Input::Enqueue(value), None | Some(Output::Done)) => {
+        let is_legal = match (input, output) {
+            (_, None) | (Input::Enqueue(_), Some(Output::Done)) => true,
+            (Input::Dequeue, Some(Output::Empty)) => state.is_empty(),
+            (Input::Dequeue, Some(Output::Value(value))) => state.front() == Some(value),
+            _ => false,
+        };
+        if !is_legal {
+            return Step::Illegal;
+        }
+
+        match input {
+            Input::Enqueue(value) => {
                 let mut next_state = state.clone();
                 next_state.push_back(value.clone());
                 Step::To(next_state)
             }
-            (Input::Dequeue, None) if state.is_empty() => Step::Unchanged,
-            (Input::Dequeue, Some(Output::Empty)) if state.is_empty() => Step::Unchanged,
-            (Input::Dequeue, Some(Output::Value(value))) if state.front() != Some(value) => {
-                Step::Illegal
-            }
-            (Input::Dequeue, None | Some(Output::Value(_))) => {
+            Input::Dequeue if state.is_empty() => Step::Unchanged,
+            Input::Dequeue => {
                 let mut next_state = state.clone();
                 next_state.pop_front();
                 Step::To(next_state)
             }
-            _ => Step::Illegal,
         }
     }
 
@@ -93,6 +98,7 @@ impl<V: Clone + Eq + Hash + Debug + Send + Sync> Model for Queue<V> {
         matches!(output, Output::Value(_))
     }
 
+    /// An explanation lists this operation if a contradicting answer returns a value that it wrote.
     fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
         let Input::Enqueue(value) = input else { return Written::Unseen };
         Written::if_returned(

@@ -1,4 +1,7 @@
 //! A lock that its owner may acquire several times, and must release as often.
+//!
+//! After "acquire, acquire, release" by one owner, the lock is still held, and other owners are
+//! refused. The requests and answers are those of the plain [`Lock`].
 
 use super::lock::Lock;
 pub use super::lock::{Input, Output};
@@ -49,6 +52,7 @@ impl Model for ReentrantLock {
         input: &Input,
         output: Option<&Output>,
     ) -> Step<Option<Held>> {
+        // Find out how often the caller holds the lock. If another owner does, it is refused.
         let (Input::Acquire(owner) | Input::Release(owner)) = *input;
         let times = match held {
             None => 0,
@@ -63,6 +67,7 @@ impl Model for ReentrantLock {
             Input::Release(_) if times > 1 => {
                 Effect::Granted(Some(Held { owner, times: times - 1 }))
             }
+            // The last release frees the lock.
             Input::Release(_) if held.is_some() => Effect::Granted(None),
             _ => Effect::Refused,
         };

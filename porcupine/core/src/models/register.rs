@@ -3,13 +3,13 @@
 //! If all written values are distinct, each read identifies the write that it saw. A write and its
 //! reads then form a *cluster*, and ordering the clusters decides the history without a search.
 
+mod distinct;
+
 use std::fmt::Debug;
 use std::hash::Hash;
 use std::sync::Arc;
 
-use super::clusters::{ClusterId, Clusters, INITIAL, NO_CLUSTER, Span};
-use crate::decide::{NotAccepted, Partition, to_decision};
-use crate::hash::Map;
+use crate::decide::{Partition, to_decision};
 use crate::model::{Model, Outlook, Step, Written};
 
 /// The model of a register with values `V`.
@@ -77,9 +77,9 @@ impl<V: Clone + Eq + Hash + Debug + Send + Sync> Model for Register<V> {
         input: &Input<V>,
         output: Option<&Output<V>>,
     ) -> Step<Option<V>> {
-        self.outlook(state, input, output).step(|| match input {
-            Input::Write(new) | Input::Cas(_, new) => Some(Some(new.clone())),
-            Input::Read => None,
+        self.outlook(state, input, output).into_step(|| match input {
+            Input::Write(new) | Input::Cas(_, new) => Some(new.clone()),
+            Input::Read => state.clone(),
         })
     }
 
@@ -88,7 +88,10 @@ impl<V: Clone + Eq + Hash + Debug + Send + Sync> Model for Register<V> {
     }
 
     /// The rules of the register, from which `step` is derived. Any value may be written later, so
-    /// only an answer of the wrong kind can never become legal.
+    /// only an answer of the wrong kind can `Never` become legal. Any other is `NotYet` legal.
+    ///
+    /// A legal operation `Moves` if it changes the value. If it does not, it is `Idle` if it could
+    /// change another value, and `Spent` if it could not.
     fn outlook(&self, state: &Option<V>, input: &Input<V>, output: Option<&Output<V>>) -> Outlook {
         let holds = |value| state.as_ref() == Some(value);
         match (input, output) {
@@ -99,31 +102,22 @@ impl<V: Clone + Eq + Hash + Debug + Send + Sync> Model for Register<V> {
             (Input::Write(new), None | Some(Output::Done)) if holds(new) => Outlook::Idle,
             (Input::Write(_), None | Some(Output::Done)) => Outlook::Moves,
 
-            (Input::Cas(old, _), Some(Output::Differs)) if holds(old) => Outlook::NotYet,
-            (Input::Cas(..), Some(Output::Differs)) => Outlook::Spent,
-            (Input::Cas(old, new), None) if old == new => Outlook::Spent,
-            (Input::Cas(old, new), Some(Output::Done)) if holds(old) && old == new => {
-                Outlook::Spent
-            }
-            (Input::Cas(old, _), None | Some(Output::Done)) if holds(old) => Outlook::Moves,
-            (Input::Cas(..), None) => Outlook::Idle,
-            (Input::Cas(..), Some(Output::Done)) => Outlook::NotYet,
+            (Input::Cas(old, new), _) => cas_outlook(state.as_ref(), old, new, output),
             _ => Outlook::Never,
         }
     }
 
-    /// Applies to histories in which all written values are distinct. See `clusters`.
+    /// Applies to histories in which all written values are distinct.
     fn decide(&self, partition: &Partition<'_, Input<V>, Output<V>>) -> Option<bool> {
-        to_decision(self.decide_by_clusters(partition))
+        to_decision(distinct::decide(partition, self.initial.as_ref()))
     }
 
+    /// An explanation lists this operation if a contradicting answer returns a value that it wrote.
     fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
         let (Input::Write(value) | Input::Cas(_, value)) = input else { return Written::Unseen };
-        Written::if_returned(
-            found
-                .iter()
-                .any(|(_, answer)| matches!(answer, Output::Value(Some(seen)) if seen == value)),
-        )
+        let shows_value =
+            |answer: &Output<V>| matches!(answer, Output::Value(Some(seen)) if seen == value);
+        Written::if_returned(found.iter().any(|(_, answer)| shows_value(answer)))
     }
 
     fn describe_operation(&self, input: &Input<V>, output: Option<&Output<V>>) -> String {
@@ -146,74 +140,25 @@ impl<V: Clone + Eq + Hash + Debug + Send + Sync> Model for Register<V> {
     }
 }
 
-impl<V: Eq + Hash> Register<V> {
-    /// Sorts the operations into clusters, and succeeds if these are linearizable.
-    fn decide_by_clusters(
-        &self,
-        partition: &Partition<'_, Input<V>, Output<V>>,
-    ) -> Result<(), NotAccepted> {
-        let (cluster_of, cluster_count) = self.number_values(partition)?;
-        let mut clusters = Clusters::new(cluster_count);
-        for interval in &partition.intervals().ok_or(NotAccepted::Undecided)? {
-            partition.charge(1)?;
-            let span = Span::of(interval);
-            match (interval.input, interval.output) {
-                (Input::Read, None) => {}
-                (Input::Read, Some(Output::Value(None))) if self.initial.is_none() => {
-                    clusters.add_read(INITIAL, span);
-                }
-                (Input::Read, Some(Output::Value(Some(value)))) => {
-                    clusters.add_read(*cluster_of.get(value).ok_or(NotAccepted::Illegal)?, span);
-                }
-                (Input::Read, Some(_)) => return Err(NotAccepted::Illegal),
+/// The outlook of a compare-and-set from `old` to `new`, while the register holds `current`.
+#[inline]
+fn cas_outlook<V: Eq>(
+    current: Option<&V>,
+    old: &V,
+    new: &V,
+    output: Option<&Output<V>>,
+) -> Outlook {
+    let succeeds = current == Some(old);
+    match output {
+        Some(Output::Value(_)) => Outlook::Never,
+        Some(Output::Done) if !succeeds => Outlook::NotYet,
+        Some(Output::Differs) if succeeds => Outlook::NotYet,
 
-                // A failure constrains the order once it has returned, unless nobody wrote `old`.
-                (Input::Cas(old, _), _) if interval.answer == Some(&Output::Differs) => {
-                    if let Some(expected) = cluster_of.get(old)
-                        && interval.output.is_some()
-                    {
-                        clusters.add_failed_compare(*expected, span);
-                    }
-                }
-                (Input::Cas(old, new), _) => {
-                    let previous = cluster_of.get(old).copied().unwrap_or(NO_CLUSTER);
-                    let cluster = *cluster_of.get(new).ok_or(NotAccepted::Undecided)?;
-                    clusters.add_write(cluster, Some(previous), span);
-                }
-                (Input::Write(value), _) => {
-                    let cluster = *cluster_of.get(value).ok_or(NotAccepted::Undecided)?;
-                    clusters.add_write(cluster, None, span);
-                }
-            }
-        }
-        clusters.decide(partition)
-    }
-
-    /// Returns the cluster of each value, and the number of clusters. Gives up if a value is
-    /// written twice.
-    fn number_values<'a, 'h: 'a>(
-        &'a self,
-        partition: &Partition<'h, Input<V>, Output<V>>,
-    ) -> Result<(Map<&'a V, ClusterId>, usize), NotAccepted> {
-        let mut cluster_of = Map::default();
-        if let Some(initial) = &self.initial {
-            cluster_of.insert(initial, INITIAL);
-        }
-
-        let mut next_cluster = INITIAL + 1;
-        for (input, output) in partition.answers() {
-            partition.charge(1)?;
-            let value = match (input, output) {
-                (Input::Write(value), None | Some(Output::Done)) => value,
-                (Input::Cas(old, new), None | Some(Output::Done)) if old != new => new,
-                (Input::Read, _) | (Input::Cas(..), Some(Output::Differs)) => continue,
-                _ => return Err(NotAccepted::Undecided),
-            };
-            if cluster_of.insert(value, next_cluster).is_some() {
-                return Err(NotAccepted::Undecided);
-            }
-            next_cluster += 1;
-        }
-        Ok((cluster_of, next_cluster))
+        // The remaining cases are legal, and differ in their effect.
+        Some(Output::Differs) => Outlook::Spent,
+        _ if old == new => Outlook::Spent,
+        _ if succeeds => Outlook::Moves,
+        // A call without an answer fails here, but may succeed later.
+        _ => Outlook::Idle,
     }
 }

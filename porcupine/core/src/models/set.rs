@@ -4,6 +4,7 @@
 //! somebody reads the whole set. For that case, the model has a decision procedure.
 
 mod instants;
+mod life;
 mod lives;
 
 use std::borrow::Cow;
@@ -88,38 +89,26 @@ impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for Set<V> {
         input: &Input<V>,
         output: Option<&Output<V>>,
     ) -> Step<BTreeSet<V>> {
-        let legal_when = |legal| if legal { Step::Unchanged } else { Step::Illegal };
-        let value = match (input, output) {
-            (Input::Contains(_) | Input::Members, None) => return Step::Unchanged,
-            (Input::Contains(value), Some(Output::Is(is_member))) => {
-                return legal_when(state.contains(value) == *is_member);
-            }
-            (Input::Members, Some(Output::Members(seen))) => return legal_when(seen == state),
-            (
-                Input::Add(value) | Input::Remove(value),
-                None | Some(Output::Done | Output::Changed(_)),
-            ) => value,
-            _ => return Step::Illegal,
-        };
-
-        let is_add = matches!(input, Input::Add(_));
-        let changes_set = state.contains(value) != is_add;
-        if matches!(output, Some(Output::Changed(reported)) if *reported != changes_set) {
+        if output.is_some_and(|output| !is_correct_answer(state, input, output)) {
             return Step::Illegal;
         }
-        if !changes_set {
-            return Step::Unchanged;
-        }
 
-        let mut next_state = state.clone();
-        if is_add {
-            next_state.insert(value.clone());
-        } else {
-            next_state.remove(value);
+        match input {
+            Input::Add(value) if !state.contains(value) => {
+                let mut next_state = state.clone();
+                next_state.insert(value.clone());
+                Step::To(next_state)
+            }
+            Input::Remove(value) if state.contains(value) => {
+                let mut next_state = state.clone();
+                next_state.remove(value);
+                Step::To(next_state)
+            }
+            _ => Step::Unchanged,
         }
-        Step::To(next_state)
     }
 
+    /// Switches to one partition for each value if nobody reads the whole set.
     fn informed(&self, history: &[Operation<Input<V>, Output<V>>]) -> Option<Self> {
         let by_value = history.iter().all(|operation| operation.input.value().is_some());
         by_value.then_some(Set { by_value, values: PhantomData })
@@ -149,6 +138,7 @@ impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for Set<V> {
         }
     }
 
+    /// Allows one word for each element as the overhead of the B-tree.
     fn state_bytes(&self, state: &BTreeSet<V>) -> usize {
         state.len() * (size_of::<V>() + size_of::<usize>())
     }
@@ -164,15 +154,9 @@ impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for Set<V> {
 
     fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
         let Input::Add(value) = input else { return Written::Unseen };
-        Written::if_contained(found.iter().filter_map(|found| match found {
-            (_, Output::Members(members)) => Some(members.contains(value)),
-            (Input::Contains(asked), Output::Is(is_member))
-            | (Input::Remove(asked), Output::Changed(is_member)) => {
-                (asked == value).then_some(*is_member)
-            }
-            (Input::Add(added), Output::Changed(false)) => (added == value).then_some(true),
-            _ => None,
-        }))
+        let observations =
+            found.iter().filter_map(|(input, output)| observed_membership(value, input, output));
+        Written::if_contained(observations)
     }
 
     fn describe_operation(&self, input: &Input<V>, output: Option<&Output<V>>) -> String {
@@ -202,22 +186,70 @@ impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for Set<V> {
         found: &[(&Input<V>, Option<&Output<V>>)],
         all: &[&Input<V>],
     ) -> Option<String> {
-        let mut reads = found.iter().rev().filter_map(|(_, output)| match output {
+        Difference::find(found, all)?.describe()
+    }
+}
+
+/// Whether a set with these `members` may answer `input` with `output`.
+fn is_correct_answer<V: Ord>(members: &BTreeSet<V>, input: &Input<V>, output: &Output<V>) -> bool {
+    match (input, output) {
+        (Input::Add(_) | Input::Remove(_), Output::Done) => true,
+        (Input::Add(value), Output::Changed(changed)) => *changed != members.contains(value),
+        (Input::Remove(value), Output::Changed(changed)) => *changed == members.contains(value),
+        (Input::Contains(value), Output::Is(is_member)) => *is_member == members.contains(value),
+        (Input::Members, Output::Members(seen)) => seen == members,
+        _ => false,
+    }
+}
+
+/// Whether an operation found `value` in the set, or `None` if it does not count as a read of it.
+fn observed_membership<V: Ord>(value: &V, input: &Input<V>, output: &Output<V>) -> Option<bool> {
+    match (input, output) {
+        (_, Output::Members(members)) => Some(members.contains(value)),
+        _ if input.value() != Some(value) => None,
+        (Input::Contains(_), Output::Is(is_member)) => Some(*is_member),
+        (Input::Remove(_), Output::Changed(was_member)) => Some(*was_member),
+        (Input::Add(_), Output::Changed(false)) => Some(true),
+        _ => None,
+    }
+}
+
+/// How the last read of all members in a contradiction relates to the other operations in it.
+struct Difference<'a, V> {
+    /// The values that the read lacks, although another operation names them or has read them.
+    missing: BTreeSet<&'a V>,
+    /// The values that the read has, and that another operation names.
+    present: BTreeSet<&'a V>,
+    /// The values that the read has, although nobody added them.
+    invented: Vec<&'a V>,
+}
+
+impl<'a, V: Ord + Debug> Difference<'a, V> {
+    /// Returns `None` if none of the contradicting operations reads all members.
+    fn find(
+        contradiction: &[(&'a Input<V>, Option<&'a Output<V>>)],
+        all_inputs: &[&'a Input<V>],
+    ) -> Option<Self> {
+        let mut reads = contradiction.iter().rev().filter_map(|(_, output)| match output {
             Some(Output::Members(seen)) => Some(seen),
             _ => None,
         });
         let last_read = reads.next()?;
 
-        // The values of interest are those that the other operations name, or have read.
-        let named = found.iter().filter_map(|(input, _)| input.value());
+        let named = contradiction.iter().filter_map(|(input, _)| input.value());
         let (present, mut missing): (BTreeSet<&V>, BTreeSet<&V>) =
             named.partition(|value| last_read.contains(value));
         missing.extend(reads.flatten().filter(|value| !last_read.contains(value)));
 
-        let adds = all.iter().filter(|input| matches!(input, Input::Add(_)));
+        let adds = all_inputs.iter().filter(|input| matches!(input, Input::Add(_)));
         let added: BTreeSet<&V> = adds.filter_map(|input| input.value()).collect();
         let invented: Vec<&V> = last_read.iter().filter(|value| !added.contains(value)).collect();
+        Some(Difference { missing, present, invented })
+    }
 
+    /// Returns a text such as "the last read lacks 1, 2; it has 3", if there is anything to say.
+    fn describe(&self) -> Option<String> {
+        let Difference { missing, present, invented } = self;
         let mut clauses = Vec::new();
         if !missing.is_empty() {
             clauses.push(format!("lacks {}", list_members(missing.iter())));

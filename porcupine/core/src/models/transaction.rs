@@ -5,7 +5,7 @@
 
 use std::fmt::Debug;
 
-/// One step of a transaction.
+/// One step of a transaction. Each model implements this for its own public enum of steps.
 pub(super) trait Access {
     type Key: PartialEq + Debug;
     type Value;
@@ -20,44 +20,6 @@ pub(super) trait Access {
     }
 }
 
-/// Defines the steps of a model: reads, and another kind that changes the value of a key.
-macro_rules! access {
-    ($change:ident) => {
-        /// One step of a transaction, with its key.
-        #[derive(Clone, Debug, PartialEq, Eq)]
-        pub enum Access<K = i64, V = i64> {
-            Read(K),
-            $change(K, V),
-        }
-
-        impl<K, V> Access<K, V> {
-            pub fn key(&self) -> &K {
-                match self {
-                    Access::Read(key) | Access::$change(key, _) => key,
-                }
-            }
-        }
-
-        impl<K: PartialEq + Debug, V> transaction::Access for Access<K, V> {
-            type Key = K;
-            type Value = V;
-
-            fn key(&self) -> &K {
-                let (Access::Read(key) | Access::$change(key, _)) = self;
-                key
-            }
-
-            fn written_value(&self) -> Option<&V> {
-                match self {
-                    Access::Read(_) => None,
-                    Access::$change(_, value) => Some(value),
-                }
-            }
-        }
-    };
-}
-pub(super) use access;
-
 pub(super) fn is_read_only(transaction: &[impl Access]) -> bool {
     transaction.iter().all(Access::is_read)
 }
@@ -68,20 +30,18 @@ pub(super) fn reads_and_writes(transaction: &[impl Access]) -> bool {
 
 /// Compares each value that `transaction` writes with each answer that the `readers` got for the
 /// same key. Returns one list of results for each write.
-pub(super) fn compare_with_reads<A: Access, V, R>(
+pub(super) fn compare_with_reads<A: Access, Answer, Comparison>(
     transaction: &[A],
-    readers: &[(&Vec<A>, &Vec<V>)],
-    compare: impl Fn(&A::Value, &V) -> R,
-) -> Vec<Vec<R>> {
+    readers: &[(&Vec<A>, &Vec<Answer>)],
+    compare: impl Fn(&A::Value, &Answer) -> Comparison,
+) -> Vec<Vec<Comparison>> {
     let mut results = Vec::new();
     for write in transaction {
         let Some(value) = write.written_value() else { continue };
-        let comparisons = readers
-            .iter()
-            .flat_map(|(steps, answers)| steps.iter().filter(|step| step.is_read()).zip(*answers))
-            .filter(|(read, _)| read.key() == write.key())
-            .map(|(_, answer)| compare(value, answer));
-        results.push(comparisons.collect());
+        let reads = readers.iter().flat_map(|(steps, answers)| with_answers(steps, Some(answers)));
+        let answers =
+            reads.filter(|(read, _)| read.key() == write.key()).filter_map(|(_, answer)| answer);
+        results.push(answers.map(|answer| compare(value, answer)).collect());
     }
     results
 }
@@ -92,46 +52,42 @@ pub(super) fn are_independent<A: Access>(one: &[A], other: &[A]) -> bool {
     !one.iter().any(|a| other.iter().any(|b| conflict(a, b)))
 }
 
-/// Executes a transaction, and returns whether its answers are correct: there are as many as
-/// reads, and `step` accepts each one.
-///
-/// `step` gets the steps in order. Each read comes with its answer if the transaction has returned.
-pub(super) fn execute<'a, A: Access, V>(
-    transaction: &'a [A],
-    output: Option<&[V]>,
-    mut step: impl FnMut(&'a A, Option<&V>) -> bool,
+/// Whether the output, if there is one, has exactly one answer for each read.
+pub(super) fn is_well_formed<Answer>(
+    transaction: &[impl Access],
+    output: Option<&Vec<Answer>>,
 ) -> bool {
     let read_count = transaction.iter().filter(|access| access.is_read()).count();
-    if output.is_some_and(|answers| answers.len() != read_count) {
-        return false;
-    }
-
-    let mut answers = output.unwrap_or_default().iter();
-    for access in transaction {
-        let answer = if access.is_read() { answers.next() } else { None };
-        if !step(access, answer) {
-            return false;
-        }
-    }
-    true
+    output.is_none_or(|answers| answers.len() == read_count)
 }
 
-/// The text of a transaction with the results of its reads.
-pub(super) fn describe<A: Access, V>(
+/// Pairs each step with its answer. Only the reads of a transaction that returned have one.
+pub(super) fn with_answers<'a, A: Access, Answer>(
+    transaction: &'a [A],
+    output: Option<&'a Vec<Answer>>,
+) -> impl Iterator<Item = (&'a A, Option<&'a Answer>)> {
+    let mut answers = output.map(Vec::as_slice).unwrap_or_default().iter();
+    transaction.iter().map(move |access| {
+        let answer = if access.is_read() { answers.next() } else { None };
+        (access, answer)
+    })
+}
+
+/// Describes a transaction with the results of its reads, as in "read 1: 5, write 2 7".
+pub(super) fn describe<A: Access, Answer>(
     transaction: &[A],
-    output: Option<&[V]>,
+    output: Option<&Vec<Answer>>,
     describe_write: impl Fn(&A::Key, &A::Value) -> String,
-    describe_answer: impl Fn(&V) -> String,
+    describe_answer: impl Fn(&Answer) -> String,
 ) -> String {
-    let mut answers = output.unwrap_or_default().iter();
     let mut steps = Vec::new();
-    for access in transaction {
+    for (access, answer) in with_answers(transaction, output) {
         let key = access.key();
         steps.push(match access.written_value() {
             Some(value) => describe_write(key, value),
             None if output.is_none() => format!("read {key:?}"),
             None => {
-                let answer = answers.next().map_or("nothing".into(), &describe_answer);
+                let answer = answer.map_or("nothing".into(), &describe_answer);
                 format!("read {key:?}: {answer}")
             }
         });

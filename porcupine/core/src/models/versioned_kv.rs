@@ -2,15 +2,16 @@
 //!
 //! ```text
 //!   get(k)         the value and its version; ErrNoKey while nothing was put (version 0)
-//!   put(k, x, v)   version is v:      x is the value, v + 1 the version     OK, or ErrMaybe
-//!                  version is not v:  nothing happens                       ErrVersion, or ErrMaybe;
-//!                                     (no value yet, and v is not 0:        ErrNoKey as well)
+//!   put(k, x, v)   version is v:      x is the value, v + 1 the version   OK, or ErrMaybe
+//!                  version is not v:  nothing happens                     ErrVersion, or ErrMaybe;
+//!                                     (no value yet, and v is not 0:      ErrNoKey as well)
 //! ```
 //!
 //! A client returns `ErrMaybe` if it had to repeat a put and the server rejected the second copy.
 //! It cannot know whether the first copy took effect.
 
 use std::borrow::Cow;
+use std::cmp::Ordering::{Equal, Greater, Less};
 use std::sync::Arc;
 
 use crate::model::{Model, Outlook, Step, Written};
@@ -87,11 +88,11 @@ impl Model for VersionedKv {
     }
 
     fn step(&self, state: &State, input: &Input, output: Option<&Output>) -> Step<State> {
-        self.outlook(state, input, output).step(|| match input {
+        self.outlook(state, input, output).into_step(|| match input {
             Input::Put { value, version, .. } => {
-                Some(State { version: version + 1, value: value.clone() })
+                State { version: version + 1, value: value.clone() }
             }
-            Input::Get { .. } => None,
+            Input::Get { .. } => state.clone(),
         })
     }
 
@@ -106,41 +107,15 @@ impl Model for VersionedKv {
 
     /// The rules of the store, from which `step` is derived. Versions never decrease, so once the
     /// version in an answer has passed, that answer is no longer possible.
+    ///
+    /// An illegal operation is `NotYet` legal if a later version may allow it, and otherwise
+    /// `Never`. A legal one `Moves` if it changes the key now, is `Idle` if it may do so later, and
+    /// is `Spent` if it never will.
     #[inline]
     fn outlook(&self, state: &State, input: &Input, output: Option<&Output>) -> Outlook {
-        use std::cmp::Ordering::{Equal, Greater, Less};
-        match (input, output) {
-            (Input::Get { .. }, Some(Output::Value { version, value })) => {
-                match state.version.cmp(version) {
-                    Less => Outlook::NotYet,
-                    Equal if *version > 0 && state.value == *value => Outlook::Spent,
-                    Equal | Greater => Outlook::Never,
-                }
-            }
-            (Input::Get { .. }, Some(Output::NoKey)) if state.version == 0 => Outlook::Spent,
-            (Input::Get { .. }, None) => Outlook::Spent,
-            (Input::Put { version, .. }, Some(Output::Done)) => match state.version.cmp(version) {
-                Less => Outlook::NotYet,
-                Equal => Outlook::Moves,
-                Greater => Outlook::Never,
-            },
-            (Input::Put { version, .. }, Some(Output::Version)) if state.version == *version => {
-                Outlook::NotYet
-            }
-            (Input::Put { .. }, Some(Output::Version)) => Outlook::Spent,
-            (Input::Put { version: 1.., .. }, Some(Output::NoKey)) if state.version == 0 => {
-                Outlook::Spent
-            }
-            (Input::Put { version, .. }, Some(Output::Maybe) | None) => {
-                match state.version.cmp(version) {
-                    Less => Outlook::Idle,
-                    Equal => Outlook::Moves,
-                    Greater => Outlook::Spent,
-                }
-            }
-            // The remaining answers can never become legal: for example, `ErrNoKey` for a key that
-            // exists, or an answer of the other kind of operation.
-            _ => Outlook::Never,
+        match input {
+            Input::Get { .. } => get_outlook(state, output),
+            Input::Put { version, .. } => put_outlook(state, *version, output),
         }
     }
 
@@ -148,11 +123,12 @@ impl Model for VersionedKv {
         Cow::Borrowed(input.key())
     }
 
+    /// An explanation lists this operation if a contradicting answer returns a value that it wrote.
     fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
         let Input::Put { value, .. } = input else { return Written::Unseen };
-        Written::if_returned(found.iter().any(
-            |(_, answer)| matches!(answer, Output::Value { value: seen, .. } if seen == value),
-        ))
+        let shows_value =
+            |answer: &Output| matches!(answer, Output::Value { value: seen, .. } if seen == value);
+        Written::if_returned(found.iter().any(|(_, answer)| shows_value(answer)))
     }
 
     fn describe_operation(&self, input: &Input, output: Option<&Output>) -> String {
@@ -180,5 +156,44 @@ impl Model for VersionedKv {
             0 => "no value".into(),
             version => format!("'{}' at version {version}", state.value),
         }
+    }
+}
+
+/// The outlook of a get with this output.
+#[inline]
+fn get_outlook(state: &State, output: Option<&Output>) -> Outlook {
+    let key_exists = state.version > 0;
+    match output {
+        Some(Output::Value { version, value }) => match state.version.cmp(version) {
+            Less => Outlook::NotYet,
+            Equal if key_exists && state.value == *value => Outlook::Spent,
+            Equal | Greater => Outlook::Never,
+        },
+        Some(Output::NoKey) if !key_exists => Outlook::Spent,
+        None => Outlook::Spent,
+        // A key is never deleted, and the other answers are those of a put.
+        Some(_) => Outlook::Never,
+    }
+}
+
+/// The outlook of a put that replaces `put_version`, and has this output.
+#[inline]
+fn put_outlook(state: &State, put_version: u64, output: Option<&Output>) -> Outlook {
+    match output {
+        Some(Output::Done) => match state.version.cmp(&put_version) {
+            Less => Outlook::NotYet,
+            Equal => Outlook::Moves,
+            Greater => Outlook::Never,
+        },
+        Some(Output::Maybe) | None => match state.version.cmp(&put_version) {
+            Less => Outlook::Idle,
+            Equal => Outlook::Moves,
+            Greater => Outlook::Spent,
+        },
+        Some(Output::Version) if state.version == put_version => Outlook::NotYet,
+        Some(Output::Version) => Outlook::Spent,
+        // A put of version 0 would have created the missing key.
+        Some(Output::NoKey) if state.version == 0 && put_version > 0 => Outlook::Spent,
+        Some(Output::NoKey | Output::Value { .. }) => Outlook::Never,
     }
 }

@@ -1,10 +1,17 @@
-//! A set of slot numbers with a fixed width: the open operations that are relevant in a
-//! configuration.
+//! A bit set of fixed size, for the search's sets of open operations.
 //!
-//! The width limits the number of *open* operations, not the length of the history. The search
-//! starts with one word and changes to a wider type only if more than 64 operations overlap.
+//! Between its call and its return, an operation has a small, reusable number, its *slot*. The
+//! search copies and compares sets of slots in its innermost loop, so they are plain arrays.
+//!
+//! Their size limits the number of *open* operations, not the length of the history. The search
+//! starts with one word, and restarts with more only if more than 64 operations overlap.
 
 const WORD_BITS: usize = u64::BITS as usize;
+
+/// The `N` for which [`Bits`] has room for this many slots.
+pub(crate) const fn words_for(slots: usize) -> usize {
+    slots.div_ceil(WORD_BITS)
+}
 
 /// A set of numbers below `64 * N`. The lowest bit of the first word stands for 0.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -23,7 +30,7 @@ impl<const N: usize> Bits<N> {
 
     #[inline]
     pub(crate) fn contains(&self, slot: usize) -> bool {
-        self.words[slot / WORD_BITS] >> (slot % WORD_BITS) & 1 != 0
+        self.words[slot / WORD_BITS] & (1 << (slot % WORD_BITS)) != 0
     }
 
     #[inline]
@@ -54,16 +61,19 @@ impl<const N: usize> Bits<N> {
         self
     }
 
+    /// The intersection: the slots that are in both sets.
     #[inline]
     pub(crate) fn and(self, other: &Self) -> Self {
         self.combine(other, |a, b| a & b)
     }
 
+    /// The union: the slots that are in either set.
     #[inline]
     pub(crate) fn or(self, other: &Self) -> Self {
         self.combine(other, |a, b| a | b)
     }
 
+    /// The difference: the slots that are not in `other`.
     #[inline]
     pub(crate) fn without(self, other: &Self) -> Self {
         self.combine(other, |a, b| a & !b)

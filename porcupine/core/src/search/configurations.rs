@@ -18,6 +18,7 @@
 use crate::hash::Set;
 use crate::search::bits::Bits;
 use crate::search::space::StateId;
+use crate::search::trace::{EMPTY_ORDER, OrderId};
 use crate::timeline::NONE;
 
 /// A state of the model, and what remains to be done for up to `64 * N` open operations.
@@ -29,9 +30,8 @@ pub(crate) struct Configuration<const N: usize> {
     pub(crate) live: Bits<N>,
     /// The number of the state; [`NONE`] once the configuration has been dropped.
     pub(crate) state: StateId,
-    /// The last step on the path to this configuration; [`NONE`] if there is none or none is
-    /// recorded.
-    pub(crate) trace: u32,
+    /// The order that led to this configuration. It stays empty unless orders are recorded.
+    pub(crate) order: OrderId,
     /// The index of the next older configuration in the same [`Chain`], or [`NONE`].
     next_in_chain: u32,
 }
@@ -42,9 +42,20 @@ impl<const N: usize> Configuration<N> {
             needs: Bits::EMPTY,
             live: Bits::EMPTY,
             state,
-            trace: NONE,
+            order: EMPTY_ORDER,
             next_in_chain: NONE,
         }
+    }
+
+    /// The open operations that are not done, because they must or may still come.
+    #[inline(always)]
+    pub(crate) fn outstanding(&self) -> Bits<N> {
+        self.needs.or(&self.live)
+    }
+
+    #[inline(always)]
+    pub(crate) fn is_outstanding(&self, slot: usize) -> bool {
+        self.needs.contains(slot) || self.live.contains(slot)
     }
 
     /// Marks the configuration as covered or hopeless. It stays in its list, so that the indexes of
@@ -78,6 +89,13 @@ struct Chain {
     /// The index of the newest configuration, or [`NONE`].
     first: u32,
     count: u32,
+}
+
+/// Whether an existing configuration was found to cover a new one.
+#[derive(PartialEq, Eq)]
+enum Coverage {
+    Covered,
+    Uncovered,
 }
 
 /// The fields that make two configurations equal: `state`, `needs` and `live`.
@@ -116,42 +134,56 @@ impl<const N: usize> ConfigurationSet<N> {
         }
     }
 
-    /// Adds `new` unless an existing configuration covers it. Marks the configurations that `new`
-    /// covers.
-    pub(crate) fn insert(&mut self, mut new: Configuration<N>) {
-        let state = new.state as usize;
-        if state >= self.chains.len() {
-            self.chains.resize(state + 1, Chain { generation: 0, first: NONE, count: 0 });
-        }
-        let chain = &mut self.chains[state];
-        if chain.generation != self.generation {
-            *chain = Chain { generation: self.generation, first: NONE, count: 0 };
-        }
-
-        // Compare it with the newest configurations that have the same state.
-        let mut index = chain.first;
-        for _ in 0..MAX_COMPARISONS {
-            let Some(old) = self.list.get_mut(index as usize) else { break };
-            if !old.is_dropped() {
-                if old.covers(&new) {
-                    return;
-                }
-                if new.covers(old) {
-                    old.mark_dropped();
-                }
-            }
-            index = old.next_in_chain;
-        }
-
-        let is_long = chain.count as usize > MAX_COMPARISONS;
-        if is_long && !self.in_long_chains.insert((new.state, new.needs, new.live)) {
+    /// Adds `new` unless an existing configuration covers it, and drops those that `new` covers.
+    pub(crate) fn insert(&mut self, new: Configuration<N>) {
+        let chain = self.chain_of(new.state);
+        if self.compare_with_chain(&new, chain) == Coverage::Covered {
             return;
         }
 
-        new.next_in_chain = chain.first;
-        chain.first = self.list.len() as u32;
-        chain.count += 1;
-        self.list.push(new);
+        // A long chain was compared only in part, so look for an exact duplicate as well.
+        if chain.count as usize > MAX_COMPARISONS {
+            let is_duplicate = !self.in_long_chains.insert((new.state, new.needs, new.live));
+            if is_duplicate {
+                return;
+            }
+        }
+
+        let index = self.list.len() as u32;
+        self.list.push(Configuration { next_in_chain: chain.first, ..new });
+        self.chains[new.state as usize] = Chain { first: index, count: chain.count + 1, ..chain };
+    }
+
+    /// Returns the current chain of a state, and makes room for it if the state is new.
+    #[inline]
+    fn chain_of(&mut self, state: StateId) -> Chain {
+        let empty = Chain { generation: self.generation, first: NONE, count: 0 };
+        let index = state as usize;
+        if index >= self.chains.len() {
+            self.chains.resize(index + 1, empty);
+        }
+        let chain = self.chains[index];
+        if chain.generation == self.generation { chain } else { empty }
+    }
+
+    /// Compares `new` with the newest configurations of `chain`, and drops those that it covers.
+    #[inline]
+    fn compare_with_chain(&mut self, new: &Configuration<N>, chain: Chain) -> Coverage {
+        let mut index = chain.first;
+        for _ in 0..MAX_COMPARISONS.min(chain.count as usize) {
+            let old = &mut self.list[index as usize];
+            index = old.next_in_chain;
+            if old.is_dropped() {
+                continue;
+            }
+            if old.covers(new) {
+                return Coverage::Covered;
+            }
+            if new.covers(old) {
+                old.mark_dropped();
+            }
+        }
+        Coverage::Uncovered
     }
 
     /// The heap memory of the set, in bytes. A hash table has one control byte for each element.

@@ -1,7 +1,10 @@
-//! The states of one partition. Each state is stored once and has a number.
+//! Connects the search to a model, and stores the model's states.
 //!
-//! The search uses only numbers, for operations and for states. It gets all information about the
-//! model through [`StateSpace`]. So its wider forms are compiled once, and not for each model.
+//! A state can be large, and the search compares and copies states all the time. So each distinct
+//! state is stored once (*interned*), and the search handles only its id. Operations have ids too.
+//!
+//! The trait [`StateSpace`] thus mentions none of the model's types. The rarely used variants of
+//! the search take it as a trait object, so that they are compiled once, and not for each model.
 
 use std::rc::Rc;
 
@@ -11,42 +14,49 @@ use crate::history::Operation;
 use crate::model::{Model, Outlook, Step};
 use crate::timeline::Timeline;
 
-/// The number of a state. Equal states have the same number, until it is freed.
+/// The id of a state. Equal states have the same id, until it is freed.
 pub(crate) type StateId = u32;
+/// An index into [`Timeline::operations`].
+type OperationId = u32;
 
 /// The size of the two reference counts of an `Rc`, in bytes.
 const RC_HEADER_BYTES: usize = 16;
-/// The approximate size of an element of [`Space::numbers`], with the hash table's overhead.
+/// The approximate size of an element of [`Space::ids`], with the hash table's overhead.
 const MAP_ENTRY_BYTES: usize = 18;
 
-/// A partition in the form that the search needs. Operations are positions in
-/// [`Timeline::operations`].
+/// A partition in the form that the search needs.
 pub(crate) trait StateSpace {
-    /// The number of the initial state.
+    /// The id of the initial state.
     fn init(&mut self) -> StateId;
 
     /// See [`Model::read_only`].
-    fn read_only(&self, operation: u32) -> bool;
+    fn read_only(&self, operation: OperationId) -> bool;
 
     /// Whether two operations have the same input and the same output.
-    fn are_equal(&self, one: u32, other: u32) -> bool;
+    fn are_equal(&self, one: OperationId, other: OperationId) -> bool;
 
     /// See [`Model::outlook`].
-    fn outlook(&self, state: StateId, operation: u32) -> Outlook;
+    fn outlook(&self, state: StateId, operation: OperationId) -> Outlook;
 
     /// [`Model::step`]: the next state, which may be the present one; `None` if it is illegal.
-    fn step(&mut self, state: StateId, operation: u32) -> Result<Option<StateId>, Limit>;
+    fn step(&mut self, state: StateId, operation: OperationId) -> Result<Option<StateId>, Limit>;
 
     /// See [`Model::independent`].
-    fn independent(&self, one: u32, other: u32) -> bool;
+    fn independent(&self, one: OperationId, other: OperationId) -> bool;
 
-    /// The hint that [`Model::step`] contradicts in this state, if there is one.
-    fn wrong_hint(&self, state: StateId, operation: u32, outlook: Outlook) -> Option<&'static str>;
+    /// Verifies the model's predictions for an operation by executing it. Returns the name of the
+    /// method that was wrong, `read_only` or `outlook`, if one was.
+    fn wrong_hint(
+        &self,
+        state: StateId,
+        operation: OperationId,
+        outlook: Outlook,
+    ) -> Option<&'static str>;
 
-    /// Whether two operations that the model declares independent are independent in this state.
-    fn independent_here(&self, state: StateId, one: u32, other: u32) -> bool;
+    /// Whether two operations that the model declares independent really commute in this state.
+    fn commute_in(&self, state: StateId, one: OperationId, other: OperationId) -> bool;
 
-    /// Frees a state that the search no longer needs, so that its number can be reused.
+    /// Frees a state that the search no longer needs, so that its id can be reused.
     fn free(&mut self, state: StateId);
 
     /// The approximate memory of all stored states, in bytes.
@@ -58,11 +68,12 @@ pub(crate) struct Space<'h, M: Model> {
     model: &'h M,
     history: &'h [Operation<M::Input, M::Output>],
     timeline: &'h Timeline,
-    /// The states by number. A freed state stays here until its number is reused.
+    /// The states by id. A freed state stays here until its id is reused.
     states: Vec<Rc<M::State>>,
-    free_numbers: Vec<StateId>,
-    /// The numbers of all states in use.
-    numbers: Map<Rc<M::State>, StateId>,
+    /// The ids of the freed states.
+    free_ids: Vec<StateId>,
+    /// The ids of all states in use.
+    ids: Map<Rc<M::State>, StateId>,
     /// The heap memory of all states in use, in bytes.
     heap_bytes: usize,
 }
@@ -78,36 +89,36 @@ impl<'h, M: Model> Space<'h, M> {
             history,
             timeline,
             states: Vec::new(),
-            free_numbers: Vec::new(),
-            numbers: Map::default(),
+            free_ids: Vec::new(),
+            ids: Map::default(),
             heap_bytes: 0,
         }
     }
 
     #[inline]
-    fn operation(&self, position: u32) -> &'h Operation<M::Input, M::Output> {
-        &self.history[self.timeline.operations[position as usize] as usize]
+    fn operation(&self, id: OperationId) -> &'h Operation<M::Input, M::Output> {
+        &self.history[self.timeline.operations[id as usize] as usize]
     }
 
-    /// The number of `state`. A state that is not in the table gets a new number.
+    /// The id of `state`. A state that is not in the table gets a new id.
     fn intern(&mut self, state: M::State) -> StateId {
-        if let Some(number) = self.numbers.get(&state) {
-            return *number;
+        if let Some(id) = self.ids.get(&state) {
+            return *id;
         }
 
         self.heap_bytes += self.model.state_bytes(&state);
         let state = Rc::new(state);
-        let number = self.free_numbers.pop().unwrap_or(self.states.len() as u32);
-        match self.states.get_mut(number as usize) {
+        let id = self.free_ids.pop().unwrap_or(self.states.len() as StateId);
+        match self.states.get_mut(id as usize) {
             Some(free) => *free = Rc::clone(&state),
             None => self.states.push(Rc::clone(&state)),
         }
-        self.numbers.insert(state, number);
-        number
+        self.ids.insert(state, id);
+        id
     }
 
     /// The state after an operation; `None` if it is not legal.
-    fn state_after(&self, state: &M::State, operation: u32) -> Option<M::State> {
+    fn state_after(&self, state: &M::State, operation: OperationId) -> Option<M::State> {
         let operation = self.operation(operation);
         match self.model.step(state, &operation.input, operation.output()) {
             Step::Illegal | Step::Interrupted => None,
@@ -123,24 +134,24 @@ impl<M: Model> StateSpace for Space<'_, M> {
     }
 
     #[inline]
-    fn read_only(&self, operation: u32) -> bool {
+    fn read_only(&self, operation: OperationId) -> bool {
         let operation = self.operation(operation);
         self.model.read_only(&operation.input, operation.output())
     }
 
     #[inline(always)]
-    fn are_equal(&self, one: u32, other: u32) -> bool {
+    fn are_equal(&self, one: OperationId, other: OperationId) -> bool {
         let (one, other) = (self.operation(one), self.operation(other));
         one.input == other.input && one.output() == other.output()
     }
 
     #[inline(always)]
-    fn outlook(&self, state: StateId, operation: u32) -> Outlook {
+    fn outlook(&self, state: StateId, operation: OperationId) -> Outlook {
         let operation = self.operation(operation);
         self.model.outlook(&self.states[state as usize], &operation.input, operation.output())
     }
 
-    fn step(&mut self, state: StateId, operation: u32) -> Result<Option<StateId>, Limit> {
+    fn step(&mut self, state: StateId, operation: OperationId) -> Result<Option<StateId>, Limit> {
         let operation = self.operation(operation);
         let before = &self.states[state as usize];
         match self.model.step(before, &operation.input, operation.output()) {
@@ -152,11 +163,16 @@ impl<M: Model> StateSpace for Space<'_, M> {
     }
 
     #[inline]
-    fn independent(&self, one: u32, other: u32) -> bool {
+    fn independent(&self, one: OperationId, other: OperationId) -> bool {
         self.model.independent(&self.operation(one).input, &self.operation(other).input)
     }
 
-    fn wrong_hint(&self, state: StateId, operation: u32, outlook: Outlook) -> Option<&'static str> {
+    fn wrong_hint(
+        &self,
+        state: StateId,
+        operation: OperationId,
+        outlook: Outlook,
+    ) -> Option<&'static str> {
         let read_only = self.read_only(operation);
         if outlook == Outlook::Unsure && !read_only {
             return None;
@@ -184,7 +200,7 @@ impl<M: Model> StateSpace for Space<'_, M> {
         if outlook_holds { None } else { Some("outlook") }
     }
 
-    fn independent_here(&self, state: StateId, one: u32, other: u32) -> bool {
+    fn commute_in(&self, state: StateId, one: OperationId, other: OperationId) -> bool {
         let state = &self.states[state as usize];
         let run_in_order =
             |first, second| self.state_after(&self.state_after(state, first)?, second);
@@ -194,14 +210,14 @@ impl<M: Model> StateSpace for Space<'_, M> {
     fn free(&mut self, state: StateId) {
         let freed = &self.states[state as usize];
         self.heap_bytes = self.heap_bytes.saturating_sub(self.model.state_bytes(freed));
-        self.numbers.remove(freed);
-        self.free_numbers.push(state);
+        self.ids.remove(freed);
+        self.free_ids.push(state);
     }
 
     fn memory(&self) -> usize {
         let bytes_per_state = size_of::<Rc<M::State>>() + size_of::<M::State>() + RC_HEADER_BYTES;
         self.states.capacity() * bytes_per_state
-            + self.numbers.capacity() * MAP_ENTRY_BYTES
+            + self.ids.capacity() * MAP_ENTRY_BYTES
             + self.heap_bytes
     }
 }

@@ -1,10 +1,11 @@
 //! Caches what the search has learned about the open operations in each state.
 //!
 //! Many configurations of the search share a state, and calling the model is expensive. So each
-//! state remembers the [`Outlook`](crate::Outlook) of each open operation, and the state to which
+//! state remembers the [`Outlook`] of each open operation, and the state to which
 //! the operation leads. Operations are identified by the *slot* that they occupy while they are
 //! open. Both slots and state numbers are reused, so the cache must forget what it knew about them.
 
+use crate::model::Outlook;
 use crate::search::bits::Bits;
 use crate::search::space::{StateId, StateSpace};
 use crate::timeline::NONE;
@@ -15,7 +16,7 @@ pub(crate) struct Entry<const N: usize> {
     /// Incremented each time the state's number is freed, so that stale [`Target`]s are detected.
     generation: u32,
     /// Whether the state is in [`StateCache::alive`].
-    in_use: bool,
+    is_alive: bool,
     /// Set during [`StateCache::sweep`] if the state is to survive.
     is_marked: bool,
 
@@ -36,6 +37,22 @@ pub(crate) struct Entry<const N: usize> {
     targets: Vec<Target>,
 }
 
+impl<const N: usize> Entry<N> {
+    /// Records the outlook of the operation in `slot`.
+    #[inline]
+    pub(crate) fn set_outlook(&mut self, slot: usize, outlook: Outlook) {
+        self.known.insert(slot);
+        match outlook {
+            Outlook::Unsure => self.unsure.insert(slot),
+            Outlook::Spent => self.spent.insert(slot),
+            Outlook::Never => self.never.insert(slot),
+            Outlook::Idle => self.idle.insert(slot),
+            Outlook::Moves => self.moves.insert(slot),
+            Outlook::NotYet => {}
+        }
+    }
+}
+
 /// A weak reference to a state, which is valid while the state has the same generation.
 #[derive(Clone, Copy)]
 struct Target {
@@ -44,6 +61,7 @@ struct Target {
 }
 
 impl Target {
+    /// A target that has not been computed. Its state has no entry, so looking it up fails.
     const UNKNOWN: Target = Target { state: NONE, generation: 0 };
 }
 
@@ -52,7 +70,7 @@ impl Target {
 #[derive(Default)]
 pub(crate) struct StateCache<const N: usize> {
     entries: Vec<Entry<N>>,
-    /// The states whose entries are in use.
+    /// The states that have been registered, and not freed since.
     alive: Vec<StateId>,
     /// The heap memory of all `targets`, in bytes.
     target_bytes: usize,
@@ -69,24 +87,25 @@ impl<const N: usize> StateCache<N> {
         &mut self.entries[id as usize]
     }
 
+    /// The heap memory of the cache, in bytes.
     pub(crate) fn memory(&self) -> usize {
         self.entries.capacity() * size_of::<Entry<N>>() + self.target_bytes
     }
 
-    /// Records that a configuration is about to refer to this state.
+    /// Gives a state an empty entry, unless it is already alive. Call this before [`Self::get`].
     #[inline]
-    pub(crate) fn enter(&mut self, id: StateId) {
+    pub(crate) fn register(&mut self, id: StateId) {
         while self.entries.len() <= id as usize {
             self.entries.push(Entry::default());
         }
 
         let entry = &mut self.entries[id as usize];
-        if !entry.in_use {
+        if !entry.is_alive {
             // Reset the entry, but reuse its allocation.
             let mut targets = std::mem::take(&mut entry.targets);
             targets.clear();
             *entry =
-                Entry { generation: entry.generation, in_use: true, targets, ..Entry::default() };
+                Entry { generation: entry.generation, is_alive: true, targets, ..Entry::default() };
             self.alive.push(id);
         }
     }
@@ -126,23 +145,24 @@ impl<const N: usize> StateCache<N> {
         }
     }
 
-    /// Frees the states that are not in `used`.
+    /// Frees all states except the `survivors`, here and in `space`, by mark and sweep.
     pub(crate) fn sweep<S: StateSpace + ?Sized>(
         &mut self,
-        used: impl Iterator<Item = StateId>,
+        survivors: impl Iterator<Item = StateId>,
         space: &mut S,
     ) {
-        for id in used {
+        for id in survivors {
             self.entries[id as usize].is_marked = true;
         }
         self.alive.retain(|id| {
             let entry = &mut self.entries[*id as usize];
-            if !std::mem::take(&mut entry.is_marked) {
-                entry.in_use = false;
+            let survives = std::mem::take(&mut entry.is_marked);
+            if !survives {
+                entry.is_alive = false;
                 entry.generation = entry.generation.wrapping_add(1);
                 space.free(*id);
             }
-            entry.in_use
+            survives
         });
     }
 }

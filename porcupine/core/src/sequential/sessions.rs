@@ -14,18 +14,13 @@
 
 use std::collections::BTreeMap;
 
-use super::Grouping;
+use super::{Grouping, trial};
 use crate::budget::Budget;
 use crate::check::{Options, Verdict, check};
 use crate::history::{HistoryError, Operation};
 use crate::model::{Model, OperationOf};
 use crate::relaxed::{Demand, Relaxed};
 use crate::search::Detail;
-
-/// The time between the calls of two required operations in a trial.
-const TRIAL_PERIOD: u64 = 10;
-/// The duration of each of them. It leaves a gap before the next one, for a separate write half.
-const TRIAL_DURATION: u64 = 5;
 
 /// Checks read-your-writes: every read must be explainable by all of its client's earlier writes to
 /// the partition, in their order, interleaved with any writes of other clients, in any order.
@@ -166,19 +161,11 @@ impl<'a, M: Model<Input: Clone, Output: Clone>> SessionChecker<'a, M> {
         reads: &[usize],
     ) -> Result<Verdict, HistoryError> {
         let required = self.with_earlier_writes(session, reads);
-        let verdict = self.check_in_order(&required)?;
-        if verdict == Verdict::Ok {
-            return Ok(verdict);
-        }
-
         if let [read] = *reads {
-            let has_other_reads =
-                required.iter().any(|&entry| entry != read && self.is_read_write(entry));
-            if verdict == Verdict::Illegal && has_other_reads {
-                let demand = |entry| if entry == read { Demand::Answer } else { Demand::Effect };
-                return self.confirm_violation(&required, demand);
-            }
-            return Ok(verdict);
+            return self.check_single_read(read, &required);
+        }
+        if self.check_in_order(&required)? == Verdict::Ok {
+            return Ok(Verdict::Ok);
         }
 
         if self.steps_left == 0 {
@@ -186,6 +173,24 @@ impl<'a, M: Model<Input: Clone, Output: Clone>> SessionChecker<'a, M> {
         }
         let (first, second) = reads.split_at(reads.len() / 2);
         worst([first, second].into_iter().map(|half| self.check_own_writes(session, half)))
+    }
+
+    /// Checks one read, which is the last of the `required` operations.
+    fn check_single_read(
+        &mut self,
+        read: usize,
+        required: &[usize],
+    ) -> Result<Verdict, HistoryError> {
+        let verdict = self.check_in_order(required)?;
+
+        // If an earlier write also reads, its answer may be the wrong one. Try again without it.
+        let has_other_reads =
+            required.iter().any(|&entry| entry != read && self.is_read_write(entry));
+        if verdict == Verdict::Illegal && has_other_reads {
+            let demand_of = |entry| if entry == read { Demand::Answer } else { Demand::Effect };
+            return self.confirm_violation(required, demand_of);
+        }
+        Ok(verdict)
     }
 
     /// Returns `reads` and the session's writes up to the last of them, in order.
@@ -230,25 +235,10 @@ impl<'a, M: Model<Input: Clone, Output: Clone>> SessionChecker<'a, M> {
         demand_of: impl Fn(usize) -> Demand,
     ) -> Result<Verdict, HistoryError> {
         let Some(strict_trial) = self.build_trial(required) else { return Ok(Verdict::Unknown) };
-
-        let mut trial = Vec::new();
-        let mut write_halves = Vec::new();
-        for (index, operation) in strict_trial.into_iter().enumerate() {
-            let Operation { client, call, input, returned, meta } = operation;
-            let demand = match required.get(index) {
-                Some(&entry) if self.is_read_write(entry) => demand_of(entry),
-                _ => Demand::Both,
-            };
-            if demand == Demand::Answer {
-                // Its write may take effect at any time after its read, or never.
-                let unused_client = -1 - index as i64;
-                let after_read = call + TRIAL_DURATION + 1;
-                let write = (Demand::Effect, input.clone());
-                write_halves.push(Operation::pending(unused_client, after_read, write));
-            }
-            trial.push(Operation { client, call, input: (demand, input), returned, meta });
-        }
-        trial.append(&mut write_halves);
+        let demands = required
+            .iter()
+            .map(|&entry| if self.is_read_write(entry) { demand_of(entry) } else { Demand::Both });
+        let trial = trial::relax(strict_trial, demands);
 
         match self.check_trial(&Relaxed { model: self.model }, &trial)? {
             Verdict::Illegal => Ok(Verdict::Illegal),
@@ -265,24 +255,7 @@ impl<'a, M: Model<Input: Clone, Output: Clone>> SessionChecker<'a, M> {
             self.steps_left = 0;
             return None;
         }
-
-        // Client 0 runs the required operations, one after another.
-        let in_order = (1u64..).zip(required).filter_map(|(rank, &entry)| {
-            let operation = &self.history[entry];
-            let output = operation.output()?.clone();
-            let call = rank * TRIAL_PERIOD;
-            Some(Operation::new(0, call, operation.input.clone(), call + TRIAL_DURATION, output))
-        });
-
-        // Every other write is called at time 0, by a client of its own.
-        let mut sorted_required = required.to_vec();
-        sorted_required.sort_unstable();
-        let other_writes =
-            writes.iter().filter(|entry| sorted_required.binary_search(entry).is_err()).map(
-                |&entry| Operation::pending(1 + entry as i64, 0, self.history[entry].input.clone()),
-            );
-
-        Some(in_order.chain(other_writes).collect())
+        Some(trial::build(self.history, required, writes))
     }
 
     /// Checks a trial for linearizability, and charges the steps to the common budget.

@@ -10,12 +10,13 @@
 //!
 //! A write happens once, so all texts must agree on its predecessor. An append thus acts like a
 //! compare-and-set on its predecessor, and a get like a read of its last piece. That is the history
-//! of a register with distinct values, which [`Clusters`] decides (Gibbons and Korach 1997).
+//! of a register with distinct values, which [`Clusters`] decides (Gibbons and Korach 1997). A
+//! *cluster* is a write together with the reads of its value, so a [`ClusterId`] names a write.
 
 use std::sync::Arc;
 
 use super::{Input, Output};
-use crate::decide::{NotAccepted, Partition};
+use crate::decide::{Interval, NotAccepted, Partition};
 use crate::models::clusters::{ClusterId, Clusters, INITIAL, Span};
 
 /// Succeeds if the partition is linearizable. `texts` is sorted, and every value that a get
@@ -33,35 +34,55 @@ pub(super) fn decide(
     let mut clusters = Clusters::new(writes.predecessors.len());
     for interval in &partition.intervals().ok_or(NotAccepted::Undecided)? {
         partition.charge(1)?;
-        let span = Span::of(interval);
         match (interval.input, interval.output) {
             (Input::Get { .. }, None) => {}
             (Input::Get { .. }, Some(Output::Value(seen))) => {
-                let text = texts.partition_point(|text| **text < **seen);
-                let pieces = pieces_by_text.get(text).ok_or(NotAccepted::Undecided)?;
-                // The value must end where a piece ends.
-                let Ok(last) = pieces.binary_search_by_key(&seen.len(), |piece| piece.end) else {
-                    return Err(NotAccepted::Illegal);
-                };
-                clusters.add_read(pieces[last].write, span);
+                let index = texts.partition_point(|text| **text < **seen);
+                let pieces = pieces_by_text.get(index).ok_or(NotAccepted::Undecided)?;
+                clusters.add_read(write_ending_at(pieces, seen.len())?, Span::of(interval));
             }
             (Input::Put { value, .. } | Input::Append { value, .. }, None | Some(Output::Done)) => {
-                let is_put = matches!(interval.input, Input::Put { .. });
                 let write = writes.last_up_to(value);
-                match writes.predecessors[write] {
-                    None if interval.output.is_some() => clusters.add_unread_write(span),
-                    // The write never returned and was never seen, so it need not have happened.
-                    None => {}
-                    // A put may follow any write, but its value must be the first piece of a text.
-                    Some(INITIAL) if is_put => clusters.add_write(write, None, span),
-                    Some(_) if is_put => return Err(NotAccepted::Illegal),
-                    predecessor => clusters.add_write(write, predecessor, span),
-                }
+                add_write(&mut clusters, interval, write, writes.predecessors[write])?;
             }
             _ => return Err(NotAccepted::Illegal),
         }
     }
     clusters.decide(partition)
+}
+
+/// The last write that a get saw, if it returned the first `len` bytes of a text. The get is
+/// illegal unless a piece ends there.
+fn write_ending_at(pieces: &[Piece], len: usize) -> Result<ClusterId, NotAccepted> {
+    match pieces.binary_search_by_key(&len, |piece| piece.end) {
+        Ok(index) => Ok(pieces[index].write),
+        Err(_) => Err(NotAccepted::Illegal),
+    }
+}
+
+/// Adds a put or an append to the clusters. It has a `predecessor` if some get has shown its value.
+fn add_write(
+    clusters: &mut Clusters,
+    interval: &Interval<'_, Input, Output>,
+    write: ClusterId,
+    predecessor: Option<ClusterId>,
+) -> Result<(), NotAccepted> {
+    let span = Span::of(interval);
+    let Some(predecessor) = predecessor else {
+        // A write that was never seen need not have happened, unless it returned.
+        if interval.output.is_some() {
+            clusters.add_unread_write(span);
+        }
+        return Ok(());
+    };
+
+    match interval.input {
+        // A put may follow any write, but its value must be the first piece of a text.
+        Input::Put { .. } if predecessor == INITIAL => clusters.add_write(write, span),
+        Input::Put { .. } => return Err(NotAccepted::Illegal),
+        _ => clusters.add_replacement(write, Some(predecessor), span),
+    }
+    Ok(())
 }
 
 /// The part of a text that one write contributed.
@@ -94,14 +115,24 @@ impl<'a> Writes<'a> {
         Ok(Writes { predecessors: vec![None; values.len() + 1], values })
     }
 
-    /// The write with the last value that does not sort after `text`. It is the only one with which
-    /// `text` can begin.
+    /// The write with the last value that does not sort after `text`, or [`INITIAL`] if there is
+    /// none. For a written value, this is its own write.
     fn last_up_to(&self, text: &str) -> ClusterId {
         self.values.partition_point(|value| *value <= text)
     }
 
+    /// The write with whose value `text` begins, if there is one, and the rest of the text.
+    fn strip_first_piece<'t>(&self, text: &'t str) -> Option<(ClusterId, &'t str)> {
+        // No value is a prefix of another, so there is only one candidate.
+        let write = self.last_up_to(text);
+        if write == INITIAL {
+            return None;
+        }
+        Some((write, text.strip_prefix(self.values[write - 1])?))
+    }
+
     /// Splits a text into pieces, and records their predecessors. Stops early if no order of the
-    /// writes can produce the rest of the text.
+    /// writes can produce the rest of the text, so that a get which shows that rest is rejected.
     fn split_text(
         &mut self,
         partition: &Partition<'_, Input, Output>,
@@ -112,13 +143,10 @@ impl<'a> Writes<'a> {
         let mut rest = text;
         while !rest.is_empty() {
             partition.charge(1)?;
-            let write = self.last_up_to(rest);
-            if write == INITIAL {
-                break;
-            }
-            let Some(after_piece) = rest.strip_prefix(self.values[write - 1]) else { break };
+            let Some((write, after_piece)) = self.strip_first_piece(rest) else { break };
             let predecessor = *self.predecessors[write].get_or_insert(previous);
             if predecessor != previous {
+                // The same write has already been seen after a different one.
                 break;
             }
 

@@ -13,14 +13,13 @@
 //! An enqueue that never returned is ignored unless its value was dequeued. A dequeue that never
 //! returned may have taken any value that no other dequeue returned (see [`PendingDequeues`]).
 //!
-//! All times are positions among the partition's calls and returns, and [`NONE`] means never.
+//! All times are positions among the partition's calls and returns, and [`NEVER`] means never.
 
 use std::hash::Hash;
 
 use super::{Input, Output};
-use crate::decide::{Interval, NotAccepted, Partition};
+use crate::decide::{Interval, NEVER, NotAccepted, Partition};
 use crate::hash::Map;
-use crate::timeline::NONE;
 
 /// The call and the return of an operation.
 #[derive(Clone, Copy)]
@@ -67,7 +66,7 @@ pub(super) fn decide<V: Eq + Hash>(
 
     let leftovers = check_fifo_order(&elements)?;
     let pending = PendingDequeues::new(leftovers, pending_calls);
-    if !pending.can_meet_deadlines(None) {
+    if !pending.can_meet_deadlines() {
         return Err(NotAccepted::Illegal);
     }
 
@@ -115,29 +114,20 @@ fn match_dequeues<V: Eq + Hash>(
         }
     }
 
-    elements.retain(|element| element.dequeue.is_some() || element.enqueue.end != NONE);
+    // An enqueue that never returned need not have happened, unless its value came out.
+    elements.retain(|element| element.dequeue.is_some() || element.enqueue.end != NEVER);
     Ok(operations)
 }
 
 /// Fails on pattern 2 among the dequeued values, and returns the others with their deadlines.
 fn check_fifo_order(elements: &[Element]) -> Result<Vec<Leftover>, NotAccepted> {
-    // For each call of an enqueue, find the first time by which its value or a later one had left.
-    let mut departures: Vec<(u32, u32)> = elements
-        .iter()
-        .filter_map(|element| Some((element.enqueue.call, element.dequeue?.end)))
-        .collect();
-    departures.sort_unstable();
-    let mut earliest = NONE;
-    for (_, departure) in departures.iter_mut().rev() {
-        earliest = earliest.min(*departure);
-        *departure = earliest;
-    }
+    let departures = earliest_departures(elements);
 
     // Each value must leave before those that were enqueued strictly after it.
     let mut leftovers = Vec::new();
     for Element { enqueue, dequeue } in elements {
-        let first_later = departures.partition_point(|(call, _)| *call < enqueue.end);
-        let deadline = departures.get(first_later).map_or(NONE, |(_, departure)| *departure);
+        let first_later = departures.partition_point(|other| other.enqueue_call < enqueue.end);
+        let deadline = departures.get(first_later).map_or(NEVER, |later| later.gone_by);
         match dequeue {
             Some(dequeue) if dequeue.call > deadline => return Err(NotAccepted::Illegal),
             Some(_) => {}
@@ -147,8 +137,33 @@ fn check_fifo_order(elements: &[Element]) -> Result<Vec<Leftover>, NotAccepted> 
     Ok(leftovers)
 }
 
+/// Of the values enqueued from `enqueue_call` on, at least one had left the queue at `gone_by`.
+struct Departure {
+    enqueue_call: u32,
+    gone_by: u32,
+}
+
+/// Returns the earliest such bound for each dequeued value, in the order of the enqueues' calls.
+fn earliest_departures(elements: &[Element]) -> Vec<Departure> {
+    let mut departures = Vec::new();
+    for Element { enqueue, dequeue } in elements {
+        if let Some(dequeue) = dequeue {
+            departures.push(Departure { enqueue_call: enqueue.call, gone_by: dequeue.end });
+        }
+    }
+    departures.sort_unstable_by_key(|departure| departure.enqueue_call);
+
+    let mut earliest = NEVER;
+    for departure in departures.iter_mut().rev() {
+        earliest = earliest.min(departure.gone_by);
+        departure.gone_by = earliest;
+    }
+    departures
+}
+
 /// For each position, whether the queue may be empty right after it. Leftovers are ignored.
 fn possibly_empty_instants(elements: &[Element], positions: u32) -> Vec<bool> {
+    // A value is certainly in the queue from the return of its enqueue to the call of its dequeue.
     let mut length_changes = vec![0i32; positions as usize + 1];
     for Element { enqueue, dequeue } in elements {
         if let Some(dequeue) = dequeue
@@ -179,7 +194,7 @@ fn check_empty_dequeue<I, O>(
         partition.charge(1)?;
         if may_be_empty[instant as usize] {
             partition.charge(pending.leftovers.len())?;
-            if pending.can_meet_deadlines(Some(instant)) {
+            if pending.can_empty_queue_at(instant) {
                 return Ok(());
             }
         }
@@ -214,28 +229,35 @@ impl PendingDequeues {
         PendingDequeues { leftovers, enqueue_ends, calls }
     }
 
-    /// Whether there are enough dequeues to remove each leftover in time, and also to leave the
-    /// queue empty right after the position `empty_at`, if there is one.
-    fn can_meet_deadlines(&self, empty_at: Option<u32>) -> bool {
-        let called_before = |instant: u32| self.calls.partition_point(|call| *call < instant);
-        let mut due = 0;
-        if let Some(empty_at) = empty_at {
-            // This covers all earlier deadlines too, as their values were enqueued even earlier.
-            due = self.enqueue_ends.partition_point(|end| *end <= empty_at);
-            if due > called_before(empty_at + 1) {
-                return false;
-            }
+    /// Whether there are enough dequeues to remove each leftover by its deadline.
+    fn can_meet_deadlines(&self) -> bool {
+        can_remove_in_time(self.with_deadlines(), &self.calls)
+    }
+
+    /// Whether the dequeues can leave the queue empty right after the position `instant`, and still
+    /// meet the deadlines of the values that are enqueued later.
+    fn can_empty_queue_at(&self, instant: u32) -> bool {
+        // This covers all earlier deadlines too, as their values were enqueued even earlier.
+        let due = self.enqueue_ends.partition_point(|end| *end <= instant);
+        let called = self.calls.partition_point(|call| *call <= instant);
+        if due > called {
+            return false;
         }
 
-        for leftover in self.leftovers.iter().take_while(|leftover| leftover.deadline != NONE) {
-            let is_counted = empty_at.is_some_and(|empty_at| leftover.enqueue_end <= empty_at);
-            if !is_counted {
-                due += 1;
-                if due > called_before(leftover.deadline) {
-                    return false;
-                }
-            }
-        }
-        true
+        let later = self.with_deadlines().filter(|leftover| leftover.enqueue_end > instant);
+        can_remove_in_time(later, &self.calls[due..])
     }
+
+    /// The leftovers that cannot stay in the queue forever, earliest deadline first.
+    fn with_deadlines(&self) -> impl Iterator<Item = &Leftover> {
+        self.leftovers.iter().take_while(|leftover| leftover.deadline != NEVER)
+    }
+}
+
+/// Gives the first leftover to the first of the dequeues' `calls`, and so on. Returns whether each
+/// gets one that precedes its deadline.
+fn can_remove_in_time<'a>(leftovers: impl Iterator<Item = &'a Leftover>, calls: &[u32]) -> bool {
+    leftovers
+        .enumerate()
+        .all(|(index, leftover)| calls.get(index).is_some_and(|call| *call < leftover.deadline))
 }

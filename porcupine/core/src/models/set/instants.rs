@@ -6,7 +6,13 @@
 //!
 //! Invariant: if `a` must come before `b`, the window of `b` neither begins nor ends before that of
 //! `a`. Each new order narrows the windows until this holds again, and an empty window shows that
-//! the constraints contradict each other.
+//! the constraints contradict each other:
+//!
+//! ```text
+//!          at first               once `a` must come before `b`
+//!   a        ├────────┤               ├───┤
+//!   b    ├───────┤                    ├───┤
+//! ```
 
 use crate::decide::{Interval, NotAccepted, Partition};
 
@@ -41,7 +47,8 @@ impl Window {
 /// The number of an instant. They are counted from 0, in the order in which they are added.
 pub(super) type InstantId = usize;
 
-/// The constraint that `read` comes before `begin` or after `end`.
+/// The constraint that `read` comes before `begin` or after `end`. It arises if a read misses a
+/// value that is in the set from `begin` to `end`.
 #[derive(Clone, Copy)]
 pub(super) struct Choice {
     pub(super) read: InstantId,
@@ -72,7 +79,15 @@ enum IfOpen {
     Guess,
 }
 
-/// The instants to choose, and the required orders between them.
+/// A new limit on one side of a window.
+#[derive(Clone, Copy)]
+enum Bound {
+    After(u32),
+    Before(u32),
+}
+
+/// The instants to choose, and the required orders between them. They form a directed graph, whose
+/// lists are all indexed by [`InstantId`].
 ///
 /// The methods fail with [`NotAccepted::Undecided`] when the partition's budget runs out.
 pub(super) struct Instants<'p, 'a, I, O> {
@@ -117,8 +132,8 @@ impl<'p, 'a, I, O> Instants<'p, 'a, I, O> {
         self.later[first].push(second as u32);
         self.earlier[second].push(first as u32);
 
-        let after_first = Window { from: self.windows[first].from, until: END_OF_TIME };
-        let before_second = Window { from: 0, until: self.windows[second].until };
+        let after_first = Bound::After(self.windows[first].from);
+        let before_second = Bound::Before(self.windows[second].until);
         match self.narrow(second, after_first)? {
             Fit::Consistent => self.narrow(first, before_second),
             Fit::Conflict => Ok(Fit::Conflict),
@@ -151,26 +166,35 @@ impl<'p, 'a, I, O> Instants<'p, 'a, I, O> {
         let mut postponed = Vec::with_capacity(choices.len());
         for choice in choices {
             let Choice { read, begin, end } = choice;
-            let read_goes_first = match (self.order_of(read, begin)?, self.order_of(end, read)?) {
-                (Order::Certain, _) | (_, Order::Certain) => continue,
-                (Order::Impossible, Order::Impossible) => return Err(NotAccepted::Illegal),
-                (Order::Possible, Order::Impossible) => true,
-                (Order::Impossible, Order::Possible) => false,
-                (Order::Possible, Order::Possible) if if_open == IfOpen::Postpone => {
-                    postponed.push(choice);
-                    continue;
+            let before_begin = self.order_of(read, begin)?;
+            let after_end = self.order_of(end, read)?;
+            let fit = match (before_begin, after_end) {
+                (Order::Certain, _) | (_, Order::Certain) => Fit::Consistent,
+                (Order::Impossible, Order::Impossible) => Fit::Conflict,
+                (Order::Possible, Order::Impossible) => self.require_order(read, begin)?,
+                (Order::Impossible, Order::Possible) => self.require_order(end, read)?,
+                (Order::Possible, Order::Possible) if if_open == IfOpen::Guess => {
+                    self.guess(choice)?
                 }
                 (Order::Possible, Order::Possible) => {
-                    self.slack(read, begin) >= self.slack(end, read)
+                    postponed.push(choice);
+                    Fit::Consistent
                 }
             };
-
-            let (first, second) = if read_goes_first { (read, begin) } else { (end, read) };
-            if self.require_order(first, second)? == Fit::Conflict {
+            if fit == Fit::Conflict {
                 return Err(NotAccepted::Illegal);
             }
         }
         Ok(postponed)
+    }
+
+    /// Takes the alternative that leaves more room for the remaining choices.
+    fn guess(&mut self, Choice { read, begin, end }: Choice) -> Result<Fit, NotAccepted> {
+        if self.slack(read, begin) >= self.slack(end, read) {
+            self.require_order(read, begin)
+        } else {
+            self.require_order(end, read)
+        }
     }
 
     /// The width of the range that remains for two instants if `first` comes before `second`.
@@ -178,14 +202,22 @@ impl<'p, 'a, I, O> Instants<'p, 'a, I, O> {
         self.windows[second].until.saturating_sub(self.windows[first].from)
     }
 
-    /// Restricts an instant to `bound`, which is open on one side. A later start is passed on to
-    /// the instants after it, and an earlier end to those before it.
-    fn narrow(&mut self, instant: InstantId, bound: Window) -> Result<Fit, NotAccepted> {
-        let mut stack = vec![instant];
+    /// Applies `bound` to the window of an instant. A later start is passed on to the instants
+    /// after it, and an earlier end to those before it.
+    fn narrow(&mut self, start: InstantId, bound: Bound) -> Result<Fit, NotAccepted> {
+        let affected = match bound {
+            Bound::After(_) => &self.later,
+            Bound::Before(_) => &self.earlier,
+        };
+
+        let mut stack = vec![start];
         while let Some(instant) = stack.pop() {
             self.partition.charge(1)?;
             let old = self.windows[instant];
-            let new = Window { from: old.from.max(bound.from), until: old.until.min(bound.until) };
+            let new = match bound {
+                Bound::After(from) => Window { from: old.from.max(from), ..old },
+                Bound::Before(until) => Window { until: old.until.min(until), ..old },
+            };
             if new == old {
                 continue;
             }
@@ -194,7 +226,6 @@ impl<'p, 'a, I, O> Instants<'p, 'a, I, O> {
             if new.is_empty() {
                 return Ok(Fit::Conflict);
             }
-            let affected = if new.from > old.from { &self.later } else { &self.earlier };
             stack.extend(affected[instant].iter().map(|other| *other as usize));
         }
         Ok(Fit::Consistent)
