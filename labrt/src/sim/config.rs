@@ -4,12 +4,20 @@
 //! The limits refer to three clocks. *Virtual time* is the simulated one, which stands still while
 //! tasks run. A task that never yields therefore has to be detected by the *CPU time* of the
 //! simulation's OS thread or, if that thread is blocked, by *wall-clock time*.
+//!
+//! | a run fails if | limit |
+//! |---|---|
+//! | it needs too much virtual time | `time_limit` |
+//! | tasks keep switching, but virtual time stands still | `switches_at_once`, `standstill` |
+//! | one task computes without ever letting another run | `runaway`, `server_runaway` |
+//! | a task blocks the OS thread, which all tasks share | `asleep` |
+//! | tasks pile up | `tasks` |
 
 use std::time::Duration;
 
 use super::policy::Policy;
 
-/// Random stalls of tasks, as `docs/testing/simulator-rules.md` describes them.
+/// Short random delays of tasks, as `docs/testing/simulator-rules.md` describes them.
 ///
 /// Pauses expose code that checks a condition under a lock, releases the lock, and then acts on the
 /// condition. Without them, the check and the action nearly always happen at the same virtual time,
@@ -41,12 +49,15 @@ pub struct Stalls {
 }
 
 impl Stalls {
+    /// A stall is drawn as a number of microseconds, which has to fit into 32 bits.
+    const MAX_LENGTH: Duration = Duration::from_secs(3600);
+
     /// Stalls a task at one in `one_in` of the points at which it could [pause](Pauses), provided
     /// that the source path of that point, or of the line that spawned the task, contains `folder`.
     /// A stall lasts between half of `longest` and all of it, but at most an hour. If `one_in` is
     /// 0, no task stalls.
     pub fn new(folder: &'static str, one_in: u32, longest: Duration) -> Stalls {
-        Stalls { folder, one_in, longest: longest.min(Duration::from_secs(3600)) }
+        Stalls { folder, one_in, longest: longest.min(Stalls::MAX_LENGTH) }
     }
 }
 
@@ -56,6 +67,8 @@ impl Stalls {
 pub struct Config {
     /// Determines every choice of the run, so the same seed and settings give the same run.
     pub seed: u64,
+
+    // ---- limits ----
     /// Virtual time after which the run fails. Default: 120 s, the course's limit for a test.
     pub time_limit: Duration,
     /// The run fails as a livelock after this many task switches without virtual time advancing.
@@ -80,6 +93,8 @@ pub struct Config {
     pub standstill: Duration,
     /// The largest number of tasks that may exist at a time. Default: 5,000.
     pub tasks: usize,
+
+    // ---- how tasks are run and observed ----
     /// One in this many operations on a free lock lets another task run first, as the seed decides;
     /// 0 turns this off. Default: 8.
     pub lock_yield_one_in: u32,

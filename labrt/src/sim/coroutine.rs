@@ -28,20 +28,41 @@ use std::sync::{Once, OnceLock};
 
 use corosensei::stack::{DefaultStack, Stack};
 use corosensei::{CoroutineResult, Yielder};
-use parking_lot::Mutex;
+
+use super::stacks::{release_stack, take_stack};
 
 /// The state of the coroutine that this OS thread is running.
 #[derive(Clone, Copy)]
 struct Running {
     /// How to get back to the scheduler; null while the scheduler itself runs.
     yielder: *const Yielder<(), ()>,
-    /// Lowest address of the stack's mapping (its guard page).
+    stack: StackBounds,
+}
+
+/// The addresses of a stack, which grows downwards from `base` to `limit`.
+#[derive(Clone, Copy)]
+struct StackBounds {
+    /// The lowest address of the stack's mapping, where its guard page is.
     limit: usize,
     /// One past the highest address.
     base: usize,
 }
 
-const NO_TASK: Running = Running { yielder: ptr::null(), limit: 0, base: 0 };
+impl StackBounds {
+    fn size(self) -> usize {
+        self.base - self.limit
+    }
+
+    /// Whether `address` is so close to the guard page that a fault there counts as an overflow.
+    fn is_near_guard_page(self, address: usize) -> bool {
+        const MAX_DISTANCE: usize = 64 * 1024;
+        address >= self.limit.saturating_sub(MAX_DISTANCE)
+            && address < self.limit + MAX_DISTANCE.min(self.size())
+    }
+}
+
+/// The value of [`RUNNING`] while the OS thread is on its own stack.
+const NO_TASK: Running = Running { yielder: ptr::null(), stack: StackBounds { limit: 0, base: 0 } };
 
 thread_local! {
     static RUNNING: Cell<Running> = const { Cell::new(NO_TASK) };
@@ -58,12 +79,11 @@ pub(super) enum Outcome {
 
 /// A task's stack with the function that runs on it.
 pub(super) struct Coroutine {
+    /// Not dropped automatically, because `recycle` and `leak` take it out to get at its stack.
     inner: ManuallyDrop<corosensei::Coroutine<(), (), (), DefaultStack>>,
     /// Set by the first resume, valid until the function returns.
     yielder: *const Yielder<(), ()>,
-    /// The bounds of the stack, as in [`Running`].
-    limit: usize,
-    base: usize,
+    bounds: StackBounds,
     /// The size that was requested, under which the stack returns to the pool.
     size: usize,
 }
@@ -73,19 +93,18 @@ impl Coroutine {
     /// must not unwind.
     pub(super) fn new(stack_size: usize, body: impl FnOnce() + 'static) -> Coroutine {
         let stack = take_stack(stack_size);
-        let limit = stack.limit().get();
-        let base = stack.base().get();
+        let bounds = StackBounds { limit: stack.limit().get(), base: stack.base().get() };
 
         let inner =
             corosensei::Coroutine::with_stack(stack, move |yielder: &Yielder<(), ()>, ()| {
+                // Publish the yielder, so that code at any depth of this stack can call `suspend`.
                 RUNNING.with(|running| running.set(Running { yielder, ..running.get() }));
                 body();
             });
         Coroutine {
             inner: ManuallyDrop::new(inner),
             yielder: ptr::null(),
-            limit,
-            base,
+            bounds,
             size: stack_size,
         }
     }
@@ -93,9 +112,11 @@ impl Coroutine {
     /// Runs the task until it suspends itself or ends. Must not be called on a finished coroutine.
     #[inline]
     pub(super) fn resume(&mut self) -> Outcome {
-        let this_task = Running { yielder: self.yielder, limit: self.limit, base: self.base };
+        let this_task = Running { yielder: self.yielder, stack: self.bounds };
         RUNNING.with(|running| running.set(this_task));
         let result = self.inner.resume(());
+
+        // The task has published its yielder by now. Keep it for the next resume.
         self.yielder = RUNNING.with(|running| running.replace(NO_TASK)).yielder;
         match result {
             CoroutineResult::Yield(()) => Outcome::Suspended,
@@ -146,75 +167,13 @@ pub(super) fn suspend() {
     unsafe { (*running.yielder).suspend(()) };
 }
 
-// ---- stacks ------------------------------------------------------------------------------------
-
-/// A stack that no task uses, with the size that was requested for it.
-struct IdleStack {
-    size: usize,
-    stack: DefaultStack,
-}
-
-/// The stacks of finished tasks of all simulations in the process. Allocating a stack takes three
-/// system calls, whereas reusing one takes none.
-static POOL: Mutex<Vec<IdleStack>> = Mutex::new(Vec::new());
-
-/// The maximum number of idle stacks in a pool. Any others are unmapped.
-const POOL_LIMIT: usize = 1024;
-
-/// How many stacks a thread takes from [`POOL`] when it has none left.
-const REFILL_BATCH: usize = 64;
-
-thread_local! {
-    /// This OS thread's part of the pool, so that most accesses take no lock.
-    static IDLE: Cell<Vec<IdleStack>> = const { Cell::new(Vec::new()) };
-}
-
-/// Takes an idle stack of this size, or allocates a new one.
-fn take_stack(size: usize) -> DefaultStack {
-    let mut idle = IDLE.with(Cell::take);
-    if idle.is_empty() {
-        let mut pool = POOL.lock();
-        let batch_start = pool.len().saturating_sub(REFILL_BATCH);
-        idle.extend(pool.drain(batch_start..));
-    }
-
-    // Nearly all tasks use the same size, so the search usually ends at the last stack.
-    let position = idle.iter().rposition(|candidate| candidate.size == size);
-    let reused = position.map(|position| idle.swap_remove(position));
-    IDLE.with(|cell| cell.set(idle));
-
-    match reused {
-        Some(IdleStack { stack, .. }) => stack,
-        None => DefaultStack::new(size)
-            .expect("no memory (or no mapping) left for another task's stack"),
-    }
-}
-
-/// Keeps a stack for reuse by this OS thread, or unmaps it if there are enough.
-fn release_stack(size: usize, stack: DefaultStack) {
-    let mut idle = IDLE.with(Cell::take);
-    if idle.len() < POOL_LIMIT {
-        idle.push(IdleStack { size, stack });
-    }
-    IDLE.with(|cell| cell.set(idle));
-}
-
-/// Moves this OS thread's idle stacks to the pool of the process, when its simulation has ended.
-pub(super) fn return_stacks() {
-    let idle = IDLE.with(Cell::take);
-    let mut pool = POOL.lock();
-    let free_space = POOL_LIMIT.saturating_sub(pool.len());
-    pool.extend(idle.into_iter().take(free_space));
-}
-
 // ---- stack overflow ----------------------------------------------------------------------------
-
-static INSTALL: Once = Once::new();
 
 /// The signals for an access to a guard page: Linux sends the first, macOS the second.
 const FAULT_SIGNALS: [libc::c_int; 2] = [libc::SIGSEGV, libc::SIGBUS];
 
-/// For each of [`FAULT_SIGNALS`], the handler that was there before ours.
+/// For each of [`FAULT_SIGNALS`], the handler that was there before ours. It has no lock, because
+/// a signal handler must not take one.
 static mut PREVIOUS: [Option<libc::sigaction>; 2] = [None; 2];
 
 /// Describes the task whose stack overflowed; the number is the size of the stack in bytes. Called
@@ -226,7 +185,9 @@ static DESCRIBE: OnceLock<Describe> = OnceLock::new();
 /// Installs the handler that names the task whose stack overflowed. Only the first call in a
 /// process has an effect.
 pub(super) fn report_stack_overflows(describe: Describe) {
+    static INSTALL: Once = Once::new();
     DESCRIBE.get_or_init(|| describe);
+
     // SAFETY: `sigaction` is called with a zeroed, then fully filled structure, and PREVIOUS is
     // written here only, before the handler that reads it can run for a coroutine (none exists yet:
     // the first simulation calls this first).
@@ -243,9 +204,6 @@ pub(super) fn report_stack_overflows(describe: Describe) {
     });
 }
 
-/// A fault within this many bytes of the running stack's guard page counts as a stack overflow.
-const GUARD_BYTES: usize = 64 * 1024;
-
 /// The signal handler. If a task has overflowed its stack, names the task and aborts the process.
 extern "C" fn on_fault(
     signal: libc::c_int,
@@ -255,55 +213,77 @@ extern "C" fn on_fault(
     let running = RUNNING.try_with(Cell::get).unwrap_or(NO_TASK);
     // SAFETY: the kernel passes a valid siginfo to an SA_SIGINFO handler.
     let address = unsafe { (*info).si_addr() } as usize;
-    let is_overflow = !running.yielder.is_null()
-        && address >= running.limit.saturating_sub(GUARD_BYTES)
-        && address < running.limit + GUARD_BYTES.min(running.base - running.limit);
-    if is_overflow {
-        let mut text = FixedText { bytes: [0; 512], len: 0 };
-        if let Some(describe) = DESCRIBE.get() {
-            describe(&mut text, running.base - running.limit);
-        }
-        // SAFETY: write(2) and abort(3) may be called in a signal handler; the buffer is ours and
-        // initialised.
-        unsafe {
-            libc::write(libc::STDERR_FILENO, text.bytes.as_ptr().cast(), text.len);
-            libc::abort();
-        }
+    let is_in_task = !running.yielder.is_null();
+    if is_in_task && running.stack.is_near_guard_page(address) {
+        abort_with_report(running.stack);
     }
 
-    // This is not a stack overflow, so pass it to the previous handler. If there was none, let the
-    // fault happen again without a handler.
-    // SAFETY: PREVIOUS was written before this handler was installed and never since, and the
-    // previous handler's flags determine its type.
+    // SAFETY: these are the arguments that the kernel has passed to this handler.
+    unsafe { forward_fault(signal, info, context) };
+}
+
+/// Prints which task has overflowed `stack`, and aborts the process.
+fn abort_with_report(stack: StackBounds) -> ! {
+    let mut text = FixedText { bytes: [0; FixedText::CAPACITY], len: 0 };
+    if let Some(describe) = DESCRIBE.get() {
+        describe(&mut text, stack.size());
+    }
+
+    // SAFETY: write(2) and abort(3) may be called in a signal handler; the buffer is ours and
+    // initialised.
     unsafe {
-        let previous = &raw const PREVIOUS;
-        match (*previous)[usize::from(signal == FAULT_SIGNALS[1])] {
-            Some(previous)
-                if previous.sa_sigaction != libc::SIG_DFL
-                    && previous.sa_sigaction != libc::SIG_IGN =>
-            {
-                if previous.sa_flags & libc::SA_SIGINFO != 0 {
-                    type Handler =
-                        extern "C" fn(libc::c_int, *mut libc::siginfo_t, *mut libc::c_void);
-                    let handler: Handler = std::mem::transmute(previous.sa_sigaction);
-                    handler(signal, info, context);
-                } else {
-                    let handler: extern "C" fn(libc::c_int) =
-                        std::mem::transmute(previous.sa_sigaction);
-                    handler(signal);
-                }
-            }
-            _ => {
-                libc::signal(signal, libc::SIG_DFL);
-            }
+        libc::write(libc::STDERR_FILENO, text.bytes.as_ptr().cast(), text.len);
+        libc::abort();
+    }
+}
+
+/// Passes a fault to the handler that was installed before ours. If there was none, this restores
+/// the default action, which ends the process when the faulting instruction runs again.
+///
+/// # Safety
+/// The arguments must be those with which the kernel has called [`on_fault`].
+unsafe fn forward_fault(
+    signal: libc::c_int,
+    info: *mut libc::siginfo_t,
+    context: *mut libc::c_void,
+) {
+    type PlainHandler = extern "C" fn(libc::c_int);
+    type InfoHandler = extern "C" fn(libc::c_int, *mut libc::siginfo_t, *mut libc::c_void);
+
+    let Some(previous) = previous_handler(signal) else {
+        // SAFETY: signal(2) may be called in a signal handler.
+        unsafe { libc::signal(signal, libc::SIG_DFL) };
+        return;
+    };
+
+    // SAFETY: `sa_sigaction` is the address of a function, whose type the flags determine.
+    unsafe {
+        if previous.sa_flags & libc::SA_SIGINFO != 0 {
+            let handler: InfoHandler = std::mem::transmute(previous.sa_sigaction);
+            handler(signal, info, context);
+        } else {
+            let handler: PlainHandler = std::mem::transmute(previous.sa_sigaction);
+            handler(signal);
         }
     }
 }
 
+/// The action that `signal` had before ours, provided that it was to call a function.
+fn previous_handler(signal: libc::c_int) -> Option<libc::sigaction> {
+    // SAFETY: PREVIOUS was written when our handler was installed, and never since.
+    let [on_sigsegv, on_sigbus] = unsafe { PREVIOUS };
+    let action = if signal == libc::SIGBUS { on_sigbus } else { on_sigsegv };
+    action.filter(|action| ![libc::SIG_DFL, libc::SIG_IGN].contains(&action.sa_sigaction))
+}
+
 /// A text buffer that does not allocate, for use in a signal handler. Excess text is cut off.
 struct FixedText {
-    bytes: [u8; 512],
+    bytes: [u8; FixedText::CAPACITY],
     len: usize,
+}
+
+impl FixedText {
+    const CAPACITY: usize = 512;
 }
 
 impl std::fmt::Write for FixedText {

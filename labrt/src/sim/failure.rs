@@ -2,10 +2,63 @@
 //!
 //! A [`Failure`] is a value that outlives its simulation. It displays as one line that says what
 //! happened, when and under which seed, followed by a line for each task ([`TaskReport`]).
+//!
+//! ```text
+//! deadlock at 1.500000 s (seed 7): no task can run and no timer is pending
+//!   #0 test/root: waits to receive at t.rs:9:5, since 1.500000 s (spawned at t.rs:4:1)
+//! ```
 
 use std::fmt;
 use std::panic::Location;
 use std::time::Duration;
+
+/// The report of a failed run.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Failure {
+    pub kind: FailureKind,
+    /// The seed that reproduces this run.
+    pub seed: u64,
+    /// Virtual time of the failure.
+    pub at: Duration,
+    /// The node and the name of the task that failed, if a single task failed.
+    pub task: Option<String>,
+    /// The node that failed, if a single node failed.
+    pub node: Option<String>,
+    /// What went wrong. For a broken invariant, it begins with the invariant's name.
+    pub message: String,
+    /// The parts of `message`.
+    #[doc(hidden)] // for the runner's reports
+    pub observation: Box<Observation>,
+    /// A more specific cause, for grouping failures: the name of the invariant, or the source line
+    /// of the panic. `None` if the kind says enough.
+    pub cause: Option<String>,
+    /// All other tasks at that moment. For a livelock, the busiest tasks come first.
+    pub tasks: Vec<TaskReport>,
+}
+
+impl std::error::Error for Failure {}
+
+/// A report lists at most this many tasks, and only counts the rest.
+const MAX_LISTED_TASKS: usize = 40;
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} at {:.6} s (seed {})", self.kind, self.at.as_secs_f64(), self.seed)?;
+        if let Some(task) = &self.task {
+            write!(f, " in {task}")?;
+        }
+        write!(f, ": {}", self.message)?;
+
+        for task in self.tasks.iter().take(MAX_LISTED_TASKS) {
+            write!(f, "\n  {task}")?;
+        }
+        if self.tasks.len() > MAX_LISTED_TASKS {
+            write!(f, "\n  and {} more tasks", self.tasks.len() - MAX_LISTED_TASKS)?;
+        }
+        Ok(())
+    }
+}
 
 /// Why a run was stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -65,7 +118,7 @@ pub struct TaskReport {
     pub spawned: &'static Location<'static>,
     /// What the task is waiting for, or that it is running or ready to run.
     pub waits_for: String,
-    /// Whether that reason is a lock.
+    /// Whether the task is waiting for a lock.
     pub waits_for_lock: bool,
     /// The line at which it waits.
     pub at: Option<&'static Location<'static>>,
@@ -120,7 +173,9 @@ impl From<String> for Observation {
 impl fmt::Display for Observation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Observation { text, place, context, backtrace } = self;
-        let (facts, hints) = text.split_at(text.find("\nhint: ").unwrap_or(text.len()));
+        let hints_start = text.find("\nhint: ").unwrap_or(text.len());
+        let (facts, hints) = text.split_at(hints_start);
+
         f.write_str(facts)?;
         if let Some(place) = place {
             write!(f, " at {place}")?;
@@ -132,54 +187,6 @@ impl fmt::Display for Observation {
 
         for frame in backtrace {
             write!(f, "\n{frame}")?;
-        }
-        Ok(())
-    }
-}
-
-/// The report of a failed run.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Failure {
-    pub kind: FailureKind,
-    /// The seed that reproduces this run.
-    pub seed: u64,
-    /// Virtual time of the failure.
-    pub at: Duration,
-    /// The node and the name of the task that failed, if a single task failed.
-    pub task: Option<String>,
-    /// The node that failed, if a single node failed.
-    pub node: Option<String>,
-    /// What went wrong. For a broken invariant, it begins with the invariant's name.
-    pub message: String,
-    /// The parts of `message`.
-    #[doc(hidden)] // for the runner's reports
-    pub observation: Box<Observation>,
-    /// A more specific cause, for grouping failures: the name of the invariant, or the source line
-    /// of the panic. `None` if the kind says enough.
-    pub cause: Option<String>,
-    /// All other tasks at that moment. For a livelock, the busiest tasks come first.
-    pub tasks: Vec<TaskReport>,
-}
-
-impl std::error::Error for Failure {}
-
-/// A report lists at most this many tasks, and only counts the rest.
-const MAX_LISTED_TASKS: usize = 40;
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} at {:.6} s (seed {})", self.kind, self.at.as_secs_f64(), self.seed)?;
-        if let Some(task) = &self.task {
-            write!(f, " in {task}")?;
-        }
-        write!(f, ": {}", self.message)?;
-
-        for task in self.tasks.iter().take(MAX_LISTED_TASKS) {
-            write!(f, "\n  {task}")?;
-        }
-        if self.tasks.len() > MAX_LISTED_TASKS {
-            write!(f, "\n  and {} more tasks", self.tasks.len() - MAX_LISTED_TASKS)?;
         }
         Ok(())
     }

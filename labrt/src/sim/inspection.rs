@@ -53,6 +53,13 @@ pub(super) struct Inspector {
     callback: Box<dyn FnMut(Moment) -> bool + Send>,
 }
 
+/// Whether an inspection callback stays registered after its turn.
+#[derive(PartialEq, Eq)]
+enum Registration {
+    Keep,
+    Remove,
+}
+
 /// Whether [inspection callbacks are enabled](super::Config::looks) in this run. Always false on
 /// threads.
 pub fn takes_looks() -> bool {
@@ -79,7 +86,11 @@ pub fn look_between_steps(look: impl FnMut(Moment) -> bool + Send + 'static) {
 /// Runs the inspection callbacks of `node` after one of its steps.
 pub(super) fn inspect_after_step(node: NodeId) {
     retain_inspectors(|inspector| {
-        if inspector.node == node { inspector.inspect(Moment::AfterStep) } else { true }
+        if inspector.node == node {
+            inspector.inspect(Moment::AfterStep)
+        } else {
+            Registration::Keep
+        }
     });
 }
 
@@ -88,56 +99,57 @@ pub(super) fn inspect_at_end() {
     retain_inspectors(|inspector| inspector.inspect(Moment::AtEnd));
 }
 
-/// Visits all inspectors, and removes those for which `visit` returns false. They are taken out of
-/// the world meanwhile, because user code must not run while the world is borrowed.
-fn retain_inspectors(visit: impl FnMut(&mut Inspector) -> bool) {
+/// Visits all inspectors, and keeps or removes each as `visit` says. They are taken out of the
+/// simulation's state meanwhile, because user code must not run while that state is borrowed.
+fn retain_inspectors(mut visit: impl FnMut(&mut Inspector) -> Registration) {
     let mut inspectors = with_world(|world| std::mem::take(&mut world.inspections.inspectors));
-    inspectors.retain_mut(visit);
+    inspectors.retain_mut(|inspector| visit(inspector) == Registration::Keep);
     with_world(|world| world.inspections.inspectors.append(&mut inspectors));
 }
 
 impl Inspector {
-    /// Runs the callback on its node, unless the node may be in the middle of a change. Returns
-    /// whether the callback stays registered.
-    fn inspect(&mut self, moment: Moment) -> bool {
+    /// Runs the callback on its node, unless the node may be in the middle of a change.
+    fn inspect(&mut self, moment: Moment) -> Registration {
         let node = self.node;
         if with_world(|world| world.nodes.is_crashed(node)) {
-            return false;
+            return Registration::Remove;
         }
 
+        // A task that has failed, or that holds a lock, may have left the state inconsistent.
         let is_after_failed_step =
             moment != Moment::AtEnd && with_world(|world| world.failure.is_some());
         if is_after_failed_step || with_world(|world| world.tasks.node_holds_lock(node)) {
-            return true;
+            return Registration::Keep;
         }
 
         let previous_node = with_world(|world| {
             world.inspections.is_running = true;
             world.set_current_node(node)
         });
-        let stays_registered = self.invoke(moment);
+        let registration = self.invoke(moment);
         with_world(|world| {
             world.inspections.is_running = false;
             world.set_current_node(previous_node);
         });
-        stays_registered
+        registration
     }
 
-    /// Calls the callback, and catches an abort or a panic. Returns whether it stays registered.
-    fn invoke(&mut self, moment: Moment) -> bool {
+    /// Calls the callback, and catches an abort or a panic.
+    fn invoke(&mut self, moment: Moment) -> Registration {
         match panic::catch_unwind(AssertUnwindSafe(|| (self.callback)(moment))) {
             Ok(wants_more) => {
                 self.aborts_in_a_row = 0;
-                wants_more
+                if wants_more { Registration::Keep } else { Registration::Remove }
             }
             Err(payload) if payload.is::<Aborted>() => {
                 self.aborts_in_a_row += 1;
-                self.aborts_in_a_row < MAX_ABORTS_IN_A_ROW
+                let may_retry = self.aborts_in_a_row < MAX_ABORTS_IN_A_ROW;
+                if may_retry { Registration::Keep } else { Registration::Remove }
             }
             Err(payload) => {
                 log_panic(&take_panic(&*payload).to_string());
                 drop_payload(payload);
-                false
+                Registration::Remove
             }
         }
     }

@@ -12,6 +12,8 @@ use std::sync::Arc;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{Rng as _, SeedableRng};
 
+use super::ids::TaskNumber;
+
 /// A task that could run now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
@@ -107,6 +109,8 @@ impl fmt::Debug for Policy {
     }
 }
 
+// ---- random choices -----------------------------------------------------------------------------
+
 /// The generator from which all random number generators of a run are seeded.
 pub(super) fn master_rng(seed: u64) -> Xoshiro256PlusPlus {
     Xoshiro256PlusPlus::seed_from_u64(seed)
@@ -118,6 +122,9 @@ pub(super) struct Random {
 }
 
 impl Random {
+    /// The widest range that [`below`](Random::below) supports, because it uses 32 random bits.
+    const MAX_COUNT: usize = u32::MAX as usize;
+
     /// Seeds a new generator from `master`. The scheduler's must be the first one taken.
     pub(super) fn from_master(master: &mut Xoshiro256PlusPlus) -> Random {
         Random { rng: Xoshiro256PlusPlus::from_rng(master) }
@@ -136,26 +143,30 @@ impl Random {
     }
 }
 
+// ---- random priorities (PCT) --------------------------------------------------------------------
+
+type Priority = u64;
+
 /// New tasks get priorities above this value, and demoted tasks get priorities below it.
-const DEMOTION_THRESHOLD: u64 = 1 << 32;
+const DEMOTION_THRESHOLD: Priority = 1 << 32;
 
 /// The scheduler of [`Policy::pct`].
 struct Pct {
     rng: Random,
     /// The priority of each task, by its number. The ready task with the highest one runs.
-    priorities: BTreeMap<u64, u64>,
+    priorities: BTreeMap<TaskNumber, Priority>,
     /// The steps at which the running task is demoted, in descending order.
     demotion_steps: Vec<u64>,
     /// The number of times that a task has been chosen.
     step: u64,
     /// The priority of the most recently demoted task. The next one gets one less.
-    lowest_priority: u64,
+    lowest_priority: Priority,
 }
 
 impl Pct {
     fn new(seed: u64, changes: usize, steps: u64) -> Pct {
         let mut rng = Random::from_master(&mut master_rng(seed));
-        let steps = usize::try_from(steps).unwrap_or(usize::MAX).min(u32::MAX as usize);
+        let steps = usize::try_from(steps).unwrap_or(usize::MAX).min(Random::MAX_COUNT);
 
         let mut demotion_steps: Vec<u64> =
             (0..changes).map(|_| 1 + rng.below(steps) as u64).collect();
@@ -169,15 +180,12 @@ impl Pct {
         }
     }
 
-    /// The index of the first task with the highest priority. A task draws its priority when it is
-    /// first seen here.
+    /// The index of the first task with the highest priority.
     fn choose_highest(&mut self, ready: &[ReadyTask]) -> usize {
         let mut best_index = 0;
         let mut best_priority = 0;
         for (index, task) in ready.iter().enumerate() {
-            let draw_priority =
-                || DEMOTION_THRESHOLD + 1 + self.rng.below(u32::MAX as usize) as u64;
-            let priority = *self.priorities.entry(task.number).or_insert_with(draw_priority);
+            let priority = self.priority_of(task.number);
             if priority > best_priority {
                 best_index = index;
                 best_priority = priority;
@@ -186,8 +194,14 @@ impl Pct {
         best_index
     }
 
+    /// The priority of a task, which is drawn when it is first needed.
+    fn priority_of(&mut self, task: TaskNumber) -> Priority {
+        let draw = || DEMOTION_THRESHOLD + 1 + self.rng.below(Random::MAX_COUNT) as u64;
+        *self.priorities.entry(task).or_insert_with(draw)
+    }
+
     /// Gives a task a lower priority than any other has.
-    fn demote(&mut self, task: u64) {
+    fn demote(&mut self, task: TaskNumber) {
         self.lowest_priority -= 1;
         self.priorities.insert(task, self.lowest_priority);
     }
@@ -219,10 +233,12 @@ impl Scheduler for Pct {
     }
 }
 
+// ---- a recorded order ---------------------------------------------------------------------------
+
 /// The scheduler of [`Policy::scripted`].
 struct Scripted {
     /// The numbers of the tasks to run.
-    order: Arc<Vec<u64>>,
+    order: Arc<Vec<TaskNumber>>,
     /// The position of the first unused number in `order`.
     next: usize,
     /// Makes the choices that the script leaves open.

@@ -5,13 +5,10 @@
 //! count the source lines that it passes, for the report, or to stop. The request to stop is also
 //! used when a *foreign* thread, one outside the simulation, has used one of its locks or channels.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
-use super::context::RunId;
 use super::failure::FailureKind;
 use super::ids::{NodeId, TaskNumber, TaskSlot};
 use super::world::VirtualTime;
@@ -23,25 +20,33 @@ use crate::threads::{ThreadSample, ThreadTimes};
 pub(super) struct Progress {
     /// Incremented whenever a task or a callback is scheduled, and by `keep_alive`.
     switch_count: AtomicU64,
+    /// The reading of the simulation's clock.
     virtual_nanos: AtomicU64,
     /// The index of the running task in `tasks`, or [`NO_TASK`].
     running_index: AtomicUsize,
-    /// The request to the simulation: one of the constants below.
+    /// The current [`Request`], as its discriminant.
     request: AtomicU8,
     /// The reason for the request to stop.
     stop_reason: Mutex<Option<(FailureKind, String)>>,
     /// The latest task in each slot. The watchdog needs copies, because it cannot reach the
     /// thread-local state of the simulation.
     tasks: Mutex<Vec<TaskInfo>>,
+    /// Indexed by [`NodeId`].
     node_names: Mutex<Vec<String>>,
     /// The source of the simulation's CPU time, if the system has one.
     times: Mutex<Option<ThreadTimes>>,
 }
 
-// The values of `Progress::request`. `STOP` is final.
-const CONTINUE: u8 = 0;
-const COUNT_LINES: u8 = 1;
-const STOP: u8 = 2;
+/// What other threads ask of the simulation.
+#[repr(u8)]
+enum Request {
+    /// Nothing. This is 0, so that it is the default of the atomic.
+    Continue = 0,
+    /// Count the source lines that tasks pass, because the run appears to be stuck in a loop.
+    CountLines,
+    /// Fail the run. This request is never withdrawn.
+    Stop,
+}
 
 /// An index that no task has, for when a timer callback runs.
 const NO_TASK: usize = usize::MAX;
@@ -85,7 +90,8 @@ impl Progress {
         self.keep_alive();
     }
 
-    /// Restarts the time after which the running task counts as a runaway.
+    /// Shows the watchdog a sign of life, so that it does not take the running task for one that
+    /// is stuck in an endless loop.
     #[inline]
     pub(super) fn keep_alive(&self) {
         // Only one thread writes, so a slower atomic addition is not needed.
@@ -100,6 +106,7 @@ impl Progress {
         self.node_names.lock().push(name.to_owned());
     }
 
+    /// Records a new task, which either reuses a slot or has the next unused one.
     #[inline]
     pub(super) fn record_task(&self, slot: TaskSlot, task: TaskInfo) {
         let mut tasks = self.tasks.lock();
@@ -113,13 +120,13 @@ impl Progress {
     /// Whether the watchdog has asked the simulation to count source lines.
     #[inline]
     pub(super) fn wants_line_counts(&self) -> bool {
-        self.request.load(Ordering::Relaxed) != CONTINUE
+        self.request.load(Ordering::Relaxed) != Request::Continue as u8
     }
 
     /// Whether the simulation has been asked to stop.
     #[inline]
     pub(super) fn is_stop_requested(&self) -> bool {
-        self.request.load(Ordering::Acquire) == STOP
+        self.request.load(Ordering::Acquire) == Request::Stop as u8
     }
 
     /// The reason for the request to stop.
@@ -132,20 +139,25 @@ impl Progress {
     /// Asks the simulation to stop with a failure. Only the first reason is kept.
     pub(super) fn request_stop(&self, kind: FailureKind, message: String) {
         self.stop_reason.lock().get_or_insert((kind, message));
-        self.request.store(STOP, Ordering::Release);
+        self.request.store(Request::Stop as u8, Ordering::Release);
     }
 
     pub(super) fn request_line_counts(&self) {
-        self.change_request(CONTINUE, COUNT_LINES);
+        self.change_request(Request::Continue, Request::CountLines);
     }
 
     pub(super) fn cancel_line_counts(&self) {
-        self.change_request(COUNT_LINES, CONTINUE);
+        self.change_request(Request::CountLines, Request::Continue);
     }
 
     /// Changes the request only if it is `from`, so that a request to stop is never overwritten.
-    fn change_request(&self, from: u8, to: u8) {
-        let _ = self.request.compare_exchange(from, to, Ordering::Relaxed, Ordering::Relaxed);
+    fn change_request(&self, from: Request, to: Request) {
+        let _ = self.request.compare_exchange(
+            from as u8,
+            to as u8,
+            Ordering::Relaxed,
+            Ordering::Relaxed,
+        );
     }
 
     /// Measures the simulation's OS thread, if the system can do that.
@@ -178,41 +190,4 @@ impl Progress {
         let description = format!("task #{number} {node_name}/{name} (spawned at {spawned})");
         Culprit { description, node }
     }
-}
-
-// ---- foreign threads ---------------------------------------------------------------------------
-
-/// The simulations of this process that have not ended, by number.
-static LIVE_RUNS: Mutex<BTreeMap<RunId, Arc<Progress>>> = Mutex::new(BTreeMap::new());
-
-/// Registers a run under its number until dropped.
-pub(super) struct LiveRun {
-    pub(super) id: RunId,
-}
-
-impl LiveRun {
-    pub(super) fn new(progress: Arc<Progress>) -> LiveRun {
-        static RUNS: AtomicU64 = AtomicU64::new(0);
-        let run = RUNS.fetch_add(1, Ordering::Relaxed) + 1;
-        LIVE_RUNS.lock().insert(run, progress);
-        LiveRun { id: run }
-    }
-}
-
-impl Drop for LiveRun {
-    fn drop(&mut self) {
-        LIVE_RUNS.lock().remove(&self.id);
-    }
-}
-
-/// Fails run `run`, because a thread that does not belong to it has used its `object` at `line`.
-/// Has no effect if the run has ended, because objects may be used and dropped after their run.
-#[cold]
-pub(crate) fn report_foreign_use(run: RunId, object: &'static str, line: Line) {
-    let Some(progress) = LIVE_RUNS.lock().get(&run).map(Arc::clone) else { return };
-    let message = format!(
-        "a thread outside this simulation used its {object} at {line}: start tasks with \
-         labrt::spawn, not as OS threads"
-    );
-    progress.request_stop(FailureKind::ForeignThread, message);
 }

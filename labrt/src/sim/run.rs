@@ -4,24 +4,26 @@
 //! thread waits for the result and acts as the [`Watchdog`]. That way, a run ends with a report
 //! even if one of its tasks never yields.
 
+use std::io;
 use std::panic::{self, AssertUnwindSafe, Location};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crossbeam_channel::RecvTimeoutError;
+use crossbeam_channel::{Receiver, RecvTimeoutError};
 use parking_lot::Mutex;
 
 use super::config::Config;
 use super::context::{self, Context, NO_RUN, context};
-use super::coroutine;
 use super::executor::{drive, drive_with_inspection, kill_tasks, run_callback, spawn_task};
 use super::failure::{Failure, FailureKind};
+use super::foreign::LiveRun;
 use super::inspection::takes_looks;
 use super::panics::{install_hook, take_panic};
-use super::progress::{LiveRun, Progress};
+use super::progress::Progress;
 use super::trace::{Divergence, Event};
 use super::watchdog::{Verdict, Watchdog};
 use super::world::{self, World, with_world};
+use super::{coroutine, stacks};
 use crate::line::Line;
 use crate::threads::start_os_thread;
 
@@ -71,6 +73,7 @@ pub struct Report {
 /// ```
 #[track_caller]
 pub fn run<T: Send + 'static>(config: Config, body: impl FnOnce() -> T + Send + 'static) -> Run<T> {
+    // The value takes a way of its own, so that the simulator need not know its type.
     let returned: Arc<Mutex<Option<T>>> = Arc::default();
     let root = {
         let returned = Arc::clone(&returned);
@@ -88,49 +91,6 @@ pub fn run<T: Send + 'static>(config: Config, body: impl FnOnce() -> T + Send + 
         (Ok(()), None) => Err(setup_failure(&config, "the root task was lost")),
     };
     Run { result, report }
-}
-
-/// The non-generic part of [`run`], which is compiled only once for all tests.
-fn run_boxed(config: &Config, caller: Line, body: Box<dyn FnOnce() + Send>) -> Run<()> {
-    if context() != Context::Threads {
-        return not_run(config, "a simulation cannot be run inside another one");
-    }
-    install_hook();
-    coroutine::report_stack_overflows(world::describe_overflow);
-
-    let progress = Arc::new(Progress::new());
-    let (outcome_sender, outcome) = crossbeam_channel::bounded(1);
-    let simulation = {
-        let config = config.clone();
-        let progress = Arc::clone(&progress);
-        move || {
-            let attempt = AssertUnwindSafe(|| simulate(config.clone(), progress, caller, body));
-            let run = panic::catch_unwind(attempt).unwrap_or_else(|payload| {
-                let panic = take_panic(&*payload);
-                not_run(&config, &format!("the simulator itself panicked: {panic}"))
-            });
-            // Nobody receives the outcome of a run that has been abandoned.
-            let _ = outcome_sender.send(run);
-        }
-    };
-    if let Err(error) = start_os_thread(format!("sim-{}", config.seed), simulation) {
-        return not_run(config, &format!("cannot start a thread for the simulation: {error}"));
-    }
-
-    let mut watchdog = Watchdog::new(config, &progress);
-    loop {
-        match outcome.recv_timeout(watchdog.interval()) {
-            Ok(run) => return run,
-            Err(RecvTimeoutError::Disconnected) => {
-                return not_run(config, "the simulation's thread ended without a result");
-            }
-            Err(RecvTimeoutError::Timeout) => {
-                if watchdog.check() == Verdict::Abandon {
-                    return abandoned_run(config, &progress);
-                }
-            }
-        }
-    }
 }
 
 /// Runs `body` twice under `config` and compares the two runs event by event.
@@ -151,6 +111,68 @@ pub fn check_determinism<T: Send + 'static>(
     }
 }
 
+// ---- on the calling thread ----------------------------------------------------------------------
+
+/// The non-generic part of [`run`], which is compiled only once for all tests.
+fn run_boxed(config: &Config, caller: Line, body: Box<dyn FnOnce() + Send>) -> Run<()> {
+    if context() != Context::Threads {
+        return failed_setup(config, "a simulation cannot be run inside another one");
+    }
+    install_hook();
+    coroutine::report_stack_overflows(world::describe_overflow);
+
+    let progress = Arc::new(Progress::new());
+    match start_simulation(config, &progress, caller, body) {
+        Ok(outcome) => await_outcome(config, &progress, &outcome),
+        Err(error) => {
+            failed_setup(config, &format!("cannot start a thread for the simulation: {error}"))
+        }
+    }
+}
+
+/// Starts the simulation on a new OS thread, and returns the channel that will carry its outcome.
+fn start_simulation(
+    config: &Config,
+    progress: &Arc<Progress>,
+    caller: Line,
+    body: Box<dyn FnOnce() + Send>,
+) -> io::Result<Receiver<Run<()>>> {
+    let (outcome_sender, outcome) = crossbeam_channel::bounded(1);
+    let simulation = {
+        let config = config.clone();
+        let progress = Arc::clone(progress);
+        move || {
+            let attempt = AssertUnwindSafe(|| simulate(config.clone(), progress, caller, body));
+            let run = panic::catch_unwind(attempt).unwrap_or_else(|payload| {
+                let panic = take_panic(&*payload);
+                failed_setup(&config, &format!("the simulator itself panicked: {panic}"))
+            });
+            // Nobody receives the outcome of a run that has been abandoned.
+            let _ = outcome_sender.send(run);
+        }
+    };
+    start_os_thread(format!("sim-{}", config.seed), simulation)?;
+    Ok(outcome)
+}
+
+/// Waits for the outcome of a simulation, and meanwhile checks that it is making progress.
+fn await_outcome(config: &Config, progress: &Progress, outcome: &Receiver<Run<()>>) -> Run<()> {
+    let mut watchdog = Watchdog::new(config, progress);
+    loop {
+        match outcome.recv_timeout(watchdog.interval()) {
+            Ok(run) => return run,
+            Err(RecvTimeoutError::Disconnected) => {
+                return failed_setup(config, "the simulation's thread ended without a result");
+            }
+            Err(RecvTimeoutError::Timeout) => {
+                if watchdog.check() == Verdict::Abandon {
+                    return abandoned_run(config, progress);
+                }
+            }
+        }
+    }
+}
+
 /// A failure that happened outside the simulation, and so has neither a time nor a task.
 fn setup_failure(config: &Config, message: &str) -> Failure {
     Failure {
@@ -167,7 +189,7 @@ fn setup_failure(config: &Config, message: &str) -> Failure {
 }
 
 /// The outcome of a run that the simulator could not carry out.
-fn not_run(config: &Config, message: &str) -> Run<()> {
+fn failed_setup(config: &Config, message: &str) -> Run<()> {
     let report = Report { seed: config.seed, ..Report::default() };
     Run { result: Err(setup_failure(config, message)), report }
 }
@@ -198,6 +220,8 @@ fn abandoned_run(config: &Config, progress: &Progress) -> Run<()> {
     Run { result: Err(failure), report }
 }
 
+// ---- on the simulation's thread -----------------------------------------------------------------
+
 /// Executes a simulation on the calling OS thread. `caller` is the source line that started it.
 fn simulate(
     config: Config,
@@ -205,31 +229,39 @@ fn simulate(
     caller: Line,
     body: Box<dyn FnOnce() + Send>,
 ) -> Run<()> {
+    // From here on, every call of labrt on this thread is simulated.
     progress.attach_to_this_thread();
     let live = LiveRun::new(Arc::clone(&progress));
     context::set_run(live.id);
     world::install(Some(Box::new(World::new(config, progress))));
     context::set_context(Context::Scheduler);
 
+    run_root_task(caller, body);
+    shut_down();
+
+    // Turn this thread back into an ordinary one, and collect what the run has left.
+    drop(live);
+    context::set_run(NO_RUN);
+    context::set_context(Context::Threads);
+    let mut world = world::install(None).expect("the world is there until here");
+    stacks::return_stacks();
+    take_outcome(&mut world)
+}
+
+/// Spawns `body` as the first task, and runs all tasks until it has returned or the run has failed.
+fn run_root_task(caller: Line, body: Box<dyn FnOnce() + Send>) {
     let node = with_world(|world| world.add_node("test".into()));
     let root = move || {
         body();
         with_world(|world| world.root_has_returned = true);
     };
     spawn_task(node, "root", caller, Box::new(root));
+
     if takes_looks() {
         drive_with_inspection();
     } else {
         drive();
     }
-    shut_down();
-
-    drop(live);
-    context::set_run(NO_RUN);
-    context::set_context(Context::Threads);
-    let mut world = world::install(None).expect("the world is there until here");
-    coroutine::return_stacks();
-    take_outcome(&mut world)
 }
 
 /// Kills the remaining tasks, and drops all other values of the user while their destructors can

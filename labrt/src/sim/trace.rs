@@ -46,9 +46,13 @@ const SEED_MASK: u64 = 0x9e37_79b9_7f4a_7c15;
 /// An odd multiplier that mixes bits well, known from the finaliser of MurmurHash3.
 const MULTIPLIER: u64 = 0xff51_afd7_ed55_8ccd;
 
+/// How far the hash is rotated before each event. It is odd, so a bit visits all 64 positions.
+const ROTATION: u32 = 23;
+
 /// The hash so far, and the list of events if it was requested.
 pub(super) struct Trace {
     pub(super) hash: u64,
+    /// The number of [`Event::Message`]s so far.
     pub(super) messages: u64,
     pub(super) events: Option<Vec<Event>>,
 }
@@ -64,12 +68,13 @@ impl Trace {
     fn mix(&mut self, kind: u64, value: u64) {
         // The multiplication spreads each event over the whole word. The rotation makes the hash
         // depend on the order.
-        let word = (self.hash.rotate_left(23) ^ value).wrapping_add(kind << 56);
+        let word = (self.hash.rotate_left(ROTATION) ^ value).wrapping_add(kind << 56);
         self.hash = word.wrapping_mul(MULTIPLIER) ^ (word >> 32);
     }
 
     #[inline]
     pub(super) fn push(&mut self, event: Event) {
+        // The kinds are arbitrary, but changing one would change the hash of every recorded run.
         match event {
             Event::Switch(task) => self.mix(1, task),
             Event::Clock(nanos) => self.mix(2, nanos),

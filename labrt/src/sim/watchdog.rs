@@ -37,6 +37,132 @@ const BLOCKED_SLEEP_RATIO: u32 = 9;
 /// How often the watchdog checks the simulation within the shortest of its limits.
 const CHECKS_PER_LIMIT: u32 = 8;
 
+/// The limits of [`Config`] that apply to the running task.
+#[derive(Clone, Copy)]
+struct Limits {
+    runaway: Duration,
+    asleep: Duration,
+    standstill: Duration,
+}
+
+impl Limits {
+    fn halved(self) -> Limits {
+        Limits {
+            runaway: self.runaway / 2,
+            asleep: self.asleep / 2,
+            standstill: self.standstill / 2,
+        }
+    }
+}
+
+/// What the thread that waits for a run should do after a check.
+#[derive(PartialEq, Eq)]
+pub(super) enum Verdict {
+    KeepWaiting,
+    /// Give the run up, because it has ignored the request to stop.
+    Abandon,
+}
+
+/// Compares the progress of a simulation with its limits.
+pub(super) struct Watchdog<'a> {
+    config: &'a Config,
+    progress: &'a Progress,
+    since_switch: Stopwatch,
+    since_clock_step: Stopwatch,
+    since_start: Stopwatch,
+    /// `None` until the watchdog has asked the run to stop.
+    since_stop_request: Option<Duration>,
+}
+
+impl<'a> Watchdog<'a> {
+    pub(super) fn new(config: &'a Config, progress: &'a Progress) -> Watchdog<'a> {
+        Watchdog {
+            config,
+            progress,
+            since_switch: Stopwatch::default(),
+            since_clock_step: Stopwatch::default(),
+            since_start: Stopwatch::default(),
+            since_stop_request: None,
+        }
+    }
+
+    /// The time that the caller must let pass between two checks.
+    pub(super) fn interval(&self) -> Duration {
+        let Config { server_runaway, standstill, asleep, .. } = *self.config;
+        let shortest_limit = server_runaway.min(standstill).min(asleep);
+        (shortest_limit / CHECKS_PER_LIMIT).max(Duration::from_millis(1))
+    }
+
+    /// Checks the simulation once, and updates the request to it.
+    pub(super) fn check(&mut self) -> Verdict {
+        let interval = self.interval();
+        if let Some(waited) = &mut self.since_stop_request {
+            *waited += interval;
+            let grace_period = self.config.server_runaway / 2;
+            return if *waited >= grace_period { Verdict::Abandon } else { Verdict::KeepWaiting };
+        }
+
+        self.update_stopwatches(interval);
+        let limits = self.current_limits();
+        if let Some((kind, message)) = self.find_failure(limits) {
+            self.progress.request_stop(kind, message);
+            self.since_stop_request = Some(Duration::ZERO);
+        } else if self.find_failure(limits.halved()).is_some() {
+            // If the run does fail, the counts let its report name the loop.
+            self.progress.request_line_counts();
+        } else {
+            self.progress.cancel_line_counts();
+        }
+        Verdict::KeepWaiting
+    }
+
+    fn update_stopwatches(&mut self, interval: Duration) {
+        let sample = self.progress.sample_thread();
+        self.since_switch.update(self.progress.switch_count(), sample, interval);
+        self.since_clock_step.update(self.progress.virtual_nanos(), sample, interval);
+        self.since_start.update(0, sample, interval); // a constant never restarts the stopwatch
+    }
+
+    fn current_limits(&self) -> Limits {
+        let is_server = self.progress.running_task().is_some_and(|task| task.node != NodeId::TEST);
+        let runaway = if is_server { self.config.server_runaway } else { self.config.runaway };
+        Limits { runaway, asleep: self.config.asleep, standstill: self.config.standstill }
+    }
+
+    /// The kind and the message of the failure, if the run has reached one of `limits`.
+    fn find_failure(&self, limits: Limits) -> Option<(FailureKind, String)> {
+        let Limits { runaway, asleep, standstill } = limits;
+
+        let task_limits = RealTime {
+            cpu: runaway,
+            asleep: asleep.min(runaway * RUNAWAY_ASLEEP_FACTOR),
+            wall: runaway * RUNAWAY_WALL_FACTOR,
+        };
+        if let Some(limit) = self.since_switch.reached_limit(task_limits) {
+            let message = format!("a task has run without a switch for {limit}");
+            return Some((FailureKind::Runaway, message));
+        }
+
+        let standstill_limits = RealTime {
+            cpu: standstill,
+            asleep: asleep.min(standstill),
+            wall: standstill * STANDSTILL_WALL_FACTOR,
+        };
+        if let Some(limit) = self.since_clock_step.reached_limit(standstill_limits) {
+            let message = format!("virtual time has not moved for {limit}");
+            return Some((FailureKind::Livelock, message));
+        }
+
+        // A task in a loop of real sleeps may be paused between them, which advances virtual time a
+        // little. So the run as a whole is checked too.
+        let run_limits = RealTime { cpu: Duration::MAX, asleep, wall: Duration::MAX };
+        let limit = self.since_start.reached_limit(run_limits)?;
+        Some((FailureKind::Livelock, format!("the run has used {limit}")))
+    }
+}
+
+// ---- measuring real time ------------------------------------------------------------------------
+
 /// An amount of real time, by each of the three measures that the watchdog has.
 #[derive(Clone, Copy, Default)]
 struct RealTime {
@@ -89,107 +215,5 @@ impl Stopwatch {
         } else {
             None
         }
-    }
-}
-
-/// What the thread that waits for a run should do after a check.
-#[derive(PartialEq, Eq)]
-pub(super) enum Verdict {
-    KeepWaiting,
-    /// Give the run up, because it has ignored the request to stop.
-    Abandon,
-}
-
-/// Compares the progress of a simulation with its limits.
-pub(super) struct Watchdog<'a> {
-    config: &'a Config,
-    progress: &'a Progress,
-    since_switch: Stopwatch,
-    since_clock_step: Stopwatch,
-    since_start: Stopwatch,
-    /// `None` until the watchdog has asked the run to stop.
-    since_stop_request: Option<Duration>,
-}
-
-impl<'a> Watchdog<'a> {
-    pub(super) fn new(config: &'a Config, progress: &'a Progress) -> Watchdog<'a> {
-        Watchdog {
-            config,
-            progress,
-            since_switch: Stopwatch::default(),
-            since_clock_step: Stopwatch::default(),
-            since_start: Stopwatch::default(),
-            since_stop_request: None,
-        }
-    }
-
-    /// The time that the caller must let pass between two checks.
-    pub(super) fn interval(&self) -> Duration {
-        let Config { server_runaway, standstill, asleep, .. } = *self.config;
-        let shortest_limit = server_runaway.min(standstill).min(asleep);
-        (shortest_limit / CHECKS_PER_LIMIT).max(Duration::from_millis(1))
-    }
-
-    /// Checks the simulation once, and updates the request to it.
-    pub(super) fn check(&mut self) -> Verdict {
-        let interval = self.interval();
-        if let Some(waited) = &mut self.since_stop_request {
-            *waited += interval;
-            let grace_period = self.config.server_runaway / 2;
-            return if *waited >= grace_period { Verdict::Abandon } else { Verdict::KeepWaiting };
-        }
-
-        let progress = self.progress;
-        let sample = progress.sample_thread();
-        self.since_switch.update(progress.switch_count(), sample, interval);
-        self.since_clock_step.update(progress.virtual_nanos(), sample, interval);
-        self.since_start.update(0, sample, interval); // a constant never restarts the stopwatch
-
-        let is_server = progress.running_task().is_some_and(|task| task.node != NodeId::TEST);
-        let runaway = if is_server { self.config.server_runaway } else { self.config.runaway };
-        let Config { asleep, standstill, .. } = *self.config;
-        if let Some((kind, message)) = self.find_failure(runaway, asleep, standstill) {
-            progress.request_stop(kind, message);
-            self.since_stop_request = Some(Duration::ZERO);
-        } else if self.find_failure(runaway / 2, asleep / 2, standstill / 2).is_some() {
-            progress.request_line_counts();
-        } else {
-            progress.cancel_line_counts();
-        }
-        Verdict::KeepWaiting
-    }
-
-    /// The failure that the run has under these limits, which are named as in [`Config`].
-    fn find_failure(
-        &self,
-        runaway: Duration,
-        asleep: Duration,
-        standstill: Duration,
-    ) -> Option<(FailureKind, String)> {
-        let task_limits = RealTime {
-            cpu: runaway,
-            asleep: asleep.min(runaway * RUNAWAY_ASLEEP_FACTOR),
-            wall: runaway * RUNAWAY_WALL_FACTOR,
-        };
-        if let Some(limit) = self.since_switch.reached_limit(task_limits) {
-            let message = format!("a task has run without a switch for {limit}");
-            return Some((FailureKind::Runaway, message));
-        }
-
-        let standstill_limits = RealTime {
-            cpu: standstill,
-            asleep: asleep.min(standstill),
-            wall: standstill * STANDSTILL_WALL_FACTOR,
-        };
-        if let Some(limit) = self.since_clock_step.reached_limit(standstill_limits) {
-            let message = format!("virtual time has not moved for {limit}");
-            return Some((FailureKind::Livelock, message));
-        }
-
-        // A task in a loop of real sleeps may be paused between them, which advances virtual time a
-        // little. So the run as a whole is checked too.
-        let run_limits = RealTime { cpu: Duration::MAX, asleep, wall: Duration::MAX };
-        let limit = self.since_start.reached_limit(run_limits)?;
-        Some((FailureKind::Livelock, format!("the run has used {limit}")))
     }
 }

@@ -28,6 +28,9 @@ const NANOS_PER_MICRO: u64 = 1000;
 /// The limit for each pause is [`Pauses::longest`], halved up to this many times.
 const MAX_HALVINGS: usize = 5;
 
+/// A countdown that no run is long enough to finish. It is used while pauses are off.
+const NEVER: u64 = u64::MAX;
+
 impl World {
     /// Sets the pauses from now on. `None` restores those of the configuration.
     pub(crate) fn set_pauses(&mut self, pauses: Option<Pauses>) {
@@ -49,45 +52,19 @@ impl World {
     /// how many nanoseconds on its own clock.
     #[inline]
     pub(in crate::sim) fn draw_delay(&mut self, at: Line) -> Option<u64> {
+        // This runs at every lock, so each kind of delay is ruled out by a cheap check first.
         if self.stalls.is_some()
             && let Some(nanos) = self.draw_stall_at(at)
         {
             return Some(nanos);
         }
         if !self.delays.planned_stalls.is_empty()
-            && self.tasks.running_slot.is_some_and(|slot| !self.tasks.holds_lock(slot))
-            && let Some(nanos) = self.delays.count_down_to_stall(self.tasks.expect_running().number)
+            && let Some(nanos) = self.take_planned_stall()
         {
             return Some(nanos);
         }
-
         let is_pause_due = self.delays.count_down_to_pause();
-        if !is_pause_due {
-            return None;
-        }
-        if self.tasks.expect_running().is_exempt_from_stalls {
-            // Discard the pause. If it went to the next task, an exempt task that polls would make
-            // all others pause far more often than the configuration says.
-            self.delays.restart_countdown();
-            return None;
-        }
-        if !self.may_delay() {
-            return None;
-        }
-
-        // The pause is measured on the node's clock, so scale it to last equally long in virtual
-        // time.
-        let rate = self.current_clock().map_or(NORMAL_RATE, |clock| clock.rate);
-        self.delays.restart_countdown();
-        Some(self.delays.draw_pause_nanos() * u64::from(rate) / u64::from(NORMAL_RATE))
-    }
-
-    /// Whether the running task may be delayed at random: it is neither the test itself nor exempt,
-    /// and it holds no lock.
-    fn may_delay(&mut self) -> bool {
-        let holds_lock = self.tasks.running_slot.is_some_and(|slot| self.tasks.holds_lock(slot));
-        let task = self.tasks.expect_running();
-        task.number != ROOT_TASK && !task.is_exempt_from_stalls && !holds_lock
+        if is_pause_due { self.take_due_pause() } else { None }
     }
 
     /// Decides whether the running task [stalls](Stalls) at this line, and for how many
@@ -101,6 +78,47 @@ impl World {
             return None;
         }
         self.delays.draw_stall_nanos(stalls)
+    }
+
+    /// Counts this point towards the running task's planned stall, unless the task holds a lock.
+    /// Returns the nanoseconds of the stall if it is due.
+    #[cold]
+    fn take_planned_stall(&mut self) -> Option<u64> {
+        if self.running_task_holds_lock() {
+            return None;
+        }
+        self.delays.count_down_to_stall(self.tasks.expect_running().number)
+    }
+
+    /// Gives the pause that is due to the running task if possible, and returns its nanoseconds.
+    fn take_due_pause(&mut self) -> Option<u64> {
+        if self.tasks.expect_running().is_exempt_from_stalls {
+            // Discard the pause. If it went to the next task, an exempt task that polls would make
+            // all others pause far more often than the configuration says.
+            self.delays.restart_countdown();
+            return None;
+        }
+        if !self.may_delay() {
+            return None; // the pause stays due, for the next point of any task
+        }
+
+        // The pause is measured on the node's clock, so scale it to last equally long in virtual
+        // time.
+        let rate = self.current_clock().map_or(NORMAL_RATE, |clock| clock.rate);
+        self.delays.restart_countdown();
+        Some(self.delays.draw_pause_nanos() * u64::from(rate) / u64::from(NORMAL_RATE))
+    }
+
+    /// Whether the running task may be delayed at random: it is neither the test itself nor exempt,
+    /// and it holds no lock.
+    fn may_delay(&mut self) -> bool {
+        let holds_lock = self.running_task_holds_lock();
+        let task = self.tasks.expect_running();
+        task.number != ROOT_TASK && !task.is_exempt_from_stalls && !holds_lock
+    }
+
+    fn running_task_holds_lock(&self) -> bool {
+        self.tasks.running_slot.is_some_and(|slot| self.tasks.holds_lock(slot))
     }
 }
 
@@ -116,6 +134,7 @@ pub(super) struct Delays {
     rng: Random,
 }
 
+/// The one delay that a task has asked for.
 struct PlannedStall {
     /// The pause point at which the task stalls, where 1 is its next one.
     points_left: u32,
@@ -127,7 +146,7 @@ impl Delays {
         let mut delays = Delays {
             pause_one_in: 0,
             max_pause_micros: 1,
-            points_until_pause: u64::MAX,
+            points_until_pause: NEVER,
             planned_stalls: BTreeMap::new(),
             rng: Random::from_master(master_rng),
         };
@@ -138,7 +157,7 @@ impl Delays {
     fn set_pauses(&mut self, pauses: Pauses) {
         self.pause_one_in = pauses.one_in as usize;
         self.max_pause_micros = pauses.longest.as_micros().clamp(1, u32::MAX.into()) as usize;
-        self.points_until_pause = u64::MAX;
+        self.points_until_pause = NEVER;
         self.restart_countdown();
     }
 
@@ -175,7 +194,8 @@ impl Delays {
         NANOS_PER_MICRO * (1 + self.rng.below(max_micros) as u64)
     }
 
-    /// Decides whether a task stalls, and if so, draws the length of the stall.
+    /// Decides whether a task stalls, and if so, draws the length of the stall: between half of
+    /// the longest one and all of it.
     fn draw_stall_nanos(&mut self, stalls: Stalls) -> Option<u64> {
         let is_due = stalls.one_in > 0 && self.rng.below(stalls.one_in as usize) == 0;
         if !is_due {

@@ -1,12 +1,13 @@
 //! The table of a run's tasks, with their waits and the locks that they hold.
 //!
 //! A task is stored in a [`TaskSlot`], which is reused when the task has ended, whereas its
-//! [`TaskNumber`] is unique in the run. A lock is identified by its address, which cannot change
-//! while it is held or awaited.
+//! [`TaskNumber`] is unique in the run. The submodule [`locks`] tracks who holds which lock.
 //!
 //! One wait can be ended by several things, such as a notification and a deadline. Each of them
 //! holds the same [`Waiter`], and those that come too late find it stale, so they cannot end a
 //! later wait by mistake.
+
+mod locks;
 
 use std::ops::{Index, IndexMut};
 
@@ -17,23 +18,13 @@ use crate::line::Line;
 use crate::sim::coroutine::Coroutine;
 use crate::sim::ids::{NodeId, ROOT_TASK, TaskId, TaskNumber, TaskSlot};
 use crate::wait::Wait;
+pub(super) use locks::HeldLock;
 
 /// Identifies one particular wait of a task. It becomes stale when this wait ends.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Waiter {
     pub(super) slot: TaskSlot,
     pub(super) wait_number: u64,
-}
-
-/// A lock that a task holds.
-#[derive(Clone, Copy)]
-pub(super) struct HeldLock {
-    holder: TaskSlot,
-    pub(super) address: usize,
-    /// The source line that created the lock, by which reports name it.
-    pub(super) created: Line,
-    /// The source line at which the holder took it.
-    pub(super) taken: Line,
 }
 
 /// What a task is doing.
@@ -54,12 +45,14 @@ pub(in crate::sim) struct Task {
     pub(super) node: NodeId,
     /// The node on which this task spawns new tasks: its own node, except inside `Node::enter`.
     pub(super) current_node: NodeId,
+    /// The source line that spawned the task.
     pub(super) spawned: Line,
     /// Whether a timer callback spawned this task, as the network does for each request.
     pub(super) is_from_callback: bool,
     /// Whether the task has called [`exempt_from_stalls`](crate::sim::exempt_from_stalls).
     pub(in crate::sim) is_exempt_from_stalls: bool,
 
+    // ---- running and waiting ----
     pub(super) state: State,
     /// `None` while the task runs. Boxed, because it moves twice during a switch, and copying it
     /// would cost more than the switch.
@@ -69,6 +62,7 @@ pub(in crate::sim) struct Task {
     /// Whether the latest wait was ended by its deadline.
     pub(in crate::sim) timed_out: bool,
 
+    // ---- how the task ends ----
     /// Whether the task has been killed, so that it must unwind when it is resumed.
     pub(in crate::sim) is_dying: bool,
     /// Whether the task has panicked, even if it has caught the panic.
@@ -83,6 +77,7 @@ pub(in crate::sim) struct Task {
     /// The tasks that wait for this one to end.
     pub(super) joiners: Vec<Waiter>,
 
+    // ---- for the report of a livelock ----
     /// The number of switches to this task since virtual time last moved.
     recent_switches: u64,
     /// The value of [`Tasks::clock_steps`] to which `recent_switches` refers. This lets the count
@@ -243,76 +238,18 @@ impl Tasks {
         Waiter { slot, wait_number }
     }
 
+    /// Whether the task of `waiter` exists and has begun no later wait. Unlike
+    /// [`is_waiting`](Tasks::is_waiting), this also holds while the task is only about to block.
+    #[inline]
+    pub(super) fn is_latest_wait(&self, waiter: Waiter) -> bool {
+        self.get(waiter.slot).is_some_and(|task| task.wait_number == waiter.wait_number)
+    }
+
     /// Whether the task is still blocked in the wait that `waiter` identifies.
     #[inline]
     pub(super) fn is_waiting(&self, waiter: Waiter) -> bool {
         self.get(waiter.slot).is_some_and(|task| {
             task.wait_number == waiter.wait_number && matches!(task.state, State::Blocked { .. })
         })
-    }
-
-    // ---- locks ---------------------------------------------------------------------------------
-
-    /// Records that the running task has taken a lock. Locks of timer callbacks are not recorded.
-    #[inline]
-    pub(crate) fn record_lock(&mut self, address: usize, created: Line, taken: Line) {
-        if let Some(holder) = self.running_slot {
-            self.held_locks.push(HeldLock { holder, address, created, taken });
-        }
-    }
-
-    #[inline]
-    pub(crate) fn record_unlock(&mut self, address: usize) {
-        // Nearly always, the last lock that was taken is released first.
-        if self.held_locks.last().is_some_and(|lock| lock.address == address) {
-            self.held_locks.pop();
-        } else if let Some(position) =
-            self.held_locks.iter().rposition(|lock| lock.address == address)
-        {
-            self.held_locks.remove(position);
-        }
-    }
-
-    /// The locks that a task holds.
-    pub(super) fn held_by(&self, slot: TaskSlot) -> impl Iterator<Item = &HeldLock> {
-        self.held_locks.iter().filter(move |lock| lock.holder == slot)
-    }
-
-    pub(super) fn holds_lock(&self, slot: TaskSlot) -> bool {
-        self.held_by(slot).next().is_some()
-    }
-
-    /// Whether any task of a node holds a lock.
-    pub(in crate::sim) fn node_holds_lock(&self, node: NodeId) -> bool {
-        self.held_locks.iter().any(|lock| self[lock.holder].node == node)
-    }
-
-    /// The line at which a currently held lock was taken.
-    pub(super) fn taken_at(&self, address: usize) -> Option<Line> {
-        self.held_locks.iter().find(|lock| lock.address == address).map(|lock| lock.taken)
-    }
-
-    /// The slot of the task that holds a lock.
-    pub(super) fn holder(&self, address: usize) -> Option<TaskSlot> {
-        self.held_locks.iter().find(|lock| lock.address == address).map(|lock| lock.holder)
-    }
-
-    /// The cycle of tasks waiting for each other's locks that would form if the running task waited
-    /// for the lock at `address`, if any.
-    pub(in crate::sim) fn lock_cycle(&self, address: usize) -> Option<Vec<TaskSlot>> {
-        let start = self.running_slot?;
-        let mut cycle = vec![start];
-        let mut awaited_lock = address;
-        loop {
-            let holder = self.holder(awaited_lock)?;
-            if holder == start {
-                return Some(cycle);
-            }
-            if cycle.contains(&holder) {
-                return None; // a cycle without the running task has already been reported
-            }
-            awaited_lock = self[holder].awaited_lock()?;
-            cycle.push(holder);
-        }
     }
 }

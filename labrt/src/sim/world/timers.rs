@@ -34,8 +34,16 @@ struct Timer<T> {
     target: T,
 }
 
+impl<T> Timer<T> {
+    #[inline]
+    fn fires_before<U>(&self, other: &Timer<U>) -> bool {
+        (self.due_at, self.number) < (other.due_at, other.number)
+    }
+}
+
 type MinHeap<T> = BinaryHeap<Reverse<T>>;
 
+/// Which of the two heaps a timer is in.
 #[derive(Clone, Copy)]
 enum Kind {
     Deadline,
@@ -105,16 +113,13 @@ impl Timers {
     /// The time and kind of the timer that fires next, even if it is stale.
     #[inline]
     fn peek(&self) -> Option<(VirtualTime, Kind)> {
-        match (self.deadlines.peek(), self.callback_timers.peek()) {
-            (Some(Reverse(deadline)), Some(Reverse(callback)))
-                if (callback.due_at, callback.number) < (deadline.due_at, deadline.number) =>
-            {
-                Some((callback.due_at, Kind::Callback))
-            }
-            (Some(Reverse(deadline)), _) => Some((deadline.due_at, Kind::Deadline)),
-            (None, Some(Reverse(callback))) => Some((callback.due_at, Kind::Callback)),
-            (None, None) => None,
+        let deadline = self.deadlines.peek().map(|Reverse(timer)| timer);
+        if let Some(Reverse(callback)) = self.callback_timers.peek()
+            && deadline.is_none_or(|deadline| callback.fires_before(deadline))
+        {
+            return Some((callback.due_at, Kind::Callback));
         }
+        deadline.map(|deadline| (deadline.due_at, Kind::Deadline))
     }
 
     /// Removes the next timer if it is due.

@@ -28,11 +28,7 @@ impl World {
     ) {
         if let Some(deadline) = deadline {
             let due_at = self.virtual_time_of(deadline).max(self.now);
-            self.timers.add_deadline(due_at, waiter, |waiter| {
-                self.tasks
-                    .get(waiter.slot)
-                    .is_some_and(|task| task.wait_number == waiter.wait_number)
-            });
+            self.timers.add_deadline(due_at, waiter, |other| self.tasks.is_latest_wait(*other));
         }
 
         // If the node crashes at this point, the executor kills the task once it has suspended.
@@ -66,6 +62,7 @@ impl World {
         }
     }
 
+    /// Wakes all of the waiters, and empties the list.
     pub(crate) fn wake_all(&mut self, waiters: &mut Vec<Waiter>) {
         for waiter in waiters.drain(..) {
             self.wake(waiter);
