@@ -12,9 +12,8 @@ const HEAD: usize = 28;
 /// The server's log can share that body, so an in-memory disk needs no second copy of the commands.
 #[derive(Clone)]
 pub struct Record {
-    head: [u8; HEAD],
-    /// How much of `head` is in use: all of it, or nothing if the record was created in one piece.
-    head_length: u8,
+    /// `None` if the record was created in one piece, so that `body` has all its bytes.
+    head: Option<[u8; HEAD]>,
     body: Arc<[u8]>,
 }
 
@@ -24,12 +23,13 @@ impl Record {
 
     /// A record whose body is not copied.
     pub fn with_head(head: [u8; HEAD], body: Arc<[u8]>) -> Record {
-        Record { head, head_length: HEAD as u8, body }
+        Record { head: Some(head), body }
     }
 
     /// The number of bytes.
     pub fn len(&self) -> usize {
-        usize::from(self.head_length) + self.body.len()
+        let [head, body] = self.parts();
+        head.len() + body.len()
     }
 
     /// Whether it has no bytes.
@@ -37,9 +37,12 @@ impl Record {
         self.len() == 0
     }
 
-    /// The bytes, in two parts.
+    /// The bytes, in two parts, of which the first may be empty.
     pub fn parts(&self) -> [&[u8]; 2] {
-        [&self.head[..usize::from(self.head_length)], &self.body]
+        match &self.head {
+            Some(head) => [head, &self.body],
+            None => [&[], &self.body],
+        }
     }
 
     /// The first `N` bytes, or `None` if the record is shorter.
@@ -55,18 +58,16 @@ impl Record {
     /// Splits the bytes into a head and a body. The body is not copied if the record came from
     /// [`with_head`](Record::with_head). Returns `None` if the record is shorter than a head.
     pub fn split(&self) -> Option<([u8; HEAD], Arc<[u8]>)> {
-        match usize::from(self.head_length) {
-            HEAD => Some((self.head, Arc::clone(&self.body))),
-            length => {
-                let rest = self.body.get(HEAD - length..)?;
-                Some((self.first()?, rest.into()))
-            }
+        if let Some(head) = self.head {
+            return Some((head, Arc::clone(&self.body)));
         }
+        let (head, body) = self.body.split_first_chunk()?;
+        Some((*head, body.into()))
     }
 
     /// The bytes in one piece.
     pub fn joined(&self) -> Arc<[u8]> {
-        if self.head_length == 0 { Arc::clone(&self.body) } else { self.parts().concat().into() }
+        if self.head.is_none() { Arc::clone(&self.body) } else { self.parts().concat().into() }
     }
 
     fn iter(&self) -> impl Iterator<Item = u8> {
@@ -77,7 +78,7 @@ impl Record {
 
 impl From<Arc<[u8]>> for Record {
     fn from(body: Arc<[u8]>) -> Record {
-        Record { head: [0; HEAD], head_length: 0, body }
+        Record { head: None, body }
     }
 }
 

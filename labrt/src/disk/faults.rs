@@ -12,7 +12,6 @@ use std::time::Duration;
 use super::{MountedMedium, Persister, TornWrite, Write, WriteError};
 use crate::line::Line;
 use crate::node::Node;
-use crate::record::Record;
 use crate::sim;
 
 /// How often a write to a hanging disk checks whether the disk still hangs.
@@ -26,6 +25,7 @@ const NO_DELAY: RangeInclusive<Duration> = Duration::ZERO..=Duration::ZERO;
 /// The faults of a disk. A copy of the disk has none.
 #[derive(Clone, PartialEq)]
 pub(super) struct Faults {
+    /// The range from which the duration of each write is drawn.
     write_times: RangeInclusive<Duration>,
     hangs: bool,
     planned: Option<PlannedFault>,
@@ -51,6 +51,15 @@ enum WriteFault {
 impl Default for Faults {
     fn default() -> Faults {
         Faults { write_times: NO_DELAY, hangs: false, planned: None, failed: None }
+    }
+}
+
+impl Faults {
+    /// Counts a write towards the planned fault, and removes and returns that fault if it is due.
+    fn count_write(&mut self) -> Option<PlannedFault> {
+        let planned = self.planned.as_mut()?;
+        planned.writes_left -= 1;
+        if planned.writes_left == 0 { self.planned.take() } else { None }
     }
 }
 
@@ -109,26 +118,17 @@ impl Persister {
     }
 
     /// Changes the faults. If none remain, writes return to the fast path.
-    fn update_faults(&self, update: impl FnOnce(&mut Faults)) {
+    fn update_faults<R>(&self, update: impl FnOnce(&mut Faults) -> R) -> R {
         let mut disk = self.lock();
         let mut faults = disk.faults.take().map(|faults| *faults).unwrap_or_default();
-        update(&mut faults);
+        let result = update(&mut faults);
 
         disk.faults = (faults != Faults::default()).then(|| Box::new(faults));
-        self.shared.takes_time.store(disk.takes_time(), Ordering::Relaxed);
+        self.shared.needs_slow_path.store(disk.needs_slow_path(), Ordering::Relaxed);
+        result
     }
 
-    /// Counts a write, and returns the planned fault if it is due at this write.
-    fn take_due_fault(&self) -> Option<PlannedFault> {
-        let mut taken = None;
-        self.update_faults(|faults| match &mut faults.planned {
-            Some(planned) if planned.writes_left > 1 => planned.writes_left -= 1,
-            planned => taken = planned.take(),
-        });
-
-        // Only simulated nodes can be crashed.
-        taken.filter(|planned| planned.kind != WriteFault::Crash || crate::is_simulated())
-    }
+    // ---- the slow path of a write ---------------------------------------------------------------
 
     /// Writes to a disk with faults, or to a medium.
     #[cold]
@@ -139,7 +139,8 @@ impl Persister {
         }
 
         let planned = self.take_due_fault();
-        self.store(write, planned.map_or(TornWrite::Everything, |planned| planned.surviving))?;
+        let surviving = planned.map_or(TornWrite::Everything, |planned| planned.surviving);
+        self.store(write, surviving)?;
 
         match planned.map(|planned| planned.kind) {
             Some(WriteFault::Crash) => {
@@ -153,6 +154,14 @@ impl Persister {
             None => sim::switch_point(at),
         }
         Ok(())
+    }
+
+    /// Counts a write, and returns the planned fault if it is due at this write.
+    fn take_due_fault(&self) -> Option<PlannedFault> {
+        let due = self.update_faults(Faults::count_write);
+
+        // Only simulated nodes can be crashed.
+        due.filter(|planned| planned.kind != WriteFault::Crash || crate::is_simulated())
     }
 
     /// Waits for as long as the disk's faults make a write take.
@@ -201,13 +210,18 @@ impl Persister {
         if let Some(mounted) = mounted {
             return self.write_to_medium(&mounted, write);
         }
-        let old_snapshot = self.lock().apply(write);
-        drop(old_snapshot);
+        self.write_to_memory(write);
         Ok(())
+    }
+
+    fn write_to_memory(&self, write: Write) {
+        let old_snapshot = self.lock().apply(write);
+        drop(old_snapshot); // outside the lock, because freeing a large snapshot is slow
     }
 
     /// Writes to the medium, and then to memory. After an error, the disk counts as failed.
     fn write_to_medium(&self, mounted: &MountedMedium, write: Write) -> Result<(), WriteError> {
+        // A write of only a snapshot takes no lock, so that a large one does not delay the log.
         let _write_order =
             if write.changes_log() { Some(mounted.write_order.lock()) } else { None };
 
@@ -218,8 +232,7 @@ impl Persister {
         };
         match written {
             Ok(()) => {
-                let old_snapshot = self.lock().apply(write);
-                drop(old_snapshot);
+                self.write_to_memory(write);
                 Ok(())
             }
             Err(error) => {
@@ -227,32 +240,5 @@ impl Persister {
                 Err(error)
             }
         }
-    }
-}
-
-impl Write {
-    /// The part of the write that remains after a crash, given the thousandths of the appended
-    /// bytes that were written.
-    fn torn(mut self, thousandths: u16) -> Option<Write> {
-        // `save` promises to replace the state and the snapshot atomically, so it is never torn.
-        if self.erase_snapshot {
-            return (thousandths >= 1000).then_some(self);
-        }
-
-        let total_bytes: usize = self.append.iter().map(Record::len).sum();
-        let mut bytes_left = total_bytes * usize::from(thousandths.min(1000)) / 1000;
-        for record in std::mem::take(&mut self.append) {
-            if bytes_left == 0 {
-                break;
-            }
-            let length = bytes_left.min(record.len());
-            let is_whole = length == record.len();
-            self.append.push(if is_whole { record } else { record.joined()[..length].into() });
-            bytes_left -= length;
-        }
-
-        // An incomplete snapshot never replaces the old one.
-        self.snapshot = None;
-        Some(self)
     }
 }

@@ -32,19 +32,20 @@ pub(super) struct Disk {
 
 impl Disk {
     /// Whether a write may block or fail.
-    pub(super) fn takes_time(&self) -> bool {
+    pub(super) fn needs_slow_path(&self) -> bool {
         self.faults.is_some() || self.mounted.is_some()
     }
 
     /// Tells the simulator that the current node is about to save `snapshot`, for its reports.
     pub(super) fn announce_snapshot(&self, snapshot: &StoredSnapshot) {
-        // Without a snapshot, `read_snapshot` returns no bytes, which a Raft may pass to `save`.
+        // An empty snapshot does not count. A Raft that has none yet may still pass the empty
+        // result of `Persister::read_snapshot` back to `Persister::save`.
         let is_empty = snapshot.meta.is_empty() && snapshot.data.is_empty();
         if is_empty || sim::context() == Context::Threads {
             return;
         }
-        let is_new = self.snapshot.as_ref().is_none_or(|old| old.data != snapshot.data);
-        sim::with_world(|world| world.record_snapshot(is_new));
+        let has_changed = self.snapshot.as_ref().is_none_or(|old| old.data != snapshot.data);
+        sim::with_world(|world| world.record_snapshot(has_changed));
     }
 
     pub(super) fn raft_state_size(&self) -> usize {
@@ -64,22 +65,9 @@ impl Disk {
             self.header = header;
         }
 
-        let appended_bytes: usize = write.append.iter().map(|record| record.len()).sum();
-        self.record_bytes += appended_bytes;
-        self.record_bytes -= match &mut self.records {
-            Records::Whole(records) => {
-                let removed_bytes =
-                    remove_records(records, write.keep_records, write.drop_front, |old| old.len());
-                records.extend(write.append);
-                removed_bytes
-            }
-            Records::Sizes(sizes) => {
-                let removed_bytes =
-                    remove_records(sizes, write.keep_records, write.drop_front, |size| size);
-                sizes.extend(write.append.iter().map(|record| record.len()));
-                removed_bytes
-            }
-        };
+        self.record_bytes -= self.records.trim(write.keep_records, write.drop_front);
+        self.record_bytes += write.append.iter().map(Record::len).sum::<usize>();
+        self.records.append(write.append);
 
         if write.snapshot.is_none() && !write.erase_snapshot {
             return None;
@@ -110,6 +98,22 @@ impl Records {
         }
     }
 
+    /// Truncates the list to `keep` records, and then removes `drop_front` records from its front.
+    /// Returns the number of removed bytes.
+    fn trim(&mut self, keep: Option<usize>, drop_front: usize) -> usize {
+        match self {
+            Records::Whole(records) => trim_list(records, keep, drop_front, |record| record.len()),
+            Records::Sizes(sizes) => trim_list(sizes, keep, drop_front, |size| size),
+        }
+    }
+
+    fn append(&mut self, appended: Vec<Record>) {
+        match self {
+            Records::Whole(records) => records.extend(appended),
+            Records::Sizes(sizes) => sizes.extend(appended.iter().map(Record::len)),
+        }
+    }
+
     /// The records themselves. Panics if only their sizes are left.
     #[track_caller]
     pub(super) fn expect_whole(&self) -> &VecDeque<Record> {
@@ -120,8 +124,8 @@ impl Records {
     }
 }
 
-/// Removes records at the end and at the beginning of a list. Returns the number of removed bytes.
-fn remove_records<T>(
+/// [`Records::trim`] for either kind of list. `size` gives the number of bytes of an element.
+fn trim_list<T>(
     records: &mut VecDeque<T>,
     keep: Option<usize>,
     drop_front: usize,

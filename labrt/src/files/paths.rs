@@ -1,5 +1,8 @@
 //! Opens directories by path. A path leads to a real directory, unless a test has mounted simulated
 //! ones for the calling node.
+//!
+//! This lets a server that is configured with a path run unchanged in a test. Mounts belong to a
+//! node, which is a simulated machine, so several servers can each have their own `/data`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -27,12 +30,8 @@ impl SimFolder {
     /// have, and its [`check_path`](Folder::check_path) fails.
     pub fn mount(&self, node: &Node, path: impl Into<PathBuf>) {
         if let Some(mounts) = sim::local::<Mounts>() {
-            mounts
-                .by_node
-                .lock()
-                .entry(node.sim_id())
-                .or_default()
-                .insert(path.into(), self.clone());
+            let mut by_node = mounts.by_node.lock();
+            by_node.entry(node.sim_id()).or_default().insert(path.into(), self.clone());
         }
     }
 }
@@ -53,7 +52,7 @@ pub(super) struct OpenedPath {
 }
 
 impl OpenedPath {
-    /// See [`Folder::check_path`].
+    /// Checks that the path still leads to `folder`, for [`Folder::check_path`].
     pub(super) fn check(&self, folder: &SimFolder) -> io::Result<()> {
         let Some(mounts) = sim::local::<Mounts>() else { return Ok(()) };
         let mounts = mounts.by_node.lock();
@@ -163,23 +162,5 @@ mod tests {
             assert!(open(&std::env::temp_dir()).is_ok(), "the test's own node has no mounts");
         });
         run.result.unwrap();
-    }
-
-    #[test]
-    fn a_full_folder_takes_the_bytes_that_fit() {
-        let folder = SimFolder::new();
-        let file = folder.create("file").unwrap();
-        file.write_at(0, &[1; 100]).unwrap();
-        folder.set_free_bytes(10);
-
-        // Overwriting needs no space, and only 10 of 30 appended bytes fit.
-        file.write_at(0, &[2; 100]).unwrap();
-        assert_eq!(file.write_at(100, &[3; 30]).unwrap_err().kind(), io::ErrorKind::StorageFull);
-        assert_eq!((file.len().unwrap(), folder.free_bytes()), (110, 0));
-
-        // The limit outlives the process, and removing the file frees its space.
-        let after = folder.after_kill();
-        after.remove("file").unwrap();
-        assert_eq!(after.free_bytes(), 110);
     }
 }

@@ -62,12 +62,8 @@ impl StdFolder {
     pub fn open(path: impl Into<PathBuf>) -> io::Result<StdFolder> {
         let path = path.into();
         let handle = fs::File::from(fcntl::open(&path, DIRECTORY_FLAGS, Mode::empty())?);
-
-        let own = handle.metadata()?;
-        let leads_here =
-            |path: &PathBuf| fs::metadata(path).is_ok_and(|found| is_same_inode(&found, &own));
-        let checked_path = std::path::absolute(&path).ok().filter(leads_here);
-        let checked_path = checked_path.unwrap_or_else(|| path.clone());
+        let checked_path =
+            absolute_path(&path, &handle.metadata()?).unwrap_or_else(|| path.clone());
         Ok(StdFolder { handle: Arc::new(handle), path, checked_path })
     }
 
@@ -100,6 +96,14 @@ impl StdFolder {
             Err(error) => Err(error.into()),
         }
     }
+}
+
+/// The absolute form of `path`, provided that it leads to `directory`. It may not, for example if
+/// this process has no access to a parent of its working directory.
+fn absolute_path(path: &Path, directory: &Metadata) -> Option<PathBuf> {
+    let absolute = std::path::absolute(path).ok()?;
+    let found = fs::metadata(&absolute).ok()?;
+    is_same_inode(&found, directory).then_some(absolute)
 }
 
 /// What `name` is in `directory`. Symbolic links are not followed, because a listing skips them.
@@ -265,6 +269,7 @@ impl File for StdFile {
     }
 
     fn write_out(&self) -> io::Result<()> {
+        // std cannot start a write-back without waiting for it, so this does more than it has to.
         self.file.sync_data()
     }
 

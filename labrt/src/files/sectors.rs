@@ -63,12 +63,15 @@ impl FileContent {
             return;
         }
 
+        // The device has the same bytes as the cache, unless a failed sync has skipped the sector.
         let start = sector * SECTOR;
         let mut device_bytes = self.lost_by_sync.remove(&sector).unwrap_or_else(|| {
             let end = self.bytes.len().min(start + SECTOR);
             self.bytes.get(start..end).unwrap_or_default().to_vec()
         });
-        // Move any damage into the record, because a sync now overwrites it.
+
+        // The next sync overwrites this sector, and so repairs any damage in it. Until then, the
+        // damage is part of the bytes to which a power cut may revert the sector.
         for offset in self.damaged_offsets.extract_if(start..start + SECTOR, |_| true) {
             invert_byte(&mut device_bytes, offset - start);
         }
@@ -134,7 +137,8 @@ impl FileContent {
         self.synced_length = length;
     }
 
-    /// The length after a power cut: the synced one, the current one, or one in between.
+    /// The length after a power cut: the synced one, the current one, or a sector boundary in
+    /// between, each with the same probability.
     fn draw_surviving_length(&self) -> usize {
         let shorter = self.synced_length.min(self.bytes.len());
         let longer = self.synced_length.max(self.bytes.len());

@@ -29,6 +29,7 @@
 //! UDP, non-blocking calls, and TCP's TIME_WAIT state.
 
 mod simulated;
+mod socket;
 mod tcp;
 
 use std::io::{self, Read, Write};
@@ -39,7 +40,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 pub use simulated::SimNet;
-use simulated::Socket;
+use socket::Socket;
 
 /// The interval at which an [`Acceptor`] on threads polls for connections.
 const ACCEPT_POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -150,14 +151,18 @@ impl Acceptor {
     /// process has exited. On threads, it polls for connections and for `stop` every 5 ms.
     #[track_caller]
     pub fn accept(&self) -> Option<Stream> {
-        let listener = match &self.listener.0 {
-            Real(listener) => listener,
+        match &self.listener.0 {
+            Real(listener) => self.poll_until_stopped(listener),
             Simulated(socket) => {
                 let connection = socket.accept(&self.stopped, Location::caller()).ok()?;
-                return Some(Stream(Simulated(connection)));
+                Some(Stream(Simulated(connection)))
             }
-        };
+        }
+    }
 
+    /// Polls for a connection, because std has no way to interrupt a blocking `accept`.
+    #[track_caller]
+    fn poll_until_stopped(&self, listener: &TcpListener) -> Option<Stream> {
         while !self.stopped.load(Ordering::Acquire) {
             match accept_as_blocking(listener) {
                 Ok(stream) => return Some(stream.into()),
@@ -236,7 +241,7 @@ impl Stream {
     pub fn set_read_timeout(&self, timeout: Option<Duration>) -> io::Result<()> {
         match &self.0 {
             Real(stream) => stream.set_read_timeout(timeout),
-            Simulated(socket) => simulated::set_timeout(&socket.read_timeout, timeout),
+            Simulated(socket) => socket.set_read_timeout(timeout),
         }
     }
 
@@ -244,7 +249,7 @@ impl Stream {
     pub fn set_write_timeout(&self, timeout: Option<Duration>) -> io::Result<()> {
         match &self.0 {
             Real(stream) => stream.set_write_timeout(timeout),
-            Simulated(socket) => simulated::set_timeout(&socket.write_timeout, timeout),
+            Simulated(socket) => socket.set_write_timeout(timeout),
         }
     }
 
@@ -282,6 +287,8 @@ impl From<TcpStream> for Stream {
     }
 }
 
+// As with `TcpStream`, a shared reference is enough to read and write, so that one task can read
+// while another writes. `&mut &*stream` selects that implementation of the real stream.
 impl Read for &Stream {
     #[track_caller]
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
