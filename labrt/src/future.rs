@@ -68,16 +68,22 @@ impl Wake for ChannelWaker {
     }
 }
 
+/// Connects a [`sleep`] with its timer. Each poll stores its waker here, and the timer takes it out
+/// when it fires. So a poll that finds the slot empty knows that it has to set a new timer.
+///
+/// The lock is not labrt's, because timer callbacks take it. It is never held while the executor's
+/// code runs.
+type WakerSlot = Mutex<Option<Waker>>;
+
 /// Completes when at least `duration` has passed since its first poll, on the clock of the polling
 /// node. It is the async form of [`labrt::sleep`](crate::sleep), and works on any executor.
 pub async fn sleep(duration: Duration) {
     let deadline = now() + duration;
-    // Holds the waker of the latest poll while a timer is running. The lock is not labrt's, because
-    // timer callbacks take it. It is never held while the executor's code runs.
-    let waker_slot = Arc::new(Mutex::new(None::<Waker>));
+    let waker_slot = Arc::new(WakerSlot::new(None));
 
     poll_fn(|context| {
-        // The waker comes first, so that a timer that fires in between is not missed.
+        // Store the waker before reading the clock, so that a timer that fires between the two
+        // steps is not missed.
         let waker = context.waker().clone();
         let previous_waker = waker_slot.lock().replace(waker);
         let time_left = deadline - now();
@@ -96,7 +102,7 @@ pub async fn sleep(duration: Duration) {
 
 /// Sets a timer that takes the waker out of its slot and wakes it, unless the sleep that owns the
 /// slot has been dropped by then.
-fn wake_after(delay: Duration, waker_slot: Weak<Mutex<Option<Waker>>>) {
+fn wake_after(delay: Duration, waker_slot: Weak<WakerSlot>) {
     after(delay, move || {
         let Some(waker_slot) = waker_slot.upgrade() else { return };
         let waker = waker_slot.lock().take();

@@ -16,14 +16,15 @@
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
 use crate::node::Node;
 use crate::sim::{self, Context, TaskReport};
-use crate::threads::{NO_TASK, RunScope, RunStatus, TaskStatus, Waiting, now, run_status};
+use crate::threads::{
+    NO_TASK, RunScope, RunStatus, TaskStatus, Waiting, WatchedRun, new_run, now, run_status,
+};
 use crate::wait::Wait;
 
 /// The time limits after which a run counts as hanging.
@@ -112,33 +113,28 @@ pub fn watched<T: Send + 'static>(
     }
     sim::install_hook();
 
-    static RUNS: AtomicU64 = AtomicU64::new(0);
-    let run = RUNS.fetch_add(1, Ordering::Relaxed) + 1;
-    let completion = Arc::new(Completion { result: Mutex::new(None), ended: Condvar::new() });
-    {
-        // The task inherits the run from this thread.
-        let _in_run = RunScope::enter(run);
-        let completion = Arc::clone(&completion);
-        Node::current().spawn_detached("test", move || {
-            let result = catch_unwind(AssertUnwindSafe(body));
-            *completion.result.lock() = Some(result);
-            completion.ended.notify_all();
-        });
-    }
+    let run = new_run();
+    let completion = spawn_in_run(run, body);
+    completion.wait(HangDetector::new(limits, run, now()))
+}
 
-    let mut detector = HangDetector::new(limits, run, now());
-    let mut result = completion.result.lock();
-    loop {
-        if let Some(result) = result.take() {
-            return Ok(result.unwrap_or_else(|panic| resume_unwind(panic)));
-        }
-        completion.ended.wait_for(&mut result, POLL_INTERVAL);
-        if result.is_none()
-            && let Some(hang) = detector.check()
-        {
-            return Err(Box::new(hang));
-        }
-    }
+/// Starts `body` as the first task of `run`.
+#[track_caller]
+fn spawn_in_run<T: Send + 'static>(
+    run: WatchedRun,
+    body: impl FnOnce() -> T + Send + 'static,
+) -> Arc<Completion<T>> {
+    let completion = Arc::new(Completion { result: Mutex::new(None), ended: Condvar::new() });
+    let for_task = Arc::clone(&completion);
+
+    // The task inherits the run from this thread.
+    let _in_run = RunScope::enter(run);
+    Node::current().spawn_detached("test", move || {
+        let result = catch_unwind(AssertUnwindSafe(body));
+        *for_task.result.lock() = Some(result);
+        for_task.ended.notify_all();
+    });
+    completion
 }
 
 /// Passes the result of a watched body, or its panic, to the thread that watches it.
@@ -147,10 +143,30 @@ struct Completion<T> {
     ended: Condvar,
 }
 
+impl<T> Completion<T> {
+    /// Waits until the body has ended, or until `detector` finds a hang. Passes on a panic.
+    fn wait(&self, mut detector: HangDetector) -> Result<T, Box<Hang>> {
+        let mut result = self.result.lock();
+        loop {
+            if let Some(outcome) = result.take() {
+                return Ok(outcome.unwrap_or_else(|panic| resume_unwind(panic)));
+            }
+            self.ended.wait_for(&mut result, POLL_INTERVAL);
+            if result.is_none()
+                && let Some(hang) = detector.check()
+            {
+                return Err(Box::new(hang));
+            }
+        }
+    }
+}
+
+// ---- detecting a hang ---------------------------------------------------------------------------
+
 /// Checks one run for the three conditions. All times are since the start of the process.
 struct HangDetector {
     limits: Limits,
-    run: u64,
+    run: WatchedRun,
     started_at: Duration,
     /// The latest value of [`RunStatus::progress`].
     progress: u64,
@@ -159,7 +175,7 @@ struct HangDetector {
 }
 
 impl HangDetector {
-    fn new(limits: Limits, run: u64, now: Duration) -> HangDetector {
+    fn new(limits: Limits, run: WatchedRun, now: Duration) -> HangDetector {
         HangDetector { limits, run, started_at: now, progress: 0, progressed_at: now }
     }
 
@@ -229,6 +245,7 @@ impl HangDetector {
 /// The source lines at which tasks wait for each other's locks in a cycle, if `first_task` is in
 /// such a cycle or is waiting for a task that is.
 fn find_lock_cycle(tasks: &[TaskStatus], first_task: u64) -> Option<Vec<String>> {
+    // Go from each task to the holder of the lock that it waits for, until a task repeats.
     let mut visited = Vec::new();
     let mut lines = Vec::new();
     let mut current = first_task;

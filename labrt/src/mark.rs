@@ -2,9 +2,9 @@
 //! reach, such as the installation of a snapshot over a conflicting log.
 //!
 //! A crate lists its marks with [`marks!`](crate::marks), [declares](Marks::declare) them at its
-//! start, and calls [`reach`](Marks::reach) at these lines. Because the list is known, a sweep can
-//! name the marks that no run has reached: cases that the tests do not try, or that can no longer
-//! occur.
+//! start, and calls [`reach`](Marks::reach) at these lines. Because the list is known, a *sweep*,
+//! which runs tests under many seeds, can name the marks that no run has reached: cases that the
+//! tests do not try, or that can no longer occur.
 //!
 //! Reaching a mark does not wait, uses no random number and is not part of the trace hash, so marks
 //! do not change a run. Counting is always on and costs a few nanoseconds. Sinks of the run also
@@ -47,11 +47,11 @@ impl Marks {
     /// Declares the marks, so that a sweep can list marks that are never reached. Further calls
     /// have no effect.
     pub fn declare(&'static self) {
-        self.offset();
+        self.declare_and_get_offset();
     }
 
     /// The position of the first of these marks among all. The first call declares them.
-    fn offset(&'static self) -> usize {
+    fn declare_and_get_offset(&'static self) -> usize {
         *self.offset.get_or_init(|| {
             let mut declared = DECLARED.lock();
             let offset = declared.iter().map(|marks| marks.names.len()).sum();
@@ -70,7 +70,7 @@ impl Marks {
         }
 
         // Simulations run in parallel, so each counts for itself.
-        let position = self.offset() + number;
+        let position = self.declare_and_get_offset() + number;
         SIMULATED_COUNTS.with_borrow_mut(|counts| {
             if counts.len() <= position {
                 counts.resize(position + 1, 0);

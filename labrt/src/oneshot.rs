@@ -35,7 +35,7 @@ pub fn channel<T>() -> (Sender<T>, Receiver<T>) {
 #[derive(Debug)]
 struct Shared<T> {
     state: Mutex<State<T>>,
-    /// Used on threads only.
+    /// Notified when the channel is *settled*, that is, no longer `Empty`. Used on threads only.
     settled: Condvar,
     /// The simulation in which the channel was created, if any.
     run: RunId,
@@ -48,6 +48,12 @@ enum State<T> {
     Full(T),
     /// The value was received, or one of the ends was dropped.
     Closed,
+}
+
+impl<T> State<T> {
+    fn is_empty(&self) -> bool {
+        matches!(self, State::Empty(_))
+    }
 }
 
 /// The sending end. If it is dropped without sending, the receiver gets an error.
@@ -108,45 +114,6 @@ impl<T> Drop for Sender<T> {
     }
 }
 
-impl<T> Shared<T> {
-    /// Fails the run of the channel if the calling thread does not belong to this run.
-    #[inline]
-    fn check_thread(&self, at: Line) {
-        if self.run != sim::current_run() {
-            sim::report_foreign_use(self.run, "oneshot channel", at);
-        }
-    }
-
-    /// Blocks the calling thread until the state may have changed. Returns whether the deadline has
-    /// passed while the channel is still empty.
-    fn block_thread(&self, wait: Wait, deadline: Option<Instant>, at: Line) -> bool {
-        let deadline = deadline.map(Instant::since_start);
-        let _blocked = Blocked::on(wait, at, deadline);
-
-        let mut state = self.state.lock();
-        if !matches!(*state, State::Empty(_)) {
-            return false;
-        }
-        let Some(deadline) = deadline else {
-            self.settled.wait(&mut state);
-            return false;
-        };
-        let timed_out =
-            self.settled.wait_until(&mut state, threads::instant_at(deadline)).timed_out();
-        timed_out && matches!(*state, State::Empty(_))
-    }
-
-    /// Wakes the receiver, after the state has changed from `Empty(waiter)`.
-    #[inline]
-    fn wake(&self, waiter: Option<Waiter>) {
-        if sim::context() == Context::Threads {
-            self.settled.notify_all();
-        } else if let Some(waiter) = waiter {
-            sim::with_world(|world| world.wake(waiter));
-        }
-    }
-}
-
 impl<T> Receiver<T> {
     /// Waits for the value.
     ///
@@ -185,10 +152,10 @@ impl<T> Receiver<T> {
 
     /// Whether a receive would return immediately.
     pub(crate) fn is_settled(&self) -> bool {
-        !matches!(*self.shared.state.lock(), State::Empty(_))
+        !self.shared.state.lock().is_empty()
     }
 
-    /// Waits for the value. Reports show `wait` as the reason.
+    /// Waits for the value. Reports show `wait` as the reason, and `at` as the source line.
     pub(crate) fn wait(
         &self,
         wait: Wait,
@@ -205,23 +172,13 @@ impl<T> Receiver<T> {
             }
 
             if sim::context() == Context::Threads {
-                let timed_out = self.shared.block_thread(wait, deadline, at);
-                if timed_out {
+                if self.shared.block_thread(wait, deadline, at) == Wakeup::TimedOut {
                     return Err(RecvTimeoutError::Timeout);
                 }
-                continue;
-            }
-
-            // A simulated task that is being killed cannot wait.
-            if !sim::may_block() {
+            } else if !sim::may_block() {
+                // A simulated task that is being killed cannot wait.
                 return Err(RecvTimeoutError::Disconnected);
-            }
-            let waiter = sim::with_world(|world| world.begin_wait());
-            if let State::Empty(slot) = &mut *self.shared.state.lock() {
-                *slot = Some(waiter);
-            }
-            let timed_out = sim::block(waiter, wait, at, deadline);
-            if timed_out {
+            } else if self.shared.suspend_task(wait, deadline, at) == Wakeup::TimedOut {
                 // The value may have been sent between the deadline and this task's turn.
                 return self.try_recv().map_err(TryRecvError::into_timeout_error);
             }
@@ -233,5 +190,63 @@ impl<T> Drop for Receiver<T> {
     fn drop(&mut self) {
         let state = std::mem::replace(&mut *self.shared.state.lock(), State::Closed);
         drop(state); // outside the lock: the value's destructor is user code
+    }
+}
+
+// ---- waiting and waking -------------------------------------------------------------------------
+
+/// Why the receiver's wait has ended.
+#[derive(PartialEq, Eq)]
+enum Wakeup {
+    Notified,
+    TimedOut,
+}
+
+impl<T> Shared<T> {
+    /// Fails the run of the channel if the calling thread does not belong to this run.
+    #[inline]
+    fn check_thread(&self, at: Line) {
+        if self.run != sim::current_run() {
+            sim::report_foreign_use(self.run, "oneshot channel", at);
+        }
+    }
+
+    /// Blocks the calling thread until the state may have changed. It only counts as a timeout if
+    /// the channel is still empty.
+    fn block_thread(&self, wait: Wait, deadline: Option<Instant>, at: Line) -> Wakeup {
+        let deadline = deadline.map(Instant::since_start);
+        let _blocked = Blocked::on(wait, at, deadline);
+
+        let mut state = self.state.lock();
+        if !state.is_empty() {
+            return Wakeup::Notified;
+        }
+        let Some(deadline) = deadline else {
+            self.settled.wait(&mut state);
+            return Wakeup::Notified;
+        };
+        let timed_out =
+            self.settled.wait_until(&mut state, threads::instant_at(deadline)).timed_out();
+        if timed_out && state.is_empty() { Wakeup::TimedOut } else { Wakeup::Notified }
+    }
+
+    /// Suspends the calling simulated task until the sender wakes it, or until the deadline.
+    fn suspend_task(&self, wait: Wait, deadline: Option<Instant>, at: Line) -> Wakeup {
+        let waiter = sim::with_world(|world| world.begin_wait());
+        if let State::Empty(slot) = &mut *self.state.lock() {
+            *slot = Some(waiter);
+        }
+        let timed_out = sim::block(waiter, wait, at, deadline);
+        if timed_out { Wakeup::TimedOut } else { Wakeup::Notified }
+    }
+
+    /// Wakes the receiver, after the state has changed from `Empty(waiter)`.
+    #[inline]
+    fn wake(&self, waiter: Option<Waiter>) {
+        if sim::context() == Context::Threads {
+            self.settled.notify_all();
+        } else if let Some(waiter) = waiter {
+            sim::with_world(|world| world.wake(waiter));
+        }
     }
 }

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use events::{Parts, Sink};
 
 thread_local! {
-    /// The kinds of events that `SINK` wants to receive. They are cached in a thread-local of their
-    /// own because one without a destructor is faster to read, which keeps `listening` cheap.
+    /// The kinds of events that `SINK` wants to receive. They are checked before every event, so
+/// they are cached in a thread-local without a destructor, which is faster to read.
     pub(crate) static WANTED_PARTS: Cell<Parts> = const { Cell::new(Parts::NONE) };
     static SINK: RefCell<Option<Arc<dyn Sink>>> = const { RefCell::new(None) };
 }
@@ -74,7 +74,7 @@ impl InheritedSink {
     }
 
     /// Registers the sink on the calling thread. The thread is from a pool, so this also removes
-    /// the sink of an earlier task.
+    /// the sink of an earlier task. Returns `None` if there is nothing to register or remove.
     #[inline]
     pub(crate) fn enter(self) -> Option<Listening> {
         if self.0.is_none() && WANTED_PARTS.get() == Parts::NONE {

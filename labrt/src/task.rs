@@ -4,15 +4,17 @@
 //! belongs to a [`Node`], and sends its result to its [`JoinHandle`] through a oneshot channel. It
 //! also has a name and the source line that spawned it (`at`), by which reports identify it.
 
-use std::panic::{self, AssertUnwindSafe, Location};
+mod on_threads;
+
+use std::panic::Location;
 
 use crate::line::Line;
 use crate::node::Node;
 use crate::oneshot::{self, Receiver};
 use crate::sim::{self, Context, NodeId, TaskId};
-use crate::sink::InheritedSink;
 use crate::threads;
 use crate::wait::Wait;
+use on_threads::{StartThread, ThreadTask};
 
 /// Starts a task on the caller's node.
 ///
@@ -49,7 +51,9 @@ where
 {
     let body: BoxedFn<T> = Box::new(body);
     match sim::context() {
-        Context::Threads => spawn_thread(&Node::current(), name, at, threads::start, body),
+        Context::Threads => {
+            ThreadTask { node: &Node::current(), name, at }.spawn(threads::start, body)
+        }
         _ => spawn_simulated(sim::with_world(|world| world.current_node()), name, at, body),
     }
 }
@@ -76,7 +80,7 @@ impl Node {
         let body: BoxedFn<T> = Box::new(body);
         self.check_thread(at);
         match sim::context() {
-            Context::Threads => spawn_thread(self, name, at, threads::start, body),
+            Context::Threads => ThreadTask { node: self, name, at }.spawn(threads::start, body),
             _ => spawn_simulated(self.sim_id(), name, at, body),
         }
     }
@@ -95,6 +99,44 @@ impl Node {
         spawn_without_handle(self, name, Location::caller(), threads::start_brief, Box::new(body));
     }
 }
+
+/// A task's body is boxed first, so that the functions below are not compiled again for each one.
+type BoxedFn<T> = Box<dyn FnOnce() -> T + Send>;
+
+/// Starts a joinable task in the simulation. A panic is not caught here, because it fails the run.
+fn spawn_simulated<T: Send + 'static>(
+    node: NodeId,
+    name: &'static str,
+    at: Line,
+    body: BoxedFn<T>,
+) -> JoinHandle<T> {
+    let (sender, result) = oneshot::channel();
+    let body = move || {
+        let value = body();
+        let _ = sender.send(Ok(value));
+    };
+    let simulated = sim::spawn_task(node, name, at, Box::new(body));
+    JoinHandle { result, simulated }
+}
+
+/// Starts a task without a handle. On threads, `start` is the function that gives it a thread.
+fn spawn_without_handle(
+    node: &Node,
+    name: &'static str,
+    at: Line,
+    start: StartThread,
+    body: BoxedFn<()>,
+) {
+    node.check_thread(at);
+    match sim::context() {
+        Context::Threads => ThreadTask { node, name, at }.spawn_detached(start, body),
+        _ => {
+            sim::spawn_task(node.sim_id(), name, at, body);
+        }
+    }
+}
+
+// ---- joining ------------------------------------------------------------------------------------
 
 /// The reason why a task has no result.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -166,136 +208,5 @@ impl<T> JoinHandle<T> {
     /// The task, if it belongs to the running simulation and has not ended.
     fn live_simulated_task(&self) -> Option<TaskId> {
         self.simulated.filter(|&task| sim::if_simulated(|world| world.is_live(task)) == Some(true))
-    }
-}
-
-/// A task's body is boxed first, so that the functions below are not compiled again for each one.
-type BoxedFn<T> = Box<dyn FnOnce() -> T + Send>;
-
-/// Starts a joinable task in the simulation. A panic is not caught here, because it fails the run.
-fn spawn_simulated<T: Send + 'static>(
-    node: NodeId,
-    name: &'static str,
-    at: Line,
-    body: BoxedFn<T>,
-) -> JoinHandle<T> {
-    let (sender, result) = oneshot::channel();
-    let body = move || {
-        let value = body();
-        let _ = sender.send(Ok(value));
-    };
-    let simulated = sim::spawn_task(node, name, at, Box::new(body));
-    JoinHandle { result, simulated }
-}
-
-/// Gives a job a thread: one of its own, or one that short tasks share.
-type StartThread = fn(BoxedFn<()>) -> std::io::Result<()>;
-
-/// Starts a joinable task on threads. If that fails, the handle already holds the error.
-fn spawn_thread<T: Send + 'static>(
-    node: &Node,
-    name: &'static str,
-    at: Line,
-    start: StartThread,
-    body: BoxedFn<T>,
-) -> JoinHandle<T> {
-    let (sender, result) = oneshot::channel();
-    let body = move || -> BoxedFn<()> {
-        let outcome = panic::catch_unwind(AssertUnwindSafe(body)).map_err(panic_to_error);
-        Box::new(move || drop(sender.send(outcome)))
-    };
-
-    let result = match run_on_thread(node, name, at, start, Body::Joinable(Box::new(body))) {
-        Ok(()) => result,
-        Err(error) => {
-            // The first sender was dropped along with the body.
-            let (sender, result) = oneshot::channel();
-            let _ = sender.send(Err(JoinError::NotStarted(error.to_string())));
-            result
-        }
-    };
-    JoinHandle { result, simulated: None }
-}
-
-fn panic_to_error(payload: Box<dyn std::any::Any + Send>) -> JoinError {
-    let text = sim::panic_text(&*payload);
-    JoinError::Panicked(text.unwrap_or_else(|| "a panic without a message".to_owned()))
-}
-
-/// Starts a task without a handle. On threads, `start` is the function that gives it a thread.
-fn spawn_without_handle(
-    node: &Node,
-    name: &'static str,
-    at: Line,
-    start: StartThread,
-    body: BoxedFn<()>,
-) {
-    node.check_thread(at);
-    if sim::context() != Context::Threads {
-        sim::spawn_task(node.sim_id(), name, at, body);
-        return;
-    }
-    // `run_on_thread` has already logged any error.
-    let _ = run_on_thread(node, name, at, start, Body::Detached(body));
-}
-
-/// The body of a task on threads.
-enum Body {
-    Detached(BoxedFn<()>),
-    /// Returns the function that delivers its result. That is called once the task no longer counts
-    /// as a task of its node.
-    Joinable(BoxedFn<BoxedFn<()>>),
-}
-
-/// Runs `body` as a task of `node` on a thread.
-fn run_on_thread(
-    node: &Node,
-    name: &'static str,
-    at: Line,
-    start: StartThread,
-    body: Body,
-) -> std::io::Result<()> {
-    // Capture what the task inherits from the spawning thread.
-    let node = node.clone();
-    let live_task = node.count_thread_task();
-    let run = threads::current_run();
-    let sink = InheritedSink::capture();
-
-    let started = start(Box::new(move || {
-        let _listening = sink.enter();
-        let _running = threads::Running::task(name, node.shared_name(), at, run);
-        match body {
-            Body::Detached(body) => node.run_thread_task(live_task, || {
-                // The panic hook has printed any panic. The thread returns to the pool.
-                drop(panic::catch_unwind(AssertUnwindSafe(body)));
-            }),
-            Body::Joinable(body) => {
-                let deliver_result = node.run_thread_task(live_task, body);
-                deliver_result();
-            }
-        }
-    }));
-    if let Err(error) = &started {
-        log::error!(target: "labrt", "cannot start a thread for task {name}: {error}");
-    }
-    started
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_task_without_a_thread_was_not_started() {
-        let node = Node::new("full");
-        let handle = spawn_thread(&node, "task", Location::caller(), no_thread, Box::new(|| 1));
-        assert!(handle.is_finished());
-        let error = handle.join().unwrap_err();
-        assert_eq!(error, JoinError::NotStarted("too many threads".into()));
-        assert_eq!(node.live_tasks(), 0, "it is not counted");
-    }
-
-    fn no_thread(_job: Box<dyn FnOnce() + Send>) -> std::io::Result<()> {
-        Err(std::io::Error::other("too many threads"))
     }
 }

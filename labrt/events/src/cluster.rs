@@ -60,7 +60,8 @@ impl fmt::Display for Cluster {
     }
 }
 
-/// The faults of a schedule, and those that a test injects by itself.
+/// An injected fault. It comes from the test itself, or from its *schedule*, which is a list of
+/// faults with the times at which they occur.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -69,7 +70,7 @@ pub enum Fault {
     Began { fault: usize, name: String, targets: Vec<usize> },
     /// The fault with this number ends.
     Ended { fault: usize, name: String, targets: Vec<usize> },
-    /// A server crashes at the switch point or write that a fault has chosen.
+    /// A server reaches the lock, write or other step at which a fault has planned its crash.
     Crashes { server: usize },
     /// The last fault is over.
     AllEnded,
@@ -107,7 +108,8 @@ impl fmt::Display for Fault {
     }
 }
 
-/// The operations of clerks, which have numbers in the history. Long texts are shortened.
+/// A step of a clerk's operation, such as a `Put`. `clerk` is the number that the clerk has in the
+/// test's history of operations. Long requests and answers are shortened.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]

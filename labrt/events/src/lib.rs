@@ -5,10 +5,10 @@
 //! structured events, from which both the log and the timeline are produced:
 //!
 //! ```text
-//!  raft, labrpc, tester, marks, log::info! ──▶ labrt::events::emit ──▶ sinks of the run
-//!                                                                      │ log.txt, LAB_LOG   (Display)
-//!                                                                      │ trace.jsonl        (serde)
-//!                                                                      ▼
+//! raft, labrpc, tester, marks, log::info! ──▶ labrt::events::emit ──▶ sinks of the run
+//!                                                                     │ log.txt, LAB_LOG (Display)
+//!                                                                     │ trace.jsonl      (serde)
+//!                                                                     ▼
 //!                                                          view: the page and the columns
 //! ```
 //!
@@ -83,22 +83,25 @@ pub struct Log {
     pub fields: BTreeMap<String, String>,
 }
 
+// ---- which events a sink receives ---------------------------------------------------------------
+
 /// A set of kinds of events, as bits. A sink uses it to select the events that it receives.
+///
+/// There is one bit for each variant of [`Event`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Parts(u8);
 
 impl Parts {
     pub const NONE: Parts = Parts(0);
-    pub const RAFT: Parts = Parts(1);
-    pub const RPC: Parts = Parts(2);
-    pub const CLUSTER: Parts = Parts(4);
-    pub const FAULT: Parts = Parts(8);
-    pub const OPERATION: Parts = Parts(16);
-    pub const MARK: Parts = Parts(32);
-    pub const LOG: Parts = Parts(64);
-    /// The events of [`Service`].
-    pub const SERVICE: Parts = Parts(128);
-    pub const ALL: Parts = Parts(255);
+    pub const RAFT: Parts = Parts(1 << 0);
+    pub const RPC: Parts = Parts(1 << 1);
+    pub const CLUSTER: Parts = Parts(1 << 2);
+    pub const FAULT: Parts = Parts(1 << 3);
+    pub const OPERATION: Parts = Parts(1 << 4);
+    pub const MARK: Parts = Parts(1 << 5);
+    pub const LOG: Parts = Parts(1 << 6);
+    pub const SERVICE: Parts = Parts(1 << 7);
+    pub const ALL: Parts = Parts(u8::MAX);
 
     /// The events of both sets.
     #[must_use]
@@ -180,7 +183,12 @@ kinds!(
     Service = SERVICE,
 );
 
+// ---- how readers filter and show events ---------------------------------------------------------
+
 /// The subject of an event. Readers show and hide events by topic.
+///
+/// Topics cut across [kinds](Kind): a snapshot has the same topic whether Raft reports it or a test
+/// observes it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Topic {
     /// Roles, terms and votes.
@@ -272,6 +280,8 @@ impl fmt::Display for Event {
     }
 }
 
+// ---- records ------------------------------------------------------------------------------------
+
 /// An event with its time and origin: one line of `trace.jsonl` and of `log.txt`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Record {
@@ -301,7 +311,8 @@ fn is_zero(number: &u64) -> bool {
 }
 
 impl Record {
-    /// The node the event is about.
+    /// The node that the event is about. For example, the test emits the crash of a server, but the
+    /// event is about that server.
     pub fn about(&self) -> &str {
         match &self.event {
             Event::Cluster(

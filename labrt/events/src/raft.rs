@@ -25,7 +25,7 @@ pub struct Raft {
     pub what: What,
 }
 
-/// The kinds of events of a Raft server.
+/// What has happened to a Raft server. In the descriptions below, "it" is that server.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -63,6 +63,7 @@ pub enum What {
 }
 
 impl Raft {
+    /// The subject by which readers can show or hide this event.
     pub(crate) fn topic(&self) -> Topic {
         match &self.what {
             What::State { change, .. } => match change {
@@ -84,18 +85,30 @@ impl Raft {
     /// The level of the log line. The more frequent an event is in a healthy run, the lower it is.
     pub(crate) fn level(&self) -> Level {
         match &self.what {
-            What::State { change: Change::Started | Change::Role, .. } => Level::Info,
-            What::State { change: Change::Commit | Change::Log { .. }, .. } => Level::Trace,
-            What::Reported { role: Role::Leader, .. } => Level::Info,
-            What::State { .. } | What::Reported { .. } => Level::Debug,
-            What::InstalledSnapshot { .. } | What::Members { .. } | What::Killed => Level::Info,
-            What::SavedSnapshot { .. } => Level::Debug,
-            What::Saved { .. } | What::Applied { .. } | What::Entries { .. } => Level::Trace,
             What::Violation { .. } => Level::Error,
+            What::DroppedTornRecord => Level::Warn,
+
+            // The turning points of a run.
+            What::State { change: Change::Started | Change::Role, .. }
+            | What::Reported { role: Role::Leader, .. }
+            | What::InstalledSnapshot { .. }
+            | What::Members { .. }
+            | What::Killed => Level::Info,
+
+            // What happens for every entry or heartbeat.
+            What::State { change: Change::Commit | Change::Log { .. }, .. }
+            | What::Saved { .. }
+            | What::Applied { .. }
+            | What::Entries { .. } => Level::Trace,
             What::Sent { message, .. } if message.topic() == Topic::Append => Level::Trace,
             What::Received { reply, .. } if reply.topic() == Topic::Append => Level::Trace,
-            What::Sent { .. } | What::Received { .. } => Level::Debug,
-            What::DroppedTornRecord => Level::Warn,
+
+            // The remaining steps of elections and snapshots.
+            What::State { .. }
+            | What::Reported { .. }
+            | What::SavedSnapshot { .. }
+            | What::Sent { .. }
+            | What::Received { .. } => Level::Debug,
         }
     }
 }
@@ -140,6 +153,7 @@ pub struct State {
 impl State {
     /// The most important difference from `before`; `None` if the states are equal.
     pub fn change_since(&self, before: &State) -> Option<Change> {
+        // A candidate that starts another election keeps its role, but "becomes Candidate" again.
         let has_new_campaign = self.term != before.term && self.role != Role::Follower;
         if self == before {
             None
@@ -221,9 +235,14 @@ pub enum Change {
 ///
 /// let mut reporter = Reporter::new(1);
 /// let started = reporter.report(State::default()).expect("the first state is an event");
-/// assert_eq!(started.to_string(), "S1 T0 starts as a follower: log up to 0@T0, snapshot up to 0@T0");
+/// assert_eq!(
+///     started.to_string(),
+///     "S1 T0 starts as a follower: log up to 0@T0, snapshot up to 0@T0"
+/// );
 /// assert_eq!(reporter.report(State::default()), None);
-/// let later = reporter.report(State { term: 1, ..State::default() }).expect("the term has changed");
+///
+/// let new_term = State { term: 1, ..State::default() };
+/// let later = reporter.report(new_term).expect("the term has changed");
 /// assert_eq!(later.to_string(), "S1 T1 is a follower in a new term");
 /// ```
 #[derive(Clone, Debug)]

@@ -1,9 +1,11 @@
 //! Channels between tasks: many senders, many receivers, and each value is received once.
 //!
-//! A channel belongs to the back end on which it was created. On threads it is a crossbeam channel,
-//! in a simulation one of our own (`simulated.rs`).
+//! A channel that is created inside a simulation suspends simulated tasks (`simulated.rs`). Any
+//! other is a crossbeam channel, which blocks OS threads (`on_threads.rs`). The types here only
+//! dispatch between the two, and pass on the caller's source line for the report of a stuck run.
 
 mod error;
+mod on_threads;
 mod simulated;
 pub(crate) mod watch;
 
@@ -14,11 +16,8 @@ use std::panic::Location;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::line::Line;
 use crate::sim::{self, Context};
-use crate::threads::{self, Blocked};
 use crate::time::now;
-use crate::wait::Wait;
 use simulated::Channel;
 
 /// A channel that holds at most `capacity` values; with 0, a send waits until its value has been
@@ -69,63 +68,6 @@ enum ReceiverKind<T> {
     Simulated(Arc<Channel<T>>),
 }
 
-/// Whether the caller may block on a channel that was created outside a simulation. A simulated
-/// task may not, because it would block the only OS thread, so its run fails instead. Only a
-/// task that is already unwinding gets `false`.
-fn may_wait(at: Line) -> bool {
-    if sim::context() == Context::Threads {
-        return true;
-    }
-    if sim::may_block() {
-        sim::fail_by_foreign_wait("channel", at);
-    }
-    false
-}
-
-/// Receives from a channel of the threads back end.
-fn recv_on_threads<T>(
-    receiver: &crossbeam_channel::Receiver<T>,
-    timeout: Option<Duration>,
-    at: Line,
-) -> Result<T, RecvTimeoutError> {
-    match receiver.try_recv() {
-        Ok(value) => return Ok(value),
-        Err(error) if error.is_disconnected() || !may_wait(at) => {
-            return Err(RecvTimeoutError::Disconnected);
-        }
-        Err(_) => {}
-    }
-
-    // Register the wait, so that the report of a hang can show it.
-    let deadline = timeout.map(|timeout| threads::now().saturating_add(timeout));
-    let _blocked = Blocked::on(Wait::Receive, at, deadline);
-    let Some(timeout) = timeout else {
-        return receiver.recv().map_err(|_| RecvTimeoutError::Disconnected);
-    };
-    receiver.recv_timeout(timeout).map_err(|error| {
-        if error.is_timeout() { RecvTimeoutError::Timeout } else { RecvTimeoutError::Disconnected }
-    })
-}
-
-/// Sends to a channel of the threads back end.
-fn send_on_threads<T>(
-    sender: &crossbeam_channel::Sender<T>,
-    value: T,
-    at: Line,
-) -> Result<(), SendError<T>> {
-    let value = match sender.try_send(value) {
-        Ok(()) => return Ok(()),
-        Err(crossbeam_channel::TrySendError::Disconnected(value)) => return Err(SendError(value)),
-        Err(crossbeam_channel::TrySendError::Full(value)) => value,
-    };
-    if !may_wait(at) {
-        return Ok(()); // a dying task's value is lost with it
-    }
-
-    let _blocked = Blocked::on(Wait::Send, at, None);
-    sender.send(value).map_err(|error| SendError(error.into_inner()))
-}
-
 impl<T> Sender<T> {
     /// Sends a value. Waits while the channel is full.
     ///
@@ -135,7 +77,7 @@ impl<T> Sender<T> {
     #[track_caller]
     pub fn send(&self, value: T) -> Result<(), SendError<T>> {
         match &self.0 {
-            SenderKind::Threads(sender) => send_on_threads(sender, value, Location::caller()),
+            SenderKind::Threads(sender) => on_threads::send(sender, value, Location::caller()),
             SenderKind::Simulated(channel) => channel.send(value, Location::caller()),
         }
     }
@@ -165,11 +107,12 @@ impl<T> Receiver<T> {
     /// [`RecvError`] if no value will come.
     #[track_caller]
     pub fn recv(&self) -> Result<T, RecvError> {
-        match &self.0 {
-            ReceiverKind::Threads(receiver) => recv_on_threads(receiver, None, Location::caller()),
+        let received = match &self.0 {
+            ReceiverKind::Threads(receiver) => on_threads::recv(receiver, None, Location::caller()),
             ReceiverKind::Simulated(channel) => channel.recv(None, Location::caller()),
-        }
-        .map_err(|_| RecvError)
+        };
+        // Without a timeout, the only possible error is a disconnection.
+        received.map_err(|_| RecvError)
     }
 
     /// Returns a value if there is one.
@@ -195,7 +138,7 @@ impl<T> Receiver<T> {
     pub fn recv_timeout(&self, timeout: Duration) -> Result<T, RecvTimeoutError> {
         match &self.0 {
             ReceiverKind::Threads(receiver) => {
-                recv_on_threads(receiver, Some(timeout), Location::caller())
+                on_threads::recv(receiver, Some(timeout), Location::caller())
             }
             ReceiverKind::Simulated(channel) => {
                 channel.recv(Some(now() + timeout), Location::caller())
@@ -254,6 +197,9 @@ impl<'a, T> IntoIterator for &'a Receiver<T> {
         self.iter()
     }
 }
+
+// A simulated channel has to be told when a handle is cloned or dropped, so that it knows when it
+// is disconnected. A crossbeam channel counts its handles itself.
 
 impl<T> Clone for Sender<T> {
     fn clone(&self) -> Sender<T> {

@@ -5,8 +5,12 @@
 //! get consecutive *tickets*, by which such a sender recognises its own.
 //!
 //! The state is under a real lock, which must be released before a task blocks, and before a value
-//! is dropped, because a destructor may use the channel. A killed task unwinds out of
-//! [`sim::block`], so the clean-up for that case is in guards, which are forgotten otherwise.
+//! is dropped, because a destructor may use the channel. That is what each `drop(state)` is for.
+//!
+//! A task whose node crashes is *killed*: instead of returning from [`sim::block`], it unwinds. The
+//! guards [`WithdrawValue`] and [`ForwardWakeUp`] clean up in that case, and are disarmed with
+//! `mem::forget` if the wait ends normally. The task's destructors may still use the channel, but
+//! cannot wait. The parameter `at` is always the user's source line, for reports.
 
 use std::collections::VecDeque;
 
@@ -91,7 +95,7 @@ impl<T> Channel<T> {
                 receiver_count: 1,
                 waiting_receivers: Vec::new(),
                 waiting_senders: Vec::new(),
-                watch: Watch::new(),
+                watch: Watch::if_watched(),
             }),
         }
     }
@@ -115,9 +119,14 @@ impl<T> Channel<T> {
         self.check_thread(at);
         sim::send_point(at);
         if self.is_rendezvous() {
-            return self.send_rendezvous(value, at);
+            self.send_rendezvous(value, at)
+        } else {
+            self.send_buffered(value, at)
         }
+    }
 
+    /// Queues a value as soon as the queue has space for it.
+    fn send_buffered(&self, value: T, at: Line) -> Result<(), SendError<T>> {
         loop {
             let mut state = self.state.lock();
             if state.receiver_count == 0 {
@@ -126,10 +135,10 @@ impl<T> Channel<T> {
                 if is_first && !sim::is_unwinding() {
                     self.record_first_send(at, FirstSend::Refused);
                 }
-                return self.refuse(value);
+                return refuse(value);
             }
 
-            if self.capacity.is_none_or(|capacity| state.queue.len() < capacity) {
+            if self.has_space(&state) {
                 let ticket = state.push(value);
                 if ticket == FIRST_TICKET {
                     self.record_first_send(at, FirstSend::Queued);
@@ -150,7 +159,7 @@ impl<T> Channel<T> {
         let mut state = self.state.lock();
         if state.receiver_count == 0 {
             drop(state);
-            return self.refuse(value);
+            return refuse(value);
         }
         if sim::is_unwinding() {
             return Ok(()); // a dying task cannot wait for its receiver
@@ -158,31 +167,24 @@ impl<T> Channel<T> {
         let ticket = state.push(value);
         drop(state);
 
-        let withdraw = WithdrawValue { channel: self, ticket };
-        loop {
-            let mut state = self.state.lock();
-            if !state.is_queued(ticket) {
-                drop(state);
-                std::mem::forget(withdraw);
-                return Ok(());
-            }
-
-            if state.receiver_count == 0 {
-                let value = state.withdraw(ticket);
-                drop(state);
-                std::mem::forget(withdraw);
-                return match value {
-                    Some(value) => self.refuse(value),
-                    None => Ok(()),
-                };
-            }
-
-            drop(state);
+        let withdraw_if_killed = WithdrawValue { channel: self, ticket };
+        while self.awaits_receiver(ticket) {
             if !sim::may_block() {
                 return Ok(());
             }
             self.wait_to_send(at);
         }
+        std::mem::forget(withdraw_if_killed);
+
+        // If the value is still in the queue, the last receiver has been dropped.
+        let unreceived = self.state.lock().withdraw(ticket);
+        unreceived.map_or(Ok(()), refuse)
+    }
+
+    /// Whether a value has not been received yet, but still can be.
+    fn awaits_receiver(&self, ticket: Ticket) -> bool {
+        let state = self.state.lock();
+        state.is_queued(ticket) && state.receiver_count > 0
     }
 
     pub(super) fn try_send(&self, value: T, at: Line) -> Result<(), TrySendError<T>> {
@@ -190,13 +192,20 @@ impl<T> Channel<T> {
         let mut state = self.state.lock();
         if state.receiver_count == 0 {
             drop(state);
-            return match self.refuse(value) {
-                Ok(()) => Ok(()),
-                Err(SendError(value)) => Err(TrySendError::Disconnected(value)),
-            };
+            return refuse(value).map_err(|SendError(value)| TrySendError::Disconnected(value));
         }
 
-        let has_space = match self.capacity {
+        if !self.has_space(&state) {
+            drop(state);
+            return Err(TrySendError::Full(value));
+        }
+        state.push(value);
+        Ok(())
+    }
+
+    /// Whether a value can be sent without waiting.
+    fn has_space(&self, state: &State<T>) -> bool {
+        match self.capacity {
             None => true,
             // Each queued value has already woken a receiver, so any receiver that is still waiting
             // can take this one.
@@ -205,31 +214,16 @@ impl<T> Channel<T> {
                     && sim::with_world(|world| world.any_waiting(&state.waiting_receivers))
             }
             Some(capacity) => state.queue.len() < capacity,
-        };
-        if !has_space {
-            drop(state);
-            return Err(TrySendError::Full(value));
         }
-        state.push(value);
-        Ok(())
-    }
-
-    /// The result of a send without receivers. It is an error, except that a task that is being
-    /// killed gets `Ok`, because its destructors may unwrap the result.
-    fn refuse(&self, value: T) -> Result<(), SendError<T>> {
-        if sim::is_unwinding() {
-            return Ok(());
-        }
-        Err(SendError(value))
     }
 
     /// Blocks until a value has been received, or the last receiver has been dropped.
     fn wait_to_send(&self, at: Line) {
         let waiter = sim::with_world(|world| world.begin_wait());
         self.state.lock().waiting_senders.push(waiter);
-        let forward = ForwardWakeUp { channel: self, side: Side::Sender };
+        let forward_if_killed = ForwardWakeUp { channel: self, side: Side::Sender };
         sim::block(waiter, Wait::Send, at, None);
-        std::mem::forget(forward);
+        std::mem::forget(forward_if_killed);
     }
 
     /// Wakes a sender, because the queue has space again or, in a rendezvous channel, because its
@@ -280,17 +274,27 @@ impl<T> Channel<T> {
                 return Err(RecvTimeoutError::Disconnected);
             }
 
-            let waiter = sim::with_world(|world| world.begin_wait());
-            self.state.lock().waiting_receivers.push(waiter);
-            let forward = ForwardWakeUp { channel: self, side: Side::Receiver };
-            let timed_out = sim::block(waiter, Wait::Receive, at, deadline);
-            std::mem::forget(forward);
-
+            let timed_out = self.wait_to_receive(deadline, at);
             if timed_out {
-                self.state.lock().waiting_receivers.retain(|other| *other != waiter);
+                // A value may have arrived between the deadline and this task's turn.
                 return self.try_recv(at).map_err(TryRecvError::into_timeout_error);
             }
         }
+    }
+
+    /// Blocks until a value has been sent, or the last sender has been dropped. Returns whether
+    /// the deadline came first.
+    fn wait_to_receive(&self, deadline: Option<Instant>, at: Line) -> bool {
+        let waiter = sim::with_world(|world| world.begin_wait());
+        self.state.lock().waiting_receivers.push(waiter);
+        let forward_if_killed = ForwardWakeUp { channel: self, side: Side::Receiver };
+        let timed_out = sim::block(waiter, Wait::Receive, at, deadline);
+        std::mem::forget(forward_if_killed);
+
+        if timed_out {
+            self.state.lock().waiting_receivers.retain(|other| *other != waiter);
+        }
+        timed_out
     }
 
     /// The number of buffered values. Those of a rendezvous still belong to their senders.
@@ -356,6 +360,15 @@ impl<T> Channel<T> {
             drop(lost); // outside the lock: destructors are user code
         }
     }
+}
+
+/// The result of a send without receivers. It is an error, except that a task that is being
+/// killed gets `Ok`, because its destructors may unwrap the result.
+fn refuse<T>(value: T) -> Result<(), SendError<T>> {
+    if sim::is_unwinding() {
+        return Ok(());
+    }
+    Err(SendError(value))
 }
 
 /// Removes the value of a killed rendezvous sender from the queue.

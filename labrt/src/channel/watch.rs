@@ -79,8 +79,8 @@ pub(super) struct Watch<T> {
 
 impl<T> Watch<T> {
     /// Creates the watch for a new channel, or returns `None` if `T` is not being watched.
-    pub(super) fn new() -> Option<Watch<T>> {
-        let node = count_channel(type_name::<T>())?;
+    pub(super) fn if_watched() -> Option<Watch<T>> {
+        let node = register_channel(type_name::<T>())?;
         Some(Watch { node, number_of: None })
     }
 
@@ -91,8 +91,8 @@ impl<T> Watch<T> {
     }
 }
 
-/// Counts a new channel if its type is the watched one, and returns the current node.
-fn count_channel(value_type: &str) -> Option<NodeId> {
+/// Counts a new channel if its type is the watched one, and returns the node whose tally it joins.
+fn register_channel(value_type: &str) -> Option<NodeId> {
     let registry = registry()?;
     let mut registry = registry.lock();
     if registry.watched_type != value_type {

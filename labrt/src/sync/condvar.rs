@@ -68,10 +68,19 @@ impl Condvar {
         deadline: Option<Instant>,
         at: Line,
     ) -> bool {
-        if sim::context() != Context::Threads {
-            return self.wait_simulated(guard, deadline, at);
+        match sim::context() {
+            Context::Threads => self.wait_on_threads(guard, deadline, at),
+            _ => self.wait_simulated(guard, deadline, at),
         }
+    }
 
+    /// Blocks the OS thread, and registers the wait so that the report of a hang can show it.
+    fn wait_on_threads<T: ?Sized>(
+        &self,
+        guard: &mut MutexGuard<'_, T>,
+        deadline: Option<Instant>,
+        at: Line,
+    ) -> bool {
         let deadline = deadline.map(Instant::since_start);
         let blocked = Blocked::on(Wait::Condvar, at, deadline);
         let timed_out = match deadline.map(threads::instant_at) {
@@ -86,6 +95,7 @@ impl Condvar {
         timed_out
     }
 
+    /// Suspends the simulated task, and lets the others run.
     fn wait_simulated<T: ?Sized>(
         &self,
         guard: &mut MutexGuard<'_, T>,

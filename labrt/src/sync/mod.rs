@@ -1,6 +1,7 @@
 //! Locks and condition variables.
 
 mod condvar;
+mod lock_state;
 mod mutex;
 
 pub use condvar::Condvar;

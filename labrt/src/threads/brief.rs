@@ -5,6 +5,13 @@
 //!
 //! Before a task blocks in labrt (lock, channel, sleep), another thread takes over the queue. So a
 //! task that waits never delays the tasks behind it.
+//!
+//! ```text
+//!   a job arrives and workers are few  ──▶  active  ──▶  the queue is empty: back to the pool
+//!                                            │  ▲
+//!                             its job blocks ▼  │ the job has ended, and workers are still few
+//!                                          inactive ──▶  otherwise: back to the pool
+//! ```
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -19,6 +26,17 @@ struct Queue {
     /// The number of threads that are serving the queue. Blocked threads do not count, but a
     /// worker that still waits for its thread does.
     active_workers: usize,
+}
+
+impl Queue {
+    /// Counts one more active worker, unless there are enough. Returns whether it did.
+    fn try_add_worker(&mut self) -> bool {
+        let has_vacancy = self.active_workers < max_workers();
+        if has_vacancy {
+            self.active_workers += 1;
+        }
+        has_vacancy
+    }
 }
 
 static QUEUE: Mutex<Queue> = Mutex::new(Queue { jobs: VecDeque::new(), active_workers: 0 });
@@ -37,9 +55,9 @@ fn max_workers() -> usize {
 /// Runs `job` soon.
 ///
 /// # Errors
-/// If the system refuses threads and the queue is as long as that of the pool may be. `job` has
-/// then been dropped. Also if the pool refuses a worker and none is working, which drops the
-/// whole queue.
+/// Both errors occur only if the system refuses to start threads:
+/// - The queue already has [`pool::MAX_QUEUED`] jobs. `job` has then been dropped.
+/// - The pool refuses a worker, and no other is active. All queued jobs have then been dropped.
 pub(crate) fn start_brief(job: Job) -> std::io::Result<()> {
     let mut queue = QUEUE.lock();
     if queue.jobs.len() >= pool::MAX_QUEUED && pool::lacks_threads() {
@@ -47,10 +65,9 @@ pub(crate) fn start_brief(job: Job) -> std::io::Result<()> {
     }
     queue.jobs.push_back(job);
 
-    if queue.active_workers >= max_workers() {
+    if !queue.try_add_worker() {
         return Ok(());
     }
-    queue.active_workers += 1;
     drop(queue);
     start_worker()
 }
@@ -78,10 +95,9 @@ fn work() {
         let mut queue = QUEUE.lock();
         if !IS_ACTIVE_WORKER.get() {
             // The last job has blocked, so another thread may have replaced this one.
-            if queue.active_workers >= max_workers() {
+            if !queue.try_add_worker() {
                 return;
             }
-            queue.active_workers += 1;
             IS_ACTIVE_WORKER.set(true);
         }
 

@@ -28,8 +28,8 @@ pub(crate) use timer::after;
 #[cfg(test)]
 pub(crate) use waits::Task;
 pub(crate) use waits::{
-    Blocked, NO_TASK, RunScope, RunStatus, Running, TaskStatus, Waiting, current_run, run_status,
-    task_number,
+    Blocked, NO_TASK, RunScope, RunStatus, Running, TaskStatus, Waiting, WatchedRun, current_run,
+    new_run, run_status, task_number,
 };
 
 use crate::line::Line;

@@ -59,7 +59,7 @@ struct Pool {
 /// At least one of `idle` and `queued` is empty.
 struct State {
     /// The idle threads. The last one is used first, because its stack is still in the cache.
-    idle: Vec<Arc<Slot>>,
+    idle: Vec<Arc<Mailbox>>,
     /// The jobs that have no thread yet, oldest first. For each of them, either a thread is
     /// starting or a retry is planned.
     queued: VecDeque<Job>,
@@ -67,9 +67,9 @@ struct State {
     is_retrying: bool,
 }
 
-/// The wake-up slot of an idle thread: the pool puts its next job here.
+/// The place where an idle thread waits for the pool to hand it its next job.
 #[derive(Default)]
-struct Slot {
+struct Mailbox {
     job: Mutex<Option<Job>>,
     filled: Condvar,
 }
@@ -83,10 +83,10 @@ impl Pool {
     /// Gives `job` to an idle thread, or queues it and adds a thread. See [`start`] for the errors.
     fn start(&'static self, job: Job) -> io::Result<()> {
         let mut state = self.state.lock();
-        if let Some(slot) = state.idle.pop() {
+        if let Some(mailbox) = state.idle.pop() {
             drop(state);
-            *slot.job.lock() = Some(job);
-            slot.filled.notify_one();
+            *mailbox.job.lock() = Some(job);
+            mailbox.filled.notify_one();
             return Ok(());
         }
 
@@ -126,6 +126,8 @@ impl Pool {
 
     /// Starts threads for the queued jobs, and repeats that until the queue is empty.
     fn retry(&'static self) {
+        // The flag is cleared under the same lock that shows the queue to be empty, so that a job
+        // that is refused a thread afterwards plans a new retry.
         let mut state = self.state.lock();
         let queued = state.queued.len();
         state.is_retrying = queued > 0;
@@ -145,30 +147,31 @@ impl Pool {
 
     /// The main loop of a thread of the pool.
     fn work(&self) {
-        let slot = Arc::new(Slot::default());
-        while let Some(job) = self.next_job(&slot) {
+        let mailbox = Arc::new(Mailbox::default());
+        while let Some(job) = self.next_job(&mailbox) {
             job();
         }
     }
 
-    /// The next job for the thread with this slot, or `None` if none came for a long time.
-    fn next_job(&self, slot: &Arc<Slot>) -> Option<Job> {
+    /// The next job for the thread with this mailbox, or `None` if none came for a long time.
+    fn next_job(&self, mailbox: &Arc<Mailbox>) -> Option<Job> {
         let mut state = self.state.lock();
         if let Some(job) = state.queued.pop_front() {
             return Some(job);
         }
-        state.idle.push(Arc::clone(slot));
+        state.idle.push(Arc::clone(mailbox));
         drop(state);
 
         loop {
-            if let Some(job) = slot.wait_for_job() {
+            if let Some(job) = mailbox.wait_for_job() {
                 return Some(job);
             }
 
-            // Leave the pool. If the slot is no longer in the list, though, another thread is about
-            // to put a job into it, so wait again.
+            // Leave the pool. If the mailbox is no longer in the list, though, another thread is
+            // about to put a job into it, so wait again.
             let mut state = self.state.lock();
-            if let Some(position) = state.idle.iter().position(|other| Arc::ptr_eq(other, slot)) {
+            if let Some(position) = state.idle.iter().position(|other| Arc::ptr_eq(other, mailbox))
+            {
                 state.idle.swap_remove(position);
                 return None;
             }
@@ -176,8 +179,8 @@ impl Pool {
     }
 }
 
-impl Slot {
-    /// Takes the job out of the slot, or returns `None` if none comes within [`IDLE_TIMEOUT`].
+impl Mailbox {
+    /// Takes the job out of the mailbox, or returns `None` if none comes within [`IDLE_TIMEOUT`].
     fn wait_for_job(&self) -> Option<Job> {
         let mut job = self.job.lock();
         while job.is_none() {

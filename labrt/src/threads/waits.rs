@@ -18,23 +18,28 @@ use parking_lot::Mutex;
 use crate::line::Line;
 use crate::wait::Wait;
 
+/// The number of a task in this process, from 1.
+type TaskNumber = u64;
+
+/// The number of a watched run in this process, from 1.
+pub(crate) type WatchedRun = u64;
+
 /// A number that no task has.
-pub(crate) const NO_TASK: u64 = 0;
+pub(crate) const NO_TASK: TaskNumber = 0;
 
 /// The run of a thread that belongs to no watched run.
-const UNWATCHED: u64 = 0;
+const UNWATCHED: WatchedRun = 0;
 
 /// A task that runs on a thread.
 #[derive(Clone, Debug)]
 pub(crate) struct Task {
-    /// Number of the task in this process, from 1.
-    pub(crate) number: u64,
+    pub(crate) number: TaskNumber,
     pub(crate) name: &'static str,
     pub(crate) node: Arc<str>,
     pub(crate) spawned: Line,
     /// The watched run to which the task belongs. It is inherited from the task that spawned this
     /// one.
-    pub(crate) run: u64,
+    pub(crate) run: WatchedRun,
 }
 
 /// A wait that has not ended.
@@ -42,12 +47,14 @@ pub(crate) struct Task {
 pub(crate) struct Waiting {
     pub(crate) wait: Wait,
     /// For a lock: the number of the task that held it when it was last checked, or [`NO_TASK`].
-    pub(crate) holder: u64,
+    pub(crate) holder: TaskNumber,
     pub(crate) at: Line,
     pub(crate) since: Duration,
     /// The deadline of the wait, if it has one.
     pub(crate) deadline: Option<Duration>,
 }
+
+// ---- the record of a thread ---------------------------------------------------------------------
 
 /// What one thread is doing. The thread writes it, and those that watch for hangs read it.
 #[derive(Debug, Default)]
@@ -55,6 +62,13 @@ struct ThreadRecord {
     activity: Mutex<Activity>,
     /// A count that grows whenever a task starts, and whenever a wait begins or ends.
     steps: AtomicU64,
+}
+
+impl ThreadRecord {
+    fn count_step(&self) {
+        // Only this thread writes the counter, so no atomic addition is needed.
+        self.steps.store(self.steps.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -80,31 +94,8 @@ impl Drop for OwnRecord {
 
 thread_local! {
     static OWN_RECORD: RefCell<Option<OwnRecord>> = const { RefCell::new(None) };
-    static TASK_NUMBER: Cell<u64> = const { Cell::new(NO_TASK) };
-    static WATCHED_RUN: Cell<u64> = const { Cell::new(UNWATCHED) };
-}
-
-/// The watched run to which the calling thread belongs, or [`UNWATCHED`].
-#[inline]
-pub(crate) fn current_run() -> u64 {
-    WATCHED_RUN.try_with(Cell::get).unwrap_or(UNWATCHED)
-}
-
-/// Assigns the calling thread to a watched run until dropped.
-pub(crate) struct RunScope {
-    previous: u64,
-}
-
-impl RunScope {
-    pub(crate) fn enter(run: u64) -> RunScope {
-        RunScope { previous: WATCHED_RUN.try_with(|cell| cell.replace(run)).unwrap_or(UNWATCHED) }
-    }
-}
-
-impl Drop for RunScope {
-    fn drop(&mut self) {
-        let _ = WATCHED_RUN.try_with(|cell| cell.set(self.previous));
-    }
+    static TASK_NUMBER: Cell<TaskNumber> = const { Cell::new(NO_TASK) };
+    static WATCHED_RUN: Cell<WatchedRun> = const { Cell::new(UNWATCHED) };
 }
 
 /// This thread's record. `None` while the thread ends.
@@ -121,9 +112,42 @@ fn own_record() -> Option<Arc<ThreadRecord>> {
     record.ok()
 }
 
+// ---- watched runs -------------------------------------------------------------------------------
+
+/// Assigns a number to a new watched run.
+pub(crate) fn new_run() -> WatchedRun {
+    static RUNS: AtomicU64 = AtomicU64::new(0);
+    RUNS.fetch_add(1, Ordering::Relaxed) + 1
+}
+
+/// The watched run to which the calling thread belongs, or [`UNWATCHED`].
+#[inline]
+pub(crate) fn current_run() -> WatchedRun {
+    WATCHED_RUN.try_with(Cell::get).unwrap_or(UNWATCHED)
+}
+
+/// Assigns the calling thread to a watched run until dropped.
+pub(crate) struct RunScope {
+    previous: WatchedRun,
+}
+
+impl RunScope {
+    pub(crate) fn enter(run: WatchedRun) -> RunScope {
+        RunScope { previous: WATCHED_RUN.try_with(|cell| cell.replace(run)).unwrap_or(UNWATCHED) }
+    }
+}
+
+impl Drop for RunScope {
+    fn drop(&mut self) {
+        let _ = WATCHED_RUN.try_with(|cell| cell.set(self.previous));
+    }
+}
+
+// ---- guards that keep the record up to date -----------------------------------------------------
+
 /// The number of the task on this thread, or [`NO_TASK`].
 #[inline]
-pub(crate) fn task_number() -> u64 {
+pub(crate) fn task_number() -> TaskNumber {
     TASK_NUMBER.try_with(Cell::get).unwrap_or(NO_TASK)
 }
 
@@ -134,7 +158,12 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    pub(crate) fn task(name: &'static str, node: Arc<str>, spawned: Line, run: u64) -> Running {
+    pub(crate) fn task(
+        name: &'static str,
+        node: Arc<str>,
+        spawned: Line,
+        run: WatchedRun,
+    ) -> Running {
         let number = TASKS_STARTED.fetch_add(1, Ordering::Relaxed) + 1;
         let record = own_record();
         if let Some(record) = &record {
@@ -150,8 +179,7 @@ impl Drop for Running {
     fn drop(&mut self) {
         let _ = TASK_NUMBER.try_with(|cell| cell.set(NO_TASK));
         if let Some(record) = &self.record {
-            let task = record.activity.lock().task.take();
-            drop(task);
+            record.activity.lock().task = None;
         }
     }
 }
@@ -175,7 +203,7 @@ impl Blocked {
     }
 
     /// Records the task that holds the lock for which this thread waits.
-    pub(crate) fn record_holder(&self, holder: u64) {
+    pub(crate) fn record_holder(&self, holder: TaskNumber) {
         if let Some(record) = &self.0
             && let Some(waiting) = &mut record.activity.lock().waiting
         {
@@ -193,12 +221,7 @@ impl Drop for Blocked {
     }
 }
 
-impl ThreadRecord {
-    fn count_step(&self) {
-        // Only this thread writes the counter, so no atomic addition is needed.
-        self.steps.store(self.steps.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
-    }
-}
+// ---- reading the records ------------------------------------------------------------------------
 
 /// A snapshot of a watched run.
 pub(crate) struct RunStatus {
@@ -215,13 +238,15 @@ pub(crate) struct TaskStatus {
 }
 
 /// Collects the records of a run's tasks. They keep running, so the snapshot is not atomic.
-pub(crate) fn run_status(run: u64) -> RunStatus {
+pub(crate) fn run_status(run: WatchedRun) -> RunStatus {
     let records: Vec<Arc<ThreadRecord>> = RECORDS.lock().clone();
     let mut progress = 0_u64;
     let mut tasks = Vec::new();
     for record in records {
         let Activity { task, waiting } = record.activity.lock().clone();
         let Some(task) = task.filter(|task| task.run == run) else { continue };
+
+        // The sum has no meaning, except that it changes with the steps and with the set of tasks.
         let steps = record.steps.load(Ordering::Relaxed);
         progress = progress.wrapping_add(steps).wrapping_add(task.number);
         tasks.push(TaskStatus { task, waiting });

@@ -21,12 +21,12 @@ impl fmt::Display for What {
             What::Reported { term, role } => {
                 write!(f, "T{term} reports that it is a {}", role.word())
             }
+            What::Saved { term_and_vote: true, entries: 0, .. } => {
+                f.write_str("saves term and vote")
+            }
             What::Saved { term_and_vote, entries, bytes } => {
-                let what = match (*term_and_vote, *entries) {
-                    (true, 0) => return f.write_str("saves term and vote"),
-                    (true, count) => format!("term, vote and {}", entry_count(count)),
-                    (false, count) => entry_count(count),
-                };
+                let prefix = if *term_and_vote { "term, vote and " } else { "" };
+                let what = format!("{prefix}{}", entry_count(*entries));
                 write!(f, "saves {what} ({bytes} bytes)")
             }
             What::SavedSnapshot { last, bytes } => {
@@ -38,22 +38,12 @@ impl fmt::Display for What {
             What::Sent { to, message } => write!(f, "-> S{to}: {message}"),
             What::Received { from, reply } => write!(f, "<- S{from}: {reply}"),
             What::Applied { index } => write!(f, "has applied up to {index}"),
-            What::Members { voters, learners } => {
-                write!(f, "has the voters{}", server_names(voters))?;
-                if !learners.is_empty() {
-                    write!(f, ", learners{}", server_names(learners))?;
-                }
-                Ok(())
-            }
+            What::Members { voters, learners } => write_members(f, voters, learners),
             What::DroppedTornRecord => {
                 f.write_str("drops a log record that a power cut has left unfinished")
             }
             What::Killed => f.write_str("is killed"),
-            What::Entries { first, entries } => match &entries[..] {
-                [] => write!(f, "has no entries from {first} on"),
-                [Entry { term, command, .. }] => write!(f, "entry {first}@T{term} is {command}"),
-                _ => write!(f, "has {} from {first} on", entry_count(entries.len() as u64)),
-            },
+            What::Entries { first, entries } => write_entries(f, *first, entries),
             What::Violation { rule, index } => {
                 write!(f, "violates the rule \"{rule}\"")?;
                 if let Some(index) = index {
@@ -62,6 +52,23 @@ impl fmt::Display for What {
                 Ok(())
             }
         }
+    }
+}
+
+fn write_members(f: &mut fmt::Formatter<'_>, voters: &[u32], learners: &[u32]) -> fmt::Result {
+    write!(f, "has the voters{}", server_names(voters))?;
+    if !learners.is_empty() {
+        write!(f, ", learners{}", server_names(learners))?;
+    }
+    Ok(())
+}
+
+/// Writes what the log contains from index `first` on. Several entries are only counted.
+fn write_entries(f: &mut fmt::Formatter<'_>, first: u64, entries: &[Entry]) -> fmt::Result {
+    match entries {
+        [] => write!(f, "has no entries from {first} on"),
+        [Entry { term, command, .. }] => write!(f, "entry {first}@T{term} is {command}"),
+        _ => write!(f, "has {} from {first} on", entry_count(entries.len() as u64)),
     }
 }
 
@@ -127,20 +134,25 @@ impl fmt::Display for Reply {
             Reply::Vote { term, granted: false } => write!(f, "T{term}: vote rejected"),
             Reply::Append { term, outcome } => {
                 write!(f, "T{term}: ")?;
-                match outcome {
-                    Outcome::Matched => f.write_str("entries matched"),
-                    Outcome::TooShort { last } => write!(f, "rejected, log ends at {last}"),
-                    Outcome::Conflict { term, first } => {
-                        write!(f, "rejected, conflict with T{term} from {first} on")
-                    }
-                    Outcome::StaleTerm => f.write_str("rejected, stale term"),
-                    Outcome::Rejected => f.write_str("rejected"),
-                }
+                write_outcome(f, *outcome)
             }
             Reply::Snapshot { term } => write!(f, "T{term}: snapshot received"),
             Reply::TimeoutNow { term } => write!(f, "T{term}"),
             Reply::Other { text } => f.write_str(text),
         }
+    }
+}
+
+/// Writes whether a follower has accepted an AppendEntries request, and if not, why.
+fn write_outcome(f: &mut fmt::Formatter<'_>, outcome: Outcome) -> fmt::Result {
+    match outcome {
+        Outcome::Matched => f.write_str("entries matched"),
+        Outcome::TooShort { last } => write!(f, "rejected, log ends at {last}"),
+        Outcome::Conflict { term, first } => {
+            write!(f, "rejected, conflict with T{term} from {first} on")
+        }
+        Outcome::StaleTerm => f.write_str("rejected, stale term"),
+        Outcome::Rejected => f.write_str("rejected"),
     }
 }
 
