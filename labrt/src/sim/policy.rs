@@ -123,7 +123,7 @@ pub(super) struct Random {
 
 impl Random {
     /// The widest range that [`below`](Random::below) supports, because it uses 32 random bits.
-    const MAX_COUNT: usize = u32::MAX as usize;
+    pub(super) const MAX_COUNT: usize = u32::MAX as usize;
 
     /// Seeds a new generator from `master`. The scheduler's must be the first one taken.
     pub(super) fn from_master(master: &mut Xoshiro256PlusPlus) -> Random {

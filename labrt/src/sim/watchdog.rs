@@ -135,8 +135,8 @@ impl<'a> Watchdog<'a> {
 
         let task_limits = RealTime {
             cpu: runaway,
-            asleep: asleep.min(runaway * RUNAWAY_ASLEEP_FACTOR),
-            wall: runaway * RUNAWAY_WALL_FACTOR,
+            asleep: asleep.min(runaway.saturating_mul(RUNAWAY_ASLEEP_FACTOR)),
+            wall: runaway.saturating_mul(RUNAWAY_WALL_FACTOR),
         };
         if let Some(limit) = self.since_switch.reached_limit(task_limits) {
             let message = format!("a task has run without a switch for {limit}");
@@ -146,7 +146,7 @@ impl<'a> Watchdog<'a> {
         let standstill_limits = RealTime {
             cpu: standstill,
             asleep: asleep.min(standstill),
-            wall: standstill * STANDSTILL_WALL_FACTOR,
+            wall: standstill.saturating_mul(STANDSTILL_WALL_FACTOR),
         };
         if let Some(limit) = self.since_clock_step.reached_limit(standstill_limits) {
             let message = format!("virtual time has not moved for {limit}");
@@ -215,5 +215,19 @@ impl Stopwatch {
         } else {
             None
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_largest_limits_do_not_overflow() {
+        let config = Config::new(1).runaway(Duration::MAX).standstill(Duration::MAX);
+        let progress = Progress::new();
+
+        Watchdog::new(&config, &progress).check();
+        assert!(!progress.is_stop_requested());
     }
 }

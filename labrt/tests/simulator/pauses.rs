@@ -110,6 +110,39 @@ fn a_task_stalls_at_the_planned_point() {
     });
 }
 
+#[test]
+fn the_longest_stall_lasts_for_the_rest_of_the_run() {
+    value_of(1, || {
+        // Only once the clock has left 0 is the end of the stall beyond its range.
+        labrt::sleep(ms(1));
+        let task = labrt::spawn(|| {
+            sim::stall_task(1, Duration::MAX);
+            drop(labrt::Mutex::new(()).lock());
+        });
+
+        labrt::sleep(Duration::from_secs(60));
+        assert!(!task.is_finished());
+    });
+}
+
+/// Whether the arithmetic is at risk depends on the numbers that are drawn, hence the seeds.
+#[test]
+fn extreme_pauses_do_not_overflow_on_the_fastest_clock() {
+    let longest = Pauses { one_in: 1, longest: Duration::MAX };
+    let rarest = Pauses { one_in: u32::MAX, longest: ms(1) };
+    for pauses in [longest, rarest] {
+        for seed in 0..20 {
+            value_of(seed, move || {
+                sim::set_pauses(Some(pauses));
+                let node = labrt::Node::new("fast");
+                node.set_clock_rate(u32::MAX);
+                node.spawn_detached("task", || drop(labrt::Mutex::new(()).lock()));
+                labrt::sleep(ms(1)); // lets the task reach its lock
+            });
+        }
+    }
+}
+
 /// Collects the source line and the length of each stall that has an event.
 #[derive(Default)]
 struct StallSink {

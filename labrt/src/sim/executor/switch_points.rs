@@ -15,6 +15,8 @@
 //! point first reaches a [`Decision`], and then acts on it. The parameter `at` is always the user's
 //! source line, for reports.
 
+use std::time::Duration;
+
 use super::blocking::{block, may_block};
 use super::unwinding::{is_unwinding, unwind_killed, unwind_stopped};
 use crate::events::{self, Fault, Parts};
@@ -110,7 +112,7 @@ fn decide(world: &mut World, odds: YieldOdds, at: Line) -> Decision {
         Decision::Stop
     } else if let Some(nanos) = world.draw_delay(at) {
         let waiter = world.begin_wait();
-        Decision::Pause(waiter, Instant::from_nanos(world.local_now().as_nanos() + nanos))
+        Decision::Pause(waiter, world.local_now() + Duration::from_nanos(nanos))
     } else if wants_to_yield || has_crashed {
         Decision::Yield
     } else {

@@ -106,7 +106,9 @@ impl World {
         // time.
         let rate = self.current_clock().map_or(NORMAL_RATE, |clock| clock.rate);
         self.delays.restart_countdown();
-        Some(self.delays.draw_pause_nanos() * u64::from(rate) / u64::from(NORMAL_RATE))
+        let nanos = u128::from(self.delays.draw_pause_nanos());
+        let local_nanos = nanos * u128::from(rate) / u128::from(NORMAL_RATE);
+        Some(u64::try_from(local_nanos).unwrap_or(u64::MAX))
     }
 
     /// Whether the running task may be delayed at random: it is neither the test itself nor exempt,
@@ -164,7 +166,8 @@ impl Delays {
     /// Draws the number of points until the next pause, from a range whose mean is `pause_one_in`.
     fn restart_countdown(&mut self) {
         if self.pause_one_in > 0 {
-            self.points_until_pause = 1 + self.rng.below(2 * self.pause_one_in - 1) as u64;
+            let max_points = (2 * self.pause_one_in - 1).min(Random::MAX_COUNT);
+            self.points_until_pause = 1 + self.rng.below(max_points) as u64;
         }
     }
 
