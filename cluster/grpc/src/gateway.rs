@@ -7,7 +7,8 @@ use serde_json::Value;
 use tonic::Status;
 
 use crate::json::{self, Json};
-use crate::{Backend, Budget, Request, Response, Share, into_request, read_json, size};
+use crate::routes::{into_request, read_json};
+use crate::{Backend, Budget, Request, Response, Share, size};
 
 /// The initial size of the buffer for an answer in JSON, which is enough for a small one.
 const JSON_BUFFER_BYTES: usize = 256;
@@ -56,7 +57,7 @@ pub fn call_json_within(
 }
 
 /// Reads the arguments of one type of call. Returns them with the function that writes its answer.
-pub(crate) fn read_json_of<Args, Answer>(body: &[u8]) -> Result<(Request, WriteJson), Status>
+pub(crate) fn decode_call<Args, Answer>(body: &[u8]) -> Result<(Request, WriteJson), Status>
 where
     Args: Json + Into<Request> + 'static,
     Answer: Json + TryFrom<Response, Error = Status>,
@@ -70,7 +71,8 @@ where
     Ok((into_request(json::read::<Args>(body)?)?, write))
 }
 
-/// Adds the field that `StatusResponse` lacks to its JSON text.
+/// Adds etcd's field `isLearner` to the JSON text of a status. `StatusResponse` cannot have it,
+/// because a new field would break the backends that construct that struct.
 fn append_is_learner(text: &mut Vec<u8>) {
     text.pop(); // the closing brace
     text.extend_from_slice(br#","isLearner":true}"#);

@@ -14,7 +14,14 @@ use base64::engine::general_purpose::{STANDARD as BASE64, STANDARD_NO_PAD, URL_S
 use serde_json::{Map, Value};
 use tonic::Status;
 
-pub(crate) use macros::{alike, messages, name, oneofs};
+pub(crate) use macros::{identical_messages, json_name, messages, oneofs};
+
+/// Reads a message. An empty text is an empty message.
+pub(crate) fn read<T: Json>(body: &[u8]) -> Result<T, Status> {
+    let body = if body.is_empty() { b"{}" } else { body };
+    let value = serde_json::from_slice(body).map_err(|error| format!("not JSON: {error}"));
+    value.and_then(T::from_json).map_err(Status::invalid_argument)
+}
 
 /// A type that is converted to and from a single JSON value.
 pub trait Json: Sized {
@@ -28,35 +35,35 @@ pub trait Json: Sized {
 
     /// Appends the text of [`to_json`](Json::to_json). Messages write it without the [`Value`],
     /// which needs a kilobyte for each key of a range.
-    fn write_json(&self, to: &mut Vec<u8>) {
-        let _ = serde_json::to_writer(to, &self.to_json()); // writing to a Vec cannot fail
+    fn write_json(&self, out: &mut Vec<u8>) {
+        let _ = serde_json::to_writer(out, &self.to_json()); // writing to a Vec cannot fail
     }
 }
 
 /// A type that can be a field of a message. Unlike a [`Json`] value, it may be absent.
 pub(crate) trait Field: Sized {
     /// Removes the field from an object and converts it. A missing field has its default value.
-    fn take(name: &str, from: &mut Fields) -> Result<Self, String>;
+    fn take_from(name: &str, from: &mut Fields) -> Result<Self, String>;
 
     /// Adds the field to an object, unless it has its default value.
-    fn put(&self, name: &str, to: &mut Map<String, Value>);
+    fn insert_into(&self, name: &str, out: &mut Map<String, Value>);
 
     /// Appends the field to the text of an unfinished object.
-    fn write(&self, name: &str, to: &mut Vec<u8>) {
+    fn write_text(&self, name: &str, out: &mut Vec<u8>) {
         let mut fields = Map::new();
-        self.put(name, &mut fields);
+        self.insert_into(name, &mut fields);
         for (name, value) in fields {
-            begin_field(&name, to);
-            let _ = serde_json::to_writer(&mut *to, &value); // writing to a Vec cannot fail
+            begin_field(&name, out);
+            let _ = serde_json::to_writer(&mut *out, &value); // writing to a Vec cannot fail
         }
     }
 }
 
 /// Appends a name, which needs no escapes, to the text of an unfinished object.
-pub(crate) fn begin_field(name: &str, to: &mut Vec<u8>) {
-    let comma: &[u8] = if to.last() == Some(&b'{') { b"" } else { b"," };
+pub(crate) fn begin_field(name: &str, out: &mut Vec<u8>) {
+    let comma: &[u8] = if out.last() == Some(&b'{') { b"" } else { b"," };
     for part in [comma, b"\"", name.as_bytes(), b"\":"] {
-        to.extend_from_slice(part);
+        out.extend_from_slice(part);
     }
 }
 
@@ -128,9 +135,9 @@ impl Json for Vec<u8> {
         BASE64.encode(self).into()
     }
 
-    fn write_json(&self, to: &mut Vec<u8>) {
+    fn write_json(&self, out: &mut Vec<u8>) {
         for part in ["\"", &BASE64.encode(self), "\""] {
-            to.extend_from_slice(part.as_bytes());
+            out.extend_from_slice(part.as_bytes());
         }
     }
 }
@@ -175,49 +182,49 @@ numbers! { i64: as_i64, u64: as_u64, }
 
 /// A scalar.
 impl<T: Json + Default + PartialEq> Field for T {
-    fn take(name: &str, from: &mut Fields) -> Result<T, String> {
+    fn take_from(name: &str, from: &mut Fields) -> Result<T, String> {
         let value = from.remove(name).map(T::from_json).transpose();
         value.map(Option::unwrap_or_default).map_err(|problem| format!("{name}: {problem}"))
     }
 
-    fn put(&self, name: &str, to: &mut Map<String, Value>) {
+    fn insert_into(&self, name: &str, out: &mut Map<String, Value>) {
         if *self != T::default() {
-            to.insert(name.to_owned(), self.to_json());
+            out.insert(name.to_owned(), self.to_json());
         }
     }
 
-    fn write(&self, name: &str, to: &mut Vec<u8>) {
+    fn write_text(&self, name: &str, out: &mut Vec<u8>) {
         if *self != T::default() {
-            begin_field(name, to);
-            self.write_json(to);
+            begin_field(name, out);
+            self.write_json(out);
         }
     }
 }
 
 /// A nested message or an alternative, which is written even if it has its default value.
 impl<T: Json> Field for Option<T> {
-    fn take(name: &str, from: &mut Fields) -> Result<Option<T>, String> {
+    fn take_from(name: &str, from: &mut Fields) -> Result<Option<T>, String> {
         let value = from.remove(name).map(T::from_json).transpose();
         value.map_err(|problem| format!("{name}: {problem}"))
     }
 
-    fn put(&self, name: &str, to: &mut Map<String, Value>) {
+    fn insert_into(&self, name: &str, out: &mut Map<String, Value>) {
         if let Some(value) = self {
-            to.insert(name.to_owned(), value.to_json());
+            out.insert(name.to_owned(), value.to_json());
         }
     }
 
-    fn write(&self, name: &str, to: &mut Vec<u8>) {
+    fn write_text(&self, name: &str, out: &mut Vec<u8>) {
         if let Some(value) = self {
-            begin_field(name, to);
-            value.write_json(to);
+            begin_field(name, out);
+            value.write_json(out);
         }
     }
 }
 
 /// A repeated field.
 impl<T: Json> Field for Vec<T> {
-    fn take(name: &str, from: &mut Fields) -> Result<Vec<T>, String> {
+    fn take_from(name: &str, from: &mut Fields) -> Result<Vec<T>, String> {
         let values = match from.remove(name) {
             None => return Ok(Vec::new()),
             Some(Value::Array(values)) => values.into_iter().map(T::from_json).collect(),
@@ -226,26 +233,27 @@ impl<T: Json> Field for Vec<T> {
         values.map_err(|problem| format!("{name}: {problem}"))
     }
 
-    fn put(&self, name: &str, to: &mut Map<String, Value>) {
+    fn insert_into(&self, name: &str, out: &mut Map<String, Value>) {
         if !self.is_empty() {
-            to.insert(name.to_owned(), self.iter().map(T::to_json).collect());
+            out.insert(name.to_owned(), self.iter().map(T::to_json).collect());
         }
     }
 
-    fn write(&self, name: &str, to: &mut Vec<u8>) {
+    fn write_text(&self, name: &str, out: &mut Vec<u8>) {
         if !self.is_empty() {
-            begin_field(name, to);
+            begin_field(name, out);
             for (index, element) in self.iter().enumerate() {
-                to.push(if index == 0 { b'[' } else { b',' });
-                element.write_json(to);
+                out.push(if index == 0 { b'[' } else { b',' });
+                element.write_json(out);
             }
-            to.push(b']');
+            out.push(b']');
         }
     }
 }
 
-/// The names of the enumeration in the field with this name, in the order of their numbers.
-fn choices(field: &str) -> &'static [&'static str] {
+/// The names of an enumeration's values, in the order of their numbers. prost represents every
+/// enumeration as an `i32`, so only the name of the field tells them apart.
+fn variant_names(field: &str) -> &'static [&'static str] {
     match field {
         "sort_order" => &["NONE", "ASCEND", "DESCEND"],
         "sort_target" => &["KEY", "VERSION", "CREATE", "MOD", "VALUE"],
@@ -259,31 +267,24 @@ fn choices(field: &str) -> &'static [&'static str] {
 
 /// An enumeration. Its name or its number can be read.
 impl Field for i32 {
-    fn take(name: &str, from: &mut Fields) -> Result<i32, String> {
-        let choices = choices(name);
+    fn take_from(name: &str, from: &mut Fields) -> Result<i32, String> {
+        let variant_names = variant_names(name);
         let number = match from.remove(name) {
             None => Some(0),
-            Some(Value::String(text)) => choices.iter().position(|choice| *choice == text),
+            Some(Value::String(text)) => variant_names.iter().position(|choice| *choice == text),
             Some(value) => value.as_u64().map(|number| number as usize),
         };
         match number {
-            Some(number) if number < choices.len() => Ok(number as i32),
-            _ => Err(format!("{name}: must be one of {}", choices.join(", "))),
+            Some(number) if number < variant_names.len() => Ok(number as i32),
+            _ => Err(format!("{name}: must be one of {}", variant_names.join(", "))),
         }
     }
 
-    fn put(&self, name: &str, to: &mut Map<String, Value>) {
+    fn insert_into(&self, name: &str, out: &mut Map<String, Value>) {
         if *self > 0
-            && let Some(choice) = choices(name).get(*self as usize)
+            && let Some(choice) = variant_names(name).get(*self as usize)
         {
-            to.insert(name.to_owned(), (*choice).into());
+            out.insert(name.to_owned(), (*choice).into());
         }
     }
-}
-
-/// Reads a message. An empty text is an empty message.
-pub(crate) fn read<T: Json>(body: &[u8]) -> Result<T, Status> {
-    let body = if body.is_empty() { b"{}" } else { body };
-    let value = serde_json::from_slice(body).map_err(|error| format!("not JSON: {error}"));
-    value.and_then(T::from_json).map_err(Status::invalid_argument)
 }

@@ -4,17 +4,19 @@
 //! *revision* is the version of the whole store, which grows with every change.
 //!
 //! Three macros give each type both its protobuf and its JSON encoding: `messages!` declares
-//! structs, `alike!` several structs with the same fields, and `oneofs!` the enums for protobuf's
-//! `oneof`. A field is written as:
+//! structs, `identical_messages!` several structs with the same fields, and `oneofs!` the enums for
+//! protobuf's `oneof`. A field is written as:
 //!
 //! ```text
 //! pub name: Type = (arguments of #[prost]) => "name in JSON, if it differs",
 //! ```
-//! An `i32` is an enumeration, whose names are in `json::choices`.
+//! An `i32` is an enumeration, whose names are in `json::variant_names`.
 
 use prost::Enumeration;
 
-use crate::json::{alike, messages, oneofs};
+use crate::json::{
+    Field, Fields, Json, begin_field, identical_messages, json_name, messages, oneofs,
+};
 
 messages! {
     /// Says which server has answered, and at which revision of the store.
@@ -135,8 +137,9 @@ messages! {
         pub db_size_in_use: i64 = (int64, tag = 9) => "dbSizeInUse",
     }
 
+    /// Asks for the members of the cluster.
     pub struct MemberListRequest {
-        /// Each answer contains the members that the asked server knows.
+        /// Ignored: a server always lists the members that it knows, without asking the leader.
         pub linearizable: bool = (bool, tag = 1),
     }
 
@@ -174,6 +177,7 @@ messages! {
         pub password: String = (string, tag = 2),
     }
 
+    /// Has the token, if the password was correct.
     pub struct AuthenticateResponse {
         pub header: Option<ResponseHeader> = (message, optional, tag = 1),
         pub token: String = (string, tag = 2),
@@ -195,26 +199,30 @@ messages! {
         pub alarm: i32 = (int32, tag = 3),
     }
 
+    /// Lists the active alarms, so it is always empty.
     pub struct AlarmResponse {
         pub header: Option<ResponseHeader> = (message, optional, tag = 1),
         pub alarms: Vec<AlarmRequest> = (message, repeated, tag = 2),
     }
 
+    /// Reports success, because kvd has nothing to defragment.
     pub struct DefragmentResponse {
         pub header: Option<ResponseHeader> = (message, optional, tag = 1),
     }
 }
 
 // Requests without arguments.
-alike! { [StatusRequest, SnapshotRequest, DefragmentRequest] {} }
+identical_messages! { [StatusRequest, SnapshotRequest, DefragmentRequest] {} }
 
 // Requests that only name a member.
-alike! { [MemberRemoveRequest, MemberPromoteRequest] {
+identical_messages! { [MemberRemoveRequest, MemberPromoteRequest] {
     pub id: u64 = (uint64, tag = 1) => "ID",
 } }
 
 // Responses that list all members.
-alike! { [MemberListResponse, MemberRemoveResponse, MemberUpdateResponse, MemberPromoteResponse] {
+identical_messages! { [
+    MemberListResponse, MemberRemoveResponse, MemberUpdateResponse, MemberPromoteResponse
+] {
     pub header: Option<ResponseHeader> = (message, optional, tag = 1),
     pub members: Vec<Member> = (message, repeated, tag = 2),
 } }
@@ -295,7 +303,7 @@ mod tests {
     use prost::Message as _;
 
     use super::*;
-    use crate::json::{Json as _, read};
+    use crate::json::read;
 
     /// The bytes that etcd's own client sends for `etcdctl put foo bar`.
     #[test]

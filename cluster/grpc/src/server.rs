@@ -22,10 +22,11 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio_rustls::TlsAcceptor;
 
-use crate::call::Caller;
+use crate::Backend;
+use crate::call::Connection;
 use crate::limits::Limits;
 use crate::progress::Progress;
-use crate::{Backend, route};
+use crate::routes::route;
 
 /// A TLS handshake may take this long.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -99,7 +100,7 @@ impl<B: Backend> Server<B> {
         }
         stream.set_nonblocking(true)?;
 
-        let caller = Caller {
+        let connection = Connection {
             backend: Arc::clone(&self.backend),
             limits: self.limits.clone(),
             is_trusted: true, // with TLS, the handshake decides
@@ -108,7 +109,7 @@ impl<B: Backend> Server<B> {
         };
         let shutdown = self.shutdown.subscribe();
         self.runtime.spawn(async move {
-            if let Err(problem) = serve_connection(stream, tls, caller, shutdown).await {
+            if let Err(problem) = serve_connection(stream, tls, connection, shutdown).await {
                 log::info!(target: "grpc", "a connection was closed: {problem}");
             }
         });
@@ -136,23 +137,23 @@ impl<B: Backend> Server<B> {
 async fn serve_connection<B: Backend>(
     stream: TcpStream,
     tls: Option<Arc<ServerConfig>>,
-    caller: Caller<B>,
+    connection: Connection<B>,
     shutdown: watch::Receiver<()>,
 ) -> Result<(), Error> {
     let stream = tokio::net::TcpStream::from_std(stream)?;
-    let Some(tls) = tls else { return serve_http2(stream, caller, shutdown).await };
+    let Some(tls) = tls else { return serve_http2(stream, connection, shutdown).await };
 
     let handshake = TlsAcceptor::from(tls).accept(stream);
     let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await??;
     let (_, session) = stream.get_ref();
     let is_trusted = session.peer_certificates().is_some();
-    serve_http2(stream, Caller { is_trusted, ..caller }, shutdown).await
+    serve_http2(stream, Connection { is_trusted, ..connection }, shutdown).await
 }
 
 /// Serves calls until the connection closes, or its client stops reading the answers.
 async fn serve_http2<B: Backend>(
     stream: impl AsyncRead + AsyncWrite + Unpin,
-    caller: Caller<B>,
+    connection: Connection<B>,
     mut shutdown: watch::Receiver<()>,
 ) -> Result<(), Error> {
     let mut http = http2::Builder::new(TokioExecutor::new());
@@ -161,26 +162,26 @@ async fn serve_http2<B: Backend>(
         .keep_alive_timeout(PING_INTERVAL)
         .max_concurrent_streams(MAX_CALLS);
 
-    let caller = Arc::new(caller);
+    let connection = Arc::new(connection);
     let answer = service_fn(|request| {
-        let caller = Arc::clone(&caller);
-        async move { Ok::<_, Infallible>(route(&caller, request).await) }
+        let connection = Arc::clone(&connection);
+        async move { Ok::<_, Infallible>(route(&connection, request).await) }
     });
-    let mut connection = pin!(http.serve_connection(TokioIo::new(stream), answer));
+    let mut serving = pin!(http.serve_connection(TokioIo::new(stream), answer));
 
     // Poll the connection together with the two events that can end it early.
-    let mut client_stuck = pin!(caller.progress.until_stuck(caller.limits.timeout));
+    let mut client_stuck = pin!(connection.progress.until_stuck(connection.limits.timeout));
     let mut shutdown_requested = pin!(shutdown.changed());
     let mut is_shutting_down = false;
     poll_fn(|task| {
         if !is_shutting_down && shutdown_requested.as_mut().poll(task).is_ready() {
             is_shutting_down = true;
-            connection.as_mut().graceful_shutdown();
+            serving.as_mut().graceful_shutdown();
         }
         if client_stuck.as_mut().poll(task).is_ready() {
             return Poll::Ready(Err("the client does not read its answers".into()));
         }
-        connection.as_mut().poll(task).map_err(Error::from)
+        serving.as_mut().poll(task).map_err(Error::from)
     })
     .await
 }

@@ -6,6 +6,8 @@
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use tonic::Status;
 
+use crate::routes;
+
 /// The maximum number of fields in a transaction, including those of nested transactions. etcd
 /// allows 128 comparisons, and 128 operations in each branch.
 const MAX_FIELDS: usize = 1024;
@@ -53,7 +55,7 @@ pub(crate) fn check_json(text: &[u8]) -> Result<(), Status> {
 /// Checks the message of a call with this path. A malformed message is left for the decoder to
 /// reject.
 pub(crate) fn check_protobuf(path: &str, message: &[u8]) -> Result<(), Status> {
-    if path != crate::TXN || message.len() <= MAX_FIELDS {
+    if path != routes::TXN || message.len() <= MAX_FIELDS {
         return Ok(());
     }
 
@@ -118,7 +120,7 @@ mod tests {
         let long = txn(5000, RequestKind::Range(range));
         let nested = txn(1, RequestKind::Txn(txn(1, RequestKind::Txn(long.clone()))));
         for (request, is_valid) in [(largest, true), (long, false), (nested, false)] {
-            assert_eq!(check_protobuf(crate::TXN, &request.encode_to_vec()).is_ok(), is_valid);
+            assert_eq!(check_protobuf(routes::TXN, &request.encode_to_vec()).is_ok(), is_valid);
             assert_eq!(check_json(request.to_json().to_string().as_bytes()).is_ok(), is_valid);
         }
     }

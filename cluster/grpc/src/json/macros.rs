@@ -10,26 +10,28 @@
 //! ```
 //! The parentheses become the field's `#[prost(..)]` attribute. `=>` gives its name in JSON, if
 //! that differs. The JSON code is one call of [`Field`](super::Field) for each field.
+//!
+//! The generated code expects `Json`, `Field`, `Fields`, `begin_field` and these macros in scope.
 
 /// Declares messages for protobuf and for JSON. Each field has its options for prost in
 /// parentheses.
 macro_rules! messages {
-    ($($(#[$about:meta])* pub struct $message:ident {
-        $($(#[$note:meta])* pub $field:ident: $type:ty = ($($prost:tt)*) $(=> $name:literal)?,)*
+    ($($(#[$type_doc:meta])* pub struct $message:ident {
+        $($(#[$field_doc:meta])*
+        pub $field:ident: $type:ty = ($($prost:tt)*) $(=> $name:literal)?,)*
     })*) => {$(
-        $(#[$about])*
+        $(#[$type_doc])*
         #[derive(Clone, PartialEq, prost::Message)]
         pub struct $message {
-            $($(#[$note])* #[prost($($prost)*)] pub $field: $type,)*
+            $($(#[$field_doc])* #[prost($($prost)*)] pub $field: $type,)*
         }
 
-        impl $crate::json::Json for $message {
+        impl Json for $message {
             fn from_json(value: serde_json::Value) -> Result<$message, String> {
                 #[allow(unused_mut, reason = "some messages are empty")]
-                let mut fields = $crate::json::Fields::new(value)?;
+                let mut fields = Fields::new(value)?;
                 let message = $message {
-                    $($field: $crate::json::Field::take(
-                        $crate::json::name!($field $($name)?), &mut fields)?,)*
+                    $($field: Field::take_from(json_name!($field $($name)?), &mut fields)?,)*
                 };
                 fields.reject_unknown()?;
                 Ok(message)
@@ -37,31 +39,29 @@ macro_rules! messages {
 
             fn to_json(&self) -> serde_json::Value {
                 #[allow(unused_mut, reason = "some messages are empty")]
-                let mut to = serde_json::Map::new();
-                $($crate::json::Field::put(
-                    &self.$field, $crate::json::name!($field $($name)?), &mut to);)*
-                to.into()
+                let mut out = serde_json::Map::new();
+                $(Field::insert_into(&self.$field, json_name!($field $($name)?), &mut out);)*
+                out.into()
             }
 
-            fn write_json(&self, to: &mut Vec<u8>) {
-                to.push(b'{');
-                $($crate::json::Field::write(
-                    &self.$field, $crate::json::name!($field $($name)?), to);)*
-                to.push(b'}');
+            fn write_json(&self, out: &mut Vec<u8>) {
+                out.push(b'{');
+                $(Field::write_text(&self.$field, json_name!($field $($name)?), out);)*
+                out.push(b'}');
             }
         }
     )*};
 }
 
-/// Declares several [`messages`] that have the same fields.
-macro_rules! alike {
+/// Declares several [`messages`] that have the same fields, given as `[First, Second] { fields }`.
+macro_rules! identical_messages {
     ([$($message:ident),+] $fields:tt) => {
-        $($crate::json::messages! { pub struct $message $fields })+
+        $(messages! { pub struct $message $fields })+
     };
 }
 
 /// The name of a field in JSON: the explicit one, or else its name in Rust.
-macro_rules! name {
+macro_rules! json_name {
     ($field:ident) => {
         stringify!($field)
     };
@@ -70,21 +70,26 @@ macro_rules! name {
     };
 }
 
-/// Declares alternatives. In JSON, each is a field of the message that contains them.
+/// Declares an enum for a protobuf `oneof`. In JSON, the enum has no name of its own. Instead, the
+/// chosen variant is a field of the enclosing message, so this one appears as `"version": "3"`:
+///
+/// ```text
+/// Version(i64) = (int64, tag = 4) => "version",
+/// ```
 macro_rules! oneofs {
-    ($($(#[$about:meta])* pub enum $choice:ident {
+    ($($(#[$type_doc:meta])* pub enum $choice:ident {
         $($variant:ident($type:ty) = ($($prost:tt)*) => $name:literal,)*
     })*) => {$(
-        $(#[$about])*
+        $(#[$type_doc])*
         #[derive(Clone, PartialEq, prost::Oneof)]
         pub enum $choice {
             $(#[prost($($prost)*)] $variant($type),)*
         }
 
-        impl $crate::json::Field for Option<$choice> {
-            fn take(_: &str, from: &mut $crate::json::Fields) -> Result<Self, String> {
+        impl Field for Option<$choice> {
+            fn take_from(_: &str, from: &mut Fields) -> Result<Self, String> {
                 let mut found = None;
-                $(if let Some(value) = $crate::json::Field::take($name, from)? {
+                $(if let Some(value) = Field::take_from($name, from)? {
                     if found.replace($choice::$variant(value)).is_some() {
                         return Err(format!("{} conflicts with the field before it", $name));
                     }
@@ -92,20 +97,20 @@ macro_rules! oneofs {
                 Ok(found)
             }
 
-            fn put(&self, _: &str, to: &mut serde_json::Map<String, serde_json::Value>) {
+            fn insert_into(&self, _: &str, out: &mut serde_json::Map<String, serde_json::Value>) {
                 match self {
                     $(Some($choice::$variant(value)) => {
-                        to.insert($name.to_owned(), $crate::json::Json::to_json(value));
+                        out.insert($name.to_owned(), Json::to_json(value));
                     })*
                     None => {}
                 }
             }
 
-            fn write(&self, _: &str, to: &mut Vec<u8>) {
+            fn write_text(&self, _: &str, out: &mut Vec<u8>) {
                 match self {
                     $(Some($choice::$variant(value)) => {
-                        $crate::json::begin_field($name, to);
-                        $crate::json::Json::write_json(value, to);
+                        begin_field($name, out);
+                        Json::write_json(value, out);
                     })*
                     None => {}
                 }
@@ -114,4 +119,4 @@ macro_rules! oneofs {
     )*};
 }
 
-pub(crate) use {alike, messages, name, oneofs};
+pub(crate) use {identical_messages, json_name, messages, oneofs};
