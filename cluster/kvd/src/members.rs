@@ -1,4 +1,4 @@
-//! Finds the servers to send a membership change to. [`daemon::changes`] makes the change.
+//! Finds the members of a cluster, for `--join` and for commands such as `kv member`.
 //!
 //! An operator names servers only by address, but the protocol between servers ([`wire`]) also
 //! needs their ids. So the members are first fetched through etcd's JSON gateway.

@@ -32,11 +32,13 @@ const OWNER_ONLY_MODE: u32 = 0o600;
 
 /// Builds the content of a backup file.
 pub(super) fn encode(store: &Store, cluster: &str) -> Vec<u8> {
+    // The extra sectors are for the header, the padding and the checksum.
     let size = usize::try_from(store.bytes()).unwrap_or(0);
     let mut file = Vec::with_capacity(size + 4 * SECTOR_BYTES);
     file.resize(SECTOR_BYTES, b' ');
     labgob::encode_into(store, labgob::NO_LIMIT, &mut file).expect("a store can be encoded");
 
+    // The title contains the store's encoded length, so the header is filled in afterwards.
     let length = file.len() - SECTOR_BYTES;
     let keys = store.len();
     let revision = store.revision();
@@ -58,6 +60,8 @@ pub(super) fn encode(store: &Store, cluster: &str) -> Vec<u8> {
 /// If the file is damaged, incomplete or not a backup, or if this build cannot read its store.
 pub fn read(path: &Path) -> anyhow::Result<(String, Vec<u8>)> {
     let (title, store) = read_without_decoding(path)?;
+    // The checksum is correct, so a store that cannot be decoded comes from another build. The
+    // context tells the operator that the file itself is fine.
     let checked = Store::default().restore(&store);
     checked.with_context(|| format!("{} is undamaged", path.display()))?;
     Ok((title, store))
@@ -77,12 +81,16 @@ fn read_without_decoding(path: &Path) -> anyhow::Result<(String, Vec<u8>)> {
     ensure!(Sha256::digest(content)[..] == *checksum, "{name} is damaged or incomplete");
 
     let title = String::from_utf8_lossy(&content[..SECTOR_BYTES]).trim().to_owned();
-    let first_word = title.strip_prefix(TITLE_PREFIX).and_then(|rest| rest.split(' ').next());
-    let store_bytes: usize =
-        first_word.unwrap_or_default().parse().context("the header of the backup is invalid")?;
+    let store_bytes = store_length(&title)?;
     file.truncate(SECTOR_BYTES + store_bytes);
     file.drain(..SECTOR_BYTES);
     Ok((title, file))
+}
+
+/// The length of the store without its padding, such as 731 in "kvd backup 1, 731 bytes, …".
+fn store_length(title: &str) -> anyhow::Result<usize> {
+    let first_word = title.strip_prefix(TITLE_PREFIX).and_then(|rest| rest.split(' ').next());
+    first_word.unwrap_or_default().parse().context("the header of the backup is invalid")
 }
 
 /// Checks a backup, or the directory of a stopped server. Returns a summary.
@@ -94,6 +102,11 @@ pub fn check(path: &Path) -> anyhow::Result<String> {
         let (title, _store) = read(path)?;
         return Ok(title);
     }
+    check_directory(path)
+}
+
+/// Checks a data directory: its identity, its log, and whether this build can read its store.
+fn check_directory(path: &Path) -> anyhow::Result<String> {
     let description = identity::describe(path)?;
     let disk = wal::read(path)?;
     identity::check_end(path, &disk)?;
@@ -134,11 +147,16 @@ pub(super) fn save(
     }
     let title = saved?;
 
+    sync_parent_directory(path)?;
+    Ok(title)
+}
+
+/// Makes the new name of a file survive a power cut.
+fn sync_parent_directory(path: &Path) -> anyhow::Result<()> {
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
     let dir = dir.unwrap_or(Path::new("."));
     let synced = File::open(dir).and_then(|dir| dir.sync_all());
-    synced.with_context(|| cannot("sync the directory", dir))?;
-    Ok(title)
+    synced.with_context(|| cannot("sync the directory", dir))
 }
 
 /// Creates an empty, private file, unless another backup is using it.

@@ -1,4 +1,6 @@
-//! A load generator for one port: many clients send Puts or Gets for some time.
+//! The load generator behind `kv bench`: many clients send Puts or Gets for a fixed time.
+//!
+//! The load is closed-loop, so the throughput depends on the number of clients and their latency.
 
 use std::fmt;
 use std::time::Duration;
@@ -40,7 +42,7 @@ impl Measured {
         self.latencies.len() as f64 / self.elapsed.as_secs_f64()
     }
 
-    /// The latency within which this fraction (0 to 1) of the calls completed.
+    /// A percentile of the latency. For example, 99 % of the calls took at most `within(0.99)`.
     pub fn within(&self, fraction: f64) -> Duration {
         let last = self.latencies.len().saturating_sub(1);
         self.latencies.get((last as f64 * fraction) as usize).copied().unwrap_or_default()
@@ -95,12 +97,7 @@ pub fn run(load: &Load) -> Measured {
 
 /// Runs the client with this number until its time is up.
 fn run_client(load: &Load, number: usize) -> Measured {
-    // Clients are spread over the servers.
-    let mut servers = load.servers.clone();
-    let count = servers.len().max(1);
-    servers.rotate_left(number % count);
-    let mut client = Client::new(servers, CALL_TIMEOUT).with_credentials(load.credentials.clone());
-
+    let mut client = new_client(load, number);
     let key = base64(format!("bench/{number}"));
     let value = base64(vec![b'x'; load.value_bytes]);
     let put = json!({ "key": key, "value": value });
@@ -130,4 +127,12 @@ fn run_client(load: &Load, number: usize) -> Measured {
         }
     }
     measured
+}
+
+/// A client that tries the servers in an order of its own, so that the load is spread over them.
+fn new_client(load: &Load, number: usize) -> Client {
+    let mut servers = load.servers.clone();
+    let count = servers.len().max(1);
+    servers.rotate_left(number % count);
+    Client::new(servers, CALL_TIMEOUT).with_credentials(load.credentials.clone())
 }
