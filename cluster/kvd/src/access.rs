@@ -1,4 +1,7 @@
-//! Access control. With TLS, a client needs a certificate or the token.
+//! Access control for clients, which applies only if the server uses TLS.
+//!
+//! A client proves itself either with a certificate, which the TLS handshake verifies, or with the
+//! secret token from `--token-file`, which its protocol passes to [`Access::accepts`].
 
 use std::fmt;
 use std::path::Path;
@@ -14,13 +17,33 @@ const MIN_TOKEN_BYTES: usize = 16;
 /// The TLS settings for the client protocols.
 #[derive(Clone, Debug)]
 pub struct Access {
-    /// For RESP and HTTP.
-    pub(crate) text: Arc<ServerConfig>,
+    pub(crate) resp_and_http: Arc<ServerConfig>,
     pub(crate) grpc: Arc<ServerConfig>,
     token: Option<Token>,
 }
 
-/// A secret that clients without a certificate send.
+impl Access {
+    /// Adds the token from a file to the certificates of a server.
+    ///
+    /// # Errors
+    /// If the token file is unusable. The message names the file.
+    pub fn new(tls: &Tls, token: Option<&Path>) -> anyhow::Result<Access> {
+        let token = token.map(Token::load);
+        Ok(Access {
+            resp_and_http: tls.for_clients(b"http/1.1")?,
+            grpc: tls.for_clients(grpc::PROTOCOL)?,
+            token: token.transpose()?,
+        })
+    }
+
+    /// Whether this is the token. The comparison takes the same time for every wrong token.
+    pub fn accepts(&self, token: &[u8]) -> bool {
+        self.token.as_ref().is_some_and(|secret| secret.matches(token))
+    }
+}
+
+/// A secret that clients without a certificate send. Some editors save it in UTF-16 or with a byte
+/// order mark, so both the decoded and the raw content of its file are accepted.
 #[derive(Clone)]
 struct Token {
     /// The text in the file, or its bytes if it is not text.
@@ -68,26 +91,6 @@ fn constant_time_eq(secret: &[u8], candidate: &[u8]) -> bool {
 impl fmt::Debug for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Token")
-    }
-}
-
-impl Access {
-    /// Adds the token from a file to the certificates of a server.
-    ///
-    /// # Errors
-    /// If the token file is unusable. The message names the file.
-    pub fn new(tls: &Tls, token: Option<&Path>) -> anyhow::Result<Access> {
-        let token = token.map(Token::load);
-        Ok(Access {
-            text: tls.for_clients(b"http/1.1")?,
-            grpc: tls.for_clients(grpc::PROTOCOL)?,
-            token: token.transpose()?,
-        })
-    }
-
-    /// Whether this is the token. The comparison takes the same time for every wrong token.
-    pub fn accepts(&self, token: &[u8]) -> bool {
-        self.token.as_ref().is_some_and(|secret| secret.matches(token))
     }
 }
 

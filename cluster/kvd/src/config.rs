@@ -1,7 +1,15 @@
-//! Options of kvd: the options of any server (`daemon::config`), and some of its own.
+//! The options of kvd. Those that every server has come from the server framework
+//! (`daemon::config`), and are in the fields named `server`.
 //!
-//! [`Settings`] holds the options as the user gave them, where the command line overrides the file
-//! in `--config`. Completing them with defaults and checking them yields a [`Config`].
+//! [`Settings`] holds the options as the user gave them. Each of these methods merges them with the
+//! file in `--config`, over which the command line takes precedence:
+//!
+//! | caller | method | result |
+//! |---|---|---|
+//! | the server | `into_server_options` | options that the framework completes itself |
+//! | `kvd restore`, `kvd members` | [`Settings::complete`] | a checked [`Config`], with defaults |
+//! | a program that embeds kvd | [`Settings::complete_to_serve`] | the same, with current members |
+//! | `kvd backup` | [`Settings::client`] | the options for connecting to the cluster |
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -41,10 +49,10 @@ pub struct Settings {
 }
 
 /// The content of the TOML file: the fields of [`Settings`], and newer options, which cannot be
-/// added to that public struct.
+/// added to that public struct without breaking the programs that construct it.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
-struct File {
+struct ConfigFile {
     #[serde(flatten)]
     server: daemon::config::Settings,
     metrics: Option<String>,
@@ -95,11 +103,11 @@ impl Settings {
     }
 
     /// The options for [`daemon::host::serve`], including those in the file, and `--token-file`.
-    pub(crate) fn for_host(
+    pub(crate) fn into_server_options(
         self,
         waits_for_all: bool,
     ) -> anyhow::Result<(ServerOptions, Option<PathBuf>)> {
-        // A pipe, as in `--config <(…)`, can be read only once.
+        // Read the file only once, because it may be a pipe, as in `--config <(…)`.
         let file = self.read_file()?;
         let mut options = ServerOptions::default();
         options.wait_for_all = waits_for_all || file.wait_for_all;
@@ -143,7 +151,7 @@ impl Settings {
 /// Combining the command line with the file.
 impl Settings {
     /// Reads the file in `--config`. Without that option, the result is empty.
-    fn read_file(&self) -> anyhow::Result<File> {
+    fn read_file(&self) -> anyhow::Result<ConfigFile> {
         Ok(self.server.config.as_deref().map(read).transpose()?.unwrap_or_default())
     }
 
@@ -153,7 +161,7 @@ impl Settings {
     }
 
     /// Takes each option that the command line lacks from `file`, and expands `~` in paths.
-    fn merge(self, file: File) -> anyhow::Result<Settings> {
+    fn merge(self, file: ConfigFile) -> anyhow::Result<Settings> {
         let mut token_file = self.token_file.or(file.token_file);
         expand_home(&mut token_file, "--token-file")?;
         Ok(Settings {
@@ -165,7 +173,8 @@ impl Settings {
     }
 }
 
-/// The addresses by id at which a client looks for the cluster.
+/// The addresses by id at which a client looks for the cluster. They come from the first source
+/// that has any: the members in the data directory, `--cluster`, or the addresses saved there.
 fn known_members(server: &daemon::config::Settings) -> anyhow::Result<BTreeMap<u32, String>> {
     // On a server's machine, the data directory has the current members.
     let data_dir = server.data.as_deref();
@@ -213,13 +222,13 @@ mod tests {
         let members = "[cluster]\n1 = \"a:1\"\n2 = \"b:1\"";
         let options = "id = 2\ndata = \"/var/lib/kvd\"\nlog-bytes = 20000\nmetrics = \"c:1\"";
         let options = format!("{options}\nlog = \"json\"");
-        let file: File = toml::from_str(&format!("{options}\n{members}")).unwrap();
+        let file: ConfigFile = toml::from_str(&format!("{options}\n{members}")).unwrap();
         assert_eq!((file.server.id, file.server.log_bytes), (Some(2), Some(20_000)));
         assert_eq!(file.metrics.as_deref(), Some("c:1"));
         assert_eq!(file.server.cluster.unwrap().to_string(), "1=a:1,2=b:1");
 
         for unknown in ["listn = \"a:1\"", "id = 1\ndatas = 1"] {
-            let error = toml::from_str::<File>(unknown).err().unwrap().to_string();
+            let error = toml::from_str::<ConfigFile>(unknown).err().unwrap().to_string();
             assert!(error.contains("unknown field"), "{error}");
         }
     }

@@ -1,8 +1,11 @@
-//! The capacity of the disks, as the module `disk_space` measures it, and the writes that it
-//! allows.
+//! Decides whether the cluster has enough disk space for a write.
+//!
+//! The module `disk_space` measures the disks periodically, and publishes the results in [`Space`].
+//! The router checks each write against the [`Limit`] there before it appends the write to the log.
+//! A disk's *capacity* is the size of the store, in bytes, at which that disk counts as full.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use labrpc::Method;
 use labrt::Mutex;
@@ -10,17 +13,33 @@ use rsm::Rsm;
 
 use crate::store::{MAX_STORE_BYTES, Op, Store, Txn};
 
+/// Stands in for a capacity that is not known, and so must not restrict writes.
+pub(crate) const UNKNOWN_CAPACITY: u64 = u64::MAX;
+
 /// The latest measurements of the disks.
 #[derive(Debug, Default)]
 pub(crate) struct Space {
     /// This server's answer to [`AskCapacity`], or 0 before the first measurement.
-    pub(crate) capacity: AtomicU64,
+    capacity: AtomicU64,
     /// `None` before the first measurement.
     pub(crate) limit: Mutex<Option<Limit>>,
 }
 
-/// The RPC `Store.Room`. The reply is the size of the store, in bytes, at which the disk of the
-/// called server counts as full.
+impl Space {
+    /// The capacity of this server's disk, or [`UNKNOWN_CAPACITY`] before the first measurement.
+    pub(crate) fn capacity(&self) -> u64 {
+        match self.capacity.load(Ordering::Relaxed) {
+            0 => UNKNOWN_CAPACITY,
+            capacity => capacity,
+        }
+    }
+
+    pub(crate) fn set_capacity(&self, bytes: u64) {
+        self.capacity.store(bytes, Ordering::Relaxed);
+    }
+}
+
+/// The RPC `Store.Room`, with which the leader asks another server for the capacity of its disk.
 #[derive(Debug)]
 pub(crate) struct AskCapacity;
 
@@ -36,7 +55,8 @@ impl Method for AskCapacity {
 pub(crate) struct Limit {
     /// The store may grow as long as it is smaller than this many bytes.
     pub(crate) bytes: u64,
-    /// The ids of the servers whose disks set the limit.
+    /// The ids of the servers whose disks set the limit. If it is empty, the limit comes only from
+    /// servers that do not reply. That is no lack of space, so the limit is not enforced.
     pub(crate) servers: BTreeSet<u32>,
     /// An entry is waiting for space on a majority of the disks, and all later ones wait behind it.
     pub(crate) is_stuck: bool,
@@ -44,8 +64,8 @@ pub(crate) struct Limit {
 
 impl Limit {
     /// The error message for a transaction that there is no disk space for, or `None` if it may
-    /// proceed. Deletes usually may.
-    pub(crate) fn obstacle(&self, txn: &Txn, rsm: &Rsm<Store>) -> Option<String> {
+    /// proceed. Deletes may proceed on a full disk, unless the log is stuck.
+    pub(crate) fn reason_to_reject(&self, txn: &Txn, rsm: &Rsm<Store>) -> Option<String> {
         if self.servers.is_empty() {
             return None;
         }

@@ -1,4 +1,6 @@
 //! Counters and latency histograms, and their text format for Prometheus.
+//!
+//! All threads of a server update one [`Stats`], without locks. The page `/metrics` shows it.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -21,7 +23,7 @@ impl Count {
 }
 
 /// Upper limits of the buckets, in microseconds. The last bucket has none.
-const BUCKET_LIMITS: [u64; 14] = [
+const BUCKET_LIMITS_MICROS: [u64; 14] = [
     100, 250, 500, 1000, 2500, 5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000,
     2_500_000,
 ];
@@ -31,27 +33,28 @@ const BUCKET_LIMITS: [u64; 14] = [
 pub struct Times {
     /// Each duration is counted in one bucket. Prometheus wants cumulative counts, which `write`
     /// computes.
-    buckets: [Count; BUCKET_LIMITS.len() + 1],
+    buckets: [Count; BUCKET_LIMITS_MICROS.len() + 1],
     total_micros: Count,
 }
 
 impl Times {
     pub fn add(&self, time: Duration) {
         let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-        self.buckets[BUCKET_LIMITS.partition_point(|limit| *limit < micros)].add(1);
+        self.buckets[BUCKET_LIMITS_MICROS.partition_point(|limit| *limit < micros)].add(1);
         self.total_micros.add(micros);
     }
 
+    /// Appends the histogram to `page` as the metric `name`, in seconds.
     fn write(&self, page: &mut Page, name: &str, help: &str) {
         page.head(name, "histogram", help);
         let mut total = 0;
-        for (bucket, limit) in self.buckets.iter().zip(BUCKET_LIMITS) {
+        for (bucket, limit) in self.buckets.iter().zip(BUCKET_LIMITS_MICROS) {
             total += bucket.get();
             let seconds = limit as f64 / 1e6;
             page.line(&format!("{name}_bucket{{le=\"{seconds}\"}}"), total as f64);
         }
 
-        total += self.buckets[BUCKET_LIMITS.len()].get();
+        total += self.buckets[BUCKET_LIMITS_MICROS.len()].get();
         page.line(&format!("{name}_bucket{{le=\"+Inf\"}}"), total as f64);
         page.line(&format!("{name}_sum"), self.total_micros.get() as f64 / 1e6);
         page.line(&format!("{name}_count"), total as f64);
@@ -79,15 +82,15 @@ pub struct Stats {
     pub http: Count,
     /// Calls over gRPC.
     pub grpc: Count,
-    /// Whether the store, or what the leader sends, is too large for the disk.
+    /// A gauge that says whether the disk lacks space for the store, or for what the leader sends.
     pub(crate) is_full: AtomicBool,
 }
 
 impl Stats {
-    /// Counts the outcome of a transaction that began at this time.
-    pub(crate) fn count<T, E>(&self, times: &Times, began: Instant, outcome: &Result<T, E>) {
+    /// Records the latency of a read that has succeeded, or counts its failure.
+    pub(crate) fn record_read<T, E>(&self, began: Instant, outcome: &Result<T, E>) {
         match outcome {
-            Ok(_) => times.add(began.elapsed()),
+            Ok(_) => self.reads.add(began.elapsed()),
             Err(_) => self.failures.add(1),
         }
     }

@@ -1,7 +1,8 @@
-//! Answers that arrive later, from other threads.
+//! Carries answers from other threads back to the front end, whose thread alone writes to sockets.
 //!
-//! Whichever thread finishes a request gives its [`Output`] to the request's [`Answer`]. That puts
-//! it into the queue [`Answers`], and wakes the front end, whose thread alone writes to sockets.
+//! ```text
+//!   any thread:  Answer::give(Output) ──▶ AnswerQueue ──▶ the front end wakes up, and sends it
+//! ```
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,8 +12,10 @@ use parking_lot::Mutex;
 
 /// Identifies the connection that waits for an answer. Slots are reused, serial numbers are not.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Place {
+pub(crate) struct ConnectionId {
+    /// The connection's index in the front end's table.
     pub(crate) slot: usize,
+    /// Keeps a late answer from reaching a newer connection in the same slot.
     pub(crate) serial: u64,
 }
 
@@ -34,16 +37,16 @@ impl From<Vec<u8>> for Output {
 }
 
 /// The answers that the front end has not sent yet.
-pub(crate) struct Answers {
-    ready: Mutex<Vec<(Place, Output)>>,
+pub(crate) struct AnswerQueue {
+    ready: Mutex<Vec<(ConnectionId, Output)>>,
     /// Whether the front end has already been woken.
     woken: AtomicBool,
     waker: Waker,
 }
 
-impl Answers {
-    pub(crate) fn new(waker: Waker) -> Answers {
-        Answers { ready: Mutex::default(), woken: AtomicBool::new(false), waker }
+impl AnswerQueue {
+    pub(crate) fn new(waker: Waker) -> AnswerQueue {
+        AnswerQueue { ready: Mutex::default(), woken: AtomicBool::new(false), waker }
     }
 
     /// Wakes the front end, unless that has happened since it last took the answers.
@@ -54,7 +57,7 @@ impl Answers {
     }
 
     /// Removes all answers. The flag is cleared first, so that a later answer wakes it again.
-    pub(crate) fn take(&self) -> Vec<(Place, Output)> {
+    pub(crate) fn take(&self) -> Vec<(ConnectionId, Output)> {
         self.woken.store(false, Ordering::Release);
         std::mem::take(&mut *self.ready.lock())
     }
@@ -63,14 +66,14 @@ impl Answers {
 /// A handle for answering one request once, from any thread. If it is dropped without an answer,
 /// the connection is closed, so that the client does not wait forever.
 pub struct Answer {
-    place: Place,
+    connection_id: ConnectionId,
     /// `None` once the answer has been given.
-    answers: Option<Arc<Answers>>,
+    answers: Option<Arc<AnswerQueue>>,
 }
 
 impl Answer {
-    pub(crate) fn new(place: Place, answers: &Arc<Answers>) -> Answer {
-        Answer { place, answers: Some(Arc::clone(answers)) }
+    pub(crate) fn new(connection_id: ConnectionId, answers: &Arc<AnswerQueue>) -> Answer {
+        Answer { connection_id, answers: Some(Arc::clone(answers)) }
     }
 
     /// Sends the answer.
@@ -80,7 +83,7 @@ impl Answer {
 
     fn send_once(&mut self, output: Output) {
         if let Some(answers) = self.answers.take() {
-            answers.ready.lock().push((self.place, output));
+            answers.ready.lock().push((self.connection_id, output));
             answers.wake();
         }
     }

@@ -4,35 +4,40 @@
 //! connection sends pending output, parses its next request, and reads more input if that request
 //! is incomplete. The [`NextStep`] tells the event loop what the connection is waiting for.
 //!
+//! ```text
+//!   detect the protocol ─▶ receive ─▶ parse ─▶ await the answer ─▶ send ─▶ drain ─▶ close
+//!                             ▲                                     │
+//!                             └───────── the next request ──────────┘
+//! ```
+//! The module `dispatch` chooses and calls the protocol, and `socket` receives, sends and drains.
+//!
 //! The connection grows its share of the memory budget before it grows its input buffer. If the
 //! budget is exhausted, it reads nothing, so TCP slows the client down. While a request is in
 //! progress, the share belongs to that request.
 
-use std::io::{self, ErrorKind, Read, Write};
+mod dispatch;
+mod socket;
+
 use std::ops::ControlFlow;
 use std::time::Duration;
 
 use grpc::Share;
 use labrt::Instant;
-use log::{info, warn};
 use mio::net::TcpStream;
 
 use super::answer::Output;
 use super::http;
 use super::protocol::{Context, Parsed};
 use super::resp::{self, Session};
-use super::stream::{ConnectionType, Stream};
+use super::stream::Stream;
 use crate::router::Deadline;
+use socket::Io;
 
 /// The number of bytes that one connection may read before the others get their turn.
 pub(super) const READ_BYTES: usize = 64 << 10;
 
 /// The number of steps, such as a read or a request, after which a turn ends.
 const STEPS_PER_TURN: usize = 16;
-
-/// This many bytes of a request are read even if the budget is exhausted, so that monitoring keeps
-/// working.
-const ALWAYS_READ_BYTES: usize = 1024;
 
 /// The state of a client's connection, starting with its first byte.
 pub(super) struct Connection {
@@ -41,8 +46,8 @@ pub(super) struct Connection {
     pub(super) serial: u64,
 
     // What the client may do.
-    /// Only GET over HTTP is allowed.
-    monitoring: bool,
+    /// The client has connected to the monitoring port, which allows only GET over HTTP.
+    is_monitoring_only: bool,
     /// A Redis client has authenticated itself.
     knows_token: bool,
     /// This client exceeds the connection limit, so it may only make one monitoring request.
@@ -51,12 +56,12 @@ pub(super) struct Connection {
     // Receiving and parsing.
     protocol: Protocol,
     /// How much of an incomplete HTTP request has been parsed.
-    progress: http::Progress,
+    partial_http: http::PartialRequest,
     /// The state that a Redis client keeps between commands, such as a queued transaction.
     session: Session,
     input: Vec<u8>,
     /// Whether the socket may have unread input.
-    pub(super) readable: bool,
+    pub(super) may_have_input: bool,
     /// The client has closed its side of the connection.
     pub(super) is_read_closed: bool,
 
@@ -65,12 +70,12 @@ pub(super) struct Connection {
     pub(super) awaits_answer: bool,
     output: Vec<u8>,
     /// The number of bytes of `output` that have been sent.
-    sent: usize,
+    sent_bytes: usize,
     /// The connection is closed once `output` has been sent.
     closes_after_output: bool,
     /// The client has had its last answer. Further input is dropped: if the connection were closed
     /// with unread input, it would be reset, and the client would not receive the answer.
-    pub(super) draining: bool,
+    pub(super) is_draining: bool,
 
     // The memory budget.
     pub(super) share: Share,
@@ -78,17 +83,44 @@ pub(super) struct Connection {
     needed_share: Option<usize>,
 
     // Timeouts.
-    /// How long the first request in `input` has waited while others were served.
-    waited: Duration,
-    /// When this connection's last turn ended.
-    served_at: Instant,
-    /// The deadline of the first request, once it has had to wait for memory or for the leader.
-    deadline: Option<Deadline>,
+    /// Limits how long the client waits for the server.
+    clock: RequestClock,
     /// When the server began to wait for the rest of a handshake or a request, or for the client to
     /// read more of its answer.
-    pub(super) waits_since: Option<Instant>,
+    pub(super) awaits_client_since: Option<Instant>,
 }
 
+/// Measures how long the first request in the input has been waiting for the server. The time that
+/// the client takes to send it does not count.
+struct RequestClock {
+    /// How long the request has waited while other connections were served.
+    waited: Duration,
+    last_turn_ended_at: Instant,
+    /// The request's deadline, once it has had to wait for memory or for the leader.
+    deadline: Option<Deadline>,
+}
+
+impl RequestClock {
+    fn new() -> RequestClock {
+        RequestClock { waited: Duration::ZERO, last_turn_ended_at: labrt::now(), deadline: None }
+    }
+
+    /// Adds the wait for the current turn, whose socket event arrived at `events_since` or later.
+    fn add_wait_for_turn(&mut self, events_since: Instant) {
+        self.waited += events_since.max(self.last_turn_ended_at).elapsed();
+    }
+
+    fn deadline(&mut self) -> Deadline {
+        *self.deadline.get_or_insert_with(|| Deadline::after_waiting(self.waited))
+    }
+
+    fn reset(&mut self) {
+        self.waited = Duration::ZERO;
+        self.deadline = None;
+    }
+}
+
+/// The client's protocol, as far as it is known yet.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Protocol {
     /// The connection has sent nothing yet, or only the beginning of [`wire::MAGIC`].
@@ -120,39 +152,37 @@ impl Connection {
     pub(super) fn new(
         stream: TcpStream,
         serial: u64,
-        monitoring: bool,
+        is_monitoring_only: bool,
         share: Share,
     ) -> Connection {
         Connection {
             stream: Stream::new(stream),
             serial,
             protocol: Protocol::Unknown,
-            monitoring,
+            is_monitoring_only,
             knows_token: false,
-            draining: false,
+            is_draining: false,
             is_over_limit: false,
-            progress: http::Progress::default(),
+            partial_http: http::PartialRequest::default(),
             session: Session::default(),
             input: Vec::new(),
             output: Vec::new(),
-            sent: 0,
-            readable: false,
+            sent_bytes: 0,
+            may_have_input: false,
             is_read_closed: false,
             awaits_answer: false,
             closes_after_output: false,
             share,
             needed_share: None,
-            waited: Duration::ZERO,
-            served_at: labrt::now(),
-            deadline: None,
-            waits_since: None,
+            clock: RequestClock::new(),
+            awaits_client_since: None,
         }
     }
 
     /// Whether this connection may be closed in favour of a new one: its protocol is still unknown,
     /// it has had its last answer, or it exceeds the connection limit.
     pub(super) fn is_idle(&self) -> bool {
-        self.protocol == Protocol::Unknown || self.draining || self.is_over_limit
+        self.protocol == Protocol::Unknown || self.is_draining || self.is_over_limit
     }
 
     /// Whether a request is in progress, or its answer has not been sent yet.
@@ -160,36 +190,20 @@ impl Connection {
         self.awaits_answer || !self.output.is_empty()
     }
 
-    /// Logs why this connection is closed after the server has waited `timeout` for its client.
-    pub(super) fn log_timeout(&self, timeout: Duration) {
-        if self.protocol == Protocol::Resp && !self.output.is_empty() {
-            warn!(
-                target: "kvd",
-                "disconnected a Redis client that has read none of its replies for {timeout:?}. \
-                 If it was still sending a long pipeline, only the first commands were executed: \
-                 send at most 1 MB of commands before reading their replies"
-            );
-        } else {
-            info!(target: "kvd", "disconnected a client that was too slow to send or to read");
-        }
-    }
-
     /// Sends, receives and executes as much as is possible in one turn.
     pub(super) fn advance(&mut self, context: &Context<'_>) -> NextStep {
         if !self.awaits_answer {
-            self.waited += context.events_since.max(self.served_at).elapsed();
+            self.clock.add_wait_for_turn(context.events_since);
         }
 
         let next_step = self.take_turn(context);
-        self.served_at = labrt::now();
+        self.clock.last_turn_ended_at = labrt::now();
 
         if self.input.is_empty() {
-            self.waited = Duration::ZERO;
+            self.clock.waited = Duration::ZERO;
         }
         if !self.awaits_answer {
-            // Count the input only once, because an incomplete request has not been copied into a
-            // transaction yet.
-            self.share.set(self.held_bytes() - self.input.capacity() + self.progress.held());
+            self.share.set(self.held_bytes_between_requests());
         }
         next_step
     }
@@ -205,14 +219,16 @@ impl Connection {
 
 /// The steps of a turn.
 impl Connection {
+    /// Repeats steps until the connection has to wait. Output is always sent before the next
+    /// request is parsed, so a client that does not read cannot make answers pile up.
     fn take_turn(&mut self, context: &Context<'_>) -> NextStep {
         for _ in 0..STEPS_PER_TURN {
-            if self.draining {
+            if self.is_draining {
                 return self.drain();
             }
             match self.send() {
-                Ok(true) => {}
-                Ok(false) => return NextStep::AwaitEvent,
+                Ok(Io::Ready) => {}
+                Ok(Io::WouldBlock) => return NextStep::AwaitEvent,
                 Err(problem) => return self.fail(&problem),
             }
             if self.closes_after_output {
@@ -235,47 +251,6 @@ impl Connection {
         NextStep::Continue
     }
 
-    /// Finds out who has connected. If it is a client of Redis or HTTP, checks the limit of
-    /// connections.
-    fn admit(&mut self, context: &Context<'_>) -> NextStep {
-        match self.detect_type(context) {
-            Ok(NextStep::Continue) => {
-                self.is_over_limit = context.clients > context.limits.connections;
-                if self.is_over_limit && !self.monitoring {
-                    context.service.stats.refused.add(1);
-                }
-                NextStep::Continue // the next turn's context has the new flag
-            }
-            Ok(next_step) => next_step,
-            Err(problem) => self.fail(&problem),
-        }
-    }
-
-    /// Peeks at the first bytes to decide who handles the connection, and starts TLS if needed.
-    fn detect_type(&mut self, context: &Context<'_>) -> io::Result<NextStep> {
-        if !self.readable {
-            return Ok(NextStep::AwaitEvent);
-        }
-        let access = context.service.access.as_ref().filter(|_| !self.monitoring);
-        let Some(connection_type) = self.stream.connection_type(access.is_some())? else {
-            self.readable = false; // until more comes
-            return Ok(NextStep::AwaitEvent);
-        };
-
-        match connection_type {
-            ConnectionType::Peer | ConnectionType::Grpc if self.monitoring => Ok(NextStep::Close),
-            ConnectionType::Peer => Ok(NextStep::Peer),
-            ConnectionType::Grpc => Ok(NextStep::Grpc),
-            ConnectionType::Text | ConnectionType::SecureText => {
-                if let (ConnectionType::SecureText, Some(access)) = (connection_type, access) {
-                    self.stream.secure(&access.text)?;
-                }
-                self.protocol = Protocol::Text;
-                Ok(NextStep::Continue)
-            }
-        }
-    }
-
     /// Grows the connection's share of the memory budget, if it needs more. If that fails, the turn
     /// ends, and a request that has waited too long is refused.
     fn wait_for_memory(&mut self, context: &Context<'_>) -> ControlFlow<NextStep> {
@@ -284,8 +259,7 @@ impl Connection {
             return ControlFlow::Continue(());
         }
 
-        let deadline = self.deadline.get_or_insert_with(|| Deadline::after_waiting(self.waited));
-        if deadline.may_wait_for_room() {
+        if self.clock.deadline().may_wait_for_room() {
             return ControlFlow::Break(NextStep::AwaitMemory);
         }
 
@@ -301,85 +275,51 @@ impl Connection {
 
     /// Serves the next request, or receives more of it. Ends the turn if there is no more input.
     fn serve_next(&mut self, context: &Context<'_>) -> ControlFlow<NextStep> {
-        context.held.set(self.held_bytes());
-        context.waited.set(self.waited);
-        context.deadline.set(self.deadline);
-
-        // A queued transaction grows with each command, even if that command is already in the
-        // input buffer.
-        let next_share = self.held_bytes() + resp::STEP_BYTES;
-        let is_full =
-            self.session.held() > 0 && !self.input.is_empty() && !self.share.grow_to(next_share);
-        let parsed = if is_full { Parsed::Needs(next_share) } else { self.parse(context) };
-
-        match parsed {
-            Parsed::Done(used, output) => {
-                self.consume_input(used);
+        match self.parse_within_budget(context) {
+            Parsed::Done { consumed, output } => {
+                self.consume_input(consumed);
                 self.queue_output(output);
             }
-            Parsed::Later(used) => {
-                self.deadline = context.deadline.get(); // the request may be parsed again
-                self.consume_input(used);
+            Parsed::Later { consumed } => {
+                self.clock.deadline = context.deadline.get(); // the request may be parsed again
+                self.consume_input(consumed);
                 self.awaits_answer = true;
             }
-            Parsed::Needs(bytes) => self.needed_share = Some(bytes),
+            Parsed::NeedsMemory(bytes) => self.needed_share = Some(bytes),
             Parsed::Incomplete if self.input.len() > context.limits.request_bytes => {
                 let limit = context.limits.request_bytes;
                 self.input = Vec::new();
-                self.queue_output(refusal(&format!(
+                self.queue_output(redis_error(&format!(
                     "the request is too long: it has more than {limit} bytes"
                 )));
             }
             Parsed::Incomplete => match self.receive(context) {
-                Ok(true) => {}
-                Ok(false) => return ControlFlow::Break(NextStep::AwaitEvent),
+                Ok(Io::Ready) => {}
+                Ok(Io::WouldBlock) => return ControlFlow::Break(NextStep::AwaitEvent),
                 Err(problem) => return ControlFlow::Break(self.fail(&problem)),
             },
         }
         ControlFlow::Continue(())
     }
 
-    /// Passes the input to the parser of its protocol, if the client may use that protocol.
-    fn parse(&mut self, context: &Context<'_>) -> Parsed {
-        if self.protocol == Protocol::Text {
-            // Empty lines before a request are ignored (RFC 9112, 2.2).
-            let blank = self.input.iter().take_while(|byte| b"\r\n".contains(byte)).count();
-            self.input.drain(..blank);
-            let Some(protocol) = text_protocol_of(&self.input) else { return Parsed::Incomplete };
-            self.protocol = protocol;
-        }
+    /// Describes the next request in `context`, and passes it to its protocol if memory allows.
+    fn parse_within_budget(&mut self, context: &Context<'_>) -> Parsed {
+        context.held_bytes.set(self.held_bytes());
+        context.waited.set(self.clock.waited);
+        context.deadline.set(self.clock.deadline);
 
-        let needs_tls = context.service.access.is_some() && !self.monitoring;
-        if needs_tls && !self.stream.is_secure() {
-            let text = "this port accepts TLS only, and this is plain text";
-            let is_http = self.protocol == Protocol::Http;
-            let output =
-                if is_http { http::refuse("400 Bad Request", text) } else { refusal(text) };
-            return Parsed::Done(self.input.len(), output);
+        // A queued Redis transaction grows with each command, even if that command is already in
+        // the input buffer.
+        let needed_bytes = self.held_bytes() + resp::STEP_BYTES;
+        let may_extend_transaction = self.session.held_bytes() > 0 && !self.input.is_empty();
+        if may_extend_transaction && !self.share.grow_to(needed_bytes) {
+            return Parsed::NeedsMemory(needed_bytes);
         }
-
-        context.trusted.set(!needs_tls || self.knows_token || self.stream.is_certified());
-        match self.protocol {
-            Protocol::Http => {
-                let monitoring = self.monitoring || self.is_over_limit;
-                http::parse(&self.input, monitoring, &mut self.progress, context)
-            }
-            _ if self.monitoring => {
-                Parsed::Done(self.input.len(), refusal("this port is for monitoring over HTTP"))
-            }
-            _ if self.is_over_limit => {
-                Parsed::Done(self.input.len(), refusal("max number of clients reached"))
-            }
-            _ => {
-                let parsed = resp::parse(&self.input, &mut self.session, context);
-                self.knows_token = context.trusted.get();
-                parsed
-            }
-        }
+        self.dispatch(context)
     }
 }
 
-/// The buffers and the socket.
+/// The buffers.
 impl Connection {
     /// The memory that this connection's buffers and state use, in bytes.
     fn held_bytes(&self) -> usize {
@@ -389,15 +329,23 @@ impl Connection {
     /// Like `held_bytes`, with an input buffer of this size. The input counts twice, because a
     /// request is also held in memory as a transaction.
     fn held_bytes_with(&self, input: usize) -> usize {
-        2 * input + self.output.capacity() + self.session.held()
+        2 * input + self.output.capacity() + self.session.held_bytes()
+    }
+
+    /// The memory in use while no request is in progress. The input counts only once, because an
+    /// incomplete request has not been copied into a transaction yet.
+    fn held_bytes_between_requests(&self) -> usize {
+        self.input.capacity()
+            + self.output.capacity()
+            + self.session.held_bytes()
+            + self.partial_http.held_bytes()
     }
 
     /// Removes served requests from the input, so that the clock starts anew for the next one.
     fn consume_input(&mut self, bytes: usize) {
-        self.waits_since = None;
+        self.awaits_client_since = None;
         if bytes > 0 {
-            self.waited = Duration::ZERO;
-            self.deadline = None;
+            self.clock.reset();
         }
         self.input.drain(..bytes);
         if bytes > 0 && self.input.capacity() > 2 * READ_BYTES {
@@ -413,164 +361,9 @@ impl Connection {
         }
         self.closes_after_output |= output.close;
     }
-
-    /// Sends as much as possible. Returns `true` if nothing is left.
-    fn send(&mut self) -> io::Result<bool> {
-        loop {
-            // TLS may still hold bytes that it has accepted.
-            let is_all_written = self.sent == self.output.len();
-            let step = match &self.output[self.sent..] {
-                [] if self.closes_after_output => self.stream.flush_last().map(|()| 0),
-                [] => self.stream.flush().map(|()| 0),
-                rest => self.stream.write(rest),
-            };
-            match step {
-                Ok(_) if is_all_written => break,
-                Ok(0) => return Err(ErrorKind::WriteZero.into()),
-                Ok(bytes) => {
-                    self.sent += bytes;
-                    self.waits_since = None;
-                }
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    self.waits_since.get_or_insert_with(labrt::now);
-                    return Ok(false);
-                }
-                Err(error) => return Err(error),
-            }
-        }
-
-        self.output = Vec::new();
-        self.sent = 0;
-        Ok(true)
-    }
-
-    /// Reads some bytes, or records that the share must grow first. Returns `false` if there is
-    /// nothing to read.
-    fn receive(&mut self, context: &Context<'_>) -> io::Result<bool> {
-        if !self.readable {
-            self.pause_reading();
-            return Ok(false);
-        }
-
-        // Grow the buffer by half each time, so that each byte is copied only a few times.
-        let length = self.input.len();
-        let has_space = length + READ_BYTES <= self.input.capacity();
-        let capacity =
-            if has_space { self.input.capacity() } else { length + length / 2 + READ_BYTES };
-        let max_read = if self.share.grow_to(self.held_bytes_with(capacity)) {
-            READ_BYTES
-        } else if length < ALWAYS_READ_BYTES {
-            ALWAYS_READ_BYTES - length
-        } else {
-            self.needed_share = Some(self.held_bytes_with(capacity));
-            return Ok(true);
-        };
-
-        let mut received = context.gathered.received.borrow_mut();
-        match self.stream.read(&mut received[..max_read]) {
-            Ok(0) => Err(ErrorKind::UnexpectedEof.into()),
-            Ok(bytes) => {
-                // Most requests are short, so only a long one gets spare capacity.
-                let additional = if length < READ_BYTES { bytes } else { capacity - length };
-                self.input.reserve_exact(additional);
-                self.input.extend_from_slice(&received[..bytes]);
-                self.share.set(self.held_bytes());
-
-                // Without TLS, a short read means that the socket is empty. Further bytes, or the
-                // end of the stream, cause a new event.
-                if bytes < max_read && !self.is_read_closed && !self.stream.is_secure() {
-                    self.readable = false;
-                }
-                self.waits_since.get_or_insert_with(labrt::now);
-                Ok(true)
-            }
-            Err(error) if error.kind() == ErrorKind::Interrupted => Ok(true),
-            Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                self.readable = false;
-                self.pause_reading();
-                Ok(false)
-            }
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Prepares to wait for more input. The client's timeout runs only if it has left a request or
-    /// a handshake incomplete.
-    fn pause_reading(&mut self) {
-        if self.input.is_empty() {
-            self.input = Vec::new(); // an idle connection holds no buffer
-        }
-        if !self.input.is_empty() || self.stream.is_handshaking() {
-            self.waits_since.get_or_insert_with(labrt::now);
-        } else {
-            self.waits_since = None;
-        }
-    }
-}
-
-/// Closing.
-impl Connection {
-    /// Closes a connection that has failed. After a TLS error, the client is first told the reason.
-    fn fail(&mut self, problem: &io::Error) -> NextStep {
-        if self.stream.is_secure() && problem.kind() == ErrorKind::InvalidData {
-            info!(target: "kvd", "refused a client: {problem}");
-            return self.begin_draining();
-        }
-
-        // It is no error if a client leaves between two requests.
-        let has_left =
-            matches!(problem.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset);
-        if self.is_busy() || !self.input.is_empty() || !has_left {
-            let input = self.input.len();
-            let output = self.output.len() - self.sent;
-            info!(
-                target: "kvd",
-                "closed a client's connection with {input} bytes of requests and {output} bytes \
-                 of answers left: {problem}"
-            );
-        }
-        NextStep::Close
-    }
-
-    /// Shuts down the sending side, and waits until the client closes the connection.
-    fn begin_draining(&mut self) -> NextStep {
-        self.stream.finish();
-        self.draining = true;
-        self.input = Vec::new();
-        self.progress = http::Progress::default();
-        self.session = Session::default();
-        self.waits_since = Some(labrt::now());
-        self.drain()
-    }
-
-    /// Reads and discards input until the client closes the connection.
-    fn drain(&mut self) -> NextStep {
-        let mut bytes = [0; 4096];
-        for _ in 0..STEPS_PER_TURN {
-            match self.stream.tcp.read(&mut bytes) {
-                Ok(1..) => {}
-                Err(error) if error.kind() == ErrorKind::WouldBlock => return NextStep::AwaitEvent,
-                _ => return NextStep::Close,
-            }
-        }
-        NextStep::Continue
-    }
-}
-
-/// Tells HTTP from RESP by the first line. Returns `None` if more input is needed.
-fn text_protocol_of(input: &[u8]) -> Option<Protocol> {
-    const HTTP_MARKER: &[u8] = b" HTTP/1.";
-
-    if input.starts_with(b"*") {
-        return Some(Protocol::Resp);
-    }
-    let line_end = input.iter().position(|byte| *byte == b'\n')?;
-    let is_http = input[..line_end].windows(HTTP_MARKER.len()).any(|word| word == HTTP_MARKER);
-    Some(if is_http { Protocol::Http } else { Protocol::Resp })
 }
 
 /// An error for a Redis client, after which the connection is closed.
-fn refusal(text: &str) -> Output {
+fn redis_error(text: &str) -> Output {
     Output { bytes: format!("-ERR {text}\r\n").into(), close: true, used: 0 }
 }

@@ -1,7 +1,10 @@
-//! The interface between the front end and its protocols.
+//! The interface between the front end's event loop and its protocols, HTTP and Redis' RESP.
 //!
-//! A protocol is a function that gets a connection's input and a [`Context`], and returns
-//! [`Parsed`]. All of this runs on the front end's one thread, hence the cells instead of locks.
+//! A protocol is a function that gets a connection's input and a [`Context`]. It serves the first
+//! request in that input, and returns [`Parsed`] to tell the connection what to do next. It must
+//! not block, so a request that needs the store is answered later, through [`Context::answer`].
+//!
+//! All of this runs on the front end's one thread, so shared state is in cells instead of locks.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -10,9 +13,9 @@ use std::time::Duration;
 use grpc::Share;
 use labrt::Instant;
 
-use super::answer::{Answer, Answers, Output, Place};
+use super::answer::{Answer, AnswerQueue, ConnectionId, Output};
 use super::cursors::Cursors;
-use super::reading::Reading;
+use super::reading::PendingRead;
 use crate::router::{Deadline, Leader};
 use crate::service::Service;
 
@@ -40,49 +43,57 @@ impl Default for Limits {
     }
 }
 
-/// The state that all connections share in one turn of the event loop.
+/// The state that all connections share. A *round* is one iteration of the event loop.
 #[derive(Default)]
-pub(super) struct Gathered {
+pub(super) struct Shared {
     /// The buffer for input from the network, before a connection stores it. Its length is the
     /// largest number of bytes that are received at once.
     pub(super) received: RefCell<Vec<u8>>,
-    /// Reads to execute on this server. They start together at the end of the turn.
-    pub(super) reads: RefCell<Vec<Reading>>,
-    /// The leader, once it has been determined in this turn. That may take Raft's lock.
+    /// Reads to execute on this server. They start together at the end of the round.
+    pub(super) reads: RefCell<Vec<PendingRead>>,
+    /// The leader, which is cached for one round because looking it up may take Raft's lock.
     pub(super) leader: Cell<Option<Leader>>,
+    /// The positions of Redis clients' SCAN iterations.
     pub(super) cursors: Arc<Cursors>,
 }
 
-/// Everything that a protocol needs to answer requests.
+/// Everything that a protocol needs to answer requests. The event loop builds a new one whenever it
+/// serves a connection.
 pub(crate) struct Context<'a> {
+    // The server.
     pub(crate) service: &'a Arc<Service>,
+    pub(super) limits: &'a Limits,
+    pub(super) shared: &'a Shared,
+    pub(super) answers: &'a Arc<AnswerQueue>,
     /// The number of connected clients, of all protocols.
     pub(crate) clients: usize,
+    pub(super) is_stopping: bool,
+    /// The earliest time at which the socket events of this round may have arrived.
+    pub(super) events_since: Instant,
+
+    // The connection.
+    pub(super) connection_id: ConnectionId,
     /// This client exceeds the connection limit, so it may only make one monitoring request.
     pub(super) is_over_limit: bool,
-    pub(super) is_stopping: bool,
-    /// Whether the client has access: it has authenticated itself, or nobody needs to.
-    pub(crate) trusted: Cell<bool>,
-    pub(super) limits: &'a Limits,
-    pub(super) gathered: &'a Gathered,
-    pub(super) answers: &'a Arc<Answers>,
-    pub(super) place: Place,
     /// This connection's share of the memory budget. A request may grow it until it is answered.
     pub(super) share: Share,
-    /// The part of the share that is for the connection's buffers and state, in bytes.
-    pub(super) held: Cell<usize>,
-    /// Since when the events of this turn of the event loop may have been waiting.
-    pub(super) events_since: Instant,
-    /// How long the current request has waited for the event loop.
+
+    // The current request. The connection sets these cells before it calls the protocol.
+    /// Whether the client has authenticated itself, or need not. Redis' AUTH sets this too, and the
+    /// connection then remembers it.
+    pub(crate) trusted: Cell<bool>,
+    /// The part of the share that is for the connection's buffers and state.
+    pub(super) held_bytes: Cell<usize>,
+    /// How long the request has waited while the event loop served other connections.
     pub(super) waited: Cell<Duration>,
-    /// `None` until the current request needs its deadline.
+    /// `None` until [`Context::deadline`] is first called for the request.
     pub(super) deadline: Cell<Option<Deadline>>,
 }
 
 impl Context<'_> {
     /// A handle for answering the current request later.
     pub(crate) fn answer(&self) -> Answer {
-        Answer::new(self.place, self.answers)
+        Answer::new(self.connection_id, self.answers)
     }
 
     /// The deadline of the current request.
@@ -93,28 +104,28 @@ impl Context<'_> {
         deadline
     }
 
-    /// The leader, which is looked up only once for all the connections of a turn.
+    /// The leader, which is looked up only once for all the connections of a round.
     pub(crate) fn leader(&self) -> Leader {
-        let leader = self.gathered.leader.get().unwrap_or_else(|| self.service.router.leader());
-        self.gathered.leader.set(Some(leader));
+        let leader = self.shared.leader.get().unwrap_or_else(|| self.service.router.leader());
+        self.shared.leader.set(Some(leader));
         leader
     }
 
     /// Queues a read from the store of this server, which must lead.
-    pub(super) fn read(&self, reading: Reading) {
-        self.gathered.reads.borrow_mut().push(reading);
+    pub(super) fn queue_local_read(&self, reading: PendingRead) {
+        self.shared.reads.borrow_mut().push(reading);
     }
 }
 
-/// The result of parsing the bytes received so far.
+/// What a protocol has done with the input. The connection discards the first `consumed` bytes.
 pub(crate) enum Parsed {
     /// More input must arrive.
     Incomplete,
-    /// This many bytes were consumed, and this is the answer.
-    Done(usize, Output),
-    /// This many bytes were consumed. The answer comes through [`Context::answer`], and may consume
-    /// more.
-    Later(usize),
-    /// Nothing was consumed, because the request needs a share of this many bytes.
-    Needs(usize),
+    /// The request has been answered with `output`.
+    Done { consumed: usize, output: Output },
+    /// The request is in progress. Its answer comes through [`Context::answer`], and may consume
+    /// more input.
+    Later { consumed: usize },
+    /// The request must be parsed again once the connection's share has grown to this many bytes.
+    NeedsMemory(usize),
 }

@@ -1,11 +1,13 @@
-//! Executes a client's reads within the memory budget.
+//! Executes a client's reads without exceeding the memory budget that all clients share.
 //!
-//! ```text
-//!   ask for a light reply ─┬─▶ it is light, and within the budget ─▶ answer
-//!              ▲           └─▶ wait until the budget allows for its weight ───┬─▶ timeout: refuse
-//!              └─────────────────── ask again for that weight ◀───────────────┘
-//! ```
-//! So neither this server nor the leader builds a large reply before there is memory for it.
+//! A reply's *weight*, its estimated memory in bytes, is not known before the store is read. So a
+//! read may take two attempts:
+//!
+//! 1. It asks the leader for a reply of at most [`LIGHT_WEIGHT`], which is enough for most reads.
+//! 2. If the reply would be heavier, the leader returns only its weight. The read waits until its
+//!    [`Share`] of the budget can grow by enough, and then asks again with that higher limit.
+//!
+//! Thus neither this server nor the leader builds a large reply before there is memory for it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,13 +17,12 @@ use grpc::Share;
 use crate::router::{Deadline, Leader, Outcome, Queries, QueryCallback, QueryResult, Router};
 use crate::store::{Query, Reply};
 
-/// A reply's *weight* is its estimated memory, in bytes. Replies up to this weight are built
-/// without asking the budget first.
+/// Replies up to this weight are built without asking the budget first.
 const LIGHT_WEIGHT: u64 = 64 << 10;
 
 /// While an answer is being built, it needs this multiple of its weight, because it exists as the
 /// store's reply, as a message, and as bytes.
-pub(super) const COPIES: usize = 3;
+pub(super) const ANSWER_COPIES: usize = 3;
 
 /// The interval at which a waiting request asks the budget again.
 pub(super) const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -35,34 +36,34 @@ pub(super) enum ReadFailure {
 
 /// Receives the outcomes of the first queries, at least one. By then, the connection's share of the
 /// budget is large enough for their answers.
-type Then = Box<dyn FnOnce(Result<Vec<Outcome>, ReadFailure>) + Send>;
+type ReadCallback = Box<dyn FnOnce(Result<Vec<Outcome>, ReadFailure>) + Send>;
 
 /// The queries of one client, while they are in progress.
-pub(super) struct Reading {
+pub(super) struct PendingRead {
     router: Router,
     queries: Arc<Queries>,
     share: Share,
     /// The part of the share that is for the request.
     request_bytes: usize,
     deadline: Deadline,
-    then: Then,
+    on_done: ReadCallback,
 }
 
-impl Reading {
+impl PendingRead {
     pub(super) fn new(
         router: &Router,
         queries: Vec<Query>,
         share: &Share,
         deadline: Deadline,
-        then: Then,
-    ) -> Reading {
-        Reading {
+        on_done: ReadCallback,
+    ) -> PendingRead {
+        PendingRead {
             router: router.clone(),
             queries: Arc::new(Queries { queries, max_weight: LIGHT_WEIGHT }),
             share: share.clone(),
             request_bytes: share.bytes(),
             deadline,
-            then,
+            on_done,
         }
     }
 
@@ -79,27 +80,34 @@ impl Reading {
         let router = self.router.clone();
         let deadline = self.deadline;
         let queries = Arc::clone(&self.queries);
-        let then = move |result| match result {
+        let on_local_result = move |result| match result {
             QueryResult::Unavailable if deadline.may_try_again() => self.begin(),
             result => self.on_result(result),
         };
-        (queries, Box::new(router.in_time(deadline, Leader::Me, QueryResult::Unavailable, then)))
+        let callback =
+            router.with_deadline(deadline, Leader::Me, QueryResult::Unavailable, on_local_result);
+        (queries, Box::new(callback))
     }
 
     /// Passes on the result of an attempt if there is memory for it, or else waits for memory.
     fn on_result(self, result: QueryResult) {
-        let weight = match result {
-            QueryResult::Unavailable => return (self.then)(Err(ReadFailure::NoLeader)),
-            QueryResult::TooHeavy(weight) => weight as usize,
+        match result {
+            QueryResult::Unavailable => (self.on_done)(Err(ReadFailure::NoLeader)),
+            QueryResult::TooHeavy(weight) => self.retry_with_memory(weight as usize),
             QueryResult::Outcomes(outcomes) => {
                 let weight = outcomes.iter().flatten().map(Reply::weight).sum();
                 if self.reserve_memory(weight) {
-                    return (self.then)(Ok(outcomes));
+                    (self.on_done)(Ok(outcomes));
+                } else {
+                    drop(outcomes);
+                    self.retry_with_memory(weight);
                 }
-                weight
             }
-        };
+        }
+    }
 
+    /// Schedules another attempt, for a reply that has turned out to have this weight.
+    fn retry_with_memory(self, weight: usize) {
         // Hold no memory for the reply while waiting, because other readers may need it to finish.
         self.share.set(self.request_bytes);
         // Add a margin, because the range may grow before it is read again.
@@ -108,14 +116,15 @@ impl Reading {
 
     /// Tries to grow the share for a reply of this weight.
     fn reserve_memory(&self, weight: usize) -> bool {
-        self.share.grow_to(self.request_bytes + COPIES * weight)
+        self.share.grow_to(self.request_bytes + ANSWER_COPIES * weight)
     }
 
     /// Polls the budget until it allows for `weight`, and then reads again.
     fn wait_for_memory(mut self, weight: usize) {
-        // A read needs no sync, so it may wait longer than a request that is not parsed yet.
+        // Other requests stop waiting for memory earlier, to leave time for syncing the log. A read
+        // needs no sync, so it may wait for as long as another attempt is allowed.
         if !self.deadline.may_try_again() {
-            (self.then)(Err(ReadFailure::OutOfMemory));
+            (self.on_done)(Err(ReadFailure::OutOfMemory));
         } else if self.reserve_memory(weight) {
             Arc::make_mut(&mut self.queries).max_weight = weight as u64;
             self.begin();

@@ -10,6 +10,10 @@
 //! ```
 //! A write that the leader has accepted cannot be taken back, so the refusals come early enough to
 //! leave it time for two slow syncs. The leader's own queue refuses a write after 1.5 s, too.
+//!
+//! *Room* is memory on this server, or a place in the leader's queue. Callers check the first two
+//! limits themselves, on their [`Deadline`]. A timer enforces the last one, for every callback that
+//! has been wrapped by [`Router::with_deadline`].
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -17,7 +21,7 @@ use std::time::Duration;
 use labrt::Instant;
 use parking_lot::Mutex;
 
-use super::{Leader, Router, SEARCH, SILENCE_TIMEOUT, WRITE_TIMEOUT};
+use super::{Leader, Router, SEARCH, WRITE_TIMEOUT};
 
 /// How long a request waits for memory, or for room in a queue. As in rsm, this is half the timeout
 /// of a write, so a write that rsm has refused after its wait is not tried again.
@@ -25,6 +29,10 @@ const ROOM_TIMEOUT: Duration = WRITE_TIMEOUT.checked_div(2).expect("2 is not 0")
 
 /// A request is answered after this time, even if its outcome is not known yet.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(4500);
+
+/// A leader with a fast disk answers within a second, even if it has lost its majority. If it is
+/// silent for longer, it may have stopped.
+const SILENCE_TIMEOUT: Duration = Duration::from_millis(1200);
 
 /// The interval at which the deadlines are checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -64,8 +72,7 @@ impl Deadline {
 #[derive(Default)]
 pub(super) struct Attempts {
     list: Vec<Attempt>,
-    /// Whether the timer is running.
-    is_polled: bool,
+    is_timer_running: bool,
 }
 
 /// One try to have a request executed, on this server or on another one.
@@ -73,10 +80,11 @@ struct Attempt {
     deadline: Deadline,
     /// `None` if this server executes the request itself.
     forwarding: Option<Forwarding>,
-    /// Gone once the attempt has ended.
-    caller: Weak<dyn Caller>,
+    /// The reference is weak, so it shows when the attempt has ended and can be forgotten.
+    callback: Weak<dyn Expire>,
 }
 
+/// Where and when a request was forwarded.
 #[derive(Clone, Copy)]
 struct Forwarding {
     leader: Leader,
@@ -84,28 +92,30 @@ struct Forwarding {
 }
 
 /// A callback that has not been called yet. The real result and the timer race to take it.
-struct Waiting<T, F> {
+struct PendingCallback<T, F> {
     then: F,
     /// The result that it gets if the real one is late.
     fallback: T,
 }
 
 /// Hides the type of a callback's result, so that one list can hold all attempts.
-trait Caller: Send + Sync {
+trait Expire: Send + Sync {
     /// Calls the callback with its fallback result, unless it has been called already.
-    fn give_up(&self);
+    fn expire(&self);
 }
 
-impl<T: Send, F: FnOnce(T) + Send> Caller for Mutex<Option<Waiting<T, F>>> {
-    fn give_up(&self) {
-        let waiting = self.lock().take();
-        if let Some(Waiting { then, fallback }) = waiting {
+impl<T: Send, F: FnOnce(T) + Send> Expire for Mutex<Option<PendingCallback<T, F>>> {
+    fn expire(&self) {
+        let pending = self.lock().take();
+        if let Some(PendingCallback { then, fallback }) = pending {
             then(fallback);
         }
     }
 }
 
 impl Attempt {
+    /// Whether to stop waiting for the result. `leader` is the current leader.
+    ///
     /// A leader that hangs would keep a forwarded request for as long as a slow disk may, so the
     /// attempt also ends once that server is silent and has been replaced.
     fn is_overdue(&self, now: Instant, leader: Leader) -> bool {
@@ -119,21 +129,21 @@ impl Attempt {
 impl Router {
     /// Wraps the callback of an attempt on `leader`, so that it gets `fallback` if no result comes
     /// in time. The real result is then dropped.
-    pub(crate) fn in_time<T: Send + 'static, F: FnOnce(T) + Send + 'static>(
+    pub(crate) fn with_deadline<T: Send + 'static, F: FnOnce(T) + Send + 'static>(
         &self,
         deadline: Deadline,
         leader: Leader,
         fallback: T,
         then: F,
     ) -> impl FnOnce(T) + Send + use<T, F> {
-        let waiting = Arc::new(Mutex::new(Some(Waiting { then, fallback })));
+        let pending = Arc::new(Mutex::new(Some(PendingCallback { then, fallback })));
         let forwarding =
             (leader != Leader::Me).then(|| Forwarding { leader, sent_at: labrt::now() });
-        self.track(Attempt { deadline, forwarding, caller: Arc::downgrade(&waiting) as _ });
+        self.track(Attempt { deadline, forwarding, callback: Arc::downgrade(&pending) as _ });
 
         move |result| {
-            let waiting = waiting.lock().take();
-            if let Some(Waiting { then, .. }) = waiting {
+            let pending = pending.lock().take();
+            if let Some(PendingCallback { then, .. }) = pending {
                 then(result);
             }
         }
@@ -143,9 +153,9 @@ impl Router {
     fn track(&self, attempt: Attempt) {
         let mut attempts = self.attempts.lock();
         attempts.list.push(attempt);
-        let was_polled = std::mem::replace(&mut attempts.is_polled, true);
+        let was_running = std::mem::replace(&mut attempts.is_timer_running, true);
         drop(attempts);
-        if !was_polled {
+        if !was_running {
             self.clone().poll_later();
         }
     }
@@ -161,16 +171,16 @@ impl Router {
 
         // The callbacks run without the lock, because they may begin new attempts.
         let mut list = std::mem::take(&mut self.attempts.lock().list);
-        list.retain(|attempt| attempt.caller.strong_count() > 0);
+        list.retain(|attempt| attempt.callback.strong_count() > 0);
         let overdue = list.extract_if(.., |attempt| attempt.is_overdue(now, leader));
-        for caller in overdue.filter_map(|attempt| attempt.caller.upgrade()) {
-            caller.give_up();
+        for callback in overdue.filter_map(|attempt| attempt.callback.upgrade()) {
+            callback.expire();
         }
 
         let mut attempts = self.attempts.lock();
         attempts.list.append(&mut list);
-        attempts.is_polled = !attempts.list.is_empty();
-        if attempts.is_polled {
+        attempts.is_timer_running = !attempts.list.is_empty();
+        if attempts.is_timer_running {
             drop(attempts);
             self.clone().poll_later();
         }

@@ -1,7 +1,11 @@
 //! The RPC `Store.Query`: reads whose replies have a memory limit.
 //!
-//! The caller states the [weight](crate::store::Reply::weight) for which it has memory. If the
-//! reply would be heavier, the leader does not build it, and returns its weight instead.
+//! A reply's [weight](crate::store::Reply::weight) is its estimated memory, in bytes. The caller
+//! states the weight that it can afford. If the reply would be heavier, the leader does not build
+//! it and returns its weight instead, so that the caller can reserve that much and ask again.
+//!
+//! The front end calls [`Router::query`], which finds the leader. The leader then executes the
+//! reads in [`Router::query_here`]. Reads have no effect, so they are always safe to retry.
 
 use std::sync::Arc;
 
@@ -9,9 +13,7 @@ use labrpc::{CallError, ClientEnd, Method, Service};
 use rsm::ReadError;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Deadline, Failure, Leader, MAJORITY_TIMEOUT, Outcome, RETRY_PAUSE, Router, forward, outcome_of,
-};
+use super::{Deadline, Failure, Leader, MAJORITY_TIMEOUT, Outcome, RETRY_PAUSE, Router, forward};
 use crate::store::{self, Query, Store, Txn};
 
 /// Read-only transactions of one client. They are executed in order and atomically.
@@ -60,7 +62,7 @@ impl Router {
 
     /// Executes queries on this server. A majority confirms once, for all of them, that it leads.
     pub(crate) fn query_here(&self, clients: Vec<(Arc<Queries>, QueryCallback)>) {
-        let (batches, callers): (Vec<Arc<Queries>>, Vec<QueryCallback>) =
+        let (batches, callbacks): (Vec<Arc<Queries>>, Vec<QueryCallback>) =
             clients.into_iter().unzip();
         let execute_all = move |store: &Store| -> Vec<QueryResult> {
             batches.iter().map(|queries| execute_queries(store, queries)).collect()
@@ -76,7 +78,7 @@ impl Router {
 
             // If the read has failed, there are no results, and every caller gets `Unavailable`.
             let mut results = results.unwrap_or_default().into_iter();
-            for then in callers {
+            for then in callbacks {
                 let result = results.next().unwrap_or(QueryResult::Unavailable);
                 router.record_stats(&result, began);
                 then(result);
@@ -89,7 +91,7 @@ impl Router {
         match result {
             QueryResult::Outcomes(outcomes) => {
                 for outcome in outcomes {
-                    stats.count(&stats.reads, began, outcome);
+                    stats.record_read(began, outcome);
                 }
             }
             QueryResult::Unavailable => stats.failures.add(1),
@@ -108,8 +110,12 @@ impl Router {
             }
             result => then(result),
         };
-        let retry_or_finish =
-            Box::new(self.in_time(deadline, leader, QueryResult::Unavailable, retry_or_finish));
+        let retry_or_finish = Box::new(self.with_deadline(
+            deadline,
+            leader,
+            QueryResult::Unavailable,
+            retry_or_finish,
+        ));
 
         match (leader, self.connected_end(leader)) {
             (Leader::Me, _) => self.query_here(vec![(queries, retry_or_finish)]),
@@ -120,10 +126,10 @@ impl Router {
 }
 
 /// Executes the queries in order, for as long as their replies stay within the maximum weight.
-fn execute_queries(store: &Store, queries: &Queries) -> QueryResult {
-    let mut weight_left = usize::try_from(queries.max_weight).unwrap_or(usize::MAX);
-    let mut outcomes = Vec::with_capacity(queries.queries.len());
-    for Query { txn, choices } in &queries.queries {
+fn execute_queries(store: &Store, batch: &Queries) -> QueryResult {
+    let mut weight_left = usize::try_from(batch.max_weight).unwrap_or(usize::MAX);
+    let mut outcomes = Vec::with_capacity(batch.queries.len());
+    for Query { txn, choices } in &batch.queries {
         if let Err(rejected) = store::check(txn) {
             outcomes.push(Err(rejected.into()));
             continue;
@@ -147,11 +153,10 @@ fn forward_queries(leader: &ClientEnd, queries: Arc<Queries>, then: QueryCallbac
     leader.call_then::<QueryRpc>(&queries, move |result| match result {
         Ok(result) => then(result),
         Err(CallError::NoReply) => then(QueryResult::Unavailable),
-        Err(_) => forward_as_txn(
-            &end,
-            queries_for_retry.queries.first().cloned().unwrap_or_default(),
-            then,
-        ),
+        Err(_) => {
+            let first = queries_for_retry.queries.first().cloned().unwrap_or_default();
+            forward_as_txn(&end, first, then);
+        }
     });
 }
 
@@ -159,7 +164,7 @@ fn forward_queries(leader: &ClientEnd, queries: Arc<Queries>, then: QueryCallbac
 fn forward_as_txn(leader: &ClientEnd, query: Query, then: QueryCallback) {
     let Query { txn, choices } = query;
     forward(leader, txn, move |ending| {
-        then(match outcome_of(ending) {
+        then(match ending.into_outcome() {
             Err(Failure::Unavailable | Failure::Unknown) => QueryResult::Unavailable,
             outcome => QueryResult::Outcomes(vec![outcome.map(|reply| choices.apply(reply))]),
         });

@@ -83,6 +83,7 @@ impl Entries {
             self.chunks.insert(Bytes::default(), Arc::default());
         }
 
+        // This always finds a chunk, because no key is below the first chunk's empty bound.
         let up_to_key = (Unbounded, Included(key.as_slice()));
         let (_, chunk) = self.chunks.range_mut::<[u8], _>(up_to_key).next_back()?;
         let chunk = Arc::make_mut(chunk);
@@ -155,38 +156,49 @@ impl Entries {
             }
             Unbounded => Unbounded,
         };
-        let is_before_start = move |key: &Bytes| match from {
-            Included(from) => key.as_slice() < from,
-            Excluded(from) => key.as_slice() <= from,
-            Unbounded => false,
-        };
-        let is_before_end = move |key: &Bytes| match to {
-            Included(to) => key.as_slice() <= to,
-            Excluded(to) => key.as_slice() < to,
-            Unbounded => true,
-        };
-
-        let chunks = self.chunks.range::<[u8], _>((first, Unbounded));
-        chunks.take_while(move |(bound, _)| is_before_end(bound)).map(move |(bound, chunk)| {
-            // Only the first chunk has entries before the range, and only the last one after it.
-            let start = if is_before_start(bound) {
-                chunk.partition_point(|(key, _)| is_before_start(key))
-            } else {
-                0
-            };
-            let rest = &chunk[start..];
-            match rest.last() {
-                Some((last, _)) if !is_before_end(last) => {
-                    &rest[..rest.iter().take_while(|(key, _)| is_before_end(key)).count()]
-                }
-                _ => rest,
-            }
-        })
+        self.chunks
+            .range::<[u8], _>((first, Unbounded))
+            .take_while(move |(bound, _)| is_before_end(bound, to))
+            .map(move |(bound, chunk)| {
+                // Only the first chunk can have entries before the range.
+                let start = if is_before_start(bound, from) {
+                    chunk.partition_point(|(key, _)| is_before_start(key, from))
+                } else {
+                    0
+                };
+                cut_at_end(&chunk[start..], to)
+            })
     }
 
     fn iter(&self) -> impl Iterator<Item = (&Bytes, &Entry)> {
         self.range((Unbounded, Unbounded))
     }
+}
+
+fn is_before_start(key: &Bytes, start: Bound<&[u8]>) -> bool {
+    match start {
+        Included(start) => key.as_slice() < start,
+        Excluded(start) => key.as_slice() <= start,
+        Unbounded => false,
+    }
+}
+
+fn is_before_end(key: &Bytes, end: Bound<&[u8]>) -> bool {
+    match end {
+        Included(end) => key.as_slice() <= end,
+        Excluded(end) => key.as_slice() < end,
+        Unbounded => true,
+    }
+}
+
+/// Leaves out the entries after the end of a range. Only the range's last chunk has any, so the
+/// others cost a single comparison.
+fn cut_at_end<'a>(entries: &'a [(Bytes, Entry)], end: Bound<&[u8]>) -> &'a [(Bytes, Entry)] {
+    if entries.last().is_none_or(|(last, _)| is_before_end(last, end)) {
+        return entries;
+    }
+    let count = entries.iter().take_while(|(key, _)| is_before_end(key, end)).count();
+    &entries[..count]
 }
 
 impl PartialEq for Entries {

@@ -17,8 +17,8 @@ mod bytes;
 mod entries;
 mod query;
 mod txn;
+mod write;
 
-use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use rsm::StateMachine;
@@ -26,7 +26,6 @@ use serde::{Deserialize, Serialize};
 
 pub use bytes::Bytes;
 use entries::Entries;
-use query::ReplyBudget;
 pub(crate) use query::{Choice, Choices, Order, Query};
 pub use txn::{
     Compare, Entry, Found, Keys, Op, OpResult, Operand, Range, Rejected, Relation, Reply, Txn,
@@ -62,7 +61,8 @@ pub struct Store {
     bytes: u64,
     /// [`MAX_STORE_BYTES`], except in tests.
     max_bytes: u64,
-    #[cfg(test)] // crate::tests::next_release
+    /// The number of transactions that have changed something.
+    #[cfg(test)]
     #[serde(default)]
     writes: i64,
 }
@@ -72,10 +72,6 @@ impl Default for Store {
         Store::with_limit(MAX_STORE_BYTES)
     }
 }
-
-/// The entries that a transaction has replaced, each with its key and previous value, for undoing
-/// the transaction.
-type Undo = Vec<(Bytes, Option<Entry>)>;
 
 impl Store {
     /// An empty store with another size limit. The limit must be the same on all servers.
@@ -118,43 +114,10 @@ impl Store {
     /// Executes a transaction.
     ///
     /// # Errors
-    /// [`Rejected`]. Nothing has changed.
+    /// If it exceeds a limit, or adds to a value that is not a number. Nothing has changed then.
     pub fn execute(&mut self, txn: Txn) -> Result<Reply, Rejected> {
         check(&txn)?;
-        if txn.is_read() {
-            return Ok(self.read(&txn));
-        }
-
-        let succeeded = txn.compares.iter().all(|compare| self.holds(compare));
-        let steps = if succeeded { txn.then } else { txn.otherwise };
-        let mut results = Vec::with_capacity(steps.len());
-        let mut undo = Undo::new();
-        let mut budget = ReplyBudget::without_weight_limit();
-        let revision = self.revision + 1;
-        for step in steps {
-            match self.execute_step(step, revision, &mut undo, &mut budget) {
-                Ok(result) => results.push(result),
-                Err(rejected) => {
-                    self.roll_back(undo);
-                    return Err(rejected);
-                }
-            }
-        }
-
-        // Only the result of the whole transaction counts, so a transaction that makes the store
-        // smaller is accepted.
-        if self.bytes > self.max_bytes && self.has_grown(&undo) {
-            let bytes = self.bytes;
-            self.roll_back(undo);
-            return Err(Rejected::Full(bytes));
-        }
-
-        if !undo.is_empty() {
-            self.revision = revision;
-            #[cfg(test)]
-            (self.writes += 1);
-        }
-        Ok(Reply { revision: self.revision, succeeded, results })
+        if txn.is_read() { Ok(self.read(&txn)) } else { self.write(txn) }
     }
 
     /// Executes a [read-only](Txn::is_read) transaction. Other steps are skipped.
@@ -183,130 +146,12 @@ impl Store {
             Relation::Less => order.is_lt(),
         }
     }
-
-    /// Executes one step of the transaction with this revision, and records its changes in `undo`.
-    fn execute_step(
-        &mut self,
-        step: Op,
-        revision: u64,
-        undo: &mut Undo,
-        budget: &mut ReplyBudget,
-    ) -> Result<OpResult, Rejected> {
-        match step {
-            Op::Put { key, value } => {
-                self.put(&key, value, revision, undo)?;
-                let before = undo.last().and_then(|(_, entry)| entry.clone());
-                Ok(OpResult::Put(before))
-            }
-            Op::Append { key, value } => {
-                let entry = self.entries.get(key.as_slice());
-                let current = entry.map(|entry| entry.value.as_slice()).unwrap_or_default();
-                let appended = [current, value.as_slice()].concat();
-                let length = appended.len() as u64;
-                self.put(&key, appended.into(), revision, undo)?;
-                Ok(OpResult::Appended(length))
-            }
-            Op::Add { key, by } => {
-                let current = match self.entries.get(key.as_slice()) {
-                    Some(entry) => number(entry.value.as_slice()).ok_or(Rejected::NotANumber)?,
-                    None => 0,
-                };
-                let sum = current.checked_add(by).ok_or(Rejected::NotANumber)?;
-                self.put(&key, sum.to_string().as_str().into(), revision, undo)?;
-                Ok(OpResult::Added(sum))
-            }
-            Op::Delete(keys) => {
-                let range = self.entries.range(bounds(&keys));
-                let deleted_keys: Vec<Bytes> = range.map(|(key, _)| key.clone()).collect();
-                let count = deleted_keys.len() as u64;
-                for key in deleted_keys {
-                    let entry = self.replace(&key, None);
-                    undo.push((key, entry));
-                }
-                Ok(OpResult::Deleted(count))
-            }
-            Op::Range(range) => Ok(OpResult::Range(self.range(&range, budget))),
-            #[cfg(test)]
-            Op::Lease { key, lease } => {
-                let leased =
-                    self.entries.get(key.as_slice()).map(|entry| Entry { lease, ..entry.clone() });
-                let before = self.replace(&key, leased);
-                undo.push((key, before.clone()));
-                Ok(OpResult::Put(before))
-            }
-            #[cfg(test)]
-            Op::Writes => Ok(OpResult::Added(self.writes)),
-        }
-    }
-
-    fn put(
-        &mut self,
-        key: &Bytes,
-        value: Bytes,
-        revision: u64,
-        undo: &mut Undo,
-    ) -> Result<(), Rejected> {
-        if value.len() > MAX_VALUE_BYTES {
-            return Err(Rejected::Value(value.len() as u64));
-        }
-
-        let before = self.entries.get(key.as_slice());
-        let (create_revision, version) = match before {
-            Some(entry) => (entry.create_revision, entry.version + 1),
-            None => (revision, 1),
-        };
-        let entry = Entry {
-            value,
-            create_revision,
-            mod_revision: revision,
-            version,
-            #[cfg(test)]
-            lease: 0,
-        };
-
-        let before = self.replace(key, Some(entry));
-        undo.push((key.clone(), before));
-        Ok(())
-    }
-
-    /// Sets or removes an entry and updates the size. Returns the previous entry.
-    fn replace(&mut self, key: &Bytes, entry: Option<Entry>) -> Option<Entry> {
-        let overhead = key.len() as u64 + ENTRY_BYTES;
-        let size_with_key = |entry: &Entry| entry.value.len() as u64 + overhead;
-        let added = entry.as_ref().map_or(0, size_with_key);
-        let before = match entry {
-            Some(entry) => self.entries.insert(key.clone(), entry),
-            None => self.entries.remove(key.as_slice()),
-        };
-        self.bytes = self.bytes + added - before.as_ref().map_or(0, size_with_key);
-        before
-    }
-
-    /// Whether the store is larger than before the changes in `undo`, ignoring the length of keys.
-    fn has_grown(&self, undo: &Undo) -> bool {
-        // The first change of each key records the entry as it was before the transaction.
-        let mut before = BTreeMap::new();
-        for (key, entry) in undo {
-            before.entry(key).or_insert(entry.as_ref().map_or(0, size_without_key));
-        }
-
-        let size_now = |key: &Bytes| self.entries.get(key.as_slice()).map_or(0, size_without_key);
-        let old_size: usize = before.values().sum();
-        let new_size: usize = before.into_keys().map(size_now).sum();
-        new_size > old_size
-    }
-
-    fn roll_back(&mut self, undo: Undo) {
-        for (key, entry) in undo.into_iter().rev() {
-            self.replace(&key, entry);
-        }
-    }
 }
 
 /// Checks everything that does not depend on the state.
 ///
 /// # Errors
-/// [`Rejected`].
+/// If a key is empty or too long, a value is too long, or a write has too many steps.
 pub fn check(txn: &Txn) -> Result<(), Rejected> {
     let steps = txn.compares.len() + txn.then.len() + txn.otherwise.len();
     if steps > MAX_STEPS && !txn.is_read() {
@@ -342,12 +187,8 @@ fn check_key(key: &Bytes) -> Result<(), Rejected> {
     }
 }
 
-fn size_without_key(entry: &Entry) -> usize {
-    entry.value.len() + ENTRY_BYTES as usize
-}
-
 /// Parses a decimal number like Redis: no sign except `-`, no spaces, no leading zeros.
-pub(crate) fn number(bytes: &[u8]) -> Option<i64> {
+pub(crate) fn parse_integer(bytes: &[u8]) -> Option<i64> {
     let text = std::str::from_utf8(bytes).ok()?;
     let number: i64 = text.parse().ok()?;
     (number.to_string() == text).then_some(number)
@@ -368,6 +209,7 @@ impl StateMachine for Store {
     type Request = Txn;
     type Reply = Result<Reply, Rejected>;
 
+    /// Makes the log record the definitions of `Txn` and `Store`, which rolling upgrades need.
     const ANNOUNCES: bool = true;
 
     fn do_op(&mut self, txn: Txn) -> Self::Reply {

@@ -5,6 +5,7 @@
 //! this test program can play the next release of kvd, and it also runs as a server. It cannot move
 //! to `tests/`, where the library is built without those features.
 
+use std::ops::RangeInclusive;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,9 +19,11 @@ use serde_json::json;
 use crate::client::{Client, Error, base64, number};
 use crate::config::Settings;
 use crate::front::Limits;
-use crate::router::{Failure, Outcome, forward, outcome_of};
+use crate::router::{Failure, Outcome, forward};
 use crate::server;
 use crate::store::{Op, OpResult, Range, Txn};
+
+const SERVER_IDS: RangeInclusive<usize> = 1..=3;
 
 /// The environment variable that holds the options of a server process.
 const OPTIONS_VARIABLE: &str = "KVD_NEXT_RELEASE";
@@ -60,7 +63,7 @@ fn server_process() {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Build {
     /// The program kvd, without the parts for tests.
-    Present,
+    Current,
     /// This test program.
     Next,
 }
@@ -69,7 +72,7 @@ enum Build {
 fn spawn_server(servers: &Servers, id: usize, build: Build) {
     let options = format!("{} --log-bytes 20000", servers.options(id, 3).join(" "));
     match build {
-        Build::Present => {
+        Build::Current => {
             // `cargo test -p kvd` has built it, two directories above target/debug/deps/kvd-…
             let kvd = std::env::current_exe().unwrap().ancestors().nth(2).unwrap().join("kvd");
             servers.spawn(id, Command::new(kvd).args(options.split(' ')));
@@ -89,18 +92,18 @@ struct Cluster {
 impl Cluster {
     fn start() -> Cluster {
         let servers = Servers::start("kvd-next", STEP_TIMEOUT, |servers: &Servers| {
-            for id in 1..=3 {
-                spawn_server(servers, id, Build::Present);
+            for id in SERVER_IDS {
+                spawn_server(servers, id, Build::Current);
             }
         });
-        for id in 1..=3 {
+        for id in SERVER_IDS {
             rig::wait_until_ready(servers.addresses[id], STEP_TIMEOUT);
         }
         Cluster { servers }
     }
 
     fn addresses(&self) -> Vec<String> {
-        self.servers.addresses[1..=3].iter().map(ToString::to_string).collect()
+        self.servers.addresses[SERVER_IDS].iter().map(ToString::to_string).collect()
     }
 
     /// Restarts a server with another build, as `systemctl restart` would.
@@ -115,12 +118,14 @@ impl Cluster {
 
     /// Sends a transaction of the next release to one server after the other.
     fn call(&self, op: Op) -> Outcome {
-        let members = Options::parse_from(["kvd", "--cluster", &self.servers.members(1..=3)]);
+        let members = Options::parse_from(["kvd", "--cluster", &self.servers.members(SERVER_IDS)]);
         let endpoint = wire::Endpoint::start(members.settings.client().unwrap()).unwrap();
         let began = labrt::now();
         for end in endpoint.ends().iter().cycle() {
-            let (to, outcome) = labrt::oneshot::channel();
-            forward(end, Txn::of(op.clone()), move |ending| drop(to.send(outcome_of(ending))));
+            let (sender, outcome) = labrt::oneshot::channel();
+            forward(end, Txn::of(op.clone()), move |ending| {
+                drop(sender.send(ending.into_outcome()))
+            });
             match outcome.recv().unwrap() {
                 Err(Failure::Unavailable | Failure::Unknown) if began.elapsed() < STEP_TIMEOUT => {}
                 outcome => return outcome,
@@ -194,7 +199,7 @@ fn lease() -> Op {
 fn check_rejected(cluster: &Cluster) {
     let outcome = cluster.call(lease());
     let text = outcome.as_ref().map_or_else(ToString::to_string, |reply| format!("{reply:?}"));
-    let names_a_server = (1..=3).any(|id| text.contains(&format!("server {id} ")));
+    let names_a_server = SERVER_IDS.into_iter().any(|id| text.contains(&format!("server {id} ")));
     assert!(matches!(outcome, Err(Failure::NotYet(_))) && names_a_server, "{text}");
 }
 
@@ -218,7 +223,7 @@ fn servers_get_the_next_release_while_clients_write() {
         (0..3).map(|first| cluster.spawn_writer(first, &is_over)).collect();
 
     // Before the first new request, the servers can be rolled back.
-    for build in [Build::Next, Build::Present] {
+    for build in [Build::Next, Build::Current] {
         for server in [1, 2] {
             cluster.restart_as(server, build);
             check_rejected(&cluster);
@@ -226,7 +231,7 @@ fn servers_get_the_next_release_while_clients_write() {
     }
 
     // The new operation is accepted only once the last server has been upgraded.
-    for server in 1..=3 {
+    for server in SERVER_IDS {
         check_rejected(&cluster);
         cluster.restart_as(server, Build::Next);
     }
@@ -234,10 +239,11 @@ fn servers_get_the_next_release_while_clients_write() {
     is_over.store(true, Ordering::Relaxed);
     let written: Vec<u64> = clients.into_iter().map(|client| client.join().unwrap()).collect();
 
-    // No data is lost, and all servers began to count the new field at the same entry.
+    // No data is lost. `Op::Writes` reads a counter that only the next release keeps. All servers
+    // must have begun to count at the same log entry, so it is the same whichever of them leads.
     let writes = cluster.call(Op::Writes).unwrap().results;
     check_key_counts(&cluster, &written);
-    for server in 1..=3 {
+    for server in SERVER_IDS {
         cluster.restart_as(server, Build::Next);
         assert_eq!(cluster.call(Op::Writes).unwrap().results, writes, "after server {server}");
     }

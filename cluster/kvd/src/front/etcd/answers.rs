@@ -1,8 +1,8 @@
 //! Builds etcd's responses from the replies of the store.
 //!
 //! The store executes every call as a transaction, whose reply does not say what the client asked
-//! for. So the translation of a request also yields a [`Form`], which has a [`Shape`] for each
-//! range, put or deletion, and turns the reply into the response that the client expects.
+//! for. So the translation of a request also yields a [`ResponsePlan`], with an [`OpPlan`] for each
+//! range, put or deletion. The plan turns the reply into the response that the client expects.
 
 use grpc::messages::{
     DeleteRangeResponse, KeyValue, PutResponse, RangeResponse, ResponseHeader, ResponseKind,
@@ -13,46 +13,48 @@ use grpc::{Response, Status};
 use crate::store::{Bytes, Entry, Found, MAX_RANGE_BYTES, OpResult, Reply};
 
 /// What is needed to turn the store's reply into the response to a call.
-pub(super) struct Form {
-    /// The shapes of the responses in the two branches: if the comparisons hold, and if they do
-    /// not.
-    pub(super) then: Vec<Shape>,
-    pub(super) otherwise: Vec<Shape>,
+pub(super) struct ResponsePlan {
+    /// The operations that run if all comparisons hold.
+    pub(super) then: Vec<OpPlan>,
+    /// The operations that run if one does not.
+    pub(super) otherwise: Vec<OpPlan>,
     /// `false` if the call is a single range, put or deletion.
     pub(super) is_txn: bool,
 }
 
 /// How to build the response to one request. It consumes the result of one step of the transaction,
 /// unless stated otherwise.
-pub(super) enum Shape {
+pub(super) enum OpPlan {
     Range {
         /// The client has set a limit, so it will check `more`.
         is_limited: bool,
         /// The revision at which the client wants to read; 0 or less means the current one.
         revision: i64,
     },
-    /// Holds the key if the client wants the previous entry.
-    Put(Option<Bytes>),
+    Put {
+        /// The key, if the client wants the previous entry.
+        prev_key: Option<Bytes>,
+    },
     Delete {
         /// The client wants the deleted entries, so an extra step has read them first.
         reads_first: bool,
     },
 }
 
-impl Form {
+impl ResponsePlan {
     /// Drops the previous entries of puts that the client does not want.
-    pub(super) fn trim(&self, reply: &mut Reply) {
-        let shapes = if reply.succeeded { &self.then } else { &self.otherwise };
-        let puts = shapes.iter().filter(|shape| matches!(shape, Shape::Put(_)));
+    pub(super) fn drop_unwanted_entries(&self, reply: &mut Reply) {
+        let op_plans = if reply.succeeded { &self.then } else { &self.otherwise };
+        let puts = op_plans.iter().filter(|op_plan| matches!(op_plan, OpPlan::Put { .. }));
         let results = reply.results.iter_mut().filter(|result| matches!(result, OpResult::Put(_)));
-        for (shape, result) in puts.zip(results) {
-            if let Shape::Put(None) = shape {
+        for (op_plan, result) in puts.zip(results) {
+            if let OpPlan::Put { prev_key: None } = op_plan {
                 *result = OpResult::Put(None);
             }
         }
     }
 
-    /// Builds the response from a reply that has been through [`trim`](Form::trim).
+    /// Builds the response from a reply that has been through [`Self::drop_unwanted_entries`].
     /// `header` describes this server, and gets its revision from the reply.
     pub(super) fn answer(self, reply: Reply, header: ResponseHeader) -> Result<Response, Status> {
         let has_effect = has_changed(&reply);
@@ -62,34 +64,21 @@ impl Form {
 
         let Reply { revision, succeeded, results } = reply;
         let header = ResponseHeader { revision: revision as i64, ..header };
-        let shapes = if succeeded { self.then } else { self.otherwise };
-        let mut results = results.into_iter();
-        let mut is_before_first_change = has_effect;
-        let mut responses = Vec::new();
-        for shape in shapes {
-            let read = match shape {
-                Shape::Delete { reads_first: true } => results.next(),
-                _ => None,
-            };
-            let result = results.next();
-            if result.as_ref().is_some_and(is_change) {
-                is_before_first_change = false;
-            }
+        let op_plans = if succeeded { self.then } else { self.otherwise };
+        let mut results = StepResults::new(results, header.revision);
 
-            // Within a transaction, each response's header contains only the revision after its own
-            // step. The whole transaction raises the revision by one, with its first change.
-            let step_header = if self.is_txn {
-                let revision =
-                    if is_before_first_change { header.revision - 1 } else { header.revision };
-                ResponseHeader { revision, ..Default::default() }
+        let mut responses = Vec::new();
+        for op_plan in op_plans {
+            op_plan.check_revision(header.revision)?;
+            let result = results.take_for(&op_plan);
+            // Within a transaction, a header contains only the revision after its own operation.
+            let op_header = if self.is_txn {
+                ResponseHeader { revision: results.revision, ..Default::default() }
             } else {
                 header.clone()
             };
-            if let Shape::Range { revision, .. } = shape {
-                check_revision(revision, header.revision)?;
-            }
-            let response = shape.answer(read, result, step_header);
-            responses.push(response.ok_or_else(|| too_large(has_effect))?);
+            let response = op_plan.answer(result, op_header);
+            responses.push(response.map_err(|Truncated| too_large(has_effect))?);
         }
 
         if self.is_txn {
@@ -97,6 +86,45 @@ impl Form {
         } else {
             single_response(responses.pop())
         }
+    }
+}
+
+/// Hands out a transaction's results in order, and tracks the store's revision along the way. The
+/// whole transaction raises the revision by one, with its first change.
+struct StepResults {
+    remaining: std::vec::IntoIter<OpResult>,
+    /// The revision after the steps that have been taken so far.
+    revision: i64,
+    final_revision: i64,
+}
+
+/// The results that belong to one of the client's operations.
+struct OpOutput {
+    /// The entries that were read before a deletion, if the client wants them.
+    previous: Found,
+    result: Option<OpResult>,
+}
+
+/// The store has cut a range short in a way that the client would not notice or cannot resume.
+struct Truncated;
+
+impl StepResults {
+    fn new(results: Vec<OpResult>, final_revision: i64) -> StepResults {
+        let revision =
+            if results.iter().any(is_change) { final_revision - 1 } else { final_revision };
+        StepResults { remaining: results.into_iter(), revision, final_revision }
+    }
+
+    fn take_for(&mut self, op_plan: &OpPlan) -> OpOutput {
+        let previous = match op_plan {
+            OpPlan::Delete { reads_first: true } => range_result(self.remaining.next()),
+            _ => Found::default(),
+        };
+        let result = self.remaining.next();
+        if result.as_ref().is_some_and(is_change) {
+            self.revision = self.final_revision;
+        }
+        OpOutput { previous, result }
     }
 }
 
@@ -115,39 +143,44 @@ fn single_response(response: Option<ResponseKind>) -> Result<Response, Status> {
     }
 }
 
-impl Shape {
-    /// `read` is the result of the step before a deletion. Returns `None` if the response would be
-    /// truncated although the client has set no limit.
-    fn answer(
-        self,
-        read: Option<OpResult>,
-        result: Option<OpResult>,
-        header: ResponseHeader,
-    ) -> Option<ResponseKind> {
+impl OpPlan {
+    /// Rejects a read at any revision but the current one. The store keeps no history, so to a
+    /// client it appears to be compacted immediately.
+    fn check_revision(&self, current: i64) -> Result<(), Status> {
+        let OpPlan::Range { revision: wanted, .. } = *self else { return Ok(()) };
+        if wanted <= 0 || wanted == current {
+            return Ok(());
+        }
+        let problem = if wanted < current { "has been compacted" } else { "is a future revision" };
+        Err(Status::out_of_range(format!("etcdserver: mvcc: required revision {problem}")))
+    }
+
+    /// Builds the response to this operation.
+    fn answer(self, output: OpOutput, header: ResponseHeader) -> Result<ResponseKind, Truncated> {
+        let OpOutput { previous, result } = output;
         let header = Some(header);
         match self {
-            Shape::Range { is_limited, .. } => {
+            OpPlan::Range { is_limited, .. } => {
                 let Found { entries, count, more } = range_result(result);
                 if more && (!is_limited || entries.is_empty()) {
-                    return None;
+                    return Err(Truncated);
                 }
                 let kvs = entries.into_iter().map(key_value).collect();
-                Some(ResponseKind::Range(RangeResponse { header, kvs, more, count: count as i64 }))
+                Ok(ResponseKind::Range(RangeResponse { header, kvs, more, count: count as i64 }))
             }
-            Shape::Put(key) => {
+            OpPlan::Put { prev_key } => {
                 let before = if let Some(OpResult::Put(before)) = result { before } else { None };
-                let prev_kv = key.zip(before).map(key_value);
-                Some(ResponseKind::Put(PutResponse { header, prev_kv }))
+                let prev_kv = prev_key.zip(before).map(key_value);
+                Ok(ResponseKind::Put(PutResponse { header, prev_kv }))
             }
-            Shape::Delete { .. } => {
+            OpPlan::Delete { .. } => {
                 let deleted = if let Some(OpResult::Deleted(count)) = result { count } else { 0 };
-                let previous = range_result(read);
                 if previous.more {
-                    return None;
+                    return Err(Truncated);
                 }
                 let prev_kvs = previous.entries.into_iter().map(key_value).collect();
                 let answer = DeleteRangeResponse { header, deleted: deleted as i64, prev_kvs };
-                Some(ResponseKind::DeleteRange(answer))
+                Ok(ResponseKind::DeleteRange(answer))
             }
         }
     }
@@ -160,15 +193,6 @@ fn response_bytes(reply: &Reply) -> usize {
         _ => 0,
     };
     reply.bytes() + reply.results.iter().map(previous).sum::<usize>()
-}
-
-/// Only the current revision is kept, so to a client the store appears to be compacted immediately.
-fn check_revision(wanted: i64, current: i64) -> Result<(), Status> {
-    if wanted <= 0 || wanted == current {
-        return Ok(());
-    }
-    let problem = if wanted < current { "has been compacted" } else { "is a future revision" };
-    Err(Status::out_of_range(format!("etcdserver: mvcc: required revision {problem}")))
 }
 
 fn is_change(result: &OpResult) -> bool {

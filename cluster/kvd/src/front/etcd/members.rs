@@ -13,8 +13,8 @@ use grpc::messages::{
 };
 use grpc::{Request, Response, Status};
 
-use super::header;
 use super::requests::invalid;
+use super::{NO_REVISION, Transport, header};
 use crate::members::{Cluster, Problem, Wish};
 use crate::service::{self, Service};
 
@@ -23,11 +23,18 @@ const UNHEALTHY: &str = "etcdserver: unhealthy cluster";
 
 /// Executes one of these calls. Only `list` is answered immediately; a change waits for the leader
 /// on a separate thread.
-pub(super) fn call(service: &Arc<Service>, request: Request, is_grpc: bool, then: grpc::Then) {
+pub(super) fn call(
+    service: &Arc<Service>,
+    request: Request,
+    transport: Transport,
+    then: grpc::Then,
+) {
     match requested_change(&request) {
-        Ok(Some(wish)) => {
+        Ok(Some(change)) => {
             let service = Arc::clone(service);
-            labrt::spawn_named("member", move || then(change_members(&service, &wish, is_grpc)));
+            labrt::spawn_named("member", move || {
+                then(change_members(&service, &change, transport))
+            });
         }
         Ok(None) => then(Ok(list_members(service))),
         Err(problem) => then(Err(problem)),
@@ -42,19 +49,23 @@ fn list_members(service: &Service) -> Response {
 }
 
 /// Asks the leader for a change, and blocks until its outcome is known.
-fn change_members(service: &Service, wish: &Wish, is_grpc: bool) -> Result<Response, Status> {
-    if let Err(problem) = service.group.check_address(wish) {
+fn change_members(
+    service: &Service,
+    change: &Wish,
+    transport: Transport,
+) -> Result<Response, Status> {
+    if let Err(problem) = service.group.check_address(change) {
         return Err(Status::failed_precondition(format!("kvd: {problem}")));
     }
 
-    match Cluster::of(service.router.rsm().raft()).change(wish) {
+    match Cluster::of(service.router.rsm().raft()).change(change) {
         Ok(peers) => {
             let present = peers.iter().filter(|peer| peer.is_member());
             let members = to_messages(service, present.map(service::Member::from).collect());
-            Ok(change_response(wish, Some(header(service, 0)), members))
+            Ok(change_response(change, Some(header(service, NO_REVISION)), members))
         }
         // Over gRPC, `Unavailable` would invite the client to repeat the change.
-        Err(Problem::Unknown) if is_grpc => Err(Status::unknown(UNHEALTHY)),
+        Err(Problem::Unknown) if transport == Transport::Grpc => Err(Status::unknown(UNHEALTHY)),
         Err(problem) => Err(error_status(&problem)),
     }
 }
@@ -102,11 +113,11 @@ fn to_messages(service: &Service, members: Vec<service::Member>) -> Vec<Member> 
 
 /// The response to a change that has succeeded. `members` are the members after it.
 fn change_response(
-    wish: &Wish,
+    change: &Wish,
     header: Option<grpc::messages::ResponseHeader>,
     members: Vec<Member>,
 ) -> Response {
-    match wish {
+    match change {
         Wish::Add { address, .. } => {
             let is_new = |member: &&Member| member.peer_urls[0].ends_with(&format!("/{address}"));
             let member = members.iter().find(is_new).cloned();

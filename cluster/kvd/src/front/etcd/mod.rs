@@ -1,8 +1,9 @@
-//! etcd's API, for gRPC and for JSON.
+//! Implements etcd's API on top of the store, for clients that use gRPC or the JSON gateway.
 //!
-//! ```text
-//!   a message ─▶ requests: a transaction ─▶ the leader ─▶ its reply ─▶ answers: a message
-//! ```
+//! The crate `grpc` decodes a call and passes it to [`EtcdBackend`]. A call for keys then takes
+//! three steps: the module `requests` translates it into a transaction and a [`ResponsePlan`], the
+//! router has the leader execute the transaction, and the plan turns the reply into a response.
+//!
 //! Errors that also exist in etcd use its messages, because Go programs recognise errors by them.
 
 mod answers;
@@ -17,36 +18,61 @@ use grpc::messages::{
 };
 use grpc::{Budget, Request, Response, Share, Status};
 
-use super::reading::{COPIES, ReadFailure, Reading};
-use crate::router::{Deadline, Ending, Failure, Outcome, outcome_of};
+use super::reading::{ANSWER_COPIES, PendingRead, ReadFailure};
+use crate::router::{Deadline, Failure, Outcome};
 use crate::service::Service;
 use crate::store::{Query, Reply};
-use answers::Form;
+use answers::ResponsePlan;
 
 /// The version of etcd whose API this is. Clients use it to choose the form of their requests.
 pub(super) const VERSION: &str = "3.5.0";
+
+/// The revision in the header of a response that does not come from the store.
+const NO_REVISION: u64 = 0;
 
 /// Bytes in one part of a backup. Many clients accept no message of more than 4 MB.
 const BACKUP_PART_BYTES: usize = 1 << 20;
 
 /// Executes etcd's calls on this server. Each call passes its result to a callback, `then`, and has
 /// a [`Share`] of the memory budget, which must grow before a large answer is built.
-pub(super) struct Calls {
-    pub(super) service: Arc<Service>,
-    /// Whether the calls arrive over gRPC. Those of the JSON gateway are counted with HTTP.
-    pub(super) are_grpc: bool,
+pub(super) struct EtcdBackend {
+    service: Arc<Service>,
+    transport: Transport,
     /// `None` if the clock of a call starts when it is executed.
-    pub(super) deadline: Option<Deadline>,
+    deadline: Option<Deadline>,
 }
 
-impl grpc::Backend for Calls {
+/// How calls arrive. This decides which counter they increase, and some of their error codes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Transport {
+    Grpc,
+    JsonGateway,
+}
+
+impl EtcdBackend {
+    /// The backend for all calls over gRPC.
+    pub(super) fn for_grpc(service: &Arc<Service>) -> EtcdBackend {
+        EtcdBackend { service: Arc::clone(service), transport: Transport::Grpc, deadline: None }
+    }
+
+    /// The backend for one HTTP request, which already has a deadline.
+    pub(super) fn for_gateway(service: &Arc<Service>, deadline: Deadline) -> EtcdBackend {
+        EtcdBackend {
+            service: Arc::clone(service),
+            transport: Transport::JsonGateway,
+            deadline: Some(deadline),
+        }
+    }
+}
+
+impl grpc::Backend for EtcdBackend {
     fn call(&self, request: Request, then: grpc::Then) {
         self.call_within(request, &Budget::new(usize::MAX).share(), then);
     }
 
     fn call_within(&self, request: Request, share: &Share, then: grpc::Then) {
         let service = &self.service;
-        if self.are_grpc {
+        if self.transport == Transport::Grpc {
             service.stats.grpc.add(1);
         }
 
@@ -62,7 +88,7 @@ impl grpc::Backend for Calls {
             | Request::AddMember(_)
             | Request::RemoveMember(_)
             | Request::UpdateMember(_)
-            | Request::PromoteMember(_) => members::call(service, request, self.are_grpc, then),
+            | Request::PromoteMember(_) => members::call(service, request, self.transport, then),
             Request::Authenticate(request) => then(authenticate(service, request)),
         }
     }
@@ -86,7 +112,7 @@ impl grpc::Backend for Calls {
             let mut remaining_bytes = bytes_left + part.len() as u64;
             for blob in part.as_slice().chunks(BACKUP_PART_BYTES) {
                 remaining_bytes -= blob.len() as u64;
-                let header = Some(header(&self.service, 0));
+                let header = Some(header(&self.service, NO_REVISION));
                 if !send(Ok(SnapshotResponse { header, remaining_bytes, blob: blob.to_vec() })) {
                     return false;
                 }
@@ -103,55 +129,62 @@ impl grpc::Backend for Calls {
     }
 }
 
-impl Calls {
+impl EtcdBackend {
     /// Executes a request for keys on the leader.
     fn execute(&self, request: RequestKind, share: &Share, then: grpc::Then) {
-        let (query, form) = match requests::translate(request) {
+        let (query, plan) = match requests::translate(request) {
             Ok(call) => call,
             Err(problem) => return then(Err(problem)),
         };
         let router = &self.service.router;
-        let header = header(&self.service, 0); // the reply will supply the revision
-        let is_grpc = self.are_grpc;
+        let header = header(&self.service, NO_REVISION); // the reply will supply the revision
+        let transport = self.transport;
         let deadline = self.deadline.unwrap_or_else(Deadline::start);
 
+        // A read bypasses the log, and waits until there is memory for its reply.
         if query.txn.is_read() {
             let answer = move |read| {
-                then(reply_of_read(read, is_grpc).and_then(|reply| form.answer(reply, header)));
+                then(reply_of_read(read, transport).and_then(|reply| plan.answer(reply, header)));
             };
-            return Reading::new(router, vec![query], share, deadline, Box::new(answer)).begin();
+            return PendingRead::new(router, vec![query], share, deadline, Box::new(answer))
+                .begin();
         }
 
+        // The log holds only the transaction, so the filters and the sort order of its ranges
+        // (`choices`) are applied to the reply.
         let Query { txn, choices } = query;
         let share = share.clone();
-        router.anywhere_until(txn, deadline, move |ending: Ending| match outcome_of(ending) {
-            Ok(reply) => then(answer_write(choices.apply(reply), form, header, &share)),
-            Err(failure) => then(Err(error_status(&failure, is_grpc))),
+        router.anywhere_until(txn, deadline, move |ending| match ending.into_outcome() {
+            Ok(reply) => then(answer_write(choices.apply(reply), plan, header, &share)),
+            Err(failure) => then(Err(error_status(&failure, transport))),
         });
     }
 }
 
 /// The store's reply to a single query, or the error for its client.
-fn reply_of_read(read: Result<Vec<Outcome>, ReadFailure>, is_grpc: bool) -> Result<Reply, Status> {
+fn reply_of_read(
+    read: Result<Vec<Outcome>, ReadFailure>,
+    transport: Transport,
+) -> Result<Reply, Status> {
     let outcome = match read {
         Ok(mut outcomes) => outcomes.pop().unwrap_or(Err(Failure::Unavailable)),
         Err(ReadFailure::NoLeader) => Err(Failure::Unavailable),
         Err(ReadFailure::OutOfMemory) => return Err(grpc::no_room()),
     };
-    outcome.map_err(|failure| error_status(&failure, is_grpc))
+    outcome.map_err(|failure| error_status(&failure, transport))
 }
 
 /// Builds the response to a write that has been executed, if there is memory for it. Otherwise the
 /// error invites a retry only if the write has changed nothing.
 fn answer_write(
     mut reply: Reply,
-    form: Form,
+    plan: ResponsePlan,
     header: ResponseHeader,
     share: &Share,
 ) -> Result<Response, Status> {
-    form.trim(&mut reply);
-    if share.grow_to(COPIES * reply.weight()) {
-        form.answer(reply, header)
+    plan.drop_unwanted_entries(&mut reply);
+    if share.grow_to(ANSWER_COPIES * reply.weight()) {
+        plan.answer(reply, header)
     } else if answers::has_changed(&reply) {
         let text = "the request has taken effect, but there is no memory for its answer";
         Err(Status::unknown(format!("kvd: {text}")))
@@ -176,14 +209,14 @@ fn authenticate(service: &Service, request: AuthenticateRequest) -> Result<Respo
 }
 
 /// The error for a failed transaction. Its code decides whether clients send the request again.
-fn error_status(failure: &Failure, is_grpc: bool) -> Status {
+fn error_status(failure: &Failure, transport: Transport) -> Status {
     let text = format!("kvd: {failure}");
     match failure {
         Failure::Rejected(_) => Status::invalid_argument(text),
         Failure::Unavailable => Status::unavailable(text),
         // etcd's Go client retries every call after `DeadlineExceeded`, even a write, and other
         // libraries do so after `Unavailable`. The gateway needs `DeadlineExceeded` for its 504.
-        Failure::Unknown if is_grpc => Status::unknown(text),
+        Failure::Unknown if transport == Transport::Grpc => Status::unknown(text),
         Failure::Unknown => Status::deadline_exceeded(text),
         Failure::NotYet(_) => Status::failed_precondition(text),
     }

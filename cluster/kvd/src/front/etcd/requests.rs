@@ -1,7 +1,7 @@
 //! Translates etcd's requests into transactions of the store.
 //!
 //! Each translation has two results: a [`Query`], which is the transaction with the filters and
-//! order (the [`Choice`]) of each range, and a [`Form`], which says how to build the response.
+//! order (the [`Choice`]) of each range, and a [`ResponsePlan`] for building the response.
 //!
 //! An unsupported field is rejected by name. Otherwise a client might believe, for example, that
 //! its lease is in force.
@@ -14,7 +14,7 @@ use grpc::messages::{
     RangeRequest, RequestKind, RequestOp, TxnRequest,
 };
 
-use super::answers::{Form, Shape};
+use super::answers::{OpPlan, ResponsePlan};
 use crate::store::{
     Bytes, Choice, Choices, Compare, Keys, MAX_STEPS, Op, Operand, Order, Query, Range, Relation,
     Txn,
@@ -35,17 +35,17 @@ const TARGET_MOD: i32 = 2;
 const TARGET_VALUE: i32 = 3;
 const TARGET_LEASE: i32 = 4;
 
-/// The store's steps for a list of requests, and the shapes of their responses.
+/// The store's steps for a list of requests, and the plans for their responses.
 #[derive(Default)]
 struct Branch {
     steps: Vec<Op>,
     /// The filters and orders, by the position of their step.
     choices: BTreeMap<u64, Choice>,
-    shapes: Vec<Shape>,
+    op_plans: Vec<OpPlan>,
 }
 
 /// Translates a range, a put, a deletion or a transaction.
-pub(super) fn translate(request: RequestKind) -> Result<(Query, Form), Status> {
+pub(super) fn translate(request: RequestKind) -> Result<(Query, ResponsePlan), Status> {
     let is_txn = matches!(request, RequestKind::Txn(_));
     let (compares, then, otherwise) = match request {
         RequestKind::Txn(request) => translate_txn(request)?,
@@ -58,14 +58,16 @@ pub(super) fn translate(request: RequestKind) -> Result<(Query, Form), Status> {
 
     let txn = Txn { compares, then: then.steps, otherwise: otherwise.steps };
     let choices = Choices { then: then.choices, otherwise: otherwise.choices };
-    let form = Form { then: then.shapes, otherwise: otherwise.shapes, is_txn };
+    let plan = ResponsePlan { then: then.op_plans, otherwise: otherwise.op_plans, is_txn };
 
     // The revision is checked only after execution, which is too late to stop a write.
-    let has_revision = |shape: &Shape| matches!(shape, Shape::Range { revision: 1.., .. });
+    let has_revision = |op_plan: &OpPlan| matches!(op_plan, OpPlan::Range { revision: 1.., .. });
     let writes_with_revision =
-        form.then.iter().chain(&form.otherwise).any(has_revision) && !txn.is_read();
-    reject_unsupported("range in a txn that writes", &[("revision", writes_with_revision)])?;
-    Ok((Query { txn, choices }, form))
+        plan.then.iter().chain(&plan.otherwise).any(has_revision) && !txn.is_read();
+    if writes_with_revision {
+        return Err(unsupported("revision", "range in a txn that writes"));
+    }
+    Ok((Query { txn, choices }, plan))
 }
 
 /// An error that etcd also has, with etcd's prefix.
@@ -73,15 +75,9 @@ pub(super) fn invalid(text: &str) -> Status {
     Status::invalid_argument(format!("etcdserver: {text}"))
 }
 
-/// Rejects the first unsupported field that has a value.
-fn reject_unsupported(call: &str, fields: &[(&str, bool)]) -> Result<(), Status> {
-    match fields.iter().find(|(_, is_used)| *is_used) {
-        None => Ok(()),
-        Some((name, _)) => {
-            let text = format!("kvd does not support the field {name} of {call}");
-            Err(Status::unimplemented(text))
-        }
-    }
+/// The error for a field that etcd has, but kvd lacks.
+fn unsupported(field: &str, call: &str) -> Status {
+    Status::unimplemented(format!("kvd does not support the field {field} of {call}"))
 }
 
 /// An empty key is an error. Otherwise a script whose variable is empty could delete everything.
@@ -131,23 +127,24 @@ impl Branch {
             self.choices.insert(self.steps.len() as u64, choice);
         }
         self.steps.push(Op::Range(range));
-        self.shapes
-            .push(Shape::Range { is_limited: request.limit > 0, revision: request.revision });
+        self.op_plans
+            .push(OpPlan::Range { is_limited: request.limit > 0, revision: request.revision });
         Ok(())
     }
 
     fn add_put(&mut self, request: PutRequest) -> Result<(), Status> {
-        reject_unsupported(
-            "put",
-            &[
-                ("lease", request.lease != 0),
-                ("ignore_value", request.ignore_value),
-                ("ignore_lease", request.ignore_lease),
-            ],
-        )?;
+        if request.lease != 0 {
+            return Err(unsupported("lease", "put"));
+        }
+        if request.ignore_value {
+            return Err(unsupported("ignore_value", "put"));
+        }
+        if request.ignore_lease {
+            return Err(unsupported("ignore_lease", "put"));
+        }
 
         let key = non_empty_key(request.key)?;
-        self.shapes.push(Shape::Put(request.prev_kv.then(|| key.clone())));
+        self.op_plans.push(OpPlan::Put { prev_key: request.prev_kv.then(|| key.clone()) });
         self.steps.push(Op::Put { key, value: request.value.into() });
         Ok(())
     }
@@ -158,7 +155,7 @@ impl Branch {
             self.steps.push(Op::Range(Range::all(keys.clone())));
         }
         self.steps.push(Op::Delete(keys));
-        self.shapes.push(Shape::Delete { reads_first: request.prev_kv });
+        self.op_plans.push(OpPlan::Delete { reads_first: request.prev_kv });
         Ok(())
     }
 }
@@ -167,7 +164,8 @@ impl Branch {
 fn translate_choice(request: &RangeRequest) -> Result<Option<Choice>, Status> {
     let target =
         usize::try_from(request.sort_target).ok().and_then(|index| SORT_TARGETS.get(index));
-    let (SORT_NONE..=SORT_DESCENDING, Some(&order)) = (request.sort_order, target) else {
+    let is_valid_direction = (SORT_NONE..=SORT_DESCENDING).contains(&request.sort_order);
+    let Some(&order) = target.filter(|_| is_valid_direction) else {
         return Err(invalid("invalid sort option"));
     };
 
@@ -229,8 +227,10 @@ fn reject_duplicate_keys(branch: &Branch) -> Result<(), Status> {
 }
 
 fn translate_compare(message: CompareMessage) -> Result<Compare, Status> {
-    reject_unsupported("compare", &[("range_end", !message.range_end.is_empty())])?;
-    let is = match CompareResult::try_from(message.result) {
+    if !message.range_end.is_empty() {
+        return Err(unsupported("range_end", "compare"));
+    }
+    let relation = match CompareResult::try_from(message.result) {
         Ok(CompareResult::Equal) => Relation::Equal,
         Ok(CompareResult::Greater) => Relation::Greater,
         Ok(CompareResult::Less) => Relation::Less,
@@ -238,28 +238,28 @@ fn translate_compare(message: CompareMessage) -> Result<Compare, Status> {
         Err(_) => return Err(Status::invalid_argument("compare has an unknown result")),
     };
 
-    let (is, to) = translate_operand(is, message.target, message.operand)?;
-    Ok(Compare { key: non_empty_key(message.key)?, is, to })
+    let (relation, operand) = translate_operand(relation, message.target, message.operand)?;
+    Ok(Compare { key: non_empty_key(message.key)?, is: relation, to: operand })
 }
 
-/// The store's form of "`target` `is` `operand`". If the store cannot express the operand, the
-/// result is the same for every key, and a constant comparison takes its place.
+/// Translates what a key is compared with. If the store cannot express the operand, as in
+/// `version > -1`, the result is the same for every key, so a constant comparison takes its place.
 fn translate_operand(
-    is: Relation,
+    relation: Relation,
     target: i32,
     operand: Option<CompareOperand>,
 ) -> Result<(Relation, Operand), Status> {
     // A key's numbers are unsigned, so they are greater than any negative operand.
     let numeric = |operand: fn(u64) -> Operand, number: i64| match u64::try_from(number) {
-        Ok(number) => (is, operand(number)),
-        Err(_) => constant_comparison(matches!(is, Relation::Greater | Relation::NotEqual)),
+        Ok(number) => (relation, operand(number)),
+        Err(_) => constant_comparison(matches!(relation, Relation::Greater | Relation::NotEqual)),
     };
     // An absent operand is 0 or empty, depending on the target.
     Ok(match (target, operand) {
-        (TARGET_VERSION, None) => (is, Operand::Version(0)),
-        (TARGET_CREATE, None) => (is, Operand::CreateRevision(0)),
-        (TARGET_MOD, None) => (is, Operand::ModRevision(0)),
-        (TARGET_VALUE, None) => (is, Operand::Value(Bytes::default())),
+        (TARGET_VERSION, None) => (relation, Operand::Version(0)),
+        (TARGET_CREATE, None) => (relation, Operand::CreateRevision(0)),
+        (TARGET_MOD, None) => (relation, Operand::ModRevision(0)),
+        (TARGET_VALUE, None) => (relation, Operand::Value(Bytes::default())),
         (TARGET_VERSION, Some(CompareOperand::Version(version))) => {
             numeric(Operand::Version, version)
         }
@@ -269,10 +269,12 @@ fn translate_operand(
         (TARGET_MOD, Some(CompareOperand::ModRevision(revision))) => {
             numeric(Operand::ModRevision, revision)
         }
-        (TARGET_VALUE, Some(CompareOperand::Value(value))) => (is, Operand::Value(value.into())),
+        (TARGET_VALUE, Some(CompareOperand::Value(value))) => {
+            (relation, Operand::Value(value.into()))
+        }
         // No key has a lease.
         (TARGET_LEASE, None | Some(CompareOperand::Lease(0))) => {
-            constant_comparison(is == Relation::Equal)
+            constant_comparison(relation == Relation::Equal)
         }
         (TARGET_LEASE, _) => {
             return Err(Status::unimplemented("kvd does not support leases in compare"));

@@ -17,7 +17,7 @@ pub(super) enum Kind {
 
 /// How a command is called.
 #[derive(Clone, Copy)]
-struct Shape {
+struct Signature {
     kind: Kind,
     arity: Arity,
     keys: KeyArguments,
@@ -38,7 +38,7 @@ impl Arity {
         }
     }
 
-    /// The arity as Redis reports it.
+    /// The arity as Redis reports it, where a negative number means "at least".
     fn to_number(self) -> i64 {
         match self {
             Exactly(count) => count as i64,
@@ -78,8 +78,9 @@ impl KeyArguments {
     }
 }
 
-/// All commands, grouped by the fields of their [`Shape`].
-const SHAPES: [(Kind, Arity, KeyArguments, &[&str]); 16] = [
+/// All commands, in rows that have the three fields of a [`Signature`] and then the names of the
+/// commands that share it.
+const COMMANDS: [(Kind, Arity, KeyArguments, &[&str]); 16] = [
     (Kind::Read, Exactly(2), OneKey, &["GET", "STRLEN", "TYPE"]),
     (Kind::Write, AtLeast(3), OneKey, &["SET"]),
     (Kind::Write, Exactly(2), OneKey, &["INCR", "DECR", "GETDEL"]),
@@ -103,13 +104,13 @@ const SHAPES: [(Kind, Arity, KeyArguments, &[&str]); 16] = [
     (Kind::Connection, AtLeast(2), AllKeys, &["WATCH"]),
 ];
 
-fn commands() -> impl Iterator<Item = (&'static str, Shape)> {
-    SHAPES.iter().flat_map(|&(kind, arity, keys, names)| {
-        names.iter().map(move |name| (*name, Shape { kind, arity, keys }))
+fn commands() -> impl Iterator<Item = (&'static str, Signature)> {
+    COMMANDS.iter().flat_map(|&(kind, arity, keys, names)| {
+        names.iter().map(move |name| (*name, Signature { kind, arity, keys }))
     })
 }
 
-fn find(name: &[u8]) -> Option<(&'static str, Shape)> {
+fn find(name: &[u8]) -> Option<(&'static str, Signature)> {
     commands().find(|(known, _)| known.as_bytes().eq_ignore_ascii_case(name))
 }
 
@@ -120,13 +121,13 @@ fn find(name: &[u8]) -> Option<(&'static str, Shape)> {
 /// If the number of words is wrong. The error is a message for the client.
 pub(super) fn check(name: &str, words: usize) -> Result<Option<Kind>, String> {
     match find(name.as_bytes()) {
-        Some((_, shape)) if !shape.arity.accepts(words) => Err(wrong_number(name)),
-        found => Ok(found.map(|(_, shape)| shape.kind)),
+        Some((_, signature)) if !signature.arity.accepts(words) => Err(arity_error(name)),
+        found => Ok(found.map(|(_, signature)| signature.kind)),
     }
 }
 
 /// Redis' error message for a wrong number of arguments.
-pub(super) fn wrong_number(name: &str) -> String {
+pub(super) fn arity_error(name: &str) -> String {
     format!("wrong number of arguments for '{}' command", name.to_lowercase())
 }
 
@@ -142,15 +143,15 @@ pub(super) fn command(output: &mut Writer, words: &[&[u8]]) -> Result<(), String
     match (subcommand.as_slice(), words.get(1..).unwrap_or_default()) {
         (b"INFO", []) => {
             output.list(commands().count());
-            for (name, shape) in commands() {
-                shape.describe(name, output);
+            for (name, signature) in commands() {
+                signature.describe(name, output);
             }
         }
         (b"INFO", names) if names.len() <= MAX_NAMES => {
             output.list(names.len());
             for name in names {
                 match find(name) {
-                    Some((name, shape)) => shape.describe(name, output),
+                    Some((name, signature)) => signature.describe(name, output),
                     None => output.value(None),
                 }
             }
@@ -171,16 +172,16 @@ pub(super) fn command(output: &mut Writer, words: &[&[u8]]) -> Result<(), String
 
 /// Answers COMMAND GETKEYS with those `arguments` of the command `name` that are keys.
 fn write_keys(output: &mut Writer, name: &[u8], arguments: &[&[u8]]) -> Result<(), String> {
-    let (_, shape) = find(name).ok_or("Invalid command specified")?;
-    if shape.keys == NoKey {
+    let (_, signature) = find(name).ok_or("Invalid command specified")?;
+    if signature.keys == NoKey {
         return Err("The command has no key arguments".to_owned());
     }
-    if !shape.arity.accepts(arguments.len() + 1) {
+    if !signature.arity.accepts(arguments.len() + 1) {
         return Err("Invalid number of arguments specified for command".to_owned());
     }
 
-    let count = if shape.keys == OneKey { 1 } else { arguments.len() };
-    let keys = arguments[..count].iter().step_by(shape.keys.positions().step as usize);
+    let count = if signature.keys == OneKey { 1 } else { arguments.len() };
+    let keys = arguments[..count].iter().step_by(signature.keys.positions().step as usize);
     output.list(keys.len());
     for key in keys {
         output.bulk(key);
@@ -188,7 +189,7 @@ fn write_keys(output: &mut Writer, name: &[u8], arguments: &[&[u8]]) -> Result<(
     Ok(())
 }
 
-impl Shape {
+impl Signature {
     /// Writes the ten fields with which Redis 7 describes a command.
     fn describe(self, name: &str, output: &mut Writer) {
         let (flag, category, access) = match self.kind {

@@ -15,7 +15,7 @@
 
 use grpc::Share;
 
-use super::batch::Refusal;
+use super::setback::Refusal;
 use super::writer::Writer;
 use crate::front::answer::Output;
 use crate::router::Failure;
@@ -23,7 +23,7 @@ use crate::store::Reply;
 
 impl Writer {
     /// Writes the error for a failed transaction. Its first word tells clients whether to retry.
-    pub(super) fn failure(&mut self, problem: &Failure) {
+    pub(super) fn write_failure(&mut self, problem: &Failure) {
         let kind = match problem {
             Failure::Rejected(_) | Failure::NotYet(_) => "ERR",
             Failure::Unavailable => "TRYAGAIN",
@@ -34,7 +34,7 @@ impl Writer {
 
     /// Writes the error for a command that has had no effect. An overload is not CLUSTERDOWN, which
     /// makes a cluster client ask for the slots again, and so would only add to the load.
-    pub(super) fn refusal(&mut self, refusal: Refusal) {
+    pub(super) fn write_refusal(&mut self, refusal: Refusal) {
         match refusal {
             Refusal::NoLeader => self.line(format_args!("-CLUSTERDOWN {}", Failure::Unavailable)),
             Refusal::Overloaded => {
@@ -46,8 +46,8 @@ impl Writer {
     /// Refuses an EXEC, which ends its watches. Some libraries answer a refusal by sending MULTI
     /// and EXEC again, which would then be unconditional. So if keys were watched, this gives the
     /// answer for a changed key, after which clients begin again with WATCH.
-    pub(super) fn refusal_of_exec(&mut self, refusal: Refusal, has_watches: bool) {
-        if has_watches { self.null_list() } else { self.refusal(refusal) }
+    pub(super) fn write_exec_refusal(&mut self, refusal: Refusal, has_watches: bool) {
+        if has_watches { self.null_list() } else { self.write_refusal(refusal) }
     }
 
     /// Reserves memory for the values of a reply. Returns `false` if the budget is exhausted. That

@@ -3,7 +3,7 @@
 //!
 //! kvd presents itself as a Redis Cluster with one shard, whose master is the leader.
 
-use super::command_table::wrong_number;
+use super::command_table::arity_error;
 use super::glob;
 use super::writer::Writer;
 use crate::front::protocol::Context;
@@ -57,7 +57,7 @@ pub(super) fn hello(output: &mut Writer, context: &Context<'_>) {
     output.text_field("server", "kvd");
     output.text_field("version", VERSION);
     output.number_field("proto", if output.is_v3 { 3 } else { 2 });
-    output.number_field("id", context.place.serial as i64);
+    output.number_field("id", context.connection_id.serial as i64);
     output.text_field("mode", "cluster");
     output.text_field("role", if context.leader() == Leader::Me { "master" } else { "replica" });
     output.bulk(b"modules");
@@ -79,6 +79,7 @@ pub(super) fn info(wanted: &[&[u8]], context: &Context<'_>) -> String {
 fn info_sections(context: &Context<'_>) -> [(&'static str, String); 8] {
     let service = context.service;
     let (keys, bytes) = service.router.rsm().with_machine(|store| (store.len(), store.bytes()));
+
     let server = format!(
         "redis_version:{VERSION}\nkvd_version:{}\nredis_mode:cluster\nprocess_id:{}\n\
          uptime_in_seconds:{}\n",
@@ -86,10 +87,12 @@ fn info_sections(context: &Context<'_>) -> [(&'static str, String); 8] {
         std::process::id(),
         service.started.elapsed().as_secs(),
     );
+
     let clients = context.clients;
     let max_clients = context.limits.connections;
     let memory =
         format!("used_memory:{bytes}\nmaxmemory:{MAX_STORE_BYTES}\nmaxmemory_policy:noeviction\n");
+
     let accepted = service.stats.accepted.get();
     let commands = service.stats.resp.get();
     let stats =
@@ -102,14 +105,14 @@ fn info_sections(context: &Context<'_>) -> [(&'static str, String); 8] {
         ("Memory", memory),
         ("Persistence", "loading:0\n".to_owned()),
         ("Stats", stats),
-        ("Replication", replication(service)),
+        ("Replication", replication_section(service)),
         ("Cluster", "cluster_enabled:1\n".to_owned()),
         ("Keyspace", keyspace.unwrap_or_default()),
     ]
 }
 
 /// The section `Replication` of INFO.
-fn replication(service: &Service) -> String {
+fn replication_section(service: &Service) -> String {
     let nodes = nodes(service);
     let leader = nodes.iter().find(|node| node.leads);
     let role = match leader {
@@ -137,7 +140,7 @@ pub(super) fn config(
     context: &Context<'_>,
 ) -> Result<(), String> {
     if patterns.is_empty() {
-        return Err(wrong_number("config|get"));
+        return Err(arity_error("config|get"));
     }
 
     let clients = context.limits.connections.to_string();
@@ -174,14 +177,15 @@ pub(super) fn cluster(
     service: &Service,
 ) -> Result<(), String> {
     let nodes = nodes(service);
-    let is_served = nodes.first().is_some_and(|first| first.leads && first.is_up);
-    // Some clients wait until they are connected to each server that is named.
-    let serving: Vec<&Node> = nodes.iter().filter(|node| is_served && node.is_up).collect();
+    let has_live_leader = nodes.first().is_some_and(|first| first.leads && first.is_up);
+    // SLOTS and SHARDS list only the servers that are up, because some clients wait until they are
+    // connected to every listed server.
+    let serving: Vec<&Node> = nodes.iter().filter(|node| has_live_leader && node.is_up).collect();
 
     match (words[0].to_ascii_uppercase().as_slice(), &words[1..]) {
-        (b"KEYSLOT", [key]) => output.number(slot(key).into()),
+        (b"KEYSLOT", [key]) => output.number(key_slot(key).into()),
         (b"MYID", []) => output.bulk(node_id(service.id).as_bytes()),
-        (b"INFO", []) => output.text(&cluster_info(is_served, nodes.len(), service.term())),
+        (b"INFO", []) => output.text(&cluster_info(has_live_leader, nodes.len(), service.term())),
         (b"NODES", []) => {
             let lines: String =
                 nodes.iter().map(|node| node_line(node, &nodes[0], service)).collect();
@@ -199,8 +203,8 @@ pub(super) fn cluster(
     Ok(())
 }
 
-fn cluster_info(is_served: bool, nodes: usize, term: u64) -> String {
-    let (state, ok) = if is_served { ("ok", SLOTS) } else { ("fail", 0) };
+fn cluster_info(has_live_leader: bool, nodes: usize, term: u64) -> String {
+    let (state, ok) = if has_live_leader { ("ok", SLOTS) } else { ("fail", 0) };
     format!(
         "cluster_state:{state}\r\ncluster_slots_assigned:{SLOTS}\r\ncluster_slots_ok:{ok}\r\n\
          cluster_slots_pfail:0\r\ncluster_slots_fail:{}\r\ncluster_known_nodes:{nodes}\r\n\
@@ -221,6 +225,8 @@ fn node_line(node: &Node, first: &Node, service: &Service) -> String {
     let master = if first.leads && !node.leads { node_id(first.member.id) } else { "-".to_owned() };
     let id = node_id(node.member.id);
     let term = service.term();
+
+    // The second port is for other servers. The zeros are the times of the last ping and pong.
     format!("{id} {host}:{port}@{port} {myself}{role}{fail} {master} 0 0 {term} {link}{slots}\n")
 }
 
@@ -264,7 +270,7 @@ fn write_shards(output: &mut Writer, nodes: &[&Node]) {
 }
 
 /// The slot of a key, as Redis Cluster computes it.
-fn slot(key: &[u8]) -> u16 {
+fn key_slot(key: &[u8]) -> u16 {
     crc16(hash_tag(key).unwrap_or(key)) % SLOTS as u16
 }
 
@@ -298,9 +304,9 @@ mod tests {
     /// Two values from the specification of Redis Cluster.
     #[test]
     fn slots_are_those_of_redis() {
-        assert_eq!(slot(b"123456789"), 0x31c3);
-        assert_eq!(slot(b"{user1000}.following"), slot(b"user1000"));
-        assert_ne!(slot(b"foo{}{bar}"), slot(b"bar"), "only the first braces count");
+        assert_eq!(key_slot(b"123456789"), 0x31c3);
+        assert_eq!(key_slot(b"{user1000}.following"), key_slot(b"user1000"));
+        assert_ne!(key_slot(b"foo{}{bar}"), key_slot(b"bar"), "only the first braces count");
     }
 
     #[test]

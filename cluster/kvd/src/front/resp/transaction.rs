@@ -2,19 +2,25 @@
 //!
 //! If a command is refused before EXEC, the whole transaction is refused. If one fails during EXEC,
 //! such as INCR of a value that is not a number, nothing takes effect.
+//!
+//! A [`Queue`] concatenates the operations of all commands, and the keys of an earlier WATCH become
+//! the transaction's comparisons. The results are then divided among the commands again.
 
 use std::sync::Arc;
 
 use grpc::Share;
 
-use super::batch::{LastSetback, Refusal, STEP_BYTES, Setback};
-use super::commands::{Form, Step, answer};
+use super::batch::STEP_BYTES;
+use super::commands::{AnswerFormat, StoreCommand};
 use super::failures::out_of_memory;
+use super::results::write_answer;
+use super::setback::{LastSetback, Refusal, Setback};
 use super::writer::Writer;
+use crate::front::answer::Answer;
 use crate::front::protocol::Context;
-use crate::front::reading::{ReadFailure, Reading};
-use crate::router::{Ending, Failure, Outcome, outcome_of};
-use crate::store::{self, Compare, MAX_STEPS, Op, Txn};
+use crate::front::reading::{PendingRead, ReadFailure};
+use crate::router::{Ending, Failure, Outcome};
+use crate::store::{self, Compare, MAX_STEPS, Op, Reply, Txn};
 
 /// The commands since MULTI.
 #[derive(Default)]
@@ -31,7 +37,7 @@ pub(super) struct Queue {
 struct QueuedCommand {
     /// How many of the transaction's steps, and thus of its results, belong to this command.
     step_count: usize,
-    form: Form,
+    format: AnswerFormat,
 }
 
 impl Queue {
@@ -40,12 +46,17 @@ impl Queue {
         *self = Queue { is_refused: true, ..Queue::default() };
     }
 
-    /// Adds a command of this size.
+    /// Adds a command whose arguments have `argument_bytes`. The queue may use up to `max_bytes`.
     ///
     /// # Errors
-    /// If the transaction could not be executed.
-    pub(super) fn add(&mut self, step: Step, bytes: usize, max_bytes: usize) -> Result<(), String> {
-        let Step { txn, form } = step;
+    /// If the command is invalid, has a condition of its own, or makes the transaction too large.
+    pub(super) fn add(
+        &mut self,
+        command: StoreCommand,
+        argument_bytes: usize,
+        max_bytes: usize,
+    ) -> Result<(), String> {
+        let StoreCommand { txn, format } = command;
         if self.is_refused {
             return Ok(());
         }
@@ -54,9 +65,10 @@ impl Queue {
             return Err("a transaction cannot contain NX and XX: use WATCH".to_owned());
         }
 
-        let answer_bytes = if let Form::Known(answer) = &form { answer.capacity() } else { 0 };
-        self.bytes += bytes.max(answer_bytes) + STEP_BYTES * txn.then.len().max(1);
-        self.commands.push(QueuedCommand { step_count: txn.then.len(), form });
+        let answer_bytes =
+            if let AnswerFormat::Known(answer) = &format { answer.capacity() } else { 0 };
+        self.bytes += argument_bytes.max(answer_bytes) + STEP_BYTES * txn.then.len().max(1);
+        self.commands.push(QueuedCommand { step_count: txn.then.len(), format });
         self.steps.extend(txn.then);
 
         if self.steps.len() > MAX_STEPS || self.bytes > max_bytes {
@@ -71,77 +83,93 @@ impl Queue {
     pub(super) fn execute(
         self,
         watched: Vec<Compare>,
-        mut output: Writer,
+        output: Writer,
         setback: &LastSetback,
         context: &Context<'_>,
     ) {
-        let setback = Arc::clone(setback);
         let deadline = context.deadline();
-        let client = context.answer();
-        let share = context.share.clone();
-        let has_watches = !watched.is_empty();
+        let exec = PendingExec {
+            commands: self.commands,
+            has_watches: !watched.is_empty(),
+            output,
+            client: context.answer(),
+            share: context.share.clone(),
+            setback: Arc::clone(setback),
+        };
         let txn = Txn { compares: watched, then: self.steps, otherwise: Vec::new() };
+
         let router = &context.service.router;
-        let commands = self.commands;
-
-        // A refusal is recorded as a setback, so that the commands after EXEC cannot overtake it.
-        let finish = move |mut output: Writer, ending: Ending| match Refusal::of(&ending) {
-            Some(refusal) => {
-                *setback.lock() = Some(Setback::Refused(refusal));
-                output.refusal_of_exec(refusal, has_watches);
-                output.bytes
-            }
-            None => write_exec_answer(output, commands, outcome_of(ending), &share),
-        };
-
-        if !txn.is_read() {
-            let then = move |ending| client.give(finish(output, ending));
-            return router.anywhere_until(txn, deadline, then);
+        if txn.is_read() {
+            // A read needs no log entry, but must wait for memory for its reply.
+            let on_result = Box::new(move |result| exec.finish_read(result));
+            PendingRead::new(router, vec![txn.into()], &context.share, deadline, on_result).begin();
+        } else {
+            router.anywhere_until(txn, deadline, move |ending| exec.finish(ending));
         }
-
-        // A transaction that only reads needs no log entry, but must wait for memory for its reply.
-        let then = move |read: Result<Vec<Outcome>, ReadFailure>| match read {
-            Err(ReadFailure::OutOfMemory) => {
-                output.bytes.extend(out_of_memory(has_watches).bytes);
-                client.give(output.into_last());
-            }
-            Err(ReadFailure::NoLeader) => {
-                client.give(finish(output, Ok(Err(Failure::Unavailable))))
-            }
-            Ok(mut outcomes) => {
-                let outcome = outcomes.pop().unwrap_or(Err(Failure::Unavailable));
-                client.give(finish(output, Ok(outcome)));
-            }
-        };
-        Reading::new(router, vec![txn.into()], &context.share, deadline, Box::new(then)).begin();
     }
 }
 
-/// Appends the answer to EXEC.
-fn write_exec_answer(
-    mut output: Writer,
+/// An EXEC that is waiting for its result, with everything needed to answer it on another thread.
+struct PendingExec {
     commands: Vec<QueuedCommand>,
-    outcome: Outcome,
-    share: &Share,
-) -> Vec<u8> {
-    let returns_values = commands.iter().any(|command| command.form.returns_values());
-    match outcome {
-        Ok(reply) if returns_values && !output.reserve_memory(&reply, share) => {
-            output.out_of_memory_after_write();
-        }
-        Ok(reply) if reply.succeeded => {
-            output.list(commands.len());
-            let mut results = reply.results.into_iter();
-            for QueuedCommand { step_count, form } in commands {
-                let own_results = results.by_ref().take(step_count).collect();
-                answer(&mut output, form, reply.succeeded, own_results);
+    has_watches: bool,
+    output: Writer,
+    client: Answer,
+    /// The connection's share of the memory budget, which must cover the values in the answer.
+    share: Share,
+    /// Tells the connection's parser if no leader has accepted the transaction.
+    setback: LastSetback,
+}
+
+impl PendingExec {
+    /// Answers a read-only transaction, which was sent as a batch of one.
+    fn finish_read(mut self, result: Result<Vec<Outcome>, ReadFailure>) {
+        match result {
+            Ok(mut outcomes) => {
+                self.finish(outcomes.pop().map_or(Ending::UNAVAILABLE, Ending::from))
+            }
+            Err(ReadFailure::NoLeader) => self.finish(Ending::UNAVAILABLE),
+            Err(ReadFailure::OutOfMemory) => {
+                self.output.bytes.extend(out_of_memory(self.has_watches).bytes);
+                self.client.give(self.output.into_last());
             }
         }
-        Ok(_) => output.null_list(), // a watched key has changed
-        Err(problem @ (Failure::Rejected(_) | Failure::NotYet(_))) => {
-            output.line(format_args!("-EXECABORT nothing took effect: {problem}"));
-        }
-        Err(problem) => output.failure(&problem),
     }
-    output.bytes
+
+    /// Sends the answer to EXEC.
+    fn finish(mut self, ending: Ending) {
+        if let Some(refusal) = Refusal::of(&ending) {
+            // Refuse the commands after EXEC too, so that they cannot overtake it.
+            *self.setback.lock() = Some(Setback::Refused(refusal));
+            self.output.write_exec_refusal(refusal, self.has_watches);
+            return self.client.give(self.output.bytes);
+        }
+
+        match ending.into_outcome() {
+            Ok(reply) => self.write_reply(reply),
+            Err(problem @ (Failure::Rejected(_) | Failure::NotYet(_))) => {
+                self.output.line(format_args!("-EXECABORT nothing took effect: {problem}"));
+            }
+            Err(problem) => self.output.write_failure(&problem),
+        }
+        self.client.give(self.output.bytes);
+    }
+
+    /// Writes a list with the answer to each queued command, or null if a watched key has changed.
+    fn write_reply(&mut self, reply: Reply) {
+        let returns_values = self.commands.iter().any(|command| command.format.returns_values());
+        if returns_values && !self.output.reserve_memory(&reply, &self.share) {
+            return self.output.out_of_memory_after_write();
+        }
+        if !reply.succeeded {
+            return self.output.null_list();
+        }
+
+        self.output.list(self.commands.len());
+        let mut results = reply.results.into_iter();
+        for QueuedCommand { step_count, format } in self.commands.drain(..) {
+            let own_results = results.by_ref().take(step_count).collect();
+            write_answer(&mut self.output, format, reply.succeeded, own_results);
+        }
+    }
 }

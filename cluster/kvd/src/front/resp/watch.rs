@@ -2,6 +2,10 @@
 //!
 //! WATCH reads the revision at which each key was last changed. EXEC then makes its transaction
 //! conditional on those revisions, so the store itself knows nothing about watches.
+//!
+//! A key is registered in two steps: [`Watched::begin`] before the read, and
+//! [`Watched::record_revision`] after it. If the read fails, the second step is missing, and EXEC
+//! is aborted rather than executed without its condition.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,11 +18,11 @@ use crate::store::{Bytes, Compare, Operand, Relation};
 /// The keys that a connection watches. Clones are handles to the same keys.
 #[derive(Clone, Default)]
 pub(super) struct Watched {
-    state: Arc<Mutex<Watches>>,
+    state: Arc<Mutex<State>>,
 }
 
 #[derive(Default)]
-struct Watches {
+struct State {
     /// Comparisons with the revisions that the keys had at WATCH.
     compares: Vec<Compare>,
     /// The keys whose WATCH is in progress or has failed, so that their revisions are unknown.
@@ -29,7 +33,7 @@ struct Watches {
 
 impl Watched {
     /// The memory that a watched key uses, in bytes.
-    fn bytes_of(key: &[u8]) -> usize {
+    fn bytes_for_key(key: &[u8]) -> usize {
         key.len() + STEP_BYTES
     }
 
@@ -40,34 +44,35 @@ impl Watched {
 
     /// The memory that would be used with these keys too.
     pub(super) fn bytes_with(&self, keys: &[Bytes]) -> usize {
-        let watches = self.state.lock();
-        let new = keys.iter().filter(|key| !watches.unread.contains(*key));
-        watches.bytes + new.map(|key| Watched::bytes_of(key.as_slice())).sum::<usize>()
+        let state = self.state.lock();
+        let new = keys.iter().filter(|key| !state.unread.contains(*key));
+        state.bytes + new.map(|key| Watched::bytes_for_key(key.as_slice())).sum::<usize>()
     }
 
     /// Records that a WATCH of these keys begins. Repeating this changes nothing.
     pub(super) fn begin(&self, keys: &[Bytes]) {
-        let watches = &mut *self.state.lock();
+        let state = &mut *self.state.lock();
         for key in keys {
-            if watches.unread.insert(key.clone()) {
-                watches.bytes += Watched::bytes_of(key.as_slice());
+            if state.unread.insert(key.clone()) {
+                state.bytes += Watched::bytes_for_key(key.as_slice());
             }
         }
     }
 
     /// Records the revision that WATCH has read for a key, which is 0 if the key is absent.
-    pub(super) fn add(&self, key: Bytes, revision: u64) {
-        let watches = &mut *self.state.lock();
-        if !watches.unread.remove(&key) {
-            watches.bytes += Watched::bytes_of(key.as_slice());
+    pub(super) fn record_revision(&self, key: Bytes, revision: u64) {
+        let state = &mut *self.state.lock();
+        // `begin` has already counted the key, unless one WATCH names it twice.
+        if !state.unread.remove(&key) {
+            state.bytes += Watched::bytes_for_key(key.as_slice());
         }
         let to = Operand::ModRevision(revision);
-        watches.compares.push(Compare { key, is: Relation::Equal, to });
+        state.compares.push(Compare { key, is: Relation::Equal, to });
     }
 
     /// Stops watching the keys, and returns their comparisons. `None` if a WATCH has failed.
     pub(super) fn take(&self) -> Option<Vec<Compare>> {
-        let Watches { compares, unread, .. } = std::mem::take(&mut *self.state.lock());
+        let State { compares, unread, .. } = std::mem::take(&mut *self.state.lock());
         unread.is_empty().then_some(compares)
     }
 }

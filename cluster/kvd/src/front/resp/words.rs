@@ -9,7 +9,7 @@ use std::borrow::Cow;
 const MAX_WORDS: usize = 1 << 16;
 
 /// The maximum length of an inline command, such as a line typed into telnet, in bytes.
-pub(super) const MAX_LINE: usize = 64 << 10;
+pub(super) const MAX_LINE_BYTES: usize = 64 << 10;
 
 /// The words of a command. Only words with quotes are copied.
 pub(super) type Words<'a> = Vec<Cow<'a, [u8]>>;
@@ -18,15 +18,17 @@ pub(super) type Words<'a> = Vec<Cow<'a, [u8]>>;
 /// The error is a message for the client.
 type ParseResult<T> = Result<Option<(T, usize)>, String>;
 
-/// The words of the first command. `max_word` is the maximum length of a word, in bytes.
+/// The words of the first command.
 ///
 /// # Errors
 /// If the input is not a command. The next one cannot be found either.
-pub(super) fn parse_command(input: &[u8], max_word: usize) -> ParseResult<Words<'_>> {
-    let Some((line, mut used)) = line_at(input, 0)? else { return Ok(None) };
-    let Some(count) = line.strip_prefix(b"*") else { return Ok(Some((split_inline(line)?, used))) };
-    let count = match parse_number(count).ok_or("invalid multibulk length")? {
-        ..=0 => return Ok(Some((Vec::new(), used))), // Redis ignores it, too
+pub(super) fn parse_command(input: &[u8], max_word_bytes: usize) -> ParseResult<Words<'_>> {
+    let Some((line, mut consumed)) = line_at(input, 0)? else { return Ok(None) };
+    let Some(digits) = line.strip_prefix(b"*") else {
+        return Ok(Some((split_inline(line)?, consumed)));
+    };
+    let count = match parse_number(digits).ok_or("invalid multibulk length")? {
+        ..=0 => return Ok(Some((Vec::new(), consumed))), // Redis ignores it, too
         count => at_most(count, MAX_WORDS)
             .ok_or_else(|| format!("a command has at most {MAX_WORDS} words"))?,
     };
@@ -34,19 +36,21 @@ pub(super) fn parse_command(input: &[u8], max_word: usize) -> ParseResult<Words<
     // The count is only the client's claim, so allocate little in advance.
     let mut words = Vec::with_capacity(count.min(64));
     for _ in 0..count {
-        let Some((word, end)) = bulk_string_at(input, used, max_word)? else { return Ok(None) };
+        let Some((word, end)) = bulk_string_at(input, consumed, max_word_bytes)? else {
+            return Ok(None);
+        };
         words.push(word.into());
-        used = end;
+        consumed = end;
     }
-    Ok(Some((words, used)))
+    Ok(Some((words, consumed)))
 }
 
 /// The content of the bulk string that begins at `from`, such as `$3\r\nGET\r\n`.
 fn bulk_string_at(input: &[u8], from: usize, max_bytes: usize) -> ParseResult<&[u8]> {
     let Some((header, start)) = line_at(input, from)? else { return Ok(None) };
-    let size = header.strip_prefix(b"$").ok_or("expected '$'")?;
-    let size = parse_number(size).filter(|size| *size >= 0).ok_or("invalid bulk length")?;
-    let size = at_most(size, max_bytes)
+    let digits = header.strip_prefix(b"$").ok_or("expected '$'")?;
+    let declared = parse_number(digits).filter(|size| *size >= 0).ok_or("invalid bulk length")?;
+    let size = at_most(declared, max_bytes)
         .ok_or_else(|| format!("invalid bulk length: a command has at most {max_bytes} bytes"))?;
 
     let content_end = start + size;
@@ -70,8 +74,8 @@ fn at_most(length: i64, max: usize) -> Option<usize> {
 /// The line that begins at `from`, without its line ending.
 fn line_at(input: &[u8], from: usize) -> ParseResult<&[u8]> {
     let rest = input.get(from..).unwrap_or_default();
-    let Some(end) = rest.iter().take(MAX_LINE).position(|byte| *byte == b'\n') else {
-        let too_long = rest.len() >= MAX_LINE;
+    let Some(end) = rest.iter().take(MAX_LINE_BYTES).position(|byte| *byte == b'\n') else {
+        let too_long = rest.len() >= MAX_LINE_BYTES;
         return if too_long { Err("too big inline request".to_owned()) } else { Ok(None) };
     };
     let line = &rest[..end];
@@ -89,29 +93,34 @@ fn split_inline(line: &[u8]) -> Result<Words<'_>, String> {
     let mut words = Vec::new();
     let mut rest = line.trim_ascii_start();
     while !rest.is_empty() {
-        let mut word = Vec::new();
-        while let Some((byte, after)) = rest.split_first()
-            && !byte.is_ascii_whitespace()
-        {
-            rest = after;
-            match byte {
-                b'"' | b'\'' => {
-                    rest = read_quoted(*byte, rest, &mut word).ok_or("unbalanced quotes")?
-                }
-                byte => word.push(*byte),
-            }
-        }
+        let (word, after) = read_word(rest).ok_or("unbalanced quotes")?;
         words.push(word.into());
-        rest = rest.trim_ascii_start();
+        rest = after.trim_ascii_start();
     }
     Ok(words)
+}
+
+/// Returns the first word without its quotes, and the rest of the line. `None` if a quote is open.
+fn read_word(mut rest: &[u8]) -> Option<(Vec<u8>, &[u8])> {
+    let mut word = Vec::new();
+    while let [byte, after @ ..] = rest
+        && !byte.is_ascii_whitespace()
+    {
+        if matches!(byte, b'"' | b'\'') {
+            rest = read_quoted(*byte, after, &mut word)?;
+        } else {
+            word.push(*byte);
+            rest = after;
+        }
+    }
+    Some((word, rest))
 }
 
 /// Adds the text up to the closing quote to `word`. Returns the rest of the line, which must begin
 /// with a space.
 fn read_quoted<'a>(quote: u8, mut rest: &'a [u8], word: &mut Vec<u8>) -> Option<&'a [u8]> {
     loop {
-        let (byte, used) = match (quote, rest) {
+        let (byte, consumed) = match (quote, rest) {
             (b'"', [b'\\', b'x', high, low, ..])
                 if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() =>
             {
@@ -128,7 +137,7 @@ fn read_quoted<'a>(quote: u8, mut rest: &'a [u8], word: &mut Vec<u8>) -> Option<
             (_, []) => return None,
         };
         word.push(byte);
-        rest = &rest[used..];
+        rest = &rest[consumed..];
     }
 }
 
@@ -149,8 +158,11 @@ mod tests {
     use super::*;
 
     fn split(text: &str) -> Option<(Vec<String>, usize)> {
-        let (words, used) = parse_command(text.as_bytes(), 1000).unwrap()?;
-        Some((words.iter().map(|word| String::from_utf8_lossy(word).into_owned()).collect(), used))
+        let (words, consumed) = parse_command(text.as_bytes(), 1000).unwrap()?;
+        Some((
+            words.iter().map(|word| String::from_utf8_lossy(word).into_owned()).collect(),
+            consumed,
+        ))
     }
 
     #[test]
@@ -185,6 +197,6 @@ mod tests {
         }
         let problem = parse_command(b"*1\r\n$1001\r\n", 1000).unwrap_err();
         assert_eq!(problem, "invalid bulk length: a command has at most 1000 bytes");
-        assert!(parse_command(&vec![b'a'; MAX_LINE], 1000).is_err(), "a line without an end");
+        assert!(parse_command(&vec![b'a'; MAX_LINE_BYTES], 1000).is_err(), "a line without an end");
     }
 }
