@@ -1,9 +1,19 @@
 //! Checks on a data directory's place in the file system: its files, the directories next to it,
 //! its owner and its permissions. For a simulated directory, only the files are checked.
+//!
+//! A server owns only these files, and leaves any others in its directory alone:
+//!
+//! ```text
+//!   identity.json               the server and the cluster to which the directory belongs
+//!   log-0000000000000001, …     Raft's log
+//!   snapshot-0000000000000002   the state that replaces the earlier part of the log
+//!   lock                        keeps a second server out
+//!   restoring                   exists until the command `restore` has finished
+//! ```
 
 use std::fs::{Metadata, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use labrt::files;
@@ -55,6 +65,7 @@ pub(super) fn is_log(name: &str) -> bool {
     is_numbered(name, "log-")
 }
 
+/// Whether `name` consists of `prefix` and exactly [`NUMBER_DIGITS`] digits.
 fn is_numbered(name: &str, prefix: &str) -> bool {
     let Some(number) = name.strip_prefix(prefix) else { return false };
     number.len() == NUMBER_DIGITS && number.bytes().all(|byte| byte.is_ascii_digit())
@@ -81,19 +92,21 @@ pub(super) fn check_location(dir: &Path) -> Result<(), Unfit> {
         return Ok(());
     }
 
-    // Whatever cannot be read is skipped.
-    let children = std::fs::read_dir(&dir).into_iter().flatten().filter_map(Result::ok);
+    let Some(other) = find_adjacent_data(&dir) else { return Ok(()) };
+    Err(Unfit(format!(
+        "{} is empty, and {} has the data of a server: correct --data. If the server should start \
+         with an empty data directory, move the data elsewhere",
+        dir.display(),
+        other.display()
+    )))
+}
+
+/// Finds a data directory among the children and the parent of `dir`. Skips what it cannot read.
+fn find_adjacent_data(dir: &Path) -> Option<PathBuf> {
+    let entries = std::fs::read_dir(dir).into_iter().flatten().filter_map(Result::ok);
+    let children = entries.map(|entry| entry.path());
     let parent = dir.parent().map(Path::to_owned);
-    let mut neighbours = children.map(|entry| entry.path()).chain(parent);
-    match neighbours.find(|other| other.join(IDENTITY_FILE).exists()) {
-        None => Ok(()),
-        Some(other) => Err(Unfit(format!(
-            "{} is empty, and {} has the data of a server: correct --data. If the server should \
-             start with an empty data directory, move the data elsewhere",
-            dir.display(),
-            other.display()
-        ))),
-    }
+    children.chain(parent).find(|other| other.join(IDENTITY_FILE).exists())
 }
 
 /// Refuses a directory in which `restore` was interrupted, because it has only part of the backup.
@@ -106,14 +119,14 @@ pub(super) fn check_restored(dir: &Path) -> Result<(), Unfit> {
     }
 }
 
-/// Gives a data directory and the server's files in it to the owner of `other`, if this command
+/// Gives a data directory and the server's files in it to the owner of `model`, if this command
 /// runs as root. The server usually runs as another user, and could not read files that root owns.
-pub(super) fn give_to_owner_of(other: &Path, dir: &Path) -> anyhow::Result<()> {
+pub(super) fn give_to_owner_of(model: &Path, dir: &Path) -> anyhow::Result<()> {
     if is_simulated(dir) || !rustix::process::geteuid().is_root() {
         return Ok(());
     }
 
-    let owner = read_metadata(other)?;
+    let owner = read_metadata(model)?;
     let names = files::open(dir).and_then(|opened| opened.list());
     let names = names.with_context(|| cannot("list", dir))?;
     for name in names.iter().filter(|name| is_data(name) || *name == LOCK) {
@@ -154,7 +167,7 @@ pub(super) fn make_private(dir: &Path) {
     }
 }
 
-/// The context for the error of a file operation.
+/// The context for the error of a file operation, such as "cannot list /var/lib/kvd".
 pub(super) fn cannot(action: &str, path: &Path) -> String {
     format!("cannot {action} {}", path.display())
 }

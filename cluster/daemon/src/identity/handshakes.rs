@@ -1,8 +1,18 @@
 //! Exchanges handshakes with peers, and carries out what the [`rules`] decide about them.
 //!
-//! The crate `wire` calls [`Introduction`] on every connection between two servers. The rules are a
-//! pure function, so this file keeps their input ([`HandshakeState`]), and saves their output. For
-//! the order of the locks, see [`Identity`].
+//! Before two servers exchange any RPC, each sends the other a *handshake* with its `identity.json`
+//! ([`Stored`]), so that a server with the wrong data directory can be refused. The crate `wire`
+//! drives this through the trait [`Introduction`]:
+//!
+//! ```text
+//!   caller: facts ──▶ callee: judge, facts ──▶ caller: judge_answer
+//! ```
+//! The rules are a pure function, so this file keeps their input ([`HandshakeState`]), and saves
+//! their output. It takes the locks of [`Identity`] in this order: `file` (`identity.json` on the
+//! disk), `stored` (its current content in memory), and `handshakes`.
+//!
+//! A directory is *new* until it belongs to a cluster, and the *founders* of a cluster are the
+//! directories that bootstrapped it. An *epoch* is a version of a directory.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -24,7 +34,7 @@ pub(super) const HANDSHAKE_LIFETIME: Duration = Duration::from_secs(5);
 
 /// What this process has learned from handshakes. None of it is saved.
 pub(super) struct HandshakeState {
-    /// See [`Situation::pending`].
+    /// The latest handshake of each server that has recently called but was not admitted, by id.
     pending: BTreeMap<u32, Handshake>,
     /// When each of these handshakes arrived.
     arrived_at: BTreeMap<u32, Instant>,
@@ -34,11 +44,11 @@ pub(super) struct HandshakeState {
     has_seen_data: bool,
     /// The founders with which this server proposes to bootstrap. Empty if it makes no offer.
     offer: Founders,
-    /// The end of the [`CONTACT_WINDOW`].
+    /// The time by which every running server will have called this one ([`CONTACT_WINDOW`]).
     pub(super) waits_until: Instant,
     /// Whether Raft has started.
     pub(super) raft_runs: bool,
-    /// Whether [`Identity::start_over_if_due`] has work to do.
+    /// Whether a bootstrap has failed, and [`Identity::start_over_if_due`] has yet to undo it.
     pub(super) must_start_over: bool,
     /// After starting over, this server joins no cluster until this time. By then the others of the
     /// failed bootstrap have given it up too, so that they do not keep drawing each other back in.
@@ -128,7 +138,7 @@ fn later_handshake(handshake: Handshake, admitted: Option<&Handshake>) -> Handsh
 impl Identity {
     /// What a new server is waiting for, with advice. `None` once it belongs to a cluster.
     pub(crate) fn waits_for(&self) -> Option<Objection> {
-        self.decide(None).err()
+        self.decide_and_save(None).err()
     }
 
     /// Parses a peer's handshake, and decides whether to admit that peer.
@@ -144,7 +154,7 @@ impl Identity {
         };
 
         let address = handshake.address.clone();
-        match self.decide(Some((caller, handshake))) {
+        match self.decide_and_save(Some((caller, handshake))) {
             Ok(()) => Verdict::Fits { address },
             Err(objection) if objection.must_exit => Verdict::Unfit(objection.give()),
             Err(objection) => Verdict::Refused(objection.give()),
@@ -152,7 +162,7 @@ impl Identity {
     }
 
     /// Applies the rules, to a peer's handshake if there is one, and saves the result.
-    fn decide(&self, call: Option<(Caller, Handshake)>) -> Ruling {
+    fn decide_and_save(&self, call: Option<(Caller, Handshake)>) -> Ruling {
         let before = self.stored.lock().clone();
         let file = if before.is_new { Some(self.file.lock()) } else { None };
         let ruling = self.apply_rules(call, file);
@@ -162,7 +172,7 @@ impl Identity {
         ruling
     }
 
-    /// Applies the rules to the state in memory. The caller locks `file` if the directory is new,
+    /// Applies the rules to the state in memory. `file` must be locked if the directory is new,
     /// because joining a cluster is saved here.
     fn apply_rules(
         &self,
@@ -176,6 +186,7 @@ impl Identity {
             return Err(objection.clone());
         }
 
+        // Bring the input of the rules up to date.
         state.forget_expired();
         let caller = call.as_ref().map(|(caller, _)| *caller);
         if let Some((caller, handshake)) = call {
@@ -187,19 +198,9 @@ impl Identity {
             return Err(Objection::starting_over(stored.id));
         }
 
-        let must_join = state.has_seen_data && !disk.has_data;
-        let situation = Situation {
-            stored: &stored,
-            disk,
-            founding: if must_join { Founding::Never } else { self.founding },
-            pending: &state.pending,
-            has_waited: now >= state.waits_until,
-            is_created_here: self.is_created_here,
-            raft_runs: state.raft_runs,
-            can_start_over: self.can_start_over.load(Ordering::Relaxed),
-        };
-        let decision = rules::decide(situation, caller);
+        let decision = rules::decide(self.situation(&stored, state, disk, now), caller);
 
+        // Carry the decision out. If the new cluster cannot be saved, none of it takes effect.
         let has_joined = stored.is_new && !decision.stored.is_new;
         if let Some(mut file) = file.filter(|_| has_joined) {
             self.save_cluster(&decision.stored, &mut file)?;
@@ -214,13 +215,33 @@ impl Identity {
         decision.ruling
     }
 
+    /// Collects everything that the rules need to know about this server.
+    fn situation<'a>(
+        &self,
+        stored: &'a Stored,
+        state: &'a HandshakeState,
+        disk: DiskSummary,
+        now: Instant,
+    ) -> Situation<'a> {
+        // An empty server that knows of a cluster with data must not bootstrap a second one.
+        let must_join = state.has_seen_data && !disk.has_data;
+        Situation {
+            stored,
+            disk,
+            founding: if must_join { Founding::Never } else { self.founding },
+            pending: &state.pending,
+            has_waited: now >= state.waits_until,
+            is_created_here: self.is_created_here,
+            raft_runs: state.raft_runs,
+            can_start_over: self.can_start_over.load(Ordering::Relaxed),
+        }
+    }
+
     /// Writes the file of a directory that has just joined a cluster. This cannot wait, because the
     /// file must record the cluster before Raft saves anything.
     fn save_cluster(&self, stored: &Stored, file: &mut SavedFile) -> Ruling {
-        stored.write(&self.directory).map_err(|problem| Objection {
-            must_exit: false,
-            finding: format!("{problem:#}"),
-            advice: Advice::MakeRoom(vec![stored.id]),
+        stored.write(&self.directory).map_err(|problem| {
+            Objection::new(format!("{problem:#}"), Advice::MakeRoom(vec![stored.id]))
         })?;
         file.content.clone_from(stored);
 
@@ -245,10 +266,12 @@ impl Introduction for Identity {
         serde_json::to_vec(&handshake).unwrap_or_default()
     }
 
+    /// Judges a peer that has called this server. `is_connected` tells whether its id is in use.
     fn judge(&self, from: u32, handshake: &[u8], is_connected: bool) -> Verdict {
         self.judge_handshake(Caller { id: from, is_connected, is_reached: false }, handshake)
     }
 
+    /// Judges a peer that this server has called, and that therefore has the address of its id.
     fn judge_answer(&self, from: u32, handshake: &[u8]) -> Verdict {
         self.judge_handshake(Caller { id: from, is_connected: false, is_reached: true }, handshake)
     }
@@ -262,6 +285,7 @@ impl Introduction for Identity {
         self.must_resend.swap(false, Ordering::AcqRel) || is_renewed
     }
 
+    /// Whether a refused handshake is worth repeating now. Asking resets the flag.
     fn has_news(&self) -> bool {
         self.has_news.swap(false, Ordering::AcqRel)
     }

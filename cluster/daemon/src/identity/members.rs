@@ -3,7 +3,8 @@
 //!
 //! The members are in `identity.json` ([`Stored`]). Once a running cluster has changed them, they
 //! come from Raft's log, and the file has a copy (the *roster*). From then on, the command can only
-//! override their addresses.
+//! override their addresses. Do not confuse it with the command `member`, which changes a running
+//! cluster through its log.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,9 +14,10 @@ use labrt::Persister;
 
 use super::directory::DataDir;
 use super::filesystem::{give_to_owner_of, is_log};
+use super::roster::Roster;
 use super::rules::majority;
 use super::startup::check_owner;
-use super::stored::{Roster, Stored};
+use super::stored::{AddressOverrides, Stored};
 use super::{Removed, is_empty};
 use crate::advice::format_ids;
 use crate::config::Config;
@@ -45,46 +47,58 @@ pub fn change_members(config: &Config) -> anyhow::Result<String> {
         format!("{} is from an older build: start its server once first", dir.display())
     })?;
     check_owner(&stored, config, dir)?;
-    let save = |stored: Stored| {
-        Stored { addresses: config.members.clone(), ..stored }.write(&directory)?;
-        give_to_owner_of(dir, dir)
-    };
 
+    let Update { stored, message } = plan_update(stored, config, &persister)?;
+    Stored { addresses: config.members.clone(), ..stored }.write(&directory)?;
+    give_to_owner_of(dir, dir)?; // the new file must belong to the owner of its directory
+    Ok(message)
+}
+
+/// The next content of `identity.json`, and the sentence that describes the change to the operator.
+struct Update {
+    stored: Stored,
+    message: String,
+}
+
+/// Decides how the members in `config` change the file `stored`, or refuses an unsafe change.
+fn plan_update(stored: Stored, config: &Config, persister: &Persister) -> anyhow::Result<Update> {
     if let Some(roster) = &stored.roster {
-        let known = present(&roster.peers);
+        let in_roster = present(&roster.peers);
         // The roster may lack the last removal, so --cluster may list fewer members than it does.
         ensure!(
-            config.members.keys().all(|id| known.contains_key(id)),
+            config.members.keys().all(|id| in_roster.contains_key(id)),
             "this cluster's membership has been changed online, so use the command `member` to \
              add or remove servers. The command `members` can only change the addresses of the \
              members {}",
             format_ids(&stored.members)
         );
-        save(Stored { moved: address_overrides(&known, config), ..stored })?;
-        return Ok("the addresses of the members have been updated".to_owned());
+        return Ok(Update {
+            message: "the addresses of the members have been updated".to_owned(),
+            stored: Stored { moved: address_overrides(&in_roster, config), ..stored },
+        });
     }
 
     let old = &stored.members;
     let new: Vec<u32> = config.members.keys().copied().collect();
     if *old == new {
-        save(Stored { moved: address_overrides(&stored.addresses, config), ..stored })?;
-        return Ok(format!("the members are {} already", format_ids(&new)));
+        return Ok(Update {
+            message: format!("the members are {} already", format_ids(&new)),
+            stored: Stored { moved: address_overrides(&stored.addresses, config), ..stored },
+        });
     }
 
-    check_change_is_safe(&stored, &new, &persister)?;
-    let text = format!("the members were {}, and are {} now", format_ids(old), format_ids(&new));
-    save(Stored { members: new, is_changed: true, ..stored })?;
-    Ok(text)
+    check_change_is_safe(&stored, &new, persister)?;
+    Ok(Update {
+        message: format!("the members were {}, and are {} now", format_ids(old), format_ids(&new)),
+        stored: Stored { members: new, is_changed: true, ..stored },
+    })
 }
 
 /// The value for [`Stored::moved`]: each member's `known` address, and its new one in `config`.
 ///
 /// Every member gets an entry, even if its address seems unchanged. The log may hold a change of
 /// address that `identity.json` does not show yet, and the operator's list must override that too.
-fn address_overrides(
-    known: &BTreeMap<u32, String>,
-    config: &Config,
-) -> BTreeMap<u32, (String, String)> {
+fn address_overrides(known: &BTreeMap<u32, String>, config: &Config) -> AddressOverrides {
     let mut overrides = BTreeMap::new();
     for (id, new) in &config.members {
         let old = known.get(id).unwrap_or(new);
@@ -124,6 +138,9 @@ fn check_change_is_safe(stored: &Stored, new: &[u32], persister: &Persister) -> 
 /// Whether a stopped cluster can safely make this change in one step. New servers do not vote until
 /// they have recovered the log, so the remaining ones must be a majority of the new cluster. Also,
 /// each majority of the new cluster must share an old server with each majority of the old one.
+///
+/// For example, servers 1 to 5 cannot shrink to 1 to 3. A write may have reached only 3, 4 and 5,
+/// and servers 1 and 2 could then elect a leader that lacks it.
 pub(super) fn is_one_step(old: &[u32], new: &[u32]) -> bool {
     let kept = new.iter().filter(|id| old.contains(id)).count();
     let needed = majority(new.len());
@@ -159,9 +176,15 @@ pub(crate) enum DirectoryState {
     Empty,
     /// The directory was restored with these members, which have not bootstrapped yet.
     Restored(Vec<u32>),
-    /// The directory belongs to a cluster. Earlier releases do not save `cluster_id`, and the first
-    /// release does not save `members` either. For `index`, see [`Roster::index`].
-    InCluster { cluster_id: Option<u64>, members: Option<Vec<u32>>, index: u64 },
+    /// The directory belongs to a cluster.
+    InCluster {
+        /// `None` if an earlier release has written the directory.
+        cluster_id: Option<u64>,
+        /// The ids of the members. `None` in a directory of the first release.
+        members: Option<Vec<u32>>,
+        /// The commit index at which the members were read from the log, or 0 if it is not known.
+        index: u64,
+    },
 }
 
 /// Classifies a data directory, without opening its log.

@@ -1,8 +1,16 @@
-//! Backups and data directories, for the command `restore`.
+//! The command `restore`, which the operator runs on each server to begin a cluster from a backup.
 //!
 //! A restore fills an empty directory from a backup, and leaves it without a cluster. It records a
 //! digest of the backup, the *origin*, and only directories with the same origin then bootstrap a
 //! cluster together. A marker file keeps servers from starting until the directory is complete.
+//!
+//! There are three entry points, which all end in [`initialize`]:
+//!
+//! | function | the new cluster begins with | the origin is a digest of |
+//! |---|---|---|
+//! | [`restore`] | the backup as it is | the backup |
+//! | [`restore_with`] | a state that the service computes from the backup | that state |
+//! | [`restore_changed`] | such a state, whose bytes may differ between servers | the backup |
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -10,90 +18,16 @@ use std::path::Path;
 
 use anyhow::{Context as _, anyhow, ensure};
 use labrt::{Persister, Write};
-use raft::SavedHeader;
 use raft::consensus::Member;
 
 use super::directory::DataDir;
 use super::disk::DiskSummary;
-use super::filesystem::{
-    IDENTITY_FILE, RESTORING, cannot, check_restored, file_names, give_to_owner_of, has_file,
-    is_data,
-};
-use super::stored::{Roster, Stored};
-use super::{Unfit, has_data};
-use crate::advice::format_ids;
+use super::filesystem::{RESTORING, cannot, check_restored, give_to_owner_of, has_file, is_data};
+use super::roster::Roster;
+use super::stored::Stored;
+use super::{check_end, has_data, is_empty};
 use crate::config::Config;
 use crate::membership::peer::{Peer, Role};
-
-/// Whether a data directory is missing or has no files of a server. Other files, such as `.keep`,
-/// do not count. False if the directory cannot be read.
-pub fn is_empty(dir: &Path) -> bool {
-    match file_names(dir) {
-        Ok(names) => !names.iter().any(|name| is_data(name)),
-        Err(error) => error.kind() == ErrorKind::NotFound,
-    }
-}
-
-/// Reads the log and the snapshot of a directory from a build without `identity.json`. Only its
-/// content shows which service it belongs to, so check that before [`open`](crate::open) creates
-/// the file.
-pub fn of_older_build(config: &Config) -> Option<Persister> {
-    let dir = config.data.as_ref().filter(|dir| !has_file(dir, IDENTITY_FILE))?;
-    wal::read(dir).ok() // if it is in use or damaged, opening it later reports that
-}
-
-/// Checks that `disk`, which was read from `dir`, is the log that belongs to its `identity.json`,
-/// and has all of it.
-///
-/// # Errors
-/// [`Unfit`] if the directory was copied incompletely, or holds a mixture of two copies. Others if
-/// it cannot be read.
-pub fn check_end(dir: &Path, disk: &Persister) -> anyhow::Result<()> {
-    let stored = Stored::read(dir)?;
-    check_leftovers(dir, stored.as_ref().map_or(0, |stored| stored.end))?;
-    if let Some(stored) = stored {
-        stored.check_end(dir, disk)?;
-    }
-    Ok(())
-}
-
-/// Refuses a directory into which two copies were made, unless the log that was read is certainly
-/// the later one.
-///
-/// The later copy has overwritten `identity.json`, so its last log file reaches the entry `end`
-/// that is recorded there. If an ignored log file reaches that entry too, we cannot tell which of
-/// the two belongs to the later copy.
-fn check_leftovers(dir: &Path, end: u64) -> anyhow::Result<()> {
-    let leftovers = wal::leftovers(dir)?;
-    let Some(file) = leftovers.iter().rfind(|file| may_reach(file, end)) else { return Ok(()) };
-    Err(anyhow::Error::new(Unfit(format!(
-        "{} holds a mixture of two copies: {} and the log files after it do not belong together. \
-         Copy the data directory again, into a new, empty directory. If that is no longer \
-         possible, move the files of the earlier copy elsewhere; `ls -lct` lists them last",
-        dir.display(),
-        file.name
-    ))))
-}
-
-/// Whether an ignored log file reaches the entry `index`, or is too damaged to tell.
-fn may_reach(file: &wal::Leftover, index: u64) -> bool {
-    let Some((header, records)) = &file.end else { return true };
-    let Ok(header) = SavedHeader::read(header) else { return true };
-    header.base.index.get() + records >= index
-}
-
-/// The owner of a data directory, such as `server 3 of the cluster "kvd" (1, 2, 3): `. Empty if the
-/// directory is from an older build.
-///
-/// # Errors
-/// If `restore` was interrupted in the directory, or if its identity cannot be read.
-pub fn describe(dir: &Path) -> anyhow::Result<String> {
-    check_restored(dir)?;
-    let stored = Stored::read(dir)?;
-    Ok(stored.map_or_else(String::new, |Stored { cluster, id, members, .. }| {
-        format!("server {id} of the cluster {cluster:?} ({}): ", format_ids(&members))
-    }))
-}
 
 /// The content of a backup.
 pub enum Backup<'a> {
@@ -165,17 +99,22 @@ enum Content {
 impl Content {
     /// Writes this to an empty disk. Returns the digest that identifies it.
     fn write_to(self, disk: &Persister) -> anyhow::Result<u64> {
-        let (origin, state) = match self {
+        match self {
             Content::Disk(from) => {
                 let origin = copy_disk(&from, disk)?;
                 raft::offline::begin_group(disk)?;
-                return Ok(origin);
+                Ok(origin)
             }
-            Content::State(state) => (digest(&state), state),
-            Content::Changed { state, origin } => (origin, state),
-        };
-        raft::offline::begin_group_with(disk, state)?;
-        Ok(origin)
+            Content::State(state) => {
+                let origin = digest(&state);
+                raft::offline::begin_group_with(disk, state)?;
+                Ok(origin)
+            }
+            Content::Changed { state, origin } => {
+                raft::offline::begin_group_with(disk, state)?;
+                Ok(origin)
+            }
+        }
     }
 }
 
@@ -225,28 +164,15 @@ fn copy_disk(from: &Persister, to: &Persister) -> anyhow::Result<u64> {
 fn initialize(config: &Config, content: Content, roster: Option<Roster>) -> anyhow::Result<()> {
     let dir =
         config.data.as_deref().context("--data is required: the data directory of this server")?;
-    let nearest_existing = dir.ancestors().find(|path| path.exists()).unwrap_or(dir).to_owned();
+    let existing_ancestor = dir.ancestors().find(|path| path.exists()).unwrap_or(dir).to_owned();
     ensure!(
         is_empty(dir) || has_file(dir, RESTORING),
         "{} has data: stop all servers, and move the data directory aside on each of them",
         dir.display()
     );
 
-    // The marker must be on the disk before any data is. It also serves as this command's lock.
-    let marker = dir.join(RESTORING);
     let directory = DataDir::create(dir)?;
-    let opened = &directory.files;
-    if let Err(error) = opened.create(RESTORING)
-        && error.kind() != ErrorKind::AlreadyExists
-    {
-        return Err(error).context(cannot("create", &marker));
-    }
-    let _lock = opened.lock(RESTORING).map_err(|error| match error.kind() {
-        ErrorKind::WouldBlock => anyhow!("{}: another `restore` is running", dir.display()),
-        _ => anyhow!(error).context(cannot("lock", &marker)),
-    })?;
-    let sync = || opened.sync().with_context(|| cannot("sync", dir));
-    sync()?;
+    let _lock = create_and_lock_marker(&directory)?;
 
     // An interrupted earlier attempt may have left files behind.
     remove_partial_data(&directory)?;
@@ -257,10 +183,35 @@ fn initialize(config: &Config, content: Content, roster: Option<Roster>) -> anyh
         return Err(error);
     }
 
-    give_to_owner_of(&nearest_existing, dir)?;
-    opened.remove(RESTORING).with_context(|| cannot("remove", &marker))?;
-    sync()?;
-    opened.check_path().with_context(|| cannot("restore into", dir))
+    give_to_owner_of(&existing_ancestor, dir)?;
+    remove_marker(&directory)
+}
+
+/// Marks the directory as incomplete. The marker is on the disk before any data is, and keeps a
+/// second `restore` out until the returned guard is dropped.
+fn create_and_lock_marker(directory: &DataDir) -> anyhow::Result<impl Sized> {
+    let DataDir { path, files, .. } = directory;
+    let marker = path.join(RESTORING);
+    if let Err(error) = files.create(RESTORING)
+        && error.kind() != ErrorKind::AlreadyExists
+    {
+        return Err(error).context(cannot("create", &marker));
+    }
+
+    let guard = files.lock(RESTORING).map_err(|error| match error.kind() {
+        ErrorKind::WouldBlock => anyhow!("{}: another `restore` is running", path.display()),
+        _ => anyhow!(error).context(cannot("lock", &marker)),
+    })?;
+    files.sync().with_context(|| cannot("sync", path))?;
+    Ok(guard)
+}
+
+/// Marks the directory as complete, and checks that a server would still find it at its path.
+fn remove_marker(directory: &DataDir) -> anyhow::Result<()> {
+    let DataDir { path, files, .. } = directory;
+    files.remove(RESTORING).with_context(|| cannot("remove", &path.join(RESTORING)))?;
+    files.sync().with_context(|| cannot("sync", path))?;
+    files.check_path().with_context(|| cannot("restore into", path))
 }
 
 /// Removes the files of an unfinished restore. Its marker stays, so that no server mistakes the
@@ -289,13 +240,17 @@ fn write_data(
     // The members of the old cluster may be permanently lost, so replace them with those in
     // `config`.
     if let Some(Roster { peers, index, .. }) = &mut roster {
-        *index = 0; // the log may begin anew
+        *index = 0; // an index of the old log may mean nothing in the new one
         replace_voters(peers, &config.members);
-        let list: Vec<_> = peers.iter().map(Peer::to_member).collect();
+        let members: Vec<_> = peers.iter().map(Peer::to_member).collect();
+
+        // Replacing the members needs the log's records, which are read when it is opened.
         drop(disk);
-        disk = directory.open_log(wal::Options::default())?; // to read its records
-        raft::offline::replace_members(&disk, &list).with_context(writing)?;
-        origin ^= digest(&Member::encode(&list));
+        disk = directory.open_log(wal::Options::default())?;
+        raft::offline::replace_members(&disk, &members).with_context(writing)?;
+
+        // Servers that were restored with different members must not form one cluster.
+        origin ^= digest(&Member::encode(&members));
     }
 
     let new = Stored::new(&config.name, config.id, config.members.keys(), Some(origin));

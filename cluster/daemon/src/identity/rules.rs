@@ -1,18 +1,20 @@
 //! Decides whether a server may take part, and whom it admits, in one pure function: [`decide`].
 //!
+//! Two servers exchange a [`Handshake`] on every new connection. It contains the sender's
+//! `identity.json` ([`Stored`]), which says to which cluster its data directory belongs. An empty
+//! or freshly restored directory belongs to none yet, and is called *new*:
+//!
 //! ```text
 //!   new ─┬─ the listed servers are new too: they bootstrap ────────┬─▶ belongs to one cluster,
 //!        └─ a majority of a cluster's voters has data and answers ─┘   permanently
 //! ```
 //!
+//! The rules maintain five invariants:
+//!
 //! 1. **A directory holds the data of only one cluster.** Until it is assigned to one, its server
-//!    admits nobody, so its Raft receives no messages. To bootstrap, the new server with the lowest
-//!    id offers a set of [`Founders`], once it has heard from all listed servers, or from a
-//!    majority after a wait. It saves nothing until another server has accepted the offer. An empty
-//!    server that hears from a server with data never bootstraps. Restored directories count as
-//!    new, and bootstrap a cluster with others that were restored from the same backup. If a
-//!    bootstrap fails because the other founders have chosen another cluster, an unused directory
-//!    becomes new again.
+//!    admits nobody, so its Raft receives no messages. An empty server that hears from a server
+//!    with data never bootstraps. Only a directory that Raft has not used yet can become new again,
+//!    if the servers with which it was to bootstrap have chosen another cluster.
 //! 2. **A server of a foreign cluster can make this server wait, but can never make it save
 //!    anything.** So the clusters are compared first, and the rest of a foreign handshake is used
 //!    only in messages. A server exits only if most of its voters belong to a foreign cluster.
@@ -25,14 +27,17 @@
 //!    have been copied along with a configuration file. The same holds for a second process with
 //!    the id of a connected member, which may run on a copy of that member's directory.
 //!
-//! Directories of earlier releases have no founders. Two of them belong to the same cluster if they
-//! know a common directory ([`Stored::shares_a_directory_with`]).
+//! A cluster is identified by its [`Founders`], the directories that bootstrapped it. Earlier
+//! releases record none, so two of their directories belong to the same cluster if they know a
+//! common directory ([`Stored::shares_a_directory_with`]).
 //!
-//! [`joining`] has the rules that assign a new directory to a cluster, and [`admission`] those that
-//! a server applies to its peers afterwards. Each rule is a function that states its reason. The
-//! test module `search` tries them in all orders of handshakes, crashes and mistakes.
+//! [`bootstrap`] and [`joining`] have the rules that assign a new directory to a cluster, and
+//! [`admission`] and [`foreign`] those that a server applies to its peers. The test module `search`
+//! tries them in all orders of handshakes, crashes and mistakes.
 
 mod admission;
+mod bootstrap;
+mod foreign;
 mod joining;
 #[cfg(test)]
 mod tests;
@@ -46,6 +51,43 @@ use super::disk::DiskSummary;
 use super::stored::{Founders, Stored};
 use crate::advice::{Advice, History, format_ids};
 use crate::config::Founding;
+use foreign::refuse_foreign_cluster;
+
+/// Decides what a server saves, whether it admits the caller, and whether it must exit. Without a
+/// caller, it only checks whether a new directory can be assigned to a cluster by now.
+pub(super) fn decide(situation: Situation<'_>, caller: Option<Caller>) -> Decision {
+    let mut stored = situation.stored.clone();
+    let mut offer = Founders::new();
+    let ruling = join_and_admit(situation, caller, &mut stored, &mut offer);
+
+    let objection = ruling.as_ref().err();
+    let calls_back = objection.is_some_and(|objection| objection.calls_back);
+    let needs_restart =
+        objection.is_some_and(|objection| objection.advice == Advice::Restart(stored.id));
+
+    // Starting over saves the operator a restart, unless Raft needs another list of members. Only
+    // an empty directory takes that list from another server.
+    let keeps_members = stored.roster.is_none() || situation.disk.has_data;
+    let starts_over = needs_restart && situation.can_start_over && keeps_members;
+    let ruling = if starts_over { Err(Objection::starting_over(stored.id)) } else { ruling };
+    Decision { stored, offer, calls_back, starts_over, ruling }
+}
+
+/// Applies the rules until one objects. Their changes to `stored` and `offer` count even then.
+fn join_and_admit(
+    situation: Situation<'_>,
+    caller: Option<Caller>,
+    stored: &mut Stored,
+    offer: &mut Founders,
+) -> Ruling {
+    if stored.is_new {
+        joining::find_cluster(situation, stored, offer)?;
+    }
+    match caller {
+        Some(caller) => admission::admit(situation, stored, caller),
+        None => Ok(()),
+    }
+}
 
 /// What a server tells a peer about itself. Later builds may add fields, and earlier ones lack
 /// some.
@@ -53,7 +95,7 @@ use crate::config::Founding;
 pub(super) struct Handshake {
     /// The sender's `identity.json`.
     pub(super) stored: Stored,
-    /// See [`DiskSummary::has_data`].
+    /// Whether the sender's disk holds anything that other servers may rely on.
     pub(super) has_data: bool,
     /// Where other servers can reach this one.
     pub(super) address: Option<String>,
@@ -98,7 +140,7 @@ impl Handshake {
             address: None,
             refusal: None,
             last: Some(disk.last),
-            offer: joining::may_bootstrap(stored, disk, founding).then(|| offer.clone()),
+            offer: bootstrap::may_bootstrap(stored, disk, founding).then(|| offer.clone()),
             process: None,
             is_duplicate: false,
             is_rival: false,
@@ -196,19 +238,26 @@ pub(super) type Ruling = Result<(), Objection>;
 pub(crate) struct Objection {
     /// Whether the server that raises the objection must exit.
     pub(super) must_exit: bool,
+    /// Whether that server should call the refused peer, to verify its address.
+    calls_back: bool,
     /// What is wrong, in a sentence for the operator.
     pub(super) finding: String,
     pub(crate) advice: Advice,
 }
 
 impl Objection {
-    /// See [`Decision::starts_over`].
+    /// An objection that requires no further action from this server.
+    pub(super) fn new(finding: String, advice: Advice) -> Objection {
+        Objection { must_exit: false, calls_back: false, finding, advice }
+    }
+
+    /// The objection with which a server refuses all peers while it gives up a failed bootstrap.
     pub(super) fn starting_over(id: u32) -> Objection {
         let finding = format!(
             "the others have bootstrapped a cluster without server {id}, which has not saved \
              anything yet and starts over"
         );
-        Objection { must_exit: false, finding, advice: Advice::Wait }
+        Objection::new(finding, Advice::Wait)
     }
 
     /// Returns the text for the operator, and notifies the test observer ([`Advice::give`]).
@@ -229,90 +278,22 @@ impl fmt::Display for Objection {
 
 /// An objection after which this server keeps running.
 fn refuse(finding: String, advice: Advice) -> Ruling {
-    Err(Objection { must_exit: false, finding, advice })
+    Err(Objection::new(finding, advice))
+}
+
+/// An objection to a peer that must first prove that it listens at the address of its id.
+fn refuse_and_call_back(finding: String) -> Ruling {
+    Err(Objection { calls_back: true, ..Objection::new(finding, Advice::Wait) })
 }
 
 /// An objection after which this server must exit.
 fn exit(finding: String, advice: Advice) -> Ruling {
-    Err(Objection { must_exit: true, finding, advice })
+    Err(Objection { must_exit: true, ..Objection::new(finding, advice) })
 }
 
 /// The size of the smallest majority of `count` servers.
 pub(super) fn majority(count: usize) -> usize {
     count / 2 + 1
-}
-
-/// Decides what a server saves, whether it admits the caller, and whether it must exit.
-pub(super) fn decide(situation: Situation<'_>, caller: Option<Caller>) -> Decision {
-    let mut stored = situation.stored.clone();
-    let mut offer = Founders::new();
-    let mut ruling = if stored.is_new {
-        joining::find_cluster(situation, &mut stored, &mut offer)
-    } else {
-        Ok(())
-    };
-
-    let mut calls_back = false;
-    if let Some(caller) = caller
-        && ruling.is_ok()
-    {
-        ruling = admission::admit(situation, &mut stored, caller, &mut calls_back);
-    }
-
-    // Starting over saves the operator a restart, unless Raft needs another list of members. Only
-    // an empty directory takes that list from another server.
-    let keeps_members = stored.roster.is_none() || situation.disk.has_data;
-    let needs_restart =
-        ruling.as_ref().is_err_and(|objection| objection.advice == Advice::Restart(stored.id));
-    let starts_over = situation.can_start_over && keeps_members && needs_restart;
-    if starts_over {
-        ruling = Err(Objection::starting_over(stored.id));
-    }
-    Decision { stored, offer, calls_back, starts_over, ruling }
-}
-
-/// Refuses a server of a foreign cluster, because Raft would mix the two logs. If most voters are
-/// foreign, this server is the one that must exit.
-fn refuse_foreign_cluster(situation: Situation<'_>, ours: &Stored, peer: &Handshake) -> Ruling {
-    let id = ours.id;
-    let quorum = majority(ours.voters().len());
-    let foreign = foreign_voters(situation, ours);
-
-    // Servers that start together can accept different bootstrap offers. If too few of this
-    // server's founders are left for a majority, it must try again.
-    let is_unused = !ours.is_new && ours.is_unused(situation.disk);
-    let founders_left = ours.founders.keys().filter(|founder| !foreign.contains(founder)).count();
-    let has_bootstrap_failed = is_unused && ours.is_among(&ours.founders) && founders_left < quorum;
-    let must_exit = foreign.len() >= quorum || has_bootstrap_failed;
-
-    let finding = format!(
-        "the data directories of server {} and server {id} belong to different clusters",
-        peer.stored.id
-    );
-    let own = situation.history();
-    let other = peer.history();
-    let advice = if must_exit {
-        // An unused directory can become new again, in most cases without an exit.
-        if is_unused { Advice::Restart(id) } else { Advice::Choose(own, other) }
-    } else if ours.is_new {
-        Advice::Choose(own, other)
-    } else {
-        Advice::Choose(other, own)
-    };
-    Err(Objection { must_exit, finding, advice })
-}
-
-/// The ids of this server's voters that have recently called from another cluster.
-fn foreign_voters(situation: Situation<'_>, ours: &Stored) -> Vec<u32> {
-    let voters = ours.voters();
-    situation
-        .cluster_members()
-        .filter(|peer| voters.contains(&peer.stored.id))
-        .filter(|peer| ours.is_new || !peer.is_in_cluster_of(ours, situation.disk.has_data))
-        // Do not count a retired machine that merely has the id of a connected member.
-        .filter(|peer| !peer.is_duplicate)
-        .map(|peer| peer.stored.id)
-        .collect()
 }
 
 /// Refuses a server with another list of members, because the two could form majorities that do not

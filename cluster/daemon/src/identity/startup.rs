@@ -2,6 +2,9 @@
 //!
 //! They compare `identity.json` ([`Stored`]) with the options and with the log. Repeating the start
 //! cannot cure what they find, so their errors are [`Unfit`] or [`Removed`].
+//!
+//! If all checks pass, [`prepare`] saves a new *epoch*. That is a version of the directory, which
+//! peers remember so that they can recognise any copy from before this start as stale.
 
 use std::path::Path;
 
@@ -49,17 +52,31 @@ pub(super) fn prepare(
     stored.address = config.members.get(&config.id).cloned();
     stored.addresses.clone_from(&config.members);
     stored.prepare_start(disk);
-    if disk.is_blank && disk.term == 0 && persister.raft_state_size() > 0 {
-        // The bootstrap is repeated, and may end in a cluster to which this server is not new.
+    adjust_raft_state(&mut stored, disk, persister)?;
+
+    let stored = save_new_epoch(stored, saved, directory)?;
+    Ok(Prepared { stored, is_created_here })
+}
+
+/// Updates Raft's saved state after an unfinished bootstrap, or after the command `members`.
+fn adjust_raft_state(
+    stored: &mut Stored,
+    disk: DiskSummary,
+    persister: &Persister,
+) -> anyhow::Result<()> {
+    // A bootstrap declares its servers new, so that they vote without recovering from a leader.
+    // Erase that, because the next attempt may end in a cluster to which this server is not new.
+    let has_only_declaration = disk.is_blank && disk.term == 0 && persister.raft_state_size() > 0;
+    if has_only_declaration {
         persister.write(Write { header: Some(Vec::new()), ..Write::default() })?;
     }
+
+    // Raft accepts other members only in a fresh range of terms, in which it has not voted yet.
     if stored.is_changed {
         raft::offline::begin_era(persister)?;
         stored.is_changed = false;
     }
-
-    let stored = save_new_epoch(stored, saved, directory)?;
-    Ok(Prepared { stored, is_created_here })
+    Ok(())
 }
 
 /// A directory serves only the server that created it. Otherwise Raft would count one log and one

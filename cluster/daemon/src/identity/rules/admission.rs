@@ -5,23 +5,20 @@
 //! are saved even if a later rule objects.
 //!
 //! An *epoch* is a version of a data directory. Each server remembers the latest epoch of every
-//! peer, and a directory that has not reached that epoch is *stale*.
+//! peer, and a directory that has not reached that epoch is *stale*. The *roster* is the file's
+//! list of current and former members, and the *founders* are the directories that bootstrapped
+//! the cluster, by which it is identified.
 
 use super::{
-    Caller, Handshake, Objection, Ruling, Situation, exit, refuse, refuse_foreign_cluster,
-    refuse_other_members,
+    Caller, Handshake, Objection, Ruling, Situation, exit, refuse, refuse_and_call_back,
+    refuse_foreign_cluster, refuse_other_members,
 };
 use crate::advice::Advice;
-use crate::identity::stored::{Epoch, Stored};
+use crate::identity::epoch::Epoch;
+use crate::identity::stored::Stored;
 
-/// Decides whether to admit the caller. Sets `calls_back` if the caller must first prove that it
-/// listens at the address of its id.
-pub(super) fn admit(
-    situation: Situation<'_>,
-    ours: &mut Stored,
-    caller: Caller,
-    calls_back: &mut bool,
-) -> Ruling {
+/// Decides whether to admit the caller. The first rule that objects ends the decision.
+pub(super) fn admit(situation: Situation<'_>, ours: &mut Stored, caller: Caller) -> Ruling {
     // Nothing else in the handshake is believed until these rules have established who sent it.
     let Some(peer) = situation.pending.get(&caller.id).filter(|peer| peer.stored.id == caller.id)
     else {
@@ -32,7 +29,7 @@ pub(super) fn admit(
     if !peer.is_in_cluster_of(ours, situation.disk.has_data) {
         return refuse_foreign_cluster(situation, ours, peer);
     }
-    refuse_second_process(peer, calls_back)?;
+    refuse_second_process(peer)?;
 
     let mut admission = Admission::new(situation, ours, peer);
     admission.require_neither_removed()?;
@@ -40,7 +37,7 @@ pub(super) fn admit(
     admission.require_own_directory_up_to_date()?;
     admission.require_peer_up_to_date()?;
     admission.require_one_history()?;
-    admission.require_replacement_at_own_address(caller, calls_back)?;
+    admission.require_replacement_at_own_address(caller)?;
     admission.advance_epoch_before_recovery();
     admission.require_mutual_admission()?;
     admission.record();
@@ -60,16 +57,15 @@ fn refuse_new_directory(peer: &Handshake) -> Ruling {
 
 /// A second process with the id of a connected member may run on a copy of its directory. A start
 /// begins a new epoch, so admitting the copy would make an idle original stale.
-fn refuse_second_process(peer: &Handshake, calls_back: &mut bool) -> Ruling {
-    let from = peer.stored.id;
+fn refuse_second_process(peer: &Handshake) -> Ruling {
+    let peer_id = peer.stored.id;
     if peer.is_rival && peer.has_data {
-        *calls_back = true;
         let finding = format!(
-            "a second process claims the id {from} while server {from} is connected, and is \
-             admitted once it answers at the address of server {from}. If it runs on a copy of \
+            "a second process claims the id {peer_id} while server {peer_id} is connected, and is \
+             admitted once it answers at the address of server {peer_id}. If it runs on a copy of \
              that server's data directory, stop it, and open the copy with `restore`"
         );
-        return refuse(finding, Advice::Wait);
+        return refuse_and_call_back(finding);
     }
     Ok(())
 }
@@ -81,7 +77,7 @@ struct Admission<'a> {
     peer: &'a Handshake,
     /// Whether the common cluster is proven. It is only assumed for an empty directory of an
     /// earlier release, and an assumption must not make this server exit.
-    is_certain: bool,
+    is_cluster_proven: bool,
     /// The epoch that the peer remembers for this server.
     our_remembered_epoch: Option<Epoch>,
     /// The epoch that this server remembered for the peer before this handshake.
@@ -93,7 +89,7 @@ impl<'a> Admission<'a> {
         let theirs = &peer.stored;
         let has_same_founders = !ours.founders.is_empty() && ours.founders == theirs.founders;
         Admission {
-            is_certain: has_same_founders || ours.shares_a_directory_with(theirs),
+            is_cluster_proven: has_same_founders || ours.shares_a_directory_with(theirs),
             our_remembered_epoch: theirs.known.get(&ours.id).copied(),
             their_remembered_epoch: ours.known.get(&theirs.id).copied(),
             situation,
@@ -107,7 +103,7 @@ impl<'a> Admission<'a> {
     fn require_neither_removed(&mut self) -> Ruling {
         let id = self.ours.id;
         let theirs = &self.peer.stored;
-        if self.is_certain && theirs.has_removed(id) {
+        if self.is_cluster_proven && theirs.has_removed(id) {
             self.ours.roster.clone_from(&theirs.roster);
             return exit(format!("server {id} was removed from this cluster"), Advice::Retire);
         }
@@ -145,8 +141,8 @@ impl<'a> Admission<'a> {
             "the data directory of server {} does not match the cluster's current membership",
             older.id
         );
-        let must_exit = self.is_certain && is_peer_newer;
-        Err(Objection { must_exit, finding, advice: Advice::Refill(older.id) })
+        let must_exit = self.is_cluster_proven && is_peer_newer;
+        Err(Objection { must_exit, ..Objection::new(finding, Advice::Refill(older.id)) })
     }
 
     /// A stale directory has forgotten votes and entries that others rely on, so its server exits.
@@ -157,12 +153,15 @@ impl<'a> Admission<'a> {
         }
 
         let id = self.ours.id;
-        let from = self.peer.stored.id;
+        let peer_id = self.peer.stored.id;
         let finding = format!(
-            "server {from} has seen a later state of server {id}: this data directory is stale, \
-             or was replaced"
+            "server {peer_id} has seen a later state of server {id}: this data directory is \
+             stale, or was replaced"
         );
-        Err(Objection { must_exit: self.is_certain, finding, advice: Advice::Refill(id) })
+        Err(Objection {
+            must_exit: self.is_cluster_proven,
+            ..Objection::new(finding, Advice::Refill(id))
+        })
     }
 
     /// A peer that looks stale is refused without advice, because its handshake may merely have
@@ -174,9 +173,9 @@ impl<'a> Admission<'a> {
         }
 
         let id = self.ours.id;
-        let from = theirs.id;
+        let peer_id = theirs.id;
         let finding = format!(
-            "server {from} reports an earlier state than server {id} remembers. If its data \
+            "server {peer_id} reports an earlier state than server {id} remembers. If its data \
              directory is stale, it exits, and its log says what to do"
         );
         refuse(finding, Advice::Wait)
@@ -185,24 +184,25 @@ impl<'a> Admission<'a> {
     /// The committed entries of both servers must fit into one log. Otherwise disks have lost data,
     /// and Raft could overwrite the last copy of acknowledged writes.
     fn require_one_history(&mut self) -> Ruling {
-        if !self.is_certain {
+        if !self.is_cluster_proven {
             return Ok(());
         }
         let id = self.ours.id;
-        let from = self.peer.stored.id;
+        let peer_id = self.peer.stored.id;
         let their_terms = &self.peer.stored.terms;
         let advice = Advice::Choose(self.situation.history(), self.peer.history());
 
         if let Some(index) = self.ours.terms.overwritten_by(their_terms) {
             self.ours.contradicted = Some(index);
-            let finding = format!("server {from} and server {id} have committed different entries");
+            let finding =
+                format!("server {peer_id} and server {id} have committed different entries");
             return exit(finding, advice);
         }
 
         // Neither history supersedes the other, so both servers keep running but refuse each other.
         if let Some(term) = self.ours.terms.led_twice(their_terms) {
             let finding = format!(
-                "server {from} and server {id} have followed different leaders in term {term}, \
+                "server {peer_id} and server {id} have followed different leaders in term {term}, \
                  probably because a server started from a stale data directory"
             );
             return refuse(finding, advice);
@@ -214,12 +214,8 @@ impl<'a> Admission<'a> {
 
     /// An empty directory replaces that of a member only at the member's address, because the old
     /// directory then becomes permanently stale. The id may just come from a copied configuration.
-    fn require_replacement_at_own_address(
-        &mut self,
-        caller: Caller,
-        calls_back: &mut bool,
-    ) -> Ruling {
-        let from = caller.id;
+    fn require_replacement_at_own_address(&mut self, caller: Caller) -> Ruling {
+        let peer_id = caller.id;
         let their_dir = self.peer.stored.epoch.dir;
         let is_replacement = !self.peer.has_data
             && self.their_remembered_epoch.is_some_and(|epoch| epoch.dir != their_dir);
@@ -229,13 +225,13 @@ impl<'a> Admission<'a> {
             // would wait for each other.
             self.remember_peer_epoch();
         } else if is_replacement {
-            *calls_back = true;
             let finding = format!(
-                "a server with an empty data directory claims the id {from}, and is admitted once \
-                 it answers at the address of server {from}. If it is an additional machine, give \
-                 it an id of its own. If server {from} has moved, use the command `member move`"
+                "a server with an empty data directory claims the id {peer_id}, and is admitted \
+                 once it answers at the address of server {peer_id}. If it is an additional \
+                 machine, give it an id of its own. If server {peer_id} has moved, use the command \
+                 `member move`"
             );
-            return refuse(finding, Advice::Wait);
+            return refuse_and_call_back(finding);
         }
         Ok(())
     }
@@ -243,7 +239,7 @@ impl<'a> Admission<'a> {
     /// An empty server may receive data before a peer that has refused it calls back. By then, its
     /// epoch must be later than the one that the peer remembers.
     fn advance_epoch_before_recovery(&mut self) {
-        if !self.situation.disk.has_data && self.is_certain {
+        if !self.situation.disk.has_data && self.is_cluster_proven {
             self.accept_own_epoch();
         }
     }
@@ -258,7 +254,7 @@ impl<'a> Admission<'a> {
     fn record(mut self) {
         let theirs = &self.peer.stored;
         // An earlier release drops the founders when it writes the file, so recover them.
-        if self.ours.founders.is_empty() && self.is_certain {
+        if self.ours.founders.is_empty() && self.is_cluster_proven {
             self.ours.founders.clone_from(&theirs.founders);
         }
         self.accept_own_epoch();

@@ -7,16 +7,17 @@
 //!
 //! `ours` is the next content of this server's `identity.json`, and `theirs` is that of a peer. A
 //! rule returns `Ok` once the directory has a cluster, and otherwise says what it is waiting for.
-//! The *roster* is the list of members that the file has once the membership has changed.
+//! The *roster* is the list of members that the file has once the membership has changed, and an
+//! *epoch* is a version of a directory, which peers remember in order to detect stale copies.
 
+use super::bootstrap::bootstrap;
 use super::{
     Handshake, Ruling, Situation, exit, majority, refuse, refuse_foreign_cluster,
     refuse_other_members,
 };
 use crate::advice::{Advice, IF_LOST};
-use crate::config::Founding;
-use crate::identity::disk::DiskSummary;
-use crate::identity::stored::{Founders, Roster, Stored};
+use crate::identity::roster::Roster;
+use crate::identity::stored::{Founders, Stored};
 
 /// Assigns a new directory to a cluster. Sets `offer` if this server proposes to bootstrap one.
 pub(super) fn find_cluster(
@@ -59,6 +60,8 @@ fn assign_restored_directory(
     }
 
     let ruling = bootstrap(situation, ours, offer);
+
+    // If the bootstrap makes no progress while another cluster calls, report that cluster instead.
     let is_stuck = ruling.is_err() && offer.is_empty();
     match situation.cluster_members().next() {
         Some(peer) if is_stuck => refuse_foreign_cluster(situation, ours, peer),
@@ -95,34 +98,11 @@ fn assign_empty_directory(
     ours: &mut Stored,
     offer: &mut Founders,
 ) -> Ruling {
-    let mut advice_for_majority = None;
-    let mut peer_without_us = None;
-    for peer in situation.cluster_members().filter(|peer| peer.has_data) {
-        // Only the latest list of a cluster's voters counts.
-        let with_data = || situation.cluster_of(peer).filter(|other| other.has_data);
-        let changes = peer.stored.membership_changes();
-        if with_data().any(|other| other.stored.membership_changes() > changes) {
-            continue;
-        }
-
-        let answered: Vec<u32> = with_data().map(|other| other.stored.id).collect();
-        match require_majority(&peer.stored.voters(), &answered, ours.id) {
-            Ok(()) if peer.stored.members.contains(&ours.id) => {
-                return join_cluster(situation, ours, peer);
-            }
-            // This cluster may be foreign, so try the others first.
-            Ok(()) => peer_without_us = Some(peer),
-            Err(advice) => advice_for_majority = Some(advice),
-        }
-    }
-
-    if let Some(peer) = peer_without_us
-        && advice_for_majority.is_none()
-    {
-        return join_cluster(situation, ours, peer); // refuses, and names the reason
-    }
-    if let Some(peer) = situation.pending.values().find(|peer| peer.has_data) {
-        return wait_for_majority(situation, peer, advice_for_majority.unwrap_or(Advice::Restore));
+    if let Some(peer_with_data) = situation.pending.values().find(|peer| peer.has_data) {
+        return match choose_cluster(situation) {
+            Ok(member) => join_cluster(situation, ours, member),
+            Err(advice) => wait_for_majority(situation, peer_with_data, advice),
+        };
     }
 
     // Earlier releases bootstrap a cluster without founders.
@@ -132,15 +112,51 @@ fn assign_empty_directory(
     }
 }
 
-/// Checks that most `voters` have answered. The error tells the operator how to get a majority
-/// without the empty server `own_id`.
-fn require_majority(voters: &[u32], answered: &[u32], own_id: u32) -> Result<(), Advice> {
+/// Returns a member of the cluster that an empty directory should try to join, or else the advice
+/// on how to get a majority. Servers of several clusters may have called.
+fn choose_cluster(situation: Situation<'_>) -> Result<&Handshake, Advice> {
+    let id = situation.stored.id;
+    let informed_peers: Vec<_> = situation
+        .cluster_members()
+        .filter(|peer| peer.has_data && has_latest_members(situation, peer))
+        .collect();
+
+    for peer in &informed_peers {
+        if peer.stored.members.contains(&id) && require_majority(situation, peer).is_ok() {
+            return Ok(peer);
+        }
+    }
+
+    // A cluster that lacks its majority may still turn out to be ours, so wait for it.
+    for peer in informed_peers.iter().rev() {
+        require_majority(situation, peer)?;
+    }
+
+    // No cluster lists this server. Try one anyway, so that the refusal names the reason.
+    informed_peers.last().copied().ok_or(Advice::Restore)
+}
+
+/// Whether no server with data in the cluster of `peer` knows a later change of the members.
+fn has_latest_members(situation: Situation<'_>, peer: &Handshake) -> bool {
+    let changes = peer.stored.membership_changes();
+    situation
+        .cluster_of(peer)
+        .filter(|other| other.has_data)
+        .all(|other| other.stored.membership_changes() <= changes)
+}
+
+/// Checks that most voters in the cluster of `peer` have answered, and have data. The error tells
+/// the operator how to get a majority without this empty server.
+fn require_majority(situation: Situation<'_>, peer: &Handshake) -> Result<(), Advice> {
+    let with_data = situation.cluster_of(peer).filter(|other| other.has_data);
+    let answered: Vec<u32> = with_data.map(|other| other.stored.id).collect();
+    let voters = peer.stored.voters();
     let quorum = majority(voters.len());
     if voters.iter().filter(|id| answered.contains(id)).count() >= quorum {
         return Ok(());
     }
 
-    let others = voters.iter().copied().filter(|id| *id != own_id);
+    let others = voters.iter().copied().filter(|id| *id != situation.stored.id);
     if others.clone().count() >= quorum {
         Err(Advice::Start(others.filter(|id| !answered.contains(id)).collect()))
     } else {
@@ -162,106 +178,6 @@ fn wait_for_majority(situation: Situation<'_>, peer: &Handshake, advice: Advice)
         finding = format!("{finding}. {IF_LOST}");
     }
     refuse(finding, advice)
-}
-
-/// Whether a directory may become a founder. An empty one that has a roster got it from a running
-/// cluster, so it must join that cluster instead.
-pub(super) fn may_bootstrap(stored: &Stored, disk: DiskSummary, founding: Founding) -> bool {
-    let is_joining = founding == Founding::Never || stored.roster.is_some();
-    stored.is_new && (disk.has_data || !is_joining)
-}
-
-/// Bootstraps a cluster with other new servers, or says which of them are missing.
-///
-/// All must agree on the founders, so only the server with the lowest id makes an offer. That
-/// server stays new until a peer has accepted it ([`peer_that_names_us_founder`]).
-fn bootstrap(situation: Situation<'_>, ours: &mut Stored, offer: &mut Founders) -> Ruling {
-    let id = ours.id;
-    if !may_bootstrap(ours, situation.disk, situation.founding) {
-        let others = ours.voters().into_iter().filter(|other| *other != id).collect();
-        return refuse(
-            format!("server {id} has an empty data directory, and waits to join its cluster"),
-            Advice::Start(others),
-        );
-    }
-
-    // Both lists are in the order of the servers' ids.
-    let (compatible, incompatible): (Vec<_>, Vec<_>) = situation
-        .pending
-        .values()
-        .filter(|peer| peer.offer.is_some())
-        .partition(|peer| can_bootstrap_with(situation, peer));
-    let mut candidates: Founders =
-        compatible.iter().map(|peer| (peer.stored.id, peer.stored.epoch.dir)).collect();
-    candidates.insert(id, ours.epoch.dir);
-    let has_enough = are_enough_founders(situation, &candidates);
-
-    if let Some(lowest) = compatible.first().filter(|peer| peer.stored.id < id) {
-        // Another server is responsible for the offer, and this one can only accept it.
-        if let Some(offered) = &lowest.offer
-            && ours.is_among(offered)
-            && are_enough_founders(situation, offered)
-        {
-            ours.assign_to_cluster(offered);
-            return Ok(());
-        }
-    } else if ours.members.len() == 1 {
-        // An empty server that lists only itself may be the original member of a cluster that has
-        // since grown. So it first waits to see whether other members call.
-        if situation.has_waited || situation.disk.has_data {
-            ours.assign_to_cluster(&candidates);
-            return Ok(());
-        }
-    } else if candidates.len() == ours.members.len() || (situation.has_waited && has_enough) {
-        offer.clone_from(&candidates);
-    }
-
-    if let Some(peer) = incompatible.first()
-        && offer.is_empty()
-    {
-        report_incompatibility(situation, peer)?;
-    }
-    wait_for_founders(situation, ours, &candidates)
-}
-
-/// The bootstrap is not complete yet. If the `candidates` are still too few after all running
-/// servers have had time to call, the operator is told to start the others.
-fn wait_for_founders(situation: Situation<'_>, ours: &Stored, candidates: &Founders) -> Ruling {
-    let id = ours.id;
-    let missing = ours.members.iter().copied().filter(|other| !candidates.contains_key(other));
-    let is_overdue = situation.has_waited && !are_enough_founders(situation, candidates);
-    let advice = if is_overdue { Advice::Start(missing.collect()) } else { Advice::Wait };
-    refuse(format!("server {id} is new, and waits for the others to bootstrap a cluster"), advice)
-}
-
-/// Founders must begin with the same members and the same data: none, or that of one backup.
-fn can_bootstrap_with(situation: Situation<'_>, peer: &Handshake) -> bool {
-    peer.stored.members == situation.stored.members
-        && peer.has_data == situation.disk.has_data
-        && peer.stored.origin() == situation.stored.origin()
-}
-
-/// A cluster needs a majority of its members to elect a leader. `--wait-for-all` demands all.
-fn are_enough_founders(situation: Situation<'_>, founders: &Founders) -> bool {
-    let member_count = situation.stored.members.len();
-    match situation.founding {
-        Founding::All => founders.len() == member_count,
-        Founding::Majority | Founding::Never => founders.len() >= majority(member_count),
-    }
-}
-
-/// Says why `peer` fails [`can_bootstrap_with`], unless it merely has not been restored.
-fn report_incompatibility(situation: Situation<'_>, peer: &Handshake) -> Ruling {
-    let ours = situation.stored;
-    let theirs = &peer.stored;
-    if theirs.members != ours.members {
-        return refuse_other_members(ours, theirs);
-    }
-    if peer.has_data {
-        let finding = format!("server {} and server {} have different backups", theirs.id, ours.id);
-        return refuse(finding, Advice::Choose(situation.history(), peer.history()));
-    }
-    Ok(())
 }
 
 /// Assigns a new directory to the cluster of `peer`.
@@ -288,6 +204,7 @@ fn join_cluster(situation: Situation<'_>, ours: &mut Stored, peer: &Handshake) -
 /// servers could get the same one. It takes the cluster's roster, if there is one.
 fn adopt_members(ours: &mut Stored, theirs: &Stored) -> Ruling {
     let id = ours.id;
+    // An empty directory has a roster only if a running cluster has supplied it before the start.
     let is_joining = ours.roster.is_some();
     match &theirs.roster {
         Some(roster) if theirs.raft_number(id).is_some() => {

@@ -7,7 +7,8 @@ use super::{Caller, Decision, Handshake, Situation, decide};
 use crate::advice::Advice;
 use crate::config::{Founding, Members};
 use crate::identity::disk::DiskSummary;
-use crate::identity::stored::{Founders, Roster, Stored};
+use crate::identity::roster::Roster;
+use crate::identity::stored::{Founders, Stored};
 use crate::membership::peer::Role;
 
 const DISK: DiskSummary = DiskSummary { has_data: true, is_blank: false, term: 1, last: 1 };

@@ -12,6 +12,7 @@ use crate::config::{Founding, Members, Settings};
 use crate::identity::directory::DataDir;
 use crate::identity::filesystem::IDENTITY_FILE;
 use crate::identity::{Identity, has_data};
+use crate::membership::peer::Peer;
 
 /// Servers 1 to 3. Each has a real directory for `identity.json`, and keeps its log in memory.
 pub(super) struct Group {
@@ -142,4 +143,10 @@ pub(super) fn connect(caller: &Identity, callee: &Identity) -> [Verdict; 2] {
 
 pub(super) fn both_admit(verdicts: &[Verdict; 2]) -> bool {
     verdicts.iter().all(|verdict| matches!(verdict, Verdict::Fits { .. }))
+}
+
+/// The three members, with server 1 at this port. Its original port is 1.
+pub(super) fn peers_with_port(port: u32) -> Vec<Peer> {
+    let Members(members) = format!("1=a:{port},2=b:1,3=c:1").parse().unwrap();
+    Peer::first(&members)
 }

@@ -8,16 +8,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::advice::Advice;
 use crate::identity::disk::DiskSummary;
+use crate::identity::epoch::Epoch;
+use crate::identity::roster::Roster;
 use crate::identity::rules::{Caller, Decision, Handshake};
-use crate::identity::stored::{Epoch, Founders, Roster, Stored};
+use crate::identity::stored::{Founders, Stored};
 use crate::membership::peer::{Peer, Role, present};
+
+/// Stands for a sequence of committed entries.
+pub(super) type HistoryId = u8;
 
 /// The numbers of three histories: that of the operator's cluster, that of another cluster, and
 /// that of a restored directory which has committed nothing yet. Later histories get higher
 /// numbers.
-pub(super) const OWN: u8 = 1;
-pub(super) const FOREIGN: u8 = 2;
-pub(super) const BACKUP: u8 = 3;
+pub(super) const OWN_HISTORY: HistoryId = 1;
+pub(super) const FOREIGN_HISTORY: HistoryId = 2;
+pub(super) const BACKUP_HISTORY: HistoryId = 3;
 
 /// The digest of the only backup in the model.
 pub(super) const BACKUP_DIGEST: u64 = 7;
@@ -37,7 +42,7 @@ pub(super) const FIRST_RECOVERY_DIR_ID: u64 = 1000;
 pub(super) struct Directory {
     pub(super) stored: Stored,
     /// `None`: the disk is blank.
-    pub(super) history: Option<u8>,
+    pub(super) history: Option<HistoryId>,
 }
 
 impl Directory {
@@ -52,21 +57,22 @@ impl Directory {
 
     /// Whether the two directories have committed different histories.
     pub(super) fn conflicts_with(&self, other: &Directory) -> bool {
-        let committed = |dir: &Directory| dir.history.filter(|history| *history != BACKUP);
+        let committed = |dir: &Directory| dir.history.filter(|history| *history != BACKUP_HISTORY);
         committed(self).zip(committed(other)).is_some_and(|(one, other)| one != other)
     }
 }
 
 /// An empty or restored directory. `dir_id` stands in for its random id.
 pub(super) fn new_dir(id: u32, members: &[u32], dir_id: u64, origin: Option<u64>) -> Directory {
-    let stored = Stored { epoch: epoch(dir_id), ..Stored::new("test", id, members, origin) };
-    Directory { stored, history: origin.map(|_| BACKUP) }
+    let stored =
+        Stored { epoch: Epoch::of_dir(dir_id), ..Stored::new("test", id, members, origin) };
+    Directory { stored, history: origin.map(|_| BACKUP_HISTORY) }
 }
 
 /// The directory of a server that has served in the cluster which `founders` bootstrapped.
 pub(super) fn used_dir(
     id: u32,
-    history: u8,
+    history: HistoryId,
     founders: &[u32],
     roster: Option<Roster>,
 ) -> Directory {
@@ -76,9 +82,9 @@ pub(super) fn used_dir(
     let others = members.iter().filter(|other| **other != id);
     let stored = Stored {
         is_new: false,
-        accepted: epoch(dir_id(&id)),
+        accepted: Epoch::of_dir(dir_id(&id)),
         founders: founders.iter().map(|id| (*id, dir_id(id))).collect(),
-        known: others.map(|other| (*other, epoch(dir_id(other)))).collect(),
+        known: others.map(|other| (*other, Epoch::of_dir(dir_id(other)))).collect(),
         roster,
         ..new_dir(id, &members, dir_id(&id), None).stored
     };
@@ -92,21 +98,14 @@ pub(super) fn roster(last: u32, members: &[u32]) -> Roster {
     Roster { first: 0, peers: (1..=last).map(peer).collect(), index: 0 }
 }
 
-/// An epoch of the directory with this id, without any random part.
-fn epoch(dir: u64) -> Epoch {
-    let mut epoch = Epoch::default();
-    epoch.dir = dir;
-    epoch
-}
-
 /// A server with its directory, and with the state that its process keeps for the rules.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Machine {
     /// The ids in `--cluster`.
-    pub(super) options: Vec<u32>,
+    pub(super) configured_ids: Vec<u32>,
     pub(super) dir: Directory,
     /// The server's own directory, while a mistake has put another one in its place.
-    pub(super) aside: Option<Directory>,
+    pub(super) original_dir: Option<Directory>,
     /// The latest handshake of each peer that has not been admitted.
     pub(super) pending: BTreeMap<u32, Handshake>,
     /// The directories with which this server proposes to bootstrap a cluster.
@@ -124,10 +123,11 @@ pub(super) struct Machine {
 }
 
 impl Machine {
+    /// A process that has just started on `dir`, and has heard from nobody yet.
     pub(super) fn start(
-        options: Vec<u32>,
+        configured_ids: Vec<u32>,
         mut dir: Directory,
-        aside: Option<Directory>,
+        original_dir: Option<Directory>,
     ) -> Machine {
         // Keep the epoch, as a server with a full disk does. A random new one would make all states
         // differ.
@@ -135,9 +135,9 @@ impl Machine {
         dir.stored.prepare_start(dir.disk());
         dir.stored.epoch = epoch;
         Machine {
-            options,
+            configured_ids,
             dir,
-            aside,
+            original_dir,
             pending: BTreeMap::new(),
             offer: Founders::new(),
             has_waited: false,

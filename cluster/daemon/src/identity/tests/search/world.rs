@@ -1,26 +1,26 @@
-//! One state of the exhaustive search, the steps that lead on from it, and its checks.
+//! One state of the exhaustive search, and the steps that lead on from it.
 //!
 //! A [`World`] has all machines of a cluster. Each [`Step`] is a handshake, a timeout, a commit or
 //! a fault, and the real rules ([`decide`]) determine how a server reacts. A log is modelled by a
 //! number, its *history*, which a connected majority can begin or copy to an empty server.
+//! [`World::search`] visits every reachable state, and [`checks`] has the properties that it tests.
+
+mod checks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::rc::Rc;
 
 use super::machine::{
-    BACKUP, BACKUP_DIGEST, DIR_IDS_PER_FAULT, Directory, FIRST_RECOVERY_DIR_ID, FOREIGN, Machine,
-    OWN, exit_advice, new_dir, roster, used_dir,
+    BACKUP_DIGEST, BACKUP_HISTORY, DIR_IDS_PER_FAULT, Directory, FOREIGN_HISTORY, HistoryId,
+    Machine, OWN_HISTORY, exit_advice, new_dir, roster, used_dir,
 };
 use crate::advice::Advice;
 use crate::config::Founding;
-use crate::identity::rules::{Caller, Decision, Handshake, Situation, decide, majority};
+use crate::identity::rules::{Caller, Handshake, Situation, decide, majority};
 
 /// No scenario has a server with a higher id.
 const MAX_ID: u32 = 4;
-
-/// How often all servers may call each other before the cluster must serve again.
-const RECOVERY_ROUNDS: u64 = 6;
 
 /// One transition of the search. All from `LoseAnswer` on are faults.
 #[derive(Clone, Copy, Debug)]
@@ -68,7 +68,7 @@ pub(super) struct World {
     /// The members of the operator's cluster.
     pub(super) members: Vec<u32>,
     /// The number of the latest history.
-    last_history: u8,
+    last_history: HistoryId,
     /// How many faults have happened so far.
     faults: u8,
     /// The path to this state, for the message of a failure.
@@ -88,12 +88,12 @@ impl World {
             machines: BTreeMap::new(),
             founding: Founding::Majority,
             members: members.to_vec(),
-            last_history: BACKUP,
+            last_history: BACKUP_HISTORY,
             faults: 0,
             steps: Vec::new(),
         };
-        for (options, dir) in dirs {
-            world.set(Machine::start(options.to_vec(), dir, None));
+        for (configured_ids, dir) in dirs {
+            world.put_machine(Machine::start(configured_ids.to_vec(), dir, None));
         }
         world
     }
@@ -107,15 +107,16 @@ impl World {
         &self.machines[&id].machine
     }
 
-    fn set(&mut self, machine: Machine) {
+    fn put_machine(&mut self, machine: Machine) {
         let id = machine.dir.stored.id;
         self.machines.insert(id, SharedMachine { hash: hash(&machine), machine: Rc::new(machine) });
     }
 
-    fn change(&mut self, id: u32, change: impl FnOnce(&mut Machine)) {
+    /// Changes a copy of the machine, because other states may share the original.
+    fn update_machine(&mut self, id: u32, change: impl FnOnce(&mut Machine)) {
         let mut machine = self.machine(id).clone();
         change(&mut machine);
-        self.set(machine);
+        self.put_machine(machine);
     }
 
     fn ids(&self) -> Vec<u32> {
@@ -139,17 +140,17 @@ impl World {
     /// their number.
     pub(super) fn search(self, max_faults: u8, faults: &[fn(u32) -> Step]) -> usize {
         let mut seen = BTreeSet::from([self.fingerprint()]);
-        let mut open = vec![self];
-        while let Some(world) = open.pop() {
+        let mut unexplored = vec![self];
+        while let Some(world) = unexplored.pop() {
             let mut steps = world.regular_steps();
             if world.faults < max_faults {
                 steps.extend(world.fault_steps(faults));
             }
-            for step in steps.into_iter().chain(world.waits()) {
+            for step in steps.into_iter().chain(world.wait_steps()) {
                 let mut next = world.clone();
                 next.take_step(step);
                 if seen.insert(next.fingerprint()) {
-                    open.push(next);
+                    unexplored.push(next);
                 }
             }
             world.check_recovery();
@@ -192,11 +193,12 @@ impl World {
     }
 
     /// A timeout for each running server that is new.
-    fn waits(&self) -> Vec<Step> {
+    fn wait_steps(&self) -> Vec<Step> {
         let waits = |id: &u32| self.machine(*id).dir.stored.is_new && !self.machine(*id).has_exited;
         self.ids().into_iter().filter(waits).map(Step::Wait).collect()
     }
 
+    /// Whether both servers run, and the first one counts the second as a member.
     fn can_call(&self, from: u32, to: u32) -> bool {
         let is_running = |id| self.machines.contains_key(&id) && !self.machine(id).has_exited;
         from != to
@@ -212,28 +214,28 @@ impl World {
         self.steps.push(step);
         match step {
             Step::Connect(from, to) => {
-                let answer = self.decide(to, Trigger::Call(&self.handshake(from, None)));
-                self.decide(from, Trigger::Answer(&answer));
+                let answer = self.apply_rules(to, Trigger::Call(&self.handshake(from, None)));
+                self.apply_rules(from, Trigger::Answer(&answer));
             }
             Step::Wait(id) => {
-                self.change(id, |machine| machine.has_waited = true);
-                self.decide(id, Trigger::Timer);
+                self.update_machine(id, |machine| machine.has_waited = true);
+                self.apply_rules(id, Trigger::Timer);
             }
             Step::Commit(id) => self.commit(id),
             Step::LoseAnswer(from, to) => {
-                self.decide(to, Trigger::Call(&self.handshake(from, None)));
+                self.apply_rules(to, Trigger::Call(&self.handshake(from, None)));
                 self.faults += 1;
             }
             Step::Crash(id) => self.restart_as_fault(id, None),
             Step::Empty(id) => self.restart_as_fault(id, Some(self.next_dir(id, None))),
             Step::Foreign(id) => {
-                let mut dir = used_dir(id, FOREIGN, &[id], Some(roster(MAX_ID, &[id])));
+                let mut dir = used_dir(id, FOREIGN_HISTORY, &[id], Some(roster(MAX_ID, &[id])));
                 dir.stored.members.clone_from(&self.members); // so that it calls them
                 self.restart_as_fault(id, Some(dir));
             }
             Step::Restore(id) => {
                 let mut dir = self.next_dir(id, Some(BACKUP_DIGEST));
-                dir.stored.roster = Some(roster(MAX_ID, &self.machine(id).options));
+                dir.stored.roster = Some(roster(MAX_ID, &self.machine(id).configured_ids));
                 self.restart_as_fault(id, Some(dir));
             }
         }
@@ -241,7 +243,7 @@ impl World {
 
     /// Applies the rules on server `id`, as `Identity` does, and returns the handshake with which
     /// it answers.
-    fn decide(&mut self, id: u32, trigger: Trigger<'_>) -> Handshake {
+    fn apply_rules(&mut self, id: u32, trigger: Trigger<'_>) -> Handshake {
         let mut machine = self.machine(id).clone();
         let mut caller = None;
         if let Trigger::Call(handshake) | Trigger::Answer(handshake) = trigger {
@@ -269,7 +271,7 @@ impl World {
         self.check_advice(id, &decision);
 
         machine.apply(&decision, caller);
-        self.set(machine);
+        self.put_machine(machine);
         // The text of a refusal does not matter to the rules.
         let answer = self.handshake(id, decision.ruling.is_err().then(String::new));
         match exit_advice(&decision) {
@@ -290,38 +292,43 @@ impl World {
     fn commit(&mut self, id: u32) {
         let Directory { stored, history } = self.machine(id).dir.clone();
         let connected = self.connected(id);
-        let equal = connected.iter().filter(|other| self.machine(**other).dir.history == history);
+        let supporters =
+            connected.iter().filter(|other| self.machine(**other).dir.history == history);
         // A server that has joined knows no members until it has the log.
-        let knows_none = history.is_none() && stored.roster.is_some();
-        if stored.is_new || knows_none || equal.count() < majority(stored.voters().len()) {
+        let knows_no_members = history.is_none() && stored.roster.is_some();
+        if stored.is_new || knows_no_members || supporters.count() < majority(stored.voters().len())
+        {
             return;
         }
 
+        // The first commit of an empty or restored cluster begins a history of its own.
         let history = match history {
-            None | Some(BACKUP) => {
+            None | Some(BACKUP_HISTORY) => {
                 self.last_history += 1;
                 self.last_history
             }
             Some(history) => history,
         };
         for other in connected {
-            let present = self.machine(other).dir.history.filter(|history| *history != BACKUP);
-            self.check(present.is_none_or(|present| present == history), "two histories are mixed");
-            if present.is_none() {
-                self.change(other, |other| other.dir.history = Some(history));
+            let current =
+                self.machine(other).dir.history.filter(|history| *history != BACKUP_HISTORY);
+            self.check(current.is_none_or(|current| current == history), "two histories are mixed");
+            if current.is_none() {
+                self.update_machine(other, |other| other.dir.history = Some(history));
             }
         }
     }
 
     /// Starts a server again, with another directory or the same one.
     fn restart(&mut self, id: u32, dir: Option<Directory>) {
-        let Machine { options, dir: present, mut aside, .. } = self.machine(id).clone();
-        if dir.is_some() && present.history == Some(OWN) {
-            aside = Some(present.clone());
+        let Machine { configured_ids, dir: current, mut original_dir, .. } =
+            self.machine(id).clone();
+        if dir.is_some() && current.history == Some(OWN_HISTORY) {
+            original_dir = Some(current.clone());
         }
         let is_first_start = dir.is_some();
-        let machine = Machine::start(options, dir.unwrap_or(present), aside);
-        self.set(Machine { is_first_start, ..machine });
+        let machine = Machine::start(configured_ids, dir.unwrap_or(current), original_dir);
+        self.put_machine(Machine { is_first_start, ..machine });
         self.disconnect(id);
     }
 
@@ -333,109 +340,14 @@ impl World {
     /// A new directory for the next fault, with an id that no other directory in this run has.
     fn next_dir(&self, id: u32, origin: Option<u64>) -> Directory {
         let dir_id = DIR_IDS_PER_FAULT * u64::from(self.faults + 1) + u64::from(id);
-        new_dir(id, &self.machine(id).options, dir_id, origin)
+        new_dir(id, &self.machine(id).configured_ids, dir_id, origin)
     }
 
     /// Closes the connections of a server.
     fn disconnect(&mut self, id: u32) {
         for other in self.ids() {
             if self.machine(other).admitted.contains(&id) {
-                self.change(other, |other| other.admitted.retain(|peer| *peer != id));
-            }
-        }
-    }
-}
-
-/// Checking the properties.
-impl World {
-    #[track_caller]
-    fn check(&self, holds: bool, what: &str) {
-        assert!(holds, "{what}, after {:?}", self.steps);
-    }
-
-    /// Checks that `machine` refuses server `from` if their histories conflict or their numbers in
-    /// Raft are equal, and that a foreign cluster does it no harm.
-    fn check_admission(&self, machine: &Machine, from: u32, decision: &Decision) {
-        let stored = &machine.dir.stored;
-        let other = &self.machine(from).dir;
-        let is_refused = decision.ruling.is_err();
-        if machine.dir.conflicts_with(other) {
-            self.check(is_refused, "a server with a different history was admitted");
-            self.check(decision.stored == *stored, "a foreign cluster has changed a directory");
-
-            let voters = stored.voters();
-            let foreign = machine.pending.keys().filter(|id| voters.contains(id)).count();
-            let keeps_running = exit_advice(decision).is_none() && !decision.starts_over;
-            self.check(
-                keeps_running || foreign >= majority(voters.len()),
-                "a foreign minority made a server exit",
-            );
-        }
-
-        let has_same_number =
-            decision.stored.raft_number(stored.id) == other.stored.raft_number(from);
-        self.check(is_refused || !has_same_number, "two servers have the same number in Raft");
-    }
-
-    /// Checks that the advice to server `id` neither discards a last copy nor retires a member.
-    fn check_advice(&self, id: u32, decision: &Decision) {
-        let history = self.machine(id).dir.history;
-        let has_copy = |other: &u32| *other != id && self.machine(*other).dir.history == history;
-        match exit_advice(decision) {
-            Some(Advice::Refill(_)) => {
-                self.check(
-                    self.ids().iter().any(has_copy),
-                    "the advice would discard the last copy",
-                );
-            }
-            Some(Advice::Retire) => {
-                self.check(!self.members.contains(&id), "a member is told that it was removed")
-            }
-            _ => {}
-        }
-    }
-
-    /// Undoes all mistakes, follows all advice, and checks that all members serve again.
-    fn check_recovery(mut self) {
-        for id in self.members.clone() {
-            let Machine { dir, aside, .. } = self.machine(id);
-            let dir_to_put_back = if dir.history == Some(OWN) { None } else { aside.clone() };
-            self.restart(id, dir_to_put_back);
-        }
-
-        for round in 0..RECOVERY_ROUNDS {
-            for step in self.regular_steps() {
-                match step {
-                    // An earlier step of this round may have made one of the two exit.
-                    Step::Connect(from, to) if !self.can_call(from, to) => {}
-                    step => self.take_step(step),
-                }
-            }
-
-            if self.all_members_serve() {
-                return;
-            }
-            self.empty_directories_as_advised(FIRST_RECOVERY_DIR_ID + round);
-        }
-        self.check(false, "the members do not all serve again");
-    }
-
-    /// Whether all members are connected to the first one, and share its history.
-    fn all_members_serve(&self) -> bool {
-        let first = self.members[0];
-        let history = self.machine(first).dir.history;
-        history.is_some()
-            && self.connected(first) == self.members
-            && self.members.iter().all(|id| self.machine(*id).dir.history == history)
-    }
-
-    /// Gives an empty directory to each member that has exited with that advice.
-    fn empty_directories_as_advised(&mut self, dir_id: u64) {
-        for id in self.members.clone() {
-            let Machine { options, must_recover, .. } = self.machine(id);
-            if *must_recover {
-                let empty = new_dir(id, options, dir_id, None);
-                self.restart(id, Some(empty));
+                self.update_machine(other, |other| other.admitted.retain(|peer| *peer != id));
             }
         }
     }

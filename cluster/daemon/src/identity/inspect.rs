@@ -1,0 +1,88 @@
+//! Examines a data directory without changing it, before a server starts or a backup is restored.
+//!
+//! A data directory holds numbered log files, a snapshot, and `identity.json` ([`Stored`]), which
+//! names its owner and records a log index that is known to be committed. Operators copy such
+//! directories by hand, so a copy may lack files, or may have been made on top of an earlier one.
+//! [`check_end`] detects both mistakes by comparing the log with the recorded index.
+
+use std::io::ErrorKind;
+use std::path::Path;
+
+use labrt::Persister;
+use raft::SavedHeader;
+
+use super::Unfit;
+use super::filesystem::{IDENTITY_FILE, check_restored, file_names, has_file, is_data};
+use super::stored::Stored;
+use crate::advice::format_ids;
+use crate::config::Config;
+
+/// Whether a data directory is missing or has no files of a server. Other files, such as `.keep`,
+/// do not count. False if the directory cannot be read.
+pub fn is_empty(dir: &Path) -> bool {
+    match file_names(dir) {
+        Ok(names) => !names.iter().any(|name| is_data(name)),
+        Err(error) => error.kind() == ErrorKind::NotFound,
+    }
+}
+
+/// Reads the log and the snapshot of a directory from a build without `identity.json`. Only its
+/// content shows which service it belongs to, so check that before [`open`](crate::open) creates
+/// the file.
+pub fn of_older_build(config: &Config) -> Option<Persister> {
+    let dir = config.data.as_ref().filter(|dir| !has_file(dir, IDENTITY_FILE))?;
+    wal::read(dir).ok() // if it is in use or damaged, opening it later reports that
+}
+
+/// Checks that `disk`, which was read from `dir`, is the log that belongs to its `identity.json`,
+/// and has all of it.
+///
+/// # Errors
+/// [`Unfit`] if the directory was copied incompletely, or holds a mixture of two copies. Others if
+/// it cannot be read.
+pub fn check_end(dir: &Path, disk: &Persister) -> anyhow::Result<()> {
+    let stored = Stored::read(dir)?;
+    check_leftovers(dir, stored.as_ref().map_or(0, |stored| stored.end))?;
+    if let Some(stored) = stored {
+        stored.check_end(dir, disk)?;
+    }
+    Ok(())
+}
+
+/// Refuses a directory into which two copies were made, unless the log that was read is certainly
+/// the later one.
+///
+/// The later copy has overwritten `identity.json`, so its last log file reaches the entry `end`
+/// that is recorded there. If an ignored log file reaches that entry too, we cannot tell which of
+/// the two belongs to the later copy.
+fn check_leftovers(dir: &Path, end: u64) -> anyhow::Result<()> {
+    let leftovers = wal::leftovers(dir)?;
+    let Some(file) = leftovers.iter().rfind(|file| may_reach(file, end)) else { return Ok(()) };
+    Err(anyhow::Error::new(Unfit(format!(
+        "{} holds a mixture of two copies: {} and the log files after it do not belong together. \
+         Copy the data directory again, into a new, empty directory. If that is no longer \
+         possible, move the files of the earlier copy elsewhere; `ls -lct` lists them last",
+        dir.display(),
+        file.name
+    ))))
+}
+
+/// Whether an ignored log file reaches the entry `index`, or is too damaged to tell.
+fn may_reach(file: &wal::Leftover, index: u64) -> bool {
+    let Some((header, records)) = &file.end else { return true };
+    let Ok(header) = SavedHeader::read(header) else { return true };
+    header.base.index.get() + records >= index
+}
+
+/// The owner of a data directory, such as `server 3 of the cluster "kvd" (1, 2, 3): `. Empty if the
+/// directory is from an older build.
+///
+/// # Errors
+/// If `restore` was interrupted in the directory, or if its identity cannot be read.
+pub fn describe(dir: &Path) -> anyhow::Result<String> {
+    check_restored(dir)?;
+    let stored = Stored::read(dir)?;
+    Ok(stored.map_or_else(String::new, |Stored { cluster, id, members, .. }| {
+        format!("server {id} of the cluster {cluster:?} ({}): ", format_ids(&members))
+    }))
+}
