@@ -1,5 +1,12 @@
 //! Creates the certificates of a cluster.
 //!
+//! The command `certs` writes these files into one directory, which `--tls` then names:
+//!
+//! ```text
+//!   ca.pem, ca.key                the certificate authority, which signs all the others
+//!   server-1.pem, server-1.key    one pair for each server
+//!   client.pem, client.key        one pair that all clients share
+//! ```
 //! If you use your own certificate authority, provide the same files, except for `ca.key`.
 
 use std::fs::OpenOptions;
@@ -21,7 +28,7 @@ use crate::config::{Members, for_clients, for_servers};
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The number of days by which the authority outlives the certificates that are created with it.
-const AUTHORITY_DAYS: u32 = 9 * 365;
+const AUTHORITY_EXTRA_DAYS: u32 = 9 * 365;
 
 /// The name of the file with the authority's private key.
 const AUTHORITY_KEY: &str = "ca.key";
@@ -83,7 +90,7 @@ impl Command {
 /// If the directory has certificates but no `ca.key`, or if a file cannot be written.
 pub fn create(dir: &Path, members: &Members, days: u32) -> anyhow::Result<()> {
     std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
-    let authority = Authority::open_or_create(dir, Validity { now: today(), days })?;
+    let authority = Authority::open_or_create(dir, Validity { now: unix_time(), days })?;
 
     for (id, address) in &members.0 {
         let [peer_host, client_host] = hosts(address);
@@ -111,6 +118,23 @@ impl Validity {
         params.not_after = epoch + self.now + DAY * self.days;
         Ok(params)
     }
+
+    /// The parameters of the self-signed certificate of an authority with this key.
+    fn authority_params(self, key: &KeyPair) -> anyhow::Result<CertificateParams> {
+        let mut params = self.params(Vec::new())?;
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+
+        // Each authority needs its own name, because servers trust two of them while one replaces
+        // the other.
+        let key_id: String =
+            params.key_identifier(key).iter().map(|byte| format!("{byte:02x}")).collect();
+        params.distinguished_name.push(DnType::CommonName, format!("cluster authority {key_id}"));
+
+        // The authority itself must outlive the certificates that it signs later.
+        params.not_after += DAY * AUTHORITY_EXTRA_DAYS;
+        Ok(params)
+    }
 }
 
 /// The certificate authority of a directory.
@@ -127,8 +151,9 @@ impl Authority<'_> {
     fn open_or_create(dir: &Path, validity: Validity) -> anyhow::Result<Authority<'_>> {
         let key_file = dir.join(AUTHORITY_KEY);
         let is_new = !key_file.exists();
+        let has_lost_key = is_new && authority(dir).exists();
         ensure!(
-            !is_new || !authority(dir).exists(),
+            !has_lost_key,
             "{} has no {AUTHORITY_KEY}: run this command on the directory in which the authority \
              was created",
             dir.display()
@@ -140,17 +165,7 @@ impl Authority<'_> {
             read().with_context(|| format!("cannot read {}", key_file.display()))?
         };
 
-        let mut params = validity.params(Vec::new())?;
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        // Each authority needs its own name, because servers trust two of them while one replaces
-        // the other.
-        let key_id: String =
-            params.key_identifier(&key).iter().map(|byte| format!("{byte:02x}")).collect();
-        params.distinguished_name.push(DnType::CommonName, format!("cluster authority {key_id}"));
-        // The authority itself must outlive the certificates that it signs later.
-        params.not_after += DAY * AUTHORITY_DAYS;
-
+        let params = validity.authority_params(&key)?;
         let key_text = key.serialize_pem();
         let issuer = CertifiedIssuer::self_signed(params, key)?;
         if is_new {
@@ -204,22 +219,22 @@ pub(crate) fn missing_name<'a>(tls: &Tls, address: &'a str) -> Option<&'a str> {
 
 /// How much longer others will accept this certificate.
 pub fn valid_for(tls: &Tls) -> Duration {
-    tls.valid_for(today())
+    tls.valid_for(unix_time())
 }
 
 /// When others will begin to reject this certificate, as a time since 1970.
 pub(crate) fn expires(tls: &Tls) -> Duration {
-    let now = today();
+    let now = unix_time();
     now + tls.valid_for(now)
 }
 
 /// Why others would reject this certificate now.
 pub(crate) fn problem(tls: &Tls) -> Option<String> {
-    tls.problem(today())
+    tls.problem(unix_time())
 }
 
 /// The time since 1970 on this machine's real clock.
-pub(crate) fn today() -> Duration {
+pub(crate) fn unix_time() -> Duration {
     #[expect(clippy::disallowed_methods, reason = "certificates are valid from a date on")]
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     now.unwrap_or_default()
@@ -310,8 +325,8 @@ mod tests {
         let foreign = load(own, "server-1").unwrap();
 
         assert_eq!(problem(&tls), None);
-        assert!(tls.problem(today() - 10 * DAY).unwrap().contains("not valid yet"));
-        assert!(tls.problem(today() + 10 * DAY).unwrap().contains("expired"));
+        assert!(tls.problem(unix_time() - 10 * DAY).unwrap().contains("not valid yet"));
+        assert!(tls.problem(unix_time() + 10 * DAY).unwrap().contains("expired"));
         assert!(problem(&foreign).unwrap().contains("UnknownIssuer"));
     }
 }

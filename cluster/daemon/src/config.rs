@@ -122,59 +122,6 @@ impl ServerOptions {
     }
 }
 
-/// The options after they have been completed and checked.
-#[derive(Clone, Debug)]
-pub struct Config {
-    pub id: u32,
-    /// The addresses of all servers, including this one, by id.
-    pub members: BTreeMap<u32, String>,
-    /// The name of the cluster.
-    pub name: String,
-    /// The data directory, or `None` if the server keeps everything in memory.
-    pub data: Option<PathBuf>,
-    /// The server listens at the first of these addresses that is free.
-    pub listen: Vec<SocketAddr>,
-    /// The size of the log at which a snapshot replaces it.
-    pub log_bytes: usize,
-    /// The certificates, or `None` if nothing is encrypted or authenticated.
-    pub tls: Option<Tls>,
-    /// The directory for a recording of the server's events.
-    pub record: Option<PathBuf>,
-}
-
-impl Config {
-    /// Whether `address` resolves to exactly the addresses at which this server listens.
-    pub(crate) fn listens_at(&self, address: &str) -> bool {
-        labrt::net::resolve(address).is_ok_and(|resolved| resolved == self.listen)
-    }
-}
-
-/// Which servers with empty data directories may bootstrap a cluster. They cannot tell a first
-/// start from volumes that are not mounted yet.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
-pub enum Founding {
-    /// Bootstrap as soon as all listed servers are present, or with a majority of them after
-    /// waiting 3 s.
-    #[default]
-    Majority,
-    /// Only all listed servers together (`--wait-for-all`).
-    All,
-    /// Not this server: it joins a running cluster (`--join`).
-    Never,
-}
-
-impl Founding {
-    /// The value that corresponds to `--join` and `--wait-for-all`.
-    pub fn of(joins: bool, waits_for_all: bool) -> Founding {
-        match (joins, waits_for_all) {
-            (true, _) => Founding::Never,
-            (false, true) => Founding::All,
-            (false, false) => Founding::Majority,
-        }
-    }
-}
-
 impl Settings {
     /// Adds the options from `file` that are missing here.
     pub fn or(self, file: Settings) -> Settings {
@@ -226,19 +173,88 @@ impl Settings {
         );
         let tls = settings.tls.map(|dir| load_own_certificate(&dir, id)).transpose()?;
 
-        let data = match (settings.data, settings.unsafe_memory) {
-            (Some(_), true) => bail!("--unsafe-memory and --data cannot be used together"),
-            (None, false) => bail!("--data is required: the data directory of this server"),
-            (data, _) => data,
-        };
-        let log_bytes = settings.log_bytes.unwrap_or(DEFAULT_LOG_BYTES);
-        ensure!(
-            log_bytes >= MIN_LOG_BYTES,
-            "--log-bytes {log_bytes} is too small: the minimum is {MIN_LOG_BYTES}"
-        );
+        Ok(Config {
+            id,
+            members,
+            name: settings.name.unwrap_or_else(|| service.to_owned()),
+            data: choose_storage(settings.data, settings.unsafe_memory)?,
+            listen,
+            log_bytes: choose_log_bytes(settings.log_bytes)?,
+            tls,
+            record: settings.record,
+        })
+    }
+}
 
-        let name = settings.name.unwrap_or_else(|| service.to_owned());
-        Ok(Config { id, members, name, data, listen, log_bytes, tls, record: settings.record })
+/// Requires exactly one of `--data` and `--unsafe-memory`. Returns the data directory, if any.
+fn choose_storage(data: Option<PathBuf>, unsafe_memory: bool) -> anyhow::Result<Option<PathBuf>> {
+    match (data, unsafe_memory) {
+        (Some(_), true) => bail!("--unsafe-memory and --data cannot be used together"),
+        (None, false) => bail!("--data is required: the data directory of this server"),
+        (data, _) => Ok(data),
+    }
+}
+
+/// Checks the value of `--log-bytes`, or returns its default.
+fn choose_log_bytes(requested: Option<usize>) -> anyhow::Result<usize> {
+    let log_bytes = requested.unwrap_or(DEFAULT_LOG_BYTES);
+    ensure!(
+        log_bytes >= MIN_LOG_BYTES,
+        "--log-bytes {log_bytes} is too small: the minimum is {MIN_LOG_BYTES}"
+    );
+    Ok(log_bytes)
+}
+
+/// The options after they have been completed and checked.
+#[derive(Clone, Debug)]
+pub struct Config {
+    pub id: u32,
+    /// The addresses of all servers, including this one, by id.
+    pub members: BTreeMap<u32, String>,
+    /// The name of the cluster.
+    pub name: String,
+    /// The data directory, or `None` if the server keeps everything in memory.
+    pub data: Option<PathBuf>,
+    /// The server listens at the first of these addresses that is free.
+    pub listen: Vec<SocketAddr>,
+    /// The size of the log at which a snapshot replaces it.
+    pub log_bytes: usize,
+    /// The certificates, or `None` if nothing is encrypted or authenticated.
+    pub tls: Option<Tls>,
+    /// The directory for a recording of the server's events.
+    pub record: Option<PathBuf>,
+}
+
+impl Config {
+    /// Whether `address` resolves to exactly the addresses at which this server listens.
+    pub(crate) fn listens_at(&self, address: &str) -> bool {
+        labrt::net::resolve(address).is_ok_and(|resolved| resolved == self.listen)
+    }
+}
+
+/// Which servers with empty data directories may bootstrap a cluster. They cannot tell a first
+/// start from volumes that are not mounted yet.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub enum Founding {
+    /// Bootstrap as soon as all listed servers are present, or with a majority of them after
+    /// waiting 3 s.
+    #[default]
+    Majority,
+    /// Only all listed servers together (`--wait-for-all`).
+    All,
+    /// Not this server: it joins a running cluster (`--join`).
+    Never,
+}
+
+impl Founding {
+    /// The value that corresponds to `--join` and `--wait-for-all`.
+    pub fn of(joins: bool, waits_for_all: bool) -> Founding {
+        match (joins, waits_for_all) {
+            (true, _) => Founding::Never,
+            (false, true) => Founding::All,
+            (false, false) => Founding::Majority,
+        }
     }
 }
 

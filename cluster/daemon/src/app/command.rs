@@ -3,7 +3,7 @@
 //! The doc comments on the arguments are the text of `--help`.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -108,8 +108,8 @@ impl Servers {
 /// Sends a request or a query until a deadline. Returns the reply as JSON.
 type PreparedCall<M> = Box<dyn FnOnce(&Client<M>, Instant) -> anyhow::Result<String>>;
 
-/// Parses a query from JSON. The flag is the value of `--wait`.
-pub(crate) type ParseQuery<M> = fn(&str, bool) -> anyhow::Result<PreparedCall<M>>;
+/// Parses a query from JSON. It is a function pointer, because only some services have queries.
+pub(crate) type ParseQuery<M> = fn(json: &str, waits: bool) -> anyhow::Result<PreparedCall<M>>;
 
 /// Executes a command line in this process, and prints the result. See [`App::main`].
 pub(crate) fn main<S: Kind>(
@@ -138,6 +138,8 @@ pub(crate) fn run<S: Kind>(
     }
 }
 
+/// Executes a parsed command. An invalid configuration file of `serve`, or invalid JSON of `call`,
+/// exits with [`MISCONFIGURED`]. The default for the other errors is [`FAILED`].
 fn execute<S: Kind>(app: App<'_, S>, command: Command, process: &Process) -> Exit {
     let name = S::Service::NAME;
     let outcome = match command {
@@ -149,13 +151,9 @@ fn execute<S: Kind>(app: App<'_, S>, command: Command, process: &Process) -> Exi
             let tell = |line: &str| process.tell(name, line);
             servers.options(name).and_then(|options| member_command::run(&command, options, &tell))
         }
-        Command::Members(settings) => load_config(settings, name)
-            .and_then(|config| change_members(&config))
-            .map(|text| text + "\n"),
+        Command::Members(settings) => run_members(settings, name),
         Command::Snapshot(servers) => servers.options(name).and_then(snapshot::run),
-        Command::Restore { backup, settings } => load_config(settings, name)
-            .and_then(|config| app.restore(&config, &backup, process))
-            .map(|()| String::new()),
+        Command::Restore { backup, settings } => run_restore(app, &backup, settings, process),
         Command::Certs(command) => command.run().map(|()| String::new()),
         Command::Call(call) => match parse_call(&call, app.parse_query) {
             Ok(prepared) => send_call(&call, prepared),
@@ -163,6 +161,24 @@ fn execute<S: Kind>(app: App<'_, S>, command: Command, process: &Process) -> Exi
         },
     };
     Exit::of(outcome, FAILED)
+}
+
+/// The command `members`. Its output is a line that describes the change.
+fn run_members(settings: Settings, name: &str) -> anyhow::Result<String> {
+    let config = load_config(settings, name)?;
+    Ok(change_members(&config)? + "\n")
+}
+
+/// The command `restore`, which has no output.
+fn run_restore<S: Kind>(
+    app: App<'_, S>,
+    backup: &Path,
+    settings: Settings,
+    process: &Process,
+) -> anyhow::Result<String> {
+    let config = load_config(settings, S::Service::NAME)?;
+    app.restore(&config, backup, process)?;
+    Ok(String::new())
 }
 
 /// Adds the options from `--config`, which may be the server's own file, and checks them all.
@@ -197,7 +213,7 @@ fn parse_call<M: Service>(
     }))
 }
 
-/// A [`ParseQuery`]. The answer is `null` if the query has none.
+/// Parses a query of `M`. If it has no answer yet, the call `waits` for one, or returns `null`.
 pub(crate) fn parse_query<M: Queries>(json: &str, waits: bool) -> anyhow::Result<PreparedCall<M>> {
     let query =
         serde_json::from_str(json).context("the JSON is not a valid query for this service")?;

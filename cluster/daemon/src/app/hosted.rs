@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::bail;
 use labrt::Persister;
 use raft::Directory;
 use rsm::exactly_once::{self, Service};
@@ -38,26 +38,14 @@ impl<S: Kind> Program for Hosted<'_, S> {
     /// Refuses to bootstrap a cluster with a machine that cannot work. A cluster that already
     /// exists must keep running, and must be able to replace its disks.
     fn configure(&mut self, config: &Config, founding: Founding) -> anyhow::Result<()> {
-        let bootstraps =
+        let may_bootstrap =
             founding != Founding::Never && config.data.as_deref().is_none_or(identity::is_empty);
-        let refuses = bootstraps && self.app.refuses_flaws;
-
-        // If the server does not refuse, rsm logs any flawed type when it starts.
-        if refuses {
-            exactly_once::check_types(&self.app.machine).map_err(identity::cannot_start)?;
+        if may_bootstrap && self.app.refuses_flaws {
+            return self.refuse_flaws();
         }
 
-        if S::ignores_time() {
-            let problem = format!(
-                "{} implements Timed, but is started as a service without time, so its deadlines \
-                 never expire",
-                Self::NAME
-            );
-            ensure!(
-                !refuses,
-                "{problem}. Start it with daemon::App::timed. To add this server to a cluster that \
-                 already runs without time, use --join"
-            );
+        // Flawed types need no warning here, because rsm logs them when it starts.
+        if let Some(problem) = Self::time_problem() {
             log::warn!(
                 target: "server",
                 "{problem}. Only a new cluster that starts with daemon::App::timed can change that"
@@ -79,19 +67,48 @@ impl<S: Kind> Program for Hosted<'_, S> {
         directory: Directory,
     ) -> Result<(Self::Running, Vec<labrpc::Service>), rsm::Error> {
         let App { machine, services, extend, version, .. } = self.app;
+
+        // A new cluster saves its initial state in a snapshot, if all its servers agree on it.
         let unsaved = InitialState::unsaved(&machine, &options.persister);
         let server = S::start(options, directory, machine)?;
         let initial_state_rpc = unsaved.map(|state| state.save_if_agreed(server.rsm(), group));
 
-        let services =
-            services(&server).into_iter().chain(initial_state_rpc).chain(extend(&server)).collect();
+        let mut rpc_services = Vec::from(services(&server));
+        rpc_services.extend(initial_state_rpc);
+        rpc_services.extend(extend(&server));
+
         let running = Server {
             rsm: server.rsm().clone(),
             group: Arc::clone(group),
             name: Self::NAME,
             version,
         };
-        Ok((running, services))
+        Ok((running, rpc_services))
+    }
+}
+
+impl<S: Kind> Hosted<'_, S> {
+    /// Fails if the machine has a type that cannot be stored, or deadlines that would never expire.
+    fn refuse_flaws(&self) -> anyhow::Result<()> {
+        exactly_once::check_types(&self.app.machine).map_err(identity::cannot_start)?;
+        if let Some(problem) = Self::time_problem() {
+            bail!(
+                "{problem}. Start it with daemon::App::timed. To add this server to a cluster that \
+                 already runs without time, use --join"
+            );
+        }
+        Ok(())
+    }
+
+    /// Describes the mistake if a machine with deadlines runs on a server that keeps no time.
+    fn time_problem() -> Option<String> {
+        S::ignores_time().then(|| {
+            format!(
+                "{} implements Timed, but is started as a service without time, so its deadlines \
+                 never expire",
+                Self::NAME
+            )
+        })
     }
 }
 
@@ -108,8 +125,9 @@ impl<M: StateMachine> Server<M> {
     fn leader_commit(&self) -> Option<u64> {
         let raft = self.rsm.raft();
         let (leader, own_commit) = raft.inspect(|node| (node.leader(), node.commit().get()));
-        let other_leader = raft.other_members().into_iter().find(|(id, _)| Some(*id) == leader);
-        let Some((_, end)) = other_leader else {
+        let remote_leader = raft.other_members().into_iter().find(|(id, _)| Some(*id) == leader);
+        let Some((_, end)) = remote_leader else {
+            // Either this server is the leader, or it knows of none.
             return raft.state().is_leader().then_some(own_commit);
         };
 
@@ -125,6 +143,7 @@ impl<M: StateMachine> Server<M> {
 impl<M: StateMachine> Running for Server<M> {
     type Machine = M;
 
+    /// An idle new cluster keeps its log empty this long, so that late servers need no recovery.
     const LATE_STARTS: Duration = Duration::from_secs(10);
 
     fn rsm(&self) -> &Rsm<M> {
@@ -135,6 +154,7 @@ impl<M: StateMachine> Running for Server<M> {
         self.rsm.write_empty_entry();
     }
 
+    /// If this leader's disk is full, ranks the servers that could take over, by Raft's number.
     fn successors(&self) -> BTreeMap<u32, u64> {
         let raft = self.rsm.raft();
         if !self.group.is_full(raft) {
@@ -152,6 +172,7 @@ impl<M: StateMachine> Running for Server<M> {
         ranks
     }
 
+    /// A server has caught up once it has applied all that the leader had committed when asked.
     fn check_ready(&self, on_result: Readiness) {
         let raft = self.rsm.raft().clone();
         let Some(commit) = self.leader_commit() else { return on_result(Err("no leader answers")) };

@@ -17,7 +17,7 @@
 //! repairs it.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use labrpc::{CallError, Method};
@@ -45,7 +45,8 @@ pub(super) struct InitialState {
     is_founder: bool,
 }
 
-/// Servers that have started with a snapshot, and those of earlier releases, lack this RPC.
+/// The RPC that asks a member for its [`InitialState`]. Servers that have started with a snapshot,
+/// and those of earlier releases, lack it.
 struct Ask;
 
 impl Method for Ask {
@@ -80,30 +81,40 @@ impl InitialState {
         rsm: &Rsm<M>,
         group: &Arc<Group>,
     ) -> labrpc::Service {
-        // The first entry only announces the release.
+        // Entry 1 is no request: it only announces the version of the service.
         let is_founder = rsm.raft().inspect(|node| node.last().index.get()) <= 1;
         let own = InitialState { is_founder, ..self };
-        let answer = Arc::new(Mutex::new(own.clone()));
+        let published = Arc::new(Mutex::new(own.clone()));
 
         if is_founder {
-            let answer = Arc::clone(&answer);
+            let published = Arc::clone(&published);
             let group = Arc::downgrade(group);
-            rsm.save_initial_state_if(move |rsm| {
-                let is_agreed = group.upgrade().is_some_and(|group| own.compare_with(&group));
-                if !is_agreed {
-                    answer.lock().is_founder = false;
-                    log_missing_snapshot();
-                }
-                is_agreed && rsm.with_machine(can_read_back)
-            });
+            rsm.save_initial_state_if(move |rsm| own.approve_snapshot(rsm, &group, &published));
         } else {
             log_missing_snapshot();
         }
-        labrpc::Service::new(Ask::SERVICE).method::<Ask>(move |()| answer.lock().clone())
+        labrpc::Service::new(Ask::SERVICE).method::<Ask>(move |()| published.lock().clone())
+    }
+
+    /// Decides whether a founder saves this state, just before it executes the first entry. If the
+    /// members disagree, its `published` answer changes, so that those who ask later save nothing.
+    fn approve_snapshot<M: StateMachine>(
+        &self,
+        rsm: &Rsm<M>,
+        group: &Weak<Group>,
+        published: &Mutex<InitialState>,
+    ) -> bool {
+        let is_agreed = group.upgrade().is_some_and(|group| self.is_shared_by(&group));
+        if !is_agreed {
+            published.lock().is_founder = false;
+            log_missing_snapshot();
+            return false;
+        }
+        rsm.with_machine(can_read_back)
     }
 
     /// Returns whether the other members are founders with this state. Warns of those that differ.
-    fn compare_with(&self, group: &Group) -> bool {
+    fn is_shared_by(&self, group: &Group) -> bool {
         let Some(answers) = ask_with_retry(group) else { return false };
         for (id, answer) in &answers {
             if answer.as_ref().is_some_and(|other| other.digests != self.digests) {
@@ -163,7 +174,8 @@ fn can_read_back(machine: &impl Snapshot) -> bool {
     machine.stored_values().iter().all(|value| value.check_value(usize::MAX).is_ok())
 }
 
-/// This is not a warning, because nothing is wrong as long as the program stays the same.
+/// Tells the operator that the initial state is not saved. This is not a warning, because nothing
+/// is wrong as long as the program stays the same.
 fn log_missing_snapshot() {
     info!(
         target: "server",

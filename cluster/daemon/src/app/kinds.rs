@@ -24,6 +24,7 @@ pub trait Kind: Sized + 'static {
     fn start(options: Options, directory: Directory, machine: Self::Service)
     -> Result<Self, Error>;
 
+    /// The replica that this server runs.
     fn rsm(&self) -> &Rsm<Self::Machine>;
 
     /// Checks that this build can read `disk`, and hands the machine back.
@@ -116,6 +117,7 @@ fn is_timed<M>() -> bool {
     impl<M: Timed> FusedIterator for Resuming<M> {}
 
     let mut fused = Resuming::<M> { has_ended_once: false, machine: PhantomData }.fuse();
-    fused.next(); // a real fuse would now keep the iterator from resuming
+    fused.next(); // the iterator ends here
+    // It can resume only if `fuse` has trusted its claim to be fused, and so only if `M: Timed`.
     fused.next().is_some()
 }

@@ -28,7 +28,8 @@ pub struct ClusterId {
 /// The cluster of one client.
 #[derive(Debug, Default)]
 pub struct Affinity {
-    /// The id of that cluster, once a server has answered.
+    /// The id of that cluster. It is `None` until a server has answered, and `Some(None)` if that
+    /// server belongs to a cluster without an id.
     pub(crate) own: Option<ClusterDigest>,
     /// Whether one of its servers was seen in contact with a majority.
     pub(crate) is_confirmed: bool,
@@ -46,7 +47,9 @@ impl Affinity {
         cluster: ClusterId,
         serves: bool,
     ) -> bool {
-        if *self.own.get_or_insert(cluster.id) != cluster.id {
+        // The first server that answers determines the cluster.
+        let own_cluster = *self.own.get_or_insert(cluster.id);
+        if cluster.id != own_cluster {
             self.foreign.insert(server, cluster.id);
             if !self.should_switch_to(cluster, server_count) {
                 return false;
@@ -67,7 +70,7 @@ impl Affinity {
     }
 }
 
-/// Why a client does not call a server.
+/// The reason that error messages give for a server that [`Affinity::admits`] has rejected.
 pub const FOREIGN: &str = "it belongs to another cluster than the one that this client has reached";
 
 #[cfg(test)]

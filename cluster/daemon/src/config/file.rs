@@ -39,6 +39,10 @@ struct Problem {
 }
 
 impl Problem {
+    fn in_whole_file(message: &str) -> Problem {
+        Problem { offset: None, message: message.to_owned() }
+    }
+
     fn at<T>(item: &Spanned<T>, message: String) -> Problem {
         Problem { offset: Some(item.span().start), message }
     }
@@ -77,7 +81,7 @@ fn is_lookalike(letter: char) -> bool {
 }
 
 /// The error for a file that has only this option.
-fn error_of<S: DeserializeOwned>(key: &Key<'_>, value: &Value<'_>) -> Option<String> {
+fn error_in_isolation<S: DeserializeOwned>(key: &Key<'_>, value: &Value<'_>) -> Option<String> {
     let file = Spanned::new(0..0, table_of(key, value));
     S::deserialize(Deserializer::from(file)).err().map(|error| error.message().to_owned())
 }
@@ -88,16 +92,20 @@ fn table_of<'a>(key: &Key<'a>, value: &Value<'a>) -> DeTable<'a> {
 
 /// Whether a file with only this option fails with `error`.
 fn causes<S: DeserializeOwned>(key: &Key<'_>, value: &Value<'_>, error: &str) -> bool {
-    error_of::<S>(key, value).as_deref() == Some(error)
+    error_in_isolation::<S>(key, value).as_deref() == Some(error)
 }
 
 /// Finds the option that causes `error`, and adds advice for the usual mistakes.
 fn blame<S: DeserializeOwned>(options: &DeTable<'_>, error: &str) -> Problem {
-    let culprit = options.iter().find(|(key, value)| causes::<S>(key, value, error));
     // If a required option is missing, every other one gives that error, but none is to blame.
-    let Some((key, value)) = culprit.filter(|_| !error.starts_with("missing field")) else {
-        return Problem { offset: None, message: error.to_owned() };
+    if error.starts_with("missing field") {
+        return Problem::in_whole_file(error);
+    }
+    let Some((key, value)) = options.iter().find(|(key, value)| causes::<S>(key, value, error))
+    else {
+        return Problem::in_whole_file(error);
     };
+
     if !error.starts_with("unknown field")
         && let Some(problem) = blame_table_entry::<S>(key, value, error)
     {
@@ -108,7 +116,7 @@ fn blame<S: DeserializeOwned>(options: &DeTable<'_>, error: &str) -> Problem {
     let name = key.get_ref();
     let usual = name.trim_start_matches('-').to_lowercase().replace('_', "-");
     let respelled_key = Spanned::new(key.span(), usual.as_str().into());
-    let message = match error_of::<S>(&respelled_key, value) {
+    let message = match error_in_isolation::<S>(&respelled_key, value) {
         None => format!("this option is spelled {usual}"),
         Some(_) => reword_for_operator(error, name),
     };
@@ -126,7 +134,7 @@ fn blame_table_entry<S: DeserializeOwned>(
     for (entry_key, entry_value) in table.get_ref().as_table()? {
         let alone = Spanned::new(table.span(), DeValue::Table(table_of(entry_key, entry_value)));
         if causes::<S>(key, &alone, error) {
-            let message = match error_of::<S>(entry_key, entry_value) {
+            let message = match error_in_isolation::<S>(entry_key, entry_value) {
                 None => format!("this option is part of [{name}] here: move it above that line"),
                 Some(_) => error.to_owned(),
             };

@@ -2,13 +2,18 @@
 //!
 //! A change is a request to Raft's leader. Users name servers by their ids, and Raft by numbers
 //! ([`Peer`]). Every change can be repeated, so an interrupted sequence of changes can be resumed.
+//!
+//! [`Cluster::change`] repeats three steps until a leader confirms the change: it asks the servers
+//! for the members and the leader, translates the user's [`Wish`] into Raft's [`Change`], and
+//! submits that. An address may lead to a server of another cluster, a *foreign* one, whose answers
+//! are ignored.
 
+mod foreign;
 mod wish;
 
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use anyhow::{bail, ensure};
 use labrpc::{CallError, ClientEnd};
 use raft::consensus::ChangeRejected;
 use raft::{Change, ChangeError, ChangeMembers, Raft, ServerId};
@@ -16,10 +21,8 @@ use raft::{Change, ChangeError, ChangeMembers, Raft, ServerId};
 use crate::client::affinity::ClusterDigest;
 use crate::config::for_clients;
 use crate::membership::peer::{Peer, changes};
-use crate::membership::report::{
-    Report, ask_all_with_retry, connect_and_ask, fetch_members, keep_cluster,
-};
-use wish::next_id;
+use crate::membership::report::{Report, ask_all_with_retry, fetch_members, keep_cluster};
+pub(crate) use foreign::refuse_foreign;
 pub use wish::{Problem, Wish};
 
 /// The longest wait for a change to be committed on this server.
@@ -51,20 +54,28 @@ struct Answers {
 
 /// What is needed to request a change.
 struct Survey {
-    /// See [`Cluster::list`].
+    /// The current and former members. Empty if no server has answered.
     peers: Vec<Peer>,
     /// The other servers that may be the leader.
     possible_leaders: Vec<ClientEnd>,
 }
 
+/// The outcome of a request for a change that was not refused.
+#[derive(PartialEq)]
+enum Submission {
+    Committed,
+    /// No leader has confirmed the change, but it may be in the log.
+    Unconfirmed,
+}
+
 impl Cluster {
-    /// For use on one of the servers.
+    /// Reaches the cluster from one of its servers, through the connections of its Raft.
     pub fn of(raft: &Raft) -> Cluster {
         let others = raft.other_members().into_iter().map(|(_, end)| end).collect();
         Cluster { local: Some(raft.clone()), others, endpoint: None, id: OnceLock::new() }
     }
 
-    /// For use in a client.
+    /// Reaches the cluster from a client, by connecting to the servers in `options`.
     ///
     /// # Errors
     /// Those of [`wire::Endpoint::start`].
@@ -137,6 +148,7 @@ impl Cluster {
             return Survey { peers: report.latest.clone(), possible_leaders: vec![end.clone()] };
         }
 
+        // No leader has answered, so take the newest list, and try every server of this cluster.
         let lists = own.into_iter().chain(reports.into_iter().map(|(_, report)| report.latest));
         let peers = lists.max_by_key(|peers| changes(peers)).unwrap_or_default();
         let mut possible_leaders = self.others.clone();
@@ -149,7 +161,7 @@ impl Cluster {
         fetch_members(self.others.iter().find(|end| end.server_id() == Some(id))?)
     }
 
-    /// What a client that got no list has observed of each server.
+    /// Describes the connection to each server, to explain why none has listed the members.
     pub fn problem(&self) -> String {
         let observed = |wire::PeerStats { peer, connected, problem, .. }| {
             let state = if connected { "connected, but no list" } else { "still connecting" };
@@ -162,7 +174,8 @@ impl Cluster {
 
 /// Changing the members.
 impl Cluster {
-    /// [`refuse_foreign`] for a client with these options, which has got `peers` from this cluster.
+    /// Checks that no foreign server answers at the address that `wish` gives to a member. `peers`
+    /// must come from this cluster, and `options` are those of the client.
     pub(crate) fn check_address(
         &self,
         wish: &Wish,
@@ -181,37 +194,39 @@ impl Cluster {
         let mut last_attempt = None;
         while labrt::now() < deadline {
             let Survey { peers, possible_leaders } = self.survey();
-            if !peers.is_empty() {
-                // The last attempt may be in the log without being committed, so repeat it to
-                // confirm it.
-                let change = match last_attempt.take() {
-                    Some(change) if wish.is_true(&peers) => change,
-                    _ => wish.to_change(&peers)?,
-                };
-                if self.submit(&change, &peers, &possible_leaders)? {
-                    return Ok(self.list_until(deadline));
-                }
-                last_attempt = Some(change);
+            if peers.is_empty() {
+                labrt::sleep(RETRY_INTERVAL);
+                continue;
             }
+
+            // If the members already show the last attempt, it is in the log, but may not be
+            // committed. Submit the same change again, so that the leader confirms it.
+            let change = match last_attempt.take() {
+                Some(change) if wish.is_true(&peers) => change,
+                _ => wish.to_change(&peers)?,
+            };
+            if self.submit(&change, &peers, &possible_leaders)? == Submission::Committed {
+                return Ok(self.list_until(deadline));
+            }
+            last_attempt = Some(change);
             labrt::sleep(RETRY_INTERVAL);
         }
         Err(Problem::Unknown)
     }
 
-    /// Sends the change to this server, and then to one of `others` after the other. Returns
-    /// whether it is committed.
+    /// Sends the change to this server, and then to each of `others`, until the leader answers.
     fn submit(
         &self,
         change: &Change,
         peers: &[Peer],
         others: &[ClientEnd],
-    ) -> Result<bool, Problem> {
+    ) -> Result<Submission, Problem> {
         // Both iterators are lazy, so no server is asked after the one that decides.
         let local = self.local.iter().map(|raft| raft.change_members(change, CHANGE_TIMEOUT));
         let remote = others.iter().filter_map(|end| send_change(end, change, peers));
         for outcome in local.chain(remote) {
             match outcome {
-                Ok(()) => return Ok(true),
+                Ok(()) => return Ok(Submission::Committed),
                 Err(ChangeError::Rejected(rejection)) => {
                     if let Some(problem) = explain_rejection(rejection, peers) {
                         return Err(problem);
@@ -222,10 +237,10 @@ impl Cluster {
                 }
                 // A follower of an older build judges by its own list, which may lag.
                 Err(ChangeError::NoMember(_) | ChangeError::Exists(_)) => {}
-                Err(_) => return Ok(false),
+                Err(_) => return Ok(Submission::Unconfirmed),
             }
         }
-        Ok(false)
+        Ok(Submission::Unconfirmed)
     }
 }
 
@@ -266,55 +281,4 @@ fn explain_rejection(rejection: ChangeRejected, peers: &[Peer]) -> Option<Proble
 /// The id of the server with this number in Raft, or 0 if there is none.
 fn id_of(peers: &[Peer], number: ServerId) -> u32 {
     peers.iter().find(|peer| peer.number as usize == number.get()).map_or(0, |peer| peer.id)
-}
-
-/// Fails if a server of another cluster answers at the address that `wish` gives to a member of
-/// `our_cluster`. A new server does not answer yet, so silence is no obstacle.
-///
-/// `reachable_part` selects the part of an address that works from here: the one for servers, or
-/// the one [`for_clients`].
-pub(crate) fn refuse_foreign(
-    wish: &Wish,
-    reachable_part: fn(&str) -> &str,
-    options: &wire::Options,
-    our_cluster: ClusterDigest,
-    peers: &[Peer],
-) -> anyhow::Result<()> {
-    let (id, address) = match wish {
-        Wish::Add { id, address } => (id.unwrap_or_else(|| next_id(peers)), address),
-        Wish::Move { id, address } => (*id, address),
-        Wish::Promote(id) => match peers.iter().find(|peer| peer.id == *id && peer.is_member()) {
-            Some(peer) => (*id, &peer.address),
-            None => return Ok(()),
-        },
-        Wish::Remove(_) => return Ok(()),
-    };
-    let address = reachable_part(address);
-
-    let members = [(id, address.to_owned())].into();
-    // The id 0 is the only error, and the change itself reports that.
-    let Ok(endpoint) = wire::Endpoint::for_operator(wire::Options { members, ..options.clone() })
-    else {
-        return Ok(());
-    };
-    let report = connect_and_ask(&endpoint.end(id));
-
-    // The change itself reports the address of another member, and has better advice.
-    let is_taken = peers
-        .iter()
-        .any(|peer| peer.is_member() && peer.id != id && reachable_part(&peer.address) == address);
-    let wrong_server = endpoint.peers().into_iter().find(wire::PeerStats::is_another_server);
-    if let Some(refusal) = wrong_server.and_then(|stats| stats.problem)
-        && !is_taken
-    {
-        bail!("the server at {address} is not server {id} of this cluster: {refusal}");
-    }
-
-    ensure!(
-        !report.is_some_and(|report| report.is_foreign(id, our_cluster, peers)),
-        "the server at {address} belongs to another cluster, probably because it was started with \
-         --cluster instead of --join. To use it as server {id}, stop it, move its data directory \
-         aside, and start it with --join"
-    );
-    Ok(())
 }

@@ -4,8 +4,10 @@
 //!   Raft's log ─┬─ after each change ─────▶ Group ─▶ connections (wire)
 //!               └─ once it is committed ─▶ identity.json ─▶ the next start, and removed servers
 //! ```
-//! Raft numbers its servers from 0. The initial members are numbered in the order of their ids, and
-//! each new server gets the next number. Neither ids nor numbers are reused.
+//! A server has an *id*, which the operator chooses, and a *number*, by which Raft knows it. The
+//! initial members are numbered from 0 in the order of their ids, and each new server gets the next
+//! number. Neither ids nor numbers are reused. [`Member`] is Raft's description of a server, and
+//! [`Peer`] is the same with its id.
 //!
 //! This file connects a server to the members, and answers questions about them. `upkeep` saves
 //! committed changes, and `leaderless` explains to the operator why elections fail.
@@ -55,7 +57,7 @@ pub struct Group {
     pub(crate) disk: OnceLock<Persister>,
     /// The time since 1970 at which this server's certificate expires. `None` without TLS.
     pub(crate) certificate_expires: Option<Duration>,
-    /// See [`warnings::loopback`].
+    /// The warning to log if this server's host name resolves to a loopback address.
     loopback_warning: Option<String>,
     /// When this server last knew a leader. `None` once it has logged that there is none.
     leader_seen_at: Mutex<Option<Instant>>,
@@ -100,30 +102,35 @@ impl Group {
     /// [`Ground`](crate::Ground), which are used until the first membership change.
     pub fn directory(self: &Arc<Group>, ends: Vec<ClientEnd>) -> Directory {
         let group = Arc::downgrade(self);
-        let connect = move |list: &[Member]| {
-            let Some(group) = group.upgrade() else { return Vec::new() };
-            // The list is empty on a new server that is still waiting for the log.
-            if list.is_empty() {
-                return Vec::new();
-            }
-
-            let mut members_in_log = group.members_in_log.lock();
-            *members_in_log = list.to_vec();
-            let peers = group.connect(list);
-            if list == group.initial_members {
-                ends.clone()
-            } else {
-                peers.iter().map(|peer| group.endpoint.end(peer.id)).collect()
-            }
+        let connect = move |list: &[Member]| match group.upgrade() {
+            Some(group) => group.on_members_changed(list, &ends),
+            None => Vec::new(),
         };
         Directory { first: self.initial_members.clone(), connect: Arc::new(connect) }
+    }
+
+    /// Adopts the latest `list` in Raft's log, and returns a client end for each server in it.
+    fn on_members_changed(&self, list: &[Member], initial_ends: &[ClientEnd]) -> Vec<ClientEnd> {
+        // The list is empty on a new server that is still waiting for the log.
+        if list.is_empty() {
+            return Vec::new();
+        }
+
+        let mut members_in_log = self.members_in_log.lock();
+        *members_in_log = list.to_vec();
+        let peers = self.connect(list);
+        if list == self.initial_members {
+            initial_ends.to_vec()
+        } else {
+            peers.iter().map(|peer| self.endpoint.end(peer.id)).collect()
+        }
     }
 
     /// Connects to the members in `list`, and returns them with their current addresses.
     fn connect(&self, list: &[Member]) -> Arc<Vec<Peer>> {
         let mut peers = Peer::all(list);
-        // The initial members come from the options, not from the log, so their addresses are
-        // current.
+        // The operator may have overridden addresses in the log with the command `members`. The
+        // initial members come from the options instead, so their addresses are already current.
         if let Some(identity) = &self.identity
             && list != self.initial_members
         {

@@ -82,10 +82,12 @@ pub fn run(command: &Command, options: wire::Options, tell: Tell<'_>) -> anyhow:
             change(Wish::Move { id, address })?
         }
         Command::Replace { old, new } => {
-            replace(&cluster, options, *old, parse_server(new)?, tell)?
+            let (new_id, address) = parse_server(new)?;
+            replace(&cluster, options, *old, new_id, address, tell)?
         }
     };
 
+    // If a single server has just gained other voters, its options are no longer safe.
     if let Some(first) = sole_original_voter(&before)
         && peers.iter().filter(|peer| peer.role == Role::Voter).count() > 1
     {
@@ -198,13 +200,14 @@ fn replace(
     cluster: &Cluster,
     mut options: wire::Options,
     old: u32,
-    (id, address): (u32, String),
+    new: u32,
+    address: String,
     tell: Tell<'_>,
 ) -> anyhow::Result<Vec<Peer>> {
     let mut peers = cluster.list();
-    options.members.entry(id).or_insert_with(|| for_clients(&address).to_owned());
-    let add = Wish::Add { id: Some(id), address };
-    let remaining = RemainingSteps::find(&peers, old, id, &add)?;
+    options.members.entry(new).or_insert_with(|| for_clients(&address).to_owned());
+    let add = Wish::Add { id: Some(new), address };
+    let remaining = RemainingSteps::find(&peers, old, new, &add)?;
 
     cluster.check_address(&add, &options, &peers)?;
     if remaining.add_new {
@@ -217,7 +220,7 @@ fn replace(
     add_members(&mut options, &peers);
     let cluster = cluster.reconnect(options.clone())?;
     if remaining.promote_new {
-        wait_until_joined(id, &peers, &cluster, tell)?;
+        wait_until_joined(new, &peers, &cluster, tell)?;
         // Check again, because the new server may not have been running the first time.
         cluster.check_address(&add, &options, &peers)?;
     }
@@ -226,11 +229,11 @@ fn replace(
         // This removal can fail, for example if a concurrent command has already replaced the old
         // server. The new server is then left as a learner, so the error says what to do with it.
         change_with_retry(&cluster, &Wish::Remove(old), tell)
-            .with_context(|| format!("server {id} is still a learner: promote or remove it"))?;
+            .with_context(|| format!("server {new} is still a learner: promote or remove it"))?;
     }
 
     if remaining.promote_new {
-        return change_with_retry(&cluster, &Wish::Promote(id), tell);
+        return change_with_retry(&cluster, &Wish::Promote(new), tell);
     }
     Ok(cluster.list())
 }
@@ -281,13 +284,18 @@ fn wait_until_joined(
         );
         if !has_told_user && began.elapsed() > ANSWER_TIMEOUT {
             has_told_user = true;
-            let contact = match peers.iter().find(|peer| peer.role == Role::Voter) {
-                Some(voter) => format!("{}={}", voter.id, for_servers(&voter.address)),
-                None => "ID=HOST:PORT".to_owned(),
-            };
-            tell(&format!("waiting for server {id}: start it with --id {id} --join {contact}"));
+            tell(&how_to_start_message(id, peers));
         }
         labrt::sleep(RETRY_INTERVAL);
     }
     Ok(())
+}
+
+/// Tells the operator with which options to start the new server `id`.
+fn how_to_start_message(id: u32, peers: &[Peer]) -> String {
+    let contact = match peers.iter().find(|peer| peer.role == Role::Voter) {
+        Some(voter) => format!("{}={}", voter.id, for_servers(&voter.address)),
+        None => "ID=HOST:PORT".to_owned(),
+    };
+    format!("waiting for server {id}: start it with --id {id} --join {contact}")
 }

@@ -1,5 +1,17 @@
 //! The RPC `Cluster.Report`, with which new servers, operators and other members ask a server about
 //! its cluster.
+//!
+//! A server answers through [`service`]. Callers choose a function by how long they can wait:
+//!
+//! | function | asks | waits |
+//! |---|---|---|
+//! | [`ask`] | a connected server | for at most [`ANSWER_TIMEOUT`] |
+//! | [`connect_and_ask`] | any server | until the connection gives up |
+//! | [`ask_all`] | several servers | for half of them, and briefly for the rest |
+//! | [`ask_then`], [`identify_then`] | any server | not at all: a callback gets the answer |
+//!
+//! Servers of earlier releases lack this RPC. For them, the functions that wait build a partial
+//! report from Raft's list of members.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,7 +38,7 @@ const LAGGARD_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) struct Report {
     /// `None` if the server is new, or if an earlier release bootstrapped its cluster.
     pub(crate) cluster_id: Option<u64>,
-    /// See [`ClusterId::began_empty`].
+    /// The cluster was certainly not restored from a backup.
     pub(crate) began_empty: bool,
     /// The server does not belong to a cluster yet, so its member lists come from its options.
     pub(crate) is_new: bool,
@@ -42,7 +54,7 @@ pub(crate) struct Report {
     pub(crate) leads: Option<u64>,
     /// The server's commit index.
     pub(crate) commit: u64,
-    /// See [`has_room`].
+    /// Whether the server has disk space for more entries.
     pub(crate) has_room: bool,
     /// Whether the server's disk is full. This is the opposite of `has_room`, except in a report
     /// from an earlier release, which sends neither field, so that both are false.
@@ -184,7 +196,7 @@ pub(crate) enum ServerStatus {
     Unavailable,
     /// It runs a release that gives no report.
     TooOld,
-    /// It belongs to `cluster`. For `serves`, see [`Report::can_serve`].
+    /// It belongs to `cluster`. It `serves` if it leads, or reaches enough voters for an election.
     Member { cluster: ClusterId, serves: bool },
 }
 

@@ -6,12 +6,12 @@
 
 mod metrics;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use labrt::Instant;
-use raft::Raft;
 use raft::consensus::Past;
+use raft::{Index, Raft};
 
 use crate::certs;
 use crate::identity::has_data;
@@ -62,7 +62,7 @@ impl Group {
 
     /// The time until this server's certificate expires. `None` without TLS.
     pub(crate) fn certificate_time_left(&self) -> Option<Duration> {
-        self.certificate_expires.map(|expires| expires.saturating_sub(certs::today()))
+        self.certificate_expires.map(|expires| expires.saturating_sub(certs::unix_time()))
     }
 
     /// Finishes a readiness check once the leader has answered. A server is ready if it could stand
@@ -77,45 +77,9 @@ impl Group {
         on_result: Readiness,
     ) {
         let deadline = labrt::now() + CATCH_UP_TIMEOUT;
-
-        // A follower applies entries before it has saved them, and would lose them if it stopped.
-        // It must save up to its commit index at the time that it has first caught up.
-        let index_to_save = OnceLock::new();
-        let has_saved = {
-            let raft = raft.clone();
-            move || {
-                has_caught_up()
-                    && raft.inspect(|node| {
-                        node.durable_last() >= *index_to_save.get_or_init(|| node.commit())
-                    })
-            }
-        };
-        Arc::clone(self).poll_ready(raft.clone(), Box::new(has_saved), deadline, on_result);
-    }
-
-    /// Repeats the check of [`await_ready`](Group::await_ready) until it has a result.
-    fn poll_ready(
-        self: Arc<Group>,
-        raft: Raft,
-        has_caught_up: Box<dyn Fn() -> bool + Send>,
-        deadline: Instant,
-        on_result: Readiness,
-    ) {
-        if let Err(reason) = self.check_can_vote(&raft) {
-            on_result(Err(reason));
-        } else if has_caught_up() {
-            if self.missing_files().is_empty() {
-                self.check_peers(raft, labrt::now() + CATCH_UP_TIMEOUT, on_result)
-            } else {
-                on_result(Err(FILES_MISSING))
-            }
-        } else if labrt::now() >= deadline {
-            on_result(Err("this server is behind the leader"));
-        } else {
-            labrt::later(POLL_INTERVAL, move || {
-                self.poll_ready(raft, has_caught_up, deadline, on_result)
-            });
-        }
+        let check = ReadinessCheck { group: Arc::clone(self), raft: raft.clone(), on_result };
+        let progress = Progress { has_caught_up: Box::new(has_caught_up), index_to_save: None };
+        check.await_catch_up(progress, deadline);
     }
 
     /// Checks the conditions for which a short wait would not help.
@@ -134,37 +98,100 @@ impl Group {
         }
     }
 
-    /// The last step of a readiness check: could this follower find a majority without its leader?
+    /// The voters that this follower cannot reach, if it would need some of them to elect a
+    /// successor to `leader`. Empty if it reaches a majority without them.
+    fn voters_missing_for_election(&self, leader: u32) -> Vec<u32> {
+        let peers = self.peers();
+        let connected = self.connected();
+        let voters = peers.iter().filter(|peer| peer.role == Role::Voter).map(|peer| peer.id);
+        let (reached, unreached): (Vec<u32>, Vec<u32>) = voters
+            .clone()
+            .filter(|id| *id != leader)
+            .partition(|id| *id == self.id || connected.contains(id));
+        if reached.len() > voters.count() / 2 { Vec::new() } else { unreached }
+    }
+}
+
+/// Tracks whether a server has caught up with the leader, both in memory and on its disk.
+struct Progress {
+    has_caught_up: Box<dyn Fn() -> bool + Send>,
+    /// The commit index at the time when the server first caught up in memory.
+    index_to_save: Option<Index>,
+}
+
+impl Progress {
+    /// Returns whether the server has caught up by now. The disk matters because a follower applies
+    /// entries before it has saved them, and would lose them if it stopped.
+    fn poll(&mut self, raft: &Raft) -> bool {
+        if !(self.has_caught_up)() {
+            return false;
+        }
+        let (saved, commit) = raft.inspect(|node| (node.durable_last(), node.commit()));
+        saved >= *self.index_to_save.get_or_insert(commit)
+    }
+}
+
+/// A readiness check in progress. Each step either finishes it, or passes it on to a callback.
+struct ReadinessCheck {
+    group: Arc<Group>,
+    raft: Raft,
+    on_result: Readiness,
+}
+
+impl ReadinessCheck {
+    /// The first step, which repeats itself until the server has caught up or the `deadline` comes.
+    fn await_catch_up(self, mut progress: Progress, deadline: Instant) {
+        if let Err(reason) = self.group.check_can_vote(&self.raft) {
+            self.finish(Err(reason));
+        } else if progress.poll(&self.raft) {
+            self.check_files();
+        } else if labrt::now() >= deadline {
+            self.finish(Err("this server is behind the leader"));
+        } else {
+            labrt::later(POLL_INTERVAL, move || self.await_catch_up(progress, deadline));
+        }
+    }
+
+    /// The second step: could this server restart from its data directory?
+    fn check_files(self) {
+        if self.group.missing_files().is_empty() {
+            self.check_peers(labrt::now() + CATCH_UP_TIMEOUT);
+        } else {
+            self.finish(Err(FILES_MISSING));
+        }
+    }
+
+    /// The last step: could this follower find a majority without its leader?
     ///
     /// The check must not fail merely because a voter is down, or the remaining servers would get
     /// no clients. It therefore fails only if the leader can reach a voter that this follower
     /// cannot. The two may notice a crash or a restart at different times, so the check is repeated
     /// until the `deadline`.
-    fn check_peers(self: Arc<Group>, raft: Raft, deadline: Instant, on_result: Readiness) {
-        let Some(leader) = self.leader(&raft).filter(|leader| *leader != self.id) else {
-            return on_result(Ok(()));
+    fn check_peers(self, deadline: Instant) {
+        let group = &self.group;
+        let Some(leader) = group.leader(&self.raft).filter(|leader| *leader != group.id) else {
+            return self.finish(Ok(()));
         };
-
-        let peers = self.peers();
-        let connected = self.connected();
-        let voters = || peers.iter().filter(|peer| peer.role == Role::Voter).map(|peer| peer.id);
-        let (reached, unreached): (Vec<u32>, Vec<u32>) = voters()
-            .filter(|id| *id != leader)
-            .partition(|id| *id == self.id || connected.contains(id));
-        if unreached.is_empty() || reached.len() > voters().count() / 2 {
-            return on_result(Ok(()));
+        let missing_voters = group.voters_missing_for_election(leader);
+        if missing_voters.is_empty() {
+            return self.finish(Ok(()));
         }
 
-        report::ask_then(&self.endpoint.end(leader), move |report| {
-            let leader_reaches_more = report
-                .is_some_and(|report| unreached.iter().any(|id| report.connected.contains(id)));
+        report::ask_then(&group.endpoint.end(leader), move |report| {
+            let leader_reaches_more = report.is_some_and(|report| {
+                missing_voters.iter().any(|id| report.connected.contains(id))
+            });
             if !leader_reaches_more {
-                on_result(Ok(()));
+                self.finish(Ok(()));
             } else if labrt::now() >= deadline {
-                on_result(Err(PEER_UNREACHABLE));
+                self.finish(Err(PEER_UNREACHABLE));
             } else {
-                labrt::later(PEERS_INTERVAL, move || self.check_peers(raft, deadline, on_result));
+                labrt::later(PEERS_INTERVAL, move || self.check_peers(deadline));
             }
         });
+    }
+
+    fn finish(self, result: Result<(), &'static str>) {
+        (self.on_result)(result);
     }
 }

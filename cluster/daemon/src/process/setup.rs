@@ -26,6 +26,11 @@ pub fn prepare_process() -> usize {
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true); // a kernel may not know it
 
+    raise_file_limit()
+}
+
+/// Raises the soft limit for open files to the hard one. Returns the limit that then applies.
+fn raise_file_limit() -> usize {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, ..limit };
     let limit = if setrlimit(Resource::Nofile, raised).is_ok() { raised } else { limit };
@@ -60,16 +65,22 @@ fn return_freed_memory() {
 /// `nohup` makes the process ignore SIGHUP, but the handler for SIGINT and SIGTERM would take over
 /// that signal as well. A blocked signal never reaches the handler.
 pub fn keep_ignoring_hangups() {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let is_ignored = match mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok()) {
-        Some(mask) => mask & 1 != 0, // the lowest bit is SIGHUP
-        // Only Linux has that file. Elsewhere, go by the output, which `nohup` redirects.
+    const SIGHUP_BIT: u128 = 1;
+    let is_ignored = match ignored_signals() {
+        Some(mask) => mask & SIGHUP_BIT != 0,
+        // Without that information, go by the output, which `nohup` redirects.
         None => !std::io::stdout().is_terminal(),
     };
     if is_ignored {
         let _ = SigSet::from(Signal::SIGHUP).thread_block(); // it fails only for invalid arguments
     }
+}
+
+/// The signals that this process ignores, as a bit mask. `None` on systems other than Linux.
+fn ignored_signals() -> Option<u128> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;
+    u128::from_str_radix(mask.trim(), 16).ok()
 }
 
 /// The number of files that this process can open for clients.

@@ -1,7 +1,8 @@
 //! Opens the resources of a server: its data directory, its connections and its port.
 //!
-//! [`open_resources`] does the work. The other `open` functions are the variants that earlier
-//! releases have offered to programs which start their server by hand.
+//! [`open_resources`] prepares everything that Raft needs, but does not start it. A server with a
+//! data directory also gets an [`Identity`], which checks that the directory is its own, and which
+//! decides on each new connection whether the peer belongs to the same cluster.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
@@ -9,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use labrt::Persister;
 use labrt::net::Listener;
 
 use crate::advice::Advice;
@@ -27,92 +29,46 @@ const ENTRIES_DEADLINE: Duration = Duration::from_secs(4);
 /// The interval at which a new server checks whether it belongs to a cluster yet.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The resources of a server: its connections, its disk and its port.
-#[derive(Debug)]
-pub struct Ground {
-    /// The connections to the other servers. Requests are accepted after [`wire::Endpoint::serve`].
-    pub endpoint: wire::Endpoint,
-    /// The options for [`rsm::Rsm::start`]. They hold a `ClientEnd` for each server, this server's
-    /// number in Raft, and its disk.
-    pub options: rsm::Options,
-    /// The port for clients and servers. Pass it to [`wire::Endpoint::listen`], or to a front end
-    /// with several protocols.
-    pub listener: TcpListener,
-    /// The members, for a cluster whose membership can change: see [`Group::directory`].
-    pub group: Arc<Group>,
-}
-
-/// A [`Ground`] whose port may be simulated. Pass it to [`wire::Endpoint::listen_on`].
+/// The resources of a server that is about to start.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Site {
+    /// The connections to the other servers.
     pub endpoint: wire::Endpoint,
+    /// The options for starting the replicated state machine, including its disk.
     pub options: rsm::Options,
+    /// The server's port, which may be simulated. Pass it to [`wire::Endpoint::listen_on`].
     pub listener: Listener,
+    /// The members of the cluster.
     pub group: Arc<Group>,
 }
 
-/// Opens the data directory and the port, and starts to connect to the other servers.
-///
-/// `deadlines` lists, by `Service.Method`, the RPCs that may take longer than the usual 2 s.
-///
-/// # Errors
-/// [`Unfit`](identity::Unfit) if the data belongs to another server. Others if the data is damaged,
-/// belongs to a newer build or is in use, or if an address or a thread is not available. The data
-/// is then unchanged.
-///
-/// The other servers may later reveal that this one must not take part in the cluster. It must then
-/// stop ([`wire::Endpoint::unfit`]).
-///
-/// A server that has an empty directory and lists only itself first listens for 3 s. If a server
-/// with data calls it during that time, it belongs to a cluster that has since grown, and it waits
-/// for a majority of that cluster.
-pub fn open(
-    config: &Config,
-    after_sync: wal::AfterSync,
-    deadlines: BTreeMap<String, Duration>,
-) -> anyhow::Result<Ground> {
-    open_with(config, Founding::default(), after_sync, deadlines)
+/// Who runs the server once its resources are open.
+#[derive(Clone, Copy)]
+pub(crate) enum Runner {
+    /// The framework ([`host`](crate::host)), with these limits for connections.
+    Host(wire::Limits),
+    /// The program's own code.
+    Program,
 }
 
-/// [`open`] with a choice of the servers that may bootstrap a cluster.
-///
-/// # Errors
-/// Those of [`open`].
-pub fn open_with(
-    config: &Config,
-    founding: Founding,
-    after_sync: wal::AfterSync,
-    deadlines: BTreeMap<String, Duration>,
-) -> anyhow::Result<Ground> {
-    let Site { endpoint, options, listener, group } =
-        open_site(config, founding, after_sync, deadlines)?;
-    let listener = listener.into_std().context("a simulated server must call open_site")?;
-    Ok(Ground { endpoint, options, listener, group })
+impl Runner {
+    fn limits(self) -> wire::Limits {
+        match self {
+            Runner::Host(limits) => limits,
+            Runner::Program => wire::Limits::default(),
+        }
+    }
 }
 
-/// [`open_with`] that also works in a simulation.
-///
-/// # Errors
-/// Those of [`open`].
-pub fn open_site(
-    config: &Config,
-    founding: Founding,
-    after_sync: wal::AfterSync,
-    deadlines: BTreeMap<String, Duration>,
-) -> anyhow::Result<Site> {
-    open_resources(config, founding, after_sync, deadlines, None)
-}
-
-/// Implements [`open`]. `host_limits` is present if [`host`](crate::host) runs the server. Such a
-/// server is certain to call [`Group::look`], so it can start a failed bootstrap over from its
-/// first handshake on.
+/// Opens the data directory and the port, and starts to connect to the other servers. `deadlines`
+/// lists the program's slow RPCs. [`open`](crate::open) describes the errors.
 pub(crate) fn open_resources(
     config: &Config,
     founding: Founding,
     after_sync: wal::AfterSync,
     deadlines: BTreeMap<String, Duration>,
-    host_limits: Option<wire::Limits>,
+    runner: Runner,
 ) -> anyhow::Result<Site> {
     // Lock the data directory before binding the port, so that starting the same server twice
     // reports that the directory is in use.
@@ -126,7 +82,7 @@ pub(crate) fn open_resources(
         log::warn!(target: "server", "{warning}");
     }
 
-    let mut wire_options = wire_options(config, deadlines, host_limits.unwrap_or_default());
+    let wire_options = wire_options(config, deadlines, runner.limits());
     let identity = match directory {
         Some(directory) => Some(Arc::new(Identity::open(config, founding, directory, &persister)?)),
         None => None,
@@ -135,14 +91,26 @@ pub(crate) fn open_resources(
         if identity.is_new_and_alone() {
             listen_for_a_cluster(identity, wire_options.clone(), &listener)?;
         }
-        if host_limits.is_some() {
+        // Only the framework is certain to do the periodic work that repeats a failed bootstrap.
+        if matches!(runner, Runner::Host(_)) {
             identity.allow_starting_over();
         }
     }
+    connect_to_members(config, persister, listener, wire_options, identity)
+}
 
+/// Starts to connect to the other members, and completes the server's resources.
+fn connect_to_members(
+    config: &Config,
+    persister: Persister,
+    listener: Listener,
+    mut wire_options: wire::Options,
+    identity: Option<Arc<Identity>>,
+) -> anyhow::Result<Site> {
     // The directory may know members that the options lack.
     let roster = identity.as_ref().and_then(|identity| identity.note_raft_start());
-    let Roster { first, peers, .. } = roster.unwrap_or_else(|| Roster::initial(&config.members));
+    let Roster { first: initial_count, peers, .. } =
+        roster.unwrap_or_else(|| Roster::initial(&config.members));
     for (id, address) in present(&peers) {
         wire_options.members.entry(id).or_insert_with(|| for_servers(&address).to_owned());
     }
@@ -159,7 +127,7 @@ pub(crate) fn open_resources(
         max_raft_state: Some(config.log_bytes),
         tuning: raft::Tuning::default(),
     };
-    let group = Group::new(config, endpoint.clone(), identity, peers, first);
+    let group = Group::new(config, endpoint.clone(), identity, peers, initial_count);
     Ok(Site { endpoint, options, listener, group })
 }
 
@@ -197,6 +165,15 @@ fn listen_for_a_cluster(
     endpoint.set_members(&options.members);
     endpoint.listen_on(listener.try_clone()?)?;
 
+    wait_until_in_cluster(identity)?;
+
+    endpoint.stop();
+    labrt::sleep(POLL_INTERVAL); // until the endpoint accepts no more connections
+    Ok(())
+}
+
+/// Waits until the data directory belongs to a cluster, and logs each new piece of advice.
+fn wait_until_in_cluster(identity: &Identity) -> anyhow::Result<()> {
     let mut last_advice = Advice::Wait;
     while let Some(objection) = identity.waits_for() {
         if let Some(problem) = identity.reason_to_exit() {
@@ -209,9 +186,6 @@ fn listen_for_a_cluster(
         }
         labrt::sleep(POLL_INTERVAL);
     }
-
-    endpoint.stop();
-    labrt::sleep(POLL_INTERVAL); // until the endpoint accepts no more connections
     Ok(())
 }
 

@@ -19,7 +19,7 @@ use crate::server::running::Running;
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The command fails if a snapshot is not on the disk after this time.
-const TIMEOUT: Duration = Duration::from_secs(120);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The pause between two requests doubles up to this value, because each request adds an entry to
 /// the log.
@@ -43,18 +43,19 @@ impl Method for TakeSnapshot {
     type Reply = (u64, u64);
 }
 
-/// Adds the RPC to the service `Cluster`.
+/// Adds the handler of [`TakeSnapshot`] to the RPC service `Cluster`.
 pub(crate) fn serve(cluster: labrpc::Service, running: Arc<impl Running>) -> labrpc::Service {
-    cluster.method::<TakeSnapshot>(move |wanted| {
+    cluster.method::<TakeSnapshot>(move |target_index| {
         let raft = running.rsm().raft();
-        let (last, base) = raft.inspect(|node| (node.last().index.get(), node.base().index.get()));
-        if base < wanted && !raft.saves_snapshot() {
+        let (last_index, snapshot_index) =
+            raft.inspect(|node| (node.last().index.get(), node.base().index.get()));
+        if snapshot_index < target_index && !raft.saves_snapshot() {
             running.rsm().take_snapshot();
         }
-        if wanted != ONLY_ASK && raft.state().is_leader() {
+        if target_index != ONLY_ASK && raft.state().is_leader() {
             running.write_empty_entry();
         }
-        (last, base)
+        (last_index, snapshot_index)
     })
 }
 
@@ -66,6 +67,7 @@ pub(crate) fn take_own(running: &impl Running) {
     }
     running.rsm().take_snapshot();
 
+    // The snapshot waits for the next entry, which only the leader can write.
     let leader = raft.inspect(|node| node.leader());
     match raft.other_members().into_iter().find(|(id, _)| Some(*id) == leader) {
         Some((_, end)) => end.call_then::<TakeSnapshot>(&FIRST_INDEX, |_| ()),
@@ -82,27 +84,31 @@ pub fn run(options: wire::Options) -> anyhow::Result<String> {
     let (options, peers) = with_all_members(options)?;
     let endpoint = wire::Endpoint::for_operator(options)?;
     let began = labrt::now();
-    let ask_all = |wanted| -> anyhow::Result<Vec<LogExtent>> {
-        present(&peers).into_keys().map(|id| request_snapshot(&endpoint, id, wanted)).collect()
+    let ask_all = |target_index| -> anyhow::Result<Vec<LogExtent>> {
+        present(&peers)
+            .into_keys()
+            .map(|id| request_snapshot(&endpoint, id, target_index))
+            .collect()
     };
 
     let mut logs = ask_all(ONLY_ASK)?;
-    let wanted = logs.iter().map(|log| log.last).max().unwrap_or(0);
+    let target_index = logs.iter().map(|log| log.last_index).max().unwrap_or(0);
     let mut pause = RETRY_INTERVAL;
-    while let Some(LogExtent { id, .. }) = logs.iter().find(|log| log.base < wanted) {
+    while let Some(LogExtent { id, .. }) = logs.iter().find(|log| log.snapshot_index < target_index)
+    {
         ensure!(
-            began.elapsed() < TIMEOUT,
+            began.elapsed() < SNAPSHOT_TIMEOUT,
             "server {id} has not saved a snapshot in time: see its /readyz and its log"
         );
-        ask_all(wanted)?;
+        ask_all(target_index)?;
         labrt::sleep(pause);
         pause = (2 * pause).min(LONGEST_PAUSE);
         logs = ask_all(ONLY_ASK)?;
     }
 
-    let lines = logs
-        .iter()
-        .map(|log| format!("server {} has a snapshot up to entry {}\n", log.id, log.base));
+    let lines = logs.iter().map(|log| {
+        format!("server {} has a snapshot up to entry {}\n", log.id, log.snapshot_index)
+    });
     Ok(lines.collect())
 }
 
@@ -110,16 +116,22 @@ pub fn run(options: wire::Options) -> anyhow::Result<String> {
 struct LogExtent {
     id: u32,
     /// The last index that its snapshot covers.
-    base: u64,
-    last: u64,
+    snapshot_index: u64,
+    last_index: u64,
 }
 
 /// Calls [`TakeSnapshot`] on server `id` until it answers, for at most [`SILENCE_TIMEOUT`].
-fn request_snapshot(endpoint: &wire::Endpoint, id: u32, wanted: u64) -> anyhow::Result<LogExtent> {
+fn request_snapshot(
+    endpoint: &wire::Endpoint,
+    id: u32,
+    target_index: u64,
+) -> anyhow::Result<LogExtent> {
     let deadline = labrt::now() + SILENCE_TIMEOUT;
     loop {
-        match endpoint.end(id).call::<TakeSnapshot>(&wanted) {
-            Ok((last, base)) => return Ok(LogExtent { id, base, last }),
+        match endpoint.end(id).call::<TakeSnapshot>(&target_index) {
+            Ok((last_index, snapshot_index)) => {
+                return Ok(LogExtent { id, snapshot_index, last_index });
+            }
             Err(CallError::NoReply) if labrt::now() < deadline => labrt::sleep(RETRY_INTERVAL),
             Err(CallError::NoReply) => {
                 bail!("server {id} does not answer: start it, and repeat this command")

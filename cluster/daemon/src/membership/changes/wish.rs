@@ -75,34 +75,46 @@ impl Wish {
 
     /// Checks this wish against the current members, and translates it into Raft's terms.
     pub(super) fn to_change(&self, peers: &[Peer]) -> Result<Change, Problem> {
-        Ok(match self {
+        match self {
             Wish::Add { id, address } => {
-                let id = id.unwrap_or_else(|| next_id(peers));
-                match peers.iter().find(|peer| peer.id == id) {
-                    Some(peer) if peer.is_member() => return Err(Problem::Exists(id)),
-                    Some(_) => return Err(Problem::Former(id)),
-                    None => {}
-                }
-                let number = ServerId::new(peers.len() as u32);
-                Change::Add { id: number, address: address_for_log(peers, id, address)? }
+                plan_addition(peers, id.unwrap_or_else(|| next_id(peers)), address)
             }
-            Wish::Promote(id) => match find_member(peers, *id)? {
-                peer if peer.role == Role::Voter => return Err(Problem::Voter(*id)),
-                peer => Change::Promote(ServerId::new(peer.number)),
-            },
-            Wish::Remove(id) => {
-                let number = find_member(peers, *id)?.number;
-                if !peers.iter().any(|peer| peer.role == Role::Voter && peer.id != *id) {
-                    return Err(Problem::Last(*id));
-                }
-                Change::Remove(ServerId::new(number))
-            }
-            Wish::Move { id, address } => {
-                let number = ServerId::new(find_member(peers, *id)?.number);
-                Change::Move { id: number, address: address_for_log(peers, *id, address)? }
-            }
-        })
+            Wish::Promote(id) => plan_promotion(peers, *id),
+            Wish::Remove(id) => plan_removal(peers, *id),
+            Wish::Move { id, address } => plan_move(peers, *id, address),
+        }
     }
+}
+
+fn plan_addition(peers: &[Peer], id: u32, address: &str) -> Result<Change, Problem> {
+    if let Some(peer) = peers.iter().find(|peer| peer.id == id) {
+        return Err(if peer.is_member() { Problem::Exists(id) } else { Problem::Former(id) });
+    }
+    // Removed servers stay in the list, so its length is the first number that was never used.
+    let number = ServerId::new(peers.len() as u32);
+    Ok(Change::Add { id: number, address: address_for_log(peers, id, address)? })
+}
+
+fn plan_promotion(peers: &[Peer], id: u32) -> Result<Change, Problem> {
+    let member = find_member(peers, id)?;
+    if member.role == Role::Voter {
+        return Err(Problem::Voter(id));
+    }
+    Ok(Change::Promote(ServerId::new(member.number)))
+}
+
+fn plan_removal(peers: &[Peer], id: u32) -> Result<Change, Problem> {
+    let member = find_member(peers, id)?;
+    let has_other_voter = peers.iter().any(|peer| peer.role == Role::Voter && peer.id != id);
+    if !has_other_voter {
+        return Err(Problem::Last(id));
+    }
+    Ok(Change::Remove(ServerId::new(member.number)))
+}
+
+fn plan_move(peers: &[Peer], id: u32, address: &str) -> Result<Change, Problem> {
+    let number = ServerId::new(find_member(peers, id)?.number);
+    Ok(Change::Move { id: number, address: address_for_log(peers, id, address)? })
 }
 
 /// Finds server `id`, unless it has been removed.

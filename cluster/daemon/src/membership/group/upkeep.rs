@@ -70,9 +70,13 @@ impl Group {
         });
     }
 
-    /// Completes a change of all addresses at the same time. The leader writes the new addresses
-    /// into the log, and once they are committed, each server uses the addresses in the log again.
+    /// Brings the log up to date with the addresses that the command `members` has changed.
+    ///
+    /// That command runs while all servers are stopped, so it can only save overrides (*moves*) in
+    /// each data directory. The leader now writes the new addresses into the log, and once they are
+    /// committed, each server drops its overrides.
     fn finish_moves(&self, identity: &Identity, raft: &Raft) {
+        // Until the leader commits an entry of its own term, an older address may still commit.
         let has_leader_committed = raft.inspect(|node| {
             node.leader().is_some() && node.term_at(node.commit()) == Some(node.term())
         });

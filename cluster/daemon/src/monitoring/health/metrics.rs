@@ -1,7 +1,14 @@
 //! The metrics that every program has (`/metrics`), in the text format of Prometheus.
 //!
 //! [`Group::metrics`] begins a [`Page`] with the state of Raft and of the connections. The program
-//! then appends its own metrics.
+//! then appends its own metrics. Each has a head of two lines, and a line for each sample:
+//!
+//! ```text
+//! # HELP kvd_peer_connected 1 if connected.
+//! # TYPE kvd_peer_connected gauge
+//! kvd_peer_connected{peer="2"} 1
+//! kvd_peer_connected{peer="3"} 0
+//! ```
 
 use std::fmt::Write as _;
 
@@ -60,18 +67,17 @@ impl Group {
     /// Adds the metrics that have a sample for each connection to another server.
     fn add_peer_metrics(&self, page: &mut Page, prefix: &str) {
         let peers = self.endpoint.peers();
-        let by_peer: [(&str, &str, &str, PeerMetric); 6] = [
-            ("peer_connected", "gauge", "1 if connected.", |peer| peer.connected.into()),
-            ("peer_connects_total", "counter", "Connections made.", |peer| peer.connects),
-            ("peer_queue_bytes", "gauge", "Bytes to be sent.", |peer| peer.queue_bytes as u64),
-            ("peer_calls", "gauge", "Calls without a reply yet.", |peer| peer.calls as u64),
-            ("peer_dropped_total", "counter", "Calls dropped at a limit.", |peer| peer.dropped),
-            ("peer_expired_total", "counter", "Calls that timed out.", |peer| peer.expired),
-        ];
-        for (name, kind, help, value) in by_peer {
-            let values = peers.iter().map(|peer| (peer.peer, value(peer) as f64));
+        let mut add = |name: &str, kind: &str, help: &str, read: PeerMetric| {
+            let values = peers.iter().map(|stats| (stats.peer, read(stats) as f64));
             page.by_peer(&format!("{prefix}_{name}"), kind, help, values);
-        }
+        };
+
+        add("peer_connected", "gauge", "1 if connected.", |peer| peer.connected.into());
+        add("peer_connects_total", "counter", "Connections made.", |peer| peer.connects);
+        add("peer_queue_bytes", "gauge", "Bytes to be sent.", |peer| peer.queue_bytes as u64);
+        add("peer_calls", "gauge", "Calls without a reply yet.", |peer| peer.calls as u64);
+        add("peer_dropped_total", "counter", "Calls dropped at a limit.", |peer| peer.dropped);
+        add("peer_expired_total", "counter", "Calls that timed out.", |peer| peer.expired);
     }
 }
 
