@@ -11,4 +11,6 @@ mod initial_state;
 mod members;
 mod readiness;
 mod restore;
+mod sessions;
 mod settings;
+mod unreadable_state;

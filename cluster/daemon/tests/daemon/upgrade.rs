@@ -99,14 +99,13 @@ const SERVER: &str = "UPGRADE_SERVER";
 #[test]
 fn server_process() {
     let Ok(options) = std::env::var(SERVER) else { return };
-    let mut options = options.split(' ');
-    let mut next = || options.next().expect("four options");
-    let build = next();
+    let words: Vec<&str> = options.split(' ').collect();
+    let [build, id, members, data, ..] = words[..] else { panic!("four options") };
     let settings = Settings {
-        id: next().parse().ok(),
-        cluster: next().parse().ok(),
-        data: Some(next().into()),
-        log_bytes: Some(10_000),
+        id: id.parse().ok(),
+        cluster: members.parse().ok(),
+        data: Some(data.into()),
+        log_bytes: Some(10_000), // the minimum, so that snapshots are frequent
         ..Settings::default()
     };
     match build {
@@ -201,7 +200,7 @@ fn three_servers_are_upgraded_while_clients_write() {
 
     // New requests work now, although the server that was just started may not answer yet.
     let ask = || call(&new_clerk, new::Request::Additions);
-    let additions = rig::wait_for_ok("a new request", TIMEOUT, ask);
+    let counted_early = rig::wait_for_ok("a new request", TIMEOUT, ask);
 
     // No write was lost or repeated.
     is_over.store(true, Ordering::Relaxed);
@@ -209,9 +208,10 @@ fn three_servers_are_upgraded_while_clients_write() {
     let total = call(&new_clerk, new::Request::Take(0)).unwrap();
     assert_eq!(total, INITIAL_PIECES + added, "pieces");
 
+    // The new field counts only the additions since the upgrade, and all servers agree on it.
     let counted = call(&new_clerk, new::Request::Additions).unwrap();
     assert_any_majority_has_counted(&servers, &new_clerk, counted);
-    assert!(additions <= counted && counted <= added);
+    assert!(counted_early <= counted && counted <= added);
 }
 
 /// Restarts each server with the new build. A request that only the new build knows must be

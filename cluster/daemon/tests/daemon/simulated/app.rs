@@ -6,14 +6,14 @@
 
 use std::time::Duration;
 
-use daemon::{App, Exit, Process};
+use daemon::App;
 use rsm::exactly_once::Service;
 use rsm::{StateMachine, exactly_once};
 use serde::{Deserialize, Serialize};
 
 use super::fixture::{
     ALL, EXIT_MISCONFIGURED, PLAIN, PlainSum, Program, TIMED_AS_PLAIN, TINY_LOG, TimedSum,
-    arguments, member_list, metric, simulate, wait_until_ready,
+    arguments, assert_failed, member_list, metric, simulate, wait_until_ready,
 };
 
 /// Enough requests to fill [`TINY_LOG`], which holds five, more than twice.
@@ -23,18 +23,17 @@ const OVERFLOWING_REQUESTS: u64 = 12;
 fn a_timed_machine_started_as_plain_refuses_to_bootstrap() {
     simulate(TIMED_AS_PLAIN, |cluster| {
         cluster.serve(1, &format!("--cluster {}", member_list(&[1])));
-        let Exit { code, text, .. } = cluster.wait_for_exit(1);
-        assert!(code == EXIT_MISCONFIGURED && text.contains("App::timed"), "{code}: {text}");
+        assert_failed(&cluster.wait_for_exit(1), EXIT_MISCONFIGURED, "App::timed");
 
         // An earlier release did allow a timed machine to be started as a plain one. Data that was
         // written that way must stay accessible, so only a bootstrap is refused.
         cluster.program = PLAIN;
-        cluster.start(&[1], "");
+        cluster.start(&[1]);
         cluster.add(&[1], 5);
         cluster.stop(1);
 
         cluster.program = TIMED_AS_PLAIN;
-        cluster.start(&[1], "");
+        cluster.start(&[1]);
         assert_eq!(cluster.add(&[1], 1), 6);
     });
 }
@@ -63,24 +62,32 @@ impl<const SKIPS: bool> Service for Flawed<SKIPS> {
     const NAME: &'static str = "Sum";
 }
 
+/// A build whose initial state cannot be stored.
+const FLAWED: Program =
+    |line, process| App::plain(Flawed::<true>::default()).run(arguments(line), process);
+
+/// A build without the flaw, whose data [`FLAWED`] can read.
+const SOUND: Program =
+    |line, process| App::plain(Flawed::<false>::default()).run(arguments(line), process);
+
+/// Like [`FLAWED`], but through the entry point of earlier releases, which only warns.
+const FLAWED_LEGACY: Program =
+    |line, process| daemon::run(arguments(line), Flawed::<true>::default(), process);
+
 #[test]
 fn a_flawed_type_prevents_a_bootstrap_but_not_a_disk_replacement() {
-    fn program<const SKIPS: bool>(line: &str, process: &Process) -> Exit {
-        App::plain(Flawed::<SKIPS>::default()).run(arguments(line), process)
-    }
-    simulate(program::<true>, |cluster| {
+    simulate(FLAWED, |cluster| {
         let options = format!("--cluster {}", member_list(ALL));
         cluster.serve(1, &options);
-        let Exit { code, text, .. } = cluster.wait_for_exit(1);
-        assert!(code == EXIT_MISCONFIGURED && text.contains("cannot be stored"), "{code}: {text}");
+        assert_failed(&cluster.wait_for_exit(1), EXIT_MISCONFIGURED, "cannot be stored");
 
         // An earlier release did bootstrap such a cluster.
-        cluster.program = program::<false>;
-        cluster.start(ALL, "");
+        cluster.program = SOUND;
+        cluster.start(ALL);
         cluster.add(ALL, 5);
 
         cluster.lose_disk(3);
-        cluster.program = program::<true>;
+        cluster.program = FLAWED;
         cluster.serve(3, &options);
         wait_until_ready(3);
     });
@@ -89,15 +96,13 @@ fn a_flawed_type_prevents_a_bootstrap_but_not_a_disk_replacement() {
 /// Such programs could bootstrap a cluster before `App` and its checks existed.
 #[test]
 fn the_old_entry_points_bootstrap_a_cluster_despite_a_flaw() {
-    let flawed: Program =
-        |line, process| daemon::run(arguments(line), Flawed::<true>(0, 0), process);
     let timed: Program = |line, process| daemon::run(arguments(line), TimedSum::default(), process);
-    for program in [flawed, timed] {
+    for program in [FLAWED_LEGACY, timed] {
         simulate(program, |cluster| {
-            cluster.start(&[1], TINY_LOG);
+            cluster.start_with(&[1], TINY_LOG);
             cluster.increment(&[1], OVERFLOWING_REQUESTS);
             cluster.stop(1);
-            cluster.start(&[1], "");
+            cluster.start(&[1]);
             assert_eq!(cluster.add(&[1], 1), OVERFLOWING_REQUESTS + 1);
         });
     }
@@ -105,11 +110,9 @@ fn the_old_entry_points_bootstrap_a_cluster_despite_a_flaw() {
 
 #[test]
 fn a_metric_counts_skipped_snapshots() {
-    let flawed: Program =
-        |line, process| daemon::run(arguments(line), Flawed::<true>(0, 0), process);
-    simulate(flawed, |cluster| {
+    simulate(FLAWED_LEGACY, |cluster| {
         rsm::exactly_once::allow_skipped_snapshots();
-        cluster.start(&[1], TINY_LOG);
+        cluster.start_with(&[1], TINY_LOG);
         assert_eq!(metric(1, "sum_snapshots_skipped_total"), 0);
 
         // Fill the log while the sum stays 0, at which it cannot be stored.
@@ -120,29 +123,31 @@ fn a_metric_counts_skipped_snapshots() {
     });
 }
 
+/// Starts a task that tries to add 1 once a minute. It needs no RPC services of its own.
+fn add_every_minute(server: &exactly_once::Server<PlainSum>) -> Vec<labrpc::Service> {
+    let rsm = server.rsm().clone();
+    let mut session = rsm::sessions::Client::new();
+    labrt::spawn(move || {
+        while !rsm.raft().state().is_stopped() {
+            labrt::sleep(Duration::from_secs(60));
+            session.open(rsm.with_machine(|state| state.sessions().now()));
+            let request = (1, String::new());
+            let numbered = rsm::exactly_once::Numbered { id: session.next_request(), request };
+            // On a follower, this fails immediately with `WrongLeader`.
+            let _ = rsm.submit_within(Duration::from_secs(5), numbered);
+        }
+    });
+    Vec::new()
+}
+
 /// The task that docs/services/extend.md shows.
 #[test]
 fn a_task_of_the_service_submits_requests_on_the_leader() {
-    fn add_every_minute(server: &exactly_once::Server<PlainSum>) -> Vec<labrpc::Service> {
-        let rsm = server.rsm().clone();
-        let mut session = rsm::sessions::Client::new();
-        labrt::spawn(move || {
-            while !rsm.raft().state().is_stopped() {
-                labrt::sleep(Duration::from_secs(60));
-                session.open(rsm.with_machine(|state| state.sessions().now()));
-                let request = (1, String::new());
-                let numbered = rsm::exactly_once::Numbered { id: session.next_request(), request };
-                // On a follower, this fails immediately with `WrongLeader`.
-                let _ = rsm.submit_within(Duration::from_secs(5), numbered);
-            }
-        });
-        Vec::new()
-    }
     let program: Program = |line, process| {
         App::plain(PlainSum::default()).extend(add_every_minute).run(arguments(line), process)
     };
     simulate(program, |cluster| {
-        cluster.start(ALL, "");
+        cluster.start(ALL);
         // In a little over a minute, each server's task has tried once. Only the leader's counts.
         labrt::sleep(Duration::from_secs(70));
         assert_eq!(cluster.add(ALL, 0), 1);

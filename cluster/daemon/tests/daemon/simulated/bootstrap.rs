@@ -23,36 +23,42 @@ fn recoveries() -> u64 {
     labrt::mark::counts()["raft: server with an empty disk finds a group with a history"]
 }
 
-/// The servers in `stalled` accept the offer of the server before them to bootstrap a cluster, and
-/// then stall. That server forgets the offer, and bootstraps a cluster with the remaining ones.
-/// `meanwhile` runs before they all meet again.
-fn bootstrap_twice(cluster: &mut Cluster, all: &[u8], stalled: &[u8], meanwhile: fn(&mut Cluster)) {
-    let options = format!("--cluster {}", member_list(all));
-    let author = stalled[0] - 1;
-    let others = &all[..author.into()]; // ids start at 1, so these are servers 1 to `author`
-
-    // The first bootstrap: the author loses its disk as soon as its offer has been accepted.
-    cluster.serve(author, &options);
-    cluster.serve_all(stalled, &options);
+/// Lets the `stalled` servers accept the offer of `proposer` to bootstrap a cluster. The proposer
+/// then loses its disk, so it forgets the offer, and that cluster never gets a majority.
+fn abandon_bootstrap(cluster: &mut Cluster, proposer: u8, stalled: &[u8], options: &str) {
+    cluster.serve(proposer, options);
+    cluster.serve_all(stalled, options);
     while !stalled.iter().all(|id| has_cluster(cluster, id)) {
         labrt::sleep(Duration::from_millis(1));
     }
-    cluster.lose_disk(author);
+    cluster.lose_disk(proposer);
+}
 
-    // The second bootstrap, out of reach of the stalled servers.
-    for one in stalled {
-        for &other in others {
-            cluster.net.cut(ip(*one), ip(other));
+/// Lets the `majority` bootstrap a cluster with the sum 1, out of reach of the `stalled` servers.
+fn bootstrap_in_partition(cluster: &mut Cluster, majority: &[u8], stalled: &[u8], options: &str) {
+    for &one in stalled {
+        for &other in majority {
+            cluster.net.cut(ip(one), ip(other));
         }
     }
-    cluster.serve_all(others, &options);
-    assert_eq!(cluster.add(others, 1), 1);
+    cluster.serve_all(majority, options);
+    assert_eq!(cluster.add(majority, 1), 1);
 
     // Force another election, because a group's first leader names no entry in its heartbeats to a
     // server that has never answered.
-    cluster.kill_all(others);
-    cluster.serve_all(others, &options);
-    assert_eq!(cluster.add(others, 0), 1);
+    cluster.kill_all(majority);
+    cluster.serve_all(majority, options);
+    assert_eq!(cluster.add(majority, 0), 1);
+}
+
+/// Leaves the `stalled` servers, which are the last of `all`, in a failed bootstrap, and checks
+/// that they join the cluster of the others. `meanwhile` runs just before the two sides meet.
+fn bootstrap_twice(cluster: &mut Cluster, all: &[u8], stalled: &[u8], meanwhile: fn(&mut Cluster)) {
+    let options = format!("--cluster {}", member_list(all));
+    let majority = all.strip_suffix(stalled).unwrap();
+    let proposer = *majority.last().unwrap();
+    abandon_bootstrap(cluster, proposer, stalled, &options);
+    bootstrap_in_partition(cluster, majority, stalled, &options);
 
     let before = recoveries();
     meanwhile(cluster);

@@ -3,19 +3,14 @@
 //! The service keeps a sum: `cluster.add(ids, n)` adds to it through these servers and returns it.
 //! `cluster.start` waits until its servers are ready, whereas `cluster.serve` does not wait.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
-use daemon::{App, Client, Exit};
-use labrt::{Node, sim};
-use rsm::exactly_once::{CallError, Clerk, Service};
-use rsm::{Snapshot as _, StateMachine, exactly_once};
-use serde::{Deserialize, Serialize};
+use daemon::Client;
+use rsm::exactly_once::{Answer, Call, CallError, Clerk, Open};
 
 use super::fixture::{
-    ALL, Cluster, EXIT_FAILED, PLAIN, PlainSum, Program, RESTORE_BONUS, SERVER_PORT, TEST_HOST,
-    TimedSum, arguments, connect, ip, member_list, simulate, try_add, wait_for, wait_until_ready,
+    ALL, Cluster, EXIT_FAILED, PLAIN, PlainSum, RESTORE_BONUS, SERVER_PORT, TEST_HOST, TimedSum,
+    assert_failed, connect, ip, member_list, simulate, try_add, wait_for, wait_until_ready,
 };
 
 /// Kills and restarts one leader after the other, until server `wanted` wins an election. A
@@ -38,7 +33,7 @@ fn force_elections_until_leader(cluster: &mut Cluster, wanted: u8) {
 #[test]
 fn a_client_with_an_outdated_list_reaches_a_leader_that_it_does_not_know() {
     simulate(PLAIN, |cluster| {
-        cluster.start(ALL, "");
+        cluster.start(ALL);
         let members = member_list(ALL).parse::<daemon::config::Members>().unwrap().0;
         let endpoint = wire::Endpoint::start(wire::Options::new("Sum", wire::CLIENT, members));
         let clerk = Clerk::<PlainSum>::new(endpoint.as_ref().unwrap().ends()).unwrap();
@@ -55,7 +50,7 @@ fn a_client_with_an_outdated_list_reaches_a_leader_that_it_does_not_know() {
 #[test]
 fn a_client_outlives_all_servers_that_it_was_given() {
     simulate(PLAIN, |cluster| {
-        cluster.start(ALL, "");
+        cluster.start(ALL);
         let client = connect(ALL);
         for old in 1..=3 {
             cluster.replace(old, old + 3, &[old + 1, old + 2]);
@@ -69,8 +64,8 @@ fn a_client_outlives_all_servers_that_it_was_given() {
 /// Like the earliest releases, this server has no RPC that names its cluster.
 #[test]
 fn a_client_calls_a_server_that_gives_no_report() {
-    use exactly_once::{Answer, Call, Open};
     simulate(PLAIN, |_| {
+        // The test plays the server itself, and replies to each request with its amount.
         let members = member_list(&[TEST_HOST]).parse::<daemon::config::Members>().unwrap().0;
         let server =
             wire::Endpoint::start(wire::Options::new("Sum", TEST_HOST.into(), members)).unwrap();
@@ -89,11 +84,12 @@ fn a_client_calls_a_server_that_gives_no_report() {
 #[test]
 fn a_client_outlives_a_restore() {
     simulate(PLAIN, |cluster| {
-        cluster.start(ALL, "");
+        cluster.start(ALL);
         let client = connect(ALL);
         assert_eq!(try_add(&client, 1), Ok(1));
         wait_until_ready(1);
 
+        // Restore all servers from the directory of server 1, which adds a bonus to the sum.
         for id in 1..=3 {
             cluster.stop(id);
         }
@@ -102,7 +98,7 @@ fn a_client_outlives_a_restore() {
             assert_eq!(cluster.restore(id, ALL).code, 0);
         }
 
-        cluster.start(ALL, "");
+        cluster.start(ALL);
         assert_eq!(try_add(&client, 1), Ok(2 + RESTORE_BONUS));
     });
 }
@@ -110,17 +106,14 @@ fn a_client_outlives_a_restore() {
 #[test]
 fn a_full_server_tells_clients_why_and_still_admits_the_operator() {
     simulate(PLAIN, |cluster| {
-        cluster.start(&[1], "--max-clients 2");
+        cluster.start_with(&[1], "--max-clients 2");
         let clients = [connect(&[1]), connect(&[1])];
         labrt::sleep(Duration::from_secs(1));
 
-        let Exit { code, text, .. } = cluster.try_run("call", &[1], r#"[1,""]"#);
-        assert!(
-            code == EXIT_FAILED
-                && text.contains("the limit is 2")
-                && text.contains("--max-clients"),
-            "{text}"
-        );
+        // A third client is turned away when it tries to add 1.
+        let exit = cluster.try_run("call", &[1], r#"[1,""]"#);
+        assert_failed(&exit, EXIT_FAILED, "the limit is 2");
+        assert_failed(&exit, EXIT_FAILED, "--max-clients");
 
         // The operator and a new server get in, without displacing a client.
         assert_eq!(cluster.run("member", &[1], "list").trim(), member_list(&[1]));
@@ -134,7 +127,7 @@ fn a_full_server_tells_clients_why_and_still_admits_the_operator() {
 #[test]
 fn a_server_accepts_hundreds_of_clients_by_default() {
     simulate(PLAIN, |cluster| {
-        cluster.start(&[1], "");
+        cluster.start(&[1]);
         let mut clients = Vec::new();
         for _ in 0..300 {
             labrt::sleep(Duration::from_millis(5));
@@ -147,7 +140,7 @@ fn a_server_accepts_hundreds_of_clients_by_default() {
 #[test]
 fn a_query_is_rejected_by_servers_that_offer_none() {
     simulate(PLAIN, |cluster| {
-        cluster.start(ALL, "");
+        cluster.start(ALL);
         let client = Client::<TimedSum>::connect_to("Sum", &member_list(ALL), None).unwrap();
         let timeout = Duration::from_secs(10);
         assert!(matches!(client.query_within(timeout, ()), Err(CallError::Rejected(_))));
@@ -156,122 +149,11 @@ fn a_query_is_rejected_by_servers_that_offer_none() {
     });
 }
 
-/// The server that was started last, for tests that look inside it.
-#[derive(Default)]
-struct LastServer(labrt::Mutex<Option<exactly_once::Server<PlainSum>>>);
-
-#[test]
-fn threads_that_share_a_client_use_up_to_64_sessions_concurrently() {
-    let program: Program = |line, process| {
-        let app = App::plain(PlainSum::default()).extend(|server| {
-            *sim::local::<LastServer>().unwrap().0.lock() = Some(server.clone());
-            Vec::new()
-        });
-        app.run(arguments(line), process)
-    };
-    simulate(program, |cluster| {
-        cluster.start(&[1], "");
-        let server = sim::local::<LastServer>().unwrap().0.lock().take().unwrap();
-        let sessions = || server.rsm().with_machine(|state| state.sessions().len());
-        let client = Arc::new(connect(&[1]));
-        let add = move || client.call_within(Duration::from_secs(60), (1, String::new())).unwrap();
-
-        assert_eq!([add(), add(), add()], [1, 2, 3]);
-        assert_eq!(sessions(), 1, "one thread needs only one session");
-
-        const THREADS: u64 = 200; // far more than there are sessions
-        let threads: Vec<_> = (0..THREADS).map(|_| labrt::spawn(add.clone())).collect();
-        let sums: BTreeSet<u64> =
-            threads.into_iter().map(|thread| thread.join().unwrap()).collect();
-        assert_eq!(sums, (4..4 + THREADS).collect(), "each call is executed exactly once");
-        assert_eq!(sessions(), 64);
-    });
-}
-
-/// Replies with as many bytes as the request says.
-#[derive(Default, Serialize, Deserialize)]
-struct Pages(u8);
-
-impl StateMachine for Pages {
-    type Request = usize;
-    type Reply = String;
-
-    fn do_op(&mut self, bytes: usize) -> String {
-        "x".repeat(bytes)
-    }
-}
-
-impl Service for Pages {
-    const NAME: &'static str = "Pages";
-}
-
-/// Like [`LastServer`], for the service [`Pages`].
-#[derive(Default)]
-struct PagesServer(labrt::Mutex<Option<exactly_once::Server<Pages>>>);
-
-#[test]
-fn a_dropped_client_releases_its_reply_without_waiting_for_the_network() {
-    /// So large that the replies which a server keeps make up most of its snapshot.
-    const REPLY_BYTES: usize = 5000;
-
-    /// Starts a program on the machine `host`, whose client gets one large reply.
-    fn call_from(cluster: &Cluster, host: u8) -> (Node, Client<Pages>) {
-        let node = Node::new("program");
-        cluster.net.attach(&node, ip(host));
-        let client = node.enter(|| Client::<Pages>::connect_to("Pages", &member_list(&[1]), None));
-        let client = client.unwrap();
-        client.call(REPLY_BYTES).unwrap();
-        (node, client)
-    }
-
-    /// A client gives up sending its release after 50 ms.
-    fn drop_quickly(client: Client<Pages>) {
-        let began = labrt::now();
-        drop(client);
-        assert!(began.elapsed() < Duration::from_millis(60), "it took {:?}", began.elapsed());
-    }
-
-    let program: Program = |line, process| {
-        let app = App::plain(Pages::default()).extend(|server| {
-            *sim::local::<PagesServer>().unwrap().0.lock() = Some(server.clone());
-            Vec::new()
-        });
-        app.run(arguments(line), process)
-    };
-    simulate(program, |cluster| {
-        cluster.start(&[1], "");
-        let server = sim::local::<PagesServer>().unwrap().0.lock().take().unwrap();
-        let replies = || server.rsm().with_machine(|state| state.snapshot().len() / REPLY_BYTES);
-        let (exiting_program, first) = call_from(cluster, 101);
-        let (isolated_program, second) = call_from(cluster, 102);
-        let (_, third) = call_from(cluster, 103);
-
-        assert_eq!(replies(), 3);
-
-        // The process exits right afterwards, before the server has read its release.
-        cluster.servers[&1].node.pause().unwrap();
-        drop_quickly(first);
-        cluster.net.close(&exiting_program);
-        exiting_program.crash().unwrap();
-        labrt::sleep(Duration::from_millis(200));
-        cluster.servers[&1].node.resume().unwrap();
-        labrt::sleep(Duration::from_secs(1));
-        assert_eq!(replies(), 2);
-
-        // Dropping a client also works without a network, and in a timer callback.
-        cluster.net.cut(ip(102), ip(1));
-        drop_quickly(second);
-        labrt::after(Duration::from_millis(1), move || drop(third));
-        labrt::sleep(Duration::from_millis(1100)); // a thread of wire sleeps for up to 1 s
-        assert_eq!(isolated_program.oldest_task(), None);
-    });
-}
-
 /// A round trip takes 2.4 s, which is longer than the default timeout of a clerk or a connection.
 #[test]
 fn a_client_with_a_longer_timeout_waits_for_slow_replies() {
     simulate(PLAIN, |cluster| {
-        cluster.start(&[1], "");
+        cluster.start(&[1]);
         let with_timeout = |seconds| {
             let timeout = Duration::from_secs(seconds);
             Client::<PlainSum>::connect_with_timeout("Sum", &member_list(&[1]), None, timeout)

@@ -2,7 +2,7 @@
 //! damaged, and replaces its log by a snapshot on request.
 //!
 //! The service keeps a sum: `cluster.add(ids, n)` adds to it through these servers and returns it.
-//! `cluster.start` waits until its servers are ready, whereas `cluster.serve` does not wait.
+//! `cluster.start` waits until its servers are ready.
 
 use std::time::Duration;
 
@@ -21,18 +21,29 @@ const SNAPSHOT: &str = "snapshot-0000000000000002";
 /// A position near the start of a file, where damage cannot be mistaken for a torn write.
 const DAMAGE_OFFSET: u64 = 40;
 
+/// Long enough for all servers to finish the writes and snapshots that are due.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
+
 /// Long enough for a server to read all of its files once, and to save a snapshot.
 const REPAIR_TIME: Duration = Duration::from_secs(10);
 
 /// Starts a cluster in which each server has a snapshot and two log files. Returns the sum.
 fn start_with_snapshot_and_log(cluster: &mut Cluster) -> u64 {
     const LATER_WRITES: u64 = 30; // enough to begin the second log file
-    cluster.start(ALL, SMALL_LOG_FILES);
+    cluster.start_with(ALL, SMALL_LOG_FILES);
     cluster.add(ALL, 1);
     cluster.run("snapshot", &[1], "");
     cluster.increment(ALL, LATER_WRITES);
-    labrt::sleep(Duration::from_secs(2));
+    labrt::sleep(SETTLE_TIME);
     1 + LATER_WRITES
+}
+
+/// Checks that all servers are ready now, without waiting for them.
+#[track_caller]
+fn assert_all_ready() {
+    for &id in ALL {
+        assert!(http_get(id, "/readyz").contains("200 OK"), "server {id}");
+    }
 }
 
 /// No client writes after the deletion, and every server has lost the same entries.
@@ -49,14 +60,12 @@ fn deleted_files_are_replaced_by_a_snapshot() {
             }
         }
         assert!(http_get(1, "/readyz").contains("files were deleted"));
-        labrt::sleep(Duration::from_secs(2));
-        for id in 1..=3 {
-            assert!(http_get(id, "/readyz").contains("200 OK"), "server {id}");
-        }
+        labrt::sleep(SETTLE_TIME);
+        assert_all_ready();
 
         cluster.kill_all(ALL);
         assert!(cluster.directories[&3].read("identity.json").is_some());
-        cluster.start(ALL, SMALL_LOG_FILES);
+        cluster.start_with(ALL, SMALL_LOG_FILES);
         assert_eq!(cluster.add(ALL, 0), sum);
     });
 }
@@ -72,12 +81,10 @@ fn damaged_files_are_replaced_by_a_snapshot() {
         file(2, NEWEST_LOG).write_at(DAMAGE_OFFSET, b"damage").unwrap();
         file(3, SNAPSHOT).write_at(DAMAGE_OFFSET, b"damage").unwrap();
         labrt::sleep(REPAIR_TIME);
-        for id in 1..=3 {
-            assert!(http_get(id, "/readyz").contains("200 OK"), "server {id}");
-        }
+        assert_all_ready();
 
         cluster.kill_all(ALL);
-        cluster.start(ALL, SMALL_LOG_FILES);
+        cluster.start_with(ALL, SMALL_LOG_FILES);
         for id in 1..=3 {
             wait_until_ready(id);
         }
@@ -89,9 +96,9 @@ fn damaged_files_are_replaced_by_a_snapshot() {
 /// Clients make this many further `writes` in between.
 fn assert_repaired(cluster: &mut Cluster, harm: fn(&SimFolder), writes: u64) {
     const EARLIER_WRITES: u64 = 40; // enough to reach well into the second log file
-    cluster.start(ALL, SMALL_LOG_FILES);
+    cluster.start_with(ALL, SMALL_LOG_FILES);
     cluster.increment(ALL, EARLIER_WRITES);
-    labrt::sleep(Duration::from_secs(2));
+    labrt::sleep(SETTLE_TIME);
 
     for directory in cluster.directories.values() {
         harm(directory);
@@ -103,7 +110,7 @@ fn assert_repaired(cluster: &mut Cluster, harm: fn(&SimFolder), writes: u64) {
     for directory in cluster.directories.values_mut() {
         *directory = directory.after_power_cut();
     }
-    cluster.start(ALL, SMALL_LOG_FILES);
+    cluster.start_with(ALL, SMALL_LOG_FILES);
     assert_eq!(cluster.add(ALL, 0), EARLIER_WRITES + writes);
 }
 
@@ -112,6 +119,7 @@ fn a_newest_log_file_that_was_moved_is_replaced_by_a_snapshot() {
     fn move_newest(directory: &SimFolder) {
         directory.rename(NEWEST_LOG, "trash").unwrap();
     }
+    // First the cluster stays idle after the move, and then clients make three more writes.
     simulate(PLAIN, |cluster| assert_repaired(cluster, move_newest, 0));
     simulate(PLAIN, |cluster| assert_repaired(cluster, move_newest, 3));
 }
@@ -128,7 +136,7 @@ fn damage_beneath_the_page_cache_is_repaired() {
 #[test]
 fn an_idle_server_opens_no_file_for_writing() {
     simulate(PLAIN, |cluster| {
-        cluster.start(&[1], "");
+        cluster.start(&[1]);
         cluster.add(&[1], 1);
         cluster.run("snapshot", &[1], "");
 
@@ -142,7 +150,7 @@ fn an_idle_server_opens_no_file_for_writing() {
 fn the_command_snapshot_discards_the_log_on_all_servers() {
     for program in [PLAIN, TIMED] {
         simulate(program, |cluster| {
-            cluster.start(ALL, "");
+            cluster.start(ALL);
             cluster.increment(ALL, 10);
             let log_bytes = |id| metric(id, "sum_log_bytes") as usize;
             assert!(log_bytes(cluster.leader()) > 10 * REQUEST_BYTES);
@@ -162,7 +170,7 @@ fn the_command_snapshot_discards_the_log_on_all_servers() {
             for id in [1, 2] {
                 cluster.stop(id);
             }
-            cluster.start(ALL, "");
+            cluster.start(ALL);
             assert_eq!(cluster.add(ALL, 0), 10);
         });
     }

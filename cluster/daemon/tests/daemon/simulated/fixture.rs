@@ -1,29 +1,42 @@
 //! A small service, and a cluster of simulated machines on which tests type its commands.
 //!
 //! Server N runs on the machine 10.0.0.N, with its directory at `/data`. The test itself runs on
-//! another machine, as the operator and as a client.
+//! another machine, as the operator and as a client. The [`service`] keeps a sum:
+//!
+//! ```text
+//! simulate(PLAIN, |cluster| {
+//!     cluster.start(ALL);                       // three servers bootstrap, and become ready
+//!     cluster.kill(3);
+//!     assert_eq!(cluster.add(&[1, 2], 5), 5);   // the other two still serve
+//! });
+//! ```
+
+mod service;
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use daemon::{App, Client, Exit, Process};
+use daemon::{Client, Exit, Process};
 use labrt::channel::Receiver;
 use labrt::files::SimFolder;
 use labrt::net::{SimNet, Stream};
 use labrt::{Node, channel, sim};
-use rsm::StateMachine;
-use rsm::exactly_once::{CallError, Clerk, Service};
-use rsm::queries::Queries;
-use rsm::timed::{LogTime, Timed};
-use serde::{Deserialize, Serialize};
+use rsm::exactly_once::{CallError, Clerk};
+
+pub use service::{
+    PLAIN, PlainSum, Program, RESTORE_BONUS, Sum, TIMED, TIMED_AS_PLAIN, TimedSum, arguments,
+};
 
 /// The members of most clusters.
 pub const ALL: &[u8] = &[1, 2, 3];
 
 /// The machine on which the test runs.
 pub const TEST_HOST: u8 = 200;
+
+/// A machine outside the cluster, on which a test can open a copy of a directory.
+const SPARE: u8 = 9;
 
 pub const SERVER_PORT: u16 = 7001;
 const METRICS_PORT: u16 = 9479;
@@ -40,81 +53,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The padding in each request of [`Cluster::add`], so that a few requests fill a log.
 pub const REQUEST_BYTES: usize = 2000;
 
-/// What [`PLAIN`] and [`TIMED`] add to the sum in a restore.
-pub const RESTORE_BONUS: u64 = 1000;
-
 /// The smallest log, which five requests fill.
 pub const TINY_LOG: &str = "--log-bytes 10000";
 
 /// A log with files of 64 KiB, so that about 30 requests begin a second file but cause no snapshot.
 pub const SMALL_LOG_FILES: &str = "--log-bytes 262144";
-
-/// A sum. Its state has a `LogTime` whether it is timed or not.
-#[derive(Default, Serialize, Deserialize)]
-pub struct Sum<const IS_TIMED: bool>(pub u64, pub LogTime);
-
-pub type PlainSum = Sum<false>;
-pub type TimedSum = Sum<true>;
-
-impl<const IS_TIMED: bool> StateMachine for Sum<IS_TIMED> {
-    /// The amount to add, and padding that makes the log grow.
-    type Request = (u64, String);
-    type Reply = u64;
-
-    fn do_op(&mut self, (more, _): (u64, String)) -> u64 {
-        self.0 += more;
-        self.0
-    }
-}
-
-impl<const IS_TIMED: bool> Service for Sum<IS_TIMED> {
-    const NAME: &'static str = "Sum";
-}
-
-impl Queries for TimedSum {
-    type Query = ();
-    type Answer = ();
-
-    fn query(&self, (): &()) -> Option<()> {
-        None
-    }
-}
-
-impl Timed for TimedSum {
-    fn advance(&mut self, now: LogTime) {
-        self.1 = now;
-    }
-
-    fn next_deadline(&self) -> Option<LogTime> {
-        None
-    }
-}
-
-/// One build of a service: executes a command line, given without the program's name.
-pub type Program = fn(&str, &Process) -> Exit;
-
-/// Splits a command line into the arguments for [`App::run`].
-pub fn arguments(line: &str) -> impl Iterator<Item = std::ffi::OsString> {
-    ["sum"].into_iter().chain(line.split_whitespace()).map(Into::into)
-}
-
-/// The usual build: a sum without time or queries.
-pub const PLAIN: Program = |line, process| {
-    let app =
-        App::plain(PlainSum::default()).after_restore(|Sum(total, _)| *total += RESTORE_BONUS);
-    app.run(arguments(line), process)
-};
-
-/// A build whose machine is told the time through the log.
-pub const TIMED: Program = |line, process| {
-    let app =
-        App::timed(TimedSum::default()).after_restore(|Sum(total, _)| *total += RESTORE_BONUS);
-    app.run(arguments(line), process)
-};
-
-/// A timed machine that is wrongly started without time. A restore leaves its sum unchanged.
-pub const TIMED_AS_PLAIN: Program =
-    |line, process| App::plain(TimedSum::default()).run(arguments(line), process);
 
 pub fn ip(id: u8) -> IpAddr {
     [10, 0, 0, id].into()
@@ -195,7 +138,12 @@ impl Cluster {
     }
 
     /// Starts these servers as the members of one cluster, and waits until all are ready.
-    pub fn start(&mut self, ids: &[u8], options: &str) {
+    pub fn start(&mut self, ids: &[u8]) {
+        self.start_with(ids, "");
+    }
+
+    /// Like [`start`](Cluster::start), with further options for each server.
+    pub fn start_with(&mut self, ids: &[u8], options: &str) {
         for &id in ids {
             self.serve(id, &format!("--cluster {} {options}", member_list(ids)));
         }
@@ -291,6 +239,33 @@ impl Cluster {
     }
 }
 
+/// Restarts a server with the cluster's present program.
+pub fn restart(cluster: &mut Cluster, id: u8, members: &[u8]) {
+    cluster.kill(id);
+    cluster.serve(id, &format!("--cluster {}", member_list(members)));
+    wait_until_ready(id);
+}
+
+/// Checks the sum of each server separately. It kills them all, and restores each one's directory
+/// as a new cluster on the [`SPARE`] machine.
+pub fn assert_sums(cluster: &mut Cluster, ids: &[u8], expected: u64) {
+    labrt::sleep(Duration::from_secs(2));
+    cluster.kill_all(ids);
+    for id in ids {
+        cluster.backup = cluster.directories[id].after_power_cut();
+        assert_eq!(cluster.restore(SPARE, &[SPARE]).code, 0);
+        cluster.start(&[SPARE]);
+        assert_eq!(cluster.add(&[SPARE], 0), expected, "server {id}");
+        cluster.kill(SPARE);
+    }
+}
+
+/// Checks that a command has failed with this exit code, and that its message contains `reason`.
+#[track_caller]
+pub fn assert_failed(exit: &Exit, code: u8, reason: &str) {
+    assert!(exit.code == code && exit.text.contains(reason), "{}: {}", exit.code, exit.text);
+}
+
 /// A client that is given the addresses of these servers.
 pub fn connect(ids: &[u8]) -> Client<PlainSum> {
     Client::connect_to("Sum", &member_list(ids), None).unwrap()
@@ -337,4 +312,9 @@ pub fn wait_for_page(id: u8, path: &str, text: &str) {
 
 pub fn wait_until_ready(server: u8) {
     wait_for_page(server, "/readyz", "200 OK");
+}
+
+/// Another server of [`ALL`]: the one after `id`, or the first one after the last.
+pub fn next_server(id: u8) -> u8 {
+    id % 3 + 1
 }

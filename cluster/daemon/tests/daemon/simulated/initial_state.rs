@@ -2,6 +2,7 @@
 //!
 //! The service keeps a sum: `cluster.add(ids, n)` adds to it through these servers and returns it.
 //! `cluster.start` waits until its servers are ready, whereas `cluster.serve` does not wait.
+//! `assert_sums` checks the data of each server separately, by restoring it on another machine.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -11,58 +12,36 @@ use daemon::{App, Exit, Process};
 use labrt::files::CallFault;
 use labrt::sim;
 use labrt::sim::Stalls;
-use rsm::exactly_once::Service;
 use rsm::timed::LogTime;
-use rsm::{StateMachine, exactly_once};
-use serde::{Deserialize, Serialize};
 
 use super::fixture::{
-    ALL, Cluster, Program, Sum, TINY_LOG, arguments, member_list, simulate, wait_until_ready,
+    ALL, Cluster, Program, Sum, arguments, assert_sums, member_list, restart, simulate,
+    wait_until_ready,
 };
 
 /// The initial sum in the build that bootstraps the cluster, and in a later build.
 const ORIGINAL: u64 = 300;
 const CHANGED: u64 = 100;
 
-/// A machine outside the cluster, on which a test can open a copy of a directory.
-const SPARE: u8 = 9;
+/// Long enough for a server to save its initial state, if it is going to.
+const SNAPSHOT_TIME: Duration = Duration::from_secs(1);
 
-/// A sum that begins at `START`.
+/// A build whose sum begins at `START`.
 fn plain<const START: u64>(line: &str, process: &Process) -> Exit {
     App::plain(Sum::<false>(START, LogTime::ZERO)).run(arguments(line), process)
 }
 
+/// Like [`plain`], for a service that keeps time.
 fn timed<const START: u64>(line: &str, process: &Process) -> Exit {
     App::timed(Sum::<true>(START, LogTime::ZERO)).run(arguments(line), process)
-}
-
-/// Restarts a server with the cluster's present program.
-pub(super) fn restart(cluster: &mut Cluster, id: u8, members: &[u8]) {
-    cluster.kill(id);
-    cluster.serve(id, &format!("--cluster {}", member_list(members)));
-    wait_until_ready(id);
-}
-
-/// Checks the sum of each server separately. It kills them all, and restores each one's directory
-/// as a new cluster on the [`SPARE`] machine.
-pub(super) fn assert_sums(cluster: &mut Cluster, ids: &[u8], expected: u64) {
-    labrt::sleep(Duration::from_secs(2));
-    cluster.kill_all(ids);
-    for id in ids {
-        cluster.backup = cluster.directories[id].after_power_cut();
-        assert_eq!(cluster.restore(SPARE, &[SPARE]).code, 0);
-        cluster.start(&[SPARE], "");
-        assert_eq!(cluster.add(&[SPARE], 0), expected, "server {id}");
-        cluster.kill(SPARE);
-    }
 }
 
 #[test]
 fn a_rolling_restart_keeps_the_initial_state() {
     fn check_rolling_restart(cluster: &mut Cluster, ids: &[u8], new: Program) {
-        cluster.start(ids, "");
+        cluster.start(ids);
         assert_eq!(cluster.add(ids, 1), ORIGINAL + 1);
-        labrt::sleep(Duration::from_secs(1));
+        labrt::sleep(SNAPSHOT_TIME);
 
         cluster.program = new;
         for &id in ids {
@@ -83,7 +62,7 @@ fn empty_servers_get_the_initial_state_from_the_leader() {
         let options = format!("--cluster {}", member_list(ALL));
         cluster.serve_all(&[1, 2], &options);
         assert_eq!(cluster.add(&[1, 2], 1), ORIGINAL + 1);
-        labrt::sleep(Duration::from_secs(1));
+        labrt::sleep(SNAPSHOT_TIME);
 
         cluster.program = plain::<CHANGED>;
         cluster.serve(3, &options);
@@ -110,36 +89,16 @@ fn a_log_without_a_snapshot_survives_a_wrong_build() {
 
     while RUNS.load(Relaxed) < DISK_CALLS {
         simulate(plain::<ORIGINAL>, |cluster| {
-            cluster.start(&[1], "");
-            // Delay the snapshot, so that the reply can come first.
-            sim::set_stalls(Some(Stalls::new("own_snapshots", 1, Duration::from_millis(40))));
-            cluster.directories[&1].plan(RUNS.fetch_add(1, Relaxed) + 1, CallFault::CrashBefore);
-            let is_acknowledged = cluster.try_run("call", &[1], r#"--seconds 1 [1,""]"#).code == 0;
-            labrt::sleep(Duration::from_secs(1));
-            cluster.kill(1);
-            cluster.directories.insert(1, cluster.directories[&1].after_power_cut());
+            cluster.start(&[1]);
+            let failing_call = RUNS.fetch_add(1, Relaxed) + 1;
+            let is_acknowledged = add_one_and_lose_power(cluster, failing_call);
 
             // Without a snapshot, the wrong build replays the log on its own initial state.
             if is_acknowledged {
-                cluster.program = plain::<CHANGED>;
-                cluster.start(&[1], "");
-                HAS_CRASHED_BEFORE_SNAPSHOT.fetch_or(cluster.add(&[1], 0) == CHANGED + 1, Relaxed);
-                labrt::sleep(Duration::from_secs(1));
-                cluster.kill(1);
+                let lacks_snapshot = read_sum_with_wrong_build(cluster) == CHANGED + 1;
+                HAS_CRASHED_BEFORE_SNAPSHOT.fetch_or(lacks_snapshot, Relaxed);
             }
-
-            // The right build still gets the right sum, and a snapshot makes that permanent.
-            cluster.program = plain::<ORIGINAL>;
-            cluster.start(&[1], "");
-            cluster.run("snapshot", &[1], "");
-            let sum = cluster.add(&[1], 0);
-            assert!(
-                sum == ORIGINAL + 1 || (sum == ORIGINAL && !is_acknowledged),
-                "the sum is {sum}"
-            );
-
-            cluster.program = plain::<CHANGED>;
-            assert_sums(cluster, &[1], sum);
+            assert_right_build_recovers(cluster, is_acknowledged);
         });
     }
     assert!(
@@ -148,106 +107,39 @@ fn a_log_without_a_snapshot_survives_a_wrong_build() {
     );
 }
 
-/// What a [`Stepper`] adds to its sum for each request, even for one that only means to read it.
-const STEP: u64 = 5;
+/// Adds 1 on server 1, whose power fails just before the disk call with the number `failing_call`.
+/// Returns whether the client got its reply.
+fn add_one_and_lose_power(cluster: &mut Cluster, failing_call: u64) -> bool {
+    // Delay every step of the snapshot, so that the reply can come first.
+    sim::set_stalls(Some(Stalls::new("own_snapshots", 1, Duration::from_millis(40))));
+    cluster.directories[&1].plan(failing_call, CallFault::CrashBefore);
+    let exit = cluster.try_run("call", &[1], r#"--seconds 1 [1,""]"#);
 
-/// A sum that no snapshot can restore, because its step is not stored. A request for N > 0 also
-/// pads the state to N bytes, and makes it unreadable in a way that the check of its type misses.
-#[derive(Serialize, Deserialize)]
-struct Stepper(u64, #[serde(skip)] u64, String, Shape);
-
-#[derive(Serialize, Deserialize)]
-enum Shape {
-    Readable,
-    #[serde(skip_deserializing)]
-    Unreadable,
+    labrt::sleep(SNAPSHOT_TIME);
+    cluster.kill(1);
+    cluster.directories.insert(1, cluster.directories[&1].after_power_cut());
+    exit.code == 0
 }
 
-/// The fields are the sum, the step, the padding, and whether the state can be read back.
-const STEPPER: Stepper = Stepper(0, STEP, String::new(), Shape::Readable);
-
-/// A [`Stepper`] whose author has not implemented snapshots, because it has never needed one.
-struct Unfinished(Stepper);
-
-impl rsm::Snapshot for Unfinished {
-    fn snapshot(&self) -> Vec<u8> {
-        unimplemented!()
-    }
-
-    fn restore(&mut self, _: &[u8]) -> Result<(), rsm::RestoreError> {
-        unimplemented!()
-    }
+/// Runs server 1 with the [`CHANGED`] initial state for a while, and returns the sum that it has.
+fn read_sum_with_wrong_build(cluster: &mut Cluster) -> u64 {
+    cluster.program = plain::<CHANGED>;
+    cluster.start(&[1]);
+    let sum = cluster.add(&[1], 0);
+    labrt::sleep(SNAPSHOT_TIME);
+    cluster.kill(1);
+    sum
 }
 
-impl StateMachine for Stepper {
-    type Request = (u64, String);
-    type Reply = u64;
+/// Checks that the original build gets the right sum, and that a snapshot makes it permanent. The
+/// request may be lost only if it was not acknowledged.
+fn assert_right_build_recovers(cluster: &mut Cluster, is_acknowledged: bool) {
+    cluster.program = plain::<ORIGINAL>;
+    cluster.start(&[1]);
+    cluster.run("snapshot", &[1], "");
+    let sum = cluster.add(&[1], 0);
+    assert!(sum == ORIGINAL + 1 || (sum == ORIGINAL && !is_acknowledged), "the sum is {sum}");
 
-    fn do_op(&mut self, (bytes, _): (u64, String)) -> u64 {
-        let Stepper(sum, step, padding, shape) = self;
-        if bytes > 0 {
-            *padding = "x".repeat(bytes as usize);
-            *shape = Shape::Unreadable;
-        }
-        *sum += *step;
-        *sum
-    }
-
-    fn discard(&mut self) {
-        let Stepper(_, step, ..) = self;
-        *step = 0;
-    }
-}
-
-impl StateMachine for Unfinished {
-    type Request = (u64, String);
-    type Reply = u64;
-
-    fn do_op(&mut self, request: (u64, String)) -> u64 {
-        self.0.do_op(request)
-    }
-}
-
-impl Service for Stepper {
-    const NAME: &'static str = "Sum";
-}
-
-impl Service for Unfinished {
-    const NAME: &'static str = "Sum";
-}
-
-/// Such programs work until their log is full, which that of a small service never is.
-#[test]
-fn a_state_that_no_snapshot_restores_is_still_rebuilt_from_the_log() {
-    let programs: [Program; 2] = [
-        |line, process| App::plain(STEPPER).run(arguments(line), process),
-        |line, process| App::plain(Unfinished(STEPPER)).run(arguments(line), process),
-    ];
-    for program in programs {
-        simulate(program, |cluster| {
-            cluster.start(ALL, "");
-            assert_eq!(cluster.add(ALL, 0), STEP);
-            cluster.replace(3, 4, &[1, 2]);
-            restart(cluster, 1, ALL);
-            restart(cluster, 2, ALL);
-            assert_eq!(cluster.add(&[1, 2, 4], 0), 2 * STEP);
-            assert_sums(cluster, &[1, 2, 4], 3 * STEP);
-        });
-    }
-}
-
-/// Only the first snapshot is read back at this size, and that of the initial state must not count.
-#[test]
-fn a_large_unreadable_state_does_not_replace_the_log() {
-    let program: Program = |line, process| App::plain(STEPPER).run(arguments(line), process);
-    simulate(program, |cluster| {
-        exactly_once::allow_skipped_snapshots();
-        cluster.start(&[1], TINY_LOG);
-        cluster.add(&[1], 17 << 20);
-        for _ in 0..5 {
-            cluster.add(&[1], 0);
-        }
-        // One request has enlarged the state, five have filled the log, and one reads the sum.
-        assert_sums(cluster, &[1], 7 * STEP);
-    });
+    cluster.program = plain::<CHANGED>;
+    assert_sums(cluster, &[1], sum);
 }

@@ -2,22 +2,23 @@
 //! *foreign* one) gets neither a vote nor the requests of this cluster's clients.
 //!
 //! The service keeps a sum: `cluster.add(ids, n)` adds to it through these servers and returns it.
-//! `cluster.start` waits until its servers are ready, whereas `cluster.serve` does not wait.
+//! `cluster.start` waits until its servers are ready.
 
 use std::time::Duration;
 
 use daemon::{Client, Exit};
 
 use super::fixture::{
-    ALL, Cluster, EXIT_FAILED, PLAIN, SERVER_PORT, connect, ip, member_list, simulate, try_add,
+    ALL, Cluster, EXIT_FAILED, PLAIN, SERVER_PORT, connect, ip, member_list, next_server, simulate,
+    try_add,
 };
 
 /// Server 4 was started with `--cluster` instead of `--join`.
 #[test]
 fn a_server_of_another_cluster_is_not_added() {
     simulate(PLAIN, |cluster| {
-        cluster.start(ALL, "");
-        cluster.start(&[4], "");
+        cluster.start(ALL);
+        cluster.start(&[4]);
 
         for command in ["add", "replace 3"] {
             let Exit { code, text, .. } =
@@ -35,8 +36,8 @@ fn a_server_of_another_cluster_is_not_added() {
 #[test]
 fn a_server_with_another_id_is_not_added() {
     simulate(PLAIN, |cluster| {
-        cluster.start(ALL, "");
-        cluster.start(&[9], "");
+        cluster.start(ALL);
+        cluster.start(&[9]);
         for (command, host, reason) in [
             ("add 4", 9, "is not server 4 of this cluster"),
             ("move 3", 9, "is not server 3 of this cluster"),
@@ -55,7 +56,7 @@ fn commands_work_over_the_longest_and_slowest_links() {
     simulate(PLAIN, |cluster| {
         cluster.net.set_delay(Duration::from_millis(250)..Duration::from_millis(251));
         cluster.net.set_bandwidth(Some(1_000_000));
-        cluster.start(ALL, "");
+        cluster.start(ALL);
         assert_eq!(cluster.add(ALL, 1), 1);
         cluster.run("snapshot", &[1], "");
         cluster.replace(3, 4, &[1, 2]);
@@ -65,17 +66,17 @@ fn commands_work_over_the_longest_and_slowest_links() {
 /// Adds server 4 while it is down, and then starts it with the directory of a cluster of its own,
 /// whose sum is 1000.
 fn add_foreign_server(cluster: &mut Cluster, ids: &[u8]) {
-    cluster.start(&[4], "");
+    cluster.start(&[4]);
     cluster.add(&[4], 1000);
     cluster.stop(4);
 
-    cluster.start(ids, "");
+    cluster.start(ids);
     cluster.run("member", ids, &format!("add {}", member_list(&[4])));
     // Without contact, server 4 does not even notice the mistake.
     for &id in ids {
         cluster.net.cut(ip(id), ip(4));
     }
-    cluster.start(&[4], "");
+    cluster.start(&[4]);
 }
 
 #[test]
@@ -117,7 +118,7 @@ fn clients_stay_with_the_cluster_that_they_have_reached_first() {
         // An empty cluster takes over the addresses, at which the client has admitted servers.
         cluster.kill(4);
         cluster.directories.clear();
-        cluster.start(ALL, "");
+        cluster.start(ALL);
         assert_refused(&learning_client);
     });
 }
@@ -125,11 +126,13 @@ fn clients_stay_with_the_cluster_that_they_have_reached_first() {
 #[test]
 fn a_mistyped_address_of_the_leader_is_corrected_through_a_follower() {
     simulate(PLAIN, |cluster| {
-        cluster.start(ALL, "");
+        cluster.start(ALL);
         cluster.add(ALL, 1);
         let leader = cluster.leader();
-        let follower = [leader % 3 + 1];
+        let follower = [next_server(leader)];
 
+        // No machine has this address, so a command that is given only a follower cannot reach the
+        // leader. The follower must forward the correction.
         cluster.run("member", ALL, &format!("move {leader}=10.0.0.99:7001"));
         labrt::sleep(Duration::from_secs(3));
         cluster.run("member", &follower, &format!("move {}", member_list(&[leader])));

@@ -10,14 +10,14 @@ use labrt::sim;
 use labrt::sim::Stalls;
 
 use super::fixture::{
-    ALL, Cluster, PLAIN, TIMED, http_get, ip, member_list, simulate, wait_for_page,
+    ALL, Cluster, PLAIN, TIMED, http_get, ip, member_list, next_server, simulate, wait_for_page,
     wait_until_ready,
 };
 
 #[test]
 fn a_new_server_is_alive_while_it_joins_and_ready_once_it_votes() {
     simulate(TIMED, |cluster| {
-        cluster.start(ALL, "");
+        cluster.start(ALL);
         cluster.add(ALL, 1);
 
         cluster.serve(4, &format!("--join {}", member_list(&[1, 2])));
@@ -36,10 +36,10 @@ fn a_new_server_is_alive_while_it_joins_and_ready_once_it_votes() {
 #[test]
 fn followers_that_cannot_reach_each_other_are_not_ready() {
     simulate(PLAIN, |cluster| {
-        cluster.start(ALL, "");
+        cluster.start(ALL);
         let leader = cluster.leader();
-        let one = leader % 3 + 1;
-        let other = one % 3 + 1;
+        let one = next_server(leader);
+        let other = next_server(one);
 
         cluster.net.cut(ip(one), ip(other));
         for id in [one, other] {
@@ -57,10 +57,12 @@ fn followers_that_cannot_reach_each_other_are_not_ready() {
 #[test]
 fn a_ready_server_has_saved_every_acknowledged_write() {
     simulate(PLAIN, |cluster| {
-        cluster.start(ALL, "");
+        cluster.start(ALL);
 
-        // Simulate a slow disk.
+        // Simulate slow disks: one in three steps of their tasks stalls for up to 400 ms.
         sim::set_stalls(Some(Stalls::new("labrt/src/disk", 3, Duration::from_millis(400))));
+
+        // Each request carries a unique text, which must be in the files of a ready server.
         for (round, id) in (0..30).zip([1, 2, 3].into_iter().cycle()) {
             let text = format!("write-{round:02}");
             cluster.run("call", ALL, &format!("[1,{text:?}]"));

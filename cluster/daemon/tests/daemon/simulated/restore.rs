@@ -1,7 +1,7 @@
 //! The command `restore` begins a new cluster from a complete backup, and refuses any other.
 //!
 //! The service keeps a sum: `cluster.add(ids, n)` adds to it through these servers and returns it.
-//! `cluster.start` waits until its servers are ready, whereas `cluster.serve` does not wait.
+//! `cluster.start` waits until its servers are ready.
 //! A restore adds [`RESTORE_BONUS`] to that sum, so a test can see how often the state was changed.
 
 use daemon::Exit;
@@ -10,13 +10,14 @@ use labrt::files::{Folder as _, SimFolder};
 
 use super::fixture::{
     ALL, Cluster, EXIT_MISCONFIGURED, PLAIN, RESTORE_BONUS, SMALL_LOG_FILES, TIMED, TIMED_AS_PLAIN,
-    TINY_LOG, member_list, simulate,
+    TINY_LOG, assert_failed, member_list, simulate,
 };
 
+/// A server with a damaged log is told to move its directory aside, which is no help for a backup.
 #[test]
 fn a_damaged_backup_gets_advice_for_a_backup() {
     simulate(PLAIN, |cluster| {
-        cluster.start(&[1], "");
+        cluster.start(&[1]);
         cluster.add(&[1], 1);
         cluster.stop(1);
 
@@ -30,11 +31,15 @@ fn a_damaged_backup_gets_advice_for_a_backup() {
     });
 }
 
+/// An operator copies the data into the same backup directory each time, without emptying it.
 #[test]
 fn two_copies_in_one_directory_restore_the_later_one_or_nothing() {
+    const EARLY_WRITES: u64 = 5; // these stay within the first log file
+    const LATER_WRITES: u64 = 30; // enough to begin the second file, and to discard the first
+
     /// Runs the server for some writes, and copies its files over those in the backup.
     fn write_and_copy(cluster: &mut Cluster, writes: u64) {
-        cluster.start(&[1], TINY_LOG);
+        cluster.start_with(&[1], TINY_LOG);
         cluster.increment(&[1], writes);
         cluster.stop(1);
         let data = &cluster.directories[&1];
@@ -45,20 +50,19 @@ fn two_copies_in_one_directory_restore_the_later_one_or_nothing() {
 
     simulate(PLAIN, |cluster| {
         // The first copy leaves an incomplete log-1 in front of the second one's log-2.
-        write_and_copy(cluster, 5);
-        write_and_copy(cluster, 30);
+        write_and_copy(cluster, EARLY_WRITES);
+        write_and_copy(cluster, LATER_WRITES);
         assert!(cluster.directories[&1].read("log-0000000000000001").is_none());
 
         let Exit { code, text, .. } = cluster.restore(1, &[1]);
         assert_eq!(code, 0, "{text}");
-        cluster.start(&[1], "");
-        assert_eq!(cluster.add(&[1], 0), 5 + 30 + RESTORE_BONUS);
+        cluster.start(&[1]);
+        assert_eq!(cluster.add(&[1], 0), EARLY_WRITES + LATER_WRITES + RESTORE_BONUS);
         cluster.stop(1);
 
         // The restored server writes to log-1 again, so log-2 is now the outdated file.
         write_and_copy(cluster, 2);
-        let Exit { code, text, .. } = cluster.restore(1, &[1]);
-        assert!(code == EXIT_MISCONFIGURED && text.contains("mixture"), "{code}: {text}");
+        assert_failed(&cluster.restore(1, &[1]), EXIT_MISCONFIGURED, "mixture");
     });
 }
 
@@ -73,7 +77,7 @@ fn stray_files_hinder_neither_a_join_nor_a_restore() {
         directory
     }
     simulate(PLAIN, |cluster| {
-        cluster.start(ALL, "");
+        cluster.start(ALL);
         cluster.add(ALL, 7);
 
         // Server 4 joins with stray files.
@@ -90,7 +94,7 @@ fn stray_files_hinder_neither_a_join_nor_a_restore() {
         let Exit { code, text, .. } = cluster.wait_for_exit(5);
         assert_eq!(code, 0, "{text}");
 
-        cluster.start(&[5], "");
+        cluster.start(&[5]);
         assert_eq!(cluster.add(&[5], 0), 7 + RESTORE_BONUS);
         assert!(STRAY.iter().all(|name| cluster.directories[&5].read(name).is_some()));
     });
@@ -102,7 +106,7 @@ fn a_restore_changes_the_state_once() {
     const WRITES: u64 = 12; // the log holds five
     for program in [PLAIN, TIMED] {
         simulate(program, |cluster| {
-            cluster.start(&[1], TINY_LOG);
+            cluster.start_with(&[1], TINY_LOG);
             cluster.increment(&[1], WRITES);
             cluster.stop(1);
             cluster.backup = cluster.directories[&1].after_kill();
@@ -111,7 +115,7 @@ fn a_restore_changes_the_state_once() {
                 let Exit { code, text, .. } = cluster.restore(id, ALL);
                 assert_eq!(code, 0, "{text}");
             }
-            cluster.start(ALL, "");
+            cluster.start(ALL);
             assert_eq!(cluster.add(ALL, 1), WRITES + RESTORE_BONUS + 1);
         });
     }
@@ -124,7 +128,7 @@ fn an_incomplete_copy_is_not_restored() {
         simulate(program, |cluster| {
             // `TIMED_AS_PLAIN` would refuse to bootstrap, so `PLAIN` always writes the data.
             let restoring_program = std::mem::replace(&mut cluster.program, PLAIN);
-            cluster.start(&[1], SMALL_LOG_FILES);
+            cluster.start_with(&[1], SMALL_LOG_FILES);
             cluster.increment(&[1], 40); // about 30 fill the first log file
             cluster.stop(1);
 
@@ -136,8 +140,7 @@ fn an_incomplete_copy_is_not_restored() {
             cluster.backup = cluster.directories[&1].after_kill();
             cluster.program = restoring_program;
 
-            let Exit { code, text, .. } = cluster.restore(1, &[1]);
-            assert!(code == EXIT_MISCONFIGURED && text.contains("copied"), "{code}: {text}");
+            assert_failed(&cluster.restore(1, &[1]), EXIT_MISCONFIGURED, "copied");
         });
     }
 }

@@ -14,142 +14,41 @@
 //! `processes.rs` measures the memory that a large initial state needs.
 #![expect(clippy::disallowed_types, reason = "the order of hash tables must not matter")]
 
-use std::cell::RefCell;
+mod seats;
+mod warnings;
+
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use daemon::{App, Exit, Process};
+use rsm::Snapshot as _;
 use rsm::exactly_once::Service;
-use rsm::{Snapshot as _, StateMachine};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
-use super::fixture::{ALL, Cluster, Program, arguments, member_list, simulate, wait_until_ready};
-use super::initial_state::{assert_sums, restart};
-
-/// Defines one build of a machine that sells seats. All builds must give it the same name.
-macro_rules! build {
-    ($module:ident, version: $version:literal $(, new_field: $new_field:ident)?) => {
-        mod $module {
-            use super::*;
-
-            #[derive(Default, Serialize, Deserialize)]
-            pub struct Seats {
-                pub capacity: u64,
-                #[serde(skip)]
-                pub unstored_capacity: u64,
-                pub sold: u64,
-                /// Hash tables make the bytes of equal states differ.
-                pub prices: HashMap<u64, HashSet<u64>>,
-                pub upgrades: u64,
-                $(#[serde(default)] pub $new_field: u64,)?
-            }
-
-            impl StateMachine for Seats {
-                type Request = (u64, String);
-                type Reply = u64;
-                const VERSION: u32 = $version;
-
-                fn do_op(&mut self, (seats, _): (u64, String)) -> u64 {
-                    if self.sold + seats <= self.capacity + self.unstored_capacity {
-                        self.sold += seats;
-                    }
-                    self.sold
-                }
-
-                fn upgraded(&mut self, _: u32) {
-                    self.upgrades += 1;
-                }
-            }
-
-            impl Service for Seats {
-                const NAME: &'static str = "Sum";
-            }
-        }
-    };
-}
-
-build!(first, version: 0);
-build!(versioned, version: 1);
-build!(grown, version: 0, new_field: fee);
-
-/// Lists no stored values, so its servers take no first snapshot, like those of release 0.1.10.
-struct Unsaved(first::Seats);
-
-impl rsm::Snapshot for Unsaved {
-    fn snapshot(&self) -> Vec<u8> {
-        self.0.snapshot()
-    }
-
-    fn restore(&mut self, snapshot: &[u8]) -> Result<(), rsm::RestoreError> {
-        self.0.restore(snapshot)
-    }
-
-    fn definitions() -> Vec<labgob::Description> {
-        first::Seats::definitions()
-    }
-}
-
-impl StateMachine for Unsaved {
-    type Request = (u64, String);
-    type Reply = u64;
-
-    fn do_op(&mut self, request: (u64, String)) -> u64 {
-        self.0.do_op(request)
-    }
-}
-
-impl Service for Unsaved {
-    const NAME: &'static str = "Sum";
-}
-
-/// Each call returns the same tables in another order.
-fn prices() -> HashMap<u64, HashSet<u64>> {
-    (0..8).map(|row| (row, (row..row + 8).collect())).collect()
-}
-
-fn seats(capacity: u64) -> first::Seats {
-    first::Seats { capacity, prices: prices(), ..Default::default() }
-}
+use super::fixture::{
+    ALL, Cluster, Program, arguments, assert_sums, member_list, restart, simulate, wait_until_ready,
+};
+use seats::{Unsaved, first, grown, prices, seats, versioned};
+use warnings::{assert_no_warning, assert_warned, capture_warnings};
 
 /// `after_restore` makes the command `restore` replay the log, which must keep the settings too.
 fn run(machine: impl Service, line: &str, process: &Process) -> Exit {
     App::plain(machine).after_restore(|_| ()).run(arguments(line), process)
 }
 
+/// The build with the right setting.
 const THREE_SEATS: Program = |line, process| run(seats(3), line, process);
+
+/// A build with a wrong setting, under which the sale would have failed.
 const ONE_SEAT: Program = |line, process| run(seats(1), line, process);
+
+/// A build that keeps the right setting in a field that serde skips.
 const THREE_UNSTORED_SEATS: Program =
     |line, process| run(first::Seats { unstored_capacity: 3, ..seats(0) }, line, process);
 
-thread_local! {
-    /// A simulation runs on one thread, so these are the warnings of one test.
-    static WARNINGS: RefCell<String> = const { RefCell::new(String::new()) };
-}
-
-/// Collects the warnings about the initial state in [`WARNINGS`].
-struct Logger;
-
-impl log::Log for Logger {
-    fn enabled(&self, _: &log::Metadata<'_>) -> bool {
-        true
-    }
-
-    fn log(&self, record: &log::Record<'_>) {
-        let line = format!("{}\n", record.args());
-        if line.contains("initial state") {
-            WARNINGS.with_borrow_mut(|warnings| warnings.push_str(&line));
-        }
-    }
-
-    fn flush(&self) {}
-}
-
 /// Bootstraps a cluster with one program for each server, and asks it to sell three seats.
 fn bootstrap_and_sell(cluster: &mut Cluster, programs: [Program; 3]) {
-    let _ = log::set_logger(&Logger); // only the first call succeeds
-    log::set_max_level(log::LevelFilter::Warn);
-    WARNINGS.take();
-
+    capture_warnings();
     for (id, program) in (1..).zip(programs) {
         cluster.program = program;
         cluster.serve(id, &format!("--cluster {}", member_list(ALL)));
@@ -183,13 +82,7 @@ fn assert_sales_survive(cluster: &mut Cluster, program: Program) {
     restart_all(cluster, program);
     assert_eq!(cluster.add(ALL, 0), 3);
     assert_sums(cluster, ALL, 3);
-    assert_eq!(WARNINGS.take(), "");
-}
-
-#[track_caller]
-fn assert_warned(text: &str) {
-    let warnings = WARNINGS.take();
-    assert!(warnings.contains(text), "no warning says {text:?}: {warnings}");
+    assert_no_warning();
 }
 
 #[test]
