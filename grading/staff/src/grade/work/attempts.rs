@@ -32,22 +32,7 @@ pub fn read<'a>(
     assignment: &Assignment,
     due: Option<&Due>,
 ) -> Result<Attempt<'a>> {
-    let mut uploads: Vec<&Upload> = uploads.iter().collect();
-    uploads.sort_by_key(|upload| upload.label.attempt);
-
-    let mut sources = Vec::new();
-    let mut projects = Vec::new();
-    let mut unreadable = Vec::new();
-    for upload in uploads {
-        if upload.path.is_file() && intake::is_source(&upload.label.file) {
-            sources.push(upload);
-            continue;
-        }
-        match read_project(upload, assignment, due) {
-            Ok(chosen) => projects.push(Attempt { chosen, upload }),
-            Err(problem) => unreadable.push(Unreadable { problem, upload }),
-        }
-    }
+    let UploadsByKind { mut projects, sources, unreadable } = classify(uploads, assignment, due);
 
     let mut attempt = if let Some(mut newest) = projects.pop() {
         newest.note_ignored_sources(&sources);
@@ -65,6 +50,40 @@ pub fn read<'a>(
     }
     attempt.note_guesses();
     Ok(attempt)
+}
+
+/// A student's uploads, with earlier attempts first in each list.
+struct UploadsByKind<'a> {
+    /// The folders, archives and repositories that have code.
+    projects: Vec<Attempt<'a>>,
+    /// Rust files that were uploaded one by one.
+    sources: Vec<&'a Upload>,
+    unreadable: Vec<Unreadable<'a>>,
+}
+
+fn classify<'a>(
+    uploads: &'a [Upload],
+    assignment: &Assignment,
+    due: Option<&Due>,
+) -> UploadsByKind<'a> {
+    let mut uploads: Vec<&Upload> = uploads.iter().collect();
+    uploads.sort_by_key(|upload| upload.label.attempt);
+
+    let mut sources = Vec::new();
+    let mut projects = Vec::new();
+    let mut unreadable = Vec::new();
+    for upload in uploads {
+        if upload.path.is_file() && intake::is_source(&upload.label.file) {
+            sources.push(upload);
+            continue;
+        }
+        match read_project(upload, assignment, due) {
+            Ok(chosen) => projects.push(Attempt { chosen, upload }),
+            Err(problem) => unreadable.push(Unreadable { problem, upload }),
+        }
+    }
+
+    UploadsByKind { projects, sources, unreadable }
 }
 
 /// Reads a folder, an archive or a repository.

@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use handout::lies_in;
 use sha2::{Digest as _, Sha256};
 
+use super::dates::{Date, Doubt, not_before_base, submission_dates};
 use super::repository::{Change, Commit};
 use crate::grade::lateness::calendar::Moment;
 
@@ -30,7 +31,7 @@ pub struct Step {
     /// step.
     pub time: Moment,
     /// A fingerprint of the graded files, which is equal for steps whose graded files are equal.
-    pub content: u128,
+    pub fingerprint: u128,
     /// When the student last changed this assignment's files, in this commit or an ancestor, in
     /// seconds since 1970. `None` if the student had not started on the assignment yet.
     pub last_work: Option<u64>,
@@ -46,22 +47,7 @@ pub struct Step {
     pub doubt: Option<Doubt>,
 }
 
-/// Why the time of a commit is uncertain.
-pub struct Doubt {
-    /// Explains the guess to the student.
-    pub note: String,
-    /// The other possible time, in seconds since 1970.
-    pub other_time: u64,
-}
-
-/// When a commit counts as submitted.
-struct Date {
-    time: Moment,
-    doubt: Option<Doubt>,
-}
-
 /// The steps of a branch, with ancestors before their descendants.
-#[derive(Default)]
 pub struct History {
     pub steps: Vec<Step>,
     /// The index in `steps` of the step whose graded files the branch has now.
@@ -78,89 +64,26 @@ pub struct Files<'a> {
     pub handed_out: &'a BTreeMap<String, String>,
 }
 
-/// What the files of a commit contain.
-#[derive(Clone, Copy, Default)]
-struct Contents {
-    /// The fingerprint of all graded files.
-    graded: u128,
-    /// The fingerprint of this assignment's files.
-    own: u128,
-    /// The index of the step that gave the graded files this content.
-    step: Option<usize>,
-}
-
 impl History {
     /// Finds the steps among `commits`, which must list parents before their children. `is_handout`
     /// gets the id of a commit without parents, and says whether that commit is just a copy of the
     /// handout.
     pub fn new(commits: &[Commit], files: &Files, is_handout: impl Fn(&str) -> bool) -> History {
-        let mut history = History::default();
-        let mut contents_by_commit: Vec<Contents> = Vec::new();
-        for (commit, date) in commits.iter().zip(dates(commits)) {
-            let parents: Vec<Contents> =
-                commit.parents.iter().map(|index| contents_by_commit[*index]).collect();
-            let mut contents = parents.first().copied().unwrap_or_default();
-            contents.graded ^= fingerprint_change(commit, files.graded);
-            contents.own ^= fingerprint_change(commit, files.own);
-
-            // The bases are the steps whose files this commit starts from.
-            let bases: Vec<usize> = parents.iter().filter_map(|parent| parent.step).collect();
-            let Date { time, doubt } = not_before_base(commit, date, history.latest_time(&bases));
-
-            // Only a student's commit that differs from all its parents is a new step.
-            let equal_parents = parents.iter().filter(|parent| parent.graded == contents.graded);
-            if let Some(newest) = equal_parents.max_by_key(|parent| parent.step) {
-                contents.step = newest.step;
-            } else if commit.is_by_staff || contents.graded == NO_FILES {
-                contents.step = bases.iter().copied().max();
-            } else {
-                let is_first = parents.is_empty();
-                let is_correction = merges_staff_commit(commit, commits);
-                let is_work = !is_correction
-                    && parents.iter().all(|parent| parent.own != contents.own)
-                    && commit.changes.iter().any(|change| files.is_work(change))
-                    && !(is_first && is_handout(&commit.id));
-                let last_work =
-                    if is_work { Some(time.seconds) } else { history.latest_work(&bases) };
-
-                contents.step = Some(history.steps.len());
-                history.steps.push(Step {
-                    id: commit.id.clone(),
-                    time: time.clone(),
-                    content: contents.graded,
-                    last_work,
-                    is_correction,
-                    is_first,
-                    replaced_at: None,
-                    doubt,
-                });
-            }
-
-            history.move_tip(&bases, contents.step, time.seconds);
-            contents_by_commit.push(contents);
+        let mut builder = Builder {
+            commits,
+            files,
+            is_handout: &is_handout,
+            contents_by_commit: Vec::new(),
+            steps: Vec::new(),
+            tip: None,
+        };
+        for (commit, date) in commits.iter().zip(submission_dates(commits)) {
+            builder.add_commit(commit, date);
         }
-        history
+        History { steps: builder.steps, tip: builder.tip }
     }
 
-    /// The time of the newest of the steps with these indices.
-    fn latest_time(&self, indices: &[usize]) -> Option<&Moment> {
-        indices.iter().map(|&index| &self.steps[index].time).max_by_key(|time| time.seconds)
-    }
-
-    /// The time of the newest work that the steps with these indices include.
-    fn latest_work(&self, indices: &[usize]) -> Option<u64> {
-        indices.iter().filter_map(|&index| self.steps[index].last_work).max()
-    }
-
-    /// Records that at `time`, the files of the step `tip` took the place of those of `bases`.
-    fn move_tip(&mut self, bases: &[usize], tip: Option<usize>, time: u64) {
-        for &base in bases.iter().filter(|&&base| Some(base) != tip) {
-            let step = &mut self.steps[base];
-            step.replaced_at = Some(step.replaced_at.map_or(time, |other| other.max(time)));
-        }
-        self.tip = tip;
-    }
-
+    /// Whether the student has started on this assignment.
     pub fn has_work(&self) -> bool {
         self.steps.iter().any(|step| step.last_work.is_some())
     }
@@ -189,6 +112,7 @@ impl History {
             let own_day = day(step.time.seconds);
             let outlasts_day =
                 Some(index) == self.tip || step.replaced_at.is_none_or(|time| day(time) > own_day);
+            // A day on which the student has only merged a correction yields no new version.
             let is_mere_correction = step.is_correction && day(last_work) != own_day;
             if outlasts_day && !is_mere_correction {
                 ends.push(step);
@@ -196,6 +120,116 @@ impl History {
         }
         ends.sort_by_key(|step| step.time.seconds);
         ends
+    }
+}
+
+/// What the files of a commit contain.
+#[derive(Clone, Copy, Default)]
+struct Contents {
+    /// The fingerprint of all graded files.
+    graded: u128,
+    /// The fingerprint of this assignment's files.
+    own: u128,
+    /// The index of the step that gave the graded files this content.
+    step: Option<usize>,
+}
+
+/// The state of [`History::new`] while it visits the commits, parents first.
+struct Builder<'a> {
+    commits: &'a [Commit],
+    files: &'a Files<'a>,
+    is_handout: &'a dyn Fn(&str) -> bool,
+    /// Has an entry for each commit visited so far, at the same index as in `commits`.
+    contents_by_commit: Vec<Contents>,
+    steps: Vec<Step>,
+    tip: Option<usize>,
+}
+
+impl Builder<'_> {
+    fn add_commit(&mut self, commit: &Commit, date: Date) {
+        // Git lists a commit's changes relative to its first parent.
+        let first_parent = self.parents(commit).next().unwrap_or_default();
+        let graded = first_parent.graded ^ fingerprint_change(commit, self.files.graded);
+        let own = first_parent.own ^ fingerprint_change(commit, self.files.own);
+
+        // The bases are the steps whose files this commit starts from.
+        let bases: Vec<usize> = self.parents(commit).filter_map(|parent| parent.step).collect();
+        let date = not_before_base(commit, date, self.latest_time(&bases));
+        let time = date.time.seconds;
+
+        // Only a student's commit that differs from all its parents is a new step.
+        let equal_parent = self
+            .parents(commit)
+            .filter(|parent| parent.graded == graded)
+            .max_by_key(|parent| parent.step);
+        let step = if let Some(parent) = equal_parent {
+            parent.step
+        } else if commit.is_by_staff || graded == NO_FILES {
+            bases.iter().copied().max()
+        } else {
+            let last_work =
+                if self.is_work(commit, own) { Some(time) } else { self.latest_work(&bases) };
+            Some(self.add_step(commit, date, graded, last_work))
+        };
+
+        self.move_tip(&bases, step, time);
+        self.contents_by_commit.push(Contents { graded, own, step });
+    }
+
+    /// Appends a step, and returns its index.
+    fn add_step(
+        &mut self,
+        commit: &Commit,
+        date: Date,
+        fingerprint: u128,
+        last_work: Option<u64>,
+    ) -> usize {
+        self.steps.push(Step {
+            id: commit.id.clone(),
+            time: date.time,
+            fingerprint,
+            last_work,
+            is_correction: merges_staff_commit(commit, self.commits),
+            is_first: commit.parents.is_empty(),
+            replaced_at: None,
+            doubt: date.doubt,
+        });
+        self.steps.len() - 1
+    }
+
+    /// Whether the student herself has changed this assignment's files in `commit`. Merging a
+    /// correction or committing a copy of the handout changes them too, but is not her work.
+    fn is_work(&self, commit: &Commit, own_fingerprint: u128) -> bool {
+        let changes_own_files = self.parents(commit).all(|parent| parent.own != own_fingerprint)
+            && commit.changes.iter().any(|change| self.files.is_work(change));
+        if !changes_own_files || merges_staff_commit(commit, self.commits) {
+            return false;
+        }
+        let is_copy_of_handout = commit.parents.is_empty() && (self.is_handout)(&commit.id);
+        !is_copy_of_handout
+    }
+
+    fn parents(&self, commit: &Commit) -> impl Iterator<Item = Contents> {
+        commit.parents.iter().map(|&index| self.contents_by_commit[index])
+    }
+
+    /// The time of the newest of the steps with these indices.
+    fn latest_time(&self, indices: &[usize]) -> Option<&Moment> {
+        indices.iter().map(|&index| &self.steps[index].time).max_by_key(|time| time.seconds)
+    }
+
+    /// The time of the newest work that the steps with these indices include.
+    fn latest_work(&self, indices: &[usize]) -> Option<u64> {
+        indices.iter().filter_map(|&index| self.steps[index].last_work).max()
+    }
+
+    /// Records that at `time`, the files of the step `tip` took the place of those of `bases`.
+    fn move_tip(&mut self, bases: &[usize], tip: Option<usize>, time: u64) {
+        for &base in bases.iter().filter(|&&base| Some(base) != tip) {
+            let step = &mut self.steps[base];
+            step.replaced_at = Some(step.replaced_at.map_or(time, |other| other.max(time)));
+        }
+        self.tip = tip;
     }
 }
 
@@ -243,51 +277,4 @@ fn file_hash(path: &str, blob: &str) -> u128 {
     }
     let hash = Sha256::new().chain_update(blob).chain_update(path).finalize();
     u128::from_be_bytes(*hash.first_chunk().expect("SHA-256 has 32 bytes"))
-}
-
-/// Returns the submission time of each commit.
-///
-/// A commit has an author time and a commit time, which differ once it has been rewritten. A rebase
-/// gives old work a new commit time, so the author time should count. `--amend` adds new work under
-/// the old author time, so the commit time should count. Git does not record which of the two
-/// happened. We assume a rebase if the commit follows a correction of the handout. If a commit was
-/// authored before its parent was committed, we assume that both were rebased.
-fn dates(commits: &[Commit]) -> Vec<Date> {
-    let mut is_rebased = vec![false; commits.len()];
-    for (index, commit) in commits.iter().enumerate() {
-        let Some(&parent) = commit.parents.first() else { continue };
-        let is_older = commit.authored.seconds < commits[parent].committed.seconds;
-        let follows_correction = commits[parent].is_by_staff && !commits[parent].parents.is_empty();
-        is_rebased[index] |= is_older || follows_correction;
-        is_rebased[parent] |= is_older;
-    }
-
-    let mut dates = Vec::new();
-    for (Commit { id, authored, committed, .. }, is_rebased) in commits.iter().zip(is_rebased) {
-        if authored.seconds >= committed.seconds {
-            dates.push(Date { time: committed.clone(), doubt: None });
-            continue;
-        }
-
-        let (time, other) = if is_rebased { (authored, committed) } else { (committed, authored) };
-        let guess = if is_rebased { "rebased, so the first" } else { "amended, so the second" };
-        let note = format!(
-            "Commit {id:.12} was made at {} and rewritten at {}. It looks {guess} time counts.",
-            authored.text, committed.text
-        );
-        let doubt = Some(Doubt { note, other_time: other.seconds });
-        dates.push(Date { time: time.clone(), doubt });
-    }
-    dates
-}
-
-/// Corrects a date that precedes that of the commit's newest base. If Monday's commit is rebased
-/// onto Wednesday's, it contains Wednesday's work, and so it counts as submitted on Wednesday.
-fn not_before_base(commit: &Commit, date: Date, base: Option<&Moment>) -> Date {
-    let Some(base) = base.filter(|base| base.seconds > date.time.seconds) else { return date };
-    let note = format!(
-        "Commit {:.12} of {} builds on a commit of {}. The later time counts.",
-        commit.id, date.time.text, base.text
-    );
-    Date { time: base.clone(), doubt: Some(Doubt { note, other_time: date.time.seconds }) }
 }

@@ -1,5 +1,8 @@
 //! Works out where source files belong if they were sent without their directories, such as a lone
 //! `server.rs`.
+//!
+//! A file that is named like one of the handout's takes its place. Any other file must be a module
+//! that the student has added, so it goes below the file that declares it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -14,7 +17,8 @@ pub struct Place {
     pub is_guess: bool,
 }
 
-/// The places for `sources`, which has the text of each path. None unless all are in one folder.
+/// Finds places for `sources`, which maps each submitted path to its text. Returns no places if the
+/// files lie in several folders, because they have then not lost their directories.
 pub fn places(sources: &BTreeMap<String, String>, handout: &Plan) -> Vec<Place> {
     let folders: BTreeSet<_> = sources.keys().map(|path| Path::new(path).parent()).collect();
     // A file that has its proper path in another lab is left where it is.
@@ -70,6 +74,7 @@ fn place_as_module(
     let declaration = format!("mod {};", file.trim_end_matches(".rs"));
     let parent = placed.iter().find(|place| sources[&place.from].contains(&declaration))?;
 
+    // The submodules of `a/lib.rs`, `a/mod.rs` and `a.rs` all lie in `a/`.
     let folder = ["/lib.rs", "/mod.rs", ".rs"].iter().find_map(|end| parent.to.strip_suffix(end));
     let to = format!("{}/{file}", folder.unwrap_or_default());
     Some(Place { from: from.to_owned(), to, is_guess: false })

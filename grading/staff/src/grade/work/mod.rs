@@ -2,6 +2,7 @@
 
 pub mod attempts;
 pub mod choice;
+mod dates;
 pub mod history;
 pub mod intake;
 pub mod loose;

@@ -23,9 +23,17 @@ const MAX_REFERENCE_BYTES: u64 = 999;
 /// The committer addresses of the commits that `cargo handout` makes.
 const STAFF_ADDRESSES: [&str; 2] = ["labs@localhost", "merge@localhost"];
 
+/// The name of the clone within its temporary folder.
+const CLONE: &str = "copy";
+
+/// Makes `git log` print the fields that [`parse_commit`] reads. Each time appears twice, in
+/// seconds and as text.
+const LOG_FORMAT: &str = "--format=%H|%P|%at|%aI|%ct|%cI|%ce";
+const LOG_FIELDS: usize = 7;
+
 /// A temporary bare clone, which is removed on drop.
 pub struct Repository {
-    /// Has the clone in `copy`, git's configuration in `config`, and scratch files.
+    /// Has the clone in [`CLONE`], git's configuration in `config`, and scratch files.
     folder: TempDir,
     /// The default branch of the repository that the submission was cloned from.
     upstream_default: Option<String>,
@@ -58,10 +66,6 @@ pub struct Change {
     pub new: String,
 }
 
-fn is_bare(folder: &Path) -> bool {
-    folder.join("HEAD").is_file() && folder.join("objects").is_dir()
-}
-
 /// Fails if a submission is a repository and git is missing, which is not the student's fault.
 pub fn check_git<'a>(mut submissions: impl Iterator<Item = &'a Path>) -> Result<()> {
     if let Some(path) = submissions.find(|path| path.join(".git").exists() || is_bare(path)) {
@@ -69,18 +73,6 @@ pub fn check_git<'a>(mut submissions: impl Iterator<Item = &'a Path>) -> Result<
         Command::new("git").arg("--version").output().with_context(advice)?;
     }
     Ok(())
-}
-
-/// Reads `main` from `ref: refs/remotes/origin/main`. Cloning does not preserve the target of this
-/// reference, so it is read from the original, in which it could also be a link or a huge file.
-fn read_upstream_default(submission: &Path) -> Option<String> {
-    let path = submission.join(".git/refs/remotes/origin/HEAD");
-    let metadata = fs::symlink_metadata(&path).ok()?;
-    if !metadata.is_file() || metadata.len() >= MAX_REFERENCE_BYTES {
-        return None;
-    }
-    let text = fs::read_to_string(path).ok()?;
-    text.trim().strip_prefix("ref: refs/remotes/origin/").map(str::to_owned)
 }
 
 impl Repository {
@@ -97,42 +89,14 @@ impl Repository {
         let upstream_default = read_upstream_default(submission);
         let repository = Repository { folder, upstream_default, has_work_tree };
         let from = std::path::absolute(submission)?.display().to_string();
-        repository.run_git(&["clone", "--quiet", "--mirror", "--template=", &from, "copy"])?;
+        let clone = ["clone", "--quiet", "--mirror", "--template=", &from, CLONE];
+        repository.run_isolated_git(&clone, Stdio::null())?;
 
         // The student's `.gitattributes` must not change what `git archive` writes.
-        let info = repository.folder.path().join("copy/info");
+        let info = repository.folder.path().join(CLONE).join("info");
         fs::create_dir_all(&info)?;
         fs::write(info.join("attributes"), "* -export-ignore -export-subst\n")?;
         Ok(Some(repository))
-    }
-
-    fn run_git(&self, arguments: &[&str]) -> Result<String> {
-        self.run_git_with_input(arguments, Stdio::null())
-    }
-
-    /// Runs git in the temporary folder, without this machine's configuration. Returns its output.
-    fn run_git_with_input(&self, arguments: &[&str], input: Stdio) -> Result<String> {
-        let mut command = Command::new("git");
-        command.current_dir(&self.folder).args(arguments).stdin(input);
-        command
-            .env("GIT_CONFIG_GLOBAL", self.folder.path().join("config"))
-            .env("GIT_CONFIG_NOSYSTEM", "1");
-
-        let output = command.output().context("cannot start git")?;
-        if !output.status.success() {
-            let problem = String::from_utf8_lossy(&output.stderr);
-            bail!(
-                "has a repository that git cannot read. Commit the work, and send the whole folder \
-                 with `.git`: {}",
-                problem.trim()
-            );
-        }
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-    }
-
-    /// Runs git in the copy.
-    fn git(&self, arguments: &[&str]) -> Result<String> {
-        self.run_git(&[&["-C", "copy"], arguments].concat())
     }
 
     /// The commit that a reference names, if there is one.
@@ -183,7 +147,7 @@ impl Repository {
 
     /// Whether the oldest commits were left out when it was cloned.
     pub fn is_shallow(&self) -> bool {
-        self.folder.path().join("copy/shallow").exists()
+        self.folder.path().join(CLONE).join("shallow").exists()
     }
 
     /// The commits of a branch, along all parents of its merges. Parents come before children.
@@ -196,69 +160,35 @@ impl Repository {
     /// The commits of a branch, without their changes.
     fn log(&self, reference: &str) -> Result<Vec<Commit>> {
         let max_count = format!("--max-count={MAX_COMMITS}");
-        let format = "--format=%H|%P|%at|%aI|%ct|%cI|%ce";
-        let text =
-            self.git(&["log", "--date-order", "--reverse", &max_count, format, reference, "--"])?;
+        let text = self.git(&[
+            "log",
+            "--date-order",
+            "--reverse",
+            &max_count,
+            LOG_FORMAT,
+            reference,
+            "--",
+        ])?;
 
         let mut commits = Vec::new();
         let mut positions = BTreeMap::new();
         for line in text.lines() {
-            let fields: Vec<&str> = line.splitn(7, '|').collect();
-            let [id, parents, authored, authored_text, committed, committed_text, email] =
-                fields[..]
-            else {
-                continue;
-            };
-            let moment = |seconds: &str, text: &str| Moment {
-                seconds: seconds.parse().unwrap_or(0),
-                text: text.to_owned(),
-            };
-            let parents: Vec<usize> =
-                parents.split(' ').filter_map(|parent| positions.get(parent).copied()).collect();
-
-            positions.insert(id, commits.len());
-            commits.push(Commit {
-                id: id.to_owned(),
-                parents,
-                is_by_staff: STAFF_ADDRESSES.contains(&email),
-                authored: moment(authored, authored_text),
-                committed: moment(committed, committed_text),
-                changes: Vec::new(),
-            });
+            if let Some(commit) = parse_commit(line, &positions) {
+                positions.insert(commit.id.clone(), commits.len());
+                commits.push(commit);
+            }
         }
         Ok(commits)
     }
 
     /// Compares each commit with its first parent, using one process for all of them.
     fn read_changes(&self, commits: &mut [Commit]) -> Result<()> {
-        let mut pairs = String::new();
-        let mut positions = BTreeMap::new();
-        for (position, Commit { id, parents, .. }) in commits.iter().enumerate() {
-            pairs += &match parents.first() {
-                Some(first) => format!("{id} {}\n", commits[*first].id),
-                None => format!("{id}\n"),
-            };
-            positions.insert(id.clone(), position);
-        }
-
         let path = self.folder.path().join("pairs");
-        fs::write(&path, pairs)?;
-        let compare = ["-C", "copy", "diff-tree", "--stdin", "--root", "--no-renames", "-r", "-z"];
-        let text = self.run_git_with_input(&compare, fs::File::open(path)?.into())?;
+        fs::write(&path, pairs_to_compare(commits))?;
 
-        // Git prints a commit's hash, and for each change `:MODE MODE OLD NEW STATUS` and the path.
-        let mut records = text.split('\0');
-        let mut commit = None;
-        while let Some(record) = records.next() {
-            let [_, _, old, new, _] = record.split(' ').collect::<Vec<_>>()[..] else {
-                commit = positions.get(record.trim());
-                continue;
-            };
-            if let (Some(path), Some(&position)) = (records.next(), commit) {
-                let [path, old, new] = [path, old, new].map(str::to_owned);
-                commits[position].changes.push(Change { path, old, new });
-            }
-        }
+        let compare = ["-C", CLONE, "diff-tree", "--stdin", "--root", "--no-renames", "-r", "-z"];
+        let text = self.run_isolated_git(&compare, fs::File::open(path)?.into())?;
+        parse_changes(&text, commits);
         Ok(())
     }
 
@@ -280,5 +210,100 @@ impl Repository {
         let path = self.folder.path().join("state.tar");
         self.git(&["archive", &format!("--output={}", path.display()), commit])?;
         Ok(path)
+    }
+
+    /// Runs git in the temporary folder, without this machine's configuration. Returns its output.
+    fn run_isolated_git(&self, arguments: &[&str], input: Stdio) -> Result<String> {
+        let mut command = Command::new("git");
+        command.current_dir(&self.folder).args(arguments).stdin(input);
+        command
+            .env("GIT_CONFIG_GLOBAL", self.folder.path().join("config"))
+            .env("GIT_CONFIG_NOSYSTEM", "1");
+
+        let output = command.output().context("cannot start git")?;
+        if !output.status.success() {
+            let problem = String::from_utf8_lossy(&output.stderr);
+            bail!(
+                "has a repository that git cannot read. Commit the work, and send the whole folder \
+                 with `.git`: {}",
+                problem.trim()
+            );
+        }
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+
+    /// Runs git in the clone.
+    fn git(&self, arguments: &[&str]) -> Result<String> {
+        self.run_isolated_git(&[&["-C", CLONE], arguments].concat(), Stdio::null())
+    }
+}
+
+fn is_bare(folder: &Path) -> bool {
+    folder.join("HEAD").is_file() && folder.join("objects").is_dir()
+}
+
+/// Reads `main` from `ref: refs/remotes/origin/main`. Cloning does not preserve the target of this
+/// reference, so it is read from the original, in which it could also be a link or a huge file.
+fn read_upstream_default(submission: &Path) -> Option<String> {
+    let path = submission.join(".git/refs/remotes/origin/HEAD");
+    let metadata = fs::symlink_metadata(&path).ok()?;
+    if !metadata.is_file() || metadata.len() >= MAX_REFERENCE_BYTES {
+        return None;
+    }
+    let text = fs::read_to_string(path).ok()?;
+    text.trim().strip_prefix("ref: refs/remotes/origin/").map(str::to_owned)
+}
+
+/// Reads a line in [`LOG_FORMAT`]. `positions` has the index of each earlier commit. A parent that
+/// it lacks lies beyond [`MAX_COMMITS`], and is left out.
+fn parse_commit(line: &str, positions: &BTreeMap<String, usize>) -> Option<Commit> {
+    let fields: Vec<&str> = line.splitn(LOG_FIELDS, '|').collect();
+    let [id, parents, authored, authored_text, committed, committed_text, email] = fields[..]
+    else {
+        return None;
+    };
+
+    let moment = |seconds: &str, text: &str| Moment {
+        seconds: seconds.parse().unwrap_or(0),
+        text: text.to_owned(),
+    };
+    Some(Commit {
+        id: id.to_owned(),
+        parents: parents.split(' ').filter_map(|parent| positions.get(parent).copied()).collect(),
+        is_by_staff: STAFF_ADDRESSES.contains(&email),
+        authored: moment(authored, authored_text),
+        committed: moment(committed, committed_text),
+        changes: Vec::new(),
+    })
+}
+
+/// The input of `git diff-tree --stdin`: a line for each commit, with its first parent if any.
+fn pairs_to_compare(commits: &[Commit]) -> String {
+    let line = |commit: &Commit| match commit.parents.first() {
+        Some(&parent) => format!("{} {}\n", commit.id, commits[parent].id),
+        None => format!("{}\n", commit.id),
+    };
+    commits.iter().map(line).collect()
+}
+
+/// Adds the changes that `git diff-tree -z` has printed to their commits. Zero bytes separate the
+/// records: a commit's id, and then for each change `:MODE MODE OLD NEW STATUS` and the path.
+fn parse_changes(output: &str, commits: &mut [Commit]) {
+    let positions: BTreeMap<String, usize> =
+        commits.iter().map(|commit| commit.id.clone()).zip(0..).collect();
+
+    let mut records = output.split('\0');
+    let mut current_commit = None;
+    while let Some(record) = records.next() {
+        let fields: Vec<&str> = record.split(' ').collect();
+        let [_old_mode, _new_mode, old, new, _status] = fields[..] else {
+            current_commit = positions.get(record.trim());
+            continue;
+        };
+        let Some(path) = records.next() else { break };
+        if let Some(&position) = current_commit {
+            let change = Change { path: path.into(), old: old.into(), new: new.into() };
+            commits[position].changes.push(change);
+        }
     }
 }

@@ -32,10 +32,11 @@ const REGULAR_FILE: u32 = 0o100_000;
 /// A file of a submission.
 pub struct Entry {
     pub content: Content,
-    /// The size that the archive or the file system claims.
-    pub bytes: u64,
+    /// The size in bytes that the archive or the file system claims.
+    pub size: u64,
 }
 
+/// Where the bytes of a file are, if it has any that we can read.
 pub enum Content {
     Bytes(Vec<u8>),
     OnDisk(PathBuf),
@@ -75,23 +76,23 @@ pub fn is_archive(name: &str) -> bool {
 
 /// Normalises a Unix or Windows path so that it cannot leave its folder. `None` for files to skip.
 pub fn clean_path(path: &str) -> Option<String> {
-    let mut steps: Vec<&str> = Vec::new();
-    for step in path.split(['/', '\\']) {
-        match step {
+    let mut components: Vec<&str> = Vec::new();
+    for component in path.split(['/', '\\']) {
+        match component {
             "" | "." => {}
-            ".." => _ = steps.pop(),
-            _ if SKIPPED.contains(&step) => return None,
-            _ => steps.push(step),
+            ".." => _ = components.pop(),
+            _ if SKIPPED.contains(&component) => return None,
+            _ => components.push(component),
         }
     }
-    let name = steps.last()?;
-    (!name.starts_with("._") && !JUNK.contains(name)).then(|| steps.join("/"))
+    let name = components.last()?;
+    (!name.starts_with("._") && !JUNK.contains(name)).then(|| components.join("/"))
 }
 
 /// Adds a file, and fails if there are too many.
-pub fn add_entry(entries: &mut Entries, name: String, content: Content, bytes: u64) -> Result<()> {
+pub fn add_entry(entries: &mut Entries, name: String, content: Content, size: u64) -> Result<()> {
     // If a name occurs twice, the last entry counts, as it does for tar and unzip.
-    entries.insert(name, Entry { content, bytes });
+    entries.insert(name, Entry { content, size });
     if entries.len() > MAX_ENTRIES {
         bail!("has more than {MAX_ENTRIES} files. Leave out what is not part of the labs");
     }
@@ -192,6 +193,7 @@ fn list_zip(bytes: Vec<u8>) -> Result<Entries> {
     let mut entries = Entries::new();
     let mut bytes_left = MAX_UNPACKED_BYTES;
     for number in 0..archive.len() {
+        // Read only the metadata first, so that skipped files are never decompressed.
         let file = archive.by_index_raw(number).context(damaged)?;
         let Some(name) = clean_path(file.name()).filter(|_| !file.is_dir()) else { continue };
         // Archives that were made on Windows have no file types.
@@ -226,8 +228,9 @@ fn list_tar(reader: impl Read) -> Result<Entries> {
         let name = String::from_utf8_lossy(&file.path_bytes()).into_owned();
         let Some(name) = clean_path(&name).filter(|_| !kind.is_dir()) else { continue };
 
+        // A hard link gets a copy of its target, which counts towards the limit once more.
         let (size, content) = match hard_link_target(&file, &entries) {
-            Some(Entry { bytes: size, content: Content::Bytes(bytes) }) => {
+            Some(Entry { size, content: Content::Bytes(bytes) }) => {
                 (*size, load_content(&mut &bytes[..], &name, *size, &mut bytes_left)?)
             }
             _ if kind.is_file() || kind == tar::EntryType::Continuous => {

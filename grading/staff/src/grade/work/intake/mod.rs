@@ -15,34 +15,33 @@
 
 mod entries;
 mod root;
+mod selection;
 #[cfg(test)]
 mod tests;
+mod text;
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, bail};
 use handout::{Plan, lies_in};
-use lab::rules::{self, Finding, Rule};
+use lab::rules::Finding;
 use sha2::{Digest as _, Sha256};
 
 use super::loose::{self, Place};
 pub use entries::is_archive;
 use entries::{
-    Content, Entries, Entry, MAX_COMPARED_BYTES, MAX_UNPACKED_BYTES, add_entry, clean_path,
-    list_folder, unpack,
+    Content, Entries, Entry, MAX_UNPACKED_BYTES, add_entry, clean_path, list_folder, unpack,
 };
-use root::{Root, has_project};
+use root::has_project;
+use selection::select_graded_files;
+use text::decode;
 
 /// The maximum size of one of the student's files.
 const MAX_FILE_BYTES: u64 = 1 << 20;
-/// The maximum size of all of them together.
-const MAX_TOTAL_BYTES: u64 = 8 << 20;
 /// Moodle puts the archive in a directory, and some archives contain another archive.
 const MAX_NESTED_ARCHIVES: usize = 2;
-/// How many files a message names.
-const MAX_LISTED_FILES: usize = 5;
 
 /// The files of a submission.
 #[derive(Debug, Default)]
@@ -118,13 +117,13 @@ fn inner_archive<'a>(
         return Ok(None);
     }
 
-    let has_code = |name: &&str| {
-        let inner = entries[*name].read(MAX_UNPACKED_BYTES).and_then(unpack);
-        inner.is_ok_and(|inner| has_sources(&inner))
-    };
+    // Beside loose sources, an archive without code is only an attachment, such as test logs.
+    let has_code = |name: &&str| contains_sources(&entries[*name]);
     if has_sources(entries) && !archives.iter().any(has_code) {
         return Ok(None);
     }
+
+    // A single archive is taken even if it is unreadable, so that the student learns the reason.
     if let [only] = archives[..] {
         return Ok(Some(only));
     }
@@ -135,6 +134,11 @@ fn inner_archive<'a>(
     };
     guesses.push(format!("Of {} archives, only {only} has Rust sources.", archives.len()));
     Ok(Some(only))
+}
+
+/// Whether an archive can be unpacked, and has Rust sources.
+fn contains_sources(archive: &Entry) -> bool {
+    archive.read(MAX_UNPACKED_BYTES).and_then(unpack).is_ok_and(|entries| has_sources(&entries))
 }
 
 fn has_sources(entries: &Entries) -> bool {
@@ -157,8 +161,8 @@ pub fn read_sources<'a>(
         if entries.contains_key(&name) {
             guesses.push(format!("{name} was sent several times. The newest one is graded."));
         }
-        let bytes = fs::metadata(path).context("cannot be opened. Send it again")?.len();
-        add_entry(&mut entries, name, Content::OnDisk(path.to_path_buf()), bytes)?;
+        let size = fs::metadata(path).context("cannot be opened. Send it again")?.len();
+        add_entry(&mut entries, name, Content::OnDisk(path.to_path_buf()), size)?;
     }
     into_submission(entries, guesses, handout)
 }
@@ -210,131 +214,4 @@ fn place_loose_sources(entries: &mut Entries, handout: &Plan, guesses: &mut Vec<
         let entry = entries.remove(&from).expect("only the sources among the entries are placed");
         entries.insert(to, entry);
     }
-}
-
-/// Takes the student's files, and lists the others that differ from the handout.
-fn select_graded_files(entries: &Entries, handout: &Plan) -> Result<Submission> {
-    let root = Root::find(entries, &handout.editable)?.ok_or_else(|| no_graded_files(entries))?;
-
-    let mut submission = Submission::default();
-    let mut total_bytes = 0;
-    let mut changed_given_files = Vec::new();
-    for (sent_path, entry) in entries {
-        let Some(name) = root.path_in_handout(sent_path) else {
-            submission.ignored.push(format!("{sent_path}: is outside of the project"));
-            continue;
-        };
-
-        let original = handout.files.get(Path::new(&name));
-        let mut ignore = |reason: &str| submission.ignored.push(format!("{name}: {reason}"));
-        if matches!(entry.content, Content::Link) {
-            ignore("is a link");
-        } else if name.rsplit('/').next() == Some("build.rs") && original.is_none() {
-            let rule = Rule::BuildScript;
-            let script = Finding { file: name, line: 0, rule, name: "build.rs".into() };
-            submission.findings.push(script);
-        } else if !handout.is_editable(Path::new(&name)) {
-            match original {
-                // Cargo rewrites this file by itself, so a change to it is not worth reporting.
-                _ if name == "Cargo.lock" => {}
-                Some(original) if has_same_lines(entry, &original.bytes) => {}
-                Some(_) => changed_given_files.push(name),
-                None => ignore("is not one of the files that are graded"),
-            }
-        } else if !name.ends_with(".rs") {
-            ignore("is not a Rust source");
-        } else {
-            let text = read_graded_file(&name, entry, &mut total_bytes)?;
-            submission.files.insert(name, text);
-        }
-    }
-
-    if submission.files.is_empty() {
-        return Err(no_graded_files(entries));
-    }
-    if submission.files.values().all(|text| text.trim().is_empty()) {
-        let names: Vec<&str> = submission.files.keys().map(String::as_str).collect();
-        bail!("has only empty files: {}. Save them and send them again", names.join(", "));
-    }
-    if !changed_given_files.is_empty() {
-        let names = short_list(&changed_given_files);
-        submission
-            .ignored
-            .push(format!("{names}: changes are ignored; the current handout's version is used"));
-    }
-
-    submission.findings.extend(rules::search(&submission.files));
-    Ok(submission)
-}
-
-/// Reads one of the student's sources within the size limits, and adds its size to `total_bytes`.
-fn read_graded_file(name: &str, entry: &Entry, total_bytes: &mut u64) -> Result<String> {
-    if entry.bytes > MAX_FILE_BYTES || *total_bytes + entry.bytes > MAX_TOTAL_BYTES {
-        bail!(
-            "has a file that is too large, {name}. At most {MAX_FILE_BYTES} bytes a file and \
-             {MAX_TOTAL_BYTES} in all are read"
-        );
-    }
-
-    let bytes = entry.read(MAX_FILE_BYTES).with_context(|| format!("has {name}, but"))?;
-    *total_bytes += bytes.len() as u64;
-    decode(&bytes)
-        .with_context(|| format!("has a file that is not UTF-8 text, {name}. Save it as UTF-8"))
-}
-
-/// Whether a file equals `original`, apart from its line endings.
-fn has_same_lines(entry: &Entry, original: &[u8]) -> bool {
-    entry.read(MAX_COMPARED_BYTES).is_ok_and(|bytes| with_lf(&bytes) == with_lf(original))
-}
-
-/// Joins the first names, and counts the others.
-fn short_list(names: &[String]) -> String {
-    let (listed, rest) = names.split_at(names.len().min(MAX_LISTED_FILES));
-    match rest.len() {
-        0 => listed.join(", "),
-        more => format!("{} and {more} more", listed.join(", ")),
-    }
-}
-
-/// Converts CRLF to LF. Editors and git on Windows change line endings.
-fn with_lf(bytes: &[u8]) -> Vec<u8> {
-    let begins_crlf = |index: usize| bytes[index] == b'\r' && bytes.get(index + 1) == Some(&b'\n');
-    (0..bytes.len()).filter(|index| !begins_crlf(*index)).map(|index| bytes[index]).collect()
-}
-
-/// The text of a source file: UTF-8, or UTF-16 as PowerShell writes it, with or without a
-/// byte-order mark.
-fn decode(bytes: &[u8]) -> Option<String> {
-    let utf16 = |to_unit: fn([u8; 2]) -> u16| {
-        let units = bytes.chunks(2).map(|pair| to_unit([pair[0], *pair.get(1).unwrap_or(&0)]));
-        String::from_utf16(&units.collect::<Vec<u16>>()).ok()
-    };
-    // Without a byte-order mark, UTF-16 shows by the zero byte of the first character.
-    let text = match bytes {
-        [0xff, 0xfe, ..] | [_, 0, ..] => utf16(u16::from_le_bytes)?,
-        [0xfe, 0xff, ..] | [0, ..] => utf16(u16::from_be_bytes)?,
-        _ => String::from_utf8(bytes.to_vec()).ok()?,
-    };
-    // Some editors end lines with a carriage return alone.
-    Some(text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
-}
-
-/// The error for a submission without the student's files. It names what was sent, sources first.
-fn no_graded_files(entries: &Entries) -> anyhow::Error {
-    if entries.is_empty() {
-        return anyhow!("has no files. Send the whole folder of the labs");
-    }
-
-    let names = entries.iter().map(|(name, entry)| match entry.content {
-        Content::Link => format!("{name} (a link)"),
-        _ => name.clone(),
-    });
-    let mut found: Vec<String> = names.collect();
-    found.sort_by_key(|name| !name.contains(".rs"));
-    found.truncate(MAX_LISTED_FILES);
-    anyhow!(
-        "has none of the files that editable.txt lists, but {}. Send the whole folder of the labs, \
-         without links",
-        found.join(", ")
-    )
 }

@@ -32,24 +32,19 @@ impl Root {
     /// If there are two projects with different files.
     pub fn find(entries: &Entries, editable: &[String]) -> Result<Option<Root>> {
         for missing in parent_folders(editable) {
-            let rest = editable.iter().filter_map(|path| path.strip_prefix(missing));
-            // A folder name such as `raft/` is too weak a sign of the project's root.
-            let rest = rest.filter(|path| missing.is_empty() || path.ends_with(".rs"));
-            let rest: Vec<String> = rest.map(str::to_owned).collect();
-
-            match project_folders(entries, &rest)[..] {
-                [folder] => {
-                    return Ok(Some(Root {
-                        folder: folder.to_owned(),
-                        missing: missing.to_owned(),
-                    }));
+            match find_projects(entries, &paths_below(missing, editable)) {
+                Projects::One(folder) => {
+                    return Ok(Some(Root { folder: folder.into(), missing: missing.into() }));
                 }
-                [one, other] if missing.is_empty() => {
-                    let [one, other] = [one, other]
-                        .map(|folder| if folder.is_empty() { "the top folder" } else { folder });
-                    bail!("has two different projects, {one} and {other}. Send only one")
+                Projects::Conflicting(one, other) if missing.is_empty() => {
+                    bail!(
+                        "has two different projects, {} and {}. Send only one",
+                        describe(one),
+                        describe(other)
+                    )
                 }
-                _ => {}
+                // A partial path such as `src/server.rs` may match two crates of one project.
+                Projects::Conflicting(..) | Projects::None => {}
             }
         }
         Ok(None)
@@ -63,7 +58,7 @@ impl Root {
 
 /// Whether some folder has an editable file at its full path.
 pub fn has_project(entries: &Entries, editable: &[String]) -> bool {
-    !project_folders(entries, editable).is_empty()
+    !matches!(find_projects(entries, editable), Projects::None)
 }
 
 /// The folders above the editable sources, shortest first: the top, `raft/`, `raft/src/`.
@@ -77,9 +72,32 @@ fn parent_folders(editable: &[String]) -> Vec<&str> {
     folders
 }
 
-/// The folder that has the editable files, followed by a second one if that has different files.
-/// An equal copy such as `labs (1)/` does not count, and neither does a deeper one: `labs/old/`.
-fn project_folders<'a>(entries: &'a Entries, editable: &[String]) -> Vec<&'a str> {
+/// The editable paths as they look if only the contents of the folder `missing` were sent.
+fn paths_below(missing: &str, editable: &[String]) -> Vec<String> {
+    editable
+        .iter()
+        .filter_map(|path| path.strip_prefix(missing))
+        // A folder name such as `raft/` is too weak a sign of the project's root.
+        .filter(|path| missing.is_empty() || path.ends_with(".rs"))
+        .map(str::to_owned)
+        .collect()
+}
+
+fn describe(folder: &str) -> &str {
+    if folder.is_empty() { "the top folder" } else { folder }
+}
+
+/// The folders of a submission that have editable files.
+enum Projects<'a> {
+    None,
+    One(&'a str),
+    /// Two folders at the same depth whose editable files differ.
+    Conflicting(&'a str, &'a str),
+}
+
+/// Looks for the folder that has the editable files. An equal copy such as `labs (1)/` is ignored,
+/// and so is a deeper one such as `labs/old/`.
+fn find_projects<'a>(entries: &'a Entries, editable: &[String]) -> Projects<'a> {
     let mut folders = BTreeSet::new();
     for path in entries.keys() {
         folders.extend(editable.iter().filter_map(|wanted| folder_before(path, wanted)));
@@ -89,11 +107,11 @@ fn project_folders<'a>(entries: &'a Entries, editable: &[String]) -> Vec<&'a str
     let min_depth = folders.iter().map(|folder| depth(folder)).min();
     folders.retain(|folder| Some(depth(folder)) == min_depth);
 
-    let Some(first) = folders.pop_first() else { return Vec::new() };
+    let Some(first) = folders.pop_first() else { return Projects::None };
     let files = editable_files(entries, first, editable);
     match folders.into_iter().find(|other| editable_files(entries, other, editable) != files) {
-        Some(other) => vec![first, other],
-        None => vec![first],
+        Some(other) => Projects::Conflicting(first, other),
+        None => Projects::One(first),
     }
 }
 

@@ -1,11 +1,30 @@
 //! Reads submissions in the forms in which they arrive, and checks which files would be graded.
+//!
+//! Most tests pack the same two sources, [`RAFT`] and [`LOG`], in some unusual way, and expect to
+//! get them back unchanged and at their paths in the handout.
 
+use std::collections::BTreeMap;
+use std::fs;
 use std::io::{Cursor, Write as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use anyhow::Result;
+use handout::Plan;
+use lab::rules::Rule;
+use tempfile::{NamedTempFile, TempDir};
 use zip::write::SimpleFileOptions;
 
-use super::*;
+use super::{MAX_FILE_BYTES, MAX_UNPACKED_BYTES, Submission, read};
+
+/// The path of a file in an archive, and its content.
+type File<'a> = (&'a str, &'a [u8]);
+
+const RAFT: &[u8] = b"mod log;\n";
+const LOG: &[u8] = b"fn log() {}\n";
+/// The two sources at their paths in the handout.
+const AT_TOP: [File; 2] = [("raft/src/raft.rs", RAFT), ("raft/src/raft/log.rs", LOG)];
+/// The two sources as most students pack them, with the project's folder.
+const IN_LABS: [File; 2] = [("labs/raft/src/raft.rs", RAFT), ("labs/raft/src/raft/log.rs", LOG)];
 
 const SYMLINK_MODE: u32 = 0o120_777;
 
@@ -18,11 +37,7 @@ fn read_path(path: &Path) -> Result<Submission> {
     read(path, &Plan { parts, files, editable, left_out, common })
 }
 
-fn temporary(name: &str) -> PathBuf {
-    std::env::temp_dir().join(format!("lab-intake-{}-{name}", std::process::id()))
-}
-
-fn zip_of(files: &[(&str, &[u8])]) -> Vec<u8> {
+fn zip_of(files: &[File]) -> Vec<u8> {
     let mut zip = zip::ZipWriter::new(Cursor::new(Vec::new()));
     for (name, bytes) in files {
         zip.start_file(*name, SimpleFileOptions::default()).unwrap();
@@ -31,8 +46,8 @@ fn zip_of(files: &[(&str, &[u8])]) -> Vec<u8> {
     zip.finish().unwrap().into_inner()
 }
 
-/// The content `-> name` makes a hard link.
-fn tar_of(files: &[(&str, &[u8])]) -> Vec<u8> {
+/// Packs a tar archive. A file with the content `-> name` becomes a hard link to `name`.
+fn tar_of(files: &[File]) -> Vec<u8> {
     let mut tar = tar::Builder::new(Vec::new());
     for &(name, mut bytes) in files {
         let mut header = tar::Header::new_ustar();
@@ -60,148 +75,189 @@ fn utf16(text: &str) -> Vec<u8> {
     text.encode_utf16().flat_map(u16::to_le_bytes).collect()
 }
 
-/// Reads a submission that is a single file. Tests run in parallel, so `name` must be unique.
-fn read_bytes(name: &str, bytes: &[u8]) -> Result<Submission> {
-    let path = temporary(name);
-    fs::write(&path, bytes).unwrap();
-    let submission = read_path(&path);
-    fs::remove_file(path).unwrap();
-    submission
+/// Reads a submission that is a single file.
+fn read_bytes(bytes: &[u8]) -> Result<Submission> {
+    let file = NamedTempFile::new().unwrap();
+    fs::write(&file, bytes).unwrap();
+    read_path(file.path())
 }
 
 fn names(submission: &Submission) -> Vec<&str> {
     submission.files.keys().map(String::as_str).collect()
 }
 
-/// The same two files in every form that has been seen.
-#[test]
-fn each_form_of_a_submission_is_read() {
-    let (raft, log): (&[u8], &[u8]) = (b"mod log;\n", b"fn log() {}\n");
-    // The start of a file in which macOS stores the attributes of another one.
-    let apple_double: &[u8] = b"\0\x05\x16\x07\0\x02\0\0Mac OS X        ";
-    let plain = [("labs/raft/src/raft.rs", raft), ("labs/raft/src/raft/log.rs", log)];
-    let top = [("raft/src/raft.rs", raft), ("raft/src/raft/log.rs", log)];
-    let forms: Vec<(&str, Vec<u8>)> = vec![
-        // Kinds of archives, and the paths that packing tools write.
-        ("zip", zip_of(&plain)),
-        ("top", zip_of(&top)),
-        ("bsdtar", zip_of(&top.map(|(name, text)| (&*format!("./{name}").leak(), text)))),
-        ("outside", tar_of(&plain.map(|(name, text)| (&*format!("../{name}").leak(), text)))),
-        ("absolute", tar_of(&top.map(|(name, text)| (&*format!("/home/a/{name}").leak(), text)))),
-        ("tar", tar_of(&plain)),
-        ("tar.gz", gzip_of(&tar_of(&plain))),
-        // Archives within archives.
-        ("zip in zip", zip_of(&[("homework.zip", &zip_of(&plain))])),
-        ("one archive twice", {
-            let zip = zip_of(&plain);
-            zip_of(&[("labs (1).zip", &zip), ("labs.zip", &zip)])
-        }),
-        ("tar.gz in zip", zip_of(&[("a/labs.tar.gz", &gzip_of(&tar_of(&plain)))])),
-        // What operating systems and editors do to files.
-        (
-            "windows",
-            zip_of(&[
-                ("labs\\raft\\src\\raft.rs", b"\xef\xbb\xbfmod log;\r\n"),
-                ("labs\\raft\\src\\raft\\log.rs", b"fn log() {}\r\n"),
-                ("labs\\Makefile", b"all:\r\n\tlab\r\n"),
-                ("labs\\desktop.ini", b""),
-            ]),
-        ),
-        (
-            "powershell",
-            zip_of(&[
-                ("raft/src/raft.rs", &utf16("\u{feff}mod log;\r\n")),
-                ("raft/src/raft/log.rs", log),
-            ]),
-        ),
-        (
-            "finder",
-            zip_of(&[
-                plain[0],
-                plain[1],
-                ("labs/.DS_Store", b"Bud1"),
-                ("labs/raft/src/raft/._log.rs", apple_double),
-                ("__MACOSX/labs/raft/src/raft/._log.rs", apple_double),
-            ]),
-        ),
-        ("utf-16", zip_of(&[(top[0].0, &utf16("mod log;\r\n")), top[1]])),
-        (
-            // `cp -al` makes such copies.
-            "hard links",
-            tar_of(&[
-                ("backup/raft/src/raft.rs", raft),
-                ("backup/raft/src/raft/log.rs", log),
-                ("labs/raft/src/raft.rs", b"-> backup/raft/src/raft.rs"),
-                ("labs/raft/src/raft/log.rs", b"-> backup/raft/src/raft/log.rs"),
-            ]),
-        ),
-        ("old editor", zip_of(&[(top[0].0, b"mod log;\r"), (top[1].0, b"fn log() {}\r")])),
-        ("notepad", zip_of(&[("labs/raft/src/raft.rs.txt", raft), plain[1]])),
-        // Too few folders, or too many.
-        ("crate alone", zip_of(&[("src/raft.rs", raft), ("src/raft/log.rs", log)])),
-        ("files alone", zip_of(&[("raft.rs", raft), ("raft/log.rs", log)])),
-        (
-            "two equal copies",
-            zip_of(&[
-                plain[0],
-                plain[1],
-                ("labs (1)/raft/src/raft.rs", raft),
-                ("labs (1)/raft/src/raft/log.rs", log),
-            ]),
-        ),
-        ("an older copy", zip_of(&[plain[0], plain[1], ("labs/old/raft/src/raft.rs", b"x")])),
-    ];
+fn graded_files(submission: &Submission) -> Vec<File<'_>> {
+    submission.files.iter().map(|(name, text)| (name.as_str(), text.as_bytes())).collect()
+}
 
-    for (form, bytes) in forms {
-        let submission = read_bytes(form, &bytes).unwrap();
-        let files: Vec<(&str, &[u8])> =
-            submission.files.iter().map(|(name, text)| (&**name, text.as_bytes())).collect();
-        assert_eq!(files, top, "{form}");
-        let is_copy = |line: &String| line.ends_with("is outside of the project");
-        let copies = submission.ignored.iter().all(is_copy) || form == "an older copy";
-        assert!(copies, "{form}: {:?}", submission.ignored);
+/// Checks that an archive yields the two sources, and no complaint about a file in the project.
+#[track_caller]
+fn assert_read(archive: &[u8]) {
+    let submission = read_bytes(archive).unwrap();
+    assert_eq!(graded_files(&submission), AT_TOP);
+    for line in &submission.ignored {
+        assert!(line.ends_with("is outside of the project"), "{line}");
     }
 }
 
-/// The error for an unreadable submission gives the reason and a remedy.
-#[test]
-fn unreadable_forms_name_a_remedy() {
-    let raft: &[u8] = b"fn f() {}";
-    let big = vec![b'x'; usize::try_from(MAX_FILE_BYTES).unwrap() + 1];
-    let good = zip_of(&[("raft/src/raft.rs", raft)]);
-    // Each case has a name, the bytes that are sent, and the expected reason and remedy.
-    let forms: Vec<(&str, Vec<u8>, &str, &str)> = vec![
-        ("empty", Vec::new(), "is empty", "Send it again"),
-        ("rar", b"Rar!\x1a\x07\0".to_vec(), "RAR", "as ZIP or tar.gz"),
-        ("7z", b"7z\xbc\xaf\x27\x1c".to_vec(), "7z", "as ZIP or tar.gz"),
-        ("xz", b"\xfd7zXZ\0".to_vec(), "xz", "as ZIP or tar.gz"),
-        ("page", b"\n<!DOCTYPE html><html>".to_vec(), "a web page", "as ZIP or tar.gz"),
-        ("cut", good[..good.len() / 2].to_vec(), "damaged", "send it again"),
-        ("cut tar", tar_of(&[("a", &big)])[..9000].to_vec(), "damaged", "Pack the folder again"),
-        ("rar in a folder", zip_of(&[("labs.rar", b"Rar!\x1a\x07\0")]), "RAR", "as ZIP"),
-        ("no code", zip_of(&[("raft/src/raft.rs", b"\r\n")]), "only empty files", "Save them"),
-        ("nothing", zip_of(&[]), "has no files", "Send the whole folder"),
-        ("large", zip_of(&[("raft/src/raft.rs", &big)]), "too large", "At most 1048576 bytes"),
-        ("latin", zip_of(&[("raft/src/raft.rs", b"// \xe4")]), "not UTF-8", "Save it as UTF-8"),
-        ("other", zip_of(&[("main.rs", raft)]), "but main.rs", "Send the whole folder"),
-        (
-            "two",
-            zip_of(&[("a/raft/src/raft.rs", raft), ("b/raft/src/raft.rs", b"")]),
-            "two different projects, a/ and b/",
-            "Send only one",
-        ),
-        (
-            "archives",
-            zip_of(&[("a.zip", &good), ("b.zip", &zip_of(&[("raft/src/raft.rs", b"")]))]),
-            "several archives: a.zip, b.zip",
-            "Send only one",
-        ),
-    ];
+/// Checks that an upload is refused with an error that gives a reason and a remedy.
+#[track_caller]
+fn assert_refused(upload: &[u8], reason: &str, remedy: &str) {
+    let problem = format!("{:#}", read_bytes(upload).unwrap_err());
+    assert!(problem.contains(reason) && problem.contains(remedy), "{problem}");
+}
 
-    for (form, bytes, reason, remedy) in forms {
-        let problem = format!("{:#}", read_bytes(form, &bytes).unwrap_err());
-        assert!(problem.contains(reason) && problem.contains(remedy), "{form}: {problem}");
+fn oversized_source() -> Vec<u8> {
+    vec![b'x'; usize::try_from(MAX_FILE_BYTES).unwrap() + 1]
+}
+
+#[test]
+fn zip_tar_and_gzip_are_read() {
+    assert_read(&zip_of(&IN_LABS));
+    assert_read(&tar_of(&IN_LABS));
+    assert_read(&gzip_of(&tar_of(&IN_LABS)));
+}
+
+#[test]
+fn the_prefixes_that_packing_tools_add_are_removed() {
+    assert_read(&zip_of(&[("./raft/src/raft.rs", RAFT), ("./raft/src/raft/log.rs", LOG)]));
+    for prefix in ["../labs", "/home/a"] {
+        let [raft, log] = AT_TOP.map(|(path, _)| format!("{prefix}/{path}"));
+        assert_read(&tar_of(&[(&raft, RAFT), (&log, LOG)]));
     }
+}
+
+#[test]
+fn an_archive_within_an_archive_is_unpacked() {
+    let inner = zip_of(&IN_LABS);
+    assert_read(&zip_of(&[("homework.zip", &inner)]));
+    assert_read(&zip_of(&[("labs (1).zip", &inner), ("labs.zip", &inner)]));
+    assert_read(&zip_of(&[("a/labs.tar.gz", &gzip_of(&tar_of(&IN_LABS)))]));
+}
+
+#[test]
+fn paths_and_line_endings_of_windows_are_converted() {
+    assert_read(&zip_of(&[
+        ("labs\\raft\\src\\raft.rs", b"\xef\xbb\xbfmod log;\r\n"),
+        ("labs\\raft\\src\\raft\\log.rs", b"fn log() {}\r\n"),
+        ("labs\\Makefile", b"all:\r\n\tlab\r\n"),
+        ("labs\\desktop.ini", b""),
+    ]));
+}
+
+#[test]
+fn utf16_is_read_with_and_without_a_byte_order_mark() {
+    for text in ["\u{feff}mod log;\r\n", "mod log;\r\n"] {
+        assert_read(&zip_of(&[("raft/src/raft.rs", &utf16(text)), ("raft/src/raft/log.rs", LOG)]));
+    }
+}
+
+#[test]
+fn a_carriage_return_alone_ends_a_line() {
+    assert_read(&zip_of(&[
+        ("raft/src/raft.rs", b"mod log;\r"),
+        ("raft/src/raft/log.rs", b"fn log() {}\r"),
+    ]));
+}
+
+#[test]
+fn the_extension_that_notepad_adds_is_removed() {
+    assert_read(&zip_of(&[
+        ("labs/raft/src/raft.rs.txt", RAFT),
+        ("labs/raft/src/raft/log.rs", LOG),
+    ]));
+}
+
+#[test]
+fn metadata_of_macos_is_skipped() {
+    // The start of a file in which macOS stores the attributes of another one.
+    let apple_double: &[u8] = b"\0\x05\x16\x07\0\x02\0\0Mac OS X        ";
+    let [raft, log] = IN_LABS;
+    assert_read(&zip_of(&[
+        raft,
+        log,
+        ("labs/.DS_Store", b"Bud1"),
+        ("labs/raft/src/raft/._log.rs", apple_double),
+        ("__MACOSX/labs/raft/src/raft/._log.rs", apple_double),
+    ]));
+}
+
+/// `cp -al` makes such copies.
+#[test]
+fn a_hard_link_has_the_content_of_its_target() {
+    assert_read(&tar_of(&[
+        ("backup/raft/src/raft.rs", RAFT),
+        ("backup/raft/src/raft/log.rs", LOG),
+        ("labs/raft/src/raft.rs", b"-> backup/raft/src/raft.rs"),
+        ("labs/raft/src/raft/log.rs", b"-> backup/raft/src/raft/log.rs"),
+    ]));
+}
+
+#[test]
+fn outer_folders_may_be_missing() {
+    assert_read(&zip_of(&AT_TOP));
+    assert_read(&zip_of(&[("src/raft.rs", RAFT), ("src/raft/log.rs", LOG)]));
+    assert_read(&zip_of(&[("raft.rs", RAFT), ("raft/log.rs", LOG)]));
+}
+
+#[test]
+fn an_equal_copy_of_the_project_is_no_conflict() {
+    let copy = [("labs (1)/raft/src/raft.rs", RAFT), ("labs (1)/raft/src/raft/log.rs", LOG)];
+    assert_read(&zip_of(&[IN_LABS, copy].concat()));
+}
+
+#[test]
+fn an_older_copy_within_the_project_is_not_graded() {
+    let [raft, log] = IN_LABS;
+    let archive = zip_of(&[raft, log, ("labs/old/raft/src/raft.rs", b"x")]);
+    assert_eq!(graded_files(&read_bytes(&archive).unwrap()), AT_TOP);
+}
+
+#[test]
+fn unsupported_formats_are_recognised_by_their_first_bytes() {
+    let rar = b"Rar!\x1a\x07\0";
+    let remedy = "as ZIP or tar.gz";
+    assert_refused(rar, "RAR", remedy);
+    assert_refused(&zip_of(&[("labs.rar", rar)]), "RAR", remedy);
+    assert_refused(b"7z\xbc\xaf\x27\x1c", "7z", remedy);
+    assert_refused(b"\xfd7zXZ\0", "xz", remedy);
+    assert_refused(b"\n<!DOCTYPE html><html>", "a web page", remedy);
+}
+
+#[test]
+fn truncated_uploads_are_refused() {
+    assert_refused(b"", "is empty", "Send it again");
+
+    let zip = zip_of(&AT_TOP);
+    assert_refused(&zip[..zip.len() / 2], "damaged", "send it again");
+
+    let tar = tar_of(&[("a", &oversized_source())]);
+    let within_first_file = 9000;
+    assert_refused(&tar[..within_first_file], "damaged", "Pack the folder again");
+}
+
+#[test]
+fn an_archive_without_graded_files_is_refused() {
+    assert_refused(&zip_of(&[]), "has no files", "Send the whole folder");
+    assert_refused(&zip_of(&[("main.rs", LOG)]), "but main.rs", "Send the whole folder");
+}
+
+#[test]
+fn unusable_sources_are_refused() {
+    let with_source = |content: &[u8]| zip_of(&[("raft/src/raft.rs", content)]);
+    assert_refused(&with_source(b"\r\n"), "only empty files", "Save them");
+    assert_refused(&with_source(&oversized_source()), "too large", "At most 1048576 bytes");
+    assert_refused(&with_source(b"// \xe4"), "not UTF-8", "Save it as UTF-8");
+}
+
+#[test]
+fn two_different_projects_are_refused() {
+    let folders = zip_of(&[("a/raft/src/raft.rs", RAFT), ("b/raft/src/raft.rs", b"")]);
+    assert_refused(&folders, "two different projects, a/ and b/", "Send only one");
+
+    let other = zip_of(&[("raft/src/raft.rs", b"")]);
+    let archives = zip_of(&[("a.zip", &zip_of(&AT_TOP)), ("b.zip", &other)]);
+    assert_refused(&archives, "several archives: a.zip, b.zip", "Send only one");
 }
 
 /// A whole repository has gigabytes in `target`, and they may come first.
@@ -209,7 +265,7 @@ fn unreadable_forms_name_a_remedy() {
 fn the_size_of_target_does_not_matter() {
     let target = vec![0; usize::try_from(MAX_UNPACKED_BYTES).unwrap() + 1];
     let files = [("labs/target/a.rlib", &target[..]), ("labs/raft/src/raft.rs", b"fn f() {}")];
-    let submission = read_bytes("whole", &gzip_of(&tar_of(&files))).unwrap();
+    let submission = read_bytes(&gzip_of(&tar_of(&files))).unwrap();
     assert_eq!(names(&submission), ["raft/src/raft.rs"]);
 }
 
@@ -219,12 +275,11 @@ fn the_size_of_target_does_not_matter() {
 fn folders_may_have_names_in_any_encoding() {
     use std::os::unix::ffi::OsStrExt as _;
 
-    let folder = temporary("encoding");
-    let sources = folder.join(std::ffi::OsStr::from_bytes(b"\xdcbung")).join("raft/src");
+    let folder = TempDir::new().unwrap();
+    let sources = folder.path().join(std::ffi::OsStr::from_bytes(b"\xdcbung")).join("raft/src");
     fs::create_dir_all(&sources).unwrap();
     fs::write(sources.join("raft.rs"), "fn f() {}").unwrap();
-    let submission = read_path(&folder);
-    fs::remove_dir_all(folder).unwrap();
+    let submission = read_path(folder.path());
     assert_eq!(names(&submission.unwrap()), ["raft/src/raft.rs"]);
 }
 
@@ -238,7 +293,7 @@ fn no_path_leads_out_and_no_link_is_followed() {
     zip.add_symlink("raft/src/raft/x.rs", "/etc/passwd", options.unix_permissions(SYMLINK_MODE))
         .unwrap();
 
-    let submission = read_bytes("out.zip", &zip.finish().unwrap().into_inner()).unwrap();
+    let submission = read_bytes(&zip.finish().unwrap().into_inner()).unwrap();
     assert_eq!(names(&submission), ["raft/src/raft.rs"]);
     let expected =
         ["raft/src/raft/x.rs: is a link", "x.rs: is not one of the files that are graded"];
@@ -247,9 +302,9 @@ fn no_path_leads_out_and_no_link_is_followed() {
 
 #[test]
 fn a_folder_gives_the_files_of_the_learner_and_a_list_of_the_others() {
-    let folder = temporary("folder");
+    let folder = TempDir::new().unwrap();
     let write = |name: &str, text: &str| {
-        let path = folder.join(name);
+        let path = folder.path().join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, text).unwrap();
     };
@@ -263,9 +318,10 @@ fn a_folder_gives_the_files_of_the_learner_and_a_list_of_the_others() {
     write("Makefile", "all:\n\ttrue\n");
     write("target/debug/x", "");
     #[cfg(unix)]
-    std::os::unix::fs::symlink("/etc/passwd", folder.join("raft/src/raft/passwd.rs")).unwrap();
+    std::os::unix::fs::symlink("/etc/passwd", folder.path().join("raft/src/raft/passwd.rs"))
+        .unwrap();
 
-    let submission = read_path(&folder).unwrap();
+    let submission = read_path(folder.path()).unwrap();
     assert_eq!(names(&submission), ["raft/src/raft.rs", "raft/src/raft/log.rs"]);
     let expected = [
         #[cfg(unix)]
@@ -282,6 +338,7 @@ fn a_folder_gives_the_files_of_the_learner_and_a_list_of_the_others() {
 
     // A given file that differs only in its line endings is not reported.
     write("Makefile", "all:\r\n\tlab\r\n");
-    assert!(!read_path(&folder).unwrap().ignored.iter().any(|line| line.contains("Makefile")));
-    fs::remove_dir_all(&folder).unwrap();
+    assert!(
+        !read_path(folder.path()).unwrap().ignored.iter().any(|line| line.contains("Makefile"))
+    );
 }

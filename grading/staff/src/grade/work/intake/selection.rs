@@ -1,0 +1,164 @@
+//! Selects the files of a submission that are graded, and tells the student about the others.
+//!
+//! The handout has *editable* files, which students work on, and *given* ones, such as the tests.
+//! Only editable Rust sources are taken from a submission, so it cannot change how it is built or
+//! tested. An error continues the sentence "The submission …".
+
+use std::path::Path;
+
+use anyhow::{Context as _, Result, anyhow, bail};
+use handout::Plan;
+use lab::rules::{self, Finding, Rule};
+
+use super::entries::{Content, Entries, Entry, MAX_COMPARED_BYTES};
+use super::root::Root;
+use super::text::{decode, with_lf};
+use super::{MAX_FILE_BYTES, Submission};
+
+/// The maximum size of all graded files together.
+const MAX_TOTAL_BYTES: u64 = 8 << 20;
+/// How many files a message names.
+const MAX_LISTED_FILES: usize = 5;
+
+/// What a submitted file means for grading.
+enum FileKind {
+    Graded,
+    /// A given file that is not worth a mention.
+    Given,
+    /// A given file that the student has changed. The handout's version is used instead.
+    ChangedGiven,
+    /// A build script that the student has added, which breaks a rule.
+    BuildScript,
+    Ignored {
+        reason: &'static str,
+    },
+}
+
+/// Takes the student's files, and lists the others that differ from the handout.
+pub(super) fn select_graded_files(entries: &Entries, handout: &Plan) -> Result<Submission> {
+    let root = Root::find(entries, &handout.editable)?.ok_or_else(|| no_graded_files(entries))?;
+
+    let mut submission = Submission::default();
+    let mut total_bytes = 0;
+    let mut changed_given_files = Vec::new();
+    for (sent_path, entry) in entries {
+        let Some(name) = root.path_in_handout(sent_path) else {
+            submission.ignored.push(format!("{sent_path}: is outside of the project"));
+            continue;
+        };
+        match classify(&name, entry, handout) {
+            FileKind::Graded => {
+                let text = read_graded_file(&name, entry, &mut total_bytes)?;
+                submission.files.insert(name, text);
+            }
+            FileKind::Given => {}
+            FileKind::ChangedGiven => changed_given_files.push(name),
+            FileKind::BuildScript => submission.findings.push(build_script_finding(name)),
+            FileKind::Ignored { reason } => submission.ignored.push(format!("{name}: {reason}")),
+        }
+    }
+    check_has_code(&submission, entries)?;
+
+    if !changed_given_files.is_empty() {
+        let names = short_list(&changed_given_files);
+        let line = format!("{names}: changes are ignored; the current handout's version is used");
+        submission.ignored.push(line);
+    }
+    submission.findings.extend(rules::search(&submission.files));
+    Ok(submission)
+}
+
+/// Decides what to do with a file whose path in the handout is `name`.
+fn classify(name: &str, entry: &Entry, handout: &Plan) -> FileKind {
+    let path = Path::new(name);
+    let original = handout.files.get(path);
+    if matches!(entry.content, Content::Link) {
+        return FileKind::Ignored { reason: "is a link" };
+    }
+    if path.ends_with("build.rs") && original.is_none() {
+        return FileKind::BuildScript;
+    }
+
+    if handout.is_editable(path) {
+        return if name.ends_with(".rs") {
+            FileKind::Graded
+        } else {
+            FileKind::Ignored { reason: "is not a Rust source" }
+        };
+    }
+
+    // Cargo rewrites this file by itself, so a change to it is not worth reporting.
+    if name == "Cargo.lock" {
+        return FileKind::Given;
+    }
+    match original {
+        Some(original) if has_same_lines(entry, &original.bytes) => FileKind::Given,
+        Some(_) => FileKind::ChangedGiven,
+        None => FileKind::Ignored { reason: "is not one of the files that are graded" },
+    }
+}
+
+fn build_script_finding(file: String) -> Finding {
+    Finding { file, line: 0, rule: Rule::BuildScript, name: "build.rs".into() }
+}
+
+/// Fails if no graded file was found among `entries`, or only empty ones.
+fn check_has_code(submission: &Submission, entries: &Entries) -> Result<()> {
+    if submission.files.is_empty() {
+        return Err(no_graded_files(entries));
+    }
+    if submission.files.values().all(|text| text.trim().is_empty()) {
+        let names: Vec<&str> = submission.files.keys().map(String::as_str).collect();
+        bail!("has only empty files: {}. Save them and send them again", names.join(", "));
+    }
+    Ok(())
+}
+
+/// Reads one of the student's sources within the size limits, and adds its size to `total_bytes`.
+fn read_graded_file(name: &str, entry: &Entry, total_bytes: &mut u64) -> Result<String> {
+    if entry.size > MAX_FILE_BYTES || *total_bytes + entry.size > MAX_TOTAL_BYTES {
+        bail!(
+            "has a file that is too large, {name}. At most {MAX_FILE_BYTES} bytes a file and \
+             {MAX_TOTAL_BYTES} in all are read"
+        );
+    }
+
+    let bytes = entry.read(MAX_FILE_BYTES).with_context(|| format!("has {name}, but"))?;
+    *total_bytes += bytes.len() as u64;
+    decode(&bytes)
+        .with_context(|| format!("has a file that is not UTF-8 text, {name}. Save it as UTF-8"))
+}
+
+/// Whether a file equals `original`, apart from its line endings.
+fn has_same_lines(entry: &Entry, original: &[u8]) -> bool {
+    entry.read(MAX_COMPARED_BYTES).is_ok_and(|bytes| with_lf(&bytes) == with_lf(original))
+}
+
+/// Joins the first names, and counts the others.
+fn short_list(names: &[String]) -> String {
+    let (listed, rest) = names.split_at(names.len().min(MAX_LISTED_FILES));
+    match rest.len() {
+        0 => listed.join(", "),
+        more => format!("{} and {more} more", listed.join(", ")),
+    }
+}
+
+/// The error for a submission without the student's files. It names what was sent, sources first.
+fn no_graded_files(entries: &Entries) -> anyhow::Error {
+    if entries.is_empty() {
+        return anyhow!("has no files. Send the whole folder of the labs");
+    }
+
+    let names = entries.iter().map(|(name, entry)| match entry.content {
+        Content::Link => format!("{name} (a link)"),
+        _ => name.clone(),
+    });
+    let mut found: Vec<String> = names.collect();
+    found.sort_by_key(|name| !name.contains(".rs"));
+    found.truncate(MAX_LISTED_FILES);
+    anyhow!(
+        "has none of the files that editable.txt lists, but {}. Send the whole folder of the labs, \
+         without links",
+        found.join(", ")
+    )
+}
