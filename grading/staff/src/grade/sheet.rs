@@ -70,6 +70,7 @@ impl Sheet {
         // Concatenated exports repeat their header.
         rows.retain(|row| row.cells != header && !is_comment(&row.cells));
 
+        // A quotation mark that is not closed swallows the following lines into one cell.
         let has_open_quote = text.matches('"').count() % 2 == 1;
         for Row { line, cells } in &mut rows {
             if has_open_quote && cells.iter().any(|cell| cell.contains('\n')) {
@@ -141,9 +142,7 @@ fn read_rows(text: &str, separator: u8) -> Result<Vec<Row>> {
     let mut previous_start = 0;
     for record in builder.from_reader(text.as_bytes()).records() {
         let record = record?;
-        // The position of a record is before the empty lines above it.
-        let start = usize::try_from(record.position().map_or(0, csv::Position::byte))?;
-        let start = text.len() - text[start..].trim_start_matches('\n').len();
+        let start = start_of(&record, text)?;
         line += text[previous_start..start].matches('\n').count();
         previous_start = start;
 
@@ -153,6 +152,14 @@ fn read_rows(text: &str, separator: u8) -> Result<Vec<Row>> {
         }
     }
     Ok(rows)
+}
+
+/// The offset in `text` of a record's first byte. The position that `csv` reports lies before the
+/// empty lines above the record, so it would give too low a line number.
+fn start_of(record: &csv::StringRecord, text: &str) -> Result<usize> {
+    let reported = usize::try_from(record.position().map_or(0, csv::Position::byte))?;
+    let empty_lines = text[reported..].bytes().take_while(|&byte| byte == b'\n').count();
+    Ok(reported + empty_lines)
 }
 
 /// A cell without the marks that keep it text in a spreadsheet: `="007"`, `'007`.
@@ -184,6 +191,7 @@ pub fn decimal(points: Option<f64>) -> String {
     points.map_or(String::new(), |points| format!("{:.2}", 0.0 + points))
 }
 
+/// Whether a cell that begins with this character is a formula. The full-width forms count too.
 fn begins_formula(first: char) -> bool {
     "=+-@＝＋－＠".contains(first)
 }
@@ -197,13 +205,14 @@ pub fn escape_formulas(text: &str) -> String {
     }
 
     let mut escaped = String::new();
-    let mut at_start = true;
+    let mut at_cell_start = true;
     for c in text.chars() {
-        if at_start && begins_formula(c) {
+        if at_cell_start && begins_formula(c) {
             escaped.push('\'');
         }
+        // Spreadsheets skip spaces and quotation marks before they look for a formula.
         let is_padding = c.is_whitespace() || c == '"';
-        at_start = ";\t\r\n".contains(c) || (at_start && is_padding);
+        at_cell_start = ";\t\r\n".contains(c) || (at_cell_start && is_padding);
         escaped.push(if c.is_control() && c != '\n' { ' ' } else { c });
     }
     escaped

@@ -25,21 +25,8 @@ pub fn collect(roster: &Roster, folder: &Path) -> Result<Vec<Upload>> {
     fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
     let mut uploads = Vec::new();
     for person in roster.people.iter().filter(|person| !person.repository.is_empty()) {
-        let url = &person.repository;
-        let scratch = tempfile::Builder::new().prefix(".new-").tempdir_in(folder)?;
-        let problem = clone(url, scratch.path())
-            .err()
-            .map(|error| hide_credentials(format!("cannot be cloned: {error:#}"), url));
-
-        // The older copy moves into the scratch folder, and is deleted with it.
         let path = folder.join(format!("{}.git", person.key));
-        if problem.is_none() {
-            if path.exists() {
-                fs::rename(&path, scratch.path().join("old"))?;
-            }
-            fs::rename(scratch.path().join("clone"), &path)?;
-        }
-
+        let problem = update_clone(&person.repository, &path, folder)?;
         let label = Label { student: person.key.clone(), ..Label::default() };
         uploads.push(Upload { path, label, problem, ..Upload::default() });
     }
@@ -48,6 +35,23 @@ pub fn collect(roster: &Roster, folder: &Path) -> Result<Vec<Upload>> {
         bail!("--collect: the roster has no column `repository` with git URLs");
     }
     Ok(uploads)
+}
+
+/// Replaces the repository at `path` with a new clone, which is first made elsewhere in `folder`.
+/// Returns a message for the student if cloning fails. An error is a fault of this machine.
+fn update_clone(url: &str, path: &Path, folder: &Path) -> Result<Option<String>> {
+    let scratch = tempfile::Builder::new().prefix(".new-").tempdir_in(folder)?;
+    let new_clone = scratch.path().join("clone");
+    if let Err(error) = clone(url, &new_clone, &scratch.path().join("log")) {
+        return Ok(Some(hide_credentials(format!("cannot be cloned: {error:#}"), url)));
+    }
+
+    // The older copy moves into the scratch folder, and is deleted with it.
+    if path.exists() {
+        fs::rename(path, scratch.path().join("old"))?;
+    }
+    fs::rename(new_clone, path)?;
+    Ok(None)
 }
 
 /// Removes the token of a URL such as `https://TOKEN@host/ada.git` from a message, because the
@@ -59,22 +63,21 @@ fn hide_credentials(message: String, url: &str) -> String {
     }
 }
 
-/// Clones to `folder/clone`.
-fn clone(url: &str, folder: &Path) -> Result<()> {
-    let log = folder.join("log");
+/// Runs `git clone` with a timeout. Git's messages go to the file `log`.
+fn clone(url: &str, destination: &Path, log: &Path) -> Result<()> {
     let mut git = Command::new("git");
     git.args(["clone", "--quiet", "--bare", "--no-local", "--template=", "--", url]);
-    git.arg(folder.join("clone")).env("GIT_ALLOW_PROTOCOL", "https:http:ssh:git:file");
+    git.arg(destination).env("GIT_ALLOW_PROTOCOL", "https:http:ssh:git:file");
     // A password prompt would block the grading of the whole class.
     git.env("GIT_TERMINAL_PROMPT", "0")
         .env("SSH_ASKPASS_REQUIRE", "force")
         .env("SSH_ASKPASS", "false");
-    git.stdin(Stdio::null()).stdout(Stdio::null()).stderr(fs::File::create(&log)?);
+    git.stdin(Stdio::null()).stdout(Stdio::null()).stderr(fs::File::create(log)?);
 
     let mut child = git.process_group(0).spawn().context("cannot start git")?;
     match session::wait(&mut child, CLONE_TIMEOUT)? {
         Some(status) if status.success() => Ok(()),
-        Some(_) => bail!("{}", fs::read_to_string(&log)?.lines().next().unwrap_or("git failed")),
+        Some(_) => bail!("{}", fs::read_to_string(log)?.lines().next().unwrap_or("git failed")),
         None => bail!("it took more than {} s", CLONE_TIMEOUT.as_secs()),
     }
 }

@@ -1,4 +1,17 @@
 //! The files in which Gradescope records who uploaded a submission, and when.
+//!
+//! An export of a whole class has one YAML file, of which we read these keys:
+//!
+//! ```yaml
+//! submission_123:
+//!   :submitters:
+//!   - :name: Ada Byron
+//!     :sid: '1234'
+//!     :email: ada@example.org
+//!   :created_at: 2026-10-10 03:59:00.000000000 Z
+//! ```
+//!
+//! An autograder gets a JSON file with the same facts about one submission, and its due dates.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -109,20 +122,18 @@ impl Author {
     fn graded_as(&self, roster: Option<&Roster>, notes: &mut Vec<String>) -> Option<String> {
         let first = self.identifiers().next()?;
         let name = safe_name(first);
-        if let Some(roster) = roster
-            && roster.find(&name).len() != 1
-            && let [position] = self.common_matches(roster)[..]
-        {
-            let key = &roster.people[position].key;
-            let is_unknown = |text: &str| text.is_empty() || roster.find(text).is_empty();
-            if is_unknown(&self.email) && is_unknown(&self.student_id) {
-                notes.push(format!(
-                    "{first} is assumed to be {key} in the roster, by the name alone."
-                ));
-            }
-            return Some(key.clone());
+        let Some(roster) = roster else { return Some(name) };
+        if roster.find(&name).len() == 1 {
+            return Some(name);
         }
-        Some(name)
+        let [position] = self.common_matches(roster)[..] else { return Some(name) };
+
+        let key = &roster.people[position].key;
+        let is_unknown = |text: &str| text.is_empty() || roster.find(text).is_empty();
+        if is_unknown(&self.email) && is_unknown(&self.student_id) {
+            notes.push(format!("{first} is assumed to be {key} in the roster, by the name alone."));
+        }
+        Some(key.clone())
     }
 
     /// The positions of the students who match every identifier that the roster knows.

@@ -106,7 +106,7 @@ impl Entry {
     }
 }
 
-/// Reads the names of files and folders. `results` is the folder for the results.
+/// Finds out who sent each of the files and folders in `paths`. `results` is the results folder.
 ///
 /// # Errors
 /// If a path does not exist, or Gradescope's list of authors is damaged.
@@ -114,37 +114,73 @@ pub fn list(paths: &[PathBuf], results: &Path, roster: Option<&Roster>) -> Resul
     let mut uploads = Vec::new();
     let mut exports = Exports::default();
     for path in paths.iter().filter(|path| !path.ends_with(EXPORT)) {
-        let target = follow_links(path)?;
-        // Prefer the name as given, which may be a link's. A path such as `..` has no name.
-        let given = std::path::absolute(path)?;
-        let name = given.file_name().or(target.file_name()).unwrap_or_default().to_string_lossy();
-        let label = if target.is_dir() { Label::of_folder(&name) } else { Label::of_file(&name) };
-        let mut upload = Upload { path: path.clone(), label, ..Upload::default() };
+        let location = Location::of(path)?;
+        let mut upload =
+            Upload { path: path.clone(), label: location.label(), ..Upload::default() };
+        apply_platform_data(&mut upload, &location, &mut exports, roster)?;
 
-        if let Some(metadata) = exports.lookup(&given.with_file_name(EXPORT), &name)? {
-            upload.apply_export(metadata, roster);
-        }
-        let autograder = given.with_file_name(gradescope::AUTOGRADER);
-        if name == "submission" && autograder.is_file() {
-            let metadata = gradescope::read_autograder(&autograder)
-                .with_context(|| autograder.display().to_string())?;
-            upload.apply_autograder(metadata, roster);
-        }
-        if let Some(roster) = roster
-            && Origin::of(&name) == Origin::Moodle
-        {
-            upload.resolve_moodle_name(roster);
-        }
-
-        // Earlier releases named the results after the whole file name, so keep using such a
-        // folder.
-        let legacy_name = safe_name(if target.is_dir() { &name } else { names::file_stem(&name) });
+        let legacy_name = location.legacy_results_name();
         if results.join(&legacy_name).is_dir() {
             upload.label.student = legacy_name;
         }
         uploads.push(upload);
     }
     Ok(uploads)
+}
+
+/// Adds what Gradescope's metadata, or the roster for an upload from Moodle, says about an upload.
+fn apply_platform_data(
+    upload: &mut Upload,
+    location: &Location,
+    exports: &mut Exports,
+    roster: Option<&Roster>,
+) -> Result<()> {
+    let Location { path, name, .. } = location;
+    if let Some(metadata) = exports.lookup(&path.with_file_name(EXPORT), name)? {
+        upload.apply_export(metadata, roster);
+    }
+
+    let autograder = path.with_file_name(gradescope::AUTOGRADER);
+    if name == "submission" && autograder.is_file() {
+        let metadata = gradescope::read_autograder(&autograder)
+            .with_context(|| autograder.display().to_string())?;
+        upload.apply_autograder(metadata, roster);
+    }
+
+    if let Some(roster) = roster
+        && Origin::of(name) == Origin::Moodle
+    {
+        upload.resolve_moodle_name(roster);
+    }
+    Ok(())
+}
+
+/// Where an upload lies, and what it is called there.
+struct Location {
+    /// The absolute path, in which links are not resolved.
+    path: PathBuf,
+    name: String,
+    is_folder: bool,
+}
+
+impl Location {
+    fn of(given: &Path) -> Result<Location> {
+        let target = follow_links(given)?;
+        let path = std::path::absolute(given)?;
+        // Prefer the name as given, which may be a link's. A path such as `..` has no name.
+        let name = path.file_name().or(target.file_name()).unwrap_or_default();
+        Ok(Location { name: name.to_string_lossy().into_owned(), is_folder: target.is_dir(), path })
+    }
+
+    fn label(&self) -> Label {
+        if self.is_folder { Label::of_folder(&self.name) } else { Label::of_file(&self.name) }
+    }
+
+    /// Earlier releases named the results after the whole file name. If such results exist, we keep
+    /// using their folder.
+    fn legacy_results_name(&self) -> String {
+        safe_name(if self.is_folder { &self.name } else { names::file_stem(&self.name) })
+    }
 }
 
 /// Resolves a path. A dangling link affects only one student, so it is not an error here.

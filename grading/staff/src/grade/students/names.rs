@@ -71,12 +71,7 @@ impl Label {
     /// ```
     fn of_canvas(name: &str) -> Option<Label> {
         let mut parts: Vec<&str> = name.split('_').collect();
-        let late_position = if parts.get(1) == Some(&"anon") { 0 } else { 1 };
-        let is_late =
-            parts.get(late_position).is_some_and(|part| part.eq_ignore_ascii_case("late"));
-        if is_late {
-            parts.remove(late_position);
-        }
+        let is_late = remove_late_mark(&mut parts);
 
         let [student, user_id, rest @ ..] = &parts[..] else { return None };
         if !is_number(user_id) && *student != "anon" {
@@ -110,6 +105,17 @@ impl Label {
         }
         Some(Label { attempt: attempt.parse().ok(), ..Label::new(&format!("{user}@{host}"), file) })
     }
+}
+
+/// Removes Canvas's `LATE` from the parts of a name, and returns whether it was there. It follows
+/// the student's name, but precedes `anon`.
+fn remove_late_mark(parts: &mut Vec<&str>) -> bool {
+    let position = if parts.get(1) == Some(&"anon") { 0 } else { 1 };
+    let is_late = parts.get(position).is_some_and(|part| part.eq_ignore_ascii_case("late"));
+    if is_late {
+        parts.remove(position);
+    }
+    is_late
 }
 
 /// A file's name without its extension: `ada.zip` and `ada.tar.gz` both become `ada`.
@@ -156,10 +162,8 @@ pub fn without_assignment(name: &str) -> String {
         .collect();
 
     // If there are words on both sides, those before the assignment name the course.
-    match (before, &after[..]) {
-        ([], []) => name.to_owned(),
-        (student, []) | (_, student) => student.join("-"),
-    }
+    let student = if after.is_empty() { before } else { &after };
+    if student.is_empty() { name.to_owned() } else { student.join("-") }
 }
 
 /// Whether a word names an assignment, as `Lab`, `hw2` and `lab3b` do. `Labib` is a student.

@@ -1,23 +1,25 @@
 //! The list of students: a gradebook of Canvas, Moodle or Gradescope, a spreadsheet, or git URLs.
 //!
-//! [`columns`] finds out what each column means, and [`person`] turns the rows into students. This
-//! file recognises the kind of roster, and looks up the student whom a name means. Students are
-//! identified by their position in [`Roster::people`].
+//! This file recognises the kind of roster. [`columns`] then finds out what each column means,
+//! [`person`] turns the rows into students, and [`lookup`] finds the student whom a name means.
+//! Students are identified by their position in [`Roster::people`].
 
 mod columns;
+mod keys;
+mod lookup;
 mod person;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
 
-use super::names::{Label, fold, split_number, without_assignment};
+use super::names::fold;
 use super::worksheet::{IDENTIFIER_COLUMN, Worksheet};
 use crate::grade::sheet::{self, Row, Sheet};
 pub use columns::Column;
+use lookup::Key;
 pub use person::Person;
-use person::{normalise_id, sorted_words};
 
 /// The folded first cell of the row in which Canvas lists the maximum of each column.
 const POINTS_POSSIBLE: &str = "pointspossible";
@@ -39,19 +41,6 @@ pub struct Roster {
     folded_header: Vec<String>,
     /// Maps each lookup key to the indices of the students who have it, in ascending order.
     index: BTreeMap<Key, Vec<usize>>,
-}
-
-/// A key for looking up students.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Key {
-    /// One of [`Person::ids`].
-    Id(String),
-    /// One of [`Person::spellings`].
-    Spelling(String),
-    /// [`Person::submission`].
-    Submission(String),
-    /// The folded name of a Moodle group.
-    Group(String),
 }
 
 impl Roster {
@@ -94,116 +83,9 @@ impl Roster {
             && self.column_named(&["section"]).is_some()
     }
 
-    fn index_people(&mut self) {
-        let group = self.worksheet.as_ref().and_then(|worksheet| worksheet.group);
-        for (position, person) in self.people.iter().enumerate() {
-            let mut keys = BTreeSet::from([Key::Submission(person.submission.clone())]);
-            keys.extend(person.ids.iter().cloned().map(Key::Id));
-            keys.extend(person.spellings.iter().cloned().map(Key::Spelling));
-            if let Some(column) = group {
-                keys.insert(Key::Group(fold(&person.cells[column])));
-            }
-            for key in keys {
-                self.index.entry(key).or_default().push(position);
-            }
-        }
-    }
-
-    fn people_with(&self, key: Key) -> &[usize] {
-        self.index.get(&key).map_or(&[], Vec::as_slice)
-    }
-
     /// The position of the first column with one of these folded names.
     pub fn column_named(&self, names: &[&str]) -> Option<usize> {
         self.folded_header.iter().position(|header| names.contains(&header.as_str()))
-    }
-
-    /// The members of the Moodle group after which a submission is named, such as `Red_17`.
-    pub fn group(&self, student: &str) -> &[usize] {
-        let name = fold(split_number(student).map_or(student, |(name, _)| name));
-        if name.is_empty() { &[] } else { self.people_with(Key::Group(name)) }
-    }
-
-    /// The students whom a name may mean, by their positions: one if it is clear. It may be a
-    /// login, an address, a number, a name, or one of these with the number that a platform adds.
-    pub fn find(&self, text: &str) -> Vec<usize> {
-        // Gradescope names a folder after nothing but the number of its submission.
-        if let Some(number) = text.strip_prefix("submission_") {
-            return self.people_with(Key::Submission(number.to_owned())).to_vec();
-        }
-        for name in [text, &without_assignment(text)] {
-            let found = self.find_by_id_or_name(name);
-            if !found.is_empty() {
-                return found;
-            }
-        }
-
-        // Earlier releases named a result after the whole uploaded file, so extract the student's
-        // name from it.
-        let student = Label::of_folder(text).student;
-        match split_number(&student) {
-            None => self.find_by_id_or_name(&student),
-            Some((_, number)) if self.is_canvas => self.find_by_canvas_id(number),
-            Some((name, number)) => match self.find_moodle_participant(&student) {
-                Some(position) => vec![position],
-                None => self.find_among_namesakes(name, number),
-            },
-        }
-    }
-
-    /// Finds an id such as `ab@example.org` or `007`, or else a name such as `Byron_Ada`.
-    fn find_by_id_or_name(&self, text: &str) -> Vec<usize> {
-        let by_id = self.people_with(Key::Id(normalise_id(text)));
-        if !by_id.is_empty() {
-            return by_id.to_vec();
-        }
-
-        let mut by_name = BTreeSet::<usize>::new();
-        for spelling in [fold(text), sorted_words(text)] {
-            by_name.extend(self.people_with(Key::Spelling(spelling)));
-        }
-        by_name.into_iter().collect()
-    }
-
-    /// Finds `liwei_12` by the number alone, which is permanent and tells namesakes apart. Only the
-    /// column `ID` counts, because 12 may also be the university's number for another student.
-    fn find_by_canvas_id(&self, number: &str) -> Vec<usize> {
-        let id = normalise_id(number);
-        let id_column = self.column_named(&["id"]).unwrap_or(0);
-        let mut found = self.people_with(Key::Id(id.clone())).to_vec();
-        found.retain(|&position| normalise_id(&self.people[position].cells[id_column]) == id);
-        found
-    }
-
-    /// Finds `Red-Ada_Byron_501` as participant 501. The number is valid for one assignment only,
-    /// so the name must agree too, although Moodle may put a group or a login before it.
-    fn find_moodle_participant(&self, student: &str) -> Option<usize> {
-        let (name, number) = split_number(student)?;
-        let &[position] = self.people_with(Key::Submission(number.to_owned())) else { return None };
-
-        // If the names were not found, for example in an unknown language, the number has to do.
-        let lacks_names = self.worksheet.is_some() && !self.columns.contains(&Some(Column::Name));
-        if lacks_names && self.group(student).is_empty() {
-            return Some(position);
-        }
-
-        let spellings = &self.people[position].spellings;
-        let name_agrees = [fold(name), fold(student)]
-            .iter()
-            .any(|text| spellings.iter().any(|spelling| text.ends_with(spelling)));
-        name_agrees.then_some(position)
-    }
-
-    /// Finds `Wei_Li_6` by the name. Of several such students, the one with that number is meant.
-    fn find_among_namesakes(&self, name: &str, number: &str) -> Vec<usize> {
-        let namesakes = self.find_by_id_or_name(name);
-        for &position in &namesakes {
-            let person = &self.people[position];
-            if person.submission == number || person.ids.contains(&normalise_id(number)) {
-                return vec![position];
-            }
-        }
-        namesakes
     }
 }
 
@@ -257,40 +139,55 @@ mod tests {
         found.collect::<Vec<_>>().join(" ")
     }
 
-    #[test]
-    fn every_way_to_save_a_roster_gives_the_same_students() {
-        let clean = "Name,Email,ID\n\"O'Brien, Seán\",sob@x.edu,007\nZoë Ström,zs@x.edu,8\n";
-        let utf16 =
-            |text: &str, bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
-        let separated_by = |separator: &str| {
-            clean.replace(", ", "~").replace(',', separator).replace('~', ", ").replace('"', "")
-        };
-        let forms: [Vec<u8>; 10] = [
-            clean.into(),
-            format!("\u{feff}{}", clean.replace('\n', "\r\n")).into(),
-            format!("sep=;\n{}", separated_by(";")).into(),
-            utf16(&format!("\u{feff}{}", separated_by("\t")), u16::to_le_bytes),
-            utf16(clean, u16::to_be_bytes),
-            clean.chars().map(|c| c as u8).collect(),
-            format!("Course,Name\nExported today,,\n,,\n{clean},,\nTotal,,2\n").into(),
-            clean.replace('\n', "\r").replace("007", "7.0").into(),
-            clean.replace("007", "=\"007\"").replace("á", "a\u{301}").into(),
-            format!("{clean}{clean}").replace("Email", " E-mail address ").into(),
-        ];
+    const PLAIN: &str = "Name,Email,ID\n\"O'Brien, Seán\",sob@x.edu,007\nZoë Ström,zs@x.edu,8\n";
 
-        let folder = tempfile::TempDir::new().unwrap();
-        for (number, bytes) in forms.iter().enumerate() {
-            std::fs::write(folder.path().join("r.csv"), bytes).unwrap();
-            let roster = Roster::read(&folder.path().join("r.csv")).unwrap();
-            assert_eq!(roster.people.len(), 2, "form {number}");
-            assert_eq!(roster.people[1].name, "Zoë Ström", "form {number}");
-            for name in ["Seán_O_Brien_1234", "obriensean_55", "SOB", "7", "lab2-sob", "sob@x.edu"]
-            {
-                assert_eq!(keys(&roster, name), "sob@x.edu", "form {number}: {name}");
-            }
-            assert_eq!(keys(&roster, "Zoe_Strom"), "zs@x.edu");
-            assert_eq!(keys(&roster, "Kim_8"), "", "Moodle's number is no ID");
+    /// Checks that a file has the two students of [`PLAIN`], and that their usual names find them.
+    #[track_caller]
+    fn assert_same_students(content: impl AsRef<[u8]>) {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, content).unwrap();
+        let roster = Roster::read(file.path()).unwrap();
+
+        assert_eq!(roster.people.len(), 2);
+        assert_eq!(roster.people[1].name, "Zoë Ström");
+        for name in ["Seán_O_Brien_1234", "obriensean_55", "SOB", "7", "lab2-sob", "sob@x.edu"] {
+            assert_eq!(keys(&roster, name), "sob@x.edu", "{name}");
         }
+        assert_eq!(keys(&roster, "Zoe_Strom"), "zs@x.edu");
+        assert_eq!(keys(&roster, "Kim_8"), "", "Moodle's number is no ID");
+    }
+
+    fn utf16(text: &str, to_bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        text.encode_utf16().flat_map(to_bytes).collect()
+    }
+
+    #[test]
+    fn the_encoding_is_detected() {
+        assert_same_students(PLAIN);
+        assert_same_students(format!("\u{feff}{}", PLAIN.replace('\n', "\r\n")));
+        assert_same_students(utf16(PLAIN, u16::to_be_bytes));
+        let latin1: Vec<u8> = PLAIN.chars().map(|c| c as u8).collect();
+        assert_same_students(latin1);
+    }
+
+    #[test]
+    fn the_separator_is_detected() {
+        let semicolons = "Name;Email;ID\nO'Brien, Seán;sob@x.edu;007\nZoë Ström;zs@x.edu;8\n";
+        assert_same_students(format!("sep=;\n{semicolons}"));
+        let tabs = semicolons.replace(';', "\t");
+        assert_same_students(utf16(&format!("\u{feff}{tabs}"), u16::to_le_bytes));
+    }
+
+    #[test]
+    fn titles_sums_and_repeated_rows_are_skipped() {
+        assert_same_students(format!("Course,Name\nExported today,,\n,,\n{PLAIN},,\nTotal,,2\n"));
+        assert_same_students(format!("{PLAIN}{PLAIN}").replace("Email", " E-mail address "));
+    }
+
+    #[test]
+    fn a_spreadsheet_may_rewrite_numbers_accents_and_line_endings() {
+        assert_same_students(PLAIN.replace('\n', "\r").replace("007", "7.0"));
+        assert_same_students(PLAIN.replace("007", "=\"007\"").replace("á", "a\u{301}"));
     }
 
     #[test]

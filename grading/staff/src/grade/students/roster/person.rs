@@ -3,10 +3,9 @@
 //! A student can be found by an *id*, which is a login, an address or a number, or else by a
 //! *spelling* of her name. Spellings are folded, that is, without case, accents and punctuation.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use anyhow::{Result, bail};
 
+use super::keys::{make_keys_unique, name_after_repositories};
 use super::{Column, POINTS_POSSIBLE, Roster};
 use crate::grade::sheet::Row;
 use crate::grade::students::names::{RepositoryPath, fold, is_number, safe_name};
@@ -30,7 +29,7 @@ pub struct Person {
     /// The student's name in both orders, and the short forms of addresses, all folded.
     pub(super) spellings: Vec<String>,
     /// The line of the roster, for error messages.
-    line: usize,
+    pub(super) line: usize,
 }
 
 /// Reads the students in `rows`. Of `roster`, only the columns and the platform are used.
@@ -68,11 +67,7 @@ impl RosterRow<'_> {
             spellings: self.spellings(&name, &ids),
             name,
             repository: repository.to_owned(),
-            submission: self
-                .value(Column::Submission)
-                .chars()
-                .filter(char::is_ascii_digit)
-                .collect(),
+            submission: self.value(Column::Submission).replace(|c: char| !c.is_ascii_digit(), ""),
             cells: self.row.cells.clone(),
             ids: ids.into_iter().map(normalise_id).collect(),
             line: self.row.line,
@@ -104,9 +99,11 @@ impl RosterRow<'_> {
                 self.row.cells[IDENTIFIER_COLUMN].clone()
             }
             ["", "", name] => name.to_owned(),
+            // The column `Name` already has the whole name.
             [first, "", name] if name.contains(first) => name.to_owned(),
             // In a header such as `Vorname, Name`, the second column has only the last name.
-            [first, "", last] | [first, last, _] => format!("{last}, {first}"),
+            [first, "", last] => format!("{last}, {first}"),
+            [first, last, _] => format!("{last}, {first}"),
         };
         name.trim_matches([',', ' ']).split_whitespace().collect::<Vec<_>>().join(" ")
     }
@@ -131,9 +128,11 @@ impl RosterRow<'_> {
 
     /// What a file may call this student: `byronada`, `adabyron`, or `ab` for `ab@example.org`.
     fn spellings(&self, name: &str, ids: &[&str]) -> Vec<String> {
+        // The name in its own order, with first and last name swapped, and with sorted words.
         let (front, back) = name.split_once(',').or(name.rsplit_once(' ')).unwrap_or((name, ""));
         let mut spellings = vec![fold(name), fold(back) + &fold(front), sorted_words(name)];
 
+        // Her logins and the user names of her addresses, her repository, and `Participant 501`.
         let users = ids.iter().filter(|id| !is_number(id)).filter_map(|id| id.split('@').next());
         spellings.extend(users.map(fold));
         spellings.push(fold(RepositoryPath::of(self.value(Column::Repository)).name));
@@ -162,82 +161,6 @@ fn is_summary_row(name: &str, ids: &[&str]) -> bool {
     let letters = fold(name).replace(char::is_numeric, "");
     ["total", "totals", "sum", "count", "average"].contains(&letters.as_str())
         && ids.iter().all(|id| is_number(id))
-}
-
-/// Gives a key to the students of whom only a URL is known. `course/ada.git` is named after the
-/// repository. Forks such as `ada/labs.git` have equal names, and are named after their owners.
-fn name_after_repositories(people: &mut [Person]) {
-    let urls: BTreeSet<String> = people.iter().map(|person| person.repository.clone()).collect();
-    let names: BTreeSet<&str> = urls.iter().map(|url| RepositoryPath::of(url).name).collect();
-    let mut count_by_owner: BTreeMap<&str, usize> = BTreeMap::new();
-    for url in &urls {
-        *count_by_owner.entry(RepositoryPath::of(url).owner).or_default() += 1;
-    }
-
-    for person in people.iter_mut().filter(|person| person.key.is_empty()) {
-        let RepositoryPath { owner, name } = RepositoryPath::of(&person.repository);
-        person.key = if names.len() == urls.len() {
-            safe_name(name)
-        } else if count_by_owner[owner] == 1 {
-            safe_name(owner)
-        } else {
-            safe_name(&format!("{owner}-{name}"))
-        };
-    }
-}
-
-/// Drops repeated rows and numbers namesakes. Fails if two students cannot be told apart.
-fn make_keys_unique(people: Vec<Person>) -> Result<Vec<Person>> {
-    let mut unique: Vec<Person> = Vec::new();
-    let mut position_by_key: BTreeMap<String, usize> = BTreeMap::new();
-    for mut person in people {
-        if let Some(&position) = position_by_key.get(&normalise_id(&person.key)) {
-            let other = &unique[position];
-            if person.is_namesake_of(other) {
-                person.key += &format!("_{}", person.submission);
-            } else if person.repeats(other) {
-                continue;
-            } else {
-                bail!(
-                    "lines {} and {}: two students are {}. Give each a login, email or id of their \
-                     own",
-                    other.line,
-                    person.line,
-                    person.key
-                );
-            }
-        }
-
-        let key = normalise_id(&person.key);
-        person.ids.push(key.clone());
-        position_by_key.entry(key).or_insert(unique.len());
-        unique.push(person);
-    }
-    Ok(unique)
-}
-
-impl Person {
-    fn has_only_a_name(&self) -> bool {
-        self.ids.is_empty() && !self.name.is_empty()
-    }
-
-    /// Whether only the platform's number tells this student from an earlier one with the same key,
-    /// as in `Participant 5,Wei Li` and `Participant 6,Wei Li`.
-    fn is_namesake_of(&self, earlier: &Person) -> bool {
-        self.has_only_a_name() && self.submission != earlier.submission
-    }
-
-    /// Whether this row lists an earlier student again. An equal name alone does not show that.
-    ///
-    /// The ids of `earlier` already end with its key, so in practice only an identical row counts.
-    /// `Ada,ab,Section 2` after `Ada,ab,Section 1` is reported as a conflict.
-    fn repeats(&self, earlier: &Person) -> bool {
-        let has_same_identity = !self.has_only_a_name()
-            && self.ids == earlier.ids
-            && self.repository == earlier.repository
-            && self.name == earlier.name;
-        has_same_identity || self.cells == earlier.cells
-    }
 }
 
 /// An id as it is compared. `007` equals `7`, because spreadsheets drop leading zeros.
