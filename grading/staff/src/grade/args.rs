@@ -1,4 +1,7 @@
 //! The options of `lab grade`.
+//!
+//! Clap prints the doc comments of [`GradeArgs`] as `--help`, in this order. The *grade file* says
+//! what each test is worth, and the *term file* has the deadlines of the whole course.
 
 use std::path::PathBuf;
 
@@ -12,6 +15,7 @@ const WITHOUT_SUBMISSIONS: [&str; 6] =
 
 #[derive(clap::Args)]
 pub struct GradeArgs {
+    // What is graded.
     /// The grade file, which names the graded parts and their points (docs/teaching/grading.md)
     #[arg(long, required_unless_present_any = ["again", "table"])]
     pub(super) points: Option<PathBuf>,
@@ -26,6 +30,8 @@ pub struct GradeArgs {
     #[arg(long, value_name = "NAME")]
     #[arg(conflicts_with_all = ["points", "submission", "collect", "part", "table"])]
     pub(super) again: Option<String>,
+
+    // The class and its gradebook.
     /// The file with deadlines, late days, extensions and teams (docs/teaching/submissions.md)
     #[arg(long)]
     pub(super) term: Option<PathBuf>,
@@ -44,12 +50,16 @@ pub struct GradeArgs {
     /// Clone the repositories of the roster into this folder, and grade them
     #[arg(long, value_name = "FOLDER", conflicts_with = "part")]
     pub(super) collect: Option<PathBuf>,
+
+    // The secret key and the results.
     /// The file with the key of the secret seeds, as @FILE
     #[arg(long)]
     pub(super) secret: Option<String>,
     /// The results folder; results of earlier commands are kept
     #[arg(long)]
     pub(super) out: PathBuf,
+
+    // Doing only some of the work.
     /// Skip submissions that have not changed since they were graded, for example to resume after
     /// an interruption
     #[arg(long)]
@@ -64,6 +74,8 @@ pub struct GradeArgs {
     /// Grade nothing, but download and build the crates that all submissions share
     #[arg(long, conflicts_with_all = ["submission", "collect", "gallery", "again", "read_only"])]
     pub(super) prepare: bool,
+
+    // How the grader runs.
     /// The folder in which submissions are built; default: target
     #[arg(long, value_name = "FOLDER")]
     pub(super) build: Option<PathBuf>,
@@ -83,6 +95,8 @@ pub struct GradeArgs {
     /// Use this sandbox; default: the strongest one that works here
     #[arg(long, value_enum)]
     pub(super) sandbox: Option<Kind>,
+
+    // Testing a grade file, or the grader itself.
     /// Grade the planted bugs of maintenance/gallery/ whose names contain this text, and fail
     /// unless each loses points
     #[arg(long, value_name = "BUG")]
@@ -110,7 +124,7 @@ fn parse_maximum(text: &str) -> Result<f64, &'static str> {
         .ok_or("must be a number above 0")
 }
 
-/// Reads `2/8`.
+/// Reads a value of `--part`, such as `2/8`. It has nothing to do with the parts of a lab.
 fn parse_share(text: &str) -> Result<Share, &'static str> {
     if let Some((number, count)) = text.split_once('/')
         && let (Ok(number), Ok(count)) = (number.parse(), count.parse())

@@ -10,11 +10,11 @@ use anyhow::{Context as _, Result, bail};
 use serde::{Deserialize, Serialize};
 
 use super::args::GradeArgs;
-use super::lateness::arrival::{self, Arrival};
-use super::lateness::penalty;
-use super::lateness::term::{EarlierResults, OtherAssignment, Teams, Term};
+use super::lateness::arrival;
+use super::lateness::term::Term;
 use super::output::gradebook::GradebookTarget;
-use super::output::report::{Report, Status, write_atomically};
+use super::output::io::write_atomically;
+use super::output::report::{Report, Status};
 use super::output::results::Results;
 use super::students::class::Class;
 use super::students::names::Origin;
@@ -38,6 +38,19 @@ impl Settings {
         let Ok(bytes) = std::fs::read(path) else { return Ok(Settings::default()) };
         serde_json::from_slice(&bytes).with_context(|| path.display().to_string())
     }
+
+    /// Replaces the settings that the command names. `path` is their file, for error messages.
+    fn overridden_by(self, args: &GradeArgs, path: &Path) -> Result<Settings> {
+        let remembered_term = if args.no_term { None } else { self.term };
+        Ok(Settings {
+            term: choose_path("term", args.term.as_deref(), remembered_term, path)?,
+            roster: choose_path("roster", args.roster.as_deref(), self.roster, path)?,
+            target: GradebookTarget {
+                column: args.column.clone().or(self.target.column),
+                out_of: args.out_of.or(self.target.out_of),
+            },
+        })
+    }
 }
 
 /// What is known about the students, apart from their submissions.
@@ -54,25 +67,10 @@ impl Course {
     pub fn read(args: &GradeArgs, results: &Results) -> Result<Course> {
         let path = args.out.join(SETTINGS);
         let remembered = Settings::read(&path)?;
-
-        let has_term = args.term.is_some() || remembered.term.is_some();
-        let grades_submissions = args.again.is_none() && !args.table && !args.prepare;
-        if grades_submissions && !has_term && !args.no_term {
-            let mut reports = results.counted.values().map(|counted| &counted.report);
-            if let Some(report) = reports.find(|report| was_graded_with_term(report)) {
-                bail!("{} was graded with a term file. Give --term, or --no-term", report.name);
-            }
+        if remembered.term.is_none() {
+            check_term_is_not_forgotten(args, results)?;
         }
-
-        let remembered_term = if args.no_term { None } else { remembered.term };
-        let settings = Settings {
-            term: choose_path("term", args.term.as_deref(), remembered_term, &path)?,
-            roster: choose_path("roster", args.roster.as_deref(), remembered.roster, &path)?,
-            target: GradebookTarget {
-                column: args.column.clone().or(remembered.target.column),
-                out_of: args.out_of.or(remembered.target.out_of),
-            },
-        };
+        let settings = remembered.overridden_by(args, &path)?;
 
         let term = settings.term.as_deref().map(Term::read).transpose()?;
         let term_roster = term.as_ref().and_then(|term| term.roster.clone());
@@ -109,52 +107,14 @@ impl Course {
         };
         term.select(title).with_context(|| path.display().to_string())?;
 
-        // Each assignment depends on the late days that those before it have used.
-        let mut others = std::mem::take(&mut term.others);
-        for index in 0..others.iter().filter(|other| other.is_earlier).count() {
-            let earlier = others[..index].iter().map(OtherAssignment::as_earlier).collect();
-            others[index] = self.with_current_penalties(&others[index], earlier);
-        }
-        if let Some(term) = &mut self.term {
-            term.others = others;
-        }
+        term.update_earlier_penalties(self.roster.as_ref());
         Ok(())
-    }
-
-    /// The results of another assignment with the penalties that the term file gives them now.
-    /// `earlier` has the titles and the results of the assignments before it.
-    pub fn with_current_penalties(
-        &self,
-        other: &OtherAssignment,
-        earlier: Vec<EarlierResults>,
-    ) -> OtherAssignment {
-        let mut derived = other.clone();
-        let Some(term) = &self.term else { return derived };
-        if !term.has_deadline(&other.title) || other.results.is_empty() {
-            return derived;
-        }
-
-        let mut class = self.class_of(other.results.iter().map(|report| (&report.name, report)));
-        add_teams_and_roster(&mut class, Some(term.teams_of(&other.title)));
-        let resolved = term.resolve_for(&other.title, earlier.into_iter(), &class);
-
-        for report in
-            derived.results.iter_mut().filter(|report| report.status != Status::Unreadable)
-        {
-            let before = (report.points, report.late_days, report.late_cost);
-            penalty::apply(report, &resolved.due(&report.name), Arrival::default());
-            if before != (report.points, report.late_days, report.late_cost) {
-                derived.outdated.push(report.name.clone());
-            }
-        }
-        derived
     }
 
     /// Derives the penalties of this assignment from the term file, if there is one.
     pub fn apply_penalties(&self, results: &mut Results) -> Result<()> {
         let Some(term) = &self.term else { return Ok(()) };
-        let mut class = self.graded_class(results);
-        self.add_missing_students(&mut class);
+        let class = self.whole_class(results);
         let term = term.resolve(&class);
 
         for name in Vec::from_iter(results.counted.keys().cloned()) {
@@ -170,10 +130,10 @@ impl Course {
 impl Course {
     /// The teams under whose names new submissions are graded.
     pub fn teams(&self, results: &Results) -> Class<'_> {
-        let apart = self.graded_apart(results);
+        let individual = self.teams_graded_individually(results);
         let mut class = Class::new(self.roster.as_ref());
         for (team, members) in self.term.iter().flat_map(Term::teams) {
-            if !apart.contains(&team) {
+            if !individual.contains(&team) {
                 class.add(team, members, Origin::Other);
             }
         }
@@ -182,13 +142,13 @@ impl Course {
 
     /// The teams of the whole term whose members have individual results in this assignment, as in
     /// a lab before the teams were formed. Grading one of them again must not make it team work.
-    fn graded_apart(&self, results: &Results) -> Vec<&String> {
+    fn teams_graded_individually(&self, results: &Results) -> Vec<&String> {
         let Some(term) = self.term.as_ref().filter(|term| !term.has_own_teams()) else {
             return Vec::new();
         };
         let graded = self.graded_class(results);
 
-        let mut apart = Vec::new();
+        let mut individual = Vec::new();
         for (team, members) in term.teams() {
             let statuses: Vec<Status> = members
                 .iter()
@@ -197,42 +157,64 @@ impl Course {
             // A single result without a grade may come from a trial before the team was entered.
             let worked_alone = statuses.len() > 1 || statuses == [Status::Graded];
             if worked_alone && !results.counted.contains_key(team) {
-                apart.push(team);
+                individual.push(team);
             }
         }
-        apart
+        individual
     }
 
     /// A remark for the staff if teams of the term file do not apply to this assignment.
     pub fn remark_on_teams(&self, results: &Results) -> Option<String> {
-        let apart = Vec::from_iter(self.graded_apart(results).into_iter().map(String::as_str));
-        (!apart.is_empty()).then(|| {
+        let individual =
+            Vec::from_iter(self.teams_graded_individually(results).into_iter().map(String::as_str));
+        (!individual.is_empty()).then(|| {
             format!(
                 "The members of these teams have individual results, and keep them: {}. If this \
                  assignment is individual work, add `teams = {{}}` to its section in the term \
                  file. Otherwise move their folders out of the results, and grade them again.",
-                apart.join(", ")
+                individual.join(", ")
             )
         })
     }
 
     /// The students and teams that have results.
     pub fn graded_class(&self, results: &Results) -> Class<'_> {
-        self.class_of(results.counted.iter().map(|(name, counted)| (name, &counted.report)))
+        let mut class = Class::new(self.roster.as_ref());
+        for (name, counted) in &results.counted {
+            class.add(name, &counted.report.members, counted.report.origin());
+        }
+        class
     }
 
-    fn class_of<'a>(&self, reports: impl Iterator<Item = (&'a String, &'a Report)>) -> Class<'_> {
-        let mut class = Class::new(self.roster.as_ref());
-        for (name, report) in reports {
-            class.add(name, &report.members, report.origin());
-        }
+    /// All students and teams, beginning with those that have results.
+    pub(super) fn whole_class(&self, results: &Results) -> Class<'_> {
+        let mut class = self.graded_class(results);
+        self.add_missing_students(&mut class);
         class
     }
 
     /// Adds the teams of the term file and the students of the roster that `class` lacks.
     pub fn add_missing_students(&self, class: &mut Class) {
-        add_teams_and_roster(class, self.term.as_ref().map(Term::teams));
+        if let Some(term) = &self.term {
+            class.add_missing_teams(term.teams());
+        }
+        class.add_roster();
     }
+}
+
+/// For a folder that remembers no term file, refuses to grade without one if its results were
+/// graded with one.
+fn check_term_is_not_forgotten(args: &GradeArgs, results: &Results) -> Result<()> {
+    let grades_submissions = args.again.is_none() && !args.table && !args.prepare;
+    if !grades_submissions || args.term.is_some() || args.no_term {
+        return Ok(());
+    }
+
+    let mut reports = results.counted.values().map(|counted| &counted.report);
+    if let Some(report) = reports.find(|report| was_graded_with_term(report)) {
+        bail!("{} was graded with a term file. Give --term, or --no-term", report.name);
+    }
+    Ok(())
 }
 
 /// Infers from a report whether a term file was used, because earlier releases wrote no
@@ -272,14 +254,4 @@ fn individual_status(student: &str, graded: &Class, results: &Results) -> Option
     let member = graded.lookup(student).unique()?;
     let report = &results.counted.get(&member.graded_as)?.report;
     (report.authors().len() == 1).then_some(report.status)
-}
-
-/// Adds the teams of which no member is in `class`, and then the missing students of its roster.
-fn add_teams_and_roster(class: &mut Class, teams: Option<&Teams>) {
-    for (team, members) in teams.into_iter().flatten() {
-        if members.iter().all(|member| class.lookup(member).members.is_empty()) {
-            class.add(team, members, Origin::Other);
-        }
-    }
-    class.add_roster();
 }

@@ -4,8 +4,8 @@
 //! names the part in which each must lose points. So a `grade.toml` with too few seeds is noticed
 //! before students are graded with it.
 //!
-//! In the course track, the invariant checker does not see the inside of a submission, so it does
-//! not see the inside of our Raft here, either.
+//! Some bugs are planted in our own Raft, and others in the Raft of the *course track*, in which
+//! students write all of Raft themselves.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use lab::parts::PARTS;
 
 use super::Grader;
 use super::output::report::Report;
-use super::scoring::points::GradeFile;
+use super::scoring::grade_file::GradeFile;
 use crate::gallery::{Bug, Kind, Planted, Raft, VARIABLE, all_bugs, black_box, plant};
 
 impl Grader {
@@ -37,17 +37,15 @@ impl Grader {
             assign_parts(&mut tests);
 
             for number in chosen {
-                // All bugs are compiled into the tests, and a variable switches some of them on.
-                let mut switches = number.to_string();
-                if self.grade_file.track == Track::Course && raft == Raft::Own {
-                    switches += &format!(",{}", black_box(&bugs)?);
-                }
-                self.sandbox.variables = vec![(VARIABLE, switches)];
-
                 let bug = &bugs[number];
+                self.switch_on(number, &bugs, raft)?;
                 let report = self.grade_bug(bug, &tests)?;
+
+                let expected_part = self.grade_file.bugs.get(&bug.id).map(String::as_str);
+                let losses = Losses::of(&report, expected_part);
+                losses.print(&report);
                 graded += 1;
-                if check_losses(&report, self.grade_file.bugs.get(&bug.id).map(String::as_str)) {
+                if losses.are_as_expected() {
                     as_expected += 1;
                 }
             }
@@ -58,6 +56,20 @@ impl Grader {
         }
         println!("{as_expected} of {graded} bugs lose points where they should");
         Ok(as_expected == graded)
+    }
+
+    /// Activates `bugs[number]` in the test processes that start from now on. All bugs are compiled
+    /// into the tests, and an environment variable lists the active ones.
+    fn switch_on(&mut self, number: usize, bugs: &[Bug], raft: Raft) -> Result<()> {
+        // In the course track, the invariant checker cannot see inside a submission. For a fair
+        // trial, a second switch hides the inside of our own Raft from it too.
+        let switches = if self.grade_file.track == Track::Course && raft == Raft::Own {
+            format!("{number},{}", black_box(bugs)?)
+        } else {
+            number.to_string()
+        };
+        self.sandbox.variables = vec![(VARIABLE, switches)];
+        Ok(())
     }
 
     /// Runs the tests of the packages that a bug affects, and saves the result under its name.
@@ -102,18 +114,33 @@ fn is_graded(bug: &Bug, grade_file: &GradeFile) -> bool {
         .any(|part| bug.tests.iter().any(|package| part.packages.contains(&package.as_str())))
 }
 
-/// Prints where a bug has lost points. Returns whether it has lost some, and in the expected part.
-fn check_losses(report: &Report, expected_part: Option<&str>) -> bool {
-    let lost = report.tests.iter().filter(|test| test.points < test.max_points);
-    let parts: BTreeSet<&str> = lost.map(|test| test.part.as_str()).collect();
-    let missed_part = expected_part.filter(|part| !parts.contains(part));
+/// Where a bug has lost points.
+struct Losses<'a> {
+    parts: BTreeSet<&'a str>,
+    /// The part in which it should have lost points, if it has lost none there.
+    missed_part: Option<&'a str>,
+}
 
-    let list = Vec::from_iter(parts.iter().copied()).join(", ");
-    let verdict = match missed_part {
-        _ if parts.is_empty() => "loses nothing".to_owned(),
-        Some(part) => format!("loses in {list}, not in {part}"),
-        None => format!("loses in {list}"),
-    };
-    println!("{:36} {:6.2} of {:.2}: {verdict}", report.name, report.points, report.max_points);
-    !parts.is_empty() && missed_part.is_none()
+impl<'a> Losses<'a> {
+    fn of(report: &'a Report, expected_part: Option<&'a str>) -> Self {
+        let lost = report.tests.iter().filter(|test| test.points < test.max_points);
+        let parts: BTreeSet<&str> = lost.map(|test| test.part.as_str()).collect();
+        let missed_part = expected_part.filter(|part| !parts.contains(part));
+        Losses { parts, missed_part }
+    }
+
+    fn are_as_expected(&self) -> bool {
+        !self.parts.is_empty() && self.missed_part.is_none()
+    }
+
+    fn print(&self, report: &Report) {
+        let list = Vec::from_iter(self.parts.iter().copied()).join(", ");
+        let verdict = match self.missed_part {
+            _ if self.parts.is_empty() => "loses nothing".to_owned(),
+            Some(part) => format!("loses in {list}, not in {part}"),
+            None => format!("loses in {list}"),
+        };
+        let Report { name, points, max_points, .. } = report;
+        println!("{name:36} {points:6.2} of {max_points:.2}: {verdict}");
+    }
 }

@@ -34,21 +34,13 @@ pub struct Arrival {
 /// Looks up a submission in the roster.
 pub fn from_roster(course: &Course, report: &Report, due: &Due) -> Arrival {
     let Some(row) = AuthorRow::find(course, report) else { return Arrival::default() };
-    let time_column = row.roster.worksheet.as_ref().and_then(|worksheet| worksheet.time);
-    let written = row.cell(TIME_NAMES, time_column);
     let status = row.cell(STATUS_NAMES, None).unwrap_or_default();
     let late_s = row.cell(LATENESS_NAMES, None).and_then(clock_seconds).or(moodle_seconds(status));
 
-    // Without a readable time, the platform's lateness is counted from our deadline.
-    let time = written.and_then(|text| Moment::parse(text, due.zone)).or_else(|| {
-        let seconds = late_s?;
-        let text = format!("{seconds} s after the deadline");
-        Some(Moment { seconds: due.common_deadline.saturating_add(seconds), text })
-    });
-    let problem = written.filter(|_| time.is_none()).map(|text| {
-        let note = format!("The roster's time \"{text}\" is not understood.");
-        notes::with_advice(&note, "write it as 2026-10-09 23:59")
-    });
+    let time_text = row.time_text();
+    let stated_time = time_text.and_then(|text| Moment::parse(text, due.zone));
+    let time = stated_time.or(late_s.map(|seconds| after_deadline(due, seconds)));
+    let problem = if time.is_none() { time_text.map(unreadable_time_note) } else { None };
 
     Arrival {
         time,
@@ -56,6 +48,19 @@ pub fn from_roster(course: &Course, report: &Report, due: &Due) -> Arrival {
         late_s: late_s.or(shows_on_time(status).then_some(0)),
         has_extension: row.roster.worksheet.is_some() && shows_extension(status),
     }
+}
+
+/// Stands in for a missing or unreadable time: the platform's lateness, counted from our deadline.
+fn after_deadline(due: &Due, late_s: u64) -> Moment {
+    Moment {
+        seconds: due.common_deadline.saturating_add(late_s),
+        text: format!("{late_s} s after the deadline"),
+    }
+}
+
+fn unreadable_time_note(text: &str) -> String {
+    let note = format!("The roster's time \"{text}\" is not understood.");
+    notes::with_advice(&note, "write it as 2026-10-09 23:59")
 }
 
 /// The roster's row for the author of a submission.
@@ -81,9 +86,16 @@ impl<'a> AuthorRow<'a> {
         Some(AuthorRow { roster, person, title: &report.title, is_for_assignment })
     }
 
-    /// The cell under one of `names`, or else in the column `fallback`, unless it is empty. A
-    /// column that has the title before the first name, as `Lab 3 - Submission Time` does, is
-    /// preferred.
+    /// The time of submission. In a Moodle worksheet, its column is also known by its position.
+    fn time_text(&self) -> Option<&'a str> {
+        let by_position = self.roster.worksheet.as_ref().and_then(|worksheet| worksheet.time);
+        self.cell(TIME_NAMES, by_position)
+    }
+
+    /// The cell in the first of these columns that exists, or `None` if that cell is empty:
+    ///
+    /// 1. the assignment's title followed by the first of `names`, as in `Lab 3 - Submission Time`;
+    /// 2. any of `names`, or else `fallback`, provided that the roster is for this assignment.
     fn cell(&self, names: &[&str], fallback: Option<usize>) -> Option<&'a str> {
         let titled = fold(self.title) + names[0];
         let column = match self.roster.column_named(&[&titled]) {
@@ -124,12 +136,17 @@ pub fn has_same_number(roster: &Roster, report: &Report) -> Option<bool> {
     let (_, number) = split_number(&student)?;
     let person = author(roster, report).filter(|person| !person.submission.is_empty())?;
 
-    let is_from_same_platform = match roster.worksheet {
-        Some(_) => [report.origin(), Origin::of(&report.upload)].contains(&Origin::Moodle),
-        None => student.starts_with("submission_"),
+    if person.submission == number {
+        return Some(true);
+    }
+
+    // Different numbers prove something only if the same platform has issued both.
+    let is_from_same_platform = if roster.worksheet.is_some() {
+        [report.origin(), Origin::of(&report.upload)].contains(&Origin::Moodle)
+    } else {
+        student.starts_with("submission_") // Gradescope's name for a folder.
     };
-    let is_same = person.submission == number;
-    (is_from_same_platform || is_same).then_some(is_same)
+    if is_from_same_platform { Some(false) } else { None }
 }
 
 /// The student or group in the name of the submitted file.
@@ -168,9 +185,12 @@ fn moodle_seconds(status: &str) -> Option<u64> {
     let (before_late, _) = status.split_once(" late")?;
     let words: Vec<&str> = before_late.split_whitespace().collect();
     let units = [("day", DAY), ("hour", HOUR), ("min", MINUTE), ("sec", 1)];
-    let seconds = words.windows(2).filter_map(|pair| {
-        let (_, unit) = units.iter().find(|(name, _)| pair[1].starts_with(name))?;
-        Some(u64::from(pair[0].parse::<u32>().ok()?) * unit)
+
+    let terms = words.windows(2).filter_map(|pair| {
+        let [number, unit] = pair else { return None };
+        let (_, unit_s) = units.iter().find(|(name, _)| unit.starts_with(name))?;
+        Some(u64::from(number.parse::<u32>().ok()?) * unit_s)
     });
-    Some(seconds.sum()).filter(|seconds| *seconds > 0)
+    let seconds = terms.sum();
+    (seconds > 0).then_some(seconds)
 }

@@ -61,15 +61,20 @@ impl Moment {
     /// minutes east of UTC. `None` for other forms, such as the ambiguous `9/10/2026`.
     pub fn parse(text: &str, zone: i64) -> Option<Moment> {
         let lower = text.to_lowercase();
-        // The hour precedes the first colon.
-        let before_colon = &lower[..lower.find(':')?];
-        let date = before_colon.trim_end_matches(|c: char| c.is_ascii_digit());
-        let (time, rest) = parse_time(&lower[date.len()..])?;
+        let (date, time_and_zone) = split_before_hour(&lower)?;
+        let (time, rest) = parse_time(time_and_zone)?;
         let zone = if rest.is_empty() { zone } else { parse_zone(rest)? };
 
         let seconds = unix_seconds(parse_date(date)?, time, zone)?;
         Some(Moment { seconds, text: text.to_owned() })
     }
+}
+
+/// Separates the date from the time of day, whose hour is the number before the first colon.
+fn split_before_hour(text: &str) -> Option<(&str, &str)> {
+    let (date_and_hour, _) = text.split_once(':')?;
+    let date = date_and_hour.trim_end_matches(|c: char| c.is_ascii_digit());
+    Some(text.split_at(date.len()))
 }
 
 /// Reads `friday, 9 october 2026`, `2026-10-09` or `09.10.2026`.
@@ -159,8 +164,8 @@ fn date_of_day(day: u64) -> Option<Date> {
 
 fn ends_daylight_saving(date: Date) -> bool {
     let is_week_of_change = match date.month() {
-        Month::October => date.day() > 31 - 7,
-        Month::November | Month::April => date.day() <= 7,
+        Month::October => (25..=31).contains(&date.day()),
+        Month::November | Month::April => (1..=7).contains(&date.day()),
         _ => false,
     };
     is_week_of_change && date.weekday() == Weekday::Sunday
@@ -193,9 +198,16 @@ fn unix_seconds(date: Date, time: Time, zone: i64) -> Option<u64> {
 mod tests {
     use super::*;
 
+    /// 2026-10-09 23:59 at UTC-4.
+    const DEADLINE: u64 = 1_791_604_740;
+
+    /// Parses a time, which is at UTC-4 unless it names a zone.
+    fn seconds(text: &str) -> Option<u64> {
+        Moment::parse(text, -4 * 60).map(|moment| moment.seconds)
+    }
+
     #[test]
-    fn the_times_of_platforms_are_read_and_unclear_ones_are_not() {
-        let seconds = |text: &str| Moment::parse(text, -240).map(|moment| moment.seconds);
+    fn the_times_of_platforms_are_read() {
         for text in [
             "2026-10-09 23:59",
             "2026-10-09T20:59:00.365935-07:00",
@@ -208,12 +220,16 @@ mod tests {
             "vendredi 9 octobre 2026, 23:59",
             "viernes, 9 de octubre de 2026, 23:59",
         ] {
-            assert_eq!(seconds(text), Some(1_791_604_740), "{text}");
+            assert_eq!(seconds(text), Some(DEADLINE), "{text}");
         }
 
         assert_eq!(seconds("mardi 7 avril 2026, 9:00"), seconds("2026-04-07 9:00"));
+        assert_eq!(seconds("10 Oct 2026 12:00 AM"), Some(DEADLINE + MINUTE));
+    }
+
+    #[test]
+    fn unclear_times_are_not_read() {
         assert_eq!(seconds("tiistai, 3. marraskuuta 2026, 9:00"), None, "November in Finnish");
-        assert_eq!(seconds("10 Oct 2026 12:00 AM"), Some(1_791_604_800));
         for text in ["9/10/2026 23:59", "2026-10-09", "2026-02-30 1:00", "2026-10-09 1:00 PST", ":"]
         {
             assert_eq!(seconds(text), None, "{text}");

@@ -2,7 +2,10 @@
 
 pub mod arrival;
 pub mod calendar;
+mod carry_over;
+mod doubts;
 pub mod due;
+mod matching;
 pub mod penalty;
 pub mod resolved;
 pub mod state_text;

@@ -7,11 +7,12 @@
 //! that turns a time into a penalty, and applying it twice changes nothing.
 
 use super::arrival::Arrival;
-use super::calendar::{DAY, HOUR, Moment, clocks_may_go_back};
+use super::calendar::Moment;
+use super::doubts::doubts_about_lateness;
 use super::due::{Due, Late};
 use super::state_text;
 use super::versions::{self, needs_grading};
-use crate::grade::output::notes::{count, with_advice};
+use crate::grade::output::notes::with_advice;
 use crate::grade::output::report::Report;
 use crate::grade::students::names::Label;
 
@@ -23,36 +24,17 @@ const ENTER_TIME: &str = "enter the time under `arrived` in the term file";
 /// If a change to the term file has made another version the best, the report gets that version's
 /// description and points. The caller must then load that version's test results.
 pub fn apply(report: &mut Report, due: &Due, arrival: Arrival) {
-    let previous_digest = report.digest.clone();
-    let earned = adopt_best_version(report, due);
-    let has_new_winner = report.digest != previous_digest;
+    let best = adopt_best_version(report, due);
 
-    // Find out when it was submitted.
-    let mut notes = Vec::new();
     upgrade_legacy_report(report, due);
-    if takes_time_from_roster(report, &arrival) {
-        report.sent.clone_from(&arrival.time);
-        if due.arrived.is_none() {
-            notes.extend(arrival.problem.clone());
-        }
-    }
+    let roster_problem = adopt_roster_time(report, due, &arrival);
     let timing = Timing::of(report, due);
-    notes.extend(timing.note());
-
-    // Charge for that time.
     if timing != Timing::LostByEarlierRelease {
-        let Late { days, cost, text } =
-            timing.moment().map(|time| due.late(time.seconds)).unwrap_or_default();
-        if has_new_winner || cost != report.late_cost {
-            report.points = points_after(earned, cost);
-            report.points_before_late = Some(earned);
-        }
-        report.late_days = days;
-        report.late_cost = cost;
-        report.late = text;
-        report.state = state_text::with_time(&report.state, timing.moment());
+        charge(report, due, timing.moment(), best);
     }
 
+    let mut notes = Vec::from_iter(roster_problem);
+    notes.extend(timing.note());
     notes.extend(doubts_about_lateness(report, due, &arrival, timing.moment()));
     notes.extend(explanations(report, due));
     replace_deadline_notes(report, notes);
@@ -70,32 +52,49 @@ pub fn is_on_time_only_by_canvas(report: &Report) -> bool {
     state_text::has_unknown_time(&report.state) && Label::of_file(&report.upload).is_from_canvas
 }
 
-/// Makes the report describe its best version, if several compete. Returns the points that this
-/// version has earned before any penalty.
-fn adopt_best_version(report: &mut Report, due: &Due) -> f64 {
+/// The result of the version that counts.
+struct BestVersion {
+    /// Its points before any penalty.
+    earned: f64,
+    /// Whether the report has described another version so far.
+    is_new: bool,
+}
+
+/// Makes the report describe its best version, if several compete.
+fn adopt_best_version(report: &mut Report, due: &Due) -> BestVersion {
     let Some(best) = report.versions.get(versions::best(&report.versions, due)).cloned() else {
-        return report.earned();
+        return BestVersion { earned: report.earned(), is_new: false };
     };
+    let is_new = best.digest != report.digest;
     report.state = best.state;
     report.digest = best.digest;
     report.sent = Some(best.sent);
-    best.earned
+    BestVersion { earned: best.earned, is_new }
 }
 
-/// Fills in `sent` and `upload` for a report of release 0.1.5 or earlier, which recorded the file
-/// and its time only as text. `upload` stays empty if nothing explains why the report is late.
-fn upgrade_legacy_report(report: &mut Report, due: &Due) {
-    if !report.upload.is_empty() || report.sent.is_some() {
-        return;
-    }
+/// Sets the late days, the penalty and the points. Without a `time`, nothing is charged.
+fn charge(report: &mut Report, due: &Due, time: Option<&Moment>, best: BestVersion) {
+    let Late { days, cost, text } = time.map(|time| due.late(time.seconds)).unwrap_or_default();
 
-    let time = state_text::sent_time(&report.state).or(state_text::commit_time(&report.state));
-    report.sent = time.and_then(|text| Moment::parse(text, due.zone));
-
-    let upload = state_text::untimed(&report.state);
-    if report.sent.is_some() || report.late.is_empty() || Label::of_file(upload).is_late {
-        report.upload = upload.to_owned();
+    // If neither the version nor the penalty has changed, the points stay exactly as recorded.
+    if best.is_new || cost != report.late_cost {
+        report.points = points_after(best.earned, cost);
+        report.points_before_late = Some(best.earned);
     }
+    report.late_days = days;
+    report.late_cost = cost;
+    report.late = text;
+    report.state = state_text::with_time(&report.state, time);
+}
+
+/// Takes the time of submission from the roster, unless the report has one from elsewhere. Returns
+/// a note if the roster's time is unreadable and the term file does not override it.
+fn adopt_roster_time(report: &mut Report, due: &Due, arrival: &Arrival) -> Option<String> {
+    if !takes_time_from_roster(report, arrival) {
+        return None;
+    }
+    report.sent.clone_from(&arrival.time);
+    if due.arrived.is_some() { None } else { arrival.problem.clone() }
 }
 
 /// Whether the report has no time, or one that came from the roster. The roster's text may be read
@@ -169,64 +168,6 @@ impl Timing {
     }
 }
 
-/// The notes that question whether a submission was really late. They cover all versions, not just
-/// the one that counts, because a late version may have lost only through its penalty.
-fn doubts_about_lateness(
-    report: &Report,
-    due: &Due,
-    arrival: &Arrival,
-    time: Option<&Moment>,
-) -> Vec<String> {
-    let mut times = time.into_iter().chain(report.versions.iter().map(|version| &version.sent));
-    let latest = times.clone().map(|time| time.seconds).max().unwrap_or(0);
-
-    let mut notes = Vec::from_iter(platform_disagrees(report, due, arrival, latest));
-    notes.extend(times.find_map(|time| daylight_saving_note(time, due)));
-    notes
-}
-
-/// A note if the platform seems to have granted an extension that the term file lacks.
-fn platform_disagrees(report: &Report, due: &Due, arrival: &Arrival, time: u64) -> Option<String> {
-    let days = due.days_late(time);
-    let platform_days = arrival.late_s.or(report.platform_late_s).map(|late| late.div_ceil(DAY));
-    let verdict = match platform_days {
-        Some(0) if days > 0 => "counts it as on time".to_owned(),
-        Some(fewer) if fewer < days => format!("counts it as {} late", count(fewer, "day")),
-        None if days > 0 && arrival.has_extension && due.deadline == due.common_deadline => {
-            "shows an extension".to_owned()
-        }
-        _ => return None,
-    };
-
-    let note = format!(
-        "The platform {verdict}, but the grader's deadline makes it {} late. If you have an \
-         extension, tell the staff.",
-        count(days, "day")
-    );
-    Some(with_advice(&note, "enter the extension under `extensions` in the term file"))
-}
-
-/// Returns a note if the end of daylight saving time may have cost the student a late day. Late
-/// days last 24 hours, so after the clocks go back, a day that used to end at 23:59 ends at 22:59
-/// local time. A submission at 23:30 then unexpectedly falls on the next late day.
-fn daylight_saving_note(time: &Moment, due: &Due) -> Option<String> {
-    let hour_earlier = time.seconds.saturating_sub(HOUR);
-    // A time without a zone was parsed with the deadline's UTC offset, so the change of the clocks
-    // has not shifted it.
-    let is_affected = due.days_late(hour_earlier) < due.days_late(time.seconds)
-        && hour_earlier > due.common_deadline
-        && !time.is_local()
-        && clocks_may_go_back(due.common_deadline, time.seconds);
-    is_affected.then(|| {
-        let note = format!(
-            "A day has 24 hours here, so {} is in the first hour of another late day. If daylight \
-             saving time ended after the deadline, the local clock still showed the day before.",
-            time.text
-        );
-        with_advice(&note, "enter a time one hour earlier under `arrived` in the term file")
-    })
-}
-
 /// The notes that say how the term file has led to this result.
 fn explanations(report: &Report, due: &Due) -> Vec<String> {
     let mut notes = due.notes.clone();
@@ -254,4 +195,20 @@ fn replace_deadline_notes(report: &mut Report, notes: Vec<String>) {
     report.notes.retain(|note| !old.contains(note) && !notes.contains(note));
     report.notes.extend_from_slice(&notes);
     report.deadline_notes = notes;
+}
+
+/// Fills in `sent` and `upload` for a report of release 0.1.5 or earlier, which recorded the file
+/// and its time only as text. `upload` stays empty if nothing explains why the report is late.
+fn upgrade_legacy_report(report: &mut Report, due: &Due) {
+    if !report.upload.is_empty() || report.sent.is_some() {
+        return;
+    }
+
+    let time = state_text::sent_time(&report.state).or(state_text::commit_time(&report.state));
+    report.sent = time.and_then(|text| Moment::parse(text, due.zone));
+
+    let upload = state_text::untimed(&report.state);
+    if report.sent.is_some() || report.late.is_empty() || Label::of_file(upload).is_late {
+        report.upload = upload.to_owned();
+    }
 }

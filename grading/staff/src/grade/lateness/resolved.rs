@@ -3,6 +3,9 @@
 //! The term file and the results of earlier assignments may each spell a student's name in their
 //! own way. So every name is first matched to the class. A match by a merely similar name is a
 //! *guess*, which the student's report mentions.
+//!
+//! *Late days* are an allowance for the whole term: what a student has used on earlier assignments
+//! is no longer available for this one.
 
 use std::collections::BTreeMap;
 
@@ -10,15 +13,18 @@ use toml::value::Datetime;
 
 use super::calendar::{DAY, Moment, zone_of};
 use super::due::Due;
+use super::matching::{NamedValue, ValuesByStudent};
 use super::term::{Assignment, EarlierResults, Term};
 use crate::grade::output::notes::count;
-use crate::grade::students::class::{Class, Matches};
+use crate::grade::students::class::Class;
 
 /// A term file in which the names have been matched to the students of a class.
 pub struct Resolved<'a> {
     term: &'a Term,
     assignment: &'a Assignment,
+    /// Extensions of the deadline, in days.
     extensions: ValuesByStudent<'a, u64>,
+    /// Times of submission that the staff has entered.
     arrived: ValuesByStudent<'a, Datetime>,
     earlier: Vec<EarlierLateDays<'a>>,
 }
@@ -33,8 +39,8 @@ impl<'term> Resolved<'term> {
         Self {
             term,
             assignment,
-            extensions: match_names(class, &assignment.extensions),
-            arrived: match_names(class, &assignment.arrived),
+            extensions: ValuesByStudent::match_names(class, &assignment.extensions),
+            arrived: ValuesByStudent::match_names(class, &assignment.arrived),
             earlier: earlier.map(|results| EarlierLateDays::new(results, class)).collect(),
         }
     }
@@ -47,17 +53,16 @@ impl<'term> Resolved<'term> {
         // the most decides.
         let days_used = by_team + by_member.values().copied().max().unwrap_or(0);
 
-        let extension =
-            values_of(&self.extensions, name).into_iter().max_by_key(|entry| entry.value);
-        let arrived = values_of(&self.arrived, name).into_iter().next();
+        let extension = self.extensions.of(name).into_iter().max_by_key(|entry| entry.value);
+        let arrived = self.arrived.of(name).into_iter().next();
         let mut notes = Vec::new();
         notes.extend(extension.and_then(|entry| entry.guess_note("extension")));
         notes.extend(arrived.and_then(|entry| entry.guess_note("time of arrival")));
 
-        let extension = extension.map_or(0, |entry| entry.value.saturating_mul(DAY));
+        let extension_s = extension.map_or(0, |entry| entry.value.saturating_mul(DAY));
         Due {
             common_deadline: assignment.deadline(),
-            deadline: assignment.deadline().saturating_add(extension),
+            deadline: assignment.deadline().saturating_add(extension_s),
             zone: zone_of(&assignment.deadline).unwrap_or(0),
             days_left: self.term.late_days.saturating_sub(days_used),
             day_cost: self.term.late_cost,
@@ -72,33 +77,9 @@ impl<'term> Resolved<'term> {
     fn days_used_by<'a>(&'a self, name: &'a str) -> DaysUsed<'a> {
         let mut used = DaysUsed::default();
         for EarlierLateDays { title, days } in &self.earlier {
-            let results = values_of(days, name);
-            if results.is_empty() {
-                used.notes.push(format!(
-                    "No result of {title} is clearly yours, so it uses no late days."
-                ));
-            }
-
-            // Of several results of one author, the one with the most late days counts. `None`
-            // stands for the team as a whole.
-            let mut by_author: BTreeMap<Option<&str>, u64> = BTreeMap::new();
-            for NamedValue { name: earlier, matches, value } in results {
-                let member = matches.unique().filter(|member| !member.is_team);
-                let days = by_author.entry(member.map(|member| member.name.as_str())).or_default();
-                *days = (*days).max(**value);
-                if matches.is_guess {
-                    let days = count(**value, "late day");
-                    let note = format!("In {title}, {earlier} is assumed to be you, with {days}.");
-                    used.notes.push(note);
-                }
-            }
-
-            for (author, days) in by_author {
-                match author {
-                    Some(member) => *used.by_member.entry(member).or_default() += days,
-                    None => used.by_team += days,
-                }
-            }
+            let results = days.of(name);
+            used.add_days(&results);
+            used.add_notes(title, &results);
         }
         used
     }
@@ -106,8 +87,8 @@ impl<'term> Resolved<'term> {
     /// Returns a warning for each entry under `extensions` or `arrived` that has no effect, because
     /// its name does not clearly identify a student.
     pub fn unused(&self) -> Vec<String> {
-        let mut warnings = unused_entries("extensions", &self.extensions);
-        warnings.extend(unused_entries("arrived", &self.arrived));
+        let mut warnings = self.extensions.unused_warnings("extensions");
+        warnings.extend(self.arrived.unused_warnings("arrived"));
         warnings
     }
 }
@@ -118,11 +99,45 @@ struct DaysUsed<'a> {
     /// The days of results under the team's name, which apply to all members.
     by_team: u64,
     by_member: BTreeMap<&'a str, u64>,
-    /// See [`Due::late_notes`].
+    /// Notes on earlier results that are missing or were guessed.
     notes: Vec<String>,
 }
 
-/// See [`Due::team_note`].
+impl<'a> DaysUsed<'a> {
+    /// Adds the late days of one assignment. If the team or a member has several `results` in it,
+    /// the one with the most late days counts.
+    fn add_days(&mut self, results: &[&NamedValue<'a, u64>]) {
+        let mut team_days = 0;
+        let mut member_days: BTreeMap<&str, u64> = BTreeMap::new();
+        for result in results {
+            let most_days = match result.matches.unique() {
+                Some(member) if !member.is_team => member_days.entry(&member.name).or_default(),
+                _ => &mut team_days,
+            };
+            *most_days = u64::max(*most_days, *result.value);
+        }
+
+        self.by_team += team_days;
+        for (member, days) in member_days {
+            *self.by_member.entry(member).or_default() += days;
+        }
+    }
+
+    /// Tells the student if her result in the assignment `title` is missing, or was guessed.
+    fn add_notes(&mut self, title: &str, results: &[&NamedValue<u64>]) {
+        if results.is_empty() {
+            self.notes
+                .push(format!("No result of {title} is clearly yours, so it uses no late days."));
+        }
+        for guess in results.iter().filter(|result| result.matches.is_guess) {
+            let name = guess.name;
+            let days = count(*guess.value, "late day");
+            self.notes.push(format!("In {title}, {name} is assumed to be you, with {days}."));
+        }
+    }
+}
+
+/// Explains a team's allowance if its members have used different numbers of late days.
 fn unequal_days_note(by_member: &BTreeMap<&str, u64>) -> Option<String> {
     if by_member.values().min() == by_member.values().max() {
         return None;
@@ -150,78 +165,6 @@ impl<'a> EarlierLateDays<'a> {
                 entries.push(NamedValue { name, matches, value: &report.late_days });
             }
         }
-        Self { title: results.title, days: by_student(entries.into_iter()) }
+        Self { title: results.title, days: ValuesByStudent::new(entries.into_iter()) }
     }
-}
-
-/// A value from the term file or a report, with the students that its name matches.
-struct NamedValue<'a, T> {
-    name: &'a str,
-    matches: Matches<'a>,
-    value: &'a T,
-}
-
-impl<T> NamedValue<'_, T> {
-    /// A note for the student if the name of this entry of the term file only resembles hers.
-    fn guess_note(&self, what: &str) -> Option<String> {
-        self.matches
-            .is_guess
-            .then(|| format!("The term file's {what} for {} is taken to be yours.", self.name))
-    }
-}
-
-/// Values grouped by the name under which their student or team is graded. A value whose name
-/// matches no student, or several, is stored under `None`.
-type ValuesByStudent<'a, T> = BTreeMap<Option<&'a str>, Vec<NamedValue<'a, T>>>;
-
-fn by_student<'a, T>(entries: impl Iterator<Item = NamedValue<'a, T>>) -> ValuesByStudent<'a, T> {
-    let mut values = ValuesByStudent::new();
-    for entry in entries {
-        values
-            .entry(entry.matches.unique().map(|member| &*member.graded_as))
-            .or_default()
-            .push(entry);
-    }
-    values
-}
-
-fn match_names<'a, T>(class: &'a Class, values: &'a BTreeMap<String, T>) -> ValuesByStudent<'a, T> {
-    let named =
-        |(name, value): (&'a String, _)| NamedValue { name, matches: class.lookup(name), value };
-    by_student(values.iter().map(named))
-}
-
-/// Returns the values for the student or team that is graded under `name`. A value whose name only
-/// resembles a student's is a guess, so it is used only if that student has no other value.
-fn values_of<'a, T>(
-    entries: &'a ValuesByStudent<'a, T>,
-    name: &'a str,
-) -> Vec<&'a NamedValue<'a, T>> {
-    let (guessed, sure): (Vec<_>, Vec<_>) =
-        entries.get(&Some(name)).into_iter().flatten().partition(|entry| entry.matches.is_guess);
-    let member = |entry: &NamedValue<T>| entry.matches.unique().map(|member| member.name.clone());
-    let is_only_entry = |entry: &&NamedValue<T>| {
-        sure.iter().chain(&guessed).filter(|other| member(other) == member(entry)).count() == 1
-    };
-    sure.iter().copied().chain(guessed.iter().copied().filter(is_only_entry)).collect()
-}
-
-/// A warning for each entry under `setting` that [`values_of`] gives to no student.
-fn unused_entries<T>(setting: &str, entries: &ValuesByStudent<T>) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for entry in entries.values().flatten() {
-        let problem = match entry.matches.unique() {
-            None => entry.matches.problem(),
-            Some(member) => {
-                let used = values_of(entries, &member.graded_as);
-                if used.iter().any(|used| used.name == entry.name) {
-                    continue;
-                }
-                format!("may mean {}, and so may another name", member.name)
-            }
-        };
-        let name = entry.name;
-        warnings.push(format!("The term file: {name} under `{setting}` {problem}: not used."));
-    }
-    warnings
 }

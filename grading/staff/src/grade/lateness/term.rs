@@ -1,8 +1,12 @@
 //! The term file: deadlines, late days, extensions and teams, as in `grading/term.toml`.
 //!
-//! [`Term`] is the file as the staff wrote it. Matching its names to the students of a class gives
-//! a [`Resolved`], from which each student or team gets a personal deadline, and the late days that
-//! the earlier assignments have left.
+//! A [`Term`] is used in three steps:
+//!
+//! 1. [`Term::read`] parses the file as the staff wrote it.
+//! 2. [`Term::select`] names the assignment to grade, and loads the results of the others. The
+//!    methods that refer to the graded assignment panic before this step.
+//! 3. [`Term::resolve`] matches the names in the file to a class. From the result, each student or
+//!    team gets a personal deadline, and the late days that the earlier assignments have left.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -72,6 +76,16 @@ pub(super) struct Assignment {
 }
 
 impl Assignment {
+    /// Fails unless the deadline and all times of arrival are complete.
+    fn check_times(&self) -> Result<()> {
+        for time in self.arrived.values().chain([&self.deadline]) {
+            if Moment::of_toml(time).is_none() {
+                bail!("{time}: write date, time and time zone: 2026-10-09T23:59:00-04:00");
+            }
+        }
+        Ok(())
+    }
+
     /// The deadline in seconds since 1970, or 0 if it lacks a time of day or a time zone.
     pub(super) fn deadline(&self) -> u64 {
         Moment::of_toml(&self.deadline).unwrap_or_default().seconds
@@ -130,32 +144,41 @@ impl Term {
         let Some(assignment) = self.assignment.get(title) else {
             bail!("there is no [assignment.{title:?}], the title in the grade.toml");
         };
-        for time in assignment.arrived.values().chain([&assignment.deadline]) {
-            if Moment::of_toml(time).is_none() {
-                bail!("{time}: write date, time and time zone: 2026-10-09T23:59:00-04:00");
-            }
-        }
-
-        let mut others =
-            Vec::from_iter(self.assignment.iter().filter(|(other, _)| *other != title));
-        others.sort_by_key(|(_, other)| other.deadline());
-        for (other_title, other) in others {
-            let mut results = results::summaries(&other.results)?;
-            // Two assignments may name the same folder, by mistake or as a placeholder. Keep only
-            // the other assignment's results then, so that no late day is counted twice.
-            let is_shared = other.results == assignment.results;
-            results.retain(|summary| !is_shared || summary.title == *other_title);
-            self.others.push(OtherAssignment {
-                title: other_title.clone(),
-                is_earlier: (other.deadline(), &**other_title) < (assignment.deadline(), title),
-                results,
-                outdated: Vec::new(),
-                by_hand: if is_shared { Vec::new() } else { by_hand::read(&other.results)? },
-            });
-        }
-
+        assignment.check_times()?;
         title.clone_into(&mut self.title);
+
+        let mut other_titles = Vec::from_iter(self.assignment.keys().filter(|key| *key != title));
+        other_titles.sort_by_key(|other| self.due_order(other));
+        for other in other_titles {
+            self.others.push(self.read_other(other)?);
+        }
         Ok(())
+    }
+
+    /// Orders assignments by their deadlines, and those with the same deadline by their titles.
+    fn due_order<'a>(&self, title: &'a str) -> (u64, &'a str) {
+        (self.assignment[title].deadline(), title)
+    }
+
+    /// Reads the results of an assignment other than the graded one.
+    fn read_other(&self, title: &str) -> Result<OtherAssignment> {
+        let folder = self.results_of(title);
+        let mut results = results::summaries(folder)?;
+
+        // Two assignments may name the same folder, by mistake or as a placeholder. Keep only the
+        // other assignment's results then, so that no late day is counted twice.
+        let is_shared = folder == self.results();
+        if is_shared {
+            results.retain(|summary| summary.title == title);
+        }
+
+        Ok(OtherAssignment {
+            title: title.to_owned(),
+            is_earlier: self.due_order(title) < self.due_order(&self.title),
+            results,
+            outdated: Vec::new(),
+            by_hand: if is_shared { Vec::new() } else { by_hand::read(folder)? },
+        })
     }
 
     /// Where other assignments look for the results of this one.
@@ -211,18 +234,18 @@ mod tests {
     use super::*;
     use crate::grade::students::names::Origin;
 
-    const FILE: &str = "
+    const FILE: &str = r#"
         late_days = 3
         late_cost = 0.1
-        [assignment.\"Lab 2\"]
+        [assignment."Lab 2"]
         deadline = 2026-09-25T23:59:00-04:00
-        results = \"lab2\"
-        [assignment.\"Lab 3\"]
+        results = "lab2"
+        [assignment."Lab 3"]
         deadline = 2026-10-09T23:59:00-04:00
-        results = \"lab3\"
+        results = "lab3"
         extensions = { eve = 2, bob = 1 }
         arrived = { kim = 2026-10-11T08:00:00-04:00 }
-    ";
+    "#;
 
     /// Reads a term file beside results of lab 2, in which Tim has used two late days.
     fn read(text: &str, title: &str) -> Result<Term> {
@@ -252,8 +275,9 @@ mod tests {
         let term = read(FILE, "Lab 3").unwrap();
         let term = term.resolve(&class);
         let deadline = term.due("ada").deadline;
-        assert_eq!(deadline, 1_791_604_740);
+        assert_eq!(deadline, 1_791_604_740, "2026-10-09T23:59:00-04:00");
 
+        // The late days used and the fraction of points lost, `after` seconds past the deadline.
         let late = |name: &str, after: u64| {
             let due = term.due(name);
             let late = due.late(due.arrived.as_ref().map_or(deadline + after, |time| time.seconds));

@@ -45,27 +45,29 @@ impl Version {
 }
 
 /// Returns the index of the version that counts. `versions` must be sorted by time.
-///
-/// That is the version with the most points after its penalty; [`by_preference`] breaks ties. While
-/// no version has a grade, we choose among those with `is_work`: the newest without a penalty, or
-/// else the newest that can still earn points, or else simply the newest.
 pub fn best(versions: &[Version], due: &Due) -> usize {
+    best_graded(versions, due).or_else(|| most_promising(versions, due)).unwrap_or(0)
+}
+
+/// The version with the most points after its penalty. [`by_preference`] breaks ties.
+fn best_graded(versions: &[Version], due: &Due) -> Option<usize> {
     // `max_by` returns the last of equal elements, so the preferred version must come last.
-    let best_graded = by_preference(versions, due)
+    by_preference(versions, due)
         .rev()
         .filter_map(|index| Some((index, versions[index].points(due)?)))
-        .max_by(|(_, one), (_, other)| one.total_cmp(other));
-    if let Some((index, _)) = best_graded {
-        return index;
-    }
+        .max_by(|(_, one), (_, other)| one.total_cmp(other))
+        .map(|(index, _)| index)
+}
 
-    let newest = |accepts: &dyn Fn(u64) -> bool| {
-        versions.iter().rposition(|version| version.is_work && accepts(version.time(due)))
-    };
-    newest(&|time| due.days_late(time) <= due.days_left)
-        .or_else(|| newest(&|time| due.cost(time) < 1.0))
-        .or_else(|| newest(&|_| true))
-        .unwrap_or(0)
+/// The version that counts while none has a grade. Among those with new work, it is the newest
+/// without a penalty, or else the newest that can still earn points, or else simply the newest.
+fn most_promising(versions: &[Version], due: &Due) -> Option<usize> {
+    let newest_first = || (0..versions.len()).rev().filter(|&index| versions[index].is_work);
+    let time = |index: usize| versions[index].time(due);
+
+    let without_penalty = newest_first().find(|&index| due.days_late(time(index)) <= due.days_left);
+    let with_points = newest_first().find(|&index| due.cost(time(index)) < 1.0);
+    without_penalty.or(with_points).or(newest_first().next())
 }
 
 /// The positions of the versions: fewer late days first, and the newest first within a day.
@@ -98,35 +100,38 @@ pub fn needs_grading(report: &Report, due: &Due) -> bool {
 /// Only the last commit of each day was a candidate. If the deadline has moved, a day may now end
 /// between two commits that used to share a day, and the first of them becomes a candidate.
 fn has_new_candidate(report: &Report, due: &Due) -> bool {
-    report.commit_times.windows(2).any(|pair| {
+    let times = &report.commit_times;
+    times.iter().zip(times.iter().skip(1)).any(|(&earlier, &later)| {
         let day_ends_between =
-            |deadline| Due::days(deadline, pair[0]) != Due::days(deadline, pair[1]);
+            |deadline| Due::days(deadline, earlier) != Due::days(deadline, later);
         day_ends_between(due.deadline) && !report.deadline.is_some_and(day_ends_between)
     })
 }
 
 /// The note that lists the versions of a repository with their results.
 pub fn describe(report: &Report, due: &Due) -> String {
-    let describe_one = |version: &Version| {
-        let time = version.time(due);
-        let late = match due.days_late(time) {
-            0 => "on time".to_owned(),
-            days => format!("{} late, penalty {:.0} %", count(days, "day"), 100.0 * due.cost(time)),
-        };
-        let result = match (version.points(due), version.status) {
-            (Some(points), _) if version.digest == report.digest => {
-                format!("{points:.2} points, which count")
-            }
-            (Some(points), _) => format!("{points:.2} points"),
-            (None, Status::Unfinished) if report.status == Status::Graded => "not tested".into(),
-            (None, Status::Unfinished) => "not tested yet".to_owned(),
-            (None, status) => status.label().to_owned(),
-        };
-        format!("{} ({late}): {result}", version.state)
-    };
-
-    let all: Vec<String> = report.versions.iter().map(describe_one).collect();
+    let all: Vec<String> =
+        report.versions.iter().map(|version| describe_version(version, report, due)).collect();
     format!("{BEST_VERSION}, after penalties: {}.", all.join("; "))
+}
+
+/// For example, `commit … (2 days late, penalty 10 %): 81.00 points, which count`.
+fn describe_version(version: &Version, report: &Report, due: &Due) -> String {
+    let time = version.time(due);
+    let late = match due.days_late(time) {
+        0 => "on time".to_owned(),
+        days => format!("{} late, penalty {:.0} %", count(days, "day"), 100.0 * due.cost(time)),
+    };
+    let result = match (version.points(due), version.status) {
+        (Some(points), _) if version.digest == report.digest => {
+            format!("{points:.2} points, which count")
+        }
+        (Some(points), _) => format!("{points:.2} points"),
+        (None, Status::Unfinished) if report.status == Status::Graded => "not tested".into(),
+        (None, Status::Unfinished) => "not tested yet".to_owned(),
+        (None, status) => status.label().to_owned(),
+    };
+    format!("{} ({late}): {result}", version.state)
 }
 
 #[cfg(test)]

@@ -47,13 +47,15 @@ pub fn read(results: &Path) -> Result<Vec<Change>> {
 
 fn parse(text: &str) -> Result<Vec<Change>> {
     const COLUMNS: [&str; 4] = ["name", "add", "set", "reason"];
-    let Some(Sheet { header, rows }) = Sheet::parse(text, |cell| COLUMNS.contains(&&*fold(cell)))?
-    else {
+    let is_column = |cell: &str| COLUMNS.contains(&fold(cell).as_str());
+    let Some(Sheet { header, rows }) = Sheet::parse(text, is_column)? else {
         if text.trim().is_empty() {
             return Ok(Vec::new());
         }
         bail!("needs the header {HEADER}");
     };
+
+    // The staff may have reordered the columns, or removed one that it does not use.
     let positions = COLUMNS.map(|column| header.iter().position(|cell| fold(cell) == column));
 
     let mut changes = Vec::new();
@@ -100,16 +102,18 @@ pub fn apply(changes: &[&Change], points: Option<f64>) -> Adjusted {
     let base = changes.iter().rev().find_map(|change| change.set).or(points);
     let added: f64 = changes.iter().map(|change| change.add).sum();
 
-    let sentences = changes.iter().map(|Change { set, add, reason, .. }| match set {
+    let has_grade = base.is_some();
+    let sentences: Vec<String> = changes.iter().map(|change| explain(change, has_grade)).collect();
+    Adjusted { points: base.map(|base| (base + added).max(0.0)), explanation: sentences.join(". ") }
+}
+
+/// The sentence that tells the student about a change.
+fn explain(change: &Change, has_grade: bool) -> String {
+    let Change { set, add, reason, .. } = change;
+    match set {
         Some(set) => format!("Set to {} points by hand: {reason}", set + add),
-        None if base.is_none() => {
-            format!("{add:+} points by hand, once there is a grade: {reason}")
-        }
-        None => format!("{add:+} points by hand: {reason}"),
-    });
-    Adjusted {
-        points: base.map(|base| (base + added).max(0.0)),
-        explanation: sentences.collect::<Vec<_>>().join(". "),
+        None if has_grade => format!("{add:+} points by hand: {reason}"),
+        None => format!("{add:+} points by hand, once there is a grade: {reason}"),
     }
 }
 

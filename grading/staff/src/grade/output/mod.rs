@@ -2,6 +2,7 @@
 
 pub mod by_hand;
 pub mod gradebook;
+pub mod io;
 pub mod lists;
 pub mod notes;
 pub mod report;

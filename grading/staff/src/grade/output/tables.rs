@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 
-use super::report::write_atomically;
+use super::io::write_atomically;
 use super::results::Results;
 use crate::grade::sheet::{Row, Sheet};
 use crate::grade::work::intake::digest;
 
-const WRITTEN: &str = ".written.json";
+const HASHES_FILE: &str = ".written.json";
 /// Marks the file name of an edited table that was saved.
 const EDITED: &str = ".edited-";
 
@@ -31,27 +31,23 @@ pub struct Tables {
     written: BTreeMap<String, String>,
 }
 
-fn hash(bytes: &[u8]) -> String {
-    digest([("", &*String::from_utf8_lossy(bytes))])
-}
-
 impl Tables {
     pub fn open(folder: &Path) -> Tables {
-        let bytes = fs::read(folder.join(WRITTEN)).unwrap_or_default();
+        let bytes = fs::read(folder.join(HASHES_FILE)).unwrap_or_default();
         // If the hashes cannot be read, every table counts as edited. That is safe, because an
         // edited table is copied before it is replaced.
         let written = serde_json::from_slice(&bytes).unwrap_or_default();
         Tables { folder: folder.to_path_buf(), written }
     }
 
-    fn key(&self, path: &Path) -> String {
+    fn relative_path(&self, path: &Path) -> String {
         path.strip_prefix(&self.folder).unwrap_or(path).display().to_string()
     }
 
     /// Remembers that we have written a table with these bytes.
     fn record(&mut self, path: &Path, bytes: &[u8]) -> Result<()> {
-        self.written.insert(self.key(path), hash(bytes));
-        write_atomically(&self.folder.join(WRITTEN), &serde_json::to_string(&self.written)?)
+        self.written.insert(self.relative_path(path), hash(bytes));
+        write_atomically(&self.folder.join(HASHES_FILE), &serde_json::to_string(&self.written)?)
     }
 
     /// Checks the file that will be the table of the class. A table of an earlier release has no
@@ -61,11 +57,13 @@ impl Tables {
     /// If `--csv` names a file that is no such table.
     pub fn adopt(&mut self, path: &Path, results: &Results) -> Result<()> {
         let bytes = fs::read(path).unwrap_or_default();
-        if bytes.is_empty() || self.written.contains_key(&self.key(path)) {
+        if bytes.is_empty() || self.written.contains_key(&self.relative_path(path)) {
             return Ok(());
         }
 
         let Some(sheet) = parse_class_table(&bytes) else {
+            // Our own `class.csv` may have been edited beyond recognition. It has no hash, so
+            // `write` will keep a copy of it.
             if path == self.folder.join("class.csv") {
                 return Ok(());
             }
@@ -101,8 +99,8 @@ impl Tables {
     /// Copies a table that was edited, unless it equals the `text` that will replace it.
     fn keep_if_edited(&self, path: &Path, text: &str) -> Result<()> {
         let old = fs::read(path).unwrap_or_default();
-        let is_ours =
-            old == text.as_bytes() || self.written.get(&self.key(path)) == Some(&hash(&old));
+        let is_ours = old == text.as_bytes()
+            || self.written.get(&self.relative_path(path)) == Some(&hash(&old));
         if !old.is_empty() && !is_ours {
             let backup = self.unused_backup_path(path);
             fs::write(&backup, old).with_context(|| backup.display().to_string())?;
@@ -149,4 +147,9 @@ fn has_reported_points(row: &Row, results: &Results) -> bool {
     };
     let points = &row.cells[POINTS_COLUMN];
     points.is_empty() || *points == format!("{:.2}", counted.report.points)
+}
+
+/// Hashes a table as a single file without a name.
+fn hash(bytes: &[u8]) -> String {
+    digest([("", &*String::from_utf8_lossy(bytes))])
 }

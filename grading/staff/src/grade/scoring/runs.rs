@@ -7,19 +7,17 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fs;
 use std::io::Write as _;
 use std::path::Path;
-use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use lab::binaries::Test;
 use labrt::Mutex;
-use labrt::channel::{self, Receiver};
+use labrt::channel::{self, Receiver, Sender};
 
 use super::points::Scored;
-use super::sandbox::Limits;
-use super::session::{self, Graded, RunSpec};
+use super::sandbox::{Limits, Sandbox};
+use super::session::{self, RunResult, RunSpec, SessionOutput};
 use super::stage::Stage;
 use crate::grade::Grader;
 use crate::grade::output::report::{Report, Status};
@@ -30,26 +28,74 @@ const RUNS_PER_BATCH: usize = 25;
 /// At most this many bytes of a test's output are saved.
 const MAX_OUTPUT_BYTES: usize = 256 << 10;
 
-/// A replay also records and draws a timeline, so it gets this many times the CPU time of a run.
-const REPLAY_CPU_FACTOR: u64 = 5;
+/// A graded test, and the results of its runs so far.
+struct TestProgress<'a> {
+    test: &'a Test,
+    planned: Vec<RunSpec>,
+    /// The results that have arrived, by their index in `planned`.
+    received: BTreeMap<usize, RunResult>,
+}
+
+impl TestProgress<'_> {
+    /// Records consecutive runs. Once the test is complete, returns all its runs in order.
+    fn add(&mut self, first_run: usize, runs: Vec<RunResult>) -> Option<Vec<RunResult>> {
+        self.received.extend((first_run..).zip(runs));
+        if self.received.len() < self.planned.len() {
+            return None;
+        }
+        Some(std::mem::take(&mut self.received).into_values().collect())
+    }
+}
 
 /// Consecutive runs of one test.
 struct Batch {
+    test: Test,
     /// The index of the test among the graded ones.
     test_index: usize,
     /// The index of the first of `specs` among all runs of the test.
     first_run: usize,
     specs: Vec<RunSpec>,
+    /// Counts the killed runs in all batches of the test, so that a hanging test can be given up.
+    killed_runs: Arc<AtomicU32>,
 }
 
 /// What a worker sends back for a batch.
 struct BatchResult {
     batch: Batch,
-    runs: Vec<Graded>,
-    printed: Vec<u8>,
+    output: SessionOutput,
 }
 
 impl Grader {
+    /// Runs the tests that give points. The report is written after each of them. Returns the
+    /// copies of the test binaries, from which failed runs can be replayed.
+    pub fn run_tests(&self, tests: &[Test], report: &mut Report, folder: &Path) -> Result<Stage> {
+        let stage = Stage::new(tests)?;
+        let graded = self.tests_with_points(&stage.tests);
+        report.status = Status::Unfinished;
+        let mut progress: Vec<TestProgress> = graded
+            .iter()
+            .map(|test| TestProgress {
+                test,
+                planned: self.plan_runs(test),
+                received: BTreeMap::new(),
+            })
+            .collect();
+
+        let results = self.start_workers(batches(&progress));
+        for result in results.iter() {
+            let BatchResult { batch, output } = result?;
+            write_printed(folder, &batch.test, &output.printed)?;
+            if let Some(runs) = progress[batch.test_index].add(batch.first_run, output.runs) {
+                self.add_to_report(report, self.score(&batch.test, runs, &graded), &graded);
+                report.write(folder)?;
+            }
+        }
+
+        report.status = Status::Graded;
+        report.write(folder)?;
+        Ok(stage)
+    }
+
     /// The runs of a test: public seeds, then secret ones.
     fn plan_runs(&self, test: &Test) -> Vec<RunSpec> {
         let mut specs = Vec::new();
@@ -67,37 +113,6 @@ impl Grader {
             spec.twice = index < self.grade_file.repeated_runs;
         }
         specs
-    }
-
-    /// Runs the tests that give points. The report is written after each of them.
-    pub fn run_tests(&self, tests: &[Test], report: &mut Report, folder: &Path) -> Result<Stage> {
-        let stage = Stage::new(tests)?;
-        let graded = self.tests_with_points(&stage.tests);
-        report.status = Status::Unfinished;
-        let planned: Vec<Vec<RunSpec>> = graded.iter().map(|test| self.plan_runs(test)).collect();
-
-        // The results that have arrived so far, by test and then by the index of the run.
-        let mut received: Vec<BTreeMap<usize, Graded>> = vec![BTreeMap::new(); graded.len()];
-        let results = self.start_workers(&graded, &planned);
-        for result in results.iter() {
-            let BatchResult { batch, runs, printed } = result?;
-            let test = &graded[batch.test_index];
-            write_printed(folder, test, &printed)?;
-
-            let done = &mut received[batch.test_index];
-            done.extend((batch.first_run..).zip(runs));
-            if done.len() < planned[batch.test_index].len() {
-                continue;
-            }
-
-            let runs = std::mem::take(done).into_values().collect();
-            self.add_to_report(report, self.score(test, runs, &graded), &graded);
-            report.write(folder)?;
-        }
-
-        report.status = Status::Graded;
-        report.write(folder)?;
-        Ok(stage)
     }
 
     /// The tests that an item of the grade file selects, in the order of the items.
@@ -128,7 +143,7 @@ impl Grader {
     }
 
     /// Scores a test, which shares the points of its item with the item's other `graded` tests.
-    fn score(&self, test: &Test, runs: Vec<Graded>, graded: &[Test]) -> Scored {
+    fn score(&self, test: &Test, runs: Vec<RunResult>, graded: &[Test]) -> Scored {
         let number = self.grade_file.item_of(test).expect("tests without points are not run");
         let item = &self.grade_file.items[number];
         let siblings = graded.iter().filter(|other| self.grade_file.item_of(other) == Some(number));
@@ -145,96 +160,59 @@ impl Grader {
         }
     }
 
-    /// Starts the workers on the `planned` runs of each test. The channel closes when all are done.
-    fn start_workers(
-        &self,
-        tests: &[Test],
-        planned: &[Vec<RunSpec>],
-    ) -> Receiver<Result<BatchResult>> {
+    /// Starts the workers. The returned channel closes when all batches are done.
+    fn start_workers(&self, batches: VecDeque<Batch>) -> Receiver<Result<BatchResult>> {
         let (sender, results) = channel::unbounded();
-        let queue = Arc::new(Mutex::new(batches(planned)));
-        let killed: Arc<Vec<AtomicU32>> =
-            Arc::new(tests.iter().map(|_| AtomicU32::new(0)).collect());
-
+        let queue = Arc::new(Mutex::new(batches));
         for _ in 0..self.jobs {
-            let queue = Arc::clone(&queue);
-            let sender = sender.clone();
-            let tests = tests.to_vec();
-            let killed = Arc::clone(&killed);
-            let sandbox = self.sandbox.clone();
-            let limits = self.grade_file.limits.clone();
-            labrt::spawn_named("grader", move || {
-                loop {
-                    let Some(batch) = queue.lock().pop_front() else { break };
-                    let test = &tests[batch.test_index];
-                    let killed = &killed[batch.test_index];
-                    let result = session::run(test, &batch.specs, &sandbox, &limits, killed)
-                        .map(|(runs, printed)| BatchResult { batch, runs, printed });
-                    if sender.send(result).is_err() {
-                        break;
-                    }
-                }
-            });
+            let worker = Worker {
+                queue: Arc::clone(&queue),
+                results: sender.clone(),
+                sandbox: self.sandbox.clone(),
+                limits: self.grade_file.limits.clone(),
+            };
+            labrt::spawn_named("grader", move || worker.run());
         }
         results
     }
+}
 
-    /// Replays the first failing run of each test to draw its timeline for the student. A run with
-    /// a public seed is preferred, and a secret seed is removed from the page.
-    pub fn draw_timelines(&self, stage: &Stage, report: &mut Report, folder: &Path) -> Result<()> {
-        for scored in &report.tests {
-            let failed = || scored.runs.iter().filter(|run| !run.is_pass());
-            let run = failed().find(|run| run.spec.public).or_else(|| failed().next());
-            let test = stage.tests.iter().find(|test| test.name() == scored.test);
-            let Some((run, test)) = run.zip(test) else { continue };
+/// A thread that executes one batch at a time.
+struct Worker {
+    queue: Arc<Mutex<VecDeque<Batch>>>,
+    results: Sender<Result<BatchResult>>,
+    sandbox: Sandbox,
+    limits: Limits,
+}
 
-            let seed = run.spec.seed.to_string();
-            self.replay(test, &seed, &stage.replay_folder)?;
-
-            let page =
-                stage.replay_folder.join(format!("{}-{seed}", test.name())).join(view::PAGE_FILE);
-            let Some(mut text) = read_regular_file(&page) else { continue };
-            if !run.spec.public {
-                text = text.replace(&seed, "secret");
+impl Worker {
+    /// Works until the queue is empty, or the grader has stopped listening after an error.
+    fn run(self) {
+        loop {
+            // With `while let`, the queue would stay locked while the batch runs.
+            let Some(batch) = self.queue.lock().pop_front() else { return };
+            let Batch { test, specs, killed_runs, .. } = &batch;
+            let output = session::run(test, specs, &self.sandbox, &self.limits, killed_runs);
+            if self.results.send(output.map(|output| BatchResult { batch, output })).is_err() {
+                return;
             }
-
-            let name = format!("pictures/{}.html", test.name());
-            fs::create_dir_all(folder.join("pictures"))?;
-            fs::write(folder.join(&name), text).with_context(|| name.clone())?;
-            report.pictures.insert(scored.test.clone(), name);
         }
-        Ok(())
-    }
-
-    /// Repeats a run, which writes its page below `replay_folder`.
-    fn replay(&self, test: &Test, seed: &str, replay_folder: &Path) -> Result<()> {
-        let limits = Limits {
-            cpu_s: REPLAY_CPU_FACTOR * self.grade_file.limits.cpu_s,
-            ..self.grade_file.limits.clone()
-        };
-        let mut command = self.sandbox.test_command(test, Some(replay_folder), &limits);
-        command.env("LAB_SEED", seed).env("LAB_REPLAY", "1").env("LAB_SHRINK", "0");
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        let mut child = command.spawn().context("cannot start a test")?;
-        session::wait(&mut child, Duration::from_secs(self.grade_file.limits.silent_s))?;
-        Ok(())
     }
 }
 
-/// Reads a file that a test has written, unless the submission has put a link in its place.
-fn read_regular_file(path: &Path) -> Option<String> {
-    if !fs::symlink_metadata(path).ok()?.is_file() {
-        return None;
-    }
-    fs::read_to_string(path).ok()
-}
-
-fn batches(planned: &[Vec<RunSpec>]) -> VecDeque<Batch> {
+/// Cuts the planned runs of all tests into batches.
+fn batches(tests: &[TestProgress]) -> VecDeque<Batch> {
     let mut batches = VecDeque::new();
-    for (test_index, specs) in planned.iter().enumerate() {
-        for (number, specs) in specs.chunks(RUNS_PER_BATCH).enumerate() {
-            let first_run = number * RUNS_PER_BATCH;
-            batches.push_back(Batch { test_index, first_run, specs: specs.to_vec() });
+    for (test_index, progress) in tests.iter().enumerate() {
+        let killed_runs = Arc::new(AtomicU32::new(0));
+        for (number, specs) in progress.planned.chunks(RUNS_PER_BATCH).enumerate() {
+            batches.push_back(Batch {
+                test: progress.test.clone(),
+                test_index,
+                first_run: number * RUNS_PER_BATCH,
+                specs: specs.to_vec(),
+                killed_runs: Arc::clone(&killed_runs),
+            });
         }
     }
     batches

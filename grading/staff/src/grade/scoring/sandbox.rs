@@ -10,7 +10,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow};
 use clap::ValueEnum;
 use lab::binaries::Test;
 use serde::Deserialize;
@@ -21,6 +21,7 @@ use super::users::new_user;
 pub const PROBE_EXIT_CODE: i32 = 7;
 /// The maximum size of a file, for a process that may write at all.
 const MAX_WRITTEN_BYTES: u64 = 256 << 20;
+const ROOT_ID: u32 = 0;
 
 /// How test processes are isolated from the rest of the machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
@@ -57,16 +58,21 @@ impl Default for Limits {
 /// Runs a command with every mount read-only, except for the directory `$1`. `$2` has the options
 /// with which `setpriv` switches the user, and the command follows. `$1` and `$2` may be empty.
 ///
-/// The shell does not `exec` the test, because the first process of a PID namespace ignores signals
-/// such as an abort. It prints nothing of its own.
+/// The script takes these steps:
+///
+/// 1. It saves standard error as descriptor 3 and silences it, so it prints nothing of its own.
+/// 2. It makes `$1` a mount of its own, which the next step can leave out.
+/// 3. It remounts each writable mount as read-only, and keeps the mount's other options.
+/// 4. It restores standard error, drops all privileges, and runs the command. This happens in a
+///    subshell, because the first process of a PID namespace ignores signals such as an abort.
 const READ_ONLY_SCRIPT: &str = r#"
 writable=$1 user=$2; shift 2
 exec 3>&2 2>/dev/null
 [ -z "$writable" ] || mount --bind "$writable" "$writable" || exit 126
-while read -r _ _ _ _ at how _; do
-    case $at:$how in
+while read -r _ _ _ _ mount_point options _; do
+    case $mount_point:$options in
     "$writable":* | *:ro | *:ro,*) ;;
-    *) mount -o "remount,bind,ro,${how#rw,}" "$at" ;;
+    *) mount -o "remount,bind,ro,${options#rw,}" "$mount_point" ;;
     esac
 done </proc/self/mountinfo
 (
@@ -88,7 +94,7 @@ pub struct Sandbox {
 }
 
 impl Sandbox {
-    /// The strongest one that works here, or the `wanted` one.
+    /// Finds the strongest sandbox that works here by trying each, or tries only the `wanted` one.
     pub fn find(wanted: Option<Kind>) -> Result<Sandbox> {
         let root = is_root();
         let version = Command::new("prlimit").arg("--version").stdin(Stdio::null()).output();
@@ -100,8 +106,10 @@ impl Sandbox {
             (None, true) => &[Kind::Unshare, Kind::None],
             (None, false) => &[Kind::Bwrap, Kind::Unshare, Kind::None],
         };
-        // In some containers, root may not become another user.
-        let user_choices = if root && new_user() > 0 { &[true, false][..] } else { &[false] };
+        // In some containers, root may not become another user, or is the only user there is.
+        let has_other_users = root && new_user() != ROOT_ID;
+        let user_choices: &[bool] = if has_other_users { &[true, false] } else { &[false] };
+
         for &kind in order {
             for &switches_user in user_choices {
                 let sandbox = Sandbox { kind, switches_user, has_prlimit, variables: Vec::new() };
@@ -110,16 +118,7 @@ impl Sandbox {
                 }
             }
         }
-
-        let memory = Limits::default().memory_mb;
-        let ulimit = format!("check that `ulimit -v` allows {memory} MB");
-        match wanted.and_then(|kind| kind.to_possible_value()) {
-            Some(kind) => bail!(
-                "--sandbox {} does not work on this machine: leave out the option, or {ulimit}",
-                kind.get_name()
-            ),
-            None => bail!("cannot start a process with resource limits on this machine: {ulimit}"),
-        }
+        Err(no_sandbox_error(wanted))
     }
 
     /// For a command that runs nothing, on a machine where no sandbox works.
@@ -203,34 +202,12 @@ impl Sandbox {
 
     /// The words that run the rest of a command line in namespaces of its own.
     fn isolation_prefix(&self, folder: &Path, writable: Option<&Path>) -> Vec<String> {
-        let mut words: Vec<String> = Vec::new();
-        let mut add = |more: &[&str]| words.extend(more.iter().map(|word| (*word).to_owned()));
-        let writable_text = writable.map(|path| path.display().to_string()).unwrap_or_default();
-
+        let writable = writable.map(|path| path.display().to_string());
         match self.kind {
-            Kind::Bwrap => {
-                add(&["bwrap", "--die-with-parent", "--unshare-all", "--new-session"]);
-                add(&["--ro-bind", "/", "/", "--dev", "/dev", "--proc", "/proc"]);
-                if writable.is_some() {
-                    add(&["--bind", &writable_text, &writable_text]);
-                }
-                add(&["--chdir", &folder.display().to_string(), "--"]);
-            }
-            Kind::Unshare => {
-                add(&["unshare", "--mount", "--net", "--ipc", "--uts", "--pid", "--fork"]);
-                add(&["--kill-child", "--mount-proc"]);
-                let user = if self.switches_user {
-                    let user = new_user();
-                    format!("--reuid={user} --regid={user} --clear-groups")
-                } else {
-                    add(&["--user", "--map-root-user"]);
-                    String::new()
-                };
-                add(&["--", "/bin/sh", "-c", READ_ONLY_SCRIPT, "sh", &writable_text, &user]);
-            }
-            Kind::None => {}
+            Kind::Bwrap => bwrap_prefix(&folder.display().to_string(), writable.as_deref()),
+            Kind::Unshare => unshare_prefix(self.switches_user.then(new_user), writable.as_deref()),
+            Kind::None => Vec::new(),
         }
-        words
     }
 
     /// The words that run the rest of a command line under resource limits.
@@ -253,7 +230,46 @@ impl Sandbox {
     }
 }
 
+/// Isolates a command with bubblewrap, and starts it in `folder`.
+fn bwrap_prefix(folder: &str, writable: Option<&str>) -> Vec<String> {
+    let mut words = vec!["bwrap", "--die-with-parent", "--unshare-all", "--new-session"];
+    words.extend(["--ro-bind", "/", "/", "--dev", "/dev", "--proc", "/proc"]);
+    if let Some(writable) = writable {
+        words.extend(["--bind", writable, writable]);
+    }
+    words.extend(["--chdir", folder, "--"]);
+    words.into_iter().map(str::to_owned).collect()
+}
+
+/// Isolates a command with `unshare` and [`READ_ONLY_SCRIPT`], and runs it as `user` if given.
+fn unshare_prefix(user: Option<u32>, writable: Option<&str>) -> Vec<String> {
+    let mut words = vec!["unshare", "--mount", "--net", "--ipc", "--uts", "--pid", "--fork"];
+    words.extend(["--kill-child", "--mount-proc"]);
+    if user.is_none() {
+        // Only root may mount, so the script becomes root in a user namespace of its own.
+        words.extend(["--user", "--map-root-user"]);
+    }
+
+    let setpriv_options =
+        user.map(|id| format!("--reuid={id} --regid={id} --clear-groups")).unwrap_or_default();
+    words.extend(["--", "/bin/sh", "-c", READ_ONLY_SCRIPT]);
+    words.extend(["sh", writable.unwrap_or_default(), &setpriv_options]); // `$0`, `$1` and `$2`.
+    words.into_iter().map(str::to_owned).collect()
+}
+
+fn no_sandbox_error(wanted: Option<Kind>) -> anyhow::Error {
+    let memory = Limits::default().memory_mb;
+    let ulimit = format!("check that `ulimit -v` allows {memory} MB");
+    match wanted.and_then(|kind| kind.to_possible_value()) {
+        Some(kind) => anyhow!(
+            "--sandbox {} does not work on this machine: leave out the option, or {ulimit}",
+            kind.get_name()
+        ),
+        None => anyhow!("cannot start a process with resource limits on this machine: {ulimit}"),
+    }
+}
+
 fn is_root() -> bool {
     // `/proc/self` belongs to the effective user.
-    std::fs::metadata("/proc/self").is_ok_and(|data| data.uid() == 0)
+    std::fs::metadata("/proc/self").is_ok_and(|data| data.uid() == ROOT_ID)
 }

@@ -5,12 +5,13 @@
 
 use lab::parts::{self, PARTS, Part};
 
-use super::points::Item;
+use super::grade_file::Item;
 
 /// The folders of labs 2 to 5. The code in each may use the folders before it.
 const STACK: [&str; 6] = ["kvapi", "kvsrv", "raft", "rsm", "kvraft", "shardkv"];
 
-/// What an assignment grades. Paths are entries of `editable.txt`.
+/// What an assignment grades. Paths are entries of `editable.txt`, the handout's list of the files
+/// and folders that students work on.
 #[derive(Debug)]
 pub struct Scope {
     /// The parts that have tests with points.
@@ -29,6 +30,7 @@ impl Scope {
         parts.retain(|part| items.iter().any(|item| may_select(item, part, labs)));
 
         let mut folders: Vec<&str> = parts.iter().flat_map(|part| part.packages).copied().collect();
+        // In lab 2, students also write code in `kvapi`, which the tests of `kvsrv` cover.
         if folders.contains(&"kvsrv") {
             folders.push("kvapi");
         }
@@ -48,7 +50,10 @@ impl Scope {
 /// `snapshot` may match tests of any of the `labs`.
 fn may_select(item: &Item, part: &Part, labs: &[&'static Part]) -> bool {
     let named = PARTS.iter().find(|part| part.name == item.tests).or(parts::of_test(&item.tests));
-    named.is_none_or(|named| named == part || !labs.contains(&named))
+    match named {
+        Some(named) if labs.contains(&named) => named == part,
+        _ => true,
+    }
 }
 
 /// The folders that `own` builds on. Labs above Raft need every folder below them in [`STACK`].
@@ -71,19 +76,36 @@ fn files_in(folders: &[&str], editable: &[String]) -> Vec<String> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn an_assignment_has_its_own_files_and_those_below() {
+    /// The scope of a grade file with one item, which selects `tests` in a handout of `labs`.
+    fn scope_of(labs: &str, tests: &str) -> Scope {
         let editable = ["mapreduce/", "kvapi/", "kvsrv/", "raft/", "rsm/", "kvraft/", "shardkv/"];
-        let scope = |labs: &str, tests: &str| {
-            let item: Item = toml::from_str(&format!("tests = {tests:?}\npoints = 1")).unwrap();
-            let labs = parts::parse("labs", labs).unwrap();
-            let scope = Scope::new(&labs, &[item], &editable.map(str::to_owned));
-            [scope.own.concat(), scope.graded.concat()]
-        };
-        assert_eq!(scope("1-5c", "1"), ["mapreduce/", "mapreduce/"]);
-        assert_eq!(scope("2-5c", "2"), ["kvapi/kvsrv/", "kvapi/kvsrv/"]);
-        assert_eq!(scope("2-5c", "figure8_3c"), ["raft/", "raft/"]);
-        assert_eq!(scope("4", "4a"), ["rsm/", "kvapi/kvsrv/raft/rsm/"]);
-        assert_eq!(scope("4", "snapshot"), ["rsm/kvraft/", "kvapi/kvsrv/raft/rsm/kvraft/"]);
+        let item: Item = toml::from_str(&format!("tests = {tests:?}\npoints = 1")).unwrap();
+        Scope::new(&parts::parse("labs", labs).unwrap(), &[item], &editable.map(str::to_owned))
+    }
+
+    #[test]
+    fn labs_1_to_3_build_on_no_other_lab() {
+        for (scope, folders) in [
+            (scope_of("1-5c", "1"), vec!["mapreduce/"]),
+            (scope_of("2-5c", "2"), vec!["kvapi/", "kvsrv/"]),
+            (scope_of("2-5c", "figure8_3c"), vec!["raft/"]),
+        ] {
+            assert_eq!(scope.own, folders);
+            assert_eq!(scope.graded, folders);
+        }
+    }
+
+    #[test]
+    fn a_lab_above_raft_is_graded_with_the_labs_below_it() {
+        let scope = scope_of("4", "4a");
+        assert_eq!(scope.own, ["rsm/"]);
+        assert_eq!(scope.graded, ["kvapi/", "kvsrv/", "raft/", "rsm/"]);
+    }
+
+    #[test]
+    fn an_item_that_names_no_part_covers_the_whole_handout() {
+        let scope = scope_of("4", "snapshot");
+        assert_eq!(scope.own, ["rsm/", "kvraft/"]);
+        assert_eq!(scope.graded, ["kvapi/", "kvsrv/", "raft/", "rsm/", "kvraft/"]);
     }
 }

@@ -28,19 +28,25 @@ pub fn new_user() -> u32 {
 /// Maps `number` to a user id that exists in this container; outside a container, that is `number`
 /// itself. Each line of `maps` has the first id inside, the first id outside, and a count.
 fn existing_user(number: u32, maps: &[&str]) -> u32 {
+    // The id serves as both user and group, so it must lie in the ranges of all maps.
     let mut first = 0;
     let mut end = u64::from(u32::MAX);
     for range in maps.iter().filter_map(|map| largest_id_range(map)) {
         first = first.max(range.start);
         end = end.min(range.end);
     }
-    if end > u64::from(number) || end <= first {
+
+    let is_too_high = u64::from(number) >= end;
+    let has_common_ids = first < end;
+    if !is_too_high || !has_common_ids {
         return number;
     }
 
     // Use the upper half of the range, because the lower half contains the system's users.
     let half = (end - first).div_ceil(2);
-    u32::try_from(end - 1 - u64::from(number) % half).unwrap_or(number)
+    let highest = end - 1;
+    let offset = u64::from(number) % half;
+    u32::try_from(highest - offset).unwrap_or(number)
 }
 
 /// The ids inside the container on the line of a map that has the most: `1..65537` for the line
@@ -60,19 +66,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn users_exist_in_containers() {
+    fn outside_a_container_every_id_exists() {
         let host = "         0          0 4294967295\n";
         assert_eq!(existing_user(FIRST_ID + 1, &[host, host]), FIRST_ID + 1);
         assert_eq!(existing_user(FIRST_ID + 1, &["", ""]), FIRST_ID + 1);
+    }
 
+    #[test]
+    fn in_a_container_ids_are_distinct_and_in_the_upper_half() {
         let podman = "0 1000 1\n1 100000 65536\n";
         let users =
             (0..IDS_PER_GRADER).map(|counter| existing_user(FIRST_ID + counter, &[podman, podman]));
         let users: std::collections::BTreeSet<u32> = users.collect();
         assert_eq!(users.len(), IDS_PER_GRADER as usize);
         assert!(users.iter().all(|user| (32_768..65_537).contains(user)), "{users:?}");
+    }
 
-        // Rootless without a list of users: there is only root, who cannot be another one.
+    #[test]
+    fn a_container_without_other_users_yields_root() {
         assert_eq!(existing_user(5, &["0 1000 1", "0 1000 1"]), 0);
     }
 }

@@ -13,7 +13,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::names::{Label, Origin, fold, safe_name, split_number, without_assignment};
 use super::roster::Roster;
 
-/// A student or a team.
+/// The students and teams of one assignment.
+#[derive(Debug)]
+pub struct Class<'a> {
+    pub roster: Option<&'a Roster>,
+    pub members: Vec<Member>,
+    /// Maps each key to the positions of the members that have it, in ascending order.
+    index: BTreeMap<Key, Vec<usize>>,
+}
+
+/// A student or a team. The team `red` of Ada and Eve gives three members of the class: `red`,
+/// `ada` and `eve`, all of which are graded as `red`.
 #[derive(Debug)]
 pub struct Member {
     pub name: String,
@@ -23,53 +33,6 @@ pub struct Member {
     /// The student's index in the roster, if the roster has this student.
     pub person: Option<usize>,
     forms: NameForms,
-}
-
-/// A name, prepared for comparisons.
-#[derive(Debug)]
-struct NameForms {
-    /// The name as [`safe_name`] writes it. Two names are the same if this is equal.
-    safe: String,
-    /// The student's part of the name, without case, accents and punctuation.
-    folded: String,
-    /// `folded` without the platform's number, if there is one.
-    unnumbered: Option<String>,
-    is_from_moodle: bool,
-}
-
-impl NameForms {
-    fn new(name: &str, origin: Origin) -> NameForms {
-        // Earlier releases named a result after the whole uploaded file, so `name` may still
-        // contain what the platform added. Reduce it to the student's name.
-        let student = Label::of_folder(name).student;
-        NameForms {
-            safe: safe_name(name),
-            folded: fold(&without_assignment(&student)),
-            unnumbered: split_number(&student).map(|(name, _)| fold(name)),
-            is_from_moodle: origin == Origin::Moodle || Origin::of(name) == Origin::Moodle,
-        }
-    }
-
-    /// Two names that resemble each other have one of these keys in common.
-    fn keys(&self) -> impl Iterator<Item = Key> {
-        [&self.folded].into_iter().chain(&self.unnumbered).cloned().map(Key::Folded)
-    }
-
-    /// Whether both names may mean one student, as `Ada Byron` and `ada_byron_1234` do.
-    fn resembles(&self, other: &NameForms) -> bool {
-        if self.folded == other.folded {
-            return true;
-        }
-        match (&self.unnumbered, &other.unnumbered) {
-            // Moodle's numbers change between assignments. Other numbers identify a student.
-            (Some(name), Some(other_name)) => {
-                name == other_name && (self.is_from_moodle || other.is_from_moodle)
-            }
-            (Some(name), None) => *name == other.folded,
-            (None, Some(other_name)) => self.folded == *other_name,
-            (None, None) => false,
-        }
-    }
 }
 
 /// The members that a name matches.
@@ -94,15 +57,6 @@ impl<'a> Matches<'a> {
             _ => format!("matches several students ({})", names.join(", ")),
         }
     }
-}
-
-/// The students and teams of one assignment.
-#[derive(Debug)]
-pub struct Class<'a> {
-    pub roster: Option<&'a Roster>,
-    pub members: Vec<Member>,
-    /// The positions of the members, in ascending order.
-    index: BTreeMap<Key, Vec<usize>>,
 }
 
 /// A key for looking up members.
@@ -186,6 +140,15 @@ impl<'a> Class<'a> {
         namesakes.iter().any(|member| member.name == name && member.graded_as == graded_as)
     }
 
+    /// Adds the teams of which no member is in the class yet. `teams` maps each to its members.
+    pub(crate) fn add_missing_teams(&mut self, teams: &BTreeMap<String, Vec<String>>) {
+        for (team, members) in teams {
+            if members.iter().all(|member| self.lookup(member).members.is_empty()) {
+                self.add(team, members, Origin::Other);
+            }
+        }
+    }
+
     /// Adds the students of the roster who are not there yet.
     pub fn add_roster(&mut self) {
         let Some(roster) = self.roster else { return };
@@ -228,6 +191,53 @@ impl<'a> Class<'a> {
             similar.retain(|member| member.person.is_none());
         }
         Matches { members: similar, is_guess: true }
+    }
+}
+
+/// A name, prepared for comparisons.
+#[derive(Debug)]
+struct NameForms {
+    /// The name as [`safe_name`] writes it. Two names are the same if this is equal.
+    safe: String,
+    /// The student's part of the name, without case, accents and punctuation.
+    folded: String,
+    /// `folded` without the platform's number, if there is one.
+    unnumbered: Option<String>,
+    is_from_moodle: bool,
+}
+
+impl NameForms {
+    fn new(name: &str, origin: Origin) -> NameForms {
+        // Earlier releases named a result after the whole uploaded file, so `name` may still
+        // contain what the platform added. Reduce it to the student's name.
+        let student = Label::of_folder(name).student;
+        NameForms {
+            safe: safe_name(name),
+            folded: fold(&without_assignment(&student)),
+            unnumbered: split_number(&student).map(|(name, _)| fold(name)),
+            is_from_moodle: origin == Origin::Moodle || Origin::of(name) == Origin::Moodle,
+        }
+    }
+
+    /// Two names that resemble each other have one of these keys in common.
+    fn keys(&self) -> impl Iterator<Item = Key> {
+        [&self.folded].into_iter().chain(&self.unnumbered).cloned().map(Key::Folded)
+    }
+
+    /// Whether both names may mean one student, as `Ada Byron` and `ada_byron_1234` do.
+    fn resembles(&self, other: &NameForms) -> bool {
+        if self.folded == other.folded {
+            return true;
+        }
+        match (&self.unnumbered, &other.unnumbered) {
+            // Moodle's numbers change between assignments. Other numbers identify a student.
+            (Some(name), Some(other_name)) => {
+                name == other_name && (self.is_from_moodle || other.is_from_moodle)
+            }
+            (Some(name), None) => *name == other.folded,
+            (None, Some(other_name)) => self.folded == *other_name,
+            (None, None) => false,
+        }
     }
 }
 

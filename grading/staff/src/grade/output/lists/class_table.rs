@@ -3,7 +3,6 @@
 //! Programs read this file, so its columns keep their order, and it has no byte-order mark.
 
 use super::{Lists, Row};
-use crate::grade::output::by_hand::Adjusted;
 use crate::grade::output::report::{Report, Status};
 use crate::grade::sheet::{self, decimal};
 
@@ -30,39 +29,57 @@ impl Lists<'_> {
 
     /// A student's line in `class.csv`, with a cell for each of the lab's `parts`.
     fn class_line(&self, row: &Row, parts: &[&str]) -> String {
-        let Row { member, counted, adjusted: Adjusted { points, explanation: by_hand } } = row;
         let missing = Report { max_points: self.max_points, ..Report::default() };
         let report = row.report().unwrap_or(&missing);
-        let status = if counted.is_some() { report.status.label() } else { "missing" };
 
-        // An unreadable upload has no grade yet, rather than 0 points.
-        let unadjusted = (report.status != Status::Unreadable).then_some(report.points);
-        let mut cells = vec![quote(&member.name), status.to_owned()];
-        cells.extend([points.or(unadjusted), Some(report.max_points)].map(decimal));
-        for part in parts {
-            let tests = report.tests.iter().filter(|test| test.part == *part);
-            cells.push(decimal(Some(tests.map(|test| test.points).sum())));
-        }
-
-        let state = counted.map(|_| format!("{}, files {}", report.state, report.digest));
-        let grading =
-            counted.map(|counted| format!("{} of {}", counted.number, counted.newest_number));
-        let later_failure = counted
-            .and_then(|counted| counted.later_failure.as_ref())
-            .map(|failure| format!("{}: {}", failure.status.label(), failure.reasons()));
-        let notes = report.all_notes().chain([by_hand]).filter(|note| !note.is_empty());
-        cells.extend([
-            // An empty sum is -0.0, and adding 0.0 removes the sign.
-            format!("{:.1}", 0.0 + report.cpu_s),
-            quote(&report.reasons()),
-            quote(&state.unwrap_or_default()),
-            grading.unwrap_or_default(),
-            quote(&later_failure.unwrap_or_default()),
-            quote(&notes.cloned().collect::<Vec<_>>().join(" ")),
-            quote(self.full_name(member)),
-        ]);
+        let mut cells = cells_before_parts(row, report);
+        cells.extend(parts.iter().map(|part| points_in_part(report, part)));
+        cells.extend(cells_after_parts(row, report, self.full_name(row.member)));
         cells.join(",")
     }
+}
+
+/// The cells under [`COLUMNS_BEFORE_PARTS`].
+fn cells_before_parts(row: &Row, report: &Report) -> Vec<String> {
+    let status = if row.counted.is_some() { report.status.label() } else { "missing" };
+    // An unreadable upload has no grade yet, rather than 0 points.
+    let unadjusted = (report.status != Status::Unreadable).then_some(report.points);
+    let points = decimal(row.adjusted.points.or(unadjusted));
+    vec![quote(&row.member.name), status.to_owned(), points, decimal(Some(report.max_points))]
+}
+
+fn points_in_part(report: &Report, part: &str) -> String {
+    let tests = report.tests.iter().filter(|test| test.part == part);
+    decimal(Some(tests.map(|test| test.points).sum()))
+}
+
+/// The cells under [`COLUMNS_AFTER_PARTS`].
+fn cells_after_parts(row: &Row, report: &Report, student: &str) -> Vec<String> {
+    // An empty sum is -0.0, and adding 0.0 removes the sign.
+    let cpu_s = format!("{:.1}", 0.0 + report.cpu_s);
+    let problem = report.reasons();
+
+    // Which files were graded, which grading counts, and why a later one does not.
+    let state = row.counted.map(|_| format!("{}, files {}", report.state, report.digest));
+    let grading =
+        row.counted.map(|counted| format!("{} of {}", counted.number, counted.newest_number));
+    let later = row
+        .counted
+        .and_then(|counted| counted.later_failure.as_ref())
+        .map(|failure| format!("{}: {}", failure.status.label(), failure.reasons()));
+
+    let notes = report.all_notes().chain([&row.adjusted.explanation]);
+    let notes: Vec<&str> = notes.map(String::as_str).filter(|note| !note.is_empty()).collect();
+
+    vec![
+        cpu_s,
+        quote(&problem),
+        quote(&state.unwrap_or_default()),
+        grading.unwrap_or_default(),
+        quote(&later.unwrap_or_default()),
+        quote(&notes.join(" ")),
+        quote(student),
+    ]
 }
 
 /// A cell of text, which no spreadsheet evaluates as a formula.

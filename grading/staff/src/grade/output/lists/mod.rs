@@ -1,9 +1,17 @@
-//! The tables of a class: `class.csv`, `gradebook.csv`, `term.csv` and `needs-a-look.txt`.
+//! Writes the files that describe a whole class.
+//!
+//! | File               | Contents                                       | Module          |
+//! |--------------------|------------------------------------------------|-----------------|
+//! | `class.csv`        | each student's points in this assignment       | [`class_table`] |
+//! | `term.csv`         | the points in all assignments of the term      | [`totals`]      |
+//! | `gradebook.csv`    | the points as a learning platform imports them | [`platform`]    |
+//! | `needs-a-look.txt` | what the staff should review                   | [`remarks`]     |
 //!
 //! They are made from what is on disk, under the lock of the folder. So they are the same whether
 //! one command has graded the class or several at once.
 
 mod class_table;
+mod platform;
 mod remarks;
 mod totals;
 
@@ -13,15 +21,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail};
 
 use super::by_hand::{self, Adjusted, Change};
-use super::gradebook::{Evidence, Gradebook, Grades};
-use super::report::{Report, Status, printable, write_atomically};
-use super::results::{Counted, GradeChange, Results};
+use super::io::{printable, write_atomically};
+use super::report::{Report, Status};
+use super::results::{Counted, Results};
 use super::tables::Tables;
 use crate::grade::course::Course;
-use crate::grade::lateness::arrival;
-use crate::grade::sheet::{self, decimal};
+use crate::grade::sheet;
 use crate::grade::students::class::{Class, Member};
-use crate::grade::students::roster::Roster;
 
 const GRADEBOOK: &str = "gradebook.csv";
 const TERM: &str = "term.csv";
@@ -49,11 +55,12 @@ struct Row<'a> {
     member: &'a Member,
     /// The grading that counts, or `None` without a submission.
     counted: Option<&'a Counted>,
+    /// The points after the staff's manual changes.
     adjusted: Adjusted,
 }
 
 impl<'a> Row<'a> {
-    fn new(member: &'a Member, results: &'a Results, changes: &Changes) -> Row<'a> {
+    fn new(member: &'a Member, results: &'a Results, changes: &ManualChanges) -> Row<'a> {
         let counted = results.counted.get(&member.graded_as);
         let points = counted.and_then(|counted| final_points(&counted.report));
         Row { member, counted, adjusted: apply_changes(changes, member, points) }
@@ -65,24 +72,28 @@ impl<'a> Row<'a> {
 }
 
 impl Lists<'_> {
-    /// Finds the mistakes that would stop [`Lists::write`] or lose a file, before hours of grading.
-    pub fn check(&self, results: &Results) -> Result<()> {
+    /// Readies the folder before hours of grading: finds the mistakes that would stop
+    /// [`Lists::write`] or lose a file, and then saves the settings for later commands.
+    pub fn prepare(&self, results: &Results) -> Result<()> {
         let _lock = results.lock()?;
-        let canonical = |path: &Path| path.canonicalize().ok();
-        let roster = self.course.roster_path.as_deref().and_then(canonical);
-        for path in [self.table.clone(), results.folder.join(GRADEBOOK), results.folder.join(TERM)]
-        {
-            if roster.is_some() && canonical(&path) == roster {
-                bail!(
-                    "{} is the roster, and a table would overwrite it: move the roster",
-                    path.display()
-                );
-            }
-        }
-
-        by_hand::read(&results.folder)?;
+        self.check_roster_is_no_table(&results.folder)?;
+        by_hand::read(&results.folder)?; // Only to report a malformed line now.
         Tables::open(&results.folder).adopt(&self.table, results)?;
         self.course.save_settings(&results.folder)
+    }
+
+    fn check_roster_is_no_table(&self, folder: &Path) -> Result<()> {
+        let canonical = |path: &Path| path.canonicalize().ok();
+        let Some(roster) = self.course.roster_path.as_deref().and_then(canonical) else {
+            return Ok(());
+        };
+        for table in [self.table.clone(), folder.join(GRADEBOOK), folder.join(TERM)] {
+            if canonical(&table).as_ref() == Some(&roster) {
+                let path = table.display();
+                bail!("{path} is the roster, and a table would overwrite it: move the roster");
+            }
+        }
+        Ok(())
     }
 
     /// Reloads the results, to which another `lab grade` process may have added, and writes all
@@ -91,36 +102,20 @@ impl Lists<'_> {
         let _lock = results.lock()?;
         results.refresh()?;
         self.course.apply_penalties(results)?;
-        let folder = results.folder.clone();
-        if !folder.join(by_hand::FILE).exists() {
-            write_atomically(&folder.join(by_hand::FILE), by_hand::HEADER)?;
-        }
 
-        let mut class = self.course.graded_class(results);
-        self.course.add_missing_students(&mut class);
-        let changes = by_hand::read(&folder)?;
-        let resolved = resolve_changes(&class, &changes);
-        let mut rows: Vec<Row> =
-            class.members.iter().map(|member| Row::new(member, results, &resolved)).collect();
+        let class = self.course.whole_class(results);
+        let manual_changes = read_or_create_by_hand(&results.folder)?;
+        let changes = resolve_changes(&class, &manual_changes);
 
-        // A team has one page, whereas the tables have a row for each of its members.
-        let pages: Vec<(String, Adjusted)> = rows
-            .iter()
-            .filter(|row| row.member.name == row.member.graded_as)
-            .map(|row| (row.member.name.clone(), row.adjusted.clone()))
-            .collect();
-        rows.retain(|row| !row.member.is_team);
-
-        let mut remarks = self.remarks(&class, &rows, &changes, &folder);
+        // The tables have a row for each member of a team, but none for the team itself.
+        let students = class.members.iter().filter(|member| !member.is_team);
+        let rows: Vec<Row> = students.map(|member| Row::new(member, results, &changes)).collect();
+        let mut remarks = self.remarks(&class, &rows, &manual_changes, &results.folder);
         remarks.extend(self.course.remark_on_teams(results));
         self.write_tables(results, &rows, &mut remarks)?;
-        for (name, adjusted) in pages {
-            results.update_top_copy(&name, &adjusted)?;
-        }
-        remarks.extend(results.changed.iter().map(|(name, GradeChange { old, new })| {
-            format!("The term file changes the grade of {name}. Before: {old}. Now: {new}.")
-        }));
 
+        update_pages(&class, &changes, results)?;
+        remarks.extend(remarks::changed_grades(results));
         write_review_list(results, remarks)
     }
 
@@ -151,50 +146,8 @@ impl Lists<'_> {
             }
         }
 
-        remarks.extend(tables.edited().iter().map(|name| {
-            format!(
-                "A table was edited, and is kept as {name}. Its changes do not count: write them \
-                 into {}, and remove it.",
-                by_hand::FILE
-            )
-        }));
+        remarks.extend(tables.edited().iter().map(|name| remarks::edited_table(name)));
         Ok(())
-    }
-
-    /// The rows of `gradebook.csv`, or why its target is in doubt. `totals` belongs to `rows`.
-    fn gradebook(
-        &self,
-        roster: &Roster,
-        rows: &[Row],
-        totals: &[f64],
-        remarks: &mut Vec<String>,
-    ) -> Result<Vec<Vec<String>>, String> {
-        let mut by_person = vec![Vec::new(); roster.people.len()];
-        for (row, total) in rows.iter().zip(totals) {
-            if let Some(person) = row.member.person {
-                by_person[person].push((row, *total));
-            }
-        }
-
-        let mut grades = Vec::new();
-        for (person, own) in roster.people.iter().zip(by_person) {
-            if let [(row, total)] = own[..] {
-                grades.push(Grades { points: row.adjusted.points, total: decimal(Some(total)) });
-                continue;
-            }
-            grades.push(Grades::default());
-            remarks.push(format!(
-                "{} has several results ({}), and so no points in {GRADEBOOK}. Move all folders \
-                 but one away.",
-                person.key,
-                join_names(own.iter().map(|(row, _)| &row.member.graded_as))
-            ));
-        }
-
-        let evidence = self.evidence(roster, rows);
-        let Lists { title, max_points, .. } = *self;
-        let target = self.course.target();
-        Gradebook { roster, title, max_points, target, evidence, grades: &grades }.rows(remarks)
     }
 
     /// The name in the roster; empty if the student is not in it.
@@ -202,28 +155,31 @@ impl Lists<'_> {
         let person = self.course.roster.as_ref().zip(member.person);
         person.map_or("", |(roster, position)| &roster.people[position].name)
     }
+}
 
-    /// What shows that the roster was exported for this assignment. One wrong number disproves it.
-    fn evidence(&self, roster: &Roster, rows: &[Row]) -> Evidence {
-        let comparisons: Vec<bool> =
-            rows.iter().filter_map(|row| arrival::has_same_number(roster, row.report()?)).collect();
-        if comparisons.contains(&false) {
-            Evidence::OtherNumbers
-        } else if !comparisons.is_empty() {
-            Evidence::SameNumbers
-        } else if self.course.has_own_roster() {
-            Evidence::Given
-        } else {
-            Evidence::Missing
-        }
+/// Updates the report that each student gets. A team has a single one, under the team's name.
+fn update_pages(class: &Class, changes: &ManualChanges, results: &mut Results) -> Result<()> {
+    for member in class.members.iter().filter(|member| member.name == member.graded_as) {
+        let adjusted = Row::new(member, results, changes).adjusted;
+        results.update_top_copy(&member.name, &adjusted)?;
     }
+    Ok(())
+}
+
+/// Reads the staff's manual changes to points. A missing file is created for the staff to fill in.
+fn read_or_create_by_hand(folder: &Path) -> Result<Vec<Change>> {
+    let path = folder.join(by_hand::FILE);
+    if !path.exists() {
+        write_atomically(&path, by_hand::HEADER)?;
+    }
+    by_hand::read(folder)
 }
 
 /// The lines of `by-hand.csv` whose names are clear, by the name of their student or team.
-type Changes<'a> = BTreeMap<&'a str, Vec<&'a Change>>;
+type ManualChanges<'a> = BTreeMap<&'a str, Vec<&'a Change>>;
 
-fn resolve_changes<'a>(class: &'a Class, changes: &'a [Change]) -> Changes<'a> {
-    let mut resolved = Changes::new();
+fn resolve_changes<'a>(class: &'a Class, changes: &'a [Change]) -> ManualChanges<'a> {
+    let mut resolved = ManualChanges::new();
     for change in changes {
         if let Some(member) = class.lookup(&change.name).unique() {
             resolved.entry(&member.name).or_default().push(change);
@@ -233,10 +189,12 @@ fn resolve_changes<'a>(class: &'a Class, changes: &'a [Change]) -> Changes<'a> {
 }
 
 /// Applies the lines for a member, and those for the member's team.
-fn apply_changes(changes: &Changes, member: &Member, points: Option<f64>) -> Adjusted {
+fn apply_changes(changes: &ManualChanges, member: &Member, points: Option<f64>) -> Adjusted {
     let names = [&member.name, &member.graded_as];
     let mut own: Vec<&Change> =
         names.iter().filter_map(|name| changes.get(name.as_str())).flatten().copied().collect();
+
+    // Restore the order of the file. Without a team, both names are equal and find each line twice.
     own.sort_by_key(|change| change.line);
     own.dedup_by_key(|change| change.line);
     by_hand::apply(&own, points)

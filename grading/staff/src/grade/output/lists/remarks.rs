@@ -11,7 +11,7 @@ use crate::grade::lateness::penalty;
 use crate::grade::lateness::term::Term;
 use crate::grade::output::by_hand::{self, Change};
 use crate::grade::output::report::{Report, Status};
-use crate::grade::output::results::{Counted, Results};
+use crate::grade::output::results::{Counted, GradeChange, Results};
 use crate::grade::students::class::Class;
 use crate::grade::students::roster::Roster;
 
@@ -135,6 +135,20 @@ fn mixed_releases(rows: &[Row]) -> Option<String> {
         "Graded by another release than the others, whose tests may differ: {names}. To treat all \
          alike, grade the class again without --new."
     ))
+}
+
+pub(super) fn changed_grades(results: &Results) -> impl Iterator<Item = String> {
+    results.changed.iter().map(|(name, GradeChange { old, new })| {
+        format!("The term file changes the grade of {name}. Before: {old}. Now: {new}.")
+    })
+}
+
+pub(super) fn edited_table(backup: &str) -> String {
+    format!(
+        "A table was edited, and is kept as {backup}. Its changes do not count: write them into \
+         {}, and remove it.",
+        by_hand::FILE
+    )
 }
 
 pub(super) fn unfinished_gradings(results: &Results) -> Option<String> {

@@ -26,11 +26,18 @@ pub(super) struct TermTable {
 }
 
 impl TermTable {
-    /// A table without students, with a column for each of these assignments.
-    fn new(titles: &[&str]) -> TermTable {
-        let header = [&["name", "student"], titles, &["total", "late_days"]].concat();
-        let header = header.into_iter().map(str::to_owned).collect();
-        TermTable { rows: vec![header], totals: Vec::new() }
+    /// Builds the table with a row for each of `students`, from the columns in their order.
+    fn new(students: &[&Member], columns: &[Column], lists: &Lists) -> TermTable {
+        let titles = columns.iter().map(|column| column.title);
+        let header = ["name", "student"].into_iter().chain(titles).chain(["total", "late_days"]);
+        let mut table =
+            TermTable { rows: vec![header.map(str::to_owned).collect()], totals: Vec::new() };
+
+        for (position, student) in students.iter().enumerate() {
+            let scores: Vec<Score> = columns.iter().map(|column| column.score(position)).collect();
+            table.add_student(student, lists.full_name(student), &scores);
+        }
+        table
     }
 
     /// Adds a row. `scores` has an entry for each assignment.
@@ -43,6 +50,20 @@ impl TermTable {
         cells.extend([decimal(Some(total)), late_days.to_string()]);
         self.rows.push(cells);
         self.totals.push(total);
+    }
+}
+
+/// The results of one assignment.
+struct Column<'a> {
+    title: &'a str,
+    /// A score for each student, in the order of the class.
+    scores: Vec<Score>,
+}
+
+impl Column<'_> {
+    /// A student who was appended to the class after this column was made has no result in it.
+    fn score(&self, position: usize) -> Score {
+        self.scores.get(position).copied().unwrap_or_default()
     }
 }
 
@@ -75,30 +96,18 @@ impl Lists<'_> {
         let (earlier, later) = others.split_at(own_column);
         let later = self.with_current_penalties(results, earlier, later);
 
-        // This class lists the students of `rows` first and in the same order, so their indices
-        // agree.
-        let mut class = self.course.graded_class(results);
-        self.course.add_missing_students(&mut class);
+        // The class begins with the students of `rows`, and each assignment may append others.
+        let mut class = self.course.whole_class(results);
         let mut columns = Vec::new();
         for other in earlier.iter().chain(&later) {
-            columns.push(scores_in(other, &mut class, remarks));
+            let scores = scores_in(other, &mut class, remarks);
+            columns.push(Column { title: &other.title, scores });
             remarks.extend(self.outdated_tables(other));
         }
+        let scores = rows.iter().map(Score::of).collect();
+        columns.insert(own_column, Column { title: self.title, scores });
 
-        let mut titles: Vec<&str> = others.iter().map(|other| other.title.as_str()).collect();
-        titles.insert(own_column, self.title);
-        let mut table = TermTable::new(&titles);
-
-        let students = class.members.iter().enumerate().filter(|(_, member)| !member.is_team);
-        for (row_index, (member_index, member)) in students.enumerate() {
-            let mut scores: Vec<Score> = columns
-                .iter()
-                .map(|column| column.get(member_index).copied().unwrap_or_default())
-                .collect();
-            scores.insert(own_column, rows.get(row_index).map(Score::of).unwrap_or_default());
-            table.add_student(member, self.full_name(member), &scores);
-        }
-        table
+        TermTable::new(&students_of(&class), &columns, self)
     }
 
     /// A remark if the tables of another assignment no longer agree with the term file.
@@ -123,26 +132,34 @@ impl Lists<'_> {
         earlier: &[OtherAssignment],
         later: &[OtherAssignment],
     ) -> Vec<OtherAssignment> {
-        let mut derived: Vec<OtherAssignment> = Vec::new();
+        let Some(term) = &self.course.term else { return Vec::new() };
+        let roster = self.course.roster.as_ref();
+
+        let mut updated: Vec<OtherAssignment> = Vec::new();
         for other in later {
             let mut before: Vec<_> =
-                earlier.iter().chain(&derived).map(OtherAssignment::as_earlier).collect();
+                earlier.iter().chain(&updated).map(OtherAssignment::as_earlier).collect();
             let reports = results.counted.values().map(|counted| &counted.report).collect();
             before.push(EarlierResults { title: self.title, reports });
-            derived.push(self.course.with_current_penalties(other, before));
+            updated.push(term.with_current_penalties(other, before, roster));
         }
-        derived
+        updated
     }
 }
 
-/// The points and late days of each member of the class in another assignment. Authors whom the
+/// The members of a class without its teams, which have no rows.
+fn students_of<'a>(class: &'a Class) -> Vec<&'a Member> {
+    class.members.iter().filter(|member| !member.is_team).collect()
+}
+
+/// The points and late days of each student of the class in another assignment. Authors whom the
 /// class lacks are added to it.
 fn scores_in(other: &OtherAssignment, class: &mut Class, remarks: &mut Vec<String>) -> Vec<Score> {
     let reports = match_authors(other, class, remarks);
     let changes = resolve_changes(class, &other.by_hand);
 
     let mut scores = Vec::new();
-    for member in &class.members {
+    for member in students_of(class) {
         let report = reports.get(&member.name).or(reports.get(&member.graded_as)).copied();
         scores.push(Score {
             points: apply_changes(&changes, member, report.and_then(final_points)).points,
@@ -166,20 +183,10 @@ fn match_authors<'a>(
     class: &mut Class,
     remarks: &mut Vec<String>,
 ) -> BTreeMap<String, &'a Report> {
-    let mut authors = Vec::new();
-    for report in &other.results {
-        for name in report.authors() {
-            let is_guess = class.lookup_from(name, report.origin()).is_guess;
-            authors.push(Author { name, report, is_guess });
-        }
-    }
-    // Exact matches come first, so that a guess cannot displace one.
-    authors.sort_by_key(|author| author.is_guess);
-
     let mut reports = BTreeMap::new();
     let mut guessed = Vec::new();
     let mut unmatched = Vec::new();
-    for Author { name, report, is_guess } in authors {
+    for Author { name, report, is_guess } in authors_of(other, class) {
         let matches = class.lookup_from(name, report.origin());
         if let Some(member) = matches.unique()
             && !reports.contains_key(&member.name)
@@ -198,7 +205,26 @@ fn match_authors<'a>(
         }
     }
 
-    let title = &other.title;
+    remarks.extend(matching_remarks(&other.title, &guessed, &unmatched));
+    reports
+}
+
+/// The authors of all results. Exact matches come first, so that a guess cannot displace one.
+fn authors_of<'a>(other: &'a OtherAssignment, class: &Class) -> Vec<Author<'a>> {
+    let mut authors = Vec::new();
+    for report in &other.results {
+        for name in report.authors() {
+            let is_guess = class.lookup_from(name, report.origin()).is_guess;
+            authors.push(Author { name, report, is_guess });
+        }
+    }
+    authors.sort_by_key(|author| author.is_guess);
+    authors
+}
+
+/// Tells the staff which authors of the assignment `title` were guessed, or not matched at all.
+fn matching_remarks(title: &str, guessed: &[&String], unmatched: &[&String]) -> Vec<String> {
+    let mut remarks = Vec::new();
     if !guessed.is_empty() {
         remarks.push(format!(
             "Results of {title} that are matched only by similar names: {}. A roster avoids this.",
@@ -206,8 +232,8 @@ fn match_authors<'a>(
         ));
     }
     if !unmatched.is_empty() {
-        let names = join_names(unmatched.into_iter());
+        let names = join_names(unmatched.iter().copied());
         remarks.push(format!("Results of {title} that belong to no single student: {names}"));
     }
-    reports
+    remarks
 }

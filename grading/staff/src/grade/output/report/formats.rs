@@ -34,17 +34,11 @@ pub fn gradescope(report: &Report) -> serde_json::Value {
         })
     });
 
+    let details = report.problems() + &report.notes_for_student() + report.remedy();
     json!({
         "score": report.points,
         "execution_time": report.build_s + report.cpu_s,
-        "output": format!(
-            "{}: {}\n{}{}{}",
-            report.title,
-            report.status.label(),
-            report.problems(),
-            report.notes_for_student(),
-            report.remedy()
-        ),
+        "output": format!("{}: {}\n{details}", report.title, report.status.label()),
         // By default, Gradescope renders some HTML, and a submission controls parts of these
         // texts.
         "output_format": "text",
@@ -75,14 +69,17 @@ pub fn junit(report: &Report) -> String {
         cases.push(junit_case(&test.package, &test.test, time, &failure));
     }
 
+    let title = escape(&report.title);
+    let tests = cases.len();
+    let time = format!("{:.3}", report.cpu_s);
+    let cases = cases.concat();
     format!(
-        "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites>\n  <testsuite name=\"{}\" \
-         tests=\"{}\" failures=\"{failures}\" errors=\"{errors}\" time=\"{:.3}\">\n\
-         {}  </testsuite>\n</testsuites>\n",
-        escape(&report.title),
-        cases.len(),
-        report.cpu_s,
-        cases.concat()
+        r#"<?xml version="1.0" encoding="UTF-8"?>
+<testsuites>
+  <testsuite name="{title}" tests="{tests}" failures="{failures}" errors="{errors}" time="{time}">
+{cases}  </testsuite>
+</testsuites>
+"#
     )
 }
 
@@ -129,28 +126,24 @@ fn section(before: &str, content: &str, after: &str) -> String {
 }
 
 fn test_table(report: &Report) -> String {
-    let mut rows = String::new();
-    for test in &report.tests {
-        let picture = report
-            .pictures
-            .get(&test.test)
-            .map(|picture| format!("<a href=\"{}\">the first failing run</a>", escape(picture)));
-        rows += &format!(
-            "<tr><td>{} {}<td>{:.2} of {:.2}<td><pre>{}</pre>{}\n",
-            test.part.to_uppercase(),
-            escape(&test.test),
-            test.points,
-            test.max_points,
-            escape(&describe(test)),
-            picture.unwrap_or_default()
-        );
-    }
-
+    let rows: String = report.tests.iter().map(|test| test_row(test, report)).collect();
     format!(
         "<h2>Tests</h2>\n<table>\n<tr><th>test<th>points<th>runs\n{rows}</table>\n\
          <p>Secret seeds are derived from a key that the staff publishes after the deadline. Then \
          <code>cargo lab seeds</code> prints them.</p>\n"
     )
+}
+
+/// A row of the table, with a link to the timeline of a failed run if the report has one.
+fn test_row(test: &Scored, report: &Report) -> String {
+    let name = format!("{} {}", test.part.to_uppercase(), escape(&test.test));
+    let points = format!("{:.2} of {:.2}", test.points, test.max_points);
+    let runs = escape(&describe(test));
+    let link = match report.pictures.get(&test.test) {
+        Some(page) => format!("<a href=\"{}\">the first failing run</a>", escape(page)),
+        None => String::new(),
+    };
+    format!("<tr><td>{name}<td>{points}<td><pre>{runs}</pre>{link}\n")
 }
 
 /// The runs of a test that have failed for the same reason.

@@ -1,10 +1,19 @@
-//! The result of a submission. It is stored as `report.json`, from which all tables are made, and
-//! [`formats`] renders it for the student. docs/teaching/first-assignment.md lists the files.
+//! The result of a submission. It is stored as `report.json`, from which all tables are made.
+//! [`describe`] puts it into words, and [`formats`] renders the files that the student gets, which
+//! docs/teaching/first-assignment.md lists.
+//!
+//! The points are computed in three steps:
+//!
+//! ```text
+//!   earned = the points of all tests - costs    broken rules for the source code cost points
+//!   points = earned × (1 - late_cost)           redone when the term file's deadlines change
+//!   points = points ± manual adjustments        only in the copy that the student gets
+//! ```
 
+mod describe;
 mod formats;
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
 
@@ -14,6 +23,7 @@ use lab::seeds::Key;
 use labrt::events::Format;
 use serde::{Deserialize, Serialize};
 
+use super::io::write_atomically;
 use super::notes;
 use crate::grade::lateness::calendar::Moment;
 use crate::grade::lateness::penalty;
@@ -23,8 +33,6 @@ use crate::grade::students::names::Origin;
 
 /// Points that are closer than this differ only by floating-point errors.
 pub const POINTS_TOLERANCE: f64 = 1e-6;
-/// How many lines of a report's problems fit into a cell of a table.
-const MAX_REASON_LINES: usize = 3;
 
 /// How far the grading of a submission got.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -60,10 +68,13 @@ impl Status {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {
+    /// The version of the file format.
     pub format: Format,
 
     // What was graded, and how far it got.
+    /// The assignment.
     pub title: String,
+    /// The student or team.
     pub name: String,
     pub status: Status,
     /// Why it could not be graded: the message of the compiler, for example.
@@ -152,6 +163,7 @@ pub struct Standing {
 
 /// Identifies a key, and gives away neither the key nor a seed of a test.
 pub fn fingerprint(key: &Key) -> String {
+    // No test has an empty name, so this seed is never used for a run.
     format!("{:016x}", key.seed("", "", 0))
 }
 
@@ -192,6 +204,7 @@ impl Report {
         Origin::of(&self.state)
     }
 
+    /// The part of the result to compare before and after a change to the term file.
     pub fn standing(&self) -> Standing {
         let hundredths = (self.status == Status::Graded).then(|| (100.0 * self.points).round());
         Standing { hundredths, late_days: self.late_days, late_cost: self.late_cost }
@@ -253,136 +266,17 @@ impl Report {
     }
 }
 
-// Descriptions for students and staff.
-impl Report {
-    /// The points and the lateness, as text.
-    pub fn outcome(&self) -> String {
-        let late = if self.late.is_empty() { "no penalty" } else { &self.late };
-        if self.status == Status::Graded {
-            format!("{}, {late}", self.points_text())
-        } else {
-            late.into()
-        }
-    }
-
-    /// The points, as text.
-    pub fn points_text(&self) -> String {
-        if self.status == Status::Unreadable && self.points_before_hand.is_none() {
-            return "no points yet".to_owned();
-        }
-        format!("{:.2} of {:.2} points", self.points, self.max_points)
-    }
-
-    /// One line for each difference from an earlier grading of the same files. Normally there is
-    /// none.
-    pub fn differences(&self, before: &Report) -> String {
-        let mut text = String::new();
-        for (new, old) in self.tests.iter().zip(&before.tests) {
-            for (new_run, old_run) in new.runs.iter().zip(&old.runs) {
-                let seed = old_run.spec.seed;
-                if new_run.spec.seed == seed && new_run.verdict != old_run.verdict {
-                    let _ = writeln!(
-                        text,
-                        "  {} seed {seed}: {} before, and now {}",
-                        new.test, old_run.verdict, new_run.verdict
-                    );
-                }
-            }
-        }
-
-        if (self.points - before.points).abs() > POINTS_TOLERANCE || self.status != before.status {
-            let points = before.points_text();
-            let release = &before.release;
-            let _ = writeln!(text, "  before: {points}, {}, by {release}", before.status.label());
-        }
-        text
-    }
-
-    /// What a student whose submission has no grade can do.
-    pub fn remedy(&self) -> &'static str {
-        match self.status {
-            // `problem` already says what to change.
-            Status::Unreadable => "send it again as described above, or ask the staff.",
-            Status::Rejected => {
-                "correct these lines, check with `cargo lab check`, and send it again."
-            }
-            Status::Unbuilt => {
-                "correct the error, check with `cargo lab check` that all files you changed are \
-                 graded, and send it again."
-            }
-            Status::Unfinished | Status::Graded => "",
-        }
-    }
-
-    /// The reasons for the grade, or for having none, and the names that break rules.
-    pub fn problems(&self) -> String {
-        let findings = self.findings.iter().map(|finding| format!("{finding}\n"));
-        let mut text: String = findings.collect();
-        if !self.problem.is_empty() {
-            text = format!("{}\n{text}", self.problem.trim_end());
-        }
-        if self.costs > 0.0 {
-            let _ = writeln!(text, "This costs {} points.", self.costs);
-        }
-        for reason in [&self.safety, &self.late].into_iter().filter(|reason| !reason.is_empty()) {
-            let _ = writeln!(text, "{reason}.");
-        }
-        text
-    }
-
-    /// Why it did not get full points, in one line: its problems, and the tests that lost some.
-    pub fn reasons(&self) -> String {
-        let problems = self.problems();
-        let lines = problems.lines().take(MAX_REASON_LINES).map(|line| line.trim().to_owned());
-        let lost = self.tests.iter().filter(|test| test.share < 1.0).map(|test| {
-            let Scored { test: name, passed, runs, .. } = test;
-            let repeats =
-                if runs.iter().any(|run| run.unrepeatable) { ", not repeatable" } else { "" };
-            format!("{name}: {passed} of {} runs passed{repeats}", runs.len())
-        });
-        lines.chain(lost).collect::<Vec<_>>().join("; ")
-    }
-
-    /// One line for the staff.
-    pub fn summary_line(&self) -> String {
-        let problem = match self.findings.first() {
-            Some(finding) if self.problem.is_empty() => finding.to_string(),
-            _ => self.problem.lines().next().unwrap_or_default().to_owned(),
-        };
-        let colon = if problem.is_empty() { "" } else { ": " };
-        let late = if self.late.is_empty() { String::new() } else { format!(" ({})", self.late) };
-        let result = match self.status {
-            Status::Unfinished if self.tests.is_empty() => "not tested yet".to_owned(),
-            status => format!("{}, {}", self.points_text(), status.label()),
-        };
-        format!("{}: {result}{late}{colon}{problem}", self.name)
-    }
-}
-
-/// Replaces control characters, with which a submission could send escape sequences to a terminal.
-pub fn printable(text: &str) -> String {
-    text.replace(|c: char| c.is_control() && c != '\n', "\u{fffd}")
-}
-
-/// Replaces a file atomically, so that a reader sees either the old text or the new one.
-pub fn write_atomically(path: &Path, text: &str) -> Result<()> {
-    // Another command may write the same file, also on another machine.
-    let new = path.with_extension(format!("{:016x}.new", labrt::random_u64()));
-    let written = fs::write(&new, text).and_then(|()| fs::rename(&new, path));
-    written.with_context(|| path.display().to_string())
-}
-
 #[cfg(test)]
 mod tests {
     use super::formats::{gradescope, junit, page};
     use super::*;
-    use crate::grade::scoring::session::{Graded, RunSpec};
+    use crate::grade::scoring::session::{RunResult, RunSpec};
 
     const SECRET: u64 = 9_573_572_580_411_467_792;
 
     /// A report with one test, which has failed under a secret and a public seed.
     fn report() -> Report {
-        let run = |seed: u64, public| Graded {
+        let run = |seed: u64, public| RunResult {
             spec: RunSpec { seed, public, twice: false },
             verdict: "fail".to_owned(),
             cause: "deadlock".to_owned(),

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 
-use super::files::{Grading, REPORT, copy, migrate_legacy_grading, read_report};
+use super::files::{Grading, REPORT, copy_grading, migrate_legacy_grading, read_report};
 use crate::grade::lateness::arrival::Arrival;
 use crate::grade::lateness::calendar::Moment;
 use crate::grade::lateness::due::Due;
@@ -57,18 +57,25 @@ impl Counted {
         let mut counted: Option<Counted> = None;
         for Grading { number, folder, .. } in gradings {
             let Some(report) = read_report::<Report>(&folder)? else { continue };
-            let is_complete = report.status == Status::Graded;
             match &mut counted {
-                Some(earlier) if earlier.report.status == Status::Graded && !is_complete => {
-                    earlier.newest_number = number;
-                    if report.status != Status::Unfinished {
-                        earlier.later_failure = Some(report);
-                    }
-                }
+                Some(earlier) if earlier.outranks(&report) => earlier.record_later(number, report),
                 _ => counted = Some(Counted::new(report, number, folder)),
             }
         }
         Ok(counted)
+    }
+
+    /// Whether this grading still counts after a `later` one, because only this one is complete.
+    fn outranks(&self, later: &Report) -> bool {
+        self.report.status == Status::Graded && later.status != Status::Graded
+    }
+
+    /// Records a later grading that does not count. An unfinished one is no failure of the student.
+    fn record_later(&mut self, number: u64, later: Report) {
+        self.newest_number = number;
+        if later.status != Status::Unfinished {
+            self.later_failure = Some(later);
+        }
     }
 
     /// The report of a later grading that has failed, or else the one that counts.
@@ -140,7 +147,7 @@ impl Counted {
     pub(super) fn write_top_copy(&self, student_folder: &Path, adjusted: &Adjusted) -> Result<()> {
         migrate_legacy_grading(student_folder)?;
         if self.source != student_folder {
-            copy(&self.source, student_folder)?;
+            copy_grading(&self.source, student_folder)?;
         }
         if let Some(revised) = self.revised_report(adjusted) {
             revised.write(student_folder)?;

@@ -31,7 +31,7 @@ pub const REPORT: &str = "report.json";
 pub struct Grading {
     pub number: u64,
     pub folder: PathBuf,
-    report_bytes: Option<u64>,
+    report_size: Option<u64>,
     report_modified: Option<SystemTime>,
 }
 
@@ -44,27 +44,27 @@ impl Grading {
         }
         numbers
             .into_iter()
-            .map(|number| Grading::new(number, run_folder(student_folder, number)))
+            .map(|number| Grading::new(number, grading_folder(student_folder, number)))
             .collect()
     }
 
     fn new(number: u64, folder: PathBuf) -> Grading {
         let metadata = fs::metadata(folder.join(REPORT)).ok();
-        let report_bytes = metadata.as_ref().map(fs::Metadata::len);
+        let report_size = metadata.as_ref().map(fs::Metadata::len);
         let report_modified = metadata.and_then(|metadata| metadata.modified().ok());
-        Grading { number, folder, report_bytes, report_modified }
+        Grading { number, folder, report_size, report_modified }
     }
 }
 
-pub fn run_folder(student_folder: &Path, number: u64) -> PathBuf {
+pub fn grading_folder(student_folder: &Path, number: u64) -> PathBuf {
     student_folder.join("runs").join(number.to_string())
 }
 
-/// The numbers of the gradings of a submission.
+/// The numbers of the gradings of a submission, in ascending order.
 pub fn grading_numbers(student_folder: &Path) -> Vec<u64> {
-    let entries = fs::read_dir(student_folder.join("runs")).into_iter().flatten().flatten();
+    let Ok(entries) = fs::read_dir(student_folder.join("runs")) else { return Vec::new() };
     let mut numbers: Vec<u64> =
-        entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
+        entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok()).collect();
     numbers.sort_unstable();
     numbers
 }
@@ -73,16 +73,17 @@ pub fn grading_numbers(student_folder: &Path) -> Vec<u64> {
 /// first grading in `runs`.
 pub fn migrate_legacy_grading(student_folder: &Path) -> Result<()> {
     if grading_numbers(student_folder).is_empty() && student_folder.join(REPORT).exists() {
+        // The copy gets its number only once it is complete.
         let new = student_folder.join("runs/new");
-        copy(student_folder, &new)?;
-        fs::rename(new, run_folder(student_folder, 1))?;
+        copy_grading(student_folder, &new)?;
+        fs::rename(new, grading_folder(student_folder, 1))?;
     }
     Ok(())
 }
 
 /// The names in a folder, which may not exist yet.
 pub fn names_in(folder: &Path) -> Result<BTreeSet<String>> {
-    let entries = fs::read_dir(folder).into_iter().flatten();
+    let Ok(entries) = fs::read_dir(folder) else { return Ok(BTreeSet::new()) };
     entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
 }
 
@@ -115,18 +116,13 @@ pub fn read_report<T: DeserializeOwned>(folder: &Path) -> Result<Option<T>> {
 }
 
 /// Replaces the grading in one folder by that in another one.
-pub fn copy(from: &Path, to: &Path) -> Result<()> {
+pub fn copy_grading(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to).with_context(|| to.display().to_string())?;
 
     // Remove the report first, so that an interrupted copy does not look complete.
     for name in [REPORT].iter().chain(&FILES) {
         let old = to.join(name);
-        let removed = if old.is_dir() { fs::remove_dir_all(&old) } else { fs::remove_file(&old) };
-        if let Err(error) = removed
-            && error.kind() != ErrorKind::NotFound
-        {
-            return Err(error).context(old.display().to_string());
-        }
+        remove_if_present(&old).with_context(|| old.display().to_string())?;
     }
 
     for name in FILES {
@@ -135,6 +131,15 @@ pub fn copy(from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
+fn remove_if_present(path: &Path) -> std::io::Result<()> {
+    let removed = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
+    match removed {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        other => other,
+    }
+}
+
+/// Copies a file, or a folder with its contents. Does nothing if `from` does not exist.
 fn copy_tree(from: &Path, to: &Path) -> std::io::Result<()> {
     if from.is_dir() {
         fs::create_dir_all(to)?;

@@ -16,6 +16,8 @@
 mod counted;
 mod files;
 mod summary;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -28,8 +30,8 @@ use super::report::Report;
 use crate::grade::lateness::arrival::Arrival;
 use crate::grade::lateness::due::Due;
 pub use counted::Counted;
-use files::{Grading, grading_numbers, migrate_legacy_grading, names_in, run_folder};
-pub use files::{copy, save_inputs};
+use files::{Grading, grading_folder, grading_numbers, migrate_legacy_grading, names_in};
+pub use files::{copy_grading, save_inputs};
 use summary::read_summary;
 pub use summary::summaries;
 
@@ -125,7 +127,7 @@ impl Results {
         migrate_legacy_grading(&student_folder)?;
 
         let number = grading_numbers(&student_folder).last().map_or(1, |last| last + 1);
-        let folder = run_folder(&student_folder, number);
+        let folder = grading_folder(&student_folder, number);
         fs::create_dir_all(&folder).with_context(|| folder.display().to_string())?;
         Ok(folder)
     }
@@ -138,9 +140,9 @@ impl Results {
 
         let student_folder = self.folder.join(name);
         let Some(counted) = self.counted.get(name) else { return Ok(()) };
-        let folder = run_folder(&student_folder, counted.number);
+        let folder = grading_folder(&student_folder, counted.number);
         if folder.exists() {
-            copy(&folder, &student_folder)?;
+            copy_grading(&folder, &student_folder)?;
         }
         Ok(())
     }
@@ -171,128 +173,11 @@ impl Results {
 
 /// Whether two reports give the same work a different standing, as after a new extension.
 fn is_changed_by_term(old: &Report, new: &Report) -> bool {
+    // If several versions compete, an extension may make another one count, which changes the
+    // report's hash. The lists of versions then show whether the work is the same.
     let has_same_files = old.digest == new.digest || !old.versions.is_empty();
     has_same_files
         && old.versions == new.versions
         && old.status == new.status
         && old.standing() != new.standing()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::lists::Lists;
-    use super::super::report::Status;
-    use super::files::read_report;
-    use super::*;
-    use crate::grade::course::Course;
-
-    fn write_lists(results: &mut Results) {
-        let course = &Course::default();
-        let table = results.folder.join("class.csv");
-        Lists { course, title: "", max_points: 0.0, table }.write(results).unwrap();
-    }
-
-    fn report(name: &str, status: Status, points: f64) -> Report {
-        let problem = if status == Status::Graded { "" } else { "a reason" }.to_owned();
-        Report { name: name.to_owned(), status, points, problem, ..Report::default() }
-    }
-
-    fn temporary(name: &str) -> PathBuf {
-        let folder =
-            std::env::temp_dir().join(format!("lab-results-{}-{name}", std::process::id()));
-        let _ = fs::remove_dir_all(&folder);
-        folder
-    }
-
-    /// Several commands grade into one folder, one after the other.
-    #[test]
-    fn no_grade_is_ever_lost() {
-        let out = temporary("merge");
-        let grade = |name: &str, status: Status, points: f64| {
-            let mut results = Results::open(&out).unwrap();
-            let run = results.begin_grading(name).unwrap();
-            fs::create_dir_all(run.join("output")).unwrap();
-            fs::write(run.join("output/a.txt"), points.to_string()).unwrap();
-            report(name, status, points).write(&run).unwrap();
-            results.end_grading(name).unwrap();
-            write_lists(&mut results);
-        };
-        let row = |name: &str| {
-            let table = fs::read_to_string(out.join("class.csv")).unwrap();
-            let row = table.lines().find(|line| line.starts_with(&format!("\"{name}\",")));
-            row.unwrap_or_else(|| panic!("{name} is missing in {table}")).to_owned()
-        };
-        let shown_points =
-            |name: &str| read_report::<Report>(&out.join(name)).unwrap().unwrap().points;
-
-        for number in 0..30 {
-            grade(&format!("s{number}"), Status::Graded, f64::from(number));
-        }
-
-        // Grade a late submission, and regrade s1 with a better result. Then s2 and s3 get an
-        // unfinished and a rejected grading, which must not replace their earlier points.
-        grade("late", Status::Graded, 7.0);
-        grade("s1", Status::Graded, 9.0);
-        grade("s2", Status::Unfinished, 0.0);
-        grade("s3", Status::Rejected, 0.0);
-        grade("torn", Status::Unfinished, 3.0);
-
-        // The table has a header, the 30 students, `late` and `torn`.
-        assert_eq!(fs::read_to_string(out.join("class.csv")).unwrap().lines().count(), 33);
-        for (name, points) in [("s1", 9.0), ("s2", 2.0), ("s3", 3.0), ("late", 7.0), ("torn", 3.0)]
-        {
-            assert_eq!(shown_points(name), points, "{name}");
-            let printed = fs::read_to_string(out.join(name).join("output/a.txt")).unwrap();
-            assert_eq!(printed, points.to_string(), "{name}");
-        }
-        assert!(row("s1").contains("graded,9.00"));
-        assert!(row("s2").contains("graded,2.00"));
-        let rejected = row("s3");
-        assert!(rejected.contains("graded,3.00") && rejected.contains("rejected"), "{rejected}");
-        assert_eq!(read_report::<Report>(&out.join("s1/runs/1")).unwrap().unwrap().points, 1.0);
-
-        let to_review = fs::read_to_string(out.join("needs-a-look.txt")).unwrap();
-        let expected = "\
-s3 (grading 2): rejected
-    a reason
-  The student should correct these lines, check with `cargo lab check`, and send it again.
-  Until then, an earlier grading counts: 3.00 of 0.00 points
-
-Grading did not finish for these, so grade them again: torn
-";
-        assert_eq!(to_review, expected);
-
-        // A complete grading replaces the unfinished one.
-        grade("torn", Status::Graded, 8.0);
-        assert!(row("torn").contains("graded,8.00"));
-
-        // The command was killed while it copied this one.
-        fs::remove_file(out.join("s4/report.json")).unwrap();
-        fs::remove_dir_all(out.join("s4/output")).unwrap();
-        write_lists(&mut Results::open(&out).unwrap());
-        assert!(shown_points("s4") == 4.0 && out.join("s4/output/a.txt").exists());
-        fs::remove_dir_all(out).unwrap();
-    }
-
-    /// Earlier releases had no folder `runs`, and reports with fewer fields.
-    #[test]
-    fn results_of_earlier_releases_are_kept() {
-        let out = temporary("earlier");
-        fs::create_dir_all(out.join("ada/output")).unwrap();
-        let old = include_str!("../../../../tests/command/report-80358a1.json");
-        fs::write(out.join("ada/report.json"), old).unwrap();
-        fs::write(out.join("ada/output/x.txt"), "printed").unwrap();
-
-        let mut results = Results::open(&out).unwrap();
-        assert_eq!(results.counted["ada"].report.points, 10.0);
-
-        let run = results.begin_grading("ada").unwrap();
-        report("ada", Status::Unbuilt, 0.0).write(&run).unwrap();
-        results.end_grading("ada").unwrap();
-        let Counted { report, number, newest_number, .. } = &results.counted["ada"];
-        assert_eq!((report.points, *number, *newest_number), (10.0, 1, 2));
-        assert_eq!(fs::read_to_string(out.join("ada/runs/1/report.json")).unwrap(), old);
-        assert!(out.join("ada/runs/1/output/x.txt").exists());
-        fs::remove_dir_all(out).unwrap();
-    }
 }

@@ -42,28 +42,35 @@ struct TestSummary {
     points: f64,
 }
 
-/// The report in a folder, without its details and without manual adjustments.
+impl From<Summary> for Report {
+    fn from(summary: Summary) -> Report {
+        let test = |test: &TestSummary| Scored { points: test.points, ..Scored::default() };
+        Report {
+            title: summary.title,
+            members: summary.members,
+            state: summary.state,
+            digest: summary.digest,
+            status: summary.status,
+            points: summary.points_before_hand.unwrap_or(summary.points),
+            max_points: summary.max_points,
+            costs: summary.costs,
+            points_before_late: summary.points_before_late,
+            late_days: summary.late_days,
+            late_cost: summary.late_cost,
+            late: summary.late,
+            upload: summary.upload,
+            sent: summary.sent,
+            versions: summary.versions,
+            tests: summary.tests.iter().map(test).collect(),
+            ..Report::default()
+        }
+    }
+}
+
+/// Reads the report in a folder, if there is one, and undoes its manual adjustments. The fields
+/// that [`Summary`] lacks are empty, so the result must not be written back.
 pub fn read_summary(folder: &Path) -> Result<Option<Report>> {
-    let test = |test: &TestSummary| Scored { points: test.points, ..Scored::default() };
-    Ok(read_report::<Summary>(folder)?.map(|summary| Report {
-        title: summary.title,
-        members: summary.members,
-        state: summary.state,
-        digest: summary.digest,
-        status: summary.status,
-        points: summary.points_before_hand.unwrap_or(summary.points),
-        max_points: summary.max_points,
-        costs: summary.costs,
-        points_before_late: summary.points_before_late,
-        late_days: summary.late_days,
-        late_cost: summary.late_cost,
-        late: summary.late,
-        upload: summary.upload,
-        sent: summary.sent,
-        versions: summary.versions,
-        tests: summary.tests.iter().map(test).collect(),
-        ..Report::default()
-    }))
+    Ok(read_report::<Summary>(folder)?.map(Report::from))
 }
 
 /// The gradings that count in the folder of another assignment, without their details.

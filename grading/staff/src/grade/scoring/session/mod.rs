@@ -3,6 +3,7 @@
 //! Starting a sandbox is slow, so one [`Process`] executes run after run. It is replaced after a
 //! run that has failed, and before it comes near its CPU limit.
 
+mod child;
 mod output;
 mod process;
 
@@ -14,13 +15,20 @@ use runner::protocol::RunRecord;
 use serde::{Deserialize, Serialize};
 
 use super::sandbox::{Limits, Sandbox};
+pub use child::wait;
 use output::KEPT_BYTES;
-pub use process::wait;
 use process::{Exit, Failure, PROCESS_CPU_S, Process};
 
 /// Once this many runs of a test have had to be killed, its other runs are skipped. Otherwise one
 /// submission could take days of CPU time.
 const MAX_KILLED_RUNS: u32 = 5;
+
+/// The cause of a failure in which a run has exceeded its CPU limit.
+const OUT_OF_CPU: &str = "CPU time";
+/// The cause of a failure in which the process has been silent for too long.
+const NO_ANSWER: &str = "no answer";
+/// The causes of runs that had to be killed. The simulator itself reports the first two.
+const KILLED_CAUSES: [&str; 4] = ["runaway", "livelock", OUT_OF_CPU, NO_ANSWER];
 
 /// The parameters of a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -32,16 +40,16 @@ pub struct RunSpec {
     pub twice: bool,
 }
 
-/// The result of a run.
+/// The result of a run. The fields are keys of `report.json`, so they keep their names.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Graded {
+pub struct RunResult {
     #[serde(flatten)]
     pub spec: RunSpec,
     /// `pass`, `fail` or `inconclusive`.
     pub verdict: String,
     /// Identifies the cause of a failure, so that runs can be grouped by it. Empty for a pass.
     pub cause: String,
-    /// First line of the report.
+    /// The first line of the failure's message. It may contain a secret seed.
     pub what: String,
     /// Whether a second run with the same seed took another path.
     pub unrepeatable: bool,
@@ -54,13 +62,15 @@ pub struct Graded {
     pub cpu_s: f64,
 }
 
-impl Graded {
-    fn failed(spec: RunSpec, failure: Failure) -> Graded {
+impl RunResult {
+    /// The result of a run for which the process has sent no valid record.
+    fn failed(spec: RunSpec, failure: Failure) -> RunResult {
         let Failure { cause, what } = failure;
-        Graded { spec, verdict: "fail".to_owned(), cause, what, ..Graded::default() }
+        RunResult { spec, verdict: "fail".to_owned(), cause, what, ..RunResult::default() }
     }
 
-    fn new(spec: RunSpec, record: RunRecord) -> Graded {
+    /// The result that the process has reported. A failure is identified by its kind and location.
+    fn new(spec: RunSpec, record: RunRecord) -> RunResult {
         let kind = record.kind.unwrap_or_else(|| "check".to_owned());
         let what = record.what.unwrap_or_default();
         let cause = match (record.verdict.as_str(), record.at) {
@@ -68,7 +78,7 @@ impl Graded {
             (_, Some(at)) => format!("{kind}: {at}"),
             (_, None) => kind,
         };
-        Graded {
+        RunResult {
             spec,
             broke_safety: record.broke_safety,
             verdict: record.verdict,
@@ -78,6 +88,11 @@ impl Graded {
             what: if what.is_empty() { record.divergence.unwrap_or_default() } else { what },
             cpu_s: record.cpu_s.unwrap_or(record.wall_s),
         }
+    }
+
+    fn not_run(spec: RunSpec) -> RunResult {
+        let message = format!("{MAX_KILLED_RUNS} other runs of this test had to be killed");
+        RunResult::failed(spec, Failure::new("not run", message))
     }
 
     pub fn is_pass(&self) -> bool {
@@ -93,65 +108,67 @@ impl Graded {
     }
 
     fn was_killed(&self) -> bool {
-        ["runaway", "livelock", "CPU time", "no answer"].contains(&self.cause.as_str())
+        KILLED_CAUSES.contains(&self.cause.as_str())
     }
 }
 
-/// Executes the runs of a test in as many processes as it takes, and returns a result for each run
-/// together with the truncated output. `killed` counts the runs of this test that had to be killed.
+/// The results of consecutive runs of a test.
+#[derive(Default)]
+pub struct SessionOutput {
+    pub runs: Vec<RunResult>,
+    /// What the runs have printed, truncated.
+    pub printed: Vec<u8>,
+}
+
+/// Executes `specs` in as many processes as it takes, and returns a result for each. `killed`
+/// counts the runs of this test that had to be killed, including those of other workers.
 pub fn run(
     test: &Test,
-    runs: &[RunSpec],
+    specs: &[RunSpec],
     sandbox: &Sandbox,
     limits: &Limits,
     killed: &AtomicU32,
-) -> Result<(Vec<Graded>, Vec<u8>)> {
-    let mut results: Vec<Graded> = Vec::new();
-    let mut printed = Vec::new();
-    while results.len() < runs.len() {
+) -> Result<SessionOutput> {
+    let mut output = SessionOutput::default();
+    while output.runs.len() < specs.len() {
+        let remaining = &specs[output.runs.len()..];
         if killed.load(Ordering::SeqCst) >= MAX_KILLED_RUNS {
-            let what = format!("{MAX_KILLED_RUNS} other runs of this test had to be killed");
-            for spec in &runs[results.len()..] {
-                results.push(Graded::failed(*spec, Failure::new("not run", &what)));
-            }
+            output.runs.extend(remaining.iter().copied().map(RunResult::not_run));
             break;
         }
 
         let process = Process::start(test, sandbox, limits)?;
-        let output = run_in_process(process, test, &runs[results.len()..], &mut results);
-        if results.last().is_some_and(Graded::was_killed) {
+        let SessionOutput { runs, printed } = run_in_process(process, test, remaining);
+        if runs.last().is_some_and(RunResult::was_killed) {
             killed.fetch_add(1, Ordering::SeqCst);
         }
-        if printed.len() < KEPT_BYTES {
-            printed.extend(output);
+        output.runs.extend(runs);
+        if output.printed.len() < KEPT_BYTES {
+            output.printed.extend(printed);
         }
     }
-    Ok((results, printed))
+    Ok(output)
 }
 
 /// Executes runs until one fails or the process has used its CPU time, and then ends the process.
-/// Adds at least one result to `results`, and returns the output.
-fn run_in_process(
-    mut process: Process,
-    test: &Test,
-    specs: &[RunSpec],
-    results: &mut Vec<Graded>,
-) -> Vec<u8> {
+/// Returns at least one result, so the caller always makes progress.
+fn run_in_process(mut process: Process, test: &Test, specs: &[RunSpec]) -> SessionOutput {
+    let mut runs = Vec::new();
     let mut cpu_s = 0.0;
     for &spec in specs {
-        let graded = match process.execute(test, spec) {
-            Ok(graded) => graded,
+        let result = match process.execute(test, spec) {
+            Ok(result) => result,
             Err(interruption) => {
                 let Exit { failure, printed } = process.finish(Err(interruption));
-                results.extend(failure.map(|failure| Graded::failed(spec, failure)));
-                return printed;
+                runs.extend(failure.map(|failure| RunResult::failed(spec, failure)));
+                return SessionOutput { runs, printed };
             }
         };
 
-        cpu_s += graded.cpu_s;
-        // A run that was stopped may have left something behind.
-        let is_last = !graded.is_pass() || cpu_s > PROCESS_CPU_S as f64;
-        results.push(graded);
+        cpu_s += result.cpu_s;
+        // A failed run may have left state behind that would affect the next one.
+        let is_last = !result.is_pass() || cpu_s > PROCESS_CPU_S as f64;
+        runs.push(result);
         if is_last {
             break;
         }
@@ -161,10 +178,10 @@ fn run_in_process(
     let shutdown = process.shut_down();
     let Exit { failure, printed } = process.finish(shutdown);
     if let Some(failure) = failure
-        && let Some(last) = results.last_mut()
+        && let Some(last) = runs.last_mut()
         && last.is_pass()
     {
-        *last = Graded::failed(last.spec, failure);
+        *last = RunResult::failed(last.spec, failure);
     }
-    printed
+    SessionOutput { runs, printed }
 }

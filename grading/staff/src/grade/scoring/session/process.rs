@@ -1,11 +1,12 @@
 //! One test process of a submission. The grader requests runs, and receives their records, through
-//! a private socket. The nonce is a random text that is new in each order.
+//! a private socket. The submission's code runs in that process and could write to the socket too,
+//! so each order has a new random text, the *nonce*, which every line of the answer must repeat.
 //!
 //! ```text
 //!   grader ──{nonce, seed}──▶ test process     one order at a time
 //!          ◀─nonce began──────                 then the body runs, with the submission's code
 //!          ◀─nonce ended, record
-//!          ◀─nonce marks──────                 after the last order
+//!          ◀─nonce marks──────                 after the last order: its coverage points
 //! ```
 //!
 //! A run passes only if all these lines arrive in this sequence and match the order. Anything else
@@ -16,18 +17,17 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::Shutdown;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::ExitStatusExt as _;
 use std::process::{Child, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use lab::binaries::Test;
-use lab::worker::describe_end;
-use runner::protocol::{Line, Order};
+use runner::protocol::{Line, Order, RunRecord};
 
+use super::child::{explain_exit, kill_group};
 use super::output::Output;
-use super::{Graded, RunSpec};
+use super::{NO_ANSWER, OUT_OF_CPU, RunResult, RunSpec};
 use crate::grade::scoring::sandbox::{Limits, Sandbox};
 
 /// CPU seconds after which a process is replaced, because its CPU limit covers all its runs
@@ -42,7 +42,7 @@ const MAX_LINE_BYTES: usize = 1 << 20;
 /// The cause of a failure in which the process has not followed the protocol.
 const FORGED: &str = "forged record";
 
-/// Why a run has no valid record. The fields are those of [`Graded`].
+/// Why a run has no valid record. The fields are those of [`RunResult`].
 pub struct Failure {
     pub cause: String,
     pub what: String,
@@ -119,40 +119,54 @@ impl Process {
     }
 
     /// Orders a run and waits for its record.
-    pub fn execute(&mut self, test: &Test, spec: RunSpec) -> Result<Graded, Interruption> {
-        let RunSpec { seed, twice, .. } = spec;
+    pub fn execute(&mut self, test: &Test, spec: RunSpec) -> Result<RunResult, Interruption> {
         self.output.begin_run();
-        self.nonce = format!("{:016x}{:016x}", labrt::random_u64(), labrt::random_u64());
-        let order = Order { nonce: self.nonce.clone(), seed, twice };
-        let order = serde_json::to_string(&order).expect("an order is plain data") + "\n";
-        if self.socket.write_all(order.as_bytes()).is_err() {
-            return Err(Interruption::Disconnected);
-        }
+        self.send_order(spec)?;
+        let record = self.read_record(spec.seed)?;
+        self.check_record(&record, test, spec)?;
 
+        self.reached_marks.extend(record.marks.keys().cloned());
+        Ok(RunResult::new(spec, record))
+    }
+
+    /// Asks for a run, under a new nonce.
+    fn send_order(&mut self, spec: RunSpec) -> Result<(), Interruption> {
+        self.nonce = format!("{:016x}{:016x}", labrt::random_u64(), labrt::random_u64());
+        let order = Order { nonce: self.nonce.clone(), seed: spec.seed, twice: spec.twice };
+        let line = serde_json::to_string(&order).expect("an order is plain data") + "\n";
+        self.socket.write_all(line.as_bytes()).map_err(|_| Interruption::Disconnected)
+    }
+
+    /// Waits for the run with this seed to begin, and then to end.
+    fn read_record(&mut self, seed: u64) -> Result<RunRecord, Interruption> {
         match self.read_line(self.limits.silent_s)? {
             Line::RunBegan(began) if began == seed => {}
-            other => {
-                return reject(FORGED, format!("{other:?} instead of the start of the run"));
-            }
+            other => return reject(FORGED, format!("{other:?} instead of the start of the run")),
         }
-        let record = match self.read_line(self.limits.silent_s)? {
-            Line::RunEnded(record) => record,
-            other => {
-                return reject(FORGED, format!("{other:?} instead of the end of the run"));
-            }
-        };
+        match self.read_line(self.limits.silent_s)? {
+            Line::RunEnded(record) => Ok(*record),
+            other => reject(FORGED, format!("{other:?} instead of the end of the run")),
+        }
+    }
 
-        let matches_order =
-            record.test == test.name() && record.seed == Some(seed) && record.twice == twice;
-        if record.verdict == "pass" && (!matches_order || record.kind.is_some()) {
+    /// Rejects a forged pass, and a run that took too long. Nobody gains from forging a failure.
+    fn check_record(
+        &self,
+        record: &RunRecord,
+        test: &Test,
+        spec: RunSpec,
+    ) -> Result<(), Interruption> {
+        let matches_order = record.test == test.name()
+            && record.seed == Some(spec.seed)
+            && record.twice == spec.twice;
+        let names_failure = record.kind.is_some();
+        if record.verdict == "pass" && (!matches_order || names_failure) {
             return reject(FORGED, "the record belongs to another run");
         }
         if record.cpu_s.is_some_and(|used| used > self.limits.cpu_s as f64) {
-            return reject("CPU time", format!("the run took more than {} s", self.limits.cpu_s));
+            return reject(OUT_OF_CPU, format!("the run took more than {} s", self.limits.cpu_s));
         }
-
-        self.reached_marks.extend(record.marks.keys().cloned());
-        Ok(Graded::new(spec, *record))
+        Ok(())
     }
 
     /// The next line, which must bear the nonce of the last order.
@@ -160,14 +174,8 @@ impl Process {
         let begin = labrt::now();
         loop {
             if let Some(end) = self.unparsed.iter().position(|byte| *byte == b'\n') {
-                let line: Vec<u8> = self.unparsed.drain(..=end).collect();
-                let text = String::from_utf8_lossy(&line);
-                return match Line::parse(&self.nonce, text.trim_end()) {
-                    Some(line) => Ok(line),
-                    None => reject(FORGED, "a line lacks the nonce of the run"),
-                };
+                return self.take_line(end);
             }
-
             self.check_size_limits()?;
 
             let mut buffer = [0; 4096];
@@ -177,12 +185,21 @@ impl Process {
                 Err(ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                     if begin.elapsed() > Duration::from_secs(timeout_s) {
                         let message = format!("no message from the process for {timeout_s} s");
-                        return reject("no answer", message);
+                        return reject(NO_ANSWER, message);
                     }
                 }
                 Err(ErrorKind::Interrupted) => {}
                 Err(_) => return Err(Interruption::Disconnected),
             }
+        }
+    }
+
+    /// Removes and parses the line whose newline is at index `end` of `unparsed`.
+    fn take_line(&mut self, end: usize) -> Result<Line, Interruption> {
+        let bytes: Vec<u8> = self.unparsed.drain(..=end).collect();
+        match Line::parse(&self.nonce, String::from_utf8_lossy(&bytes).trim_end()) {
+            Some(line) => Ok(line),
+            None => reject(FORGED, "a line lacks the nonce of the run"),
         }
     }
 
@@ -240,48 +257,4 @@ impl Process {
             _ => reject(FORGED, "the coverage points differ from those of the runs"),
         }
     }
-}
-
-/// Kills whatever is left of a process and its process group.
-fn kill_group(child: &Child) {
-    let group = rustix::process::Pid::from_child(child);
-    let _ = rustix::process::kill_process_group(group, rustix::process::Signal::KILL);
-}
-
-/// Waits for a process that leads a group, and then ends the group. `None` if the time ran out.
-pub fn wait(child: &mut Child, timeout: Duration) -> Result<Option<ExitStatus>> {
-    let begin = labrt::now();
-    while child.try_wait()?.is_none() && begin.elapsed() < timeout {
-        labrt::sleep(Duration::from_millis(10));
-    }
-    let status = child.try_wait()?;
-    kill_group(child);
-    child.wait()?;
-    Ok(status)
-}
-
-/// Describes how a process exited. The shell of the sandbox reports signals as exit codes.
-fn explain_exit(status: ExitStatus, printed: &[u8]) -> Failure {
-    const SIGNAL_EXIT_BASE: i32 = 128;
-    const SIGXCPU: i32 = 24;
-    const SIGXFSZ: i32 = 25;
-
-    let status = match status.code() {
-        Some(code) if code > SIGNAL_EXIT_BASE => ExitStatus::from_raw(code - SIGNAL_EXIT_BASE),
-        _ => status,
-    };
-
-    let text = String::from_utf8_lossy(printed);
-    let lines: Vec<String> = text.lines().map(str::to_owned).collect();
-    if let Some(line) = lines.iter().rfind(|line| line.contains("memory allocation of ")) {
-        return Failure { cause: "memory".to_owned(), what: line.clone() };
-    }
-
-    let (cause, what) = describe_end(status, &lines);
-    let cause = match status.signal() {
-        Some(SIGXCPU) => "CPU time".to_owned(),
-        Some(SIGXFSZ) => "wrote a file".to_owned(),
-        _ => cause,
-    };
-    Failure { cause, what }
 }

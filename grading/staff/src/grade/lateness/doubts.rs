@@ -1,0 +1,69 @@
+//! Notes that question whether a submission was really as late as we have computed.
+//!
+//! The staff may have granted an extension on the learning platform and forgotten to enter it in
+//! the term file, or a change of the clocks may have cost the student a day. The penalty stands in
+//! both cases, but the note tells the staff how to correct it. Times are in seconds since 1970.
+
+use super::arrival::Arrival;
+use super::calendar::{DAY, HOUR, Moment, clocks_may_go_back};
+use super::due::Due;
+use crate::grade::output::notes::{count, with_advice};
+use crate::grade::output::report::Report;
+
+/// Returns the notes for a submission of `time`. They cover all commits that compete for the grade,
+/// not just the one that counts, because a late one may have lost only through its penalty.
+pub(super) fn doubts_about_lateness(
+    report: &Report,
+    due: &Due,
+    arrival: &Arrival,
+    time: Option<&Moment>,
+) -> Vec<String> {
+    let mut times = time.into_iter().chain(report.versions.iter().map(|version| &version.sent));
+    let latest = times.clone().map(|time| time.seconds).max().unwrap_or(0);
+
+    let mut notes = Vec::from_iter(platform_disagrees(report, due, arrival, latest));
+    notes.extend(times.find_map(|time| daylight_saving_note(time, due)));
+    notes
+}
+
+/// A note if the platform seems to have granted an extension that the term file lacks.
+fn platform_disagrees(report: &Report, due: &Due, arrival: &Arrival, time: u64) -> Option<String> {
+    let days = due.days_late(time);
+    let platform_days = arrival.late_s.or(report.platform_late_s).map(|late| late.div_ceil(DAY));
+    let verdict = match platform_days {
+        Some(0) if days > 0 => "counts it as on time".to_owned(),
+        Some(fewer) if fewer < days => format!("counts it as {} late", count(fewer, "day")),
+        None if days > 0 && arrival.has_extension && due.deadline == due.common_deadline => {
+            "shows an extension".to_owned()
+        }
+        _ => return None,
+    };
+
+    let note = format!(
+        "The platform {verdict}, but the grader's deadline makes it {} late. If you have an \
+         extension, tell the staff.",
+        count(days, "day")
+    );
+    Some(with_advice(&note, "enter the extension under `extensions` in the term file"))
+}
+
+/// Returns a note if the end of daylight saving time may have cost the student a late day. Late
+/// days last 24 hours, so after the clocks go back, a day that used to end at 23:59 ends at 22:59
+/// local time. A submission at 23:30 then unexpectedly falls on the next late day.
+fn daylight_saving_note(time: &Moment, due: &Due) -> Option<String> {
+    let hour_earlier = time.seconds.saturating_sub(HOUR);
+    // A time without a zone was parsed with the deadline's UTC offset, so the change of the clocks
+    // has not shifted it.
+    let is_affected = due.days_late(hour_earlier) < due.days_late(time.seconds)
+        && hour_earlier > due.common_deadline
+        && !time.is_local()
+        && clocks_may_go_back(due.common_deadline, time.seconds);
+    is_affected.then(|| {
+        let note = format!(
+            "A day has 24 hours here, so {} is in the first hour of another late day. If daylight \
+             saving time ended after the deadline, the local clock still showed the day before.",
+            time.text
+        );
+        with_advice(&note, "enter a time one hour earlier under `arrived` in the term file")
+    })
+}

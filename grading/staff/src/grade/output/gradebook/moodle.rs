@@ -1,0 +1,58 @@
+//! Finds the column for the points in a Moodle worksheet.
+//!
+//! Moodle exports a worksheet for each assignment, but its contents do not say for which one. So
+//! we refuse to fill in a worksheet that may belong to another assignment. Each error tells the
+//! staff how to settle the doubt.
+
+use super::{Evidence, Gradebook, TOLERANCE};
+use crate::grade::sheet;
+use crate::grade::students::names::fold;
+use crate::grade::students::worksheet::Worksheet;
+
+impl Gradebook<'_> {
+    /// The column for the grades in a worksheet of Moodle, if that belongs to this assignment.
+    pub(super) fn worksheet_column(&self, worksheet: &Worksheet) -> Result<usize, String> {
+        const DOWNLOAD: &str = "Download this assignment's worksheet and give it as --roster";
+        if self.evidence == Evidence::OtherNumbers {
+            return Err(format!(
+                "the roster is the worksheet of another assignment, because its participants have \
+                 other numbers than the submissions. {DOWNLOAD}"
+            ));
+        }
+        if worksheet.has_scale {
+            return Err("Moodle grades this assignment on a scale. Change its grade type to \
+                        points, and download the worksheet again"
+                .to_owned());
+        }
+
+        // By naming the column, the staff also confirms that this is the right worksheet.
+        if let Some(name) = &self.target.column {
+            let found = self.roster.column_named(&[&fold(name)]);
+            return found
+                .ok_or_else(|| format!("the worksheet has no column \"{name}\" (--column)"));
+        }
+
+        let column = worksheet
+            .grade
+            .ok_or("the worksheet's column for grades was not recognised. Name it with --column")?;
+        let doubt = match self.evidence {
+            Evidence::Missing => "it is the roster of the whole term",
+            Evidence::Given if self.has_other_grades(column) => "it already has other grades",
+            _ => return Ok(column),
+        };
+        Err(format!(
+            "the worksheet may belong to another assignment, because {doubt}. {DOWNLOAD}, or \
+             confirm this one with --column \"{}\"",
+            self.roster.header[column]
+        ))
+    }
+
+    /// Whether a column has a grade that an earlier import of our points would not explain.
+    fn has_other_grades(&self, column: usize) -> bool {
+        self.roster.people.iter().zip(self.grades).any(|(person, grades)| {
+            let ours = grades.points.map(|points| self.scaled(points));
+            let theirs = sheet::parse_number(&person.cells[column]);
+            theirs.is_some_and(|theirs| ours.is_none_or(|ours| (ours - theirs).abs() > TOLERANCE))
+        })
+    }
+}
